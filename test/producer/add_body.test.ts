@@ -1,6 +1,6 @@
 // Goal: requests that are written around encoded items are what the encoder of whole messages makes of the same content.
 import test from 'ava';
-import { addBody, addManyBytes, bytesOf, delayedAddBody } from '../../src/ts/producer/add_body.js';
+import { addBody, addManyBody, bytesOf, delayedAddBody } from '../../src/ts/producer/add_body.js';
 import { decode, encode } from '../../src/ts/protocol/messages.js';
 
 const SERVER = { ip: '127.0.0.1', port: 5100, paxos_port: 5200 };
@@ -38,6 +38,6 @@ test('several Adds in one request are the same as each by itself', (t) => {
     addBody(route(2), [], SERVER),
     delayedAddBody(route(3), [{ bytes: Buffer.from('later'), due: { after_ms: 5 } }], SERVER, null),
   ];
-  const together = addManyBytes(adds);
-  t.deepEqual(Buffer.from(together), Buffer.from(encode('AddManyRequest', { adds: adds.map(bytesOf) })));
+  const together = bytesOf(addManyBody(adds));
+  t.deepEqual(Buffer.from(together), Buffer.from(encode('AddManyRequest', { adds: adds.map((add) => bytesOf(add)) })));
 });

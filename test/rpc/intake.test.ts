@@ -6,6 +6,7 @@ import { Connection } from '../../src/ts/rpc/connection.js';
 import { type ArrivedRequest, Intake } from '../../src/ts/rpc/intake.js';
 import { RPC_LIMITS_DEFAULT } from '../../src/ts/rpc/limits.js';
 import { OVERLOAD, TOO_SLOW } from '../../src/ts/rpc/refusals.js';
+import { SpareBuffers } from '../../src/ts/rpc/spare_buffers.js';
 
 const LIMIT_MS = 60_000;
 
@@ -16,7 +17,8 @@ test('the time of the first request counts from its first byte, and that has to 
     const connection = new Connection(new Socket(), false, budget);
     const limits = { ...RPC_LIMITS_DEFAULT, request_timeout_ms: LIMIT_MS };
     const onRequest = (request: ArrivedRequest): void => void arrived.push(request);
-    return new Intake({ connection, limits, budget, oversize: OVERLOAD, judge: () => null, onRequest });
+    const spares = new SpareBuffers();
+    return new Intake({ connection, limits, budget, spares, oversize: OVERLOAD, judge: () => null, onRequest });
   };
   const [silent, talks] = [connected(), connected()];
   // Both have to say something until then.

@@ -82,9 +82,9 @@ export interface ReplicatedLog {
   mastership(group: number): Mastership;
 
   /**
-   * Proposes one command (the parts are concatenated; they must not change afterwards). Resolves once it is durable on
-   * a majority and applied here. Rejects with PhxError NOT_MASTER or NO_MASTER (nothing was proposed), SIZE_TOO_LARGE,
-   * PROPOSE_FAST_REJECT (nothing was proposed), PROPOSE_TIMEOUT (the outcome is unknown), CLOSED.
+   * Proposes one command. Its parts are concatenated; they must not change until this resolves, and never if it rejects.
+   * Resolves once it is durable on a majority and applied here. Rejects with PhxError NOT_MASTER or NO_MASTER (nothing was
+   * proposed), SIZE_TOO_LARGE, PROPOSE_FAST_REJECT (nothing was proposed), PROPOSE_TIMEOUT (the outcome is unknown), CLOSED.
    */
   propose(group: number, command: readonly Uint8Array[]): Promise<Applied>;
 

@@ -1,5 +1,6 @@
 import { FramedField, prefixBytes, writePrefix } from '../protocol/item_prefix.js';
 import { type AddRequest, type Addr, encode, type Init, type SequenceRun } from '../protocol/messages.js';
+import type { SpareBuffers } from '../rpc/spare_buffers.js';
 
 /** The request without its items and the address of the server that it goes to. */
 export interface AddHead {
@@ -75,24 +76,24 @@ export function delayedAddBody(
   return { length: bytes.length, writeTo: (target, start) => target.set(bytes, start) };
 }
 
-/** The body of a request by itself. */
-export function bytesOf(body: Body): Uint8Array {
-  const bytes = Buffer.allocUnsafeSlow(body.length);
-  body.writeTo(bytes, 0);
-  return bytes;
+/** An AddManyRequest. */
+export function addManyBody(adds: readonly Body[]): Body {
+  const length = adds.reduce((sum, add) => sum + prefixBytes(FramedField.add, add.length) + add.length, 0);
+  const writeTo = (target: Uint8Array, start: number): void => {
+    let at = start;
+    for (const add of adds) {
+      at = writePrefix(target, at, FramedField.add, add.length);
+      add.writeTo(target, at);
+      at += add.length;
+    }
+  };
+  return { length, writeTo };
 }
 
-/** An AddManyRequest. */
-export function addManyBytes(adds: readonly Body[]): Uint8Array {
-  const bytes = Buffer.allocUnsafeSlow(
-    adds.reduce((sum, { length }) => sum + prefixBytes(FramedField.add, length) + length, 0),
-  );
-  let at = 0;
-  for (const add of adds) {
-    at = writePrefix(bytes, at, FramedField.add, add.length);
-    add.writeTo(bytes, at);
-    at += add.length;
-  }
+/** The body of a request by itself, in memory from `spares` where there are any. */
+export function bytesOf(body: Body, spares?: SpareBuffers): Uint8Array {
+  const bytes = spares?.take(body.length) ?? Buffer.allocUnsafeSlow(body.length);
+  body.writeTo(bytes, 0);
   return bytes;
 }
 

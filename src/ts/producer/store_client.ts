@@ -14,9 +14,10 @@ import {
 } from '../protocol/messages.js';
 import { RetCode, TransportResult } from '../protocol/ret_code.js';
 import { isElsewhere, type MasterClient } from '../rpc/master_client.js';
+import { SpareBuffers } from '../rpc/spare_buffers.js';
 import {
   addBody,
-  addManyBytes,
+  addManyBody,
   type Body,
   bytesOf,
   type DelayedBytes,
@@ -95,6 +96,8 @@ export class StoreClient {
   readonly #masters: MasterClient;
   readonly #add_many: MethodSupport;
   readonly #get_many: MethodSupport;
+  /** For requests of several Adds. One goes back only when its answer says that the server had all of it. */
+  readonly #spares = new SpareBuffers();
 
   constructor(masters: MasterClient) {
     this.#masters = masters;
@@ -138,12 +141,14 @@ export class StoreClient {
 
   /** Resolves to null if nothing was sent. Throws EnqueueError. */
   async #callMany(target: Addr, adds: readonly OneAdd[], signal: AbortSignal): Promise<readonly PartAnswer[] | null> {
-    const request = addManyBytes(adds.map(({ route, items, options }) => bodyOf(route, items, options, target)));
+    const bodies = adds.map(({ route, items, options }) => bodyOf(route, items, options, target));
+    const request = bytesOf(addManyBody(bodies), this.#spares);
     try {
       const { result, body } = await this.#masters.callAt(target, 'store', 'AddMany', request, signal);
       // An older program may have taken the place of the one that knew the method.
       if (result === RetCode.SYS) this.#add_many.forget(target);
       if (result !== RetCode.OK) throw EnqueueError.ofAnswer(result, `${target.ip}:${target.port}`);
+      this.#spares.giveBack(request);
       return answersOf(body, adds.length);
     } catch (cause) {
       if (!(cause instanceof PhxError) || cause instanceof EnqueueError) throw cause;

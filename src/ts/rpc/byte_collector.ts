@@ -1,4 +1,5 @@
 import { assert } from '../errors.js';
+import type { SpareBuffers } from './spare_buffers.js';
 
 /** Room for a body whose length is unknown, in bytes. It doubles as needed. */
 const ROOM_FIRST = 4 * 1024;
@@ -9,10 +10,16 @@ const AHEAD_BYTES_MAX = 4 * 1024 * 1024;
 const AROUND_BYTES_MAX = 1024;
 const NOTHING = new Uint8Array(0);
 
-/** Puts the pieces of a body together. What it takes depends on what has arrived, not on what was announced. */
+/** Puts the pieces of a body together. What it takes depends on what has arrived, whatever was announced. */
 export class ByteCollector {
   #bytes: Uint8Array = NOTHING;
   #length = 0;
+  readonly #spares: SpareBuffers | null;
+
+  /** `spares`: where its memory comes from, and may go back to. */
+  constructor(spares: SpareBuffers | null = null) {
+    this.#spares = spares;
+  }
 
   get length(): number {
     return this.#length;
@@ -37,9 +44,9 @@ export class ByteCollector {
       const doubled = Math.max(length, 2 * this.#bytes.length, ROOM_FIRST);
       const ahead = Math.min(AHEAD_FACTOR * length, AHEAD_BYTES_MAX);
       const room = announced === null ? doubled : Math.min(announced, Math.max(doubled, ahead));
-      // Small ones share memory: a buffer of its own for each costs more than what it takes in.
-      const grown = Buffer.allocUnsafe(room);
+      const grown = this.#spares?.take(room) ?? Buffer.allocUnsafe(room);
       grown.set(this.#bytes.subarray(0, this.#length));
+      this.#spares?.giveBack(this.#bytes);
       this.#bytes = grown;
     }
     this.#bytes.set(piece, this.#length);

@@ -7,6 +7,7 @@ import type { RpcLimits } from './limits.js';
 import { OVERLOAD, type Refusal, TOO_SLOW, unreadable } from './refusals.js';
 import { CONTINUE } from './reply_head.js';
 import { type RequestHead, UnreadableRequest } from './request_head.js';
+import type { SpareBuffers } from './spare_buffers.js';
 
 /** A request that is there as a whole, or is refused. */
 export interface ArrivedRequest {
@@ -22,6 +23,8 @@ export interface IntakeOptions {
   readonly connection: Connection;
   readonly limits: RpcLimits;
   readonly budget: ByteBudget;
+  /** Where the memory of bodies comes from. */
+  readonly spares: SpareBuffers;
   /** Answers a body that is too large. */
   readonly oversize: Refusal;
   /** A request has begun: why it is refused by what its head says, or null. */
@@ -42,7 +45,7 @@ export class Intake implements RequestListener {
   /** Of the request that comes; null between two. */
   #head: RequestHead | null = null;
   #refusal: Refusal | null = null;
-  #body = new ByteCollector();
+  #body: ByteCollector;
   /** When the request that comes has to be there; infinite between two. The first one has to begin within that time, too. */
   #deadline_ms: number;
   #heard = false;
@@ -51,6 +54,7 @@ export class Intake implements RequestListener {
 
   constructor(options: IntakeOptions) {
     this.#options = options;
+    this.#body = new ByteCollector(options.spares);
     this.#deadline_ms = performance.now() + options.limits.request_timeout_ms;
   }
 
@@ -124,13 +128,13 @@ export class Intake implements RequestListener {
   }
 
   #complete(refusal: Refusal | null): void {
-    const { connection, onRequest } = this.#options;
+    const { connection, spares, onRequest } = this.#options;
     const head = this.#head ?? NO_HEAD;
     if (refusal !== null) this.#dropBody();
     const body = this.#body.length === 0 ? NO_BODY : this.#body.take();
     this.#head = null;
     this.#refusal = null;
-    if (body.length > 0) this.#body = new ByteCollector();
+    if (body.length > 0) this.#body = new ByteCollector(spares);
     this.#deadline_ms = Number.POSITIVE_INFINITY;
     this.#over = refusal?.closes === true;
     onRequest({ connection, head, body, refusal, place: connection.owe() });
@@ -138,7 +142,8 @@ export class Intake implements RequestListener {
 
   #dropBody(): void {
     if (this.#body.length === 0) return;
-    this.#options.budget.release(this.#body.length);
-    this.#body = new ByteCollector();
+    const { budget, spares } = this.#options;
+    budget.release(this.#body.length);
+    this.#body = new ByteCollector(spares);
   }
 }

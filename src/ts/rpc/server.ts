@@ -26,6 +26,7 @@ import {
 import { ReplyHeads } from './reply_head.js';
 import type { RequestHead } from './request_head.js';
 import { SeldomLog, type WarnLogger } from './seldom_log.js';
+import { SpareBuffers } from './spare_buffers.js';
 import { TurnLimit } from './turn_limit.js';
 
 /** How often requests and headers that take too long are looked for. */
@@ -37,6 +38,8 @@ const CLOSING_QUIET_MS = 100;
 export interface RpcAnswer {
   readonly result: number;
   readonly body: readonly Uint8Array[];
+  /** Whether nothing refers to the request's bytes any more, this answer included: later ones may come into the same memory. */
+  readonly is_request_spent?: boolean;
 }
 
 /**
@@ -81,6 +84,7 @@ export class RpcServer {
   readonly #onDefect: (error: unknown) => void;
   readonly #reply_heads: ReplyHeads;
   readonly #budget: ByteBudget;
+  readonly #spares = new SpareBuffers();
   readonly #connections = new Map<Connection, Intake>();
   readonly #turns: TurnLimit<ArrivedRequest>;
   /** Those of which nothing is read until all that came before has begun. */
@@ -215,6 +219,7 @@ export class RpcServer {
       connection,
       limits: this.#limits,
       budget: this.#budget,
+      spares: this.#spares,
       oversize: this.#oversize,
       judge: (head) => this.#judge(connection, head),
       onRequest: (request) => this.#turns.take(request),
@@ -296,6 +301,7 @@ export class RpcServer {
         answer = this.#failure(head.target, error);
       }
       this.#reply(request, 200, answer.result, answer.body, false);
+      if (answer.is_request_spent === true) this.#spares.giveBack(body);
       if (rpc_events.answer.active) {
         const elapsed_ms = performance.now() - began_ms;
         rpc_events.answer.publish({ path: head.target, ret: answer.result, elapsed_ms });

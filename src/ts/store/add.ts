@@ -46,8 +46,8 @@ const nothing_added = {
 } as const;
 
 /**
- * Adds the items of a request. `body` must not change afterwards. Rejects with PhxError PROTOBUF_PARSE if it is no Add
- * request or holds a malformed item; nothing was proposed then.
+ * Adds the items of a request. `body` must not change until this resolves to `Added`; where it is refused or fails, never. Rejects with
+ * PhxError PROTOBUF_PARSE if it is no Add request or holds a malformed item; nothing was proposed then.
  */
 export async function addItems(body: Uint8Array, dependencies: AddDependencies): Promise<Added | Refusal> {
   const { view, log, checkAdd, hasSpace, gate, now_ms } = dependencies;
