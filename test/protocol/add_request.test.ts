@@ -1,7 +1,7 @@
 import test from 'ava';
 import fc from 'fast-check';
 import { PhxError } from '../../src/ts/errors.js';
-import { scanAddRequest, scanItem } from '../../src/ts/protocol/add_request.js';
+import { type AddRequestScan, type ItemFields, scanAddRequest, scanItem } from '../../src/ts/protocol/add_request.js';
 import { decode, encode } from '../../src/ts/protocol/messages.js';
 import { capturedExchanges } from '../fixtures/wire.js';
 import { damaged, item_bytes, request_bytes } from './arbitrary_adds.js';
@@ -15,6 +15,18 @@ function attempt<T>(run: () => T): T | null {
   }
 }
 
+/** All that a scan has found. */
+function found(bytes: Uint8Array): ItemFields {
+  const { topic_id, pub_id, uin, handle_id, consumer_group_ids, ...rest } = scanItem(bytes);
+  const { atime, atime_ms, count, cursor_start, cursor_end } = rest;
+  const ids = { topic_id, pub_id, uin, handle_id, consumer_group_ids };
+  return { ...ids, atime, atime_ms, count, cursor_start, cursor_end };
+}
+
+function rangesOf({ items }: AddRequestScan): { start: number; end: number }[] {
+  return Array.from({ length: items.length }, (_, i) => ({ start: items.startOf(i), end: items.endOf(i) }));
+}
+
 /** What `scanItem` has to say, from a whole decoding. */
 function fieldsOf(bytes: Uint8Array) {
   const { meta: sent, consumer_group_ids, pub_id, atime, atime_ms, count } = decode('QItem', bytes);
@@ -25,8 +37,9 @@ function fieldsOf(bytes: Uint8Array) {
 test('a captured Add is scanned', (t) => {
   const body = capturedExchanges().find(({ uri, result }) => uri.endsWith('/Add') && result === 0)?.request_body;
   const scan = scanAddRequest(body ?? Buffer.alloc(0));
-  t.deepEqual(scan, { topic_id: 1000, store_id: 1, queue_id: 0, items: [{ start: 10, end: 112 }] });
-  t.deepEqual(scanItem(body?.subarray(10, 112) ?? Buffer.alloc(0)), {
+  t.like(scan, { topic_id: 1000, store_id: 1, queue_id: 0 });
+  t.deepEqual(rangesOf(scan), [{ start: 10, end: 112 }]);
+  t.deepEqual(found(body?.subarray(10, 112) ?? Buffer.alloc(0)), {
     topic_id: 1000,
     pub_id: 1,
     uin: 0n,
@@ -44,12 +57,12 @@ test('a scan reads what a decoder reads', (t) => {
   fc.assert(
     fc.property(request_bytes, (body) => {
       const decoded = decode('AddRequest', body);
-      const { items, ...destination } = scanAddRequest(body);
+      const scan = scanAddRequest(body);
       const { topic_id, store_id, queue_id } = decoded;
-      t.deepEqual(destination, { topic_id, store_id, queue_id });
-      t.is(items.length, decoded.items.length);
-      for (const { start, end } of items) {
-        const { cursor_start, cursor_end, ...fields } = scanItem(body.subarray(start, end));
+      t.like(scan, { topic_id, store_id, queue_id });
+      t.is(scan.items.length, decoded.items.length);
+      for (const { start, end } of rangesOf(scan)) {
+        const { cursor_start, cursor_end, ...fields } = found(body.subarray(start, end));
         t.deepEqual(fields, fieldsOf(body.subarray(start, end)));
         t.true(cursor_start <= cursor_end && cursor_end <= end - start);
       }
@@ -61,7 +74,7 @@ test('damaged items: what a scan accepts a decoder accepts, with the same values
   let accepted = 0;
   fc.assert(
     fc.property(damaged(item_bytes), (bytes) => {
-      const scan = attempt(() => scanItem(bytes));
+      const scan = attempt(() => found(bytes));
       if (scan === null) return;
       accepted += 1;
       const { cursor_start, cursor_end, ...fields } = scan;
@@ -77,9 +90,9 @@ test('damaged requests: what a scan accepts, items included, a decoder accepts; 
   fc.assert(
     fc.property(damaged(request_bytes), (body) => {
       const scan = attempt(() => {
-        const found = scanAddRequest(body);
-        for (const { start, end } of found.items) scanItem(body.subarray(start, end));
-        return found;
+        const request = scanAddRequest(body);
+        for (const { start, end } of rangesOf(request)) scanItem(body.subarray(start, end));
+        return request;
       });
       const decoded = attempt(() => decode('AddRequest', body));
       t.is(scan?.items.length, decoded?.items.length);

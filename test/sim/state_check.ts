@@ -1,6 +1,7 @@
 /** What must hold of the state machines: cursors that are never given twice, and equal states of all replicas. */
 import { createHash } from 'node:crypto';
 import type { AddResult, StoreStateMachine } from '../../src/ts/store/state_machine.js';
+import { entriesAfter } from '../store/index_entries.js';
 import { Violation } from './checker.js';
 
 /** The cursors of one group, as its clients see them. */
@@ -42,7 +43,7 @@ export function stateHash(machine: StoreStateMachine, groups: number): string {
   const queues = [...machine.queues()].sort((a, b) => a.queue_id - b.queue_id);
   for (const { queue_id, index, cursors, added_items, added_bytes } of queues) {
     hash.update(`queue ${queue_id} ${added_items} ${added_bytes}\n`);
-    for (const { cursor, instance, offset, item_bytes } of index.after(0, index.items, Number.POSITIVE_INFINITY)) {
+    for (const { cursor, instance, offset, item_bytes } of entriesAfter(index)) {
       hash.update(`${cursor} ${instance} ${offset} ${item_bytes}\n`);
     }
     const acknowledged = [...cursors.entries()].sort(([a], [b]) => a - b);

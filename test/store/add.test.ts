@@ -5,6 +5,7 @@ import { RetCode } from '../../src/ts/protocol/ret_code.js';
 import { type AddDependencies, addItems } from '../../src/ts/store/add.js';
 import { ProposeGate } from '../../src/ts/store/propose_gate.js';
 import { StoreStateMachine } from '../../src/ts/store/state_machine.js';
+import { entriesAfter } from './index_entries.js';
 import { MemoryLog } from './memory_log.js';
 import { addBody, STORE_ID, TOPIC_ID, test_add_settings, test_replicas, testItem, testView } from './requests.js';
 
@@ -24,10 +25,7 @@ test('the items of one Add get consecutive cursors, the reply has the first', as
   t.like(added, { code: RetCode.OK, first_cursor: 1, queue_id: 0, items: 3 });
   t.like(await addItems(addBody(0, [testItem('d')]), dependencies), { first_cursor: 4 });
   t.deepEqual(
-    machine
-      .queue(0)
-      ?.index.after(0, 10, 1_000_000)
-      .map((entry) => entry.cursor),
+    entriesAfter(machine.ensureQueue(0).index).map((entry) => entry.cursor),
     [1, 2, 3, 4],
   );
   t.is(machine.queue(0)?.added_items, 4);

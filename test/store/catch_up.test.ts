@@ -2,6 +2,7 @@
 import test, { type ExecutionContext } from 'ava';
 import { until } from '../paxos/sockets.js';
 import { stateHash } from '../sim/state_check.js';
+import { entriesAfter } from './index_entries.js';
 import { type Filter, Replicas, trim } from './replicas.js';
 
 const AWAY = 3;
@@ -42,7 +43,7 @@ async function inTheEnd(t: ExecutionContext, three: Replicas): Promise<void> {
   const { node, machine } = three.at(AWAY);
   let items = 0;
   for (const { index } of machine.queues()) {
-    for (const { instance, offset, item_bytes } of index.after(0, index.items, Number.POSITIVE_INFINITY)) {
+    for (const { instance, offset, item_bytes } of entriesAfter(index)) {
       const value = await node.value(0, instance);
       t.regex(Buffer.from(value.subarray(offset, offset + item_bytes)).toString('latin1'), /item \d+ x{100}/);
       items += 1;

@@ -5,6 +5,7 @@ import { QueueIndex } from '../../src/ts/store/queue_index.js';
 import { firstReadable } from '../../src/ts/store/retained_range.js';
 import { StoreStateMachine } from '../../src/ts/store/state_machine.js';
 import { GetFixture, texts } from './get_fixture.js';
+import { entriesAfter } from './index_entries.js';
 import { TOPIC_ID, testItem, testView } from './requests.js';
 
 test('items come in order, the limit holds exactly, the next Get acknowledges', async (t) => {
@@ -19,7 +20,7 @@ test('items come in order, the limit holds exactly, the next Get acknowledges', 
   t.deepEqual(second.cursors, { prev: 2, next: 3 });
   t.deepEqual(fixture.acknowledged, ['0 0 1']);
   const idle = await fixture.got({ prev_cursor_id: 3n, next_cursor_id: 3n });
-  t.deepEqual(idle.items, []);
+  t.is(idle.items, 0);
   t.deepEqual(idle.cursors, { prev: 3, next: 3 });
 });
 
@@ -37,10 +38,10 @@ test('limit 0 acknowledges and hands out nothing', async (t) => {
   await fixture.add('a', 'b');
   await fixture.got();
   const answer = await fixture.got({ limit: 0, prev_cursor_id: 2n, next_cursor_id: 2n });
-  t.deepEqual(answer.items, []);
+  t.is(answer.items, 0);
   t.is(fixture.machine.queue(0)?.cursors.of(1).prev, 2);
   const negative = await fixture.got({ limit: -1, prev_cursor_id: 2n, next_cursor_id: 2n });
-  t.deepEqual(negative.items, []);
+  t.is(negative.items, 0);
 });
 
 test('consumer groups stand apart, and a mask keeps items from the others', async (t) => {
@@ -187,7 +188,7 @@ test('a restarted replica has the same items under the same cursors', async (t) 
   await Promise.all([fixture.add('a', 'b'), fixture.add('c'), fixture.add('d')]);
   const machine = new StoreStateMachine(1);
   fixture.log.replay(machine);
-  t.deepEqual(machine.queue(0)?.index.after(0, 10, 1_000_000), fixture.machine.queue(0)?.index.after(0, 10, 1_000_000));
+  t.deepEqual(entriesAfter(machine.ensureQueue(0).index), entriesAfter(fixture.machine.ensureQueue(0).index));
   t.is(machine.lastCursor(0), 4);
 });
 

@@ -128,6 +128,7 @@ export class GetFixture {
   }
 }
 
-export function texts(got: Got): string[] {
-  return got.items.map(({ bytes }) => Buffer.from(decode('QItem', bytes).buffer).toString());
+export function texts({ frames }: Pick<Got, 'frames'>): string[] {
+  const { items } = decode('GetResponse', Buffer.concat(frames));
+  return items.map(({ buffer }) => Buffer.from(buffer).toString());
 }

@@ -17,7 +17,7 @@ const BYTES_MAX = 1_000_000;
 function ask(fixture: GetFixture, gets: readonly Init<GetRequest>[], bytes_max = BYTES_MAX): Promise<RpcAnswer> {
   const serve: GetOne = async (...get) => {
     const got = await fixture.serve(...get);
-    return { result: got.code, body: 'items' in got ? getReply(got.items, got.cursors) : [] };
+    return { result: got.code, body: 'items' in got ? getReply(got.frames, got.cursors) : [] };
   };
   const bodies = gets.map((get) => fixture.body({ wait_ms: WAIT_MS, ...get }));
   return getMany(encode('GetManyRequest', { gets: bodies }), fixture.caller, bytes_max, serve);

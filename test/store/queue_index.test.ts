@@ -1,8 +1,7 @@
 import test from 'ava';
 import fc from 'fast-check';
 import { QueueIndex } from '../../src/ts/store/queue_index.js';
-
-const bytes_max = Number.MAX_SAFE_INTEGER;
+import { entriesAfter } from './index_entries.js';
 
 function filled(items: number): QueueIndex {
   const index = new QueueIndex();
@@ -12,21 +11,21 @@ function filled(items: number): QueueIndex {
 
 test('entries come back after any cursor, across chunks', (t) => {
   const index = filled(10_000);
-  t.deepEqual(index.after(0, 1, bytes_max), [{ cursor: 10, instance: 1, offset: 1, item_bytes: 100 }]);
-  t.deepEqual(index.after(50_005, 1, bytes_max)[0]?.cursor, 50_010);
+  t.deepEqual(entriesAfter(index, 0, 1), [{ cursor: 10, instance: 1, offset: 1, item_bytes: 100 }]);
+  t.deepEqual(entriesAfter(index, 50_005, 1)[0]?.cursor, 50_010);
   t.deepEqual(
-    index.after(40_950, 3, bytes_max).map((entry) => entry.cursor),
+    entriesAfter(index, 40_950, 3).map((entry) => entry.cursor),
     [40_960, 40_970, 40_980],
   );
-  t.deepEqual(index.after(100_000, 5, bytes_max), []);
+  t.deepEqual(entriesAfter(index, 100_000, 5), []);
   t.is(index.countAfter(99_990), 1);
   t.is(index.lastCursor, 100_000);
 });
 
-test('after stops at the byte limit but returns one entry', (t) => {
+test('reading stops at the byte limit but returns one entry', (t) => {
   const index = filled(10);
-  t.is(index.after(0, 10, 250).length, 3);
-  t.is(index.after(0, 10, 1).length, 1);
+  t.is(entriesAfter(index, 0, 10, 250).length, 3);
+  t.is(entriesAfter(index, 0, 10, 1).length, 1);
 });
 
 test('an entry takes as few bytes as its values need, a queue with one item 640 bytes', (t) => {
@@ -47,7 +46,7 @@ test('values of any size come back out of full chunks', (t) => {
     index.append(entry.cursor, entry.instance, entry.offset, entry.item_bytes, 0xffff_ffff - at);
     return entry;
   });
-  t.deepEqual(index.after(0, entries.length, bytes_max), entries);
+  t.deepEqual(entriesAfter(index, 0, entries.length), entries);
 });
 
 test('trim drops what is consumed and keeps the asked number', (t) => {
@@ -56,7 +55,7 @@ test('trim drops what is consumed and keeps the asked number', (t) => {
   t.is(index.firstCursor, 50_010);
   t.is(index.trim(100_000, 100), 4_900);
   t.is(index.items, 100);
-  t.is(index.after(0, 1, bytes_max)[0]?.cursor, 99_010);
+  t.is(entriesAfter(index, 0, 1)[0]?.cursor, 99_010);
   t.is(index.trim(100_000, 0), 100);
   t.is(index.memoryBytes, 0);
   t.is(index.firstCursor, null);
@@ -69,7 +68,7 @@ test('cursors and instances may lie further apart than 32 bits', (t) => {
   index.append(1, 1, 0, 1);
   index.append(2 ** 40, 2 ** 35, 5, 6);
   index.append(2 ** 52, 2 ** 50, 7, 8);
-  t.deepEqual(index.after(1, 9, bytes_max), [
+  t.deepEqual(entriesAfter(index, 1, 9), [
     { cursor: 2 ** 40, instance: 2 ** 35, offset: 5, item_bytes: 6 },
     { cursor: 2 ** 52, instance: 2 ** 50, offset: 7, item_bytes: 8 },
   ]);
@@ -109,9 +108,10 @@ test('behaves as a sorted array', (t) => {
         } else {
           const expected = model.filter((one) => one > action.after);
           t.deepEqual(
-            index.after(action.after, 7, bytes_max).map((entry) => entry.cursor),
+            entriesAfter(index, action.after, 7).map((entry) => entry.cursor),
             expected.slice(0, 7),
           );
+          t.is(index.after(action.after)?.cursor, expected[0]);
           t.is(index.countAfter(action.after), expected.length);
         }
         t.is(index.items, model.length);

@@ -1,8 +1,9 @@
+import { setImmediate as nextTurn } from 'node:timers/promises';
 import test from 'ava';
 import fc from 'fast-check';
-import { encode } from '../../src/ts/protocol/messages.js';
+import { decode, encode } from '../../src/ts/protocol/messages.js';
 import { QueueIndex } from '../../src/ts/store/queue_index.js';
-import { type ReadRequest, readQueue } from '../../src/ts/store/read_queue.js';
+import { type ReadRequest, type ReadResult, readQueue } from '../../src/ts/store/read_queue.js';
 import { testItem } from './requests.js';
 
 /** A queue whose n-th value holds `sizes[n]` items; the cursor of each is in its buffer. */
@@ -29,6 +30,10 @@ function queueOf(sizes: readonly number[]): {
   return { index, items: cursor, value: (instance) => values[instance] ?? new Uint8Array(0) };
 }
 
+function cursorsIn({ frames }: ReadResult): number[] {
+  return decode('GetResponse', Buffer.concat(frames)).items.map(({ cursor_id }) => Number(cursor_id));
+}
+
 function request(changes: Partial<ReadRequest> & Pick<ReadRequest, 'value'>): ReadRequest {
   return {
     start: { prev: 0, next: 0 },
@@ -37,6 +42,7 @@ function request(changes: Partial<ReadRequest> & Pick<ReadRequest, 'value'>): Re
     youngest: null,
     wants: () => true,
     expired: () => false,
+    is_followed: true,
     ...changes,
   };
 }
@@ -58,8 +64,8 @@ test('reading in pieces gives every wanted item once, in order, within the limit
             value: slow ? async (instance) => value(instance) : value,
           }),
         );
-        t.true(read.items.length <= items_max);
-        cursors.push(...read.items.map((item) => item.cursor));
+        t.true(read.items <= items_max);
+        cursors.push(...cursorsIn(read));
         if (read.end.next === next) break;
         next = read.end.next;
       }
@@ -82,31 +88,76 @@ test('a value is read once, however many of its items are handed out', async (t)
       },
     }),
   );
-  t.is(read.items.length, 1_300);
+  t.is(read.items, 1_300);
+  t.is(cursorsIn(read).length, 1_300);
   t.deepEqual(reads, [0, 1]);
 });
 
 test('what is acknowledged is not handed out, even where next is behind', async (t) => {
   const { index, value } = queueOf([5]);
   const read = await readQueue(index, request({ value, start: { prev: 3, next: 1 } }));
-  t.deepEqual(
-    read.items.map((item) => item.cursor),
-    [4, 5],
-  );
+  t.deepEqual(cursorsIn(read), [4, 5]);
 });
 
-test('items of many large values are copied out of them', async (t) => {
+test('items of many large values are read, a few values at a time', async (t) => {
   const { index, value } = queueOf(new Array<number>(40).fill(1));
-  const padded = new Map<number, Uint8Array>();
-  const large = (instance: number): Uint8Array => {
-    const known = padded.get(instance) ?? Buffer.concat([value(instance), Buffer.alloc(1024 * 1024)]);
-    padded.set(instance, known);
-    return known;
+  let [under_way, most] = [0, 0];
+  const slow = async (instance: number): Promise<Uint8Array> => {
+    under_way += 1;
+    most = Math.max(most, under_way);
+    await nextTurn();
+    under_way -= 1;
+    return value(instance);
   };
-  const read = await readQueue(index, request({ value: large }));
-  t.is(read.items.length, 40);
-  const views = read.items.filter((item) => item.bytes.buffer.byteLength > 1024 * 1024);
-  t.true(views.length < 20);
+  const read = await readQueue(index, request({ value: slow }));
+  t.deepEqual(
+    cursorsIn(read),
+    Array.from({ length: 40 }, (_, i) => i + 1),
+  );
+  t.is(most, 16);
+});
+
+test('Gets that read at the same time do not disturb each other', async (t) => {
+  const { index, value } = queueOf([5, 700, 3, 900, 1, 2]);
+  const slow = async (instance: number): Promise<Uint8Array> => {
+    await nextTurn();
+    return value(instance);
+  };
+  const starts = Array.from({ length: 30 }, (_, i) => 50 * i);
+  const reads = starts.map((next) => readQueue(index, request({ value: slow, start: { prev: 0, next } })));
+  for (const [i, read] of (await Promise.all(reads)).entries()) {
+    const first = (starts[i] ?? 0) + 1;
+    t.deepEqual(
+      cursorsIn(read),
+      Array.from({ length: 1_612 - first }, (_, at) => first + at),
+    );
+  }
+});
+
+test('others have their turn after 1,024 items at most', async (t) => {
+  const { index, value, items } = queueOf(new Array<number>(200).fill(63));
+  let [in_turn, most] = [0, 0];
+  const wants = (): boolean => {
+    in_turn += 1;
+    most = Math.max(most, in_turn);
+    return false;
+  };
+  let ended = false;
+  const others = async (): Promise<void> => {
+    while (!ended) {
+      await nextTurn();
+      in_turn = 0;
+    }
+  };
+  // The others first: each of their turns then comes before the one in which reading goes on.
+  const [, read] = await Promise.all([
+    others(),
+    readQueue(index, request({ value, wants })).finally(() => {
+      ended = true;
+    }),
+  ]);
+  t.is(read.skipped_items, items);
+  t.is(most, 1_024);
 });
 
 test('a failed read rejects', async (t) => {

@@ -1,17 +1,16 @@
 import test from 'ava';
-import { scanItem } from '../../src/ts/protocol/add_request.js';
 import { decode, encode, type Init, type QItem } from '../../src/ts/protocol/messages.js';
-import type { FoundItem } from '../../src/ts/store/read_queue.js';
-import { addReply, getReply, refusalReply } from '../../src/ts/store/reply.js';
+import { addReply, frameItems, getReply, refusalReply } from '../../src/ts/store/reply.js';
+import { type StoredItem, windowOf } from './item_window.js';
 import { NO_CURSOR, testItem } from './requests.js';
 
-function found(item: Init<QItem>, cursor: number): FoundItem {
-  const bytes = encode('QItem', item);
-  return { cursor, bytes, fields: scanItem(bytes) };
+function getBody(items: readonly StoredItem[], prev: number, next: number): Uint8Array {
+  const { window, values } = windowOf(items);
+  return Buffer.concat(getReply([frameItems(window, values)], { prev, next }));
 }
 
-function getBody(items: readonly FoundItem[], prev: number, next: number): Uint8Array {
-  return Buffer.concat(getReply(items, { prev, next }));
+function stored(item: Init<QItem>, cursor: number): StoredItem {
+  return { cursor, bytes: encode('QItem', item) };
 }
 
 test('replies are byte for byte those of the original', (t) => {
@@ -26,9 +25,9 @@ test('replies are byte for byte those of the original', (t) => {
 test('each item carries its own cursor, whatever it carried before', (t) => {
   const cursors = [1, 127, 128, 2 ** 32 + 1, Number.MAX_SAFE_INTEGER];
   const items = cursors.flatMap((cursor) => [
-    found(testItem('none'), cursor),
-    found(testItem('small', { cursor_id: 3n }), cursor),
-    found(testItem('absent', { cursor_id: undefined }), cursor),
+    stored(testItem('none'), cursor),
+    stored(testItem('small', { cursor_id: 3n }), cursor),
+    stored(testItem('absent', { cursor_id: undefined }), cursor),
   ]);
   const answer = decode('GetResponse', getBody(items, 5, 9));
   t.deepEqual(
@@ -46,7 +45,7 @@ test('each item carries its own cursor, whatever it carried before', (t) => {
 test('fields that this program does not know stay', (t) => {
   const unknown = Buffer.from('c23e03616263', 'hex');
   const bytes = Buffer.concat([encode('QItem', testItem('x')), unknown]);
-  const body = getBody([{ cursor: 1, bytes, fields: scanItem(bytes) }], 0, 1);
+  const body = getBody([{ cursor: 1, bytes }], 0, 1);
   t.true(Buffer.from(body).includes(unknown));
   t.is(decode('GetResponse', body).items[0]?.cursor_id, 1n);
 });

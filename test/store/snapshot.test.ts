@@ -21,6 +21,7 @@ import { GroupSequences } from '../../src/ts/store/sequences/group_sequences.js'
 import { decodeRetention, decodeSnapshot } from '../../src/ts/store/snapshot.js';
 import { decodeSections, encodeSections } from '../../src/ts/store/snapshot_bytes.js';
 import { StoreStateMachine } from '../../src/ts/store/state_machine.js';
+import { entriesAfter } from './index_entries.js';
 import { addBody, STORE_ID, TOPIC_ID, testItem } from './requests.js';
 import { trimAll } from './trim_all.js';
 
@@ -196,7 +197,7 @@ function answersOf(machine: StoreStateMachine): unknown {
     queues: QUEUES.map((queue_id) => {
       const { group, index, cursors, ledger, added_items, added_bytes } = machine.ensureQueue(queue_id);
       const { items, lastCursor, first, firstCursor } = index;
-      const entries = index.after(0, Number.MAX_SAFE_INTEGER, Number.MAX_SAFE_INTEGER);
+      const entries = entriesAfter(index);
       const lag = index.countAfter(machine.lastCursor(GROUP) / 2);
       const stands = CONSUMER_GROUPS.map((consumer_group) => cursors.of(consumer_group));
       const counts = { group, items, lastCursor, first, firstCursor, entries, lag, stands, added_items, added_bytes };

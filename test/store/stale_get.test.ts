@@ -3,7 +3,7 @@ import { decode, encode, type GetRequest, type Init } from '../../src/ts/protoco
 import { RetCode } from '../../src/ts/protocol/ret_code.js';
 import type { ReadResult } from '../../src/ts/store/read_queue.js';
 import { getStale } from '../../src/ts/store/stale_get.js';
-import { GetFixture } from './get_fixture.js';
+import { GetFixture, texts } from './get_fixture.js';
 import { NO_CURSOR, STORE_ID, TOPIC_ID, testItem } from './requests.js';
 
 /** A replica that follows, with what it applied so far. */
@@ -23,7 +23,7 @@ class Follower extends GetFixture {
   async staleTexts(changes: Init<GetRequest> = {}): Promise<string[]> {
     const found = await this.stale(changes);
     if (typeof found === 'number') throw new Error(`refused with ${found}`);
-    return found.items.map(({ bytes }) => Buffer.from(decode('QItem', bytes).buffer).toString());
+    return texts(found);
   }
 }
 
@@ -58,7 +58,7 @@ test('it filters as the master does', async (t) => {
 
 test('a queue without items is empty, and what is not of this store is refused', async (t) => {
   const replica = new Follower();
-  t.like(await replica.stale({ next_cursor_id: 7n }), { items: [], end: { prev: 0, next: 7 } });
+  t.like(await replica.stale({ next_cursor_id: 7n }), { items: 0, end: { prev: 0, next: 7 } });
   t.is(await replica.stale({ topic_id: 7 }), RetCode.RANGE_TOPIC);
   t.is(await replica.stale({ queue_id: 77 }), RetCode.RANGE_PUB);
   t.is(await replica.stale({ consumer_group_id: 65 }), RetCode.GET_ADJUST_CURSOR_ID_FAIL);
@@ -67,7 +67,7 @@ test('a queue without items is empty, and what is not of this store is refused',
 test('a cursor that no item can have is none: an answer can be written', async (t) => {
   const replica = new Follower();
   const absurd = { next_cursor_id: 2n ** 63n };
-  t.like(await replica.stale(absurd), { items: [], end: { prev: 0, next: 0 } });
+  t.like(await replica.stale(absurd), { items: 0, end: { prev: 0, next: 0 } });
   await replica.add('a');
   t.deepEqual(await replica.staleTexts(absurd), ['a']);
 });

@@ -20,6 +20,7 @@ import type { LogEngine } from '../../src/ts/wal/engine.js';
 import { BEGINNING, FOUNDERS } from '../paxos/beginning.js';
 import { until } from '../paxos/sockets.js';
 import { append, folderInMemory, open } from '../wal/fixture.js';
+import { entriesAfter } from './index_entries.js';
 import { addBody, testItem } from './requests.js';
 import { trimAll } from './trim_all.js';
 
@@ -127,9 +128,8 @@ test('a replica that knows nothing of a group gets its checkpoint and its entrie
   t.is(core.chosen_through, INSTANCES);
   t.deepEqual(own_machine.snapshot(GROUP), machine.snapshot(GROUP));
   for (const queue_id of [3, 8]) {
-    const [own, other] = [own_machine, machine].map((each) => each.queue(queue_id)?.index);
-    const all = [0, Number.MAX_SAFE_INTEGER, Number.MAX_SAFE_INTEGER] as const;
-    t.true((own?.items ?? 0) > 0);
-    t.deepEqual(own?.after(...all), other?.after(...all));
+    const [own, other] = [own_machine, machine].map((each) => entriesAfter(each.ensureQueue(queue_id).index));
+    t.true((own?.length ?? 0) > 0);
+    t.deepEqual(own, other);
   }
 });

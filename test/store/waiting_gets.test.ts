@@ -63,23 +63,23 @@ test('items of other queues wake nobody', async (t) => {
   fixture.waiting_gets.appended(7);
   t.is(fixture.waiting_gets.waiting, 1);
   fixture.waiting_gets.close();
-  t.deepEqual((await answer).items, []);
+  t.is((await answer).items, 0);
 });
 
 test('a wait ends when its time is over, when the client goes away, and when all is closed', async (t) => {
   const fixture = new GetFixture();
   fixture.now_ms = () => performance.now();
-  t.deepEqual((await fixture.got({ wait_ms: 20 })).items, []);
+  t.is((await fixture.got({ wait_ms: 20 })).items, 0);
   const caller = new TestCaller();
   const left = fixture.serve(fixture.body({ wait_ms: WAIT_MS }), caller);
   await untilWaiting(fixture);
   caller.leave();
-  t.like(await left, { items: [] });
+  t.like(await left, { items: 0 });
   const closed = fixture.got({ wait_ms: WAIT_MS });
   await untilWaiting(fixture);
   fixture.waiting_gets.close();
-  t.deepEqual((await closed).items, []);
-  t.deepEqual((await fixture.got({ wait_ms: WAIT_MS })).items, [], 'nobody waits any more');
+  t.is((await closed).items, 0);
+  t.is((await fixture.got({ wait_ms: WAIT_MS })).items, 0, 'nobody waits any more');
 });
 
 test('a wait ends with where to go when mastership is lost', async (t) => {
@@ -97,7 +97,7 @@ test('there is a limit on those who wait: a further one is answered at once', as
   const fixture = new GetFixture();
   const waiting = [fixture.got({ wait_ms: WAIT_MS }), fixture.got({ wait_ms: WAIT_MS, consumer_group_id: 2 })];
   await untilWaiting(fixture, 2);
-  t.deepEqual((await fixture.got({ wait_ms: WAIT_MS, consumer_group_id: 3 })).items, []);
+  t.is((await fixture.got({ wait_ms: WAIT_MS, consumer_group_id: 3 })).items, 0);
   fixture.waiting_gets.close();
   await Promise.all(waiting);
 });
@@ -124,7 +124,7 @@ test('two Gets of one group: the one that waited does not hand out what the othe
   const queue = fixture.machine.ensureQueue(0);
   queue.cursors.commit(1, { prev: 1, next: 2 });
   await fixture.add('b');
-  t.deepEqual((await waits).items, []);
+  t.is((await waits).items, 0);
   t.deepEqual(queue.cursors.of(1), { prev: 1, next: 2, replicated_prev: 0 });
 });
 
@@ -177,7 +177,7 @@ test('waits fit into what a server can bear', (t) => {
 
 test('where no Get may wait, all are answered at once', async (t) => {
   const fixture = new GetFixture({ waits_max: 0 });
-  t.deepEqual((await fixture.got({ wait_ms: WAIT_MS })).items, []);
+  t.is((await fixture.got({ wait_ms: WAIT_MS })).items, 0);
 });
 
 test('an item of a client whose clock is ahead ends a wait when the store has had it for long enough', async (t) => {

@@ -3,12 +3,28 @@
  * these functions accept, a protobuf decoder accepts too, and reads the same values.
  */
 import { cookies_tag, ItemTag, MetaTag } from './item_tags.js';
-import { WireReader, WireType } from './wire_reader.js';
+import { bigintOf, WireReader, WireType } from './wire_reader.js';
 
-/** Where an item lies within the body of its Add request. */
-export interface ItemRange {
-  readonly start: number;
-  readonly end: number;
+/** Where the items lie within the body of their Add request: one list for all of them, as stores have no object for each item. */
+export class ItemRanges {
+  /** Of each item its first byte, and the one behind it. */
+  readonly #bounds: number[] = [];
+
+  get length(): number {
+    return this.#bounds.length / 2;
+  }
+
+  add(start: number, end: number): void {
+    this.#bounds.push(start, end);
+  }
+
+  startOf(position: number): number {
+    return this.#bounds[2 * position] ?? 0;
+  }
+
+  endOf(position: number): number {
+    return this.#bounds[2 * position + 1] ?? 0;
+  }
 }
 
 /** The outer fields of an Add request. */
@@ -16,7 +32,7 @@ export interface AddRequestScan {
   readonly topic_id: number;
   readonly store_id: number;
   readonly queue_id: number;
-  readonly items: readonly ItemRange[];
+  readonly items: ItemRanges;
 }
 
 /** The fields of an item that a store looks at; `topic_id`, `uin` and `handle_id` are those of its meta. */
@@ -49,7 +65,7 @@ const RequestTag = {
 /** Finds the items of an Add request. Throws PhxError PROTOBUF_PARSE; does not look into the items. */
 export function scanAddRequest(body: Uint8Array): AddRequestScan {
   const reader = new WireReader(body);
-  const items: ItemRange[] = [];
+  const items = new ItemRanges();
   let topic_id = 0;
   let store_id = 0;
   let queue_id = 0;
@@ -58,7 +74,7 @@ export function scanAddRequest(body: Uint8Array): AddRequestScan {
     switch (tag) {
       case RequestTag.items: {
         const end = reader.contentEnd();
-        items.push({ start: reader.pos, end });
+        items.add(reader.pos, end);
         reader.pos = end;
         break;
       }
@@ -83,78 +99,128 @@ export function scanAddRequest(body: Uint8Array): AddRequestScan {
 
 /** Reads the fields of one item and checks the rest of it. Throws PhxError PROTOBUF_PARSE. */
 export function scanItem(item: Uint8Array): ItemFields {
-  const reader = new WireReader(item);
-  const fields = {
-    topic_id: 0,
-    pub_id: 0,
-    uin: 0n,
-    handle_id: 0,
-    consumer_group_ids: 0n,
-    atime: 0,
-    atime_ms: 0,
-    count: 0,
-    cursor_start: item.length,
-    cursor_end: item.length,
-  };
-  while (reader.pos < reader.end) {
-    const start = reader.pos;
-    const tag = reader.tag();
-    switch (tag) {
-      case ItemTag.consumer_group_ids:
-        fields.consumer_group_ids = reader.uint64();
-        break;
-      case ItemTag.pub_id:
-        fields.pub_id = reader.int32();
-        break;
-      case ItemTag.atime:
-        fields.atime = reader.uint64Number();
-        break;
-      case ItemTag.atime_ms:
-        fields.atime_ms = reader.uint32();
-        break;
-      case ItemTag.count:
-        fields.count = reader.uint32();
-        break;
-      case ItemTag.cursor_id:
-        reader.varint();
-        fields.cursor_start = start;
-        fields.cursor_end = reader.pos;
-        break;
-      case ItemTag.meta:
-        scanMeta(reader, fields);
-        break;
-      case ItemTag.sys_cookies:
-        checkCookies(reader);
-        break;
-      default:
-        reader.skip(tag);
-    }
-  }
-  return fields;
+  const scan = new ItemScan();
+  scan.read(item, 0, item.length);
+  return scan;
 }
 
-function scanMeta(reader: WireReader, meta: { topic_id: number; handle_id: number; uin: bigint }): void {
-  const outer_end = reader.enter();
-  while (reader.pos < reader.end) {
-    const tag = reader.tag();
-    switch (tag) {
-      case MetaTag.topic_id:
-        meta.topic_id = reader.int32();
-        break;
-      case MetaTag.handle_id:
-        meta.handle_id = reader.int32();
-        break;
-      case MetaTag.uin:
-        meta.uin = reader.uint64();
-        break;
-      case MetaTag.user_cookies:
-        checkCookies(reader);
-        break;
-      default:
-        reader.skip(tag);
+/** Looks into one item after the other, without an object for each: its fields are those of the last one. */
+export class ItemScan implements ItemFields {
+  topic_id = 0;
+  pub_id = 0;
+  handle_id = 0;
+  atime = 0;
+  atime_ms = 0;
+  count = 0;
+  cursor_start = 0;
+  cursor_end = 0;
+  readonly #reader = new WireReader(new Uint8Array(0));
+  /** Halves of 64 bits, unsigned: a bigint is an object. */
+  #uin_low = 0;
+  #uin_high = 0;
+  #groups_low = 0;
+  #groups_high = 0;
+
+  get uin(): bigint {
+    return bigintOf(this.#uin_low, this.#uin_high);
+  }
+
+  get consumer_group_ids(): bigint {
+    return bigintOf(this.#groups_low, this.#groups_high);
+  }
+
+  /** Whether the item is for a consumer group from 1 to 64. */
+  isFor(consumer_group: number): boolean {
+    const half = consumer_group > 32 ? this.#groups_high : this.#groups_low;
+    return ((half >>> ((consumer_group - 1) % 32)) & 1) === 1;
+  }
+
+  /** Reads the item that lies there, and checks all of it. Throws PhxError PROTOBUF_PARSE. */
+  read(source: Uint8Array, start: number, end: number): void {
+    const reader = this.#reader;
+    reader.bytes = source;
+    reader.pos = start;
+    reader.end = end;
+    this.#forget(end - start);
+    while (reader.pos < end) {
+      const field_start = reader.pos;
+      const tag = reader.tag();
+      switch (tag) {
+        case ItemTag.consumer_group_ids:
+          reader.varint();
+          this.#groups_low = reader.low;
+          this.#groups_high = reader.high;
+          break;
+        case ItemTag.pub_id:
+          this.pub_id = reader.int32();
+          break;
+        case ItemTag.atime:
+          this.atime = reader.uint64Number();
+          break;
+        case ItemTag.atime_ms:
+          this.atime_ms = reader.uint32();
+          break;
+        case ItemTag.count:
+          this.count = reader.uint32();
+          break;
+        case ItemTag.cursor_id:
+          reader.varint();
+          this.cursor_start = field_start - start;
+          this.cursor_end = reader.pos - start;
+          break;
+        case ItemTag.meta:
+          this.#readMeta();
+          break;
+        case ItemTag.sys_cookies:
+          checkCookies(reader);
+          break;
+        default:
+          reader.skip(tag);
+      }
     }
   }
-  reader.end = outer_end;
+
+  #forget(item_bytes: number): void {
+    this.topic_id = 0;
+    this.pub_id = 0;
+    this.handle_id = 0;
+    this.atime = 0;
+    this.atime_ms = 0;
+    this.count = 0;
+    this.cursor_start = item_bytes;
+    this.cursor_end = item_bytes;
+    this.#uin_low = 0;
+    this.#uin_high = 0;
+    this.#groups_low = 0;
+    this.#groups_high = 0;
+  }
+
+  #readMeta(): void {
+    const reader = this.#reader;
+    const outer_end = reader.enter();
+    while (reader.pos < reader.end) {
+      const tag = reader.tag();
+      switch (tag) {
+        case MetaTag.topic_id:
+          this.topic_id = reader.int32();
+          break;
+        case MetaTag.handle_id:
+          this.handle_id = reader.int32();
+          break;
+        case MetaTag.uin:
+          reader.varint();
+          this.#uin_low = reader.low;
+          this.#uin_high = reader.high;
+          break;
+        case MetaTag.user_cookies:
+          checkCookies(reader);
+          break;
+        default:
+          reader.skip(tag);
+      }
+    }
+    reader.end = outer_end;
+  }
 }
 
 function checkCookies(reader: WireReader): void {

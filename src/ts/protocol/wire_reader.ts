@@ -13,7 +13,7 @@ const u64_max = 0xffff_ffff_ffff_ffffn;
  * the wire format throws PhxError PROTOBUF_PARSE.
  */
 export class WireReader {
-  readonly bytes: Uint8Array;
+  bytes: Uint8Array;
   pos: number;
   end: number;
   /** Halves of the last varint, unsigned. */
@@ -91,10 +91,7 @@ export class WireReader {
 
   uint64(): bigint {
     this.varint();
-    const { low, high } = this;
-    if (high === 0) return BigInt(low);
-    if (high === 0xffff_ffff && low === 0xffff_ffff) return u64_max;
-    return (BigInt(high) << 32n) | BigInt(low);
+    return bigintOf(this.low, this.high);
   }
 
   /** Reads the length of a length-delimited field and returns where its content ends; `pos` is where it starts. */
@@ -157,6 +154,13 @@ export class WireReader {
     if (count > this.end - this.pos) throw malformed('fixed field', this.pos);
     this.pos += count;
   }
+}
+
+/** The number with these halves, unsigned. */
+export function bigintOf(low: number, high: number): bigint {
+  if (high === 0) return BigInt(low);
+  if (high === 0xffff_ffff && low === 0xffff_ffff) return u64_max;
+  return (BigInt(high) << 32n) | BigInt(low);
 }
 
 function malformed(what: string, at: number): PhxError {

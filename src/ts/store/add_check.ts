@@ -3,7 +3,7 @@
  * one, else in TypeScript; both give the same answers, and the addon takes about a tenth of the time (docs/performance.md).
  */
 import { PhxError } from '../errors.js';
-import { scanAddRequest, scanItem } from '../protocol/add_request.js';
+import { ItemScan, scanAddRequest } from '../protocol/add_request.js';
 import { loadNative } from '../wal/native_binding.js';
 
 /** What an Add asks for, and what its items add up to. */
@@ -28,10 +28,14 @@ export const checkAddPortably: AddChecker = (body, own_topic_id) => {
   let item_bytes = 0;
   let strangers = 0;
   let malformed_at: number | null = null;
-  for (const { start, end } of ranges) {
+  const item = new ItemScan();
+  for (let i = 0; i < ranges.length; i += 1) {
+    const start = ranges.startOf(i);
+    const end = ranges.endOf(i);
     item_bytes += end - start;
     try {
-      if (scanItem(body.subarray(start, end)).topic_id !== own_topic_id) strangers += 1;
+      item.read(body, start, end);
+      if (item.topic_id !== own_topic_id) strangers += 1;
     } catch (error) {
       if (!(error instanceof PhxError)) throw error;
       malformed_at ??= start;

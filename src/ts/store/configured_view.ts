@@ -77,8 +77,17 @@ export class ConfiguredView implements StoreView {
     return this.#store?.addrs.find((addr) => addr.ip === host && addr.paxos_port === paxos_port);
   }
 
-  skips({ uin, pub_id, handle_id }: ItemFields, queue_id: number, consumer_group_id: number): boolean {
-    return this.#files.topic.isSkipped({ uin, pub_id, handle_id, queue_id, consumer_group_id });
+  skips(item: ItemFields, queue_id: number, consumer_group_id: number): boolean {
+    const { topic } = this.#files;
+    // Most topics have no rules, and asking for the uin makes a bigint for each item.
+    if (topic.skip_infos.length === 0) return false;
+    return topic.isSkipped({
+      uin: item.uin,
+      pub_id: item.pub_id,
+      handle_id: item.handle_id,
+      queue_id,
+      consumer_group_id,
+    });
   }
 
   /** Consumers read a queue of this store only for groups of the pubs that it serves: the others never acknowledge here. */

@@ -1,9 +1,30 @@
-/** Up to here a loop is faster than a view and a call, in bytes. */
-const loop_bytes_max = 48;
+/** Up to here a loop is faster than two views and a call, in bytes, and leaves no garbage. */
+const LOOP_BYTES_MAX = 512;
+const WORD_BYTES = 4;
+const STEP_BYTES = 4 * WORD_BYTES;
 
-/** Copies `source` from `start` to before `end` to `at` in `target`; returns where that ends. */
-export function copyBytes(target: Uint8Array, at: number, source: Uint8Array, start: number, end: number): number {
-  if (end - start > loop_bytes_max) target.set(source.subarray(start, end), at);
-  else for (let i = start; i < end; i += 1) target[at + i - start] = source[i] ?? 0;
-  return at + end - start;
+/** Copies `source` from `start` to before `end` to `to` in `target`; returns where that ends. */
+export function copyBytes(target: DataView, to: number, source: DataView, start: number, end: number): number {
+  const length = end - start;
+  if (length > LOOP_BYTES_MAX) {
+    part(target, to, length).set(part(source, start, length));
+    return to + length;
+  }
+  let from = start;
+  let at = to;
+  for (const stop = end - STEP_BYTES; from <= stop; from += STEP_BYTES, at += STEP_BYTES) {
+    target.setInt32(at, source.getInt32(from, true), true);
+    target.setInt32(at + WORD_BYTES, source.getInt32(from + WORD_BYTES, true), true);
+    target.setInt32(at + 2 * WORD_BYTES, source.getInt32(from + 2 * WORD_BYTES, true), true);
+    target.setInt32(at + 3 * WORD_BYTES, source.getInt32(from + 3 * WORD_BYTES, true), true);
+  }
+  for (const stop = end - WORD_BYTES; from <= stop; from += WORD_BYTES, at += WORD_BYTES) {
+    target.setInt32(at, source.getInt32(from, true), true);
+  }
+  for (; from < end; from += 1, at += 1) target.setUint8(at, source.getUint8(from));
+  return at;
+}
+
+function part({ buffer, byteOffset }: DataView, start: number, length: number): Uint8Array {
+  return new Uint8Array(buffer, byteOffset + start, length);
 }

@@ -13,7 +13,7 @@ import { checkDestination, checkMaster, type Refusal, refusal } from './admissio
 import { encodeCursors } from './command.js';
 import { type CursorPair, consumer_group_max, cursor_none, cursorFromWire } from './cursors.js';
 import { checkFence, passFence } from './fences/fence_check.js';
-import { type FoundItem, type Moment, type ReadResult, readQueue } from './read_queue.js';
+import { type Moment, type ReadResult, readQueue } from './read_queue.js';
 import type { Mark } from './reconciliation/group_ledger.js';
 import type { ReplyRoom } from './reply_room.js';
 import { firstReadable } from './retained_range.js';
@@ -48,9 +48,8 @@ export interface GetDependencies {
 }
 
 /** A Get that was done. */
-export interface Got {
+export interface Got extends Pick<ReadResult, 'items' | 'item_bytes' | 'frames'> {
   readonly code: typeof RetCode.OK;
-  readonly items: readonly FoundItem[];
   readonly cursors: CursorPair;
   readonly skipped_items: number;
   /** How long it waited for items. */
@@ -102,7 +101,7 @@ class Getter {
       if ('code' in read) return this.#refused(read);
       this.#skipped_items += read.skipped_items;
       const left_ms = this.#until_ms - this.#dependencies.now_ms();
-      if (read.items.length > 0 || left_ms <= 0 || !(await this.#waitForMore(read, left_ms))) {
+      if (read.items > 0 || left_ms <= 0 || !(await this.#waitForMore(read, left_ms))) {
         const lost = this.#lost();
         return lost === null ? this.#got(read) : this.#refused(lost);
       }
@@ -146,7 +145,6 @@ class Getter {
     const { view, log, room, now_ms, onUnreadable } = this.#dependencies;
     const { consumer_group_id, limit } = this.#request;
     const deadline_ms = now_ms() + view.get_loop_max_time_ms;
-    const mask_bit = 1n << BigInt(consumer_group_id - 1);
     try {
       return await room.take((bytes_max) =>
         readQueue(queue.index, {
@@ -154,10 +152,10 @@ class Getter {
           items_max: limit,
           bytes_max,
           youngest: this.#youngest(),
-          wants: (item) =>
-            (item.consumer_group_ids & mask_bit) !== 0n && !view.skips(item, queue.queue_id, consumer_group_id),
+          wants: (item) => item.isFor(consumer_group_id) && !view.skips(item, queue.queue_id, consumer_group_id),
           value: (instance) => log.value(queue.group, instance),
           expired: () => now_ms() > deadline_ms,
+          is_followed: true,
         }),
       );
     } catch (error) {
@@ -239,10 +237,9 @@ class Getter {
     return { ...refused, waited_ms: this.#waited_ms };
   }
 
-  #got({ items, end }: ReadResult): Got {
+  #got({ items, item_bytes, frames, end }: ReadResult): Got {
     return {
-      code: RetCode.OK,
-      items,
+      ...{ code: RetCode.OK, items, item_bytes, frames },
       cursors: end,
       skipped_items: this.#skipped_items,
       waited_ms: this.#waited_ms,

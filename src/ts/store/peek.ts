@@ -32,5 +32,6 @@ export async function peekItems(
     wants: () => true,
     value: (instance) => log.value(queue.group, instance),
     expired: () => false,
+    is_followed: false,
   });
 }

@@ -7,6 +7,7 @@
  */
 import { assert } from '../errors.js';
 import { type Columns, enlarged, narrowed, no_columns } from './index_columns.js';
+import { ENTRIES_MAX, type ReadWindow } from './read_window.js';
 import { Chain, type ChainPoint, chain_start, sameChain } from './reconciliation/chain.js';
 
 const entries_per_chunk_min = 32;
@@ -122,26 +123,33 @@ export class QueueIndex {
     this.#last_cursor = cursor;
   }
 
-  /** Up to `items_max` entries with a cursor above `cursor`, until their items reach `bytes_max` (at least one entry). */
-  after(cursor: number, items_max: number, bytes_max: number): IndexEntry[] {
-    const found: IndexEntry[] = [];
-    let bytes = 0;
+  /** The oldest retained entry with a cursor above `cursor`, or null where there is none. */
+  after(cursor: number): IndexEntry | null {
+    const chunk = this.#chunks[this.#chunkAfter(cursor)];
+    return chunk === undefined ? null : entryAt(chunk, entryAfter(chunk, cursor));
+  }
+
+  /**
+   * Puts the entries with a cursor above `cursor` into the window, until it is full, or their items reach `bytes_max`, or there are
+   * `items_max` (at least one entry).
+   */
+  readInto(window: ReadWindow, cursor: number, items_max: number, bytes_max: number): void {
+    window.clear();
+    const entries_max = Math.min(items_max, ENTRIES_MAX);
     let chunk_number = this.#chunkAfter(cursor);
     let chunk = this.#chunks[chunk_number];
     let at = chunk === undefined ? 0 : entryAfter(chunk, cursor);
-    while (chunk !== undefined && found.length < items_max && bytes < bytes_max) {
+    while (chunk !== undefined && window.length < entries_max && window.item_bytes < bytes_max) {
       if (at === chunk.count) {
         chunk_number += 1;
         chunk = this.#chunks[chunk_number];
         at = chunk?.head ?? 0;
         continue;
       }
-      const entry = entryAt(chunk, at);
-      found.push(entry);
-      bytes += entry.item_bytes;
+      const { offsets, lengths } = chunk.columns;
+      window.add(cursorAt(chunk, at), instanceAt(chunk, at), offsets[at] ?? 0, lengths[at] ?? 0);
       at += 1;
     }
-    return found;
   }
 
   /** Number of retained items with a cursor above `cursor`: the lag of a consumer group that stands there. */

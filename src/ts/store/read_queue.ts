@@ -1,25 +1,22 @@
 /**
- * The part of a Get that reads: walks the index of a queue, looks into the stored bytes as far as the filters need, and
- * collects the items to hand out as slices of the stored values.
+ * The part of a Get that reads: walks the index of a queue, looks into the stored bytes as far as the filters need, and copies the
+ * items to hand out into the reply. Nothing is made for each item: a busy store would collect garbage most of the time.
  */
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { assert } from '../errors.js';
-import { type ItemFields, scanItem } from '../protocol/add_request.js';
+import { type ItemFields, ItemScan } from '../protocol/add_request.js';
 import { AppendTimes } from './append_times.js';
 import type { CursorPair } from './cursors.js';
-import type { IndexEntry, QueueIndex } from './queue_index.js';
-import { itemChecksum, viewOf } from './reconciliation/item_checksum.js';
+import type { QueueIndex } from './queue_index.js';
+import { ENTRIES_MAX, ReadWindow, type Values, valueAt } from './read_window.js';
+import { walkFrame } from './reconciliation/frame_walk.js';
+import { WalkedItems } from './reconciliation/walked_items.js';
+import { frameItems } from './reply.js';
 
-/** Most index entries that one step reads before it looks at the limits again. */
-const window_items_max = 256;
 /** Most values that one step holds: those of other queues travel along, so few values may be much memory. */
 const window_values_max = 16;
 /** Most items that one Get looks at; filters may skip most of them. */
 const scanned_items_max = 65_536;
-/** After so many items a Get lets the event loop go on with other things: leases are renewed there. */
-const turn_items_max = 1_024;
-/** Bytes of values that the items of one Get may keep in memory as views; further items are copied out of theirs. */
-const viewed_bytes_max = 16 * 1024 * 1024;
 
 /** What a Get asks for, after its cursors were reconciled. */
 export interface ReadRequest {
@@ -29,12 +26,14 @@ export interface ReadRequest {
   readonly bytes_max: number;
   /** The first item that came later than this stays, and those behind it. Null: no limit. */
   readonly youngest: Moment | null;
-  /** Whether the asking consumer group gets this item. */
-  readonly wants: (item: ItemFields) => boolean;
+  /** Whether the asking consumer group gets this item. The object is the same for all of them. */
+  readonly wants: (item: ItemScan) => boolean;
   /** Reads the value of an instance of the queue's Paxos group. */
   readonly value: (instance: number) => Uint8Array | Promise<Uint8Array>;
   /** Reading stops once this returns true; the first step is always taken. */
   readonly expired: () => boolean;
+  /** Whether the reconciliation follows what is read: the result's `walked` is empty otherwise. */
+  readonly is_followed: boolean;
 }
 
 /** A time as items carry it. */
@@ -43,25 +42,16 @@ export interface Moment {
   readonly milliseconds: number;
 }
 
-/** An item to hand out. */
-export interface FoundItem {
-  readonly cursor: number;
-  /** The item as stored. */
-  readonly bytes: Uint8Array;
-  readonly fields: ItemFields;
-}
-
-/** An item that the filters passed over. */
-export interface PassedItem {
-  readonly cursor: number;
-  readonly checksum: number;
-}
-
 /** What a Get answers with. */
 export interface ReadResult {
-  readonly items: readonly FoundItem[];
-  /** In their order, as are the items. */
-  readonly passed: readonly PassedItem[];
+  /** Items to hand out, */
+  readonly items: number;
+  /** their bytes as they are stored, */
+  readonly item_bytes: number;
+  /** and as they begin the body of the reply. */
+  readonly frames: readonly Uint8Array[];
+  /** These items, as the frames have them, and those that the filters passed over. */
+  readonly walked: WalkedItems;
   readonly end: CursorPair;
   /** Items that the filters passed over. */
   readonly skipped_items: number;
@@ -70,30 +60,38 @@ export interface ReadResult {
 }
 
 /** Reads items after `start`. Rejects with what `value` rejects with. */
-export async function readQueue(index: QueueIndex, request: ReadRequest): Promise<ReadResult> {
-  const reader = new Reader(request);
-  while (reader.wantsMore()) {
-    const left_bytes = request.bytes_max - reader.bytes;
-    const items_max = Math.min(window_items_max, request.items_max - reader.items.length);
-    const window = firstValues(index.after(reader.next, items_max, left_bytes));
-    if (window.length === 0) return reader.result('end_of_queue');
-    const younger = await reader.take(window);
-    if (younger !== null) return reader.result(younger);
-    if (reader.turnIsOver()) await nextTurn();
-  }
-  return reader.result('limit');
+export function readQueue(index: QueueIndex, request: ReadRequest): Promise<ReadResult> {
+  return ReadWindow.with(async (window) => {
+    const reader = new Reader(request);
+    while (reader.wantsMore()) {
+      index.readInto(window, reader.next, reader.items_wanted, request.bytes_max - reader.item_bytes);
+      if (window.length === 0) return reader.result('end_of_queue');
+      const values = reader.valuesOf(window);
+      const younger = reader.take(window, values instanceof Promise ? await values : values);
+      if (younger !== null) return reader.result(younger);
+      if (reader.turnIsOver()) await nextTurn();
+    }
+    return reader.result('limit');
+  });
+}
+
+/** What a queue has behind `start` where it has nothing. */
+export function nothingRead(start: CursorPair): ReadResult {
+  const nothing = { items: 0, item_bytes: 0, frames: [], walked: new WalkedItems(), skipped_items: 0 };
+  return { ...nothing, end: start, ended_by: 'end_of_queue' };
 }
 
 class Reader {
-  readonly items: FoundItem[] = [];
-  readonly #passed: PassedItem[] = [];
-  bytes = 0;
+  items = 0;
+  item_bytes = 0;
   next: number;
+  readonly #frames: Uint8Array[] = [];
+  readonly #walked = new WalkedItems();
   #scanned_items = 0;
-  #turn_began_at_item = 0;
-  #viewed_bytes = 0;
-  /** By instance: the last value of a window often goes on in the next one. */
-  #values: ReadonlyMap<number, Uint8Array> = new Map();
+  #turn_items = 0;
+  /** The last value of a window often goes on in the next one. */
+  #values: Values = new Map();
+  readonly #item = new ItemScan();
   readonly #append_times = new AppendTimes();
   readonly #request: ReadRequest;
 
@@ -103,44 +101,79 @@ class Reader {
     this.next = Math.max(request.start.next, request.start.prev);
   }
 
+  /** How many items may be looked at before the limits are looked at again. */
+  get items_wanted(): number {
+    return Math.min(this.#request.items_max - this.items, ENTRIES_MAX - this.#turn_items);
+  }
+
   wantsMore(): boolean {
     const { items_max, bytes_max, expired } = this.#request;
-    if (this.items.length >= items_max || this.bytes >= bytes_max) return false;
+    if (this.items >= items_max || this.item_bytes >= bytes_max) return false;
     return this.#scanned_items === 0 || (this.#scanned_items < scanned_items_max && !expired());
   }
 
   /** Whether it is time to let others run; begins a new turn if so. */
   turnIsOver(): boolean {
-    if (this.#scanned_items - this.#turn_began_at_item < turn_items_max) return false;
-    this.#turn_began_at_item = this.#scanned_items;
+    if (this.#turn_items < ENTRIES_MAX) return false;
+    this.#turn_items = 0;
     return true;
   }
 
+  /** The values that the items of `window` lie in; cuts it before there are too many. */
+  valuesOf(window: ReadWindow): Values | Promise<Values> {
+    const values = new Map<number, Uint8Array>();
+    const slow: Promise<void>[] = [];
+    let instance_before = -1;
+    for (let i = 0; i < window.length; i += 1) {
+      const instance = window.instances[i] ?? 0;
+      if (instance === instance_before) continue;
+      instance_before = instance;
+      if (values.size + slow.length === window_values_max) {
+        window.cutAt(i);
+        break;
+      }
+      const value = this.#values.get(instance) ?? this.#request.value(instance);
+      if (value instanceof Uint8Array) values.set(instance, value);
+      else slow.push(value.then((bytes) => void values.set(instance, bytes)));
+    }
+    return slow.length === 0 ? values : Promise.all(slow).then(() => values);
+  }
+
   /** Takes the items of `window`. Reading ends before the one whose moment is returned; null: before none. */
-  async take(window: readonly IndexEntry[]): Promise<Moment | null> {
-    const values = await this.#valuesOf(window);
-    for (const [instance, value] of values) if (!this.#values.has(instance)) this.#viewed_bytes += value.length;
+  take(window: ReadWindow, values: Values): Moment | null {
     this.#values = values;
-    // A few small items would otherwise hold the large values of other queues until the reply is written.
-    const copies = this.#viewed_bytes > viewed_bytes_max;
-    for (const entry of window) {
-      const value = values.get(entry.instance);
-      assert(value !== undefined && entry.offset + entry.item_bytes <= value.length, 'an item lies within its value');
-      const bytes = value.subarray(entry.offset, entry.offset + entry.item_bytes);
-      const fields = scanItem(bytes);
-      const { youngest, wants } = this.#request;
-      if (youngest !== null) {
-        const later = this.#laterThan(youngest, fields, value, entry.offset);
-        if (later !== null) return later;
+    const younger = this.#filter(window, values);
+    const frame = frameItems(window, values);
+    if (frame.length > 0) this.#frames.push(frame);
+    if (this.#request.is_followed) walkFrame(window, values, frame, this.#walked);
+    this.#scanned_items += window.length;
+    this.#turn_items += window.length;
+    if (window.length > 0) this.next = window.cursors[window.length - 1] ?? 0;
+    return younger;
+  }
+
+  /** Marks the items that are wanted. Cuts the window before the first one that is too young, whose moment is returned. */
+  #filter(window: ReadWindow, values: Values): Moment | null {
+    const { youngest, wants } = this.#request;
+    const item = this.#item;
+    for (let i = 0; i < window.length; i += 1) {
+      const value = valueAt(values, window.instances[i]);
+      const offset = window.offsets[i] ?? 0;
+      const length = window.lengths[i] ?? 0;
+      assert(offset + length <= value.length, 'an item lies within its value');
+      item.read(value, offset, offset + length);
+      const later = youngest === null ? null : this.#laterThan(youngest, item, value, offset);
+      if (later !== null) {
+        window.cutAt(i);
+        return later;
       }
-      this.#scanned_items += 1;
-      this.next = entry.cursor;
-      if (!wants(fields)) {
-        this.#passed.push({ cursor: entry.cursor, checksum: itemChecksum(viewOf(bytes), 0, bytes.length) });
-        continue;
-      }
-      this.items.push({ cursor: entry.cursor, bytes: copies ? new Uint8Array(bytes) : bytes, fields });
-      this.bytes += entry.item_bytes;
+      const is_wanted = wants(item);
+      window.wanted[i] = is_wanted ? 1 : 0;
+      window.cursor_starts[i] = item.cursor_start;
+      window.cursor_ends[i] = item.cursor_end;
+      if (!is_wanted) continue;
+      this.items += 1;
+      this.item_bytes += length;
     }
     return null;
   }
@@ -158,43 +191,13 @@ class Reader {
   }
 
   result(ended_by: ReadResult['ended_by']): ReadResult {
-    const end = { prev: this.#request.start.prev, next: this.next };
-    const skipped_items = this.#scanned_items - this.items.length;
-    return { items: this.items, passed: this.#passed, end, skipped_items, ended_by };
+    return {
+      ...{ items: this.items, item_bytes: this.item_bytes, frames: this.#frames, walked: this.#walked },
+      end: { prev: this.#request.start.prev, next: this.next },
+      skipped_items: this.#scanned_items - this.items,
+      ended_by,
+    };
   }
-
-  async #valuesOf(window: readonly IndexEntry[]): Promise<Map<number, Uint8Array>> {
-    const values = new Map<number, Uint8Array>();
-    const slow: Promise<void>[] = [];
-    let instance_before = -1;
-    for (const { instance } of window) {
-      if (instance === instance_before) continue;
-      instance_before = instance;
-      const value = this.#values.get(instance) ?? this.#request.value(instance);
-      if (value instanceof Uint8Array) values.set(instance, plain(value));
-      else slow.push(value.then((bytes) => void values.set(instance, plain(bytes))));
-    }
-    if (slow.length > 0) await Promise.all(slow);
-    return values;
-  }
-}
-
-/** The same bytes, not as a Buffer: views of those take several times as long to make. */
-function plain({ buffer, byteOffset, length }: Uint8Array): Uint8Array {
-  return new Uint8Array(buffer, byteOffset, length);
-}
-
-/** The entries up to the last one of the first `window_values_max` instances. */
-function firstValues(entries: readonly IndexEntry[]): readonly IndexEntry[] {
-  let values = 0;
-  let instance_before = -1;
-  for (const [i, { instance }] of entries.entries()) {
-    if (instance === instance_before) continue;
-    if (values === window_values_max) return entries.slice(0, i);
-    values += 1;
-    instance_before = instance;
-  }
-  return entries;
 }
 
 function momentOf(time_ms: number): Moment {

@@ -10,7 +10,8 @@
 import { type CursorRun, encode } from '../protocol/messages.js';
 import { copyBytes } from './copy_bytes.js';
 import { type CursorPair, cursor_none, cursorToWire } from './cursors.js';
-import type { FoundItem } from './read_queue.js';
+import { CurrentValue, type ReadWindow, type Values } from './read_window.js';
+import { viewOf } from './reconciliation/item_checksum.js';
 import type { StoreAddress } from './store_view.js';
 
 const first_cursor_tag = 0x08;
@@ -63,40 +64,47 @@ export function refusalReply(redirect: StoreAddress | null): Uint8Array[] {
   return [encode('AddResponse', { redirect_addr: redirect ?? {} })];
 }
 
-/** Body of the answer to a Get. */
-export function getReply(items: readonly FoundItem[], cursors: CursorPair): Uint8Array[] {
+/** Body of the answer to a Get; `frames` are from `frameItems`. */
+export function getReply(frames: readonly Uint8Array[], cursors: CursorPair): Uint8Array[] {
   const tail = encode('GetResponse', {
     prev_cursor_id: cursorToWire(cursors.prev),
     next_cursor_id: cursorToWire(cursors.next),
     redirect_addr: {},
   });
-  return items.length === 0 ? [tail] : [frameItems(items), tail];
+  return [...frames, tail];
 }
 
-function frameItems(items: readonly FoundItem[]): Uint8Array {
+/** The wanted items of a window, as a reply has them. */
+export function frameItems(window: ReadWindow, values: Values): Uint8Array {
   let total = 0;
-  for (const item of items) {
-    const stamped_bytes = stampedBytes(item);
+  for (let i = 0; i < window.length; i += 1) {
+    if (window.wanted[i] !== 1) continue;
+    const stamped_bytes = stampedBytes(window, i);
     total += 1 + varintBytes(stamped_bytes) + stamped_bytes;
   }
   const frame = new Uint8Array(total);
+  const target = viewOf(frame);
+  const current = new CurrentValue(values);
   let at = 0;
-  for (const item of items) {
+  for (let i = 0; i < window.length; i += 1) {
+    if (window.wanted[i] !== 1) continue;
+    const value = current.of(window, i);
+    const start = window.offsets[i] ?? 0;
     frame[at] = item_tag;
-    at = writeVarint(frame, at + 1, stampedBytes(item));
-    const { cursor_start, cursor_end } = item.fields;
-    at = copyBytes(frame, at, item.bytes, 0, cursor_start);
+    at = writeVarint(frame, at + 1, stampedBytes(window, i));
+    at = copyBytes(target, at, value, start, start + (window.cursor_starts[i] ?? 0));
     frame[at] = cursor_tag[0];
     frame[at + 1] = cursor_tag[1];
-    at = writeVarint(frame, at + cursor_tag_bytes, item.cursor);
-    at = copyBytes(frame, at, item.bytes, cursor_end, item.bytes.length);
+    at = writeVarint(frame, at + cursor_tag_bytes, window.cursors[i] ?? 0);
+    at = copyBytes(target, at, value, start + (window.cursor_ends[i] ?? 0), start + (window.lengths[i] ?? 0));
   }
   return frame;
 }
 
 /** Bytes of an item once its cursor_id is replaced (or appended, where the sender gave none). */
-function stampedBytes({ bytes, cursor, fields }: FoundItem): number {
-  return bytes.length - (fields.cursor_end - fields.cursor_start) + cursor_tag_bytes + varintBytes(cursor);
+function stampedBytes({ lengths, cursors, cursor_starts, cursor_ends }: ReadWindow, i: number): number {
+  const own_cursor_bytes = (cursor_ends[i] ?? 0) - (cursor_starts[i] ?? 0);
+  return (lengths[i] ?? 0) - own_cursor_bytes + cursor_tag_bytes + varintBytes(cursors[i] ?? 0);
 }
 
 function varintBytes(value: number): number {

@@ -35,7 +35,7 @@ export class SharedRoom implements ReplyRoom {
 
   async #read(read: (bytes_max: number) => Promise<ReadResult>): Promise<ReadResult> {
     const result = await read(Math.max(0, this.#left_bytes));
-    for (const { bytes } of result.items) this.#left_bytes -= bytes.length;
+    this.#left_bytes -= result.item_bytes;
     return result;
   }
 }

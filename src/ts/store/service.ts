@@ -156,7 +156,6 @@ export class StoreService {
     if (this.#replication === null) return this.#refuse('Get', refusal(RetCode.NO_MASTER), about);
     if (request.stale) return this.#getStale(request, this.#replication);
     const { log, machine, waiting_gets, onAcknowledged, reconciler } = this.#replication;
-    let reply: Uint8Array[] | null = null;
     let report = handledCounts(request.handled_report);
     const got = await getItems(request, {
       view: this.view,
@@ -170,23 +169,20 @@ export class StoreService {
       onAcknowledged,
       onJumped: (queue, consumer_group, from, to) => this.#jumped(queue, consumer_group, from, to),
       onHandedOut: (queue, consumer_group, start, read) => {
-        reply = getReply(read.items, read.end);
-        reconciler.handedOut(queue, consumer_group, start, read, reply, report);
+        reconciler.handedOut(queue, consumer_group, start, read, report);
         report = null;
       },
       markOf: (queue, consumer_group) => reconciler.markOf(queue, consumer_group),
       onUnreadable: (queue, error) => this.#unreadable(queue, error),
     });
     if ('redirect' in got) return { ...this.#refuse('Get', got, about), waited_ms: got.waited_ms ?? 0 };
-    let bytes = 0;
-    for (const item of got.items) bytes += item.bytes.length;
-    const { items, cursors, skipped_items, waited_ms } = got;
-    this.#options.metrics.got(items.length, bytes, skipped_items);
+    const { items, item_bytes: bytes, frames, cursors, skipped_items, waited_ms } = got;
+    this.#options.metrics.got(items, bytes, skipped_items);
     if (store_events.get.active) {
       store_events.get.publish({
         queue_id: request.queue_id,
         consumer_group_id: request.consumer_group_id,
-        items: items.length,
+        items,
         bytes,
         skipped_items,
         acknowledged: cursors.prev,
@@ -194,7 +190,7 @@ export class StoreService {
         waited_ms,
       });
     }
-    return { result: RetCode.OK, body: reply ?? getReply(items, cursors), waited_ms };
+    return { result: RetCode.OK, body: getReply(frames, cursors), waited_ms };
   }
 
   async #getStale(request: GetRequest, { log, machine }: Replication): Promise<RpcAnswer> {
@@ -206,7 +202,7 @@ export class StoreService {
       onUnreadable: (queue, error) => this.#unreadable(queue, error),
     });
     if ('redirect' in found) return this.#refuse('Get', found, () => placeOf(request));
-    return { result: RetCode.OK, body: getReply(found.items, found.end) };
+    return { result: RetCode.OK, body: getReply(found.frames, found.end) };
   }
 
   async #peek(body: Uint8Array): Promise<RpcAnswer> {
@@ -216,7 +212,7 @@ export class StoreService {
     const { log, machine } = this.#replication;
     const found = await peekItems(request, this.view, log, machine);
     if ('redirect' in found) return this.#refuse('Peek', found, about);
-    return { result: RetCode.OK, body: getReply(found.items, found.end) };
+    return { result: RetCode.OK, body: getReply(found.frames, found.end) };
   }
 
   async #replay(body: Uint8Array): Promise<RpcAnswer> {

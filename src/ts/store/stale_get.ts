@@ -8,7 +8,7 @@ import type { GetRequest } from '../protocol/messages.js';
 import { RetCode } from '../protocol/ret_code.js';
 import { checkDestination, type Refusal, refusal } from './admission.js';
 import { consumer_group_max, cursor_none, startFromWire } from './cursors.js';
-import { type ReadResult, readQueue } from './read_queue.js';
+import { nothingRead, type ReadResult, readQueue } from './read_queue.js';
 import { firstReadable } from './retained_range.js';
 import type { QueueState, StoreStateMachine } from './state_machine.js';
 import type { StoreView } from './store_view.js';
@@ -37,17 +37,8 @@ export async function getStale(
   }
   const asked = startFromWire(request.next_cursor_id);
   const queue = machine.queue(queue_id);
-  if (queue === undefined) {
-    return {
-      items: [],
-      passed: [],
-      end: { prev: cursor_none, next: asked },
-      skipped_items: 0,
-      ended_by: 'end_of_queue',
-    };
-  }
+  if (queue === undefined) return nothingRead({ prev: cursor_none, next: asked });
   const { prev } = queue.cursors.of(consumer_group_id);
-  const mask_bit = 1n << BigInt(consumer_group_id - 1);
   const deadline_ms = now_ms() + view.get_loop_max_time_ms;
   try {
     return await readQueue(queue.index, {
@@ -56,9 +47,10 @@ export async function getStale(
       items_max: limit,
       bytes_max: view.items_byte_size_limit,
       youngest: request.atime === 0n ? null : { seconds: Number(request.atime), milliseconds: request.atime_ms },
-      wants: (item) => (item.consumer_group_ids & mask_bit) !== 0n && !view.skips(item, queue_id, consumer_group_id),
+      wants: (item) => item.isFor(consumer_group_id) && !view.skips(item, queue_id, consumer_group_id),
       value: (instance) => log.value(queue.group, instance),
       expired: () => now_ms() > deadline_ms,
+      is_followed: false,
     });
   } catch (error) {
     if (!(error instanceof PhxError)) throw error;

@@ -6,7 +6,7 @@
  */
 import { assert, PhxError } from '../errors.js';
 import type { Command, StateMachine } from '../paxos/replicated_log.js';
-import { type ItemRange, scanAddRequest } from '../protocol/add_request.js';
+import { type ItemRanges, scanAddRequest } from '../protocol/add_request.js';
 import { scanAddSequences } from '../protocol/add_sequences.js';
 import { type AddCommand, CommandKind, type CursorsCommand, decodeCommand } from './command.js';
 import { cursor_none, QueueCursors } from './cursors.js';
@@ -320,11 +320,15 @@ export class StoreStateMachine implements StateMachine {
     const before = this.lastCursor(group);
     const bytes_before = queue.added_bytes;
     const view = viewOf(command.body);
-    const append = (item: ItemRange): number => this.#append(queue, instance, offset + command.body_offset, view, item);
+    const { items: ranges } = request;
+    const body_offset = offset + command.body_offset;
+    const append = (position: number): void => {
+      this.#append(queue, instance, body_offset, view, ranges.startOf(position), ranges.endOf(position));
+    };
     let cursors: readonly number[] | null = null;
-    if (command.sequenced) cursors = this.#addSequenced(queue, instance, offset, command, request.items, append);
-    else if (command.released !== null) this.#release(queue, instance, offset, command, request.items, append);
-    else for (const item of request.items) append(item);
+    if (command.sequenced) cursors = this.#addSequenced(queue, instance, offset, command, ranges, append);
+    else if (command.released !== null) this.#release(queue, instance, offset, command, ranges, append);
+    else for (let position = 0; position < ranges.length; position += 1) append(position);
     const items = this.lastCursor(group) - before;
     if (items > 0) this.audits.changed(queue);
     this.timeline(group).note(instance, command.timestamp_ms, command.body.length);
@@ -339,21 +343,21 @@ export class StoreStateMachine implements StateMachine {
     instance: number,
     offset: number,
     command: AddCommand,
-    items: readonly ItemRange[],
-    append: (item: ItemRange) => number,
+    items: ItemRanges,
+    append: (position: number) => void,
   ): readonly number[] | null {
     const { body, body_offset, timestamp_ms } = command;
     const sequences = scanAddSequences(body);
     assert(sequences !== null, 'a sequenced ADD has sequences');
     const taken = this.sequences(queue.group).take(queue.queue_id, sequences, timestamp_ms, (position, count) => {
-      for (const item of items.slice(position, position + count)) append(item);
+      for (let i = 0; i < count; i += 1) append(position + i);
       return this.lastCursor(queue.group) + 1 - count;
     });
     if (taken.every(({ is_new }) => is_new)) return null;
     const cursors: number[] = [];
     for (const { items: count, cursor, is_new } of taken) {
       for (let i = 0; i < count; i += 1) {
-        const start = items[cursors.length]?.start ?? 0;
+        const start = items.startOf(cursors.length);
         if (!is_new) this.#leftOut(queue.group).add(instance, offset + body_offset + start);
         cursors.push(cursor + i);
       }
@@ -367,18 +371,18 @@ export class StoreStateMachine implements StateMachine {
     instance: number,
     offset: number,
     { released, body_offset }: AddCommand,
-    items: readonly ItemRange[],
-    append: (item: ItemRange) => number,
+    items: ItemRanges,
+    append: (position: number) => void,
   ): void {
     assert(released?.length === items.length, 'each item that was kept aside has a number');
-    for (const [position, item] of items.entries()) {
-      if (this.delayed.of(group).take(released[position] ?? 0)) append(item);
-      else this.#leftOut(group).add(instance, offset + body_offset + item.start);
+    for (let position = 0; position < items.length; position += 1) {
+      if (this.delayed.of(group).take(released[position] ?? 0)) append(position);
+      else this.#leftOut(group).add(instance, offset + body_offset + items.startOf(position));
     }
   }
 
   /** Adds one item; `view` is of the body of its request, which lies at `body_offset` in the value. */
-  #append(queue: QueueState, instance: number, body_offset: number, view: DataView, { start, end }: ItemRange): number {
+  #append(queue: QueueState, instance: number, body_offset: number, view: DataView, start: number, end: number): void {
     const { appended } = queue.ledger;
     const cursor = this.lastCursor(queue.group) + 1;
     const checksum = itemChecksum(view, start, end);
@@ -387,7 +391,6 @@ export class StoreStateMachine implements StateMachine {
     queue.added_items += 1;
     queue.added_bytes += end - start;
     this.#last_cursors[queue.group] = cursor;
-    return cursor;
   }
 
   #leftOut(group: number): LeftOut {
@@ -454,11 +457,9 @@ function addsIn({ bytes, offset }: Command): AddedItem[] {
   const body_offset = offset + command.body_offset;
   const { timestamp_ms } = command;
   const view = viewOf(command.body);
-  return items.map(({ start, end }) => ({
-    queue_id,
-    offset: body_offset + start,
-    item_bytes: end - start,
-    checksum: itemChecksum(view, start, end),
-    timestamp_ms,
-  }));
+  return Array.from({ length: items.length }, (_, position) => {
+    const [start, end] = [items.startOf(position), items.endOf(position)];
+    const checksum = itemChecksum(view, start, end);
+    return { queue_id, offset: body_offset + start, item_bytes: end - start, checksum, timestamp_ms };
+  });
 }

@@ -3,6 +3,7 @@ import test from 'ava';
 import fc from 'fast-check';
 import { Chain, type ChainPoint } from '../../../src/ts/store/reconciliation/chain.js';
 import { GroupLedger, type InSide, type Walk } from '../../../src/ts/store/reconciliation/group_ledger.js';
+import { WalkedItems } from '../../../src/ts/store/reconciliation/walked_items.js';
 
 /** A queue whose items are every third cursor. */
 class Queue implements InSide {
@@ -20,11 +21,19 @@ class Queue implements InSide {
     return chain.point();
   }
 
-  walk(start: number, items: number): Walk {
+  walk(start: number, items: number, fault: (items: Item[]) => Item[] = (same) => same): Walk {
     const cursors = this.cursors.filter((cursor) => cursor > Math.max(start, this.known_from)).slice(0, items);
-    const delivered = cursors.map((cursor) => cursor % 2 === 0);
-    return { start, end: cursors.at(-1) ?? start, cursors, checksums: cursors.map(checksumOf), delivered };
+    const walked = new WalkedItems();
+    for (const { cursor, checksum } of fault(cursors.map((each) => ({ cursor: each, checksum: checksumOf(each) })))) {
+      walked.push(cursor, checksum, cursor % 2 === 0);
+    }
+    return { start, end: cursors.at(-1) ?? start, items: walked };
   }
+}
+
+interface Item {
+  readonly cursor: number;
+  readonly checksum: number;
 }
 
 function checksumOf(cursor: number): number {
@@ -123,12 +132,14 @@ test('nothing that clients, masters and retention may do is a difference', (t) =
 });
 
 test('a lost, doubled, changed or misplaced item of a reply is a difference, and told with its place', (t) => {
-  const faults: ((walk: Walk) => Walk)[] = [
-    (walk) => without(walk, 2),
-    (walk) => ({ ...walk, checksums: walk.checksums.with(2, 7) }),
-    (walk) => ({ ...walk, cursors: walk.cursors.with(2, 10) }),
-    (walk) => ({ ...walk, checksums: walk.checksums.with(2, checksumOf(12)).with(3, checksumOf(9)) }),
-    (walk) => ({ ...walk, cursors: walk.cursors.toSpliced(2, 0, 9), checksums: walk.checksums.toSpliced(2, 0, 1) }),
+  // Six items with the cursors from 6 to 21.
+  const faults: ((items: Item[]) => Item[])[] = [
+    (items) => items.toSpliced(2, 1),
+    (items) => items.with(2, { cursor: 12, checksum: 7 }),
+    (items) => items.with(2, { cursor: 10, checksum: checksumOf(12) }),
+    (items) =>
+      items.with(2, { cursor: 12, checksum: checksumOf(15) }).with(3, { cursor: 15, checksum: checksumOf(12) }),
+    (items) => items.toSpliced(2, 0, { cursor: 9, checksum: 1 }),
   ];
   for (const fault of faults) {
     const queue = new Queue();
@@ -137,8 +148,8 @@ test('a lost, doubled, changed or misplaced item of a reply is a difference, and
     ledger.commit(queue.walk(0, 1), 0, queue, null);
     ledger.commit(queue.walk(3, 0), 3, queue, null);
     t.is(ledger.check(queue), null);
-    const walk = queue.walk(3, 6);
-    ledger.commit(fault(walk), 3, queue, null);
+    const walk = queue.walk(3, 6, fault);
+    ledger.commit(walk, 3, queue, null);
     t.is(ledger.check(queue), null, 'not yet acknowledged');
     ledger.commit(queue.walk(walk.end, 0), walk.end, queue, null);
     const difference = ledger.check(queue);
@@ -173,8 +184,3 @@ test('consumers that account for every item are believed, others are not', (t) =
     found: { items: 2 },
   });
 });
-
-function without({ cursors, checksums, delivered, ...ends }: Walk, at: number): Walk {
-  const rest = <T>(list: readonly T[]): T[] => list.filter((_, i) => i !== at);
-  return { ...ends, cursors: rest(cursors), checksums: rest(checksums), delivered: rest(delivered) };
-}

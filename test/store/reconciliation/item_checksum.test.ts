@@ -1,10 +1,12 @@
 import test from 'ava';
 import fc from 'fast-check';
-import { scanItem } from '../../../src/ts/protocol/add_request.js';
 import { encode } from '../../../src/ts/protocol/messages.js';
+import { Chain } from '../../../src/ts/store/reconciliation/chain.js';
+import { walkFrame } from '../../../src/ts/store/reconciliation/frame_walk.js';
 import { itemChecksum, viewOf } from '../../../src/ts/store/reconciliation/item_checksum.js';
-import { walkOf } from '../../../src/ts/store/reconciliation/reply_walk.js';
-import { getReply } from '../../../src/ts/store/reply.js';
+import { WalkedItems } from '../../../src/ts/store/reconciliation/walked_items.js';
+import { frameItems } from '../../../src/ts/store/reply.js';
+import { windowOf } from '../item_window.js';
 import { testItem } from '../requests.js';
 
 const checksumOf = (bytes: Uint8Array): number => itemChecksum(viewOf(bytes), 0, bytes.length);
@@ -32,30 +34,39 @@ test('it depends on the bytes alone, not on where they lie', (t) => {
   t.is(checksumOf(Buffer.from('phxqueue')), 954_522_917, 'all releases agree');
 });
 
+test('a reply with items of any size is read back', (t) => {
+  const sizes = [70_000, 10, 200_000, 65_536];
+  const stored = sizes.map((size, i) => ({ cursor: i + 1, bytes: encode('QItem', testItem('x'.repeat(size))) }));
+  const { window, values } = windowOf(stored);
+  const [walked, chain, expected] = [new WalkedItems(), new Chain(), new Chain()];
+  walkFrame(window, values, frameItems(window, values), walked);
+  t.is(walked.takeInto(chain, Number.POSITIVE_INFINITY), sizes.length);
+  for (const { cursor, bytes } of stored) expected.add(cursor, checksumOf(bytes));
+  t.deepEqual(chain.point(), expected.point());
+});
+
 test('a reply is read back as the items that were added, and any flipped bit of it shows', (t) => {
-  const items = [{ cursor_id: 5n }, {}].map((changes, i) => {
-    const { cursor_id, ...item } = testItem('some text');
-    const bytes = encode('QItem', i === 0 ? { ...item, ...changes } : item);
-    return { cursor: 300 + 2 * i, bytes, fields: scanItem(bytes) };
-  });
-  const passed = [301, 305].map((cursor) => ({ cursor, checksum: cursor }));
-  const read = { items, passed, end: { prev: 7, next: 305 }, skipped_items: 2, ended_by: 'end_of_queue' as const };
-  const body = getReply(items, read.end);
-  const walk = walkOf(7, read, body);
-  const [first, second] = items.map(({ bytes }) => checksumOf(bytes));
-  t.deepEqual(walk, {
-    start: 7,
-    end: 305,
-    cursors: [300, 301, 302, 305],
-    checksums: [first, 301, second, 305],
-    delivered: [true, false, true, false],
-  });
-  const [frame] = body;
-  if (frame === undefined) throw new Error('there are items');
+  const { cursor_id: _, ...without_cursor } = testItem('some text');
+  const stored = [
+    { cursor: 300, bytes: encode('QItem', { ...without_cursor, cursor_id: 5n }), is_wanted: true },
+    { cursor: 301, bytes: encode('QItem', testItem('held back')), is_wanted: false },
+    { cursor: 302, bytes: encode('QItem', without_cursor), is_wanted: true },
+    { cursor: 305, bytes: encode('QItem', testItem('held back, too')), is_wanted: false },
+  ];
+  const { window, values } = windowOf(stored);
+  const frame = frameItems(window, values);
+  const read = (): unknown => {
+    const [walked, chain] = [new WalkedItems(), new Chain()];
+    walkFrame(window, values, frame, walked);
+    return { delivered: walked.takeInto(chain, Number.POSITIVE_INFINITY), ...chain.point() };
+  };
+  const expected = new Chain();
+  for (const { cursor, bytes } of stored) expected.add(cursor, checksumOf(bytes));
+  t.deepEqual(read(), { delivered: 2, ...expected.point() });
   for (let at = 0; at < frame.length; at += 1) {
     for (let bit = 0; bit < 8; bit += 1) {
       frame[at] = (frame[at] ?? 0) ^ (1 << bit);
-      t.notDeepEqual(walkOf(7, read, body), walk, `bit ${bit} of byte ${at}`);
+      t.notDeepEqual(read(), { delivered: 2, ...expected.point() }, `bit ${bit} of byte ${at}`);
       frame[at] = (frame[at] ?? 0) ^ (1 << bit);
     }
   }

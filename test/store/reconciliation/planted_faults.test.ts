@@ -8,6 +8,7 @@ import { PaxosNode } from '../../../src/ts/paxos/node.js';
 import { decode, encode } from '../../../src/ts/protocol/messages.js';
 import { RpcClient } from '../../../src/ts/rpc/client.js';
 import { QueueIndex } from '../../../src/ts/store/queue_index.js';
+import type { ReadWindow } from '../../../src/ts/store/read_window.js';
 import type { ReconciliationReport } from '../../../src/ts/store/reconciliation/report.js';
 import { StoreStateMachine } from '../../../src/ts/store/state_machine.js';
 import { Caller } from '../caller.js';
@@ -180,9 +181,15 @@ test.serial('an entry that one replica lost from its index is reported', async (
 test.serial('an item that a Get skips is reported once it is acknowledged', async (t) => {
   const setup = await setUp(t);
   await setup.caller.add(QUEUE, ITEMS);
-  plant(t, QueueIndex.prototype, 'after', (_self, original, args: unknown[]) => {
-    const entries: unknown = original(...args);
-    return Array.isArray(entries) ? entries.filter(({ cursor }) => cursor !== 3) : entries;
+  plant(t, QueueIndex.prototype, 'readInto', (_self, original, args: [ReadWindow, ...unknown[]]) => {
+    original(...args);
+    const [window] = args;
+    const at = window.cursors.subarray(0, window.length).indexOf(3);
+    if (at === -1) return;
+    for (const column of [window.cursors, window.instances, window.offsets, window.lengths]) {
+      column.copyWithin(at, at + 1);
+    }
+    window.cutAt(window.length - 1);
   });
   const began_ms = performance.now();
   t.is(await consume(setup.caller), ITEMS.length - 1);

@@ -57,7 +57,9 @@ function explainCommand(bytes: Uint8Array): unknown {
   }
   const { timestamp_ms, body, released } = command;
   const { topic_id, store_id, queue_id, items } = scanAddRequest(body);
-  const explained = items.map(({ start, end }) => known(() => explainItem(body.subarray(start, end))));
+  const explained = Array.from({ length: items.length }, (_, i) => {
+    return known(() => explainItem(body.subarray(items.startOf(i), items.endOf(i))));
+  });
   const delayed = released === null ? {} : { released };
   return { type: 'add', timestamp_ms, topic_id, store_id, queue_id, items: explained, ...delayed };
 }

@@ -7,8 +7,9 @@
  */
 import { cursor_none } from '../cursors.js';
 import { Chain, type ChainPoint, chain_start, sameChain } from './chain.js';
+import { WalkedItems } from './walked_items.js';
 
-/** Items that were handed out and not acknowledged are followed up to so many; then a new epoch begins (3 MiB). */
+/** Items that were handed out and not acknowledged are followed up to so many; then a new epoch begins (1.7 MB). */
 export const pending_items_max = 131_072;
 
 /** What happened to the items of a queue, for one consumer group, since the queue began. */
@@ -52,10 +53,7 @@ export interface Walk {
   readonly start: number;
   /** up to this one. */
   readonly end: number;
-  readonly cursors: readonly number[];
-  readonly checksums: readonly number[];
-  /** Whether each was in the reply, or held back by a rule. */
-  readonly delivered: readonly boolean[];
+  readonly items: WalkedItems;
 }
 
 /** The in side of the queue. */
@@ -96,9 +94,7 @@ export class GroupLedger {
   #replicated: Mark = no_mark;
   #acknowledged: Mark = no_mark;
   /** The items of replies behind the acknowledged cursor, up to `#handed_through`. */
-  #cursors: number[] = [];
-  #checksums: number[] = [];
-  #delivered: boolean[] = [];
+  readonly #pending = new WalkedItems();
   #handed_through = cursor_none;
   /** Up to here in and out were equal when they were compared. */
   #agreed_through = cursor_none;
@@ -116,7 +112,7 @@ export class GroupLedger {
 
   /** Items that were handed out and not acknowledged. */
   get pending_items(): number {
-    return this.#cursors.length;
+    return this.#pending.length;
   }
 
   /** A Get acknowledged all up to `prev`, and its reply leaves with the items of `walk`. */
@@ -180,48 +176,27 @@ export class GroupLedger {
     this.#adopt(this.#replicated);
   }
 
-  #handOut({ start: walk_start, end, cursors, checksums, delivered }: Walk, in_side: InSide): void {
+  #handOut({ start: walk_start, end, items }: Walk, in_side: InSide): void {
     const start = Math.max(walk_start, in_side.known_from);
     if (this.#acknowledged.epoch === 0 || start > this.#handed_through) this.#rebase(start, in_side);
     // What is handed out once more takes the place of what was handed out before.
     const kept_through = Math.max(start, this.#acknowledged.cursor);
-    this.#truncate(kept_through);
-    for (let i = 0; i < cursors.length; i += 1) {
-      const cursor = cursors[i] ?? cursor_none;
-      if (cursor <= kept_through) continue;
-      this.#cursors.push(cursor);
-      this.#checksums.push(checksums[i] ?? 0);
-      this.#delivered.push(delivered[i] ?? false);
-    }
+    this.#pending.dropBehind(kept_through);
+    this.#pending.pushBehind(kept_through, items);
     this.#handed_through = Math.max(end, kept_through);
     // Somebody fetches and never acknowledges: what is too much to remember is not followed.
-    if (this.#cursors.length > pending_items_max) this.#rebase(this.#handed_through, in_side);
-  }
-
-  #truncate(cursor: number): void {
-    let left = this.#cursors.length;
-    while (left > 0 && (this.#cursors[left - 1] ?? cursor_none) > cursor) left -= 1;
-    this.#cursors.length = left;
-    this.#checksums.length = left;
-    this.#delivered.length = left;
+    if (this.#pending.length > pending_items_max) this.#rebase(this.#handed_through, in_side);
   }
 
   #fold(prev: number): void {
+    const { epoch, tallies, items } = this.#acknowledged;
     const chain = new Chain(this.#acknowledged);
-    let [done, delivered] = [0, 0];
-    while (done < this.#cursors.length && (this.#cursors[done] ?? cursor_none) <= prev) {
-      chain.add(this.#cursors[done] ?? cursor_none, this.#checksums[done] ?? 0);
-      if (this.#delivered[done] === true) delivered += 1;
-      done += 1;
-    }
-    this.#cursors.splice(0, done);
-    this.#checksums.splice(0, done);
-    this.#delivered.splice(0, done);
-    const { epoch, tallies } = this.#acknowledged;
+    const delivered = this.#pending.takeInto(chain, prev);
+    const passed_over = chain.items - items - delivered;
     const counted = {
       ...tallies,
       delivered: tallies.delivered + delivered,
-      passed_over: tallies.passed_over + done - delivered,
+      passed_over: tallies.passed_over + passed_over,
     };
     this.#acknowledged = { epoch, cursor: prev, ...chain.point(), tallies: counted };
   }
@@ -259,7 +234,7 @@ export class GroupLedger {
   #adopt(mark: Mark): void {
     this.#acknowledged = mark;
     this.#handed_through = mark.cursor;
-    this.#truncate(cursor_none);
+    this.#pending.dropBehind(cursor_none);
   }
 }
 

@@ -11,7 +11,7 @@ const prime_b = 0x85eb_ca6b;
 const prime_c = 0xc2b2_ae35;
 const prime_d = 0x27d4_eb2f;
 
-/** A view for `itemChecksum`: made once for all items that lie in `bytes`. */
+/** The same bytes as a view, which reads four of them at once: made once for all items that lie in them. */
 export function viewOf(bytes: Uint8Array): DataView {
   return new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength);
 }

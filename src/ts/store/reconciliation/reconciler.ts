@@ -12,7 +12,6 @@ import type { QueueState, StoreStateMachine } from '../state_machine.js';
 import { audit_entries_max, encodeAudit } from './audit_command.js';
 import { Findings } from './findings.js';
 import type { GroupLedger, HandledCounts, Mark } from './group_ledger.js';
-import { walkOf } from './reply_walk.js';
 
 /** Between two rounds; a difference between replicas shows after two of them. */
 export const reconciliation_interval_ms = 1_000;
@@ -74,17 +73,16 @@ export class Reconciler {
     for (const timer of this.#timers.splice(0)) clearInterval(timer);
   }
 
-  /** A Get was answered with `body`; in the same step as its cursors move. */
+  /** A Get is answered with what it read; in the same step as its cursors move. */
   handedOut(
     queue: QueueState,
     consumer_group: number,
     start: CursorPair,
     read: ReadResult,
-    body: readonly Uint8Array[],
     report: HandledCounts | null,
   ): void {
     const ledger = queue.ledger.group(consumer_group);
-    const walk = walkOf(Math.max(start.next, start.prev), read, body);
+    const walk = { start: Math.max(start.next, start.prev), end: read.end.next, items: read.walked };
     const difference = ledger.commit(walk, read.end.prev, queue.ledger, report);
     if (difference === null) return;
     this.findings.add({ ...difference, queue_id: queue.queue_id, consumer_group });

@@ -187,8 +187,8 @@ export class Replayer {
     let low = gone;
     let high = lastCursor;
     while (low < high) {
-      const [entry] = index.after(low + Math.floor((high - low - 1) / 2), 1, 1);
-      if (entry === undefined) break;
+      const entry = index.after(low + Math.floor((high - low - 1) / 2));
+      if (entry === null) break;
       const value = await this.#options.log.value(queue.group, entry.instance);
       if (addedAt(value, entry.offset) < since_ms) low = entry.cursor;
       else high = low + Math.floor((high - low - 1) / 2);

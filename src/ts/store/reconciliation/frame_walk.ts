@@ -1,0 +1,84 @@
+/**
+ * What a reply to a Get says, read from the very bytes that leave: each item with the store's cursor taken out of it again, so
+ * that its checksum is that of the bytes that were added. Whatever went wrong on the way from the log to the reply shows here.
+ */
+import { PhxError } from '../../errors.js';
+import { ItemTag } from '../../protocol/item_tags.js';
+import { WireReader } from '../../protocol/wire_reader.js';
+import { copyBytes } from '../copy_bytes.js';
+import { CurrentValue, type ReadWindow, type Values } from '../read_window.js';
+import { itemChecksum, viewOf } from './item_checksum.js';
+import type { WalkedItems } from './walked_items.js';
+
+const item_tag = 0x0a;
+/** Longer items get memory of their own. */
+const scratch_bytes = 64 * 1024;
+const shared_scratch = viewOf(new Uint8Array(scratch_bytes));
+
+/** Adds the items of `window` to `walked`: the wanted ones as `frame` has them, which is made of them, and the others as stored. */
+export function walkFrame(window: ReadWindow, values: Values, frame: Uint8Array, walked: WalkedItems): void {
+  const reader = new FrameReader(frame);
+  walked.reserve(window.length);
+  const current = new CurrentValue(values);
+  for (let i = 0; i < window.length; i += 1) {
+    const value = current.of(window, i);
+    if (window.wanted[i] === 1) {
+      if (reader.next(window, i, value)) walked.push(reader.cursor, reader.checksum, true);
+      continue;
+    }
+    const start = window.offsets[i] ?? 0;
+    walked.push(window.cursors[i] ?? 0, itemChecksum(value, start, start + (window.lengths[i] ?? 0)), false);
+  }
+}
+
+/** Reads one item of a frame after the other. One that is not framed as it should be ends them. */
+class FrameReader {
+  cursor = 0;
+  checksum = 0;
+  readonly #reader: WireReader;
+  readonly #frame: DataView;
+  #scratch = shared_scratch;
+  #ended = false;
+
+  constructor(frame: Uint8Array) {
+    this.#reader = new WireReader(frame);
+    this.#frame = viewOf(frame);
+  }
+
+  /** Whether there is one that may be item `i` of the window, which is stored in `value`. */
+  next(window: ReadWindow, i: number, value: DataView): boolean {
+    try {
+      this.#ended ||= !this.#read(window, i, value);
+    } catch (error) {
+      if (!(error instanceof PhxError)) throw error;
+      this.#ended = true;
+    }
+    return !this.#ended;
+  }
+
+  #read({ offsets, lengths, cursor_starts, cursor_ends }: ReadWindow, i: number, value: DataView): boolean {
+    const reader = this.#reader;
+    if (reader.pos >= reader.end || reader.bytes[reader.pos] !== item_tag) return false;
+    reader.pos += 1;
+    const end = reader.contentEnd();
+    const start = reader.pos;
+    const length = lengths[i] ?? 0;
+    const cursor_start = cursor_starts[i] ?? 0;
+    const cursor_end = cursor_ends[i] ?? 0;
+    reader.pos = start + cursor_start;
+    if (reader.tag() !== ItemTag.cursor_id) return false;
+    this.cursor = reader.uint64Number();
+    const is_whole = reader.pos <= end && cursor_end + end - reader.pos === length;
+    this.checksum = 0;
+    if (is_whole) {
+      if (this.#scratch.byteLength < length) this.#scratch = viewOf(new Uint8Array(2 * length));
+      const stored = offsets[i] ?? 0;
+      copyBytes(this.#scratch, 0, this.#frame, start, start + cursor_start);
+      copyBytes(this.#scratch, cursor_start, value, stored + cursor_start, stored + cursor_end);
+      copyBytes(this.#scratch, cursor_end, this.#frame, reader.pos, end);
+      this.checksum = itemChecksum(this.#scratch, 0, length);
+    }
+    reader.pos = end;
+    return true;
+  }
+}
