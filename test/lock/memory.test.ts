@@ -1,16 +1,12 @@
 /** A million keys have to fit into 1 GiB, with all else that a lock server needs, and a checkpoint beside them. */
-import { setFlagsFromString } from 'node:v8';
-import { runInNewContext } from 'node:vm';
 import test from 'ava';
 import { CommandKind, decodeCommand, encodeCommand } from '../../src/ts/lock/command.js';
 import { LockTable } from '../../src/ts/lock/lock_table.js';
+import { collect } from '../support/collector.js';
 
 const KEYS = 100_000;
 /** Of a key of 20 bytes with a value of 20 bytes and a lease. */
 const BYTES_MAX = 400;
-
-setFlagsFromString('--expose-gc');
-const collect: () => void = runInNewContext('gc');
 
 function held(): number {
   collect();

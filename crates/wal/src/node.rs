@@ -15,7 +15,7 @@ use std::sync::Arc;
 
 /// As in `native_binding.ts`.
 #[napi]
-pub const BINDING_VERSION: u32 = 6;
+pub const BINDING_VERSION: u32 = 7;
 
 #[napi(object)]
 pub struct NativeOptions {

@@ -1,5 +1,9 @@
 //! How the process of the addon gives memory back.
 
+use napi::Task;
+use napi::bindgen_prelude::*;
+use napi_derive::napi;
+
 /// Blocks from this size on are given back when they are freed: above the values of a store, which come and go too often for that.
 #[cfg(all(target_os = "linux", target_env = "gnu"))]
 const LARGE_BYTES: i32 = 640 * 1024;
@@ -17,6 +21,41 @@ pub(crate) fn give_large_blocks_back() {
     unsafe { mallopt(M_MMAP_THRESHOLD, LARGE_BYTES) };
 }
 
+/// Gives back what lies empty between smaller blocks.
+#[cfg(all(target_os = "linux", target_env = "gnu"))]
+fn give_gaps_back() {
+    unsafe extern "C" {
+        fn malloc_trim(kept_bytes: usize) -> i32;
+    }
+    // SAFETY: as above.
+    unsafe { malloc_trim(0) };
+}
+
 /// Other allocators do so by themselves.
 #[cfg(not(all(target_os = "linux", target_env = "gnu")))]
 pub(crate) fn give_large_blocks_back() {}
+
+#[cfg(not(all(target_os = "linux", target_env = "gnu")))]
+fn give_gaps_back() {}
+
+pub struct GiveBack;
+
+impl Task for GiveBack {
+    type Output = ();
+    type JsValue = ();
+
+    fn compute(&mut self) -> Result<()> {
+        give_gaps_back();
+        Ok(())
+    }
+
+    fn resolve(&mut self, _env: Env, (): ()) -> Result<()> {
+        Ok(())
+    }
+}
+
+/// Takes another thread a tenth of a millisecond for each MiB that there is to give back; who wants memory meanwhile waits for it.
+#[napi(ts_return_type = "Promise<void>")]
+pub fn give_memory_back() -> AsyncTask<GiveBack> {
+    AsyncTask::new(GiveBack)
+}

@@ -35,6 +35,11 @@ export async function openNative(options: LogOptions): Promise<LogEngine> {
 /** Entries of a range that are read without a thread; more of them, or what is not in memory, one thread reads. */
 const CACHED_ENTRIES_MAX = 1024;
 const PLACE_FIELDS = 3;
+/**
+ * How often the process gives memory back, in milliseconds. Records, and what they are made of, come and go in all sizes: between what
+ * stays there would be ever more that lies empty.
+ */
+const GIVE_BACK_MS = 10_000;
 
 class NativeEngine implements LogEngine {
   readonly engine = 'native';
@@ -53,6 +58,7 @@ class NativeEngine implements LogEngine {
   /** The addon keeps the process alive. */
   private held = false;
   private closing: Promise<void> | null = null;
+  private readonly giving_back: NodeJS.Timeout;
   private appended_records = 0;
   private appended_bytes = 0;
 
@@ -61,10 +67,15 @@ class NativeEngine implements LogEngine {
     const { folder, identity, sync = true, retired_max = RETIRED_MIN } = options;
     const sizes = { segmentBytes: segment_bytes, retiredMax: retired_max };
     const log = await binding.openLog({ folder, identity, sync, ...sizes }, pending.committed);
-    return new NativeEngine(log, pending, segment_bytes);
+    return new NativeEngine(log, pending, segment_bytes, binding.giveMemoryBack);
   }
 
-  private constructor(log: NativeLog, pending: PendingAppends, segment_bytes: number) {
+  private constructor(
+    log: NativeLog,
+    pending: PendingAppends,
+    segment_bytes: number,
+    giveMemoryBack: () => Promise<void>,
+  ) {
     this.log = log;
     this.pending = pending;
     this.room_bytes = segment_bytes - SEGMENT_HEADER_BYTES - RECORD_HEADER_BYTES;
@@ -76,6 +87,7 @@ class NativeEngine implements LogEngine {
     });
     const damage = { torn_bytes: tornBytes, corrupt, damaged_marks: damagedMarks };
     this.recovery = { segments, records, bytes, ...damage, elapsed_ms: elapsedMs };
+    this.giving_back = setInterval(giveMemoryBack, GIVE_BACK_MS).unref();
   }
 
   get low_on_space(): boolean {
@@ -168,6 +180,7 @@ class NativeEngine implements LogEngine {
   }
 
   private async shutDown(): Promise<void> {
+    clearInterval(this.giving_back);
     this.flush();
     // Here, not in the addon: whoever waited there would hold a thread that the reads may need.
     await Promise.allSettled(this.reads);

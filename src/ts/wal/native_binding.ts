@@ -107,10 +107,15 @@ export interface NativeBinding {
   scanAddRequestBody(body: Uint8Array, ownTopicId: number, result: Int32Array): number;
   /** The CRC-32 of zlib, continued from `before`, that of the bytes before these. */
   crc32(bytes: Uint8Array, before: number): number;
+  /**
+   * Gives the system the memory that lies empty between what is in use. Takes another thread a tenth of a millisecond for each MiB of it,
+   * and who wants memory meanwhile waits for that.
+   */
+  giveMemoryBack(): Promise<void>;
 }
 
 /** Rises with every change of these declarations, in crates/wal/src/node.rs too. */
-const BINDING_VERSION = 6;
+const BINDING_VERSION = 7;
 
 type Loaded = { readonly binding: NativeBinding } | { readonly reason: string };
 
@@ -141,7 +146,7 @@ function load(): Loaded {
 function isBinding(addon: unknown): addon is NativeBinding {
   if (typeof addon !== 'object' || addon === null) return false;
   if (!('BINDING_VERSION' in addon) || addon.BINDING_VERSION !== BINDING_VERSION) return false;
-  return ['openLog', 'scanAddRequestBody', 'crc32'].every((name) => name in addon);
+  return ['openLog', 'scanAddRequestBody', 'crc32', 'giveMemoryBack'].every((name) => name in addon);
 }
 
 function reasonOf(error: unknown): string {
