@@ -3,13 +3,15 @@
  * items are added and taken out by turns, without the rest of the client. `memory`: of 100-byte items, some of which are unread.
  * `written`: once the log uses its segments again.
  */
+import { setTimeout } from 'node:timers/promises';
+import type { LocalCluster } from '../src/ts/cli/local_cluster.js';
 import type { Engine, Options } from './common/options.js';
 import { Queues } from './common/queues.js';
 import { Reader } from './common/reader.js';
 import { runSubject } from './common/report.js';
 import { NO_LATENCIES, type Row } from './common/row.js';
 import { watchedStores, withCluster } from './common/servers.js';
-import { UsageWatch } from './common/usage.js';
+import { UsageWatch, usageOf } from './common/usage.js';
 import { progress, whole } from './storage/report.js';
 
 const CONSUMER_GROUP = 1;
@@ -18,6 +20,10 @@ const ITEMS_PER_GET = 1_000;
 const ADD_BYTES = 100 * 1024;
 const ITEMS_PER_ADD_MAX = 1_000;
 const TURNS = 20;
+/** Stores give memory back every ten seconds. */
+const SETTLED_AFTER_S = 12;
+const SETTLES_S_MAX = 60;
+const MIB = 1024 * 1024;
 /** Of the items whose index is measured: their bytes are in the log alone. */
 const MEMORY_PAYLOAD_BYTES = 100;
 /** Written before, and while bytes are counted: several times what the log keeps, with the topic's settings below. */
@@ -61,6 +67,8 @@ interface Amounts {
   readonly items: number;
   readonly unread: number;
   readonly topic: Readonly<Record<string, number>>;
+  /** Whether it also tells what memory the stores keep afterwards. */
+  readonly settles: boolean;
 }
 
 async function measureMemory(options: Options, engine: Engine): Promise<Row> {
@@ -72,6 +80,7 @@ async function measureMemory(options: Options, engine: Engine): Promise<Row> {
     items,
     unread,
     topic: {},
+    settles: true,
   });
 }
 
@@ -84,6 +93,7 @@ async function measureWritten(options: Options, engine: Engine, payload_bytes: n
     items,
     unread: 0,
     topic: SHORT_HISTORY,
+    settles: false,
   });
 }
 
@@ -91,7 +101,7 @@ async function measureAmounts(
   options: Options,
   engine: Engine,
   name: string,
-  { payload_bytes, warm_up_items, items, unread, topic }: Amounts,
+  { payload_bytes, warm_up_items, items, unread, topic, settles }: Amounts,
 ): Promise<Row> {
   const queues_count = options.number('queues');
   const shape = { engine, queues: queues_count, groups: options.number('groups'), topic };
@@ -116,11 +126,25 @@ async function measureAmounts(
       const added = queues.added - before;
       const cost = await watch.cost(added, payload_bytes);
       const about = { subject: 'footprint', engine, case: name, payload_bytes, concurrency: queues_count };
-      return { ...about, items_per_s: added / elapsed_s, ...NO_LATENCIES, ...cost, failed: 0 };
+      const row = { ...about, items_per_s: added / elapsed_s, ...NO_LATENCIES, ...cost, failed: 0 };
+      return settles ? { ...row, details: { settled_rss_mib: await settledRssMib(cluster) } } : row;
     } finally {
       await queues.close();
     }
   });
+}
+
+/** Resident memory of the store with the most, once it has become less for the last time. */
+async function settledRssMib(cluster: LocalCluster): Promise<number> {
+  let least_mib = Number.POSITIVE_INFINITY;
+  for (let [elapsed_s, since_s] = [0, 0]; elapsed_s < SETTLES_S_MAX && since_s < SETTLED_AFTER_S; elapsed_s += 1) {
+    const usages = await Promise.all(cluster.stores.map(({ pid }) => usageOf(pid)));
+    const most_mib = Math.max(...usages.map((usage) => usage?.rss_bytes ?? 0)) / MIB;
+    since_s = most_mib < least_mib - 1 ? 0 : since_s + 1;
+    least_mib = Math.min(least_mib, most_mib);
+    await setTimeout(1_000);
+  }
+  return least_mib;
 }
 
 function itemsPerAdd(payload_bytes: number): number {

@@ -20,8 +20,9 @@ interface Run {
 
 const RUNS: readonly Run[] = [
   { subject: 'bare', args: [] },
-  { subject: 'bare', args: ['--size', '1024', '--concurrency', '0', '--window', '10000'] },
   { subject: 'enqueue', args: [] },
+  { subject: 'bare', args: ['--concurrency', '0', '--window', '0', '--rate', '100000', '--grow', '--seconds', '8'] },
+  { subject: 'bare', args: ['--size', '1024', '--concurrency', '0', '--window', '10000', '--grow'] },
   { subject: 'enqueue', args: ['--size', '1024', '--concurrency', '0', '--window', '10000', '--load', '0'] },
   { subject: 'enqueue', args: ['--engine', 'native', '--keyed', '--concurrency', '0', '--load', '0'] },
   { subject: 'enqueue', args: ['--turns', '--concurrency', '0', '--window', '10000', '--load', '0'] },

@@ -95,10 +95,10 @@ async function soak(
   for (let until_ms = from_ms + minute_ms; until_ms <= from_ms + minutes_ms; until_ms += minute_ms) {
     const before = handled;
     const began_ms = performance.now();
-    const least = await leastTaken(cluster, until_ms);
+    const taken = await takenUntil(cluster, until_ms);
     const at_ms = performance.now();
     const items_per_s = ((handled - before) * 1_000) / (at_ms - began_ms);
-    const minute = { items_per_s, ...least, disk_mib: await diskTaken(cluster) };
+    const minute = { items_per_s, ...taken };
     minutes.push(minute);
     tell((at_ms - from_ms) / MINUTE_MS, minute);
   }
@@ -111,26 +111,27 @@ async function soak(
 }
 
 /**
- * The least that each store had until then, in MiB and open files: garbage comes and goes, and is a tenth of the memory; so do connections
- * of clients.
+ * What each store took until then: the least of memory and open files, where garbage, a tenth of the memory, and connections of clients
+ * come and go; the most of the disk, where the log gives whole segments back at once.
  */
-async function leastTaken(cluster: LocalCluster, until_ms: number): Promise<Pick<Minute, 'rss_mib' | 'fds'>> {
+async function takenUntil(cluster: LocalCluster, until_ms: number): Promise<Omit<Minute, 'items_per_s'>> {
   const pause_ms = (until_ms - performance.now()) / LOOKS_A_MINUTE;
-  const least = { rss_mib: cluster.stores.map(() => Infinity), fds: cluster.stores.map(() => Infinity) };
+  const all = (value: number): number[] => cluster.stores.map(() => value);
+  const taken = { rss_mib: all(Infinity), fds: all(Infinity), disk_mib: all(0) };
   do {
     await delay(pause_ms);
     for (const [store, { pid }] of cluster.stores.entries()) {
-      const [usage, files] = await Promise.all([usageOf(pid), readdir(`/proc/${pid}/fd`).catch(() => [])]);
-      least.rss_mib[store] = Math.min(least.rss_mib[store] ?? 0, (usage?.rss_bytes ?? 0) / MIB);
-      least.fds[store] = Math.min(least.fds[store] ?? 0, files.length);
+      const [usage, files, disk_bytes] = await Promise.all([
+        usageOf(pid),
+        readdir(`/proc/${pid}/fd`).catch(() => []),
+        folderBytes(cluster.storeFolder(store)),
+      ]);
+      taken.rss_mib[store] = Math.min(taken.rss_mib[store] ?? 0, (usage?.rss_bytes ?? 0) / MIB);
+      taken.fds[store] = Math.min(taken.fds[store] ?? 0, files.length);
+      taken.disk_mib[store] = Math.max(taken.disk_mib[store] ?? 0, disk_bytes / MIB);
     }
   } while (performance.now() < until_ms);
-  return least;
-}
-
-async function diskTaken(cluster: LocalCluster): Promise<number[]> {
-  const disks = await Promise.all(cluster.stores.map((_, store) => folderBytes(cluster.storeFolder(store))));
-  return disks.map((bytes) => bytes / MIB);
+  return taken;
 }
 
 /** Of all files below; some may vanish meanwhile. */

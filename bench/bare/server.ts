@@ -1,19 +1,20 @@
 /**
- * One of the three processes of `npm run bench -- bare`. Its arguments: a folder for its file, how long each request is, and the ports of
- * the two that follow it, if it leads. It tells its own port.
+ * One of the three processes of `npm run bench -- bare`. Its arguments: a folder for its file, how long each request is, whether the
+ * file grows, and the ports of the two that follow it, if it leads. It tells its own port.
  */
 import { connect, createServer, type Socket } from 'node:net';
 import { assert } from '../../src/ts/errors.js';
 import { GroupCommit } from './group_commit.js';
 import { REPLY } from './messages.js';
 
-const [folder = '', request_length = '', ...followers] = process.argv.slice(2);
+const [folder = '', request_length = '', grow = '', ...followers] = process.argv.slice(2);
 const request_bytes = Number(request_length);
+const grows = grow === 'true';
 
 /** Syncs what comes, and sends back how many requests of the connection are on the disk. */
 function follow(leader: Socket): void {
   let durable_bytes = 0;
-  const disk = new GroupCommit(folder, (bytes) => {
+  const disk = new GroupCommit(folder, grows, (bytes) => {
     durable_bytes += bytes;
     const told = Buffer.allocUnsafe(4);
     told.writeUInt32LE(Math.floor(durable_bytes / request_bytes));
@@ -35,7 +36,7 @@ class Leader {
   #answered = 0;
 
   constructor(ports: readonly number[]) {
-    this.#disk = new GroupCommit(folder, (bytes) => {
+    this.#disk = new GroupCommit(folder, grows, (bytes) => {
       this.#durable_bytes += bytes;
       this.#stored(0, Math.floor(this.#durable_bytes / request_bytes));
     });

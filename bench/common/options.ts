@@ -62,6 +62,11 @@ const known = {
     about: 'the stores write down the longest turns of their event loops, which takes up to a quarter of a core',
   },
   keyed: { kind: 'flag', value: '', about: 'the items of a producer have ordering keys, as many as are under way' },
+  grow: {
+    kind: 'flag',
+    value: '',
+    about: 'the files grow, as where nobody reads; else the same blocks are used again',
+  },
   consumer: { kind: 'flag', value: '', about: 'a consumer in this process serves all queues, which stay empty' },
   json: { kind: 'text', value: 'FILE', about: 'write all figures (docs/performance.md describes them)' },
   help: { kind: 'flag', value: '', about: 'print this' },

@@ -7,6 +7,8 @@ export interface Goal {
   readonly name: string;
   readonly subject: string;
   readonly case: string;
+  /** Of the bare processes, where that one has another name. */
+  readonly bare_case?: string;
   /** 100 unless it says otherwise. */
   readonly payload_bytes?: number;
   /** Of any if it does not say. */
@@ -111,6 +113,7 @@ export const GOALS: readonly Goal[] = [
     name: 'enqueue at half of the maximum',
     subject: 'enqueue',
     case: 'load 0.5',
+    bare_case: '100000/s',
     at_most: { p50_ms: 3, p99_ms: 10 },
   },
   {
@@ -141,6 +144,12 @@ export const GOALS: readonly Goal[] = [
   },
   {
     name: 'memory after 10 million items, 1 million unread',
+    subject: 'footprint',
+    case: 'memory',
+    at_most: { settled_rss_mib: 200 },
+  },
+  {
+    name: 'the same, while the last of them come',
     subject: 'footprint',
     case: 'memory',
     at_most: { store_rss_mib: 200 },

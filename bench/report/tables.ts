@@ -44,7 +44,7 @@ export function withTables(page: string, report: Report): string {
 
 /** What three processes reached that do nothing but to pass the same bytes on and to sync them. */
 function bareFor(goal: Goal, rows: readonly Row[]): Row | undefined {
-  return rows.find((row) => concerns({ ...goal, subject: 'bare' }, row));
+  return rows.find((row) => concerns({ ...goal, subject: 'bare', case: goal.bare_case ?? goal.case }, row));
 }
 
 function goalRows(

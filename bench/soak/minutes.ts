@@ -6,7 +6,7 @@ export interface Minute {
   /** The least of each of the stores. */
   readonly rss_mib: readonly number[];
   readonly fds: readonly number[];
-  /** Of their data folders at the end. */
+  /** The most of their data folders. */
   readonly disk_mib: readonly number[];
 }
 

@@ -118,6 +118,7 @@ long('footprint: memory with unread items', (t) => {
   const { report } = run(t, 'footprint', ['--items', '20000', '--unread', '4000', '--only', 'memory']);
   checkSchema(t, report, 'footprint');
   t.true((report.rows[0]?.store_rss_mib ?? 0) > 10);
+  t.true((report.rows[0]?.details?.['settled_rss_mib'] ?? 0) > 10);
   t.true((report.rows[0]?.written_per_payload_byte ?? 0) > 1);
 });
 
@@ -167,7 +168,8 @@ test.serial('who ends a benchmark finds neither its servers nor its files afterw
 
 test('three bare processes answer what two of them have on their disks', (t) => {
   const json = join(temporaryFolder(t), 'report.json');
-  const args = ['--concurrency', '1,3', '--window', '2000', '--seconds', '0.3', '--json', json];
+  const load = ['--concurrency', '1,3', '--window', '2000', '--rate', '5000', '--grow'];
+  const args = [...load, '--seconds', '0.3', '--json', json];
   const { status, stderr } = spawnSync(process.execPath, ['dist/bench/bare.js', ...args], { encoding: 'utf8' });
   t.is(status, 0, stderr);
   const { rows }: Report = JSON.parse(readFileSync(json, 'utf8'));
@@ -177,6 +179,7 @@ test('three bare processes answer what two of them have on their disks', (t) => 
       ['single', 1, 0],
       ['single', 3, 0],
       ['window', 2_000, 0],
+      ['5000/s', 0, 0],
     ],
   );
   for (const { items_per_s } of rows) t.true((items_per_s ?? 0) > 0);
