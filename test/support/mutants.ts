@@ -1,5 +1,5 @@
 /** Mistakes that a simulator has to find, as changes to compiled code: one that does not proves nothing about the code that it passes. */
-import { spawnSync } from 'node:child_process';
+import { type SpawnSyncReturns, spawnSync } from 'node:child_process';
 import { cpSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
@@ -33,11 +33,17 @@ const FULL = process.env['PHXQUEUE_TEST_FULL'] === '1';
 /** For all seeds on a machine that is busy with something else, too. */
 const TIMEOUT_MS = 20 * 60_000;
 
-/** Makes a test of whether the mutants still apply, named `title`, and a long one for each of them. */
+/** Makes tests of whether the mutants still apply, named `title`, and can be run, and a long one for each of them. */
 export function testMutants(title: string, mutants: readonly Mutant[], simulator: Simulator): void {
   const { seeds_max } = simulator;
   test(title, (t) => {
     for (const mutant of mutants) t.notThrows(() => changedFiles(mutant));
+  });
+  test('the copy in which mutants run passes a seed where nothing is changed', (t) => {
+    const path = folder(t);
+    buildMutant({ name: 'none', changes: [] }, simulator, path);
+    const { status, stdout, stderr } = simulate({ ...simulator, seeds_max: 1 }, path);
+    t.is(status, 0, stdout + stderr);
   });
   for (const mutant of mutants) {
     const run = FULL ? test.serial : test.serial.skip;
@@ -65,7 +71,7 @@ function folder(t: ExecutionContext): string {
   return path;
 }
 
-function simulate(simulator: Simulator, path: string): { readonly status: number | null; readonly stdout: string } {
+function simulate(simulator: Simulator, path: string): SpawnSyncReturns<string> {
   const args = [join(path, simulator.folder, 'run.js'), '--seeds', String(simulator.seeds_max), '--bail'];
   return spawnSync(process.execPath, args, { encoding: 'utf8', timeout: TIMEOUT_MS });
 }
