@@ -139,6 +139,25 @@ test('replicas whose configurations differ form one cluster at most, whatever th
   t.pass();
 });
 
+/** The third replica goes back to a copy from before its last start, and starts once unseen. Returns how many vote then. */
+function votersAfterUnseenStart(meanwhile: readonly Fault[]): number {
+  const place = 3;
+  const crash: Fault = { type: 'crash', place, pick: 0 };
+  const start: Fault = { type: 'start', place };
+  const settle: Fault = { type: 'settle' };
+  const model = formed(3);
+  const story: Fault[] = [{ type: 'copy', place }, crash, start, settle, ...meanwhile, settle, crash];
+  story.push({ type: 'restore', place }, start, { type: 'sync', place, pick: 0 }, crash, start, settle);
+  for (const fault of story) model.apply(fault);
+  assertSafe(model);
+  return model.voting().length;
+}
+
+test('a copy that overtakes the starts of its original unseen votes only if it forgot no vote', (t) => {
+  t.is(votersAfterUnseenStart([]), 3);
+  t.is(votersAfterUnseenStart([{ type: 'vote', place: 3 }]), 2);
+});
+
 for (const replicas of [3, 5]) {
   test(`${replicas} replicas: while one disk is whole one list forms, and no wiped replica votes again`, (t) => {
     check(

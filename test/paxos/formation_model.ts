@@ -148,6 +148,8 @@ export class Model {
     const configured = this.#configured.get(place) ?? this.replicas;
     // Who is not in its own configuration cannot start.
     if (place > configured) return;
+    // A copy that lacked only starts may have made up for them unseen: it forgot nothing that anybody remembers.
+    if (disk !== undefined && !this.#isOldToAll(place, disk)) this.forbidden.delete(disk.own.birth);
     const own: OwnRecord =
       disk === undefined
         ? { birth: this.#newBirth(), start: 1, origin: 'empty', agreed: null, formed: null, member: null, ids: null }
@@ -189,6 +191,11 @@ export class Model {
     this.#lose(place);
     this.disks.set(place, copy);
     if (disk === undefined || disk.own.birth !== copy.own.birth || copy.own.formed === null) return;
+    if (this.#isOldToAll(place, copy)) this.forbidden.set(copy.own.birth, 'an old folder that all others know');
+  }
+
+  /** Whether every other replica remembers more of a folder than it holds itself. */
+  #isOldToAll(place: number, copy: Disk): boolean {
     const said = copy.own.member === null ? 0 : 1 + copy.votes;
     const position = said + (copy.own.agreed === null ? 0 : 1) + (copy.own.formed === null ? 0 : 1);
     const knowing = this.places.filter((peer) => {
@@ -196,7 +203,7 @@ export class Model {
       return peer !== place && known !== undefined && (copy.own.start < known.start || position < known.position);
     });
     // Whoever is asked, one of them knows: as long as they remember.
-    if (knowing.length === this.replicas - 1) this.forbidden.set(copy.own.birth, 'an old folder that all others know');
+    return knowing.length === this.replicas - 1;
   }
 
   /** All that join become members of all groups, as far as there is a majority to make them. */
