@@ -132,7 +132,8 @@ test('reset-fences lets consumers without locks in again', async (t) => {
   t.is((await caller.get(4, NO_CURSOR, NO_CURSOR)).items.length, 1);
 });
 
-test('hand-over lets another replica lead', async (t) => {
+// By itself: a hand-over has little time, and the stores of the other tests start in this very thread.
+test.serial('hand-over lets another replica lead', async (t) => {
   const { cluster } = await three(t);
   const before = await masterOf(cluster, 0);
   const to = (before % 3) + 1;

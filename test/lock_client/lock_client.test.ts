@@ -253,22 +253,26 @@ test('neither renewals nor releases whose answers were lost lose the lock', asyn
   t.false(lock.lost.aborted);
 });
 
-test('who waits for the lock of one that died gets it soon after the end of the lease, and not before', async (t) => {
-  const { masters, calls, locks } = await losing(t);
-  const lease_ms = 1_500;
-  const dead = { lock_key: 'k', client_id: 'dead', version: 0n, lease_time_ms: BigInt(lease_ms) };
-  const began_ms = performance.now();
-  const { version } = await calls.acquireLock(dead, { timeout_ms: LONG_MS });
-  const ends_ms = performance.now() + lease_ms;
-  const lock = await locks.acquire('k', { lease_ms: LONG_MS });
-  t.true(performance.now() >= began_ms + lease_ms, 'not before');
-  t.true(lock.token > version);
-  const tries = masters.called_ms.slice(1);
-  t.true(tries.length > 2);
-  // All but the last were refused.
-  t.true((tries.at(-2) ?? 0) <= ends_ms + lease_ms / 3, 'none was refused long after the lease was over');
-  await lock.release();
-});
+// By itself: while the servers of the other tests start in this thread, the whole lease may go by.
+test.serial(
+  'who waits for the lock of one that died gets it soon after the end of the lease, and not before',
+  async (t) => {
+    const { masters, calls, locks } = await losing(t);
+    const lease_ms = 1_500;
+    const dead = { lock_key: 'k', client_id: 'dead', version: 0n, lease_time_ms: BigInt(lease_ms) };
+    const began_ms = performance.now();
+    const { version } = await calls.acquireLock(dead, { timeout_ms: LONG_MS });
+    const ends_ms = performance.now() + lease_ms;
+    const lock = await locks.acquire('k', { lease_ms: LONG_MS });
+    t.true(performance.now() >= began_ms + lease_ms, 'not before');
+    t.true(lock.token > version);
+    const tries = masters.called_ms.slice(1);
+    t.true(tries.length > 2);
+    // All but the last were refused.
+    t.true((tries.at(-2) ?? 0) <= ends_ms + lease_ms / 3, 'none was refused long after the lease was over');
+    await lock.release();
+  },
+);
 
 test('what is no lease, and what is not configured, is refused', async (t) => {
   const cluster = await single(t);

@@ -24,7 +24,7 @@ const end = count === 'endless' ? Number.POSITIVE_INFINITY : number + Number(cou
 let outstanding = 0;
 
 async function append(): Promise<void> {
-  const mine = number++;
+  const mine = number;
   const records = [entry(mine % APPENDER_GROUPS, mine, appenderBody(mine)), state(9, mine % 2, String(mine))];
   outstanding++;
   await new Promise<void>((resolve) => {
@@ -34,6 +34,8 @@ async function append(): Promise<void> {
       writeSync(1, `${mine}\n`);
       resolve();
     });
+    // Only now: a full log throws, and may take the next append before this process has ended of it. That must leave no gap.
+    number++;
   });
   outstanding--;
   if (end < Number.POSITIVE_INFINITY && mine % TRUNCATION_INTERVAL === 0) {
