@@ -1,7 +1,13 @@
 import test from 'ava';
 import fc from 'fast-check';
 import { PhxError } from '../../src/ts/errors.js';
-import { type AddRequestScan, type ItemFields, scanAddRequest, scanItem } from '../../src/ts/protocol/add_request.js';
+import {
+  type AddRequestScan,
+  type ItemFields,
+  ItemScan,
+  scanAddRequest,
+  scanItem,
+} from '../../src/ts/protocol/add_request.js';
 import { decode, encode } from '../../src/ts/protocol/messages.js';
 import { capturedExchanges } from '../fixtures/wire.js';
 import { damaged, item_bytes, request_bytes } from './arbitrary_adds.js';
@@ -16,8 +22,9 @@ function attempt<T>(run: () => T): T | null {
 }
 
 /** All that a scan has found. */
-function found(bytes: Uint8Array): ItemFields {
-  const { topic_id, pub_id, uin, handle_id, consumer_group_ids, ...rest } = scanItem(bytes);
+function found(bytes: Uint8Array, scan = new ItemScan()): ItemFields {
+  scan.read(bytes, 0, bytes.length);
+  const { topic_id, pub_id, uin, handle_id, consumer_group_ids, ...rest } = scan;
   const { atime, atime_ms, count, cursor_start, cursor_end } = rest;
   const ids = { topic_id, pub_id, uin, handle_id, consumer_group_ids };
   return { ...ids, atime, atime_ms, count, cursor_start, cursor_end };
@@ -166,4 +173,26 @@ test('a negative id takes ten bytes and comes out negative', (t) => {
   const body = encode('AddRequest', { topic_id: -1, store_id: -(2 ** 31) });
   t.is(body.length, 22);
   t.like(scanAddRequest(body), { topic_id: -1, store_id: -(2 ** 31), queue_id: 0 });
+});
+
+test('a scan keeps nothing of the item before', (t) => {
+  const scan = new ItemScan();
+  const empty = new Uint8Array();
+  fc.assert(
+    fc.property(item_bytes, (bytes) => {
+      t.deepEqual(found(bytes, scan), found(bytes));
+      t.deepEqual(found(empty, scan), found(empty));
+    }),
+  );
+});
+
+test('an item for one of the 64 consumer groups is for no other', (t) => {
+  const groups = Array.from({ length: 64 }, (_, bit) => bit + 1);
+  const scan = new ItemScan();
+  for (const group of groups) {
+    const bytes = encode('QItem', { consumer_group_ids: 1n << BigInt(group - 1) });
+    scan.read(bytes, 0, bytes.length);
+    const receivers = groups.filter((each) => scan.isFor(each));
+    t.deepEqual(receivers, [group]);
+  }
 });

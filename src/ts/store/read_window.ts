@@ -56,7 +56,7 @@ export class ReadWindow {
   /** Of all its items. */
   item_bytes = 0;
 
-  /** An empty window, for as long as `use` goes on. */
+  /** A window for as long as `use` goes on. It may hold what an earlier Get left there. */
   static async with<T>(use: (window: ReadWindow) => Promise<T>): Promise<T> {
     const window = spares.pop() ?? new ReadWindow();
     try {
