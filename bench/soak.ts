@@ -23,6 +23,8 @@ const MINUTE_MS = 60_000;
 const LOOKS_A_MINUTE = 60;
 /** How long is measured what is possible, in seconds. */
 const MOST_S = 10;
+/** So many times as long is not measured before: new processes are slow, and a share of their rate would be a light load. */
+const WARM_UP_FACTOR = 2;
 
 await runSubject(
   {
@@ -77,7 +79,9 @@ async function soak(
   const seconds = Math.min(MOST_S, minutes_ms / 10_000);
   const calls = { seconds, items: 1, payload_bytes, servers: watchedStores(cluster), call: () => pipeline.pass() };
   progress(`soak: ${engine}, what is possible`);
-  const most = await closedCalls({ ...calls, callers: options.number('window') });
+  const callers = options.number('window');
+  await closedCalls({ ...calls, callers, seconds: WARM_UP_FACTOR * seconds });
+  const most = await closedCalls({ ...calls, callers });
   const rate = most.items_per_s * options.number('load');
   progress(
     `soak: ${whole(rate)} items/s of ${whole(most.items_per_s)} that are possible, for ${options.number('minutes')} min`,
