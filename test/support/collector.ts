@@ -5,8 +5,8 @@ import { runInNewContext } from 'node:vm';
 const TURNS_MAX = 200;
 
 setFlagsFromString('--expose-gc');
-/** Collects garbage at once. */
-export const collect: () => void = runInNewContext('gc');
+/** Collects garbage at once: in the whole heap, or with `minor` among what is new. */
+export const collect: (options?: { readonly type: 'minor' }) => void = runInNewContext('gc');
 
 /** Collects garbage until at most `few` of the objects are there, or it seems that there will be no fewer; returns how many are. */
 export async function leftOf(objects: readonly WeakRef<object>[], few: number): Promise<number> {

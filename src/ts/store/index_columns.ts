@@ -1,6 +1,6 @@
 /** The numbers of a chunk of a queue's index, in columns whose values take 1, 2 or 4 bytes each. All of them lie in one buffer. */
 
-type Column = Uint8Array | Uint16Array | Uint32Array;
+type Column = Uint8Array<ArrayBuffer> | Uint16Array<ArrayBuffer> | Uint32Array<ArrayBuffer>;
 
 /** Cursors and instances are relative to the bases of the chunk. */
 export interface Columns {
@@ -39,6 +39,14 @@ export function narrowed(columns: Columns, count: number): Columns {
     lengths: widthOf(columns.lengths, count),
     checksums: widthOf(columns.checksums, count),
   });
+}
+
+/**
+ * Gives the memory of these columns back soon; they are empty afterwards. It moves to a new buffer that nobody holds, which V8's next small
+ * collection frees. The old one would wait for a collection of the whole heap, which may be minutes away.
+ */
+export function release({ cursors }: Columns): void {
+  structuredClone(null, { transfer: [cursors.buffer] });
 }
 
 /** As many of the entries as there is room for. */

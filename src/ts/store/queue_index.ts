@@ -6,9 +6,9 @@
  * entries of a chunk are complete can be told from the chunk alone.
  */
 import { assert } from '../errors.js';
-import { type Columns, enlarged, narrowed, no_columns } from './index_columns.js';
+import { type Columns, enlarged, narrowed, no_columns, release } from './index_columns.js';
 import { ENTRIES_MAX, type ReadWindow } from './read_window.js';
-import { Chain, type ChainPoint, chain_start, sameChain } from './reconciliation/chain.js';
+import { Chain, type ChainPoint, chain_start, chainWith, sameChain } from './reconciliation/chain.js';
 
 const entries_per_chunk_min = 32;
 const entries_per_chunk_max = 8192;
@@ -215,7 +215,7 @@ export class QueueIndex {
       left -= live;
       whole_chunks += 1;
     }
-    this.#chunks.splice(0, whole_chunks);
+    for (const { columns } of this.#chunks.splice(0, whole_chunks)) release(columns);
     this.#items -= dropped;
     return dropped;
   }
@@ -243,10 +243,9 @@ export class QueueIndex {
         return tail;
       }
     }
-    if (tail !== undefined) tail.columns = narrowed(tail.columns, tail.count);
-    // A queue that fills chunks gets whole ones at once; one with a few items stays at half a KiB.
-    const entries = tail === undefined ? entries_per_chunk_min : entries_per_chunk_max;
-    const columns = enlarged(no_columns, entries);
+    // The wide columns pass from one newest chunk to the next: they are too old for V8's small collections to give them back.
+    const columns = tail?.columns ?? enlarged(no_columns, entries_per_chunk_min);
+    if (tail !== undefined) tail.columns = narrowed(columns, tail.count);
     const chain = new Chain(before);
     const chunk = { cursor_base: cursor, instance_base: instance, columns, head: 0, count: 0, chain };
     this.#chain_begins = false;
@@ -302,12 +301,9 @@ function entryAfter(chunk: Chunk, cursor: number): number {
 }
 
 /** The chain of all items before entry number `end` of a chunk. */
-function chainOf(chunk: Chunk, end: number): ChainPoint {
-  const chain = new Chain(chunk.chain);
-  for (let at = chunk.head; at < end; at += 1) {
-    chain.add(cursorAt(chunk, at), (chunk.columns.checksums[at] ?? 0) | 0);
-  }
-  return chain.point();
+function chainOf({ chain, cursor_base, columns, head }: Chunk, end: number): ChainPoint {
+  const cursors = columns.cursors.subarray(head, end);
+  return chainWith(chain, { cursor_base, cursors, checksums: columns.checksums.subarray(head, end) });
 }
 
 function pointOf({ items, a, b }: ChainPoint): ChainPoint {

@@ -3,7 +3,7 @@
  * index with what was added, and, by AUDIT commands that the master proposes while anything changes, the in sides of all
  * replicas. A difference is logged as an error, counted and kept; it stops nothing.
  */
-import { setImmediate as nextTurn } from 'node:timers/promises';
+import { setTimeout as delay } from 'node:timers/promises';
 import { PhxError } from '../../errors.js';
 import type { ReplicatedLog } from '../../paxos/replicated_log.js';
 import type { CursorPair } from '../cursors.js';
@@ -17,9 +17,13 @@ import type { GroupLedger, HandledCounts, Mark } from './group_ledger.js';
 export const reconciliation_interval_ms = 1_000;
 /** How soon a group's chains begin once it has a master. */
 const begin_interval_ms = 100;
-/** Time of a turn of the event loop, and of a whole round, that goes into looking through the index. */
-const turn_ms = 2;
-const round_ms = 50;
+/**
+ * The index is looked through for so long at a time, with rests between, until the round is over. Without rests a request would wait in
+ * each of its turns of the event loop, on each replica (docs/performance.md, "Tail latency").
+ */
+const turn_ms = 0.5;
+const rest_ms = 16;
+const round_ms = 900;
 
 export interface ReconcilerOptions {
   readonly log: Pick<ReplicatedLog, 'groups' | 'mastership' | 'propose'>;
@@ -100,24 +104,24 @@ export class Reconciler {
     return ledger.acknowledged;
   }
 
-  /** One round of comparisons; a further call joins it. */
-  run(): Promise<void> {
-    this.#round ??= this.#runOnce().finally(() => {
+  /** One round of comparisons; where the index is being looked through already, it waits for that. */
+  async run(): Promise<void> {
+    this.#checkAudits();
+    this.#checkLedgers();
+    this.#round ??= this.#checkIndexes().finally(() => {
       this.#round = null;
+      this.#rounds += 1;
     });
-    return this.#round;
+    await this.#round;
   }
 
-  async #runOnce(): Promise<void> {
+  #checkAudits(): void {
     for (const { queue_id, instance, expected, found } of this.#options.machine.audits.take()) {
       const about = { consumer_group: null, from_cursor: 0, through_cursor: this.#lastCursor(queue_id) };
       const finding = { kind: 'divergence' as const, queue_id, ...about, expected, found };
       this.findings.add(finding);
       this.#options.logger.error(`queue ${queue_id}: replicas differed at instance ${instance}`);
     }
-    this.#checkLedgers();
-    await this.#checkIndexes();
-    this.#rounds += 1;
   }
 
   #lastCursor(queue_id: number): number {
@@ -159,7 +163,7 @@ export class Reconciler {
       this.#checkChunk(queue, this.#chunk_at);
       this.#chunk_at += 1;
       if (now_ms() < turn_ends_ms) continue;
-      await nextTurn();
+      await delay(rest_ms, undefined, { ref: false });
       turn_ends_ms = now_ms() + turn_ms;
     }
   }

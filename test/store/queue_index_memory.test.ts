@@ -1,0 +1,25 @@
+// In a file of its own: it weighs all buffers of its process.
+import test from 'ava';
+import { QueueIndex } from '../../src/ts/store/queue_index.js';
+import { collect } from '../support/collector.js';
+
+const ITEMS = 500_000;
+
+function bufferBytes(): number {
+  // Buffers are freed on another thread, which the next collection waits for.
+  for (let times = 0; times < 3; times += 1) collect({ type: 'minor' });
+  return process.memoryUsage().arrayBuffers;
+}
+
+test('an index leaves no memory to collections of the whole heap, neither as it grows nor when it is trimmed', (t) => {
+  const before = bufferBytes();
+  const index = new QueueIndex();
+  for (let cursor = 1; cursor <= ITEMS; cursor += 1) {
+    index.append(cursor, cursor, cursor, 100, cursor);
+    if (cursor % 2_000 === 0) collect({ type: 'minor' });
+  }
+  const { memoryBytes: bytes } = index;
+  t.true(bufferBytes() - before < 1.2 * bytes, 'as it grows');
+  index.trim(ITEMS, 0);
+  t.true(bufferBytes() - before < 0.2 * bytes, 'when it is trimmed');
+});
