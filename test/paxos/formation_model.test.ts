@@ -153,7 +153,7 @@ function votersAfterUnseenStart(meanwhile: readonly Fault[]): number {
   return model.voting().length;
 }
 
-test('a copy that overtakes the starts of its original unseen votes only if it forgot no vote', (t) => {
+test('a copy that overtakes the starts of its original unseen votes, unless it forgot a vote that the others heard of', (t) => {
   t.is(votersAfterUnseenStart([]), 3);
   t.is(votersAfterUnseenStart([{ type: 'vote', place: 3 }]), 2);
 });

@@ -68,6 +68,7 @@ export class Model {
   /** By place: how many replicas its configuration has when it starts, and how many voters its log tells of. */
   readonly #configured = new Map<number, number>();
   readonly #known_voters = new Map<number, number>();
+  readonly #put_back = new Set<Disk>();
   #ids = 0;
   #births = 0;
   #callers = new Map<number, { readonly to: number; readonly from: number; readonly told: Report }>();
@@ -148,8 +149,9 @@ export class Model {
     const configured = this.#configured.get(place) ?? this.replicas;
     // Who is not in its own configuration cannot start.
     if (place > configured) return;
-    // A copy that lacked only starts may have made up for them unseen: it forgot nothing that anybody remembers.
-    if (disk !== undefined && !this.#isOldToAll(place, disk)) this.forbidden.delete(disk.own.birth);
+    // A copy that was started since it was put back may have made up, unseen, for the starts by which some would have known it.
+    const has_gone_on = disk !== undefined && !this.#put_back.has(disk);
+    if (has_gone_on && !this.#isOldToAll(place, disk)) this.forbidden.delete(disk.own.birth);
     const own: OwnRecord =
       disk === undefined
         ? { birth: this.#newBirth(), start: 1, origin: 'empty', agreed: null, formed: null, member: null, ids: null }
@@ -190,6 +192,7 @@ export class Model {
     if (copy === undefined || this.processes.has(place)) return;
     this.#lose(place);
     this.disks.set(place, copy);
+    this.#put_back.add(copy);
     if (disk === undefined || disk.own.birth !== copy.own.birth || copy.own.formed === null) return;
     if (this.#isOldToAll(place, copy)) this.forbidden.set(copy.own.birth, 'an old folder that all others know');
   }

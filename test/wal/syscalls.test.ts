@@ -83,6 +83,7 @@ class Series {
     const states = [0, 1].map((slot) => Number(text(log.state(9, slot)) ?? 0));
     const newest = Math.max(0, ...found);
     t.is(Math.max(...states), newest, what);
+    if (newest > 1) t.true(found.has(newest - 1), `${what}: no gap before entry ${newest}`);
     if (newest > 1) t.is(Math.min(...states), newest - 1, what);
     t.true(newest >= last, what);
     this.next = newest + 1;
