@@ -53,7 +53,8 @@ async function measure(options: Options): Promise<Row[]> {
   const rows: Row[] = [];
   for (const payload_bytes of options.numbers('size')) {
     for (const load of loadsOf(options, payload_bytes)) {
-      const { name, concurrency } = load;
+      const { concurrency } = load;
+      const name = options.flag('grow') ? `${load.name}, growing` : load.name;
       progress(`bare: ${payload_bytes} B, ${name}${concurrency === 0 ? '' : ` ${concurrency}`}`);
       const row = { subject: 'bare', engine: 'portable', case: name, payload_bytes, concurrency } as const;
       rows.push({ ...row, ...(await figuresOf(options, load)), ...UNCOUNTED });

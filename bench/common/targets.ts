@@ -96,6 +96,7 @@ export const GOALS: readonly Goal[] = [
     name: '10,000 under way, 1 KiB',
     subject: 'enqueue',
     case: 'window',
+    bare_case: 'window, growing',
     payload_bytes: 1_024,
     concurrency: 10_000,
     at_least: { items_per_s: 75_000 },
@@ -113,7 +114,7 @@ export const GOALS: readonly Goal[] = [
     name: 'enqueue at half of the maximum',
     subject: 'enqueue',
     case: 'load 0.5',
-    bare_case: '100000/s',
+    bare_case: '100000/s, growing',
     at_most: { p50_ms: 3, p99_ms: 10 },
   },
   {

@@ -176,10 +176,10 @@ test('three bare processes answer what two of them have on their disks', (t) => 
   t.deepEqual(
     rows.map((row) => [row.case, row.concurrency, row.failed]),
     [
-      ['single', 1, 0],
-      ['single', 3, 0],
-      ['window', 2_000, 0],
-      ['5000/s', 0, 0],
+      ['single, growing', 1, 0],
+      ['single, growing', 3, 0],
+      ['window, growing', 2_000, 0],
+      ['5000/s, growing', 0, 0],
     ],
   );
   for (const { items_per_s } of rows) t.true((items_per_s ?? 0) > 0);
