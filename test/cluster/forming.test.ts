@@ -79,6 +79,8 @@ test.serial('with two of three disks wiped nothing is served, and each says why'
   cluster.stores[2]?.start();
   for (const store of [1, 2]) {
     t.true(await cluster.storeLogged(store, 'this replica does not vote: it waits to hear from replica 1'));
+    // That line may be of its first start, when replica 1 came last.
+    t.true(await says(cluster, store, /^it waits to hear from replica 1/));
     t.is(await answerOf(cluster, store), NO_MASTER);
   }
   cluster.stores[0]?.start();

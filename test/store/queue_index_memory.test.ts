@@ -1,25 +1,34 @@
 // In a file of its own: it weighs all buffers of its process.
+import { setTimeout as delay } from 'node:timers/promises';
 import test from 'ava';
 import { QueueIndex } from '../../src/ts/store/queue_index.js';
 import { collect } from '../support/collector.js';
 
 const ITEMS = 500_000;
+const LOOKS_MAX = 300;
+const LOOK_MS = 10;
 
-function bufferBytes(): number {
-  // Buffers are freed on another thread, which the next collection waits for.
-  for (let times = 0; times < 3; times += 1) collect({ type: 'minor' });
-  return process.memoryUsage().arrayBuffers;
+/** Whether small collections bring all buffers below so many bytes. They are freed on another thread, which tells nobody. */
+async function fallsBelow(bytes: number): Promise<boolean> {
+  for (let looks = 0; looks < LOOKS_MAX; looks += 1) {
+    collect({ type: 'minor' });
+    if (process.memoryUsage().arrayBuffers < bytes) return true;
+    await delay(LOOK_MS);
+  }
+  return false;
 }
 
-test('an index leaves no memory to collections of the whole heap, neither as it grows nor when it is trimmed', (t) => {
-  const before = bufferBytes();
+test('an index leaves no memory to collections of the whole heap, neither as it grows nor when it is trimmed', async (t) => {
+  // Ends any marking of the whole heap, during which new buffers count as alive.
+  collect();
+  const before = process.memoryUsage().arrayBuffers;
   const index = new QueueIndex();
   for (let cursor = 1; cursor <= ITEMS; cursor += 1) {
     index.append(cursor, cursor, cursor, 100, cursor);
     if (cursor % 2_000 === 0) collect({ type: 'minor' });
   }
   const { memoryBytes: bytes } = index;
-  t.true(bufferBytes() - before < 1.2 * bytes, 'as it grows');
+  t.true(await fallsBelow(before + 1.2 * bytes), 'as it grows');
   index.trim(ITEMS, 0);
-  t.true(bufferBytes() - before < 0.2 * bytes, 'when it is trimmed');
+  t.true(await fallsBelow(before + 0.2 * bytes), 'when it is trimmed');
 });
