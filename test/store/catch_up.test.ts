@@ -161,16 +161,18 @@ test('when a sender dies another one goes on where it stopped', async (t) => {
   await three.start(AWAY);
   await until(() => (came() > 3 ? true : undefined));
   const sender = from();
-  const other = 3 - sender;
-  const offsets: number[] = [];
-  three.filter = (source, to, received) => {
-    const { message } = received;
-    if (to === other && message.type === 'snapshot_fetch') offsets.push(message.offset);
-    return source === sender && message.type === 'snapshot_part' ? null : received;
-  };
   await three.crash(sender);
+  // Of the parts that come, not of the requests: the other one may have been asked already.
+  const offsets: number[] = [];
+  three.filter = (source, _to, received) => {
+    const { message } = received;
+    if (message.type !== 'snapshot_part') return received;
+    if (source === sender) return null;
+    offsets.push(message.offset);
+    return received;
+  };
   await inTheEnd(t, three);
-  t.is(offsets[0], 3 * 500);
+  t.is(Math.min(...offsets), 3 * 500);
 });
 
 test('a damaged part is asked for again', async (t) => {
