@@ -21,7 +21,9 @@ async function tool(...args: readonly string[]): Promise<Run> {
 }
 
 test('all functions, at whoever leads', async (t) => {
-  const cluster = await LockCluster.start(t, { replicas: 3, topic: { lock_paxos_master_lease: 5_000 } });
+  // The group is not brought home meanwhile: the tool does not wait for a master.
+  const topic = { lock_paxos_master_lease: 5_000, lock_adjust_master_rate_time_interval_s: 3_600 };
+  const cluster = await LockCluster.start(t, { replicas: 3, topic });
   const conf = join(cluster.folder, 'client.conf');
   const servers = cluster.addresses.map(({ ip, port }, i) => `[Server${i}]\nIP = ${ip}\nPort = ${port}\n`);
   writeFileSync(conf, `[Server]\nServerCount = 3\n${servers.join('')}`);

@@ -7,16 +7,19 @@ import { storeTool } from '../../src/ts/cli/store_tool.js';
 import { DeadLetters } from '../../src/ts/producer/dead_letters.js';
 import { Producer } from '../../src/ts/producer/producer.js';
 import { PATIENCE_MS, PATIENT_PRODUCER } from '../support/patience.js';
-import { prepare } from './fixture.js';
+import { PATIENT_STORES, prepare, STAYING_MASTERS } from './fixture.js';
 
 const NO_HANDLER = 77;
 const ITEMS = 5;
 const POLL_MS = 50;
+/** So long that no master loses its lease for want of a processor: neither SDK nor tool waits for another one. */
+const LEASE_MS = 4_000;
 
 test.serial(
   'exhausted items are dead letters of their store, whoever leads, until they are redriven or dropped',
   async (t) => {
-    const { cluster } = await prepare(t, { queues: 2 });
+    const topic = { ...PATIENT_STORES, ...STAYING_MASTERS };
+    const { cluster } = await prepare(t, { queues: 2, lease_ms: LEASE_MS, topic });
     await cluster.start();
     const { global_config_path } = cluster;
     const producer = await Producer.open({ global_config_path, ...PATIENT_PRODUCER });

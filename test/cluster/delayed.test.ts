@@ -52,6 +52,7 @@ test.serial('each item that was to be delivered later is there once, whoever is 
   const found = await drained(global_config_path, QUEUES, sent.length);
   t.is(found.length, sent.length);
   t.deepEqual([...found].sort(), [...sent].sort());
-  for (const store of [0, 1, 2]) t.is(await cluster.metric(store, 'phxqueue_store_delayed_items'), 0);
   await assertReconciled(t, { cluster, ledger }, 0);
+  // Only now have those that follow certainly applied everything.
+  for (const store of [0, 1, 2]) t.is(await cluster.metric(store, 'phxqueue_store_delayed_items'), 0);
 });

@@ -5,7 +5,7 @@ import { decode, encode, type GetRequest, type GetResponse, type Init } from '..
 import { RetCode } from '../../src/ts/protocol/ret_code.js';
 import { RpcClient } from '../../src/ts/rpc/client.js';
 import { NO_CURSOR, STORE_ID, TOPIC_ID } from '../store/requests.js';
-import { deploy, says } from './fixture.js';
+import { deploy, PATIENT_STORES, STAYING_MASTERS, says } from './fixture.js';
 
 const KILLS = 3;
 const ITEMS = 200;
@@ -14,6 +14,7 @@ const CONSUMER_GROUP = 1;
 
 /** So long that no master loses its lease for want of a processor. */
 const LEASE_MS = 2_000;
+const OPTIONS = { consumers: 0, queues: 1, lease_ms: LEASE_MS, topic: { ...PATIENT_STORES, ...STAYING_MASTERS } };
 const ANEW = { prev_cursor_id: NO_CURSOR, next_cursor_id: NO_CURSOR };
 
 type Get = (store: number, changes: Init<GetRequest>) => Promise<GetResponse>;
@@ -33,7 +34,7 @@ function getter(t: ExecutionContext, cluster: LocalCluster): Get {
 test.serial(
   'what a durable Get acknowledged is acknowledged at the next master, however soon its own is killed',
   async (t) => {
-    const { cluster, load } = await deploy(t, { consumers: 0, queues: 1, lease_ms: LEASE_MS });
+    const { cluster, load } = await deploy(t, OPTIONS);
     const get = getter(t, cluster);
     await load.run(ITEMS);
     for (let kill = 0; kill < KILLS; kill += 1) {
@@ -54,7 +55,7 @@ test.serial(
 );
 
 test.serial('a stale Get is answered by each replica, also by one that is alone, and moves nothing', async (t) => {
-  const { cluster, load } = await deploy(t, { consumers: 0, queues: 1 });
+  const { cluster, load } = await deploy(t, OPTIONS);
   const get = getter(t, cluster);
   await load.run(ITEMS);
   const everything = { limit: 2 * ITEMS, stale: true };

@@ -17,6 +17,8 @@ export const PATIENT_STORES = {
   store_paxos_propose_timeout_ms: 20_000,
   store_paxos_propose_wait_time_threshold_ms: 0,
 };
+/** Keys of the topic for tests that keep to the master that they found: else its group goes home after 10 s. */
+export const STAYING_MASTERS = { store_adjust_master_rate_time_interval_s: 3_600 };
 const KEYS = 50;
 const PRINTED_LINES = 30;
 const POLL_MS = 20;

@@ -1,5 +1,5 @@
 import test from 'ava';
-import { deploy, SETTLE_WITHIN_MS } from './fixture.js';
+import { deploy, SETTLE_WITHIN_MS, STAYING_MASTERS } from './fixture.js';
 import { assertReconciled } from './reconciled.js';
 
 const ITEMS_OF_FOLLOWER = 1_000;
@@ -10,7 +10,7 @@ const LEASE_MS = 2_000;
 test.serial(
   'items survive that a store that follows, and then the leading one, is killed and started again',
   async (t) => {
-    const deployment = await deploy(t, { lease_ms: LEASE_MS });
+    const deployment = await deploy(t, { lease_ms: LEASE_MS, topic: STAYING_MASTERS });
     const { cluster, ledger, load } = deployment;
     const leader = await cluster.master();
     const follower = (leader + 1) % 3;

@@ -32,6 +32,15 @@ async function listed(cluster: LocalCluster): Promise<{ code: number; text: stri
   }
 }
 
+/** How the tool fails once it names this reason, or at last: it tells of its last round, which may find no master. */
+async function refused(cluster: LocalCluster, why: RegExp, ...args: string[]): Promise<{ code: number; text: string }> {
+  const deadline_ms = performance.now() + READY_WITHIN_MS;
+  for (;;) {
+    const found = await members(cluster, ...args, '--timeout', '1');
+    if (found.code !== 1 || why.test(found.text) || performance.now() > deadline_ms) return found;
+  }
+}
+
 /** Gives the configuration with so many stores to these stores, one after the other, and to the consumer. */
 async function reconfigure(cluster: LocalCluster, count: number, stores: readonly number[]): Promise<void> {
   await cluster.configureStores(count);
@@ -98,7 +107,7 @@ test.serial('what cannot be done is said, with the exit code', async (t) => {
   const { cluster, load } = await deploy(t, { consumers: 0 });
   await load.run(50);
   await cluster.stores[2]?.kill();
-  const alone = await members(cluster, 'remove', '2', '--timeout', '1');
+  const alone = await refused(cluster, /only 2 of 3/, 'remove', '2');
   t.is(alone.code, 1);
   t.regex(alone.text, /only 2 of 3 voters answer: the group might stand still/);
   const broken = await members(cluster);
@@ -106,7 +115,7 @@ test.serial('what cannot be done is said, with the exit code', async (t) => {
   t.regex(broken.text, /! replica 3: no answer/);
   const json = await members(cluster, '--json');
   t.regex(json.text, /^\{"groups":1,"places":\[\{"place":1,/);
-  const nobody = await members(cluster, 'add', '4', '--timeout', '1');
+  const nobody = await refused(cluster, /is not connected/, 'add', '4');
   t.is(nobody.code, 1);
   t.regex(nobody.text, /replica 4 is not connected/);
   for (const wrong of [['add'], ['remove', 'nobody'], ['promote'], ['list', '1'], ['remove', '1', '--learner']]) {

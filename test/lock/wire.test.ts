@@ -86,7 +86,9 @@ test('what C++ clients were captured to send gets what C++ servers were captured
 });
 
 test('a follower sends clients to the master, with the captured bytes', async (t) => {
-  const cluster = await LockCluster.start(t, { replicas: 3, topic: patient });
+  // The group is not brought home meanwhile.
+  const topic = { ...patient, lock_adjust_master_rate_time_interval_s: 3_600 };
+  const cluster = await LockCluster.start(t, { replicas: 3, topic });
   const master = await cluster.master();
   const redirected = capturedExchanges().filter(
     ({ uri, result }) => uri.includes('/lock/') && result === RetCode.NOT_MASTER,

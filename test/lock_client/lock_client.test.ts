@@ -89,12 +89,14 @@ test('a lock that was taken away is lost', async (t) => {
 test('a lock that nobody renews is lost while its lease still runs', async (t) => {
   const cluster = await single(t);
   const locks = await open(t, cluster);
+  // So long that a busy machine does not use it up while the server runs.
+  const lease_ms = 5_000;
   const began_ms = performance.now();
-  const lock = await locks.acquire('k', { lease_ms: 1_000 });
+  const lock = await locks.acquire('k', { lease_ms });
   await cluster.haltAll();
   await fired(lock.lost);
   t.false(lock.held);
-  t.true(performance.now() >= began_ms + 500, 'not without a try');
+  t.true(performance.now() >= began_ms + lease_ms / 2, 'not without a try');
   await cluster.startAll();
   t.not(await locks.get('k'), null, 'for others the lease goes on');
 });

@@ -7,8 +7,12 @@ import { helloBytes } from '../../src/ts/paxos/handshake.js';
 import { all, cluster, POISON } from './node_cluster.js';
 import { HOST, reportOf, until } from './sockets.js';
 
+/** For tests that keep to one master: a busy machine must neither cost it its lease, nor make it give way. */
+const PATIENT_CORE = { ...DEFAULT_CORE_OPTIONS, lease_ms: 10_000, lease_margin_ms: 500, fetch_timeout_ms: 2_000 };
+
 test('what is proposed is applied by all, in one order', async (t) => {
   const three = await cluster(t);
+  three.core = PATIENT_CORE;
   await three.start(...all);
   const texts = Array.from({ length: 200 }, (_, index) => `command ${index}`);
   const { node } = three.at(await three.master());
@@ -118,6 +122,7 @@ test('a replica that has just gone is no fit successor, however long its lease g
 
 test('a master knows when the disks of a majority are full', async (t) => {
   const three = await cluster(t);
+  three.core = PATIENT_CORE;
   const full = new Set<number>();
   three.logOf = (replica, log) =>
     new Proxy(log, {
@@ -133,7 +138,8 @@ test('a master knows when the disks of a majority are full', async (t) => {
   const [one = 0, other = 0] = all.filter((replica) => replica !== master);
   full.add(one);
   await three.propose('a');
-  t.true(node.exchange.hasSpace(0));
+  // The room of the other one counts only while its answers to heartbeats are fresh.
+  await until(() => (node.exchange.hasSpace(0) ? true : undefined));
   full.add(other);
   await until(() => (node.exchange.hasSpace(0) ? undefined : true));
   full.delete(one);

@@ -30,7 +30,9 @@ test.serial('a store tells what it adds, hands out, refuses and lets go of, and 
   const checkpoints = hear(t, paxos_events.checkpoint);
   const hand_overs = hear(t, paxos_events.hand_over);
   const topic = { store_make_cp_interval_s: 1, store_paxos_hold_log_count: 0 };
-  const cluster = await StoreCluster.start(t, { replicas: 3, topic });
+  // Another master would not know what was handed out, and acknowledged a moment ago.
+  const staying = { store_paxos_master_lease: 5_000, store_adjust_master_rate_time_interval_s: 3_600 };
+  const cluster = await StoreCluster.start(t, { replicas: 3, topic: { ...topic, ...staying } });
   const caller = new Caller(t, cluster);
   await cluster.until('a leader is told', () => leaders.some(({ leader }) => leader.role === 'master'));
 

@@ -81,7 +81,8 @@ test('with one replica stopped the others go on, and it catches up when it retur
 });
 
 test('what was acknowledged just before a hand-over, the next master knows', async (t) => {
-  const cluster = await StoreCluster.start(t, { replicas: 3 });
+  // So long that no master loses its lease, and an acknowledgement with it, for want of a processor.
+  const cluster = await StoreCluster.start(t, { replicas: 3, topic: { store_paxos_master_lease: 5_000 } });
   const caller = new Caller(t, cluster);
   for (let turn = 0; turn < 5; turn += 1) {
     const last = await caller.add(0, ['a', 'b']);

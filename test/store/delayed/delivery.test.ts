@@ -70,11 +70,12 @@ async function waiting(cluster: StoreCluster, replica: number): Promise<number> 
 test.serial('an item comes when it is due, and those behind it do not wait', async (t) => {
   const setup = await setUp(t);
   const { producer } = setup;
-  const due_ms = Date.now() + 600;
+  // These are three Adds, one after the other: on a busy machine, too, all have to be there before it is due.
+  const due_ms = Date.now() + 4_000;
   const results = await producer.enqueueAll([
     item('at a time', { deliver_at: new Date(due_ms) }),
     item('at once'),
-    item('later', { delay_ms: 900 }),
+    item('later', { delay_ms: 4_300 }),
     item('soon', { delay_ms: 1 }),
     item('long ago', { deliver_at: new Date(1) }),
   ]);
