@@ -85,5 +85,5 @@ export const consumer_events: { readonly [Name in keyof ConsumerEvents]: EventCh
 
 /** What events say of an item. */
 export function eventItem({ cursor_id, pub_id, count, meta }: QItem, queue: AssignedQueue): EventItem {
-  return { ...queue, cursor_id, pub_id, handle_id: meta?.handle_id ?? 0, uin: meta?.uin ?? 0n, attempt: count + 1 };
+  return { cursor_id, pub_id, handle_id: meta?.handle_id ?? 0, uin: meta?.uin ?? 0n, attempt: count + 1, ...queue };
 }

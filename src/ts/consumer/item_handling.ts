@@ -175,7 +175,7 @@ function resultsAmong(
 function tellEnd(items: readonly QItem[], queue: AssignedQueue, { results, hung }: Handled, elapsed_ms: number): void {
   for (const [position, item] of items.entries()) {
     const result = results[position] ?? 'ERROR';
-    consumer_events.handle_end.publish({ ...eventItem(item, queue), elapsed_ms, hung: hung !== null, result });
+    consumer_events.handle_end.publish({ elapsed_ms, hung: hung !== null, result, ...eventItem(item, queue) });
   }
 }
 

@@ -71,14 +71,14 @@ export class LongPoll {
         signal.removeEventListener('abort', onAbort);
         resolve(outcome);
       };
-      this.#gather(master, { ...get, signal, settle });
+      this.#gather(master, { signal, settle, ...get });
     });
   }
 
   async #alone({ route, request }: OneGet, wait_ms: number, signal: AbortSignal): Promise<PollOutcome> {
     const asked_ms = this.#now_ms();
-    const outcome = await this.#client.get(route, { ...request, wait_ms }, signal);
-    return { ...outcome, waited: wasHeldBack(this.#now_ms() - asked_ms, wait_ms) };
+    const outcome = await this.#client.get(route, { wait_ms, ...request }, signal);
+    return { waited: wasHeldBack(this.#now_ms() - asked_ms, wait_ms), ...outcome };
   }
 
   #gather(master: Addr, member: Member): void {
@@ -109,7 +109,7 @@ export class LongPoll {
       if (left === 0) given_up.abort();
     };
     for (const { signal } of members) signal.addEventListener('abort', onAbort, { once: true });
-    const gets = members.map(({ route, request }) => ({ route, request: { ...request, wait_ms } }));
+    const gets = members.map(({ route, request }) => ({ route, request: { wait_ms, ...request } }));
     const outcomes = await this.#client.getMany(master, gets, given_up.signal);
     for (const { signal } of members) signal.removeEventListener('abort', onAbort);
     const held_back = wasHeldBack(this.#now_ms() - asked_ms, wait_ms);
@@ -117,7 +117,7 @@ export class LongPoll {
     const waited = held_back || outcomes.some((outcome) => outcome?.response?.items.length !== 0);
     for (const [position, member] of members.entries()) {
       const outcome = outcomes[position] ?? null;
-      if (outcome !== null) member.settle({ ...outcome, waited });
+      if (outcome !== null) member.settle({ waited, ...outcome });
       else void this.#alone(member, GET_WAIT_MS, member.signal).then(member.settle);
     }
   }

@@ -192,7 +192,7 @@ export class PullLoop implements ServedQueue {
     const request = this.#makeGet(topic.topic.topic_id, limit, queue_info.delay);
     const activity = this.#activity;
     const asked_ms = this.#now_ms();
-    consumer_events.get.publish({ ...this.queue, limit });
+    consumer_events.get.publish({ limit, ...this.queue });
     // What is in flight is acknowledged behind this Get: it has to end, not to be cut off.
     const signal = activity === 'busy' ? this.#hang_up.signal : this.#stop.signal;
     const { ret, response, waited } = await this.#ports.poll(request, activity, signal);
@@ -209,7 +209,7 @@ export class PullLoop implements ServedQueue {
     const newest = items.at(-1);
     // Who asks for nothing does not hear how much there is.
     if (limit > 0) this.#ports.observeLag(newest === undefined ? 0 : Math.max(0, answered_ms - atimeMs(newest)));
-    consumer_events.get_succ.publish({ ...this.queue, items: items.length, in_flight: this.#window.items });
+    consumer_events.get_succ.publish({ items: items.length, in_flight: this.#window.items, ...this.queue });
     this.#adopt(response);
     if (limit === 0) return 0;
     if (items.length === 0) {
@@ -259,8 +259,6 @@ export class PullLoop implements ServedQueue {
     const handled_report = this.#handled.report;
     const { fence_token = 0n } = this.#ports;
     const request = {
-      ...(handled_report === null ? {} : { handled_report }),
-      ...(fence_token === 0n ? {} : { fence_token }),
       topic_id,
       store_id,
       queue_id,
@@ -268,10 +266,12 @@ export class PullLoop implements ServedQueue {
       consumer_group_id,
       prev_cursor_id: this.#finished_cursor_id,
       next_cursor_id: this.#next_cursor_id,
+      ...(handled_report === null ? {} : { handled_report }),
+      ...(fence_token === 0n ? {} : { fence_token }),
     };
     if (delay_s <= 0) return request;
     const newest_ms = this.#now_ms() - delay_s * 1000;
-    return { ...request, atime: BigInt(Math.floor(newest_ms / 1000)), atime_ms: Math.floor(newest_ms) % 1000 };
+    return { atime: BigInt(Math.floor(newest_ms / 1000)), atime_ms: Math.floor(newest_ms) % 1000, ...request };
   }
 
   #logGet(topic_id: number, ret: number, response: GetResponse | undefined): void {
@@ -294,7 +294,7 @@ export class PullLoop implements ServedQueue {
       return !passed_over;
     });
     const skipped = fresh.length - wanted.length;
-    if (skipped > 0) consumer_events.skip.publish({ ...this.queue, items: skipped, drop_all });
+    if (skipped > 0) consumer_events.skip.publish({ items: skipped, drop_all, ...this.queue });
     this.#ports.delivery.deliver(wanted, keyless, ({ cursor_id }, outcome) => {
       window.finish(cursor_id, outcome);
       this.#onProgress();
@@ -372,7 +372,7 @@ export class PullLoop implements ServedQueue {
   /** How long a rest takes that begins now, in milliseconds: a pause of n takes n to 2n. */
   #restMs(pause_us: number): number {
     const wait_ms = (pause_us + this.#random() * pause_us) / 1000;
-    consumer_events.pause.publish({ ...this.queue, wait_ms });
+    consumer_events.pause.publish({ wait_ms, ...this.queue });
     return wait_ms;
   }
 }

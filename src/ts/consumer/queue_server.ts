@@ -210,7 +210,7 @@ export class QueueServer {
     const { info, stores } = this.#files;
     const addrs = stores.find((store) => store.store_id === store_id)?.addrs;
     if (addrs === undefined) return null;
-    return { route: { topic_id: info.topic_id, store_id, queue_id, addrs }, request: { ...request, taken_over_by } };
+    return { route: { topic_id: info.topic_id, store_id, queue_id, addrs }, request: { taken_over_by, ...request } };
   }
 
   #makeDelivery(queue: AssignedQueue, fence_token: bigint): Delivery {

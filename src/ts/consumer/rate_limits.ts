@@ -69,7 +69,7 @@ export class RateLimits {
         return pub_id === rule.pub_id && (rule.handle_id === -1 || rule.handle_id === meta?.handle_id);
       });
       if (limited.length === 0) continue;
-      consumer_events.throttle.publish({ ...queue, items: limited.length });
+      consumer_events.throttle.publish({ items: limited.length, ...queue });
       if (!(await source.take(limited.length, signal))) return false;
     }
     return true;

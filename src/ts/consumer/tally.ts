@@ -34,7 +34,7 @@ export class Tally {
   }
 
   lag(queue: AssignedQueue, lag_ms: number): void {
-    this.#lags.set(queueKey(queue), { ...queue, lag_ms });
+    this.#lags.set(queueKey(queue), { lag_ms, ...queue });
   }
 
   add({ counts, lags }: TallyReport): void {

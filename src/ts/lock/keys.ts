@@ -81,7 +81,7 @@ export async function writeKey(write: Write, replication: Replication): Promise<
   const { self: stamped_by } = machine.clock(group);
   const time_ms = machine.clock(group).now_ms();
   try {
-    const { result } = await log.propose(group, encodeCommand({ ...write, stamped_by, time_ms }));
+    const { result } = await log.propose(group, encodeCommand({ stamped_by, time_ms, ...write }));
     assert(isWriteResult(result), 'a write has its result');
     return result;
   } catch (error) {

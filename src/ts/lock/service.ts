@@ -99,7 +99,9 @@ export class LockService {
     if (record === null) return refusalReply(refusal(RetCode.KEY_NOT_EXIST));
     const { key, version, value, lease_ms } = record;
     const string_info = {
-      ...{ key, version: BigInt(version), lease_time_ms: toWire(lease_ms) },
+      key,
+      version: BigInt(version),
+      lease_time_ms: toWire(lease_ms),
       value: Buffer.from(value, 'latin1'),
     };
     return { result: RetCode.OK, body: [encode('GetStringResponse', { string_info, redirect_addr: {} })] };
@@ -154,7 +156,7 @@ export class LockService {
     if ('redirect' in done) return refusalReply(done);
     // Clients of the original get what they always got, byte for byte.
     const version = request.exact && done.version > 0 ? { version: BigInt(done.version) } : {};
-    return { result: done.code, body: [encode('AcquireLockResponse', { ...version, redirect_addr: {} })] };
+    return { result: done.code, body: [encode('AcquireLockResponse', { redirect_addr: {}, ...version })] };
   }
 }
 

@@ -66,7 +66,7 @@ export class LockCalls {
 
   /** Null if the key is not there. */
   async getString(key: string, limits: CallLimits): Promise<StringInfo | null> {
-    const encodeFor = (target: Addr): Uint8Array => encode('GetStringRequest', { ...this.#head(target), key });
+    const encodeFor = (target: Addr): Uint8Array => encode('GetStringRequest', { key, ...this.#head(target) });
     const call = { method: 'GetString', key, idempotent: true, encodeFor, results: MISSING };
     const { result, body } = await this.#call(call, limits);
     return result === RetCode.OK ? (decode('GetStringResponse', body).string_info ?? null) : null;
@@ -74,7 +74,7 @@ export class LockCalls {
 
   /** Null if the key is not there. */
   async getLockInfo(lock_key: string, limits: CallLimits): Promise<LockInfo | null> {
-    const encodeFor = (target: Addr): Uint8Array => encode('GetLockInfoRequest', { ...this.#head(target), lock_key });
+    const encodeFor = (target: Addr): Uint8Array => encode('GetLockInfoRequest', { lock_key, ...this.#head(target) });
     const call = { method: 'GetLockInfo', key: lock_key, idempotent: true, encodeFor, results: MISSING };
     const { result, body } = await this.#call(call, limits);
     return result === RetCode.OK ? (decode('GetLockInfoResponse', body).lock_info ?? null) : null;
@@ -82,19 +82,19 @@ export class LockCalls {
 
   async setString(string_info: StringInfo, limits: CallLimits): Promise<Written> {
     const encodeFor = (target: Addr): Uint8Array =>
-      encode('SetStringRequest', { ...this.#head(target), string_info, exact: true });
+      encode('SetStringRequest', { string_info, exact: true, ...this.#head(target) });
     return this.#write({ method: 'SetString', key: string_info.key, encodeFor }, limits);
   }
 
   async deleteString(key: string, version: bigint, limits: CallLimits): Promise<Written> {
     const encodeFor = (target: Addr): Uint8Array =>
-      encode('DeleteStringRequest', { ...this.#head(target), string_key_info: { key, version }, exact: true });
+      encode('DeleteStringRequest', { string_key_info: { key, version }, exact: true, ...this.#head(target) });
     return this.#write({ method: 'DeleteString', key, encodeFor }, limits);
   }
 
   async acquireLock(lock_info: LockInfo, limits: CallLimits): Promise<Written> {
     const encodeFor = (target: Addr): Uint8Array =>
-      encode('AcquireLockRequest', { ...this.#head(target), lock_info, exact: true });
+      encode('AcquireLockRequest', { lock_info, exact: true, ...this.#head(target) });
     return this.#write({ method: 'AcquireLock', key: lock_info.lock_key, encodeFor }, limits);
   }
 
@@ -105,7 +105,7 @@ export class LockCalls {
   }
 
   async #write(call: Pick<Call, 'method' | 'key' | 'encodeFor'>, limits: CallLimits): Promise<Written> {
-    const { result, body } = await this.#call({ ...call, idempotent: false, results: REFUSED }, limits);
+    const { result, body } = await this.#call({ idempotent: false, results: REFUSED, ...call }, limits);
     return { ret: result, version: decode('AcquireLockResponse', body).version };
   }
 
@@ -129,9 +129,16 @@ export class LockCalls {
     if (signal?.aborted === true) throw aborted(call.method, signal, false);
     try {
       const reply = await this.#masters.call({
-        ...{ route: `${topic_id}:lock:${lock_id}:${key}`, candidates: addrs, service: 'lock', method, idempotent },
-        ...{ encodeFor, redirectOf, timeout_ms, guess: this.#guess },
-        ...(signal === undefined ? {} : { signal }),
+        route: `${topic_id}:lock:${lock_id}:${key}`,
+        candidates: addrs,
+        service: 'lock',
+        method,
+        idempotent,
+        encodeFor,
+        redirectOf,
+        timeout_ms,
+        guess: this.#guess,
+        signal,
       });
       this.#guess = reply.addr;
       if (reply.result === RetCode.OK || results.includes(reply.result)) return reply;

@@ -43,7 +43,7 @@ export function addBody(
   server: Addr,
   sequencing: Sequencing | null = null,
 ): Body {
-  const head = encode('AddRequest', { ...headFields(route, server), ...sequenceFields(sequencing) });
+  const head = encode('AddRequest', requestOf(route, server, sequenceFields(sequencing)));
   let length = head.length;
   for (const item of items) length += prefixBytes(FramedField.item, item.length) + item.length;
   const writeTo = (target: Uint8Array, start: number): void => {
@@ -72,7 +72,7 @@ export function delayedAddBody(
   }));
   const fields =
     sequencing === null ? {} : { producer_id: sequencing.producer_id, settled_below: BigInt(sequencing.settled_below) };
-  const bytes = encode('AddRequest', { ...headFields(route, server), ...fields, delayed_items });
+  const bytes = encode('AddRequest', requestOf(route, server, { delayed_items, ...fields }));
   return { length: bytes.length, writeTo: (target, start) => target.set(bytes, start) };
 }
 
@@ -97,8 +97,9 @@ export function bytesOf(body: Body, spares?: SpareBuffers): Uint8Array {
   return bytes;
 }
 
-function headFields({ topic_id, store_id, queue_id }: AddHead, { ip, port, paxos_port }: Addr): Init<AddRequest> {
-  return { topic_id, store_id, queue_id, master_addr: { ip, port, paxos_port } };
+function requestOf(route: AddHead, { ip, port, paxos_port }: Addr, fields: Init<AddRequest>): Init<AddRequest> {
+  const { topic_id, store_id, queue_id } = route;
+  return { topic_id, store_id, queue_id, master_addr: { ip, port, paxos_port }, ...fields };
 }
 
 function sequenceFields(sequencing: Sequencing | null): Init<AddRequest> {

@@ -39,6 +39,8 @@ export class Outbox {
   readonly #due = new Set<Line>();
   /** By queue: Adds that wait in no line, but until lower numbers are settled. */
   readonly #ahead = new Map<string, OpenAdd[]>();
+  /** Of requests that have ended, so no more than were under way at once: each new signal costs Node.js 20 three hidden classes. */
+  readonly #spare_controllers: AbortController[] = [];
 
   /** `sequences`: those of the items, null if they have none. */
   constructor(client: StoreClient, sequences: Sequences | null) {
@@ -213,7 +215,7 @@ export class Outbox {
 
   async #send(line: Line, adds: readonly OpenAdd[]): Promise<void> {
     const done = this.#begin(line);
-    const request = { controller: new AbortController(), parcels: 0 };
+    const request = { controller: this.#spare_controllers.pop() ?? new AbortController(), parcels: 0 };
     const { signal } = request.controller;
     // Adds that have to go by themselves after all listen each.
     setMaxListeners(0, signal);
@@ -224,10 +226,11 @@ export class Outbox {
     });
     const added =
       line.master === null || contents.length === 1
-        ? contents.map(({ route, items, options }) => this.#client.add(route, items, { ...options, signal }))
+        ? contents.map(({ route, items, options }) => this.#client.add(route, items, { signal, ...options }))
         : this.#client.addMany(line.master, contents, signal);
     await Promise.all(adds.map((add, position) => this.#settle(add, added[position], signal)));
     for (const add of adds) add.close();
+    if (!signal.aborted) this.#spare_controllers.push(request.controller);
     done();
   }
 
@@ -273,7 +276,7 @@ export class Outbox {
       if (parcel.over) continue;
       const { items, options } = this.#contentOf(route, add.itemsOf(parcel));
       try {
-        parcel.landed(await this.#client.add(route, items, { ...options, signal }), 0);
+        parcel.landed(await this.#client.add(route, items, { signal, ...options }), 0);
       } catch (cause) {
         parcel.failed(cause);
       }

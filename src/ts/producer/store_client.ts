@@ -186,7 +186,7 @@ export class StoreClient {
     try {
       const added = await work();
       const cursor_id = added.cursors[0] ?? CURSOR_UNKNOWN;
-      add_succ.publish({ ...about, cursor_id, elapsed_ms: performance.now() - began_ms });
+      add_succ.publish({ cursor_id, elapsed_ms: performance.now() - began_ms, ...about });
       return added;
     } catch (error) {
       if (error instanceof EnqueueError) {
@@ -210,7 +210,7 @@ export class StoreClient {
         idempotent: false,
         encodeFor: (server) => bytesOf(bodyOf(route, items, options, server)),
         redirectOf,
-        ...(signal === undefined ? {} : { signal }),
+        signal,
       }));
     } catch (cause) {
       if (cause instanceof PhxError) throw EnqueueError.ofNoAnswer(cause);
@@ -252,7 +252,7 @@ export class StoreClient {
       method: 'TakeTokens',
       idempotent: true,
       encodeFor: ({ ip, port, paxos_port }) =>
-        encode('TakeTokensRequest', { ...request, master_addr: { ip, port, paxos_port } }),
+        encode('TakeTokensRequest', { master_addr: { ip, port, paxos_port }, ...request }),
       redirectOf,
       signal,
       timeout_ms: TAKE_TOKENS_MS,
@@ -270,7 +270,7 @@ export class StoreClient {
         method: 'Get',
         idempotent: true,
         encodeFor: ({ ip, port, paxos_port }) =>
-          encode('GetRequest', { ...request, master_addr: { ip, port, paxos_port } }),
+          encode('GetRequest', { master_addr: { ip, port, paxos_port }, ...request }),
         redirectOf,
         signal,
       });
@@ -289,7 +289,7 @@ export class StoreClient {
   async getMany(target: Addr, gets: readonly OneGet[], signal: AbortSignal): Promise<readonly (GetOutcome | null)[]> {
     const { ip, port, paxos_port } = target;
     const bodies = gets.map(({ request }) =>
-      encode('GetRequest', { ...request, master_addr: { ip, port, paxos_port } }),
+      encode('GetRequest', { master_addr: { ip, port, paxos_port }, ...request }),
     );
     try {
       const request = encode('GetManyRequest', { gets: bodies });

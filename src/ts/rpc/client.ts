@@ -25,8 +25,8 @@ export interface RpcClientOptions {
 }
 
 export interface RpcCallOptions {
-  readonly signal?: AbortSignal;
-  readonly timeout_ms?: number;
+  readonly signal?: AbortSignal | undefined;
+  readonly timeout_ms?: number | undefined;
 }
 
 /** Addresses to which connections are kept at a time; that of the least recently called goes first. */

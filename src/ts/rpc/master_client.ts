@@ -31,7 +31,7 @@ export interface MasterCall {
   readonly encodeFor: (target: Addr) => Uint8Array;
   /** Where a refusal sends the caller, null if nowhere. */
   readonly redirectOf: (body: Uint8Array) => Addr | null;
-  readonly signal?: AbortSignal;
+  readonly signal?: AbortSignal | undefined;
   /** How long one try may go without an answer, in milliseconds. */
   readonly timeout_ms?: number;
 }
@@ -108,17 +108,14 @@ export class MasterClient {
 
   /** Calls one replica, whoever leads. Throws what `RpcClient.call` throws. */
   callAt(addr: Addr, service: RpcService, method: string, body: Uint8Array, signal?: AbortSignal): Promise<RpcReply> {
-    return this.#client.call(addr, service, method, body, signal === undefined ? {} : { signal });
+    return this.#client.call(addr, service, method, body, { signal });
   }
 
   async #try(call: MasterCall, addr: Addr): Promise<Try> {
-    const options = {
-      ...(call.signal === undefined ? {} : { signal: call.signal }),
-      ...(call.timeout_ms === undefined ? {} : { timeout_ms: call.timeout_ms }),
-    };
+    const options = { signal: call.signal, timeout_ms: call.timeout_ms };
     try {
       const response = await this.#client.call(addr, call.service, call.method, call.encodeFor(addr), options);
-      return { response: { ...response, addr } };
+      return { response: { addr, ...response } };
     } catch (error) {
       if (error instanceof PhxError) return { error };
       throw error;

@@ -239,7 +239,10 @@ class Getter {
 
   #got({ items, item_bytes, frames, end }: ReadResult): Got {
     return {
-      ...{ code: RetCode.OK, items, item_bytes, frames },
+      code: RetCode.OK,
+      items,
+      item_bytes,
+      frames,
       cursors: end,
       skipped_items: this.#skipped_items,
       waited_ms: this.#waited_ms,

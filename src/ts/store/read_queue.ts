@@ -78,7 +78,7 @@ export function readQueue(index: QueueIndex, request: ReadRequest): Promise<Read
 /** What a queue has behind `start` where it has nothing. */
 export function nothingRead(start: CursorPair): ReadResult {
   const nothing = { items: 0, item_bytes: 0, frames: [], walked: new WalkedItems(), skipped_items: 0 };
-  return { ...nothing, end: start, ended_by: 'end_of_queue' };
+  return { end: start, ended_by: 'end_of_queue', ...nothing };
 }
 
 class Reader {
@@ -192,7 +192,10 @@ class Reader {
 
   result(ended_by: ReadResult['ended_by']): ReadResult {
     return {
-      ...{ items: this.items, item_bytes: this.item_bytes, frames: this.#frames, walked: this.#walked },
+      items: this.items,
+      item_bytes: this.item_bytes,
+      frames: this.#frames,
+      walked: this.#walked,
       end: { prev: this.#request.start.prev, next: this.next },
       skipped_items: this.#scanned_items - this.items,
       ended_by,

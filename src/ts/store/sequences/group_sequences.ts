@@ -101,7 +101,7 @@ export class GroupSequences {
         const cursor = known ?? append(position, part.items);
         taken.push({ items: part.items, cursor, is_new: known === undefined });
         if (known === undefined && part.first !== 0) {
-          state.open.add({ ...part, cursor });
+          state.open.add({ first: part.first, items: part.items, cursor });
           this.#open_total += part.items;
         }
         position += part.items;
