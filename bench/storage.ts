@@ -1,6 +1,6 @@
 /**
  * `npm run bench -- storage`: the two log engines side by side on this machine's disk, without network and Paxos. What the disk
- * itself can do is measured in the same run. docs/performance.md says what the figures mean.
+ * itself can do is measured in the same run. docs/benchmarks.md says what the figures mean.
  */
 import { mkdir, writeFile } from 'node:fs/promises';
 import { cpus } from 'node:os';

@@ -68,7 +68,7 @@ const known = {
     about: 'the files grow, as where nobody reads; else the same blocks are used again',
   },
   consumer: { kind: 'flag', value: '', about: 'a consumer in this process serves all queues, which stay empty' },
-  json: { kind: 'text', value: 'FILE', about: 'write all figures (docs/performance.md describes them)' },
+  json: { kind: 'text', value: 'FILE', about: 'write all figures (docs/benchmarks.md describes them)' },
   help: { kind: 'flag', value: '', about: 'print this' },
 } satisfies Readonly<Record<string, NumbersOption | OtherOption>>;
 

@@ -1,4 +1,4 @@
-/** A line of a report: one schema for all subjects. docs/performance.md says what each key means. */
+/** A line of a report: one schema for all subjects. docs/benchmarks.md says what each key means. */
 import type { Engine } from './options.js';
 
 export interface Latencies {

@@ -18,7 +18,7 @@ Measures both log engines side by side on this machine's disk, without network a
   --entries_million M     entries in memory (2; 1 to 10)
   --segment_mib M         size of a segment (32)
   --folder FOLDER         where the logs are made, on the disk to be measured (the folder for temporary files)
-  --json FILE             writes all figures (docs/performance.md describes them)
+  --json FILE             writes all figures (docs/benchmarks.md describes them)
   --profile FOLDER        has each process write a CPU profile there`;
 
 const SECTIONS = ['appends', 'add', 'reads', 'recovery', 'memory'] as const;

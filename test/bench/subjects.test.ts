@@ -1,4 +1,4 @@
-// Goal: the subjects that start a cluster measure something, and write what docs/performance.md says; a wrong command line is refused.
+// Goal: the subjects that start a cluster measure something, and write what docs/benchmarks.md says; a wrong command line is refused.
 // Method: short runs, whose JSON is looked into; the parts that decide what is told, each for itself.
 import { spawn, spawnSync } from 'node:child_process';
 import { once } from 'node:events';

@@ -21,7 +21,7 @@ const COPY_BYTES_MAX: u64 = 1024 * 1024;
 const REST_FACTOR: u32 = 4;
 const REST_MAX: Duration = Duration::from_millis(50);
 /// Where a segment is full after so many batches, blocks of a spare are not written in advance: that makes syncs of a few blocks
-/// faster, but those of many slower, as all bytes go to the disk twice (docs/performance.md, "Enqueue").
+/// faster, but those of many slower, as all bytes go to the disk twice (docs/optimisations.md, "Enqueue").
 const FEW_BATCHES: u64 = 512;
 
 pub(crate) struct Keeper {

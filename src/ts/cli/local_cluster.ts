@@ -31,7 +31,7 @@ const POLL_MS = 20;
 
 /**
  * Options of Node.js for servers that have any, the same as in the first lines of their launchers. Requests are short-lived: more room
- * for what is new would take memory for little speed (docs/performance.md, "Memory of a backlog").
+ * for what is new would take memory for little speed (docs/optimisations.md, "Memory").
  */
 export const NODE_ARGS = {
   lock: ['--max-semi-space-size=8'],

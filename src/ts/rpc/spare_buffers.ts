@@ -10,7 +10,7 @@ const STEP_BYTES = 64 * 1024;
 
 /**
  * Memory of large bodies that were dealt with, for the next ones. V8 looks through its whole heap once 64 MiB of new buffers have
- * come, which with large bodies happens every second (docs/performance.md, "Enqueue").
+ * come, which with large bodies happens every second (docs/optimisations.md, "Enqueue").
  */
 export class SpareBuffers {
   /** What `take` made, and nobody has given back. Others share the memory of small buffers. */

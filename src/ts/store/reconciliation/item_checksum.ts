@@ -1,6 +1,6 @@
 /**
  * A checksum of an item's bytes, cheap enough for every Add on every replica: in JavaScript, because a call into zlib or the
- * addon costs more than the bytes of a usual item (docs/performance.md). Four lanes of 32 bits take four bytes each in turn.
+ * addon costs more than the bytes of a usual item (docs/optimisations.md). Four lanes of 32 bits take four bytes each in turn.
  * Every step is a bijection of its lane, so a change within any four bytes always shows.
  */
 

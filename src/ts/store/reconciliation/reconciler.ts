@@ -19,7 +19,7 @@ export const reconciliation_interval_ms = 1_000;
 const begin_interval_ms = 100;
 /**
  * The index is looked through for so long at a time, with rests between, until the round is over. Without rests a request would wait in
- * each of its turns of the event loop, on each replica (docs/performance.md, "Tail latency").
+ * each of its turns of the event loop, on each replica (docs/optimisations.md, "Tail latency").
  */
 const turn_ms = 0.5;
 const rest_ms = 16;
