@@ -34,8 +34,8 @@ function runBeside(
 }
 
 async function three(t: ExecutionContext): Promise<{ cluster: StoreCluster; caller: Caller }> {
-  // So long that no replica loses its lease for want of a processor.
-  const topic = { store_paxos_master_lease: 3_000 };
+  // So long that no replica loses its lease for want of a processor; nor are groups brought home meanwhile.
+  const topic = { store_paxos_master_lease: 5_000, store_adjust_master_rate_time_interval_s: 3_600 };
   const cluster = await StoreCluster.start(t, { replicas: 3, groups: 2, topic });
   return { cluster, caller: new Caller(t, cluster) };
 }

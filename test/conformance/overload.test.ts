@@ -20,7 +20,7 @@ test('-10319 PROPOSE_FAST_REJECT: a connection beyond MaxConnections gets it, an
 });
 
 test('-10320 GET_ITEM_BY_CURSOR_ID: an item that cannot be read is an error, and no cursor moves', async (t) => {
-  const store = await StoreUnderTest.start({ lease_ms: 1_000 });
+  const store = await StoreUnderTest.start({ lease_ms: 3_000 });
   t.teardown(() => store.stop());
   const queue = store.freshQueue();
   await store.add(queue, 'sound');

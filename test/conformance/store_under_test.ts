@@ -29,6 +29,8 @@ const SKIP_INFOS = [
 ];
 export const SKIPPING_QUEUE = 150;
 const POLL_MS = 20;
+/** A busy machine is no reason for an Add to time out, nor for a Get to end with a part of its items. */
+const PATIENT = { store_paxos_propose_timeout_ms: 20_000, store_get_loop_max_time_ms: 20_000 };
 
 export interface UnderTestOptions {
   /** Replicas; 1 unless said otherwise. */
@@ -67,7 +69,7 @@ export class StoreUnderTest {
       queues: QUEUES,
       lease_ms: options.lease_ms ?? 5_000,
       // The leadership stays where a test finds it: it is not brought home.
-      topic: { store_adjust_master_rate_time_interval_s: 3_600, ...options.topic },
+      topic: { store_adjust_master_rate_time_interval_s: 3_600, ...PATIENT, ...options.topic },
     });
     await rewriteTopic(join(folder, 'etc', 'topicconfig.conf'));
     for (const index of cluster.stores.keys()) {

@@ -18,10 +18,12 @@ import { producer_events } from '../../src/ts/producer/events.js';
 import { rpc_events } from '../../src/ts/rpc/events.js';
 import { scheduler_events } from '../../src/ts/scheduler/events.js';
 import { store_events } from '../../src/ts/store/events.js';
-import { prepare } from '../cluster/fixture.js';
+import { PATIENT_STORES, prepare, STAYING_MASTERS } from '../cluster/fixture.js';
 import { PATIENCE_MS } from '../support/patience.js';
 
 const PORT = 8003;
+/** So long that no master loses its lease for want of a processor: `DeadLetters` does not wait for another one. */
+const LEASE_MS = 4_000;
 const guide = readFileSync('docs/guide.md', 'utf8');
 
 /** The programs of the page by their names, which their first lines say. */
@@ -110,7 +112,8 @@ async function application(t: ExecutionContext, cluster_folder: string, port: nu
 }
 
 test('the programs of the guide do what they say', async (t) => {
-  const { cluster, producer } = await prepare(t, { consumers: 1 });
+  const topic = { ...PATIENT_STORES, ...STAYING_MASTERS };
+  const { cluster, producer } = await prepare(t, { consumers: 1, lease_ms: LEASE_MS, topic });
   const topic_path = join(cluster.folder, 'etc', 'topicconfig.conf');
   writeFileSync(topic_path, JSON.stringify({ ...readJson(topic_path), ...settings('queue_infos') }));
   for (const store of cluster.stores) store.start();

@@ -19,8 +19,12 @@ async function start(t: ExecutionContext, takes_many: boolean, deployment: Deplo
   // The first items find the master of each queue, the next ones ask what it knows.
   await producer.enqueueAll(Array.from({ length: 100 }, (_, n) => item('first', n)));
   await producer.enqueueAll(Array.from({ length: 100 }, (_, n) => item('second', n)));
-  if (takes_many) await store.until(() => store.many.length > 0, 'the producer asks');
-  await new Promise((resolve) => setTimeout(resolve, 10));
+  // That it has heard the answer shows only in what it sends.
+  const deadline_ms = performance.now() + PATIENCE_MS;
+  while (takes_many && !store.many.some((adds) => adds > 0)) {
+    if (performance.now() > deadline_ms) throw new Error('no Adds share a request');
+    await producer.enqueueAll(Array.from({ length: 100 }, (_, n) => item('further', n)));
+  }
   store.many.length = 0;
   store.adds.length = 0;
   return { store, producer, all };

@@ -114,7 +114,8 @@ test('without a wait, no master is an error at once', async (t) => {
 });
 
 test('an Add without an answer may have been taken: it is reported, and sent nowhere else', async (t) => {
-  const { producer, store } = await start(t, { socket_timeout_ms: 1_000 });
+  // So long that the Add has left by then, on a busy machine too.
+  const { producer, store } = await start(t, { socket_timeout_ms: 4_000 });
   store.addFate = () => 'taken in silence';
   const error = await failure(t, producer.enqueue(item('a')));
   t.like(error, { code: 'RPC_TIMEOUT', ret: -202, outcome_unknown: true, retryable: true });
@@ -218,6 +219,8 @@ test('an abort ends a wait for a master; one while an Add runs leaves the outcom
 
 test('an enqueue ends with its time', async (t) => {
   const { producer, store } = await start(t);
+  // The first call sets the topic up, which may take all of a short time.
+  await producer.enqueue(item('first'));
   store.addFate = () => 'silence';
   const error = await failure(t, producer.enqueue(item('a'), { timeout_ms: 50 }));
   t.like(error, { code: 'RPC_TIMEOUT', ret: -202, outcome_unknown: true });
@@ -225,6 +228,8 @@ test('an enqueue ends with its time', async (t) => {
 
 test('an enqueue ends at its deadline, and sends nothing after it', async (t) => {
   const { producer, store } = await start(t, { timeout_ms: 60_000 });
+  // The first call sets the topic up, which may take all of a short time.
+  await producer.enqueue(item('first'));
   store.addFate = () => 'silence';
   const at = (left_ms: number) => ({ deadline: new Date(Date.now() + left_ms) });
   t.like(await failure(t, producer.enqueue(item('a'), at(50))), { code: 'RPC_TIMEOUT', outcome_unknown: true });

@@ -177,7 +177,7 @@ test('no reply in time leaves the outcome open, and frees the connection', async
   const { place, seen } = await rawServer(t, () => undefined);
   const rpc = client(t, { connections_max: 1, connect_timeout_ms: 10_000 });
   for (let calls = 1; calls <= 2; calls += 1) {
-    const error = await failure(t, rpc.call(place, 'store', 'Add', BODY, { timeout_ms: 1_500 }));
+    const error = await failure(t, rpc.call(place, 'store', 'Add', BODY, { timeout_ms: 3_000 }));
     t.is(error.code, 'RPC_TIMEOUT');
     t.is(seen.connections, calls);
   }
@@ -231,7 +231,7 @@ test('a call can be given up before it is sent and while it runs', async (t) => 
 test('more calls than may wait fail at once, and were not sent', async (t) => {
   const { place, seen } = await rawServer(t, () => undefined);
   const rpc = client(t, { calls_max: 1 });
-  const held = rpc.call(place, 'store', 'Add', BODY, { timeout_ms: 1_500 });
+  const held = rpc.call(place, 'store', 'Add', BODY, { timeout_ms: 3_000 });
   t.is((await failure(t, rpc.call(place, 'store', 'Add', BODY))).code, 'RPC_CONNECT');
   t.is((await failure(t, held)).code, 'RPC_TIMEOUT');
   t.is(seen.requests.length, 1);

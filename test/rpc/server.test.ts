@@ -389,7 +389,8 @@ test('a request that does not arrive in time is refused, its headers as well as 
   }
 });
 
-test('a connection that rests too long is closed', async (t) => {
+// By itself: the others may keep this thread from the first request for as long as a connection may rest.
+test.serial('a connection that rests too long is closed', async (t) => {
   const server = await serve(t, { limits: { idle_timeout_ms: 1_000 } });
   const connection = await open(t, server);
   await assertEchoes(t, connection);

@@ -19,6 +19,8 @@ import { StoreCluster } from '../store_fixture.js';
 const REPORTED_WITHIN_MS = 30_000;
 const QUEUE = 3;
 const ITEMS = ['a', 'b', 'c', 'd', 'e'];
+/** Another master would not know what was handed out, and acknowledged a moment ago. */
+const STAYING = { store_paxos_master_lease: 3_000, store_adjust_master_rate_time_interval_s: 3_600 };
 
 interface Setup {
   readonly cluster: StoreCluster;
@@ -37,7 +39,7 @@ async function tool({ cluster }: Setup, known = 0): Promise<{ code: number; line
 }
 
 async function setUp(t: ExecutionContext): Promise<Setup> {
-  const cluster = await StoreCluster.start(t, { replicas: 3 });
+  const cluster = await StoreCluster.start(t, { replicas: 3, topic: STAYING });
   const client = new RpcClient();
   t.teardown(() => client.close());
   const reports = async (): Promise<ReconciliationReport[]> => {
@@ -217,8 +219,10 @@ test.serial('an instance that one replica applies twice is reported', async (t) 
   let again = true;
   plant(t, StoreStateMachine.prototype, 'apply', (self, original, args: unknown[]) => {
     chosen ??= self;
-    const results = original(...args);
-    if (self === chosen && again) {
+    const results: unknown = original(...args);
+    // An audit may come first: it has no result, and adds nothing however often it is applied.
+    const adds = Array.isArray(results) && results.some((result: unknown) => result !== null);
+    if (self === chosen && again && adds) {
       again = false;
       original(...args);
     }

@@ -13,8 +13,10 @@ import { StoreCluster } from '../store_fixture.js';
 
 const QUEUE = 3;
 
+/** Another master would not know what was handed out, and acknowledged a moment ago. */
+const STAYING = { store_paxos_master_lease: 3_000, store_adjust_master_rate_time_interval_s: 3_600 };
 /** Who keeps too much history lets go of it every second. */
-const INTERVAL = { store_make_cp_interval_s: 1 };
+const INTERVAL = { store_make_cp_interval_s: 1, ...STAYING };
 
 interface Setup {
   readonly cluster: StoreCluster;
@@ -84,7 +86,7 @@ async function replicated(cluster: StoreCluster): Promise<void> {
 test.serial(
   'a replay by cursor delivers again what lies behind it, to its end, and tells how far it has come',
   async (t) => {
-    const setup = await setUp(t);
+    const setup = await setUp(t, STAYING);
     const { caller, cluster } = setup;
     for (let i = 0; i < 5; i += 1) await caller.add(QUEUE, ['a', 'b']);
     t.is((await consume(caller)).length, 10);
@@ -110,7 +112,7 @@ test.serial(
 );
 
 test.serial('a replay by time delivers again what was added then or later, and none for other groups', async (t) => {
-  const setup = await setUp(t);
+  const setup = await setUp(t, STAYING);
   const { caller, cluster } = setup;
   await caller.add(QUEUE, ['before', 'before']);
   const second = Math.floor(Date.now() / 1_000) + 1;
