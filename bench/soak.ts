@@ -96,10 +96,10 @@ async function soak(
   const watch = await UsageWatch.start(watchedStores(cluster));
   const minutes: Minute[] = [];
   const from_ms = performance.now();
-  for (let until_ms = from_ms + minute_ms; until_ms <= from_ms + minutes_ms; until_ms += minute_ms) {
+  while (minutes.length < Math.round(minutes_ms / minute_ms)) {
     const before = handled;
     const began_ms = performance.now();
-    const taken = await takenUntil(cluster, until_ms);
+    const taken = await takenUntil(cluster, from_ms + (minutes.length + 1) * minute_ms);
     const at_ms = performance.now();
     const items_per_s = ((handled - before) * 1_000) / (at_ms - began_ms);
     const minute = { items_per_s, ...taken };

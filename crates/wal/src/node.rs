@@ -15,7 +15,7 @@ use std::sync::Arc;
 
 /// As in `native_binding.ts`.
 #[napi]
-pub const BINDING_VERSION: u32 = 7;
+pub const BINDING_VERSION: u32 = 8;
 
 #[napi(object)]
 pub struct NativeOptions {

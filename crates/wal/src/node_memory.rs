@@ -59,3 +59,15 @@ impl Task for GiveBack {
 pub fn give_memory_back() -> AsyncTask<GiveBack> {
     AsyncTask::new(GiveBack)
 }
+
+/// V8 begins to mark its heap when more than 64 MiB outside of it are new.
+const PRESSURE_BYTES: i64 = 65 * 1024 * 1024;
+
+/// Has V8 begin a collection of its whole heap, which goes on in steps and on other threads. Node.js has no call for that: its `gc()`
+/// stops the event loop until all is done. No memory is taken.
+#[napi]
+pub fn begin_collection(env: Env) -> Result<()> {
+    env.adjust_external_memory(PRESSURE_BYTES)?;
+    env.adjust_external_memory(-PRESSURE_BYTES)?;
+    Ok(())
+}

@@ -3,15 +3,18 @@
  * old items.
  */
 import { performance } from 'node:perf_hooks';
+import { getHeapStatistics } from 'node:v8';
 import type { ServerSettings } from '../config/server_conf.js';
 import { repeat } from '../ops/repeat.js';
 import type { ReplicaLogger, Running, Serving } from '../replica/replica_server.js';
+import { loadNative } from '../wal/native_binding.js';
 import { checkAddPortably, nativeAddChecker } from './add_check.js';
 import { backlogs } from './backlogs.js';
 import type { StoreConfiguration } from './configuration.js';
 import { CursorSync, process_timers } from './cursor_sync.js';
 import { Releaser } from './delayed/releaser.js';
 import { store_events } from './events.js';
+import { HEAP_LOOK_MS, HeapKeeper } from './heap_keeper.js';
 import type { StoreMembers } from './members.js';
 import type { StoreMetrics } from './metrics.js';
 import { ProposeGate } from './propose_gate.js';
@@ -79,7 +82,9 @@ export class StoreServing implements Serving {
     this.#cursor_sync = this.#syncCursors();
     this.#waiting_gets = this.#letGetsWait();
     members.serve(node);
+    const heap_keeper = this.#keepHeap();
     this.#timers = [
+      every(HEAP_LOOK_MS, () => heap_keeper?.look()),
       every(MEMBERS_WATCH_MS, () => members.watch((line) => logger.warn(line))),
       every(BACKLOG_MS, () => this.#tellBacklogs()),
       repeat(
@@ -167,6 +172,18 @@ export class StoreServing implements Serving {
     });
     machine.onAppended = (queue_id) => waiting_gets.appended(queue_id);
     return waiting_gets;
+  }
+
+  /** Null with the portable engine: it takes the addon. */
+  #keepHeap(): HeapKeeper | null {
+    const { log } = this.#running;
+    const native = log.engine === 'native' ? loadNative() : null;
+    if (native === null || 'reason' in native) return null;
+    return new HeapKeeper({
+      work: () => log.stats().appended_records,
+      heapBytes: () => getHeapStatistics().used_heap_size,
+      beginCollection: native.binding.beginCollection,
+    });
   }
 
   #tellBacklogs(): void {

@@ -112,10 +112,12 @@ export interface NativeBinding {
    * and who wants memory meanwhile waits for that.
    */
   giveMemoryBack(): Promise<void>;
+  /** Has V8 begin a collection of its whole heap, which goes on in steps and on other threads. */
+  beginCollection(): void;
 }
 
 /** Rises with every change of these declarations, in crates/wal/src/node.rs too. */
-const BINDING_VERSION = 7;
+const BINDING_VERSION = 8;
 
 type Loaded = { readonly binding: NativeBinding } | { readonly reason: string };
 
@@ -146,7 +148,7 @@ function load(): Loaded {
 function isBinding(addon: unknown): addon is NativeBinding {
   if (typeof addon !== 'object' || addon === null) return false;
   if (!('BINDING_VERSION' in addon) || addon.BINDING_VERSION !== BINDING_VERSION) return false;
-  return ['openLog', 'scanAddRequestBody', 'crc32', 'giveMemoryBack'].every((name) => name in addon);
+  return ['openLog', 'scanAddRequestBody', 'crc32', 'giveMemoryBack', 'beginCollection'].every((name) => name in addon);
 }
 
 function reasonOf(error: unknown): string {
