@@ -1,17 +1,15 @@
 /** Keeps the way of an item to the rule of CONTRIBUTING.md: `{ added, ...rest }`, not `{ ...rest, added }`. */
 import { execFile } from 'node:child_process';
-import { mkdtemp, rm } from 'node:fs/promises';
-import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
 import test from 'ava';
+import { temporaryFolder } from '../wal/fixture.js';
 
 const PROGRAM = fileURLToPath(new URL('hidden_classes_program.js', import.meta.url));
 
 test('stores, producer and consumer make no hidden class for each item', async (t) => {
-  const cwd = await mkdtemp(join(tmpdir(), 'phxqueue-classes-'));
-  t.teardown(() => rm(cwd, { recursive: true, force: true }));
+  const cwd = temporaryFolder(t);
   const logged = ['--log-maps', '--no-log-maps-details', `--logfile=${join(cwd, 'v8.log')}`];
   const { stdout } = await promisify(execFile)(process.execPath, [...logged, PROGRAM], { cwd });
   const per_item = stdout.split(' ').map(Number);

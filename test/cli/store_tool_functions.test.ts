@@ -3,6 +3,7 @@ import { readFileSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import test, { type ExecutionContext } from 'ava';
 import { storeTool } from '../../src/ts/cli/store_tool.js';
+import { STAYING_MASTERS } from '../cluster/fixture.js';
 import { Caller } from '../store/caller.js';
 import { NO_CURSOR } from '../store/requests.js';
 import { StoreCluster } from '../store/store_fixture.js';
@@ -35,7 +36,7 @@ function runBeside(
 
 async function three(t: ExecutionContext): Promise<{ cluster: StoreCluster; caller: Caller }> {
   // So long that no replica loses its lease for want of a processor; nor are groups brought home meanwhile.
-  const topic = { store_paxos_master_lease: 5_000, store_adjust_master_rate_time_interval_s: 3_600 };
+  const topic = { store_paxos_master_lease: 5_000, ...STAYING_MASTERS };
   const cluster = await StoreCluster.start(t, { replicas: 3, groups: 2, topic });
   return { cluster, caller: new Caller(t, cluster) };
 }

@@ -9,7 +9,7 @@ import test from 'ava';
 import { RetCode } from '../../src/ts/protocol/ret_code.js';
 import { addBody, testItem } from '../store/requests.js';
 import { RawConnection, request } from '../support/raw_connection.js';
-import { prepare, SETTLE_WITHIN_MS } from './fixture.js';
+import { prepare, SETTLE_WITHIN_MS, STAYING_MASTERS } from './fixture.js';
 import { Flood } from './flood.js';
 
 const FULL = process.env['PHXQUEUE_TEST_FULL'] === '1';
@@ -29,7 +29,7 @@ test('ten times the sustainable load: memory is bounded, the master stays, what 
     // Other programs on this machine must not cost mastership, only the load could.
     lease_ms: 3_000,
     // And it is not brought home meanwhile.
-    topic: { store_paxos_max_hold_threads: 10, store_adjust_master_rate_time_interval_s: 3_600 },
+    topic: { store_paxos_max_hold_threads: 10, ...STAYING_MASTERS },
   });
   await cluster.start();
   const master = await cluster.master();

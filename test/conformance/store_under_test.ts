@@ -15,6 +15,7 @@ import {
   type Init,
   type QItem,
 } from '../../src/ts/protocol/messages.js';
+import { STAYING_MASTERS } from '../cluster/fixture.js';
 import { NO_CURSOR, STORE_ID, TOPIC_ID, testItem } from '../store/requests.js';
 import { PATIENCE_MS } from '../support/patience.js';
 import { RawConnection, request } from '../support/raw_connection.js';
@@ -69,7 +70,7 @@ export class StoreUnderTest {
       queues: QUEUES,
       lease_ms: options.lease_ms ?? 5_000,
       // The leadership stays where a test finds it: it is not brought home.
-      topic: { store_adjust_master_rate_time_interval_s: 3_600, ...PATIENT, ...options.topic },
+      topic: { ...STAYING_MASTERS, ...PATIENT, ...options.topic },
     });
     await rewriteTopic(join(folder, 'etc', 'topicconfig.conf'));
     for (const index of cluster.stores.keys()) {

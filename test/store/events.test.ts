@@ -8,6 +8,7 @@ import { rpc_events } from '../../src/ts/rpc/events.js';
 import { store_events } from '../../src/ts/store/events.js';
 import { chain_start } from '../../src/ts/store/reconciliation/chain.js';
 import { Findings } from '../../src/ts/store/reconciliation/findings.js';
+import { STAYING_MASTERS } from '../cluster/fixture.js';
 import { Caller, consumed } from './caller.js';
 import { NO_CURSOR } from './requests.js';
 import { StoreCluster } from './store_fixture.js';
@@ -31,7 +32,7 @@ test.serial('a store tells what it adds, hands out, refuses and lets go of, and 
   const hand_overs = hear(t, paxos_events.hand_over);
   const topic = { store_make_cp_interval_s: 1, store_paxos_hold_log_count: 0 };
   // Another master would not know what was handed out, and acknowledged a moment ago.
-  const staying = { store_paxos_master_lease: 5_000, store_adjust_master_rate_time_interval_s: 3_600 };
+  const staying = { store_paxos_master_lease: 5_000, ...STAYING_MASTERS };
   const cluster = await StoreCluster.start(t, { replicas: 3, topic: { ...topic, ...staying } });
   const caller = new Caller(t, cluster);
   await cluster.until('a leader is told', () => leaders.some(({ leader }) => leader.role === 'master'));

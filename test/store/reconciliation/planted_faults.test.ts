@@ -11,6 +11,7 @@ import { QueueIndex } from '../../../src/ts/store/queue_index.js';
 import type { ReadWindow } from '../../../src/ts/store/read_window.js';
 import type { ReconciliationReport } from '../../../src/ts/store/reconciliation/report.js';
 import { StoreStateMachine } from '../../../src/ts/store/state_machine.js';
+import { STAYING_MASTERS } from '../../cluster/fixture.js';
 import { Caller } from '../caller.js';
 import { NO_CURSOR } from '../requests.js';
 import { StoreCluster } from '../store_fixture.js';
@@ -20,7 +21,7 @@ const REPORTED_WITHIN_MS = 30_000;
 const QUEUE = 3;
 const ITEMS = ['a', 'b', 'c', 'd', 'e'];
 /** Another master would not know what was handed out, and acknowledged a moment ago. */
-const STAYING = { store_paxos_master_lease: 3_000, store_adjust_master_rate_time_interval_s: 3_600 };
+const STAYING = { store_paxos_master_lease: 3_000, ...STAYING_MASTERS };
 
 interface Setup {
   readonly cluster: StoreCluster;

@@ -7,6 +7,7 @@ import { type ReplayOptions, replay } from '../../../src/ts/cli/store_tool/repla
 import { RpcClient } from '../../../src/ts/rpc/client.js';
 import type { ReconciliationReport } from '../../../src/ts/store/reconciliation/report.js';
 import type { QueueDepth } from '../../../src/ts/store/status.js';
+import { STAYING_MASTERS } from '../../cluster/fixture.js';
 import { Caller } from '../caller.js';
 import { NO_CURSOR } from '../requests.js';
 import { StoreCluster } from '../store_fixture.js';
@@ -14,7 +15,7 @@ import { StoreCluster } from '../store_fixture.js';
 const QUEUE = 3;
 
 /** Another master would not know what was handed out, and acknowledged a moment ago. */
-const STAYING = { store_paxos_master_lease: 3_000, store_adjust_master_rate_time_interval_s: 3_600 };
+const STAYING = { store_paxos_master_lease: 3_000, ...STAYING_MASTERS };
 /** Who keeps too much history lets go of it every second. */
 const INTERVAL = { store_make_cp_interval_s: 1, ...STAYING };
 
