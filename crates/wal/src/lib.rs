@@ -6,6 +6,7 @@
 #![deny(unsafe_code)]
 
 pub mod add_request;
+mod batch_buffers;
 mod contents;
 pub mod engine;
 pub mod error;

@@ -2,6 +2,7 @@
 //! makes up the next one. Positions are settled at once, because batches are written in order and a failed one ends the
 //! log; checksums are the writing thread's work (`Chain`).
 
+use crate::batch_buffers::BatchBuffers;
 use crate::contents::Key;
 use crate::engine::Record;
 use crate::error::{ErrorCode, LogError, Result};
@@ -16,11 +17,6 @@ const BATCH_BYTES_MAX: u64 = 8 * 1024 * 1024;
 
 /// Appends are refused while more than this waits to be written.
 pub(crate) const PENDING_BYTES_MAX: u64 = 256 * 1024 * 1024;
-
-/// Buffers of batches that were written are used again: fresh memory costs a page fault each 4 KiB.
-const BUFFERS_KEPT_MAX: usize = 3;
-/// What does not fit into a full one was an append of very many bytes.
-const BUFFER_BYTES_KEPT_MAX: usize = 2 * BATCH_BYTES_MAX as usize;
 
 /// Where the next record goes.
 #[derive(Clone, Copy)]
@@ -68,7 +64,7 @@ impl Batch {
 pub(crate) struct AppendQueue {
     segment_bytes: u64,
     batches: VecDeque<Batch>,
-    buffers: Vec<Vec<u8>>,
+    buffers: BatchBuffers,
     segment: u32,
     offset: u64,
     /// The log was opened behind a seal, and nothing was appended since.
@@ -81,7 +77,7 @@ impl AppendQueue {
         AppendQueue {
             segment_bytes: u64::from(segment_bytes),
             batches: VecDeque::new(),
-            buffers: Vec::new(),
+            buffers: BatchBuffers::new(BATCH_BYTES_MAX as usize),
             segment: tail.segment,
             offset: tail.offset,
             sealed: tail.sealed,
@@ -162,11 +158,8 @@ impl AppendQueue {
         Some(batch)
     }
 
-    pub fn recycle(&mut self, mut buffer: Vec<u8>) {
-        if buffer.capacity() <= BUFFER_BYTES_KEPT_MAX && self.buffers.len() < BUFFERS_KEPT_MAX {
-            buffer.clear();
-            self.buffers.push(buffer);
-        }
+    pub fn recycle(&mut self, buffer: Vec<u8>) {
+        self.buffers.give_back(buffer);
     }
 
     fn measure(&self, records: &[Record]) -> Result<u64> {
@@ -201,7 +194,7 @@ impl AppendQueue {
                 return self.batches.len() - 1;
             }
         }
-        let bytes = self.buffers.pop().unwrap_or_default();
+        let bytes = self.buffers.take();
         let Self { segment, offset: start, .. } = *self;
         self.batches.push_back(Batch { segment, start, bytes, appends: 0, copied_from, ends_copies: false });
         self.batches.len() - 1
