@@ -14,6 +14,8 @@ import { NO_LATENCIES, type Row } from './common/row.js';
 import { watchedStores, withCluster } from './common/servers.js';
 import { UsageWatch, usageOf } from './common/usage.js';
 import { driftOf, type Minute } from './soak/minutes.js';
+import { timeYardstick } from './soak/yardstick.js';
+import { median } from './storage/figures.js';
 import { fixed, progress, whole } from './storage/report.js';
 
 const MIB = 1024 * 1024;
@@ -21,10 +23,8 @@ const MIB = 1024 * 1024;
 const MINUTES_MIN = 30;
 const MINUTE_MS = 60_000;
 const LOOKS_A_MINUTE = 60;
-/** How long is measured what is possible, in seconds. */
-const MOST_S = 10;
-/** So many times as long is not measured before: new processes are slow, and a share of their rate would be a light load. */
-const WARM_UP_FACTOR = 2;
+/** For so many minutes is measured what is possible: a machine with neighbours does not keep the rate of its best seconds. */
+const MOST_MINUTES = 3;
 
 await runSubject(
   {
@@ -76,21 +76,21 @@ async function soak(
 ): Promise<SoakFigures> {
   const minutes_ms = options.number('minutes') * MINUTE_MS;
   const minute_ms = Math.min(MINUTE_MS, minutes_ms / MINUTES_MIN);
-  const seconds = Math.min(MOST_S, minutes_ms / 10_000);
+  const seconds = (MOST_MINUTES * minute_ms) / 1_000;
   const calls = { seconds, items: 1, payload_bytes, servers: watchedStores(cluster), call: () => pipeline.pass() };
-  progress(`soak: ${engine}, what is possible`);
-  const callers = options.number('window');
-  await closedCalls({ ...calls, callers, seconds: WARM_UP_FACTOR * seconds });
-  const most = await closedCalls({ ...calls, callers });
+  progress(`soak: ${engine}, what is possible, for ${whole(seconds)} s after a warm-up`);
+  const most = await closedCalls({ ...calls, callers: options.number('window') });
   const rate = most.items_per_s * options.number('load');
   progress(
     `soak: ${whole(rate)} items/s of ${whole(most.items_per_s)} that are possible, for ${options.number('minutes')} min`,
   );
   let handled = 0;
   let failed = 0;
+  let not_begun = 0;
   const end = new AbortController();
   const load = paced(rate, end.signal, async () => {
-    if (await pipeline.pass()) handled += 1;
+    if (pipeline.is_full) not_begun += 1;
+    else if (await pipeline.pass()) handled += 1;
     else failed += 1;
   });
   const watch = await UsageWatch.start(watchedStores(cluster));
@@ -111,7 +111,7 @@ async function soak(
   const cost = await watch.cost(done, payload_bytes);
   end.abort();
   await load;
-  return { items_per_s: done / elapsed_s, ...cost, failed, details: { ...driftOf(minutes) } };
+  return { items_per_s: done / elapsed_s, ...cost, failed, details: { ...driftOf(minutes), offered_per_s: rate, not_begun } };
 }
 
 /**
@@ -122,8 +122,10 @@ async function takenUntil(cluster: LocalCluster, until_ms: number): Promise<Omit
   const pause_ms = (until_ms - performance.now()) / LOOKS_A_MINUTE;
   const all = (value: number): number[] => cluster.stores.map(() => value);
   const taken = { rss_mib: all(Infinity), fds: all(Infinity), disk_mib: all(0) };
+  const yardsticks_us: number[] = [];
   do {
     await delay(pause_ms);
+    yardsticks_us.push(timeYardstick());
     for (const [store, { pid }] of cluster.stores.entries()) {
       const [usage, files, disk_bytes] = await Promise.all([
         usageOf(pid),
@@ -135,7 +137,7 @@ async function takenUntil(cluster: LocalCluster, until_ms: number): Promise<Omit
       taken.disk_mib[store] = Math.max(taken.disk_mib[store] ?? 0, disk_bytes / MIB);
     }
   } while (performance.now() < until_ms);
-  return taken;
+  return { ...taken, yardstick_us: median(yardsticks_us) };
 }
 
 /** Of all files below; some may vanish meanwhile. */
@@ -145,8 +147,8 @@ async function folderBytes(folder: string): Promise<number> {
   return sizes.reduce((sum, found) => sum + (found?.isFile() === true ? found.size : 0), 0);
 }
 
-function tell(minutes: number, { items_per_s, rss_mib, fds, disk_mib }: Minute): void {
+function tell(minutes: number, { items_per_s, rss_mib, fds, disk_mib, yardstick_us }: Minute): void {
   const list = (values: readonly number[]): string => values.map((value) => fixed(value, 0)).join(' ');
   const memory = `RSS ${list(rss_mib)} MiB, ${list(fds)} files, disk ${list(disk_mib)} MiB`;
-  console.log(`${fixed(minutes, 1).padStart(6)} min: ${whole(items_per_s)} items/s, ${memory}`);
+  console.log(`${fixed(minutes, 1).padStart(6)} min: ${whole(items_per_s)} items/s, ${memory}, yardstick ${whole(yardstick_us)} µs`);
 }

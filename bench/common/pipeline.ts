@@ -49,9 +49,14 @@ export class Pipeline {
     this.#consumer.start();
   }
 
+  /** Whether so many items are on their way that `pass` refuses more, without asking a store. */
+  get is_full(): boolean {
+    return this.#waiting.size >= UNHANDLED_MAX;
+  }
+
   /** Enqueues an item; resolves when it was handled, to false if it was refused. `onAcknowledged` comes before, or after. */
   async pass(onAcknowledged?: () => void): Promise<boolean> {
-    if (this.#waiting.size >= UNHANDLED_MAX) return false;
+    if (this.is_full) return false;
     this.#last += 1n;
     const uin = this.#last;
     const handled = new Promise<void>((resolve) => this.#waiting.set(uin, resolve));

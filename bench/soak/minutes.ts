@@ -8,6 +8,8 @@ export interface Minute {
   readonly fds: readonly number[];
   /** The most of their data folders. */
   readonly disk_mib: readonly number[];
+  /** The median time of a fixed piece of work. */
+  readonly yardstick_us: number;
 }
 
 /** The first part is where memory and disk grow to what they need at this load. */

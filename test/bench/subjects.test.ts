@@ -143,6 +143,8 @@ long('soak: tells each of its minutes, and how far they drift apart', (t) => {
   const { report, stdout } = run(t, 'soak', ['--minutes', '0.1', '--window', '20', '--queues', '2']);
   checkSchema(t, report, 'soak');
   t.true((stdout.match(/items\/s, RSS \d+ \d+ \d+ MiB, \d+ \d+ \d+ files, disk/g)?.length ?? 0) > 3);
+  t.regex(stdout, /yardstick [1-9][\d,]* µs/);
+  t.is(report.rows[0]?.details?.['not_begun'], 0);
   t.is(report.targets.length, 4);
 });
 
@@ -264,7 +266,7 @@ test('growth is that of the line through the values; the first third does not co
   t.is(growthPercent([9, 10, 11]), 20);
   t.is(growthPercent([7]), 0);
   const minute = (items_per_s: number, rss: number): Minute => {
-    return { items_per_s, rss_mib: [rss, 100], fds: [9, 9], disk_mib: [1, 1] };
+    return { items_per_s, rss_mib: [rss, 100], fds: [9, 9], disk_mib: [1, 1], yardstick_us: 1 };
   };
   const drift = driftOf([minute(1, 1), minute(100, 99), minute(100, 101)]);
   t.deepEqual(drift, { rate_spread_percent: 0, rss_slope_percent: 2, fds_growth_percent: 0, disk_growth_percent: 0 });
