@@ -5,7 +5,7 @@
  */
 import type { LocalCluster } from '../src/ts/cli/local_cluster.js';
 import { type CallFigures, closedCalls, type MeasuredCalls, openCalls } from './common/calls.js';
-import { latenciesOf } from './common/latencies.js';
+import { LatencyHistogram } from './common/latencies.js';
 import type { Options } from './common/options.js';
 import { PIPELINE_SHAPE, Pipeline } from './common/pipeline.js';
 import { type ItemCount, withProfiledCluster } from './common/profile.js';
@@ -63,7 +63,7 @@ async function measureSize(
   const pipeline = await Pipeline.open(cluster, payload_bytes);
   const passAt = async (name: string, concurrency: number, load: Load) => {
     progress(`e2e: ${engine}, ${payload_bytes} B, ${name}`);
-    const acknowledged_ms: number[] = [];
+    let acknowledged = new LatencyHistogram();
     const figures = await load({
       seconds: options.number('seconds'),
       items: 1,
@@ -71,15 +71,15 @@ async function measureSize(
       servers: watchedStores(cluster),
       call: async () => {
         const began_ms = performance.now();
-        const passed = await pipeline.pass(() => acknowledged_ms.push(performance.now() - began_ms));
+        const passed = await pipeline.pass(() => acknowledged.record(performance.now() - began_ms));
         if (passed) count.items += 1;
         return passed;
       },
       onStart: () => {
-        acknowledged_ms.length = 0;
+        acknowledged = new LatencyHistogram();
       },
     });
-    const { p50_ms, p99_ms } = latenciesOf(acknowledged_ms);
+    const { p50_ms, p99_ms } = acknowledged.quantiles();
     const details = { acknowledged_p50_ms: p50_ms ?? 0, acknowledged_p99_ms: p99_ms ?? 0 };
     return { case: name, concurrency, ...figures, details };
   };

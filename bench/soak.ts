@@ -111,7 +111,12 @@ async function soak(
   const cost = await watch.cost(done, payload_bytes);
   end.abort();
   await load;
-  return { items_per_s: done / elapsed_s, ...cost, failed, details: { ...driftOf(minutes), offered_per_s: rate, not_begun } };
+  return {
+    items_per_s: done / elapsed_s,
+    ...cost,
+    failed,
+    details: { ...driftOf(minutes), offered_per_s: rate, not_begun },
+  };
 }
 
 /**
@@ -150,5 +155,7 @@ async function folderBytes(folder: string): Promise<number> {
 function tell(minutes: number, { items_per_s, rss_mib, fds, disk_mib, yardstick_us }: Minute): void {
   const list = (values: readonly number[]): string => values.map((value) => fixed(value, 0)).join(' ');
   const memory = `RSS ${list(rss_mib)} MiB, ${list(fds)} files, disk ${list(disk_mib)} MiB`;
-  console.log(`${fixed(minutes, 1).padStart(6)} min: ${whole(items_per_s)} items/s, ${memory}, yardstick ${whole(yardstick_us)} µs`);
+  console.log(
+    `${fixed(minutes, 1).padStart(6)} min: ${whole(items_per_s)} items/s, ${memory}, yardstick ${whole(yardstick_us)} µs`,
+  );
 }

@@ -4,7 +4,7 @@
  * with 10,000 under way in this process all others would be part of the figures.
  */
 import { setTimeout as delay } from 'node:timers/promises';
-import { latenciesOf } from './latencies.js';
+import { LatencyHistogram } from './latencies.js';
 import type { Cost, Latencies } from './row.js';
 import { UsageWatch, type WatchedServer } from './usage.js';
 
@@ -98,7 +98,7 @@ async function measured(
   { seconds, items, payload_bytes, servers, call, onStart }: MeasuredCalls,
   load: (call: Call, signal: AbortSignal) => Promise<unknown>,
 ): Promise<CallFigures> {
-  const times_ms: number[] = [];
+  const times = new LatencyHistogram();
   let failed = 0;
   let counts = false;
   const end = new AbortController();
@@ -106,7 +106,7 @@ async function measured(
   const running = load((caller, began_ms, onEnd) => {
     const onAnswer = (done: boolean): void => {
       if (done) {
-        if (counts) times_ms.push(performance.now() - began_ms);
+        if (counts) times.record(performance.now() - began_ms);
         onEnd();
       } else {
         failed += 1;
@@ -128,10 +128,10 @@ async function measured(
   await delay(seconds * 1_000);
   counts = false;
   const elapsed_s = (performance.now() - from_ms) / 1_000;
-  const done = times_ms.length * items;
+  const done = times.count * items;
   const cost = await watch.cost(done, payload_bytes);
   end.abort();
   await running;
   if (errors.length > 0) throw errors[0];
-  return { items_per_s: done / elapsed_s, ...latenciesOf(times_ms), ...cost, failed };
+  return { items_per_s: done / elapsed_s, ...times.quantiles(), ...cost, failed };
 }

@@ -259,6 +259,8 @@ test('own times are summed up by module, without idle time', (t) => {
 test('quantiles of no calls are null', (t) => {
   t.deepEqual(latenciesOf([]), { p50_ms: null, p99_ms: null, p999_ms: null });
   t.deepEqual(latenciesOf([3, 1, 2]), { p50_ms: 2, p99_ms: 3, p999_ms: 3 });
+  const from_zero_ms = Array.from({ length: 1_000 }, (_, number) => number / 1_000);
+  t.deepEqual(latenciesOf(from_zero_ms), { p50_ms: 0.499, p99_ms: 0.989, p999_ms: 0.998 });
 });
 
 test('growth is that of the line through the values; the first third does not count', (t) => {
