@@ -1,4 +1,5 @@
 // One test at a time: each depends on the collections of its process.
+import { mock } from 'node:test';
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import test from 'ava';
 import { HeapKeeper, type HeapKeeperParts, KEPT_HEAP_BYTES_MAX } from '../../src/ts/store/heap_keeper.js';
@@ -32,4 +33,24 @@ test.serial('nothing is begun where V8 collects by itself', async (t) => {
 test.serial('a store at rest, and a large heap, are left alone', async (t) => {
   t.deepEqual(await begunAt({ work: () => 7 }), []);
   t.deepEqual(await begunAt({ heapBytes: () => KEPT_HEAP_BYTES_MAX + 1 }), []);
+});
+
+test.serial('keepers that start together collect at different times, at least twice a minute, until they stop', (t) => {
+  mock.timers.enable({ apis: ['setTimeout'] });
+  t.teardown(() => mock.timers.reset());
+  let now_s = 0;
+  const runUntil = (end_s: number): void => {
+    for (; now_s < end_s; now_s += 1) mock.timers.tick(1_000);
+  };
+  const first_s: number[] = [];
+  const second_s: number[] = [];
+  const keepers = [first_s, second_s].map((begun_s) =>
+    new HeapKeeper({ work: () => now_s, heapBytes: () => 0, beginCollection: () => begun_s.push(now_s) }).start(),
+  );
+  runUntil(3_600);
+  t.true(first_s.length >= 120);
+  t.true(first_s.filter((at_s) => second_s.includes(at_s)).length < first_s.length / 2);
+  for (const keeper of keepers) keeper.stop();
+  runUntil(3_700);
+  t.true(Math.max(...first_s, ...second_s) < 3_600);
 });

@@ -35,8 +35,9 @@ const POLL_MS = 20;
  */
 export const NODE_ARGS = {
   lock: ['--max-semi-space-size=8'],
-  // The heap of a store is so small, and what passes through it so much, that V8 would mark it several times a second.
-  store: ['--max-semi-space-size=4', '--heap-growing-percent=200'],
+  // The heap of a store is so small, and what passes through it so much, that V8 would mark it several times a second. Four threads
+  // that mark it, as by default, take the processors from the event loop and the log's writer.
+  store: ['--max-semi-space-size=4', '--heap-growing-percent=200', '--v8-pool-size=1'],
 } as const;
 
 /** See the head of this file. All servers are counted from 0, each kind for itself. */

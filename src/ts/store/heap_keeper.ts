@@ -3,8 +3,12 @@
  * loads that takes minutes, in which dead objects and their buffers pile up to a third of the process (docs/optimisations.md, "Memory").
  */
 
-/** Between two looks. At most every second one begins a collection. */
-export const HEAP_LOOK_MS = 5_000;
+/**
+ * Between two looks, of which at most every second one begins a collection. The pause is random: a majority goes on without a replica
+ * that is collecting, but replicas that were started together would all collect at the same moment.
+ */
+const LOOK_MIN_MS = 5_000;
+const LOOK_MAX_MS = 15_000;
 /** A larger heap is left to V8: the cost of a collection grows with it. */
 export const KEPT_HEAP_BYTES_MAX = 64 * 1024 * 1024;
 
@@ -26,6 +30,19 @@ export class HeapKeeper {
 
   constructor(parts: HeapKeeperParts) {
     this.#parts = parts;
+  }
+
+  /** Looks again and again, until it is stopped. */
+  start(): { stop(): void } {
+    const plan = (): NodeJS.Timeout => {
+      const pause_ms = LOOK_MIN_MS + Math.random() * (LOOK_MAX_MS - LOOK_MIN_MS);
+      return setTimeout(() => {
+        timer = plan();
+        this.look();
+      }, pause_ms);
+    };
+    let timer = plan();
+    return { stop: () => clearTimeout(timer) };
   }
 
   /** Begins a collection if the store has worked since the last look, and V8 has made none by itself. */

@@ -14,7 +14,7 @@ import type { StoreConfiguration } from './configuration.js';
 import { CursorSync, process_timers } from './cursor_sync.js';
 import { Releaser } from './delayed/releaser.js';
 import { store_events } from './events.js';
-import { HEAP_LOOK_MS, HeapKeeper } from './heap_keeper.js';
+import { HeapKeeper } from './heap_keeper.js';
 import type { StoreMembers } from './members.js';
 import type { StoreMetrics } from './metrics.js';
 import { ProposeGate } from './propose_gate.js';
@@ -84,7 +84,7 @@ export class StoreServing implements Serving {
     members.serve(node);
     const heap_keeper = this.#keepHeap();
     this.#timers = [
-      every(HEAP_LOOK_MS, () => heap_keeper?.look()),
+      ...(heap_keeper === null ? [] : [heap_keeper.start()]),
       every(MEMBERS_WATCH_MS, () => members.watch((line) => logger.warn(line))),
       every(BACKLOG_MS, () => this.#tellBacklogs()),
       repeat(
