@@ -115,7 +115,7 @@ async function soak(
     items_per_s: done / elapsed_s,
     ...cost,
     failed,
-    details: { ...driftOf(minutes), offered_per_s: rate, not_begun },
+    details: { ...driftOf(minutes), offered_per_s: rate, not_handled: not_begun + failed },
   };
 }
 

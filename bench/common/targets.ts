@@ -172,7 +172,13 @@ export const GOALS: readonly Goal[] = [
     name: 'soak',
     subject: 'soak',
     case: 'soak',
-    at_most: { rate_spread_percent: 10, rss_slope_percent: 1, fds_growth_percent: 5, disk_growth_percent: 5 },
+    at_most: {
+      rate_spread_percent: 10,
+      rss_slope_percent: 1,
+      fds_growth_percent: 5,
+      disk_growth_percent: 5,
+      not_handled: 0,
+    },
   },
 ];
 

@@ -9,9 +9,9 @@ export const USAGE = `usage: npm run bench -- storage [options]
 Measures both log engines side by side on this machine's disk, without network and Paxos, in rounds that take turns.
 
   --only NAME,...         of appends, add, reads, recovery, memory (all)
-  --engines NAME,...      of native, portable (both)
-  --sizes B,...           bytes of an entry in appends (128,1024,16384)
-  --outstanding N,...     appends that wait at a time (1,16,256,2048)
+  --engine NAME           native, portable or both (both)
+  --size B,...            bytes of an entry in appends (128,1024,16384)
+  --concurrency N,...     appends that wait at a time (1,16,256,2048)
   --seconds S             length of one measurement (1)
   --rounds N              measurements of each figure; their median is reported (3)
   --fill_mib M            size of the log in reads and recovery (1024)
@@ -47,9 +47,9 @@ export function readOptions(): Options {
   const { values } = parseArgs({
     options: {
       only: { type: 'string', default: SECTIONS.join(',') },
-      engines: { type: 'string', default: 'native,portable' },
-      sizes: { type: 'string', default: '128,1024,16384' },
-      outstanding: { type: 'string', default: '1,16,256,2048' },
+      engine: { type: 'string', default: 'both' },
+      size: { type: 'string', default: '128,1024,16384' },
+      concurrency: { type: 'string', default: '1,16,256,2048' },
       seconds: { type: 'string', default: '1' },
       rounds: { type: 'string', default: '3' },
       fill_mib: { type: 'string', default: '1024' },
@@ -62,15 +62,16 @@ export function readOptions(): Options {
     },
   });
   const { available, reason } = nativeAvailable();
-  const asked = values.engines.split(',').map((name) => oneOf('engine', ['native', 'portable'] as const, name));
+  const engine = oneOf('engine', ['native', 'portable', 'both'] as const, values.engine);
+  const asked: EngineName[] = engine === 'both' ? ['native', 'portable'] : [engine];
   const skipped = asked.includes('native') && !available ? reason : '';
   return {
     help: values.help,
     only: values.only.split(',').map((name) => oneOf('section', SECTIONS, name)),
     engines: asked.filter((name) => name === 'portable' || available),
     skipped,
-    sizes: values.sizes.split(',').map((text) => numberIn('sizes', text, 1, 1 << 20)),
-    outstanding: values.outstanding.split(',').map((text) => numberIn('outstanding', text, 1, 1 << 16)),
+    sizes: values.size.split(',').map((text) => numberIn('size', text, 1, 1 << 20)),
+    outstanding: values.concurrency.split(',').map((text) => numberIn('concurrency', text, 1, 1 << 16)),
     seconds: numberIn('seconds', values.seconds, 0.01, 60),
     rounds: numberIn('rounds', values.rounds, 1, 100),
     fill_mib: numberIn('fill_mib', values.fill_mib, 1, 1 << 14),

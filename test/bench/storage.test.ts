@@ -14,12 +14,12 @@ import { append, engines, entry, identity, temporaryFolder } from '../wal/fixtur
 
 const SEGMENT_BYTES = 64 * 1024;
 const SECONDS = ['--seconds', '0.02', '--rounds', '1'];
-const SIZES = ['--fill_mib', '4', '--entries_million', '0.05', '--segment_mib', '1', '--sizes', '128'];
+const SIZES = ['--fill_mib', '4', '--entries_million', '0.05', '--segment_mib', '1', '--size', '128'];
 
 test('a run measures each engine in each section, and reports it', (t) => {
   const folder = temporaryFolder(t);
   const json = join(folder, 'report.json');
-  const args = ['dist/bench/storage.js', '--folder', folder, '--json', json, '--outstanding', '1,64'];
+  const args = ['dist/bench/storage.js', '--folder', folder, '--json', json, '--concurrency', '1,64'];
   const output = execFileSync(process.execPath, [...args, ...SECONDS, ...SIZES], { encoding: 'utf8', stdio: 'pipe' });
   const report = JSON.parse(readFileSync(json, 'utf8'));
   const appends: { subject: string; outstanding: number; per_s: number; loop_ns: number; batch_bytes: number }[] =

@@ -144,8 +144,8 @@ long('soak: tells each of its minutes, and how far they drift apart', (t) => {
   checkSchema(t, report, 'soak');
   t.true((stdout.match(/items\/s, RSS \d+ \d+ \d+ MiB, \d+ \d+ \d+ files, disk/g)?.length ?? 0) > 3);
   t.regex(stdout, /yardstick [1-9][\d,]* µs/);
-  t.is(report.rows[0]?.details?.['not_begun'], 0);
-  t.is(report.targets.length, 4);
+  t.is(report.rows[0]?.details?.['not_handled'], 0);
+  t.is(report.targets.length, 5);
 });
 
 test.serial('who ends a benchmark finds neither its servers nor its files afterwards', async (t) => {
