@@ -4,9 +4,8 @@ import { once } from 'node:events';
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { setTimeout as delay } from 'node:timers/promises';
 import test from 'ava';
-import { PATIENCE_MS } from '../support/patience.js';
+import { PATIENCE_MS, until } from '../support/patience.js';
 
 const MAIN = new URL('../../src/ts/cli/demo.js', import.meta.url);
 
@@ -36,6 +35,6 @@ test('Ctrl-C, which stops the servers too, ends the demonstration soon, and leav
   const [code] = await once(child, 'exit', { signal: AbortSignal.timeout(PATIENCE_MS) });
   t.is(code, 130, output);
   // Workers of consumers go right behind them.
-  for (const until_ms = Date.now() + PATIENCE_MS; lives(group) && Date.now() < until_ms; ) await delay(20);
+  await until('all processes are gone', () => !lives(group));
   t.false(lives(group));
 });

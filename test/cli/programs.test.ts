@@ -2,10 +2,9 @@ import { type ChildProcess, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join, resolve } from 'node:path';
-import { setTimeout as delay } from 'node:timers/promises';
 import test, { type ExecutionContext } from 'ava';
 import { CONSUMER_PORT, type Deployment, deploy } from '../support/deployment.js';
-import { PATIENCE_MS } from '../support/patience.js';
+import { PATIENCE_MS, until } from '../support/patience.js';
 
 /** A program of bin/ as a process, whose output can be waited for. */
 class Program {
@@ -84,8 +83,7 @@ test('what the echo program enqueues, the consumer server prints and logs', asyn
   const page = async (path: string): Promise<Response> => fetch(`http://127.0.0.1:${admin_port}${path}`);
   t.is((await page('/healthz')).status, 200);
   // The worker that has no queue may still be starting.
-  const deadline_ms = performance.now() + PATIENCE_MS;
-  while (!(await page('/readyz')).ok && performance.now() < deadline_ms) await delay(20);
+  await until('it is ready', async () => (await page('/readyz')).ok);
   t.is((await page('/readyz')).status, 200);
   const metrics = await (await page('/metrics')).text();
   t.regex(metrics, /^phxqueue_consumer_items_handled_total [01]$/m);

@@ -6,6 +6,7 @@ import { DeadLetters, type StoredLetter } from '../../src/ts/producer/dead_lette
 import { EnqueueError } from '../../src/ts/producer/enqueue_error.js';
 import type { EnqueueItem } from '../../src/ts/producer/item.js';
 import type { Producer } from '../../src/ts/producer/producer.js';
+import { until } from '../support/patience.js';
 import { assertBalanced, deploy, SETTLE_WITHIN_MS } from './fixture.js';
 
 const ITEMS = process.env['PHXQUEUE_TEST_FULL'] === '1' ? 100_000 : 5_000;
@@ -83,7 +84,7 @@ async function enqueueTrouble(producer: Producer): Promise<void> {
   for (let uin = 1; uin <= FAILING + HANGING; uin += 1) {
     const buffer = uin <= FAILING ? 'fail' : 'hang';
     const item = { pub_id: 1, handle_id: TROUBLE_HANDLE_ID, uin: BigInt(uin), buffer };
-    while (!(await enqueued(producer, item))) await delay(POLL_MS);
+    await until(`item ${uin} is enqueued`, () => enqueued(producer, item), POLL_MS);
   }
 }
 
@@ -100,13 +101,11 @@ async function enqueued(producer: Producer, item: EnqueueItem): Promise<boolean>
 
 /** Waits for a worker of the consumer, if all of them are being replaced. */
 async function killWorker(cluster: LocalCluster, consumer: number): Promise<void> {
-  const deadline_ms = performance.now() + SETTLE_WITHIN_MS;
-  for (;;) {
+  const killsOne = async (): Promise<boolean> => {
     const [pid] = await cluster.workerPids(consumer);
-    if (pid !== undefined && isKilled(pid)) return;
-    if (performance.now() > deadline_ms) throw new Error(`consumer ${consumer} has no worker`);
-    await delay(POLL_MS);
-  }
+    return pid !== undefined && isKilled(pid);
+  };
+  await until(`consumer ${consumer} has a worker to kill`, killsOne, POLL_MS);
 }
 
 /** Kills a process; false if it is gone already. */

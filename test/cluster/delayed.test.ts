@@ -3,10 +3,9 @@
  * and while they are appended. Method: real processes, items due all along, a master killed again and again; then every queue is read,
  * and the stores themselves say whether in and out agree.
  */
-import { setTimeout as delay } from 'node:timers/promises';
 import test from 'ava';
 import { Producer } from '../../src/ts/producer/producer.js';
-import { PATIENT_PRODUCER } from '../support/patience.js';
+import { PATIENT_PRODUCER, until } from '../support/patience.js';
 import { drained } from './drained.js';
 import { prepare, says } from './fixture.js';
 import { assertReconciled } from './reconciled.js';
@@ -43,7 +42,7 @@ test.serial('each item that was to be delivered later is there once, whoever is 
         }
       }),
     );
-    while (rounds.ended < KEYS * 5) await delay(POLL_MS);
+    await until('some rounds have ended', () => rounds.ended >= KEYS * 5, POLL_MS);
     await cluster.stores[killed]?.kill();
     cluster.stores[killed]?.start();
     await running;

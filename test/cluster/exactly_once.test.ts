@@ -2,7 +2,6 @@
  * Goal: what an idempotent producer enqueues is in its queue once, in the order of its key, although the master is killed while
  * Adds are under way. Method: masters are killed until a store says that items came again that it had; then every queue is read.
  */
-import { setTimeout as delay } from 'node:timers/promises';
 import test from 'ava';
 import type { LocalCluster } from '../../src/ts/cli/local_cluster.js';
 import { type GlobalConfig, loadGlobalConfig } from '../../src/ts/config/global_config.js';
@@ -10,7 +9,7 @@ import { Producer } from '../../src/ts/producer/producer.js';
 import { decode, encode } from '../../src/ts/protocol/messages.js';
 import { RetCode } from '../../src/ts/protocol/ret_code.js';
 import { RpcClient } from '../../src/ts/rpc/client.js';
-import { PATIENT_PRODUCER } from '../support/patience.js';
+import { PATIENT_PRODUCER, until } from '../support/patience.js';
 import { prepare, says } from './fixture.js';
 
 const QUEUES = 4;
@@ -34,7 +33,7 @@ test.serial('each item enqueued while masters are killed is there once, in the o
     const killed = await cluster.master();
     const progress = { acknowledged: 0 };
     const running = Promise.all([...sent.keys()].map((key) => enqueueSome(producer, key, sent, progress)));
-    while (progress.acknowledged < (KEYS * ITEMS_BETWEEN) / 4) await delay(POLL_MS);
+    await until('a quarter is acknowledged', () => progress.acknowledged >= (KEYS * ITEMS_BETWEEN) / 4, POLL_MS);
     await cluster.stores[killed]?.kill();
     cluster.stores[killed]?.start();
     await running;

@@ -16,6 +16,7 @@ import { MasterClient } from '../../src/ts/rpc/master_client.js';
 import { HistoryClient } from '../lock/history_client.js';
 import { checkHolders } from '../lock/holders.js';
 import { checkLinearizable } from '../lock/linearizability.js';
+import { until } from '../support/patience.js';
 import { Partition } from './partition.js';
 
 const CLIENTS = 8;
@@ -27,7 +28,6 @@ const FAULTS = ['kill', 'pause', 'cut off', 'cut off', 'kill', 'pause'] as const
 const CALM_MS = 500;
 /** Longer than a lease of the masters: meanwhile another one leads. */
 const PAUSE_MS = 1_200;
-const POLL_MS = 20;
 const OPERATIONS_MIN = 200;
 
 async function deploy(t: ExecutionContext): Promise<{ cluster: LocalCluster; partition: Partition }> {
@@ -67,7 +67,7 @@ async function strike(
   } else {
     // Clients reach it all the while.
     partition.isolate(master);
-    while ((await cluster.lockMaster(group)) === master) await delay(POLL_MS);
+    await until('another one leads', async () => (await cluster.lockMaster(group)) !== master);
     await delay(CALM_MS);
     partition.heal();
   }

@@ -2,11 +2,11 @@
  * Goal: the queues of a consumer that dies are served by others, and go back when it is there again; nothing is lost. Method: real stores
  * and consumers without schedulers and lock servers; one consumer is killed while items come, and started again.
  */
-import { setTimeout as delay } from 'node:timers/promises';
 import test from 'ava';
 import type { LocalCluster } from '../../src/ts/cli/local_cluster.js';
 import { loadGlobalConfig } from '../../src/ts/config/global_config.js';
 import { assignQueues } from '../../src/ts/consumer/assignment.js';
+import { until } from '../support/patience.js';
 import { assertBalanced, deploy, SETTLE_WITHIN_MS } from './fixture.js';
 
 const ITEMS = 200;
@@ -26,15 +26,6 @@ function ownQueues(cluster: LocalCluster, consumer: number): number {
   return files === undefined || own === undefined ? 0 : assignQueues(files, own).length;
 }
 
-async function until(holds: () => Promise<boolean>): Promise<boolean> {
-  const deadline_ms = performance.now() + SETTLE_WITHIN_MS;
-  while (performance.now() < deadline_ms) {
-    if (await holds()) return true;
-    await delay(POLL_MS);
-  }
-  return false;
-}
-
 test.serial('a killed consumer is missed, others serve its queues, and give them back', async (t) => {
   const options = { consumers: 2, nproc: 1, queues: QUEUES, groups: 2, topic: { consumer_takeover_s: 2 } };
   const { cluster, ledger, load } = await deploy(t, options);
@@ -44,10 +35,10 @@ test.serial('a killed consumer is missed, others serve its queues, and give them
   await cluster.consumers[0]?.kill();
   await load.run(ITEMS);
   t.true(await ledger.settled(SETTLE_WITHIN_MS), 'nothing waits for the one that is dead');
-  t.true(await until(async () => (await served(cluster, 1)) === QUEUES));
+  await until('the other one serves all queues', async () => (await served(cluster, 1)) === QUEUES, POLL_MS);
 
   cluster.consumers[0]?.start();
-  t.true(await until(async () => (await served(cluster, 1)) === own), 'it serves its queues itself again');
+  await until('it serves its queues itself again', async () => (await served(cluster, 1)) === own, POLL_MS);
   await load.run(ITEMS);
   await assertBalanced(t, ledger, 3 * ITEMS);
 });

@@ -3,6 +3,7 @@ import test from 'ava';
 import { type AddResponse, type DelayedItem, decode, encode, type Init } from '../../src/ts/protocol/messages.js';
 import { RetCode, TransportResult } from '../../src/ts/protocol/ret_code.js';
 import { testItem } from '../store/requests.js';
+import { until } from '../support/patience.js';
 import { StoreUnderTest, texts } from './store_under_test.js';
 
 const BYTES_MAX = 20_000;
@@ -43,7 +44,7 @@ test.serial('0 OK: delayed items are counted, have no cursor, and come once they
   t.like(answer, { result: RetCode.OK, delayed_items: 2, cursor_id: 0n, sequenced: false, cursor_runs: [] });
   t.deepEqual(answer.redirect_addr, { ip: '', port: 0, paxos_port: 0 });
   await store.add(queue, 'now');
-  await store.until('all are there', async () => (await store.get(queue)).items.length === 3);
+  await until('all are there', async () => (await store.get(queue)).items.length === 3);
   const { body } = await store.call('Get', store.getBody(queue));
   const got = decode('GetResponse', body);
   t.deepEqual(texts(got).toSorted(), ['later', 'now', 'over']);
@@ -56,7 +57,7 @@ test.serial('of items that are due at the same time the one that came first come
   const wanted = Array.from({ length: 20 }, (_, n) => `${n}`);
   const deliver_at_ms = BigInt(Date.now() + 200);
   for (const text of wanted) await add(queue, [{ item: item(text), deliver_at_ms }]);
-  await store.until('all are there', async () => (await store.get(queue)).items.length === wanted.length);
+  await until('all are there', async () => (await store.get(queue)).items.length === wanted.length);
   t.deepEqual(texts(await store.get(queue)), wanted);
 });
 
@@ -73,12 +74,12 @@ test.serial('a sequence is taken once, waiting or not, and not below what is set
   const producer_id = 99n;
   for (let i = 0; i < 2; i += 1) {
     t.like(await add(queue, [one], { producer_id }), { result: RetCode.OK, delayed_items: 1, sequenced: true });
-    await store.until('it is there', async () => (await store.get(queue)).items.length === 1);
+    await until('it is there', async () => (await store.get(queue)).items.length === 1);
   }
   const two = { item: item('two'), delay_ms: 1n, sequence: 2n };
   t.like(await add(queue, [two], { producer_id, settled_below: 3n }), { delayed_items: 1 });
   t.like(await add(queue, [two], { producer_id }), { result: RetCode.OK, delayed_items: 0, sequenced: true });
-  await store.until('it is there', async () => (await store.get(queue)).items.length === 2);
+  await until('it is there', async () => (await store.get(queue)).items.length === 2);
 });
 
 test.serial('-22: an item that cannot be read; -2: too far ahead; 10108: too large', async (t) => {

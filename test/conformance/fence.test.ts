@@ -2,6 +2,7 @@
 import test from 'ava';
 import { decode, encode, type GetRequest, type Init } from '../../src/ts/protocol/messages.js';
 import { RetCode } from '../../src/ts/protocol/ret_code.js';
+import { until } from '../support/patience.js';
 import { behind, StoreUnderTest, texts } from './store_under_test.js';
 
 let store: StoreUnderTest;
@@ -51,7 +52,7 @@ test.serial('fence_token: a former holder whose Get waits is refused what comes'
   const body = store.getBody(queue, { fence_token: 1n, wait_ms: 30_000 });
   const { answerOf } = await import('./store_under_test.js');
   const waiting = answerOf(connection, 'Get', body);
-  await store.until('it waits', async () => (await store.metric('phxqueue_store_gets_waiting')) === 1);
+  await until('it waits', async () => (await store.metric('phxqueue_store_gets_waiting')) === 1);
   t.is((await get(queue, { fence_token: 2n })).result, RetCode.OK);
   await store.call('Add', store.addBody(queue, ['late']));
   t.is((await waiting).result, RetCode.ACQUIRE_LOCK_FAIL);

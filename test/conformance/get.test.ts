@@ -3,6 +3,7 @@ import test from 'ava';
 import { decode, encode } from '../../src/ts/protocol/messages.js';
 import { RetCode, TransportResult } from '../../src/ts/protocol/ret_code.js';
 import { NO_CURSOR, STORE_ID, TOPIC_ID, testItem } from '../store/requests.js';
+import { until } from '../support/patience.js';
 import { behind, QUEUES, SKIPPING_QUEUE, StoreUnderTest, texts } from './store_under_test.js';
 
 const BYTES_MAX = 20_000;
@@ -238,7 +239,7 @@ test.serial('a cursor below what is retained jumps to it, and that is counted', 
     const all = await store.get(queue, { consumer_group_id });
     await store.get(queue, { consumer_group_id, ...behind(all), limit: 0 });
   }
-  await store.until(
+  await until(
     'the items are forgotten',
     async () => (await store.metric(`phxqueue_store_queue_items{queue="${queue}"}`)) === 0,
   );

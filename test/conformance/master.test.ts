@@ -2,6 +2,7 @@
 import test from 'ava';
 import { decode } from '../../src/ts/protocol/messages.js';
 import { RetCode } from '../../src/ts/protocol/ret_code.js';
+import { until } from '../support/patience.js';
 import { type Answer, answerOf, behind, StoreUnderTest, texts } from './store_under_test.js';
 
 /** So long that nobody loses a lease, or stores an Add too late, for want of a processor. */
@@ -32,7 +33,7 @@ function followersOf(master: number): number[] {
 /** Calls the replicas in turn until the master answers. */
 async function callMaster(method: string, body: Uint8Array): Promise<Answer & { replica: number }> {
   let found: (Answer & { replica: number }) | null = null;
-  await store.until(`a master answers ${method}`, async () => {
+  await until(`a master answers ${method}`, async () => {
     for (const replica of [0, 1, 2]) {
       if (!(store.cluster.stores[replica]?.running ?? false)) continue;
       const answer = await store.call(method, body, replica);
@@ -104,7 +105,7 @@ test.serial(
     );
     const refused = results.filter((result) => result === RetCode.PROPOSE_FAST_REJECT).length;
     t.true(refused >= 1, 'how many depends on how many share an instance');
-    await store.until('what was on its way is there', async () => {
+    await until('what was on its way is there', async () => {
       const got = decode('GetResponse', (await callMaster('Get', store.getBody(queue))).body);
       return got.items.length > 0;
     });
@@ -121,7 +122,7 @@ test.serial('a group resumes behind its acknowledgement when another replica bec
   const place = behind(first);
   const second = decode('GetResponse', (await callMaster('Get', store.getBody(queue, { ...place, limit: 1 }))).body);
   t.deepEqual(texts(second), ['b']);
-  await store.until(
+  await until(
     'the acknowledgement is replicated',
     async () => (await store.metric('phxqueue_store_cursors_waiting', master)) === 0,
   );
@@ -140,7 +141,7 @@ test.serial('10105 NO_MASTER: without a majority nothing is added or handed out'
   await callMaster('Add', store.addBody(queue, ['x']));
   const master = await store.cluster.master();
   await Promise.all(followersOf(master).map((replica) => store.cluster.stores[replica]?.kill()));
-  await store.until('the lease is over', async () => {
+  await until('the lease is over', async () => {
     return (await store.call('Get', store.getBody(queue), master)).result === RetCode.NO_MASTER;
   });
   const added = await store.call('Add', store.addBody(queue, ['x']), master);

@@ -5,7 +5,6 @@
 import { mkdtemp, readFile, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { setTimeout as delay } from 'node:timers/promises';
 import { LocalCluster } from '../../src/ts/cli/local_cluster.js';
 import {
   decode,
@@ -17,7 +16,6 @@ import {
 } from '../../src/ts/protocol/messages.js';
 import { STAYING_MASTERS } from '../cluster/fixture.js';
 import { NO_CURSOR, STORE_ID, TOPIC_ID, testItem } from '../store/requests.js';
-import { PATIENCE_MS } from '../support/patience.js';
 import { RawConnection, request } from '../support/raw_connection.js';
 
 export const QUEUES = 200;
@@ -29,7 +27,6 @@ const SKIP_INFOS = [
   { queue_info_id: 2, consumer_group_id: 2 },
 ];
 export const SKIPPING_QUEUE = 150;
-const POLL_MS = 20;
 /** A busy machine is no reason for an Add to time out, nor for a Get to end with a part of its items. */
 const PATIENT = { store_paxos_propose_timeout_ms: 20_000, store_get_loop_max_time_ms: 20_000 };
 
@@ -157,15 +154,6 @@ export class StoreUnderTest {
 
   metric(name: string, replica = 0): Promise<number | null> {
     return this.cluster.metric(replica, name);
-  }
-
-  /** Waits until something holds. */
-  async until(what: string, holds: () => Promise<boolean>): Promise<void> {
-    const deadline_ms = performance.now() + PATIENCE_MS;
-    while (!(await holds())) {
-      if (performance.now() > deadline_ms) throw new Error(`gave up waiting until ${what}`);
-      await delay(POLL_MS);
-    }
   }
 }
 

@@ -3,6 +3,7 @@ import test, { type ExecutionContext } from 'ava';
 import { decode, encode, type GetRequest, type Init } from '../../src/ts/protocol/messages.js';
 import { RetCode } from '../../src/ts/protocol/ret_code.js';
 import { testItem } from '../store/requests.js';
+import { until } from '../support/patience.js';
 import type { RawConnection } from '../support/raw_connection.js';
 import { type Answer, answerOf, behind, StoreUnderTest, texts } from './store_under_test.js';
 
@@ -39,10 +40,7 @@ async function startWaiting(t: ExecutionContext, queue: number, changes: Init<Ge
 }
 
 function untilWaiting(master: number, gets: number): Promise<void> {
-  return store.until(
-    `${gets} Gets wait`,
-    async () => (await store.metric('phxqueue_store_gets_waiting', master)) === gets,
-  );
+  return until(`${gets} Gets wait`, async () => (await store.metric('phxqueue_store_gets_waiting', master)) === gets);
 }
 
 /** Where the other stores take requests. */

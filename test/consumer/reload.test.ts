@@ -1,5 +1,4 @@
 import { join } from 'node:path';
-import { setTimeout as delay } from 'node:timers/promises';
 import test, { type ExecutionContext } from 'ava';
 import { queueKey } from '../../src/ts/consumer/assigned_queue.js';
 import { respreadQueues, spreadQueues } from '../../src/ts/consumer/assignment.js';
@@ -8,17 +7,9 @@ import type { Handler } from '../../src/ts/consumer/handler.js';
 import { consumerStatus } from '../../src/ts/consumer/status.js';
 import { CONSUMER_PORT, type Deployment, deploy, quickQueue } from '../support/deployment.js';
 import { queueItem } from '../support/items.js';
-import { PATIENCE_MS } from '../support/patience.js';
+import { until } from '../support/patience.js';
 
 const STALL_ONCE = new URL('../support/handlers/stall_once.js', import.meta.url);
-
-async function until(what: string, holds: () => boolean): Promise<void> {
-  const deadline_ms = performance.now() + PATIENCE_MS;
-  while (!holds()) {
-    if (performance.now() > deadline_ms) throw new Error(`still not: ${what}`);
-    await delay(10);
-  }
-}
 
 function consumerOf(t: ExecutionContext, deployed: Deployment, options: Partial<ConsumerOptions>): Consumer {
   const consumer = new Consumer({

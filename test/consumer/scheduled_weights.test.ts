@@ -1,6 +1,5 @@
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { setTimeout as delay } from 'node:timers/promises';
 import test from 'ava';
 import { Registry } from 'prom-client';
 import { freePorts } from '../../src/ts/cli/free_ports.js';
@@ -9,10 +8,10 @@ import { Consumer } from '../../src/ts/consumer/consumer.js';
 import { busyPercent } from '../../src/ts/consumer/scheduled_weights.js';
 import { startScheduler } from '../../src/ts/scheduler/scheduler_server.js';
 import { deploy, quickQueue } from '../support/deployment.js';
+import { until } from '../support/patience.js';
 
 const HOST = '127.0.0.1';
 const PORTS = [8001, 8002];
-const POLL_MS = 20;
 
 test('the queues of a consumer that stops reporting go to the others, and back when it reports again', async (t) => {
   const quick = {
@@ -57,13 +56,10 @@ test('the queues of a consumer that stops reporting go to the others, and back w
   const [mine, others] = [first.queues.length, second.queues.length];
   t.true(mine > 0 && others > 0);
   t.is(mine + others, 10);
-  const until = async (holds: () => boolean): Promise<void> => {
-    while (!holds()) await delay(POLL_MS);
-  };
   await second.stop();
-  await until(() => first.queues.length === 10);
+  await until('the first one has all queues', () => first.queues.length === 10);
   const again = consume(8002);
-  await until(() => first.queues.length === mine && again.queues.length === others);
+  await until('each has its share again', () => first.queues.length === mine && again.queues.length === others);
   t.pass();
 });
 

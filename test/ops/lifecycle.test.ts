@@ -4,12 +4,10 @@ import { once } from 'node:events';
 import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
-import { setTimeout as delay } from 'node:timers/promises';
 import test, { type ExecutionContext } from 'ava';
 import { LocalCluster } from '../../src/ts/cli/local_cluster.js';
-import { PATIENCE_MS } from '../support/patience.js';
+import { until } from '../support/patience.js';
 
-const POLL_MS = 20;
 const CONF = ['-c', 'etc/store_server.0.conf'];
 
 interface Ended {
@@ -41,14 +39,6 @@ async function run(cwd: string, ...args: string[]): Promise<Ended> {
   });
   const [code] = await once(child, 'close');
   return { code, stdout, stderr };
-}
-
-async function until(holds: () => boolean): Promise<void> {
-  const deadline_ms = performance.now() + PATIENCE_MS;
-  while (!holds()) {
-    if (performance.now() > deadline_ms) throw new Error(`not within ${PATIENCE_MS} ms`);
-    await delay(POLL_MS);
-  }
 }
 
 function pidOf(cwd: string): number {
@@ -101,7 +91,7 @@ test('in the background: returns when it listens, refuses a second one, stops on
   t.regex(second.stderr, new RegExp(`runs already, as process ${pid} .*stop it first: kill ${pid}`));
 
   process.kill(pid, 'SIGTERM');
-  await until(() => !lives(pid));
+  await until('the process is gone', () => !lives(pid));
   t.false(existsSync(join(cwd, 'log/store.0/store_main.pid')));
   t.is(readFileSync(join(cwd, 'log/store.0/store_main.stderr'), 'utf8').split('runs already').length, 2);
   t.regex(readFileSync(join(cwd, 'log/store.0/store_main.INFO'), 'utf8'), /INFO: store_main stopped\n$/);
@@ -118,15 +108,15 @@ test('in the background: a start that fails says why', async (t) => {
   t.is(code, 1);
   t.regex(stderr, /^store_main: .*EADDRINUSE.*\n$/);
   process.kill(pid, 'SIGTERM');
-  await until(() => !lives(pid));
+  await until('the process is gone', () => !lives(pid));
 });
 
 test('in the foreground: SIGINT ends it with exit code 0', async (t) => {
   const cwd = await folder(t);
   const ended = run(cwd, ...CONF);
-  await until(() => existsSync(join(cwd, 'log/store.0/store_main.pid')));
+  await until('there is a pid file', () => existsSync(join(cwd, 'log/store.0/store_main.pid')));
   const log = (): string => readFileSync(join(cwd, 'log/store.0/store_main.INFO'), 'utf8');
-  await until(() => log().includes('store_main serves'));
+  await until('the store serves', () => log().includes('store_main serves'));
   process.kill(pidOf(cwd), 'SIGINT');
   const { code, stdout } = await ended;
   t.is(code, 0);
@@ -143,7 +133,10 @@ test('a server outlives those who read what it says', async (t) => {
   child.stderr.destroy();
   const ended = once(child, 'exit');
   const log = (): string => readFileSync(join(cwd, 'log/store.0/store_main.INFO'), 'utf8');
-  await until(() => existsSync(join(cwd, 'log/store.0/store_main.INFO')) && log().includes('store_main serves'));
+  await until(
+    'the store serves',
+    () => existsSync(join(cwd, 'log/store.0/store_main.INFO')) && log().includes('store_main serves'),
+  );
   process.kill(pidOf(cwd), 'SIGTERM');
   t.deepEqual(await ended, [0, null]);
   t.notRegex(log(), /EPIPE/);
@@ -160,7 +153,7 @@ test('few open files are warned about', async (t) => {
     },
   );
   const path = join(cwd, 'log/store.0/store_main.INFO');
-  await until(() => existsSync(path) && readFileSync(path, 'utf8').includes('store_main serves'));
+  await until('the store serves', () => existsSync(path) && readFileSync(path, 'utf8').includes('store_main serves'));
   t.regex(
     readFileSync(path, 'utf8'),
     /WARNING: only 1000 open files are allowed, 4000 are needed under load; .*ulimit -n/,

@@ -4,7 +4,7 @@ import { EnqueueError } from '../../src/ts/producer/enqueue_error.js';
 import { Producer } from '../../src/ts/producer/producer.js';
 import { RetCode } from '../../src/ts/protocol/ret_code.js';
 import { deploy, quickQueue } from '../support/deployment.js';
-import { PATIENCE_MS } from '../support/patience.js';
+import { PATIENCE_MS, until } from '../support/patience.js';
 
 function item(pub_id: number) {
   return { pub_id, handle_id: 1, uin: 7n, buffer: 'x' };
@@ -49,7 +49,7 @@ test('a producer that is told not to look at the files goes on as it began', asy
   t.teardown(() => producer.close());
   t.teardown(() => other.close());
   configure({ queue_infos: [quickQueue(1, '5')] });
-  while ((await other.enqueue(item(1))).queue_id !== 5) await delay(20);
+  await until('the other one has reloaded', async () => (await other.enqueue(item(1))).queue_id === 5);
   t.is((await producer.enqueue(item(1))).queue_id, 0);
   t.is(producer.config_state, null);
 });
@@ -63,9 +63,8 @@ test('files that cannot be worked with are refused, with a line that says why', 
   });
   t.teardown(() => producer.close());
   configure({ pubs: [{ pub_id: 1, queue_info_ids: [77], consumer_group_ids: [1] }] });
-  const deadline_ms = performance.now() + PATIENCE_MS;
   const isRefusal = (line: string): boolean => line.includes('refused, the one loaded before stays');
-  while (!lines.some(isRefusal) && performance.now() < deadline_ms) await delay(20);
+  await until('the refusal is logged', () => lines.some(isRefusal));
   t.regex(lines.find(isRefusal) ?? '', /there is no queue_info 77/);
   t.is((await producer.enqueue(item(1))).queue_id, 0);
   t.is(producer.config_state?.reload_failures, 1);

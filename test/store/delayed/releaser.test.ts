@@ -1,11 +1,10 @@
 /** Items that become due at the same time. */
-import { setTimeout as delay } from 'node:timers/promises';
 import test from 'ava';
 import { encode } from '../../../src/ts/protocol/messages.js';
 import { encodeDelay } from '../../../src/ts/store/delayed/delay_command.js';
 import { Releaser } from '../../../src/ts/store/delayed/releaser.js';
 import { StoreStateMachine } from '../../../src/ts/store/state_machine.js';
-import { PATIENCE_MS } from '../../support/patience.js';
+import { until } from '../../support/patience.js';
 import { MemoryLog } from '../memory_log.js';
 import { test_replicas, testItem, testView } from '../requests.js';
 
@@ -25,7 +24,7 @@ test('what is due in several queues goes into them together, not one after the o
   });
   t.teardown(() => releaser.stop());
   releaser.start();
-  for (const until_ms = Date.now() + PATIENCE_MS; machine.delayed.count > 0 && Date.now() < until_ms; ) await delay(5);
+  await until('all items are released', () => machine.delayed.count === 0);
   t.deepEqual(
     QUEUES.map((queue_id) => machine.ensureQueue(queue_id).index.items),
     QUEUES.map(() => 1),
