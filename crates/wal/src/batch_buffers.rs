@@ -1,5 +1,5 @@
 //! Buffers of batches that were written, for the next ones: fresh memory costs a page fault each 4 KiB. A buffer grows
-//! with the largest batch that it ever held, so those that a burst has left too large are freed after a while.
+//! with the largest batch that it ever held, so those that a burst has left too large are freed as others follow.
 
 const KEPT_MAX: usize = 3;
 /// Batches between two reviews of the buffers' sizes: some seconds of a busy log.
