@@ -151,6 +151,8 @@ for (const engine of engines) {
     for (let round = 0; round < 4; round++) {
       before_bytes = log.stats().written_bytes;
       for (let number = 1; number <= 6; number++) await append(log, entry(1, round * 6 + number, body));
+      // The log needs one file more if its next spare is made before the truncation: so it is in every round, not by chance in the last.
+      await log.settled();
       log.truncate(1, round * 6 + 6);
       await log.settled();
     }
