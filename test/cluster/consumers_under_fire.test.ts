@@ -1,12 +1,11 @@
-import { setTimeout as delay } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
 import test from 'ava';
 import type { LocalCluster } from '../../src/ts/cli/local_cluster.js';
-import { DeadLetters, type StoredLetter } from '../../src/ts/producer/dead_letters.js';
+import { DeadLetters } from '../../src/ts/producer/dead_letters.js';
 import { EnqueueError } from '../../src/ts/producer/enqueue_error.js';
 import type { EnqueueItem } from '../../src/ts/producer/item.js';
 import type { Producer } from '../../src/ts/producer/producer.js';
-import { until } from '../support/patience.js';
+import { PATIENCE_MS, until } from '../support/patience.js';
 import { assertBalanced, deploy, SETTLE_WITHIN_MS } from './fixture.js';
 
 const ITEMS = process.env['PHXQUEUE_TEST_FULL'] === '1' ? 100_000 : 5_000;
@@ -60,15 +59,10 @@ test.serial(
     const expected = GROUPS.flatMap((group) =>
       Array.from({ length: FAILING + HANGING }, (_, n) => `${group}/${n + 1}`),
     );
-    const letters = new DeadLetters({ global_config_path: cluster.global_config_path });
+    const letters = new DeadLetters({ global_config_path: cluster.global_config_path, failover_wait_ms: PATIENCE_MS });
     t.teardown(() => letters.close());
-    const deadline_ms = performance.now() + SETTLE_WITHIN_MS;
-    let found: readonly StoredLetter[] = [];
-    while (found.length < expected.length && performance.now() < deadline_ms) {
-      await delay(POLL_MS);
-      // None while a master is missing.
-      found = await letters.list(STORE_ID).catch(() => []);
-    }
+    await until('all are dead letters', async () => (await letters.list(STORE_ID)).length >= expected.length, POLL_MS);
+    const found = await letters.list(STORE_ID);
     const failed = await Promise.all(
       found.map(async ({ letter_id, consumer_group_id }) => {
         const opened = await letters.show(STORE_ID, letter_id);

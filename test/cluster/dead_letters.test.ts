@@ -6,13 +6,13 @@ import test from 'ava';
 import { storeTool } from '../../src/ts/cli/store_tool.js';
 import { DeadLetters } from '../../src/ts/producer/dead_letters.js';
 import { Producer } from '../../src/ts/producer/producer.js';
-import { PATIENCE_MS, PATIENT_PRODUCER } from '../support/patience.js';
+import { PATIENCE_MS, PATIENT_PRODUCER, until } from '../support/patience.js';
 import { PATIENT_STORES, prepare, STAYING_MASTERS } from './fixture.js';
 
 const NO_HANDLER = 77;
 const ITEMS = 5;
 const POLL_MS = 50;
-/** So long that no master loses its lease for want of a processor: neither SDK nor tool waits for another one. */
+/** So long that no master loses its lease for want of a processor: the tool waits only seconds for another one. */
 const LEASE_MS = 4_000;
 
 test.serial(
@@ -24,21 +24,17 @@ test.serial(
     const { global_config_path } = cluster;
     const producer = await Producer.open({ global_config_path, ...PATIENT_PRODUCER });
     t.teardown(() => producer.close());
-    const letters = new DeadLetters({ global_config_path });
+    const letters = new DeadLetters({ global_config_path, failover_wait_ms: PATIENCE_MS });
     t.teardown(() => letters.close());
-    const until = async (count: number) => {
-      for (const deadline_ms = performance.now() + PATIENCE_MS; performance.now() < deadline_ms; ) {
-        const found = await letters.list(1).catch(() => []);
-        if (found.length === count) return found;
-        await new Promise((resolve) => setTimeout(resolve, POLL_MS));
-      }
+    const listed = async (count: number) => {
+      await until(`there are ${count} letters`, async () => (await letters.list(1)).length === count, POLL_MS);
       return letters.list(1);
     };
     for (let n = 0; n < ITEMS; n += 1) {
       const uin = BigInt(n + 1);
       await producer.enqueue({ topic_id: 1000, pub_id: 1, handle_id: NO_HANDLER, uin, buffer: `item ${n}` });
     }
-    const found = await until(ITEMS);
+    const found = await listed(ITEMS);
     t.is(found.length, ITEMS);
     for (const { store_id, consumer_group_id, pub_id, attempts, cursor } of found) {
       t.deepEqual([store_id, consumer_group_id, pub_id, attempts], [1, 1, 1, 1]);
@@ -49,7 +45,7 @@ test.serial(
 
     const killed = await cluster.master();
     await cluster.stores[killed]?.kill();
-    t.is((await until(ITEMS)).length, ITEMS, 'another store leads, and the killed one is not needed');
+    t.is((await listed(ITEMS)).length, ITEMS, 'another store leads, and the killed one is not needed');
     cluster.stores[killed]?.start();
     await cluster.storeReady(killed);
     const opened = await letters.show(1, first.letter_id);
@@ -61,7 +57,7 @@ test.serial(
     t.false(await letters.drop(1, second.letter_id));
     const placement = await letters.redrive(1, first.letter_id);
     t.true((placement?.cursor ?? 0n) > BigInt(ITEMS), 'a new item');
-    const again = await until(ITEMS - 1);
+    const again = await listed(ITEMS - 1);
     t.false(again.some(({ letter_id }) => letter_id === first.letter_id));
     t.true(
       again.some(({ cursor }) => cursor === placement?.cursor),

@@ -43,6 +43,8 @@ export class FakeStore {
   get_result: number = RetCode.OK;
   /** How many tokens a TakeTokens gets at the master; null: the store knows no such method. */
   tokens: ((wanted: number) => number) | null = null;
+  /** Answers the methods of operators: DeadLetters, DropDeadLetter, Replay and ResetFences. */
+  operatorAnswer: (replica: number, body: Uint8Array) => RpcAnswer = () => ({ result: RetCode.NO_MASTER, body: [] });
   /** All TakeTokens at the master, in order of arrival. */
   readonly tokens_asked: TakeTokensRequest[] = [];
   tokens_granted = 0;
@@ -78,6 +80,7 @@ export class FakeStore {
   static async start(store_id = 1, replicas = 3): Promise<FakeStore> {
     const store = new FakeStore(store_id);
     for (let replica = 0; replica < replicas; replica += 1) {
+      const operate = async (body: Uint8Array): Promise<RpcAnswer> => store.operatorAnswer(replica, body);
       const server = await RpcServer.listen({
         host: HOST,
         port: 0,
@@ -87,6 +90,7 @@ export class FakeStore {
           AddMany: (body) => store.#addMany(replica, body),
           Get: (body) => store.#get(replica, body),
           TakeTokens: (body) => store.#takeTokens(replica, body),
+          ...{ DeadLetters: operate, DropDeadLetter: operate, Replay: operate, ResetFences: operate },
         },
         logger: { warn: () => undefined },
       });

@@ -1,6 +1,7 @@
 import { type GlobalConfig, loadGlobalConfig, type StoreConfig, type TopicFiles } from '../config/global_config.js';
 import { PhxError } from '../errors.js';
 import {
+  type Addr,
   type DeadLetter,
   type DeadLettersRequest,
   type DeadLettersResponse,
@@ -12,10 +13,11 @@ import {
 import { RetCode, retCodeName } from '../protocol/ret_code.js';
 import { RpcClient } from '../rpc/client.js';
 import { MasterClient } from '../rpc/master_client.js';
+import { Backoff } from './backoff.js';
 import { CallLimit } from './call_limit.js';
 import { EnqueueError } from './enqueue_error.js';
 import type { Placement } from './pending.js';
-import { Sender } from './sender.js';
+import { FAILOVER_BACKOFF, Sender } from './sender.js';
 import { CURSOR_UNKNOWN, StoreClient } from './store_client.js';
 
 const TIMEOUT_MS = 10_000;
@@ -28,6 +30,8 @@ export interface DeadLettersOptions {
   readonly global_config_path: string;
   /** Name of the topic. Not needed if there is only one. */
   readonly topic?: string;
+  /** How long a call waits for a Paxos group to have a leader again, in milliseconds. Default 5,000. */
+  readonly failover_wait_ms?: number;
   /** Gets one line for each oddity in the configuration. */
   readonly onWarning?: (line: string) => void;
 }
@@ -71,32 +75,31 @@ export class DeadLetters {
   readonly #client = new RpcClient();
   readonly #masters = new MasterClient(this.#client);
   readonly #sender: Sender;
+  readonly #failover_wait_ms: number;
 
   /** Loads the configuration. Throws PhxError CONFIG. */
-  constructor({ global_config_path, topic, onWarning = () => undefined }: DeadLettersOptions) {
+  constructor(options: DeadLettersOptions) {
+    const { global_config_path, topic, failover_wait_ms = FAILOVER_WAIT_MS, onWarning = () => undefined } = options;
+    this.#failover_wait_ms = failover_wait_ms;
     this.#files = topicOf(loadGlobalConfig(global_config_path, { onWarning }), topic);
     this.#sender = new Sender(this.#files, new StoreClient(this.#masters), {
-      ...{ failover_wait_ms: FAILOVER_WAIT_MS, retry_unknown: false, idempotent: true },
+      ...{ failover_wait_ms, retry_unknown: false, idempotent: true },
     });
   }
 
   /**
    * The letters of a store, the oldest of each Paxos group first, without their items. Throws PhxError RPC_RESULT if no replica
-   * answers for some of them.
+   * answers for some of them within `failover_wait_ms`.
    */
-  list(store_id: number, { consumer_group_id = 0, pub_id = 0 }: LetterFilter = {}): Promise<StoredLetter[]> {
-    return this.#collect(store_id, { consumer_group_id, pub_id, limit: PAGE_LETTERS }, (letter) =>
-      storedLetter(store_id, letter),
-    );
+  async list(store_id: number, { consumer_group_id = 0, pub_id = 0 }: LetterFilter = {}): Promise<StoredLetter[]> {
+    const letters = await this.#collect(store_id, { consumer_group_id, pub_id, limit: PAGE_LETTERS });
+    return letters.map((letter) => storedLetter(store_id, letter));
   }
 
   /** A letter with its item, or null if there is none. Throws as `list` does. */
   async show(store_id: number, letter_id: bigint): Promise<OpenedLetter | null> {
-    const [letter] = await this.#collect(store_id, { letter_id }, (each) => ({
-      ...storedLetter(store_id, each),
-      item: decode('QItem', each.item),
-    }));
-    return letter ?? null;
+    const [letter] = await this.#collect(store_id, { letter_id });
+    return letter === undefined ? null : { ...storedLetter(store_id, letter), item: decode('QItem', letter.item) };
   }
 
   /**
@@ -127,7 +130,16 @@ export class DeadLetters {
   }
 
   /** Takes a letter away for good. Resolves to whether there was one. Throws EnqueueError. */
-  async drop(store_id: number, letter_id: bigint): Promise<boolean> {
+  drop(store_id: number, letter_id: bigint): Promise<boolean> {
+    return this.#overFailover(() => this.#dropAtMaster(store_id, letter_id));
+  }
+
+  /** Closes the connections. */
+  close(): Promise<void> {
+    return this.#client.close();
+  }
+
+  async #dropAtMaster(store_id: number, letter_id: bigint): Promise<boolean> {
     const { addrs } = this.#storeOf(store_id);
     const { topic_id } = this.#files.info;
     const { result, body } = await this.#masters.call({
@@ -144,50 +156,62 @@ export class DeadLetters {
     return decode('DropDeadLetterResponse', body).dropped;
   }
 
-  /** Closes the connections. */
-  close(): Promise<void> {
-    return this.#client.close();
-  }
-
-  /** From the replicas that lead; whether one that leads nothing answers does not matter. */
-  async #collect<T>(
-    store_id: number,
-    request: Init<DeadLettersRequest>,
-    read: (letter: DeadLetter) => T,
-  ): Promise<T[]> {
-    const found: T[] = [];
-    let groups_led = 0;
+  /** The letters of each Paxos group, from a replica that leads it; whether the others answer does not matter. */
+  #collect(store_id: number, request: Init<DeadLettersRequest>): Promise<DeadLetter[]> {
+    const { addrs } = this.#storeOf(store_id);
+    const found = new Map<number, DeadLetter[]>();
     let groups = 1;
-    let failure = '';
-    for (const addr of this.#storeOf(store_id).addrs) {
-      try {
-        for (let after_letter_id = 0n; ; ) {
-          const page = await this.#ask(store_id, addr, { ...request, after_letter_id });
-          found.push(...page.letters.map(read));
-          const last = page.letters.at(-1);
-          if (last !== undefined && page.letters.length === request.limit) {
-            after_letter_id = last.letter_id;
-            continue;
-          }
-          groups_led += page.groups_led;
-          groups = page.groups;
-          break;
+    return this.#overFailover(async () => {
+      let failure = '';
+      for (const addr of addrs) {
+        try {
+          const led = await this.#lettersAt(store_id, addr, request);
+          groups = led.groups;
+          for (const [group, letters] of led.by_group) found.set(group, letters);
+        } catch (error) {
+          if (!(error instanceof PhxError)) throw error;
+          failure = `; ${error.message}`;
         }
-      } catch (error) {
-        if (!(error instanceof PhxError)) throw error;
-        failure = `; ${error.message}`;
+        if (found.size === groups) return [...found.values()].flat();
       }
-    }
-    if (groups_led >= groups) return found;
-    const message = `${groups - groups_led} of ${groups} Paxos groups have no leader that answers${failure}`;
-    throw new PhxError('RPC_RESULT', message, { retryable: true });
+      const message = `${groups - found.size} of ${groups} Paxos groups have no leader that answers${failure}`;
+      throw new PhxError('RPC_RESULT', message, { retryable: true });
+    });
   }
 
-  async #ask(
+  /** The letters of the Paxos groups that a replica leads from its first page to its last, and how many groups there are. */
+  async #lettersAt(
     store_id: number,
-    addr: StoreConfig['addrs'][number],
+    addr: Addr,
     request: Init<DeadLettersRequest>,
-  ): Promise<DeadLettersResponse> {
+  ): Promise<{ by_group: Map<number, DeadLetter[]>; groups: number }> {
+    let page = await this.#ask(store_id, addr, request);
+    const by_group = new Map<number, DeadLetter[]>(page.led_group_ids.map((group) => [group, []]));
+    for (;;) {
+      const { letters, led_group_ids, groups } = page;
+      for (const group of by_group.keys()) if (!led_group_ids.includes(group)) by_group.delete(group);
+      for (const letter of letters) by_group.get(Number(letter.letter_id) % groups)?.push(letter);
+      const last = letters.at(-1);
+      if (last === undefined || letters.length !== request.limit) return { by_group, groups };
+      page = await this.#ask(store_id, addr, { ...request, after_letter_id: last.letter_id });
+    }
+  }
+
+  /** Repeats a call that fails in a way that may pass, for as long as a failover may take. */
+  async #overFailover<T>(call: () => Promise<T>): Promise<T> {
+    const limit = new CallLimit(this.#failover_wait_ms);
+    const backoff = new Backoff(FAILOVER_BACKOFF);
+    for (;;) {
+      try {
+        return await call();
+      } catch (error) {
+        if (!(error instanceof PhxError && error.retryable) || limit.over) throw error;
+      }
+      await limit.pause(backoff.next());
+    }
+  }
+
+  async #ask(store_id: number, addr: Addr, request: Init<DeadLettersRequest>): Promise<DeadLettersResponse> {
     const asked = encode('DeadLettersRequest', { topic_id: this.#files.info.topic_id, store_id, ...request });
     const options = { timeout_ms: TIMEOUT_MS };
     const { result, body } = await this.#client.call(addr, 'store', 'DeadLetters', asked, options);

@@ -409,6 +409,7 @@ export interface DeadLettersRequest {
 export interface DeadLettersResponse {
   letters: DeadLetter[];
   groups_led: number;
+  led_group_ids: number[];
   /** Paxos groups altogether. */
   groups: number;
 }

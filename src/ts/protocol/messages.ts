@@ -261,7 +261,7 @@ const shapes: Shapes = {
     consumer_group_id: 'same',
     pub_id: 'same',
   },
-  DeadLettersResponse: { letters: { list: 'DeadLetter' }, groups_led: 'same', groups: 'same' },
+  DeadLettersResponse: { letters: { list: 'DeadLetter' }, groups_led: 'same', groups: 'same', led_group_ids: 'same' },
   DropDeadLetterRequest: { topic_id: 'same', store_id: 'same', letter_id: 'u64' },
   DropDeadLetterResponse: { dropped: 'same', ...redirect },
   StringValue: { value: 'same' },

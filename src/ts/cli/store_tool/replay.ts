@@ -73,7 +73,7 @@ export interface ReplayOptions {
 /** Prints what happened; resolves to the exit code of the process: 1 if a replica did not answer or a Paxos group was left out. */
 export async function replay({ client, addresses, request, print }: ReplayOptions): Promise<number> {
   let code = 0;
-  let groups_led = 0;
+  const led = new Set<number>();
   let groups = 0;
   for (const address of addresses) {
     const place = `${address.ip}:${address.port}`;
@@ -83,7 +83,7 @@ export async function replay({ client, addresses, request, print }: ReplayOption
       code = 1;
       continue;
     }
-    groups_led += answer.groups_led;
+    for (const group of answer.led_group_ids) led.add(group);
     groups = answer.groups;
     for (const { queue_id, consumer_group, target, through } of answer.replayed) {
       print(
@@ -100,8 +100,8 @@ export async function replay({ client, addresses, request, print }: ReplayOption
   }
   const replays = request.cursor !== undefined || request.timestamp_s !== undefined;
   if (replays) {
-    const all = groups_led > 0 && groups_led >= groups;
-    print(`${groups_led} of ${groups} Paxos groups were replayed${all ? '' : ': some had no master, repeat it'}`);
+    const all = led.size > 0 && led.size === groups;
+    print(`${led.size} of ${groups} Paxos groups were replayed${all ? '' : ': some had no master, repeat it'}`);
     if (!all) code = 1;
   }
   return code;

@@ -30,7 +30,7 @@ Exit status: 0; 1 a replica did not answer, or a Paxos group has no master: repe
     };
     const target = Target.open(values, output);
     let code: number = STATUS.fine;
-    let groups_led = 0;
+    const led = new Set<number>();
     let groups = 1;
     try {
       for (const address of target.store.addrs) {
@@ -41,15 +41,15 @@ Exit status: 0; 1 a replica did not answer, or a Paxos group has no master: repe
           code = STATUS.problems;
           continue;
         }
-        groups_led += answer.groups_led;
+        for (const group of answer.led_group_ids) led.add(group);
         groups = answer.groups;
         for (const { queue_id, consumer_group, token } of answer.reset) {
           output.print(`${place}: queue ${queue_id}, consumer group ${consumer_group}: token ${token} is forgotten`);
         }
       }
-      const all = groups_led >= groups;
+      const all = led.size === groups;
       output.print(
-        `${groups_led} of ${groups} Paxos groups were asked${all ? '' : ': some have no master now, repeat it'}`,
+        `${led.size} of ${groups} Paxos groups were asked${all ? '' : ': some have no master now, repeat it'}`,
       );
       return all ? code : STATUS.problems;
     } finally {

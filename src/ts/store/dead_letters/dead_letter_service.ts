@@ -85,7 +85,12 @@ export class DeadLetterService {
       .sort((one, other) => one.id - other.id)
       .slice(0, limit)
       .map(({ letter, id }) => described(letter, id, letter_id !== 0n));
-    const answer = encode('DeadLettersResponse', { letters, groups_led: led.length, groups: log.groups });
+    const answer = encode('DeadLettersResponse', {
+      letters,
+      groups_led: led.length,
+      groups: log.groups,
+      led_group_ids: led,
+    });
     return { result: RetCode.OK, body: [answer] };
   }
 

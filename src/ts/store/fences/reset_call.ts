@@ -12,7 +12,7 @@ import { encodeFence, type Fence, fences_max } from './fence_command.js';
 
 export interface ResetAnswer {
   /** Paxos groups that this replica leads. */
-  readonly groups_led: number;
+  readonly led_group_ids: readonly number[];
   /** All of the store. */
   readonly groups: number;
   /** What was forgotten. */
@@ -30,10 +30,10 @@ export async function answerReset(
   const isAsked = ({ queue_id, consumer_group }: Fence): boolean =>
     covers(asked.queue_ids, queue_id) && covers(asked.consumer_group_ids, consumer_group);
   const reset: Fence[] = [];
-  let groups_led = 0;
+  const led_group_ids: number[] = [];
   for (let group = 0; group < log.groups; group += 1) {
     if (log.mastership(group).role !== 'master') continue;
-    groups_led += 1;
+    led_group_ids.push(group);
     const found = machine.fences.of(group).list().filter(isAsked);
     for (let at = 0; at < found.length; at += fences_max) {
       const some = found.slice(at, at + fences_max);
@@ -41,7 +41,7 @@ export async function answerReset(
     }
     reset.push(...found);
   }
-  return { groups_led, groups: log.groups, reset };
+  return { led_group_ids, groups: log.groups, reset };
 }
 
 interface AskedReset {

@@ -10,7 +10,7 @@ import type { ReplayRecord } from './replays.js';
 
 export interface ReplayAnswer {
   /** Paxos groups that this replica leads: those that it replayed. */
-  readonly groups_led: number;
+  readonly led_group_ids: readonly number[];
   /** All that there are. */
   readonly groups: number;
   /** The cursors that went back. */
@@ -26,15 +26,15 @@ export async function answerReplay(value: string, replayer: Replayer): Promise<R
   const ids = [consumer_group_ids, pub_ids];
   if (!ids.every((list) => Array.isArray(list) && list.every((id) => Number.isSafeInteger(id)))) return null;
   if (cursor === undefined && timestamp_s === undefined) {
-    return { groups_led: 0, groups: replayer.groups, replayed: [], progress: replayer.progress() };
+    return { led_group_ids: [], groups: replayer.groups, replayed: [], progress: replayer.progress() };
   }
   if (!isWhole(cursor ?? 0) || !isWhole(timestamp_s ?? 0)) return null;
   const request = { consumer_group_ids, pub_ids, cursor: cursor ?? null, timestamp_s: timestamp_s ?? 0 };
-  const { groups_led, entries } = await replayer.replay(request);
+  const { led_group_ids, entries } = await replayer.replay(request);
   const replayed = entries.map(({ queue_id, consumer_group, target, through }) => {
     return { queue_id, consumer_group, target, through };
   });
-  return { groups_led, groups: replayer.groups, replayed, progress: replayer.progress() };
+  return { led_group_ids, groups: replayer.groups, replayed, progress: replayer.progress() };
 }
 
 interface AskedReplay {

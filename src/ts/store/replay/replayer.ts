@@ -88,16 +88,16 @@ export class Replayer {
   }
 
   /** Replays in the Paxos groups that this replica leads; the others are for other replicas. Rejects as `propose` and `value` do. */
-  async replay(request: ReplayRequest): Promise<{ groups_led: number; entries: ReplayRecord[] }> {
+  async replay(request: ReplayRequest): Promise<{ led_group_ids: number[]; entries: ReplayRecord[] }> {
     const { log } = this.#options;
     const entries: ReplayRecord[] = [];
-    let groups_led = 0;
+    const led_group_ids: number[] = [];
     for (let group = 0; group < log.groups; group += 1) {
       if (log.mastership(group).role !== 'master') continue;
-      groups_led += 1;
+      led_group_ids.push(group);
       entries.push(...(await this.#replayGroup(group, '', request)));
     }
-    return { groups_led, entries };
+    return { led_group_ids, entries };
   }
 
   /** Of all replays that this replica knows of. */

@@ -1,0 +1,20 @@
+// Goal: a Paxos group that moves while the replicas are asked in turn does not hide one that nobody answered for.
+import test from 'ava';
+import { storeTool } from '../../src/ts/cli/store_tool.js';
+import { encode } from '../../src/ts/protocol/messages.js';
+import { RetCode } from '../../src/ts/protocol/ret_code.js';
+import { deploy } from '../support/deployment.js';
+
+for (const args of [['replay', '--cursor', '0'], ['reset-fences']]) {
+  test(`${args[0]} counts a group once that two replicas answer for`, async (t) => {
+    const { store, global_config_path } = await deploy(t);
+    store.operatorAnswer = (replica) => {
+      const answer = { led_group_ids: replica < 2 ? [0] : [], groups: 2, replayed: [], progress: [], reset: [] };
+      return { result: RetCode.OK, body: [encode('StringValue', { value: JSON.stringify(answer) })] };
+    };
+    const lines: string[] = [];
+    const print = (line: string): void => void lines.push(line);
+    t.is(await storeTool([...args, '-f', global_config_path], { print, complain: print }), 1);
+    t.regex(lines.join('\n'), /1 of 2 Paxos groups were .* repeat it/);
+  });
+}

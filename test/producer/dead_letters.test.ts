@@ -1,0 +1,67 @@
+// Goal: each letter is found once while Paxos groups move. Method: replicas that lead other groups with each answer.
+import test, { type ExecutionContext } from 'ava';
+import { DeadLetters } from '../../src/ts/producer/dead_letters.js';
+import { decode, encode } from '../../src/ts/protocol/messages.js';
+import { RetCode } from '../../src/ts/protocol/ret_code.js';
+import { deploy } from '../support/deployment.js';
+import { PATIENCE_MS } from '../support/patience.js';
+
+const GROUPS = 2;
+
+/** A store with so many letters, whose n-th answer is of a replica that leads `led[n]`; later ones lead nothing. */
+async function setUp(t: ExecutionContext, count: number, led: number[][], failover_wait_ms = PATIENCE_MS) {
+  const { store, global_config_path } = await deploy(t);
+  const ids = Array.from({ length: count }, (_, n) => BigInt(GROUPS + n));
+  store.operatorAnswer = (_, body) => {
+    const { letter_id, after_letter_id, limit } = decode('DeadLettersRequest', body);
+    const led_group_ids = led.shift() ?? [];
+    const letters = ids
+      .filter((id) => led_group_ids.includes(Number(id) % GROUPS))
+      .filter((id) => (letter_id === 0n ? id > after_letter_id : id === letter_id))
+      .slice(0, limit || count)
+      .map((id) => ({ letter_id: id }));
+    const page = { letters, groups: GROUPS, groups_led: led_group_ids.length, led_group_ids };
+    return { result: RetCode.OK, body: [encode('DeadLettersResponse', page)] };
+  };
+  const letters = new DeadLetters({ global_config_path, failover_wait_ms });
+  t.teardown(() => letters.close());
+  const listed = async (): Promise<bigint[]> =>
+    (await letters.list(1)).map(({ letter_id }) => letter_id).sort((one, other) => Number(one - other));
+  return { store, letters, ids, listed };
+}
+
+test('a letter is shown once its group has a leader again', async (t) => {
+  const { letters } = await setUp(t, 4, [[0], [], [], [0], [1]]);
+  t.like(await letters.show(1, 3n), { letter_id: 3n });
+});
+
+test('a group that two replicas answer for is listed once, and does not stand in for another', async (t) => {
+  const { ids, listed } = await setUp(t, 4, [[0], [0], [], [1]]);
+  t.deepEqual(await listed(), ids);
+});
+
+test('a group that leaves or comes between two pages is listed whole', async (t) => {
+  for (const led of [
+    [[0, 1], [0], [1], [1]],
+    [[0], [0, 1], [1], [1]],
+  ]) {
+    const { ids, listed } = await setUp(t, 2_200, led);
+    t.deepEqual(await listed(), ids);
+  }
+});
+
+test('a group that stays without a leader is an error', async (t) => {
+  const { listed } = await setUp(t, 4, [[0], [0]], 50);
+  await t.throwsAsync(listed, { code: 'RPC_RESULT', message: '1 of 2 Paxos groups have no leader that answers' });
+});
+
+test('a letter is dropped once its group has a leader again', async (t) => {
+  const { store, letters } = await setUp(t, 0, []);
+  let refusals = 2 * store.addrs.length;
+  store.operatorAnswer = () => {
+    refusals -= 1;
+    if (refusals >= 0) return { result: RetCode.NO_MASTER, body: [] };
+    return { result: RetCode.OK, body: [encode('DropDeadLetterResponse', { dropped: true })] };
+  };
+  t.true(await letters.drop(1, 2n));
+});
