@@ -4,10 +4,14 @@ import fc from 'fast-check';
 import { decode, encode } from '../../src/ts/protocol/messages.js';
 import { QueueIndex } from '../../src/ts/store/queue_index.js';
 import { type ReadRequest, type ReadResult, readQueue } from '../../src/ts/store/read_queue.js';
+import { CallbackWork } from '../support/callback_work.js';
 import { testItem } from './requests.js';
 
 /** A queue whose n-th value holds `sizes[n]` items; the cursor of each is in its buffer. */
-function queueOf(sizes: readonly number[]): {
+function queueOf(
+  sizes: readonly number[],
+  buffer_bytes_min = 0,
+): {
   index: QueueIndex;
   value: (instance: number) => Uint8Array;
   items: number;
@@ -20,7 +24,10 @@ function queueOf(sizes: readonly number[]): {
     const parts: Uint8Array[] = [new Uint8Array(offset)];
     for (let i = 0; i < size; i += 1) {
       cursor += 1;
-      const item = encode('QItem', testItem(`item ${cursor}`, { consumer_group_ids: BigInt(cursor % 3) }));
+      const item = encode(
+        'QItem',
+        testItem(`item ${cursor}`.padEnd(buffer_bytes_min), { consumer_group_ids: BigInt(cursor % 3) }),
+      );
       index.append(cursor, instance, offset, item.length);
       parts.push(item);
       offset += item.length;
@@ -134,30 +141,24 @@ test('Gets that read at the same time do not disturb each other', async (t) => {
   }
 });
 
-test('others have their turn after 1,024 items at most', async (t) => {
-  const { index, value, items } = queueOf(new Array<number>(200).fill(63));
-  let [in_turn, most] = [0, 0];
+/** The most items that one callback looks at, while so many Gets read all of a queue at the same time. */
+async function mostInOneCallback({ index, value, items }: ReturnType<typeof queueOf>, gets: number): Promise<number> {
+  const work = new CallbackWork();
   const wants = (): boolean => {
-    in_turn += 1;
-    most = Math.max(most, in_turn);
+    work.add(1);
     return false;
   };
-  let ended = false;
-  const others = async (): Promise<void> => {
-    while (!ended) {
-      await nextTurn();
-      in_turn = 0;
-    }
-  };
-  // The others first: each of their turns then comes before the one in which reading goes on.
-  const [, read] = await Promise.all([
-    others(),
-    readQueue(index, request({ value, wants })).finally(() => {
-      ended = true;
-    }),
-  ]);
-  t.is(read.skipped_items, items);
-  t.is(most, 1_024);
+  const reads = await Promise.all(Array.from({ length: gets }, () => readQueue(index, request({ value, wants }))));
+  return reads.every(({ skipped_items }) => skipped_items === items) ? work.most : Number.NaN;
+}
+
+test.serial('a callback looks at 1,024 items at most, however many Gets there are', async (t) => {
+  t.is(await mostInOneCallback(queueOf(new Array<number>(200).fill(64)), 1), 1_024);
+  t.is(await mostInOneCallback(queueOf([1_000]), 10), 1_000);
+});
+
+test.serial('a callback looks at fewer items if they are large', async (t) => {
+  t.is(await mostInOneCallback(queueOf([40], 64 * 1_024), 2), 8);
 });
 
 test('a failed read rejects', async (t) => {

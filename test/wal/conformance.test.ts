@@ -2,6 +2,7 @@
 import { existsSync, mkdirSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import test, { type ExecutionContext } from 'ava';
+import { CallbackWork } from '../support/callback_work.js';
 import { append, engines, entriesOf, entry, filesOf, identity, open, state, temporaryFolder, text } from './fixture.js';
 
 for (const engine of engines) {
@@ -29,6 +30,19 @@ for (const engine of engines) {
         elapsed_ms: 0,
       },
     );
+  });
+
+  test(`${engine}: who reads on and on lets others run`, async (t) => {
+    const log = await openHere(t, join(temporaryFolder(t), 'log'));
+    await append(log, entry(1, 1, 'x'.repeat(32 * 1024)), entry(1, 2, ''));
+    const mostReadsAtOnce = async (instance: number): Promise<number> => {
+      const work = new CallbackWork();
+      for (let reads = 0; reads < 600; reads += 1) if ((await log.read(1, instance)) !== null) work.add(1);
+      return work.most;
+    };
+    const [large, empty] = [await mostReadsAtOnce(1), await mostReadsAtOnce(2)];
+    t.true(large >= 1 && large <= 8, `${large} large entries`);
+    t.true(empty >= 1 && empty <= 256, `${empty} empty entries`);
   });
 
   test(`${engine}: what was appended is there, now and after reopening`, async (t) => {

@@ -31,7 +31,7 @@ const SLOT_LONGEST_GRANT = 1;
 export const STATE_SLOTS = 16;
 
 /** Entries are replayed in portions of this size; in between others get their turn. */
-const REPLAY_BYTES = 1024 * 1024;
+const REPLAY_BYTES = 256 * 1024;
 
 /** What an entry record says. */
 export interface StoredEntry extends AcceptedEntry {

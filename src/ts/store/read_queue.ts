@@ -2,9 +2,9 @@
  * The part of a Get that reads: walks the index of a queue, looks into the stored bytes as far as the filters need, and copies the
  * items to hand out into the reply. Nothing is made for each item: a busy store would collect garbage most of the time.
  */
-import { setImmediate as nextTurn } from 'node:timers/promises';
 import { assert } from '../errors.js';
 import { type ItemFields, ItemScan } from '../protocol/add_request.js';
+import { WorkBudget } from '../work_budget.js';
 import { AppendTimes } from './append_times.js';
 import type { CursorPair } from './cursors.js';
 import type { QueueIndex } from './queue_index.js';
@@ -15,8 +15,12 @@ import { frameItems } from './reply.js';
 
 /** Most values that one step holds: those of other queues travel along, so few values may be much memory. */
 const window_values_max = 16;
+/** A step ends once its items have so many bytes. */
+const window_bytes_max = 512 * 1024;
 /** Most items that one Get looks at; filters may skip most of them. */
 const scanned_items_max = 65_536;
+/** All Gets of the process together read one full window in a callback. */
+const budget = new WorkBudget(1);
 
 /** What a Get asks for, after its cursors were reconciled. */
 export interface ReadRequest {
@@ -64,12 +68,13 @@ export function readQueue(index: QueueIndex, request: ReadRequest): Promise<Read
   return ReadWindow.with(async (window) => {
     const reader = new Reader(request);
     while (reader.wantsMore()) {
-      index.readInto(window, reader.next, reader.items_wanted, request.bytes_max - reader.item_bytes);
+      const bytes_wanted = Math.min(request.bytes_max - reader.item_bytes, window_bytes_max);
+      index.readInto(window, reader.next, request.items_max - reader.items, bytes_wanted);
       if (window.length === 0) return reader.result('end_of_queue');
-      const values = reader.valuesOf(window);
-      const younger = reader.take(window, values instanceof Promise ? await values : values);
+      const values = await reader.valuesOf(window);
+      await budget.spend(Math.max(window.length / ENTRIES_MAX, window.item_bytes / window_bytes_max));
+      const younger = reader.take(window, values);
       if (younger !== null) return reader.result(younger);
-      if (reader.turnIsOver()) await nextTurn();
     }
     return reader.result('limit');
   });
@@ -88,7 +93,6 @@ class Reader {
   readonly #frames: Uint8Array[] = [];
   readonly #walked = new WalkedItems();
   #scanned_items = 0;
-  #turn_items = 0;
   /** The last value of a window often goes on in the next one. */
   #values: Values = new Map();
   readonly #item = new ItemScan();
@@ -101,22 +105,10 @@ class Reader {
     this.next = Math.max(request.start.next, request.start.prev);
   }
 
-  /** How many items may be looked at before the limits are looked at again. */
-  get items_wanted(): number {
-    return Math.min(this.#request.items_max - this.items, ENTRIES_MAX - this.#turn_items);
-  }
-
   wantsMore(): boolean {
     const { items_max, bytes_max, expired } = this.#request;
     if (this.items >= items_max || this.item_bytes >= bytes_max) return false;
     return this.#scanned_items === 0 || (this.#scanned_items < scanned_items_max && !expired());
-  }
-
-  /** Whether it is time to let others run; begins a new turn if so. */
-  turnIsOver(): boolean {
-    if (this.#turn_items < ENTRIES_MAX) return false;
-    this.#turn_items = 0;
-    return true;
   }
 
   /** The values that the items of `window` lie in; cuts it before there are too many. */
@@ -147,7 +139,6 @@ class Reader {
     if (frame.length > 0) this.#frames.push(frame);
     if (this.#request.is_followed) walkFrame(window, values, frame, this.#walked);
     this.#scanned_items += window.length;
-    this.#turn_items += window.length;
     if (window.length > 0) this.next = window.cursors[window.length - 1] ?? 0;
     return younger;
   }
@@ -183,11 +174,10 @@ class Reader {
    * clock is ahead would otherwise block the queue until then.
    */
   #laterThan(youngest: Moment, { atime, atime_ms }: ItemFields, value: Uint8Array, offset: number): Moment | null {
-    const own = { seconds: atime, milliseconds: atime_ms };
-    if (!isLater(own, youngest)) return null;
+    if (!isLater(atime, atime_ms, youngest)) return null;
     const appended = momentOf(this.#append_times.of(value, offset));
-    const earlier = isLater(own, appended) ? appended : own;
-    return isLater(earlier, youngest) ? earlier : null;
+    if (!isLater(appended.seconds, appended.milliseconds, youngest)) return null;
+    return isLater(atime, atime_ms, appended) ? appended : { seconds: atime, milliseconds: atime_ms };
   }
 
   result(ended_by: ReadResult['ended_by']): ReadResult {
@@ -207,7 +197,6 @@ function momentOf(time_ms: number): Moment {
   return { seconds: Math.floor(time_ms / 1_000), milliseconds: time_ms % 1_000 };
 }
 
-function isLater(one: Moment, other: Moment): boolean {
-  if (one.seconds !== other.seconds) return one.seconds > other.seconds;
-  return one.milliseconds > other.milliseconds;
+function isLater(seconds: number, milliseconds: number, than: Moment): boolean {
+  return seconds === than.seconds ? milliseconds > than.milliseconds : seconds > than.seconds;
 }

@@ -15,6 +15,7 @@ import type { GroupLetters } from './dead_letters/group_letters.js';
 import { Delayed, type DelayResult } from './delayed/delayed.js';
 import type { GroupDelayed } from './delayed/group_delayed.js';
 import { Fences, type GroupFences } from './fences/fences.js';
+import { visitLoggedItems } from './logged_items.js';
 import { QueueIndex } from './queue_index.js';
 import { Audits } from './reconciliation/audits.js';
 import { Chain } from './reconciliation/chain.js';
@@ -189,11 +190,15 @@ export class StoreStateMachine implements StateMachine {
     assert(reindexing !== undefined, 'a group is reindexed after it was restored');
     const { first, first_cursors, queues, left_out } = reindexing;
     if (first === null || instance < first.instance) return;
-    const adds = commands.flatMap((command) => addsIn(command)).filter(({ offset }) => !left_out.has(instance, offset));
-    // Items of its instance that come before the first one kept have lower cursors.
-    const items_before = (): number => adds.filter((add) => add.offset < first.offset).length;
-    let cursor = reindexing.next_cursor ?? first.cursor - items_before();
-    for (const { queue_id, offset, item_bytes, checksum, timestamp_ms } of adds) {
+    let cursor = reindexing.next_cursor ?? first.cursor;
+    if (reindexing.next_cursor === null) {
+      // Items of its instance that come before the first one kept have lower cursors.
+      visitLoggedItems(commands, ({ offset }) => {
+        if (offset < first.offset && !left_out.has(instance, offset)) cursor -= 1;
+      });
+    }
+    visitLoggedItems(commands, ({ queue_id, offset, item_bytes, checksum, timestamp_ms }) => {
+      if (left_out.has(instance, offset)) return;
       this.timeline(group).note(instance, timestamp_ms, item_bytes);
       const oldest = first_cursors.get(queue_id) ?? Number.POSITIVE_INFINITY;
       if (cursor >= oldest) {
@@ -205,7 +210,7 @@ export class StoreStateMachine implements StateMachine {
         chain.add(cursor, checksum);
       }
       cursor += 1;
-    }
+    });
     reindexing.next_cursor = cursor;
   }
 
@@ -438,28 +443,4 @@ export class StoreStateMachine implements StateMachine {
     assert(groupOfQueue(queue_id, this.#groups) === group, `queue ${queue_id} does not belong to group ${group}`);
     return this.ensureQueue(queue_id);
   }
-}
-
-/** An item as it lies in the value of its instance. */
-interface AddedItem {
-  readonly queue_id: number;
-  readonly offset: number;
-  readonly item_bytes: number;
-  readonly checksum: number;
-  readonly timestamp_ms: number;
-}
-
-/** The items of a command. */
-function addsIn({ bytes, offset }: Command): AddedItem[] {
-  const command = decodeCommand(bytes);
-  if (command.kind !== CommandKind.add) return [];
-  const { queue_id, items } = scanAddRequest(command.body);
-  const body_offset = offset + command.body_offset;
-  const { timestamp_ms } = command;
-  const view = viewOf(command.body);
-  return Array.from({ length: items.length }, (_, position) => {
-    const [start, end] = [items.startOf(position), items.endOf(position)];
-    const checksum = itemChecksum(view, start, end);
-    return { queue_id, offset: body_offset + start, item_bytes: end - start, checksum, timestamp_ms };
-  });
 }

@@ -128,6 +128,7 @@ export interface LogEngine {
   /**
    * Entries of `group` with from <= instance <= through in ascending order, holes left out, until `bytes_max` bytes of
    * bodies are reached (at least one entry where there is any). Rejects with LOG_CORRUPT at the first damaged one.
+   * A loop that awaits read after read does not hold up the event loop, even if all that it reads is in memory.
    */
   readRange(group: number, from: number, through: number, bytes_max: number): Promise<LogEntry[]>;
 

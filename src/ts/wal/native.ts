@@ -1,5 +1,6 @@
 /** The log engine of the Rust addon. It keeps queue, index and files; here remain the callbacks. */
 import { PhxError } from '../errors.js';
+import { WorkBudget } from '../work_budget.js';
 import { type AppendDone, PENDING_BYTES_MAX } from './append_queue.js';
 import type { InstanceBounds, LogEngine, LogEntry, LogOptions, LogRecord, LogStats, RecoveryReport } from './engine.js';
 import { checkKey, RECORD_HEADER_BYTES, recordBytes, SEGMENT_BYTES_DEFAULT, SEGMENT_HEADER_BYTES } from './format.js';
@@ -35,6 +36,9 @@ export async function openNative(options: LogOptions): Promise<LogEngine> {
 /** Entries of a range that are read without a thread; more of them, or what is not in memory, one thread reads. */
 const CACHED_ENTRIES_MAX = 1024;
 const PLACE_FIELDS = 3;
+/** Most bytes that reads without a thread hand out in one callback, where a read counts as `READ_BYTES_MIN` at least. */
+const CALLBACK_BYTES_MAX = 256 * 1024;
+const READ_BYTES_MIN = 1024;
 /**
  * How often the process gives memory back, in milliseconds. Records, and what they are made of, come and go in all sizes: between what
  * stays there would be ever more that lies empty.
@@ -53,6 +57,7 @@ class NativeEngine implements LogEngine {
   /** Scratch of `append` and `readRange`. */
   private readonly body_bytes: number[] = [];
   private readonly places = new Float64Array(1 + CACHED_ENTRIES_MAX * PLACE_FIELDS);
+  private readonly read_budget = new WorkBudget(CALLBACK_BYTES_MAX);
   /** Those that are under way on other threads. */
   private readonly reads = new Set<Promise<NativeEntries>>();
   /** The addon keeps the process alive. */
@@ -134,7 +139,11 @@ class NativeEngine implements LogEngine {
   async readRange(group: number, from: number, through: number, bytes_max: number): Promise<LogEntry[]> {
     this.checkOpen();
     const read = translated(() => this.log.readRange(group, from, through, bytes_max, this.places));
-    if (read instanceof Uint8Array) return entriesIn(read, this.places, 1, this.places[0] ?? 0);
+    if (read instanceof Uint8Array) {
+      const entries = entriesIn(read, this.places, 1, this.places[0] ?? 0);
+      await this.read_budget.spend(Math.max(read.length, READ_BYTES_MIN));
+      return entries;
+    }
     this.reads.add(read);
     try {
       const { bytes, places } = await read;
