@@ -12,7 +12,7 @@ import { COUNTS_FOLDER, type HandlerCounts } from './common/counting_handler.js'
 import { latenciesOf } from './common/latencies.js';
 import type { Engine, Options } from './common/options.js';
 import { type ItemCount, withProfiledCluster } from './common/profile.js';
-import { NOWHERE, Queues } from './common/queues.js';
+import { NO_CURSOR, NOWHERE, Queues } from './common/queues.js';
 import { runSubject } from './common/report.js';
 import { NO_LATENCIES, type Row } from './common/row.js';
 import { watchedStores } from './common/servers.js';
@@ -41,6 +41,7 @@ await runSubject(
       engine: 'both',
       items: '1000000',
       size: '100',
+      'warm-up': '5',
       batch: '1000',
       queues: '10',
       groups: '1',
@@ -70,6 +71,8 @@ async function measure(options: Options): Promise<Row[]> {
           progress(`dequeue: ${engine}, ${payload_bytes} B, filling the queues`);
           await queues.add(options.number('items'), Math.min(ITEMS_PER_ADD_MAX, options.number('items')));
           const work = { cluster, queues, count, engine, payload_bytes };
+          progress(`dequeue: ${engine}, ${payload_bytes} B, warm-up`);
+          await warmUp(work, options.number('batch'), options.number('warm-up'));
           progress(`dequeue: ${engine}, ${payload_bytes} B, bare Gets`);
           rows.push(await fetchAll(work, options.number('batch')));
           progress(`dequeue: ${engine}, ${payload_bytes} B, through the consumer`);
@@ -81,6 +84,21 @@ async function measure(options: Options): Promise<Row[]> {
     }
   }
   return rows;
+}
+
+/** Reads the backlog again and again and acknowledges nothing, so that a Get from nowhere finds all of it. */
+async function warmUp({ queues, count }: Work, limit: number, seconds: number): Promise<void> {
+  const until_ms = performance.now() + seconds * 1_000;
+  const read = async (queue: number): Promise<void> => {
+    let at = NOWHERE;
+    while (performance.now() < until_ms) {
+      const response = await queues.get(queue, FETCHED, limit, at);
+      if (response === null) continue;
+      count.items += response.items.length;
+      at = response.items.length === 0 ? NOWHERE : { prev: NO_CURSOR, next: response.next_cursor_id };
+    }
+  };
+  await Promise.all(Array.from({ length: queues.count }, (_, queue) => read(queue)));
 }
 
 /** One reader for each queue; the times are those of a Get. */

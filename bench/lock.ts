@@ -21,6 +21,8 @@ import { progress } from './storage/report.js';
 const LEASE_MS = 60_000n;
 const TIMEOUT_MS = 30_000;
 const limits = { timeout_ms: TIMEOUT_MS };
+const WARM_UP_CLIENTS = 100;
+const CASES = ['acquire', 'renew', 'read'] as const;
 
 await runSubject(
   {
@@ -30,6 +32,7 @@ await runSubject(
       engine: 'both',
       concurrency: '1,10,100',
       seconds: '4',
+      'warm-up': '6',
       groups: '1',
       keys: '0',
       'lease-s': '0',
@@ -52,8 +55,11 @@ async function measure(options: Options): Promise<Row[]> {
           rows.push({ subject: 'lock', engine, ...(await fillWithKeys(work)) });
           return;
         }
+        const servers = watchedLocks(cluster);
+        const seconds = options.number('warm-up') / CASES.length;
+        await measureClients(engine, calls, { label: 'warm-up', clients: WARM_UP_CLIENTS, seconds, servers });
         for (const clients of options.numbers('concurrency').filter((number) => number > 0)) {
-          const load = { clients, seconds: options.number('seconds'), servers: watchedLocks(cluster) };
+          const load = { label: `${clients} clients`, clients, seconds: options.number('seconds'), servers };
           rows.push(...(await measureClients(engine, calls, load)));
         }
       } finally {
@@ -65,14 +71,17 @@ async function measure(options: Options): Promise<Row[]> {
 }
 
 interface Load {
+  /** Part of its keys: those of earlier loads are still held. */
+  readonly label: string;
   readonly clients: number;
   readonly seconds: number;
   readonly servers: readonly WatchedServer[];
 }
 
-async function measureClients(engine: Engine, calls: LockCalls, { clients, seconds, servers }: Load): Promise<Row[]> {
+async function measureClients(engine: Engine, calls: LockCalls, load: Load): Promise<Row[]> {
+  const { label, clients, seconds, servers } = load;
   const versions = new Map<number, bigint>();
-  const held = (client: number): string => `held ${clients} ${client}`;
+  const held = (client: number): string => `held ${label} ${client}`;
   /** Resolves to the new version, 0 if it was refused. */
   const put = async (lock_key: string, version: bigint): Promise<bigint> => {
     const lock = { lock_key, client_id: 'bench', version, lease_time_ms: LEASE_MS };
@@ -81,8 +90,8 @@ async function measureClients(engine: Engine, calls: LockCalls, { clients, secon
   };
   for (let client = 0; client < clients; client += 1) versions.set(client, await put(held(client), 0n));
   let next = 0;
-  const works: Readonly<Record<string, (client: number) => Promise<boolean>>> = {
-    acquire: async () => (await put(`free ${clients} ${next++}`, 0n)) > 0n,
+  const works: Readonly<Record<(typeof CASES)[number], (client: number) => Promise<boolean>>> = {
+    acquire: async () => (await put(`free ${label} ${next++}`, 0n)) > 0n,
     renew: async (client) => {
       const version = await put(held(client), versions.get(client) ?? 0n);
       versions.set(client, version);
@@ -91,9 +100,9 @@ async function measureClients(engine: Engine, calls: LockCalls, { clients, secon
     read: async (client) => (await calls.getLockInfo(held(client), limits)) !== null,
   };
   const rows: Row[] = [];
-  for (const [name, work] of Object.entries(works)) {
-    progress(`lock: ${engine}, ${clients} clients, ${name}`);
-    const call = (client: number): Promise<boolean> => work(client).catch(refused);
+  for (const name of CASES) {
+    progress(`lock: ${engine}, ${label}, ${name}`);
+    const call = (client: number): Promise<boolean> => works[name](client).catch(refused);
     const figures = await closedCalls({ callers: clients, seconds, items: 1, payload_bytes: 0, servers, call });
     rows.push({ subject: 'lock', engine, case: name, payload_bytes: 0, concurrency: clients, ...figures });
   }

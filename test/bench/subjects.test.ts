@@ -78,7 +78,7 @@ test.serial('enqueue: a row for each number of callers and each window, beside t
 });
 
 test.serial('dequeue: all items come out, by bare Gets and through the consumer', (t) => {
-  const { report } = run(t, 'dequeue', ['--items', '4000', '--batch', '500', '--queues', '4']);
+  const { report } = run(t, 'dequeue', ['--items', '4000', '--batch', '500', '--queues', '4', '--warm-up', '0.1']);
   checkSchema(t, report, 'dequeue');
   t.deepEqual(
     report.rows.map((row) => `${row.case} ${row.concurrency}`),
@@ -131,7 +131,7 @@ long('recovery: a replica that was away catches up, and starts again', (t) => {
 });
 
 long('lock: locks are acquired, renewed and read', (t) => {
-  const { report } = run(t, 'lock', ['--concurrency', '2', '--seconds', '0.2']);
+  const { report } = run(t, 'lock', ['--concurrency', '2', '--seconds', '0.2', '--warm-up', '0.1']);
   checkSchema(t, report, 'lock');
   t.deepEqual(
     report.rows.map((row) => row.case),
