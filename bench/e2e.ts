@@ -1,6 +1,6 @@
 /**
  * `npm run bench -- e2e`: items from the producer until their handlers are called. 3 stores as processes, producer and consumer in
- * this one. `window`: so many items are between the two. `500/s`: items come at this rate, whatever became of earlier ones.
+ * this one. `window`: so many calls are between the two. `500/s`: items come at this rate, whatever became of earlier ones.
  * `load 0.5`: the same at this share of what the windows reached.
  */
 import type { LocalCluster } from '../src/ts/cli/local_cluster.js';
@@ -14,7 +14,7 @@ import type { Row } from './common/row.js';
 import { watchedStores } from './common/servers.js';
 import { progress } from './storage/report.js';
 
-/** How many items new servers pass on at a time before anything counts. */
+/** How many calls new servers pass on at a time before anything counts. */
 const WARM_UP_CALLERS = 100;
 
 type Load = (calls: MeasuredCalls) => Promise<CallFigures>;
@@ -31,8 +31,10 @@ await runSubject(
       load: '0.5',
       seconds: '8',
       'warm-up': '10',
+      batch: '1',
       queues: '10',
       groups: '1',
+      turns: '',
       profile: '',
     },
   },
@@ -43,7 +45,7 @@ async function measure(options: Options): Promise<Row[]> {
   const rows: Row[] = [];
   for (const engine of options.engines) {
     const [queues, groups] = [options.number('queues'), options.number('groups')];
-    const shape = { ...PIPELINE_SHAPE, engine, queues, groups };
+    const shape = { ...PIPELINE_SHAPE, engine, queues, groups, watched: options.flag('turns') };
     await withProfiledCluster(options.flag('profile'), shape, async (cluster, count) => {
       for (const payload_bytes of options.numbers('size')) {
         const about = { subject: 'e2e', engine, payload_bytes };
@@ -60,19 +62,20 @@ async function measureSize(
   count: ItemCount,
   { engine, payload_bytes }: Pick<Row, 'engine' | 'payload_bytes'>,
 ): Promise<Omit<Row, 'subject' | 'engine' | 'payload_bytes'>[]> {
+  const items = options.number('batch');
   const pipeline = await Pipeline.open(cluster, payload_bytes);
   const passAt = async (name: string, concurrency: number, load: Load) => {
     progress(`e2e: ${engine}, ${payload_bytes} B, ${name}`);
     let acknowledged = new LatencyHistogram();
     const figures = await load({
       seconds: options.number('seconds'),
-      items: 1,
+      items,
       payload_bytes,
       servers: watchedStores(cluster),
       call: async () => {
         const began_ms = performance.now();
-        const passed = await pipeline.pass(() => acknowledged.record(performance.now() - began_ms));
-        if (passed) count.items += 1;
+        const passed = await pipeline.passBatch(items, () => acknowledged.record(performance.now() - began_ms));
+        if (passed) count.items += items;
         return passed;
       },
       onStart: () => {
@@ -93,11 +96,11 @@ async function measureSize(
     const most_per_s = Math.max(0, ...rows.map(({ items_per_s }) => items_per_s));
     const load = options.number('load');
     const rates = [
-      { name: `${options.number('rate')}/s`, calls_per_s: options.number('rate') },
-      { name: `load ${load}`, calls_per_s: load * most_per_s },
+      { name: `${options.number('rate')}/s`, items_per_s: options.number('rate') },
+      { name: `load ${load}`, items_per_s: load * most_per_s },
     ];
-    for (const { name, calls_per_s } of rates.filter((rate) => rate.calls_per_s > 0)) {
-      rows.push(await passAt(name, 0, (calls) => openCalls({ ...calls, calls_per_s })));
+    for (const { name, items_per_s } of rates.filter((rate) => rate.items_per_s > 0)) {
+      rows.push(await passAt(name, 0, (calls) => openCalls({ ...calls, calls_per_s: items_per_s / items })));
     }
     return rows;
   } finally {

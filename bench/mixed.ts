@@ -1,20 +1,32 @@
 /**
  * `npm run bench -- mixed`: producers and consumers at once, with all queues in one Paxos group and in several. 3 stores as processes,
- * producer and consumer in this one; so many items are between them all the time.
+ * producer and consumer in this one; so many calls are between them all the time.
  */
 import { closedCalls } from './common/calls.js';
 import type { Engine, Options } from './common/options.js';
 import { PIPELINE_SHAPE, Pipeline } from './common/pipeline.js';
+import { withProfiledCluster } from './common/profile.js';
 import { runSubject } from './common/report.js';
 import type { Row } from './common/row.js';
-import { watchedStores, withCluster } from './common/servers.js';
+import { watchedStores } from './common/servers.js';
 import { progress } from './storage/report.js';
 
 await runSubject(
   {
     subject: 'mixed',
     about: 'Enqueues and consumes at once, with all queues in one Paxos group and with several groups.',
-    options: { engine: 'both', size: '100', window: '1000', seconds: '8', 'warm-up': '10', queues: '30', groups: '30' },
+    options: {
+      engine: 'both',
+      size: '100',
+      window: '1000',
+      seconds: '8',
+      'warm-up': '10',
+      batch: '1',
+      queues: '30',
+      groups: '30',
+      turns: '',
+      profile: '',
+    },
   },
   measure,
 );
@@ -44,25 +56,21 @@ interface Load {
 async function passAll(options: Options, { engine, payload_bytes, callers, groups }: Load): Promise<Row> {
   const name = groups === 1 ? '1 group' : `${groups} groups`;
   progress(`mixed: ${engine}, ${payload_bytes} B, ${name}`);
-  const figures = await withCluster(
-    { ...PIPELINE_SHAPE, engine, queues: options.number('queues'), groups },
-    async (cluster) => {
-      const pipeline = await Pipeline.open(cluster, payload_bytes);
-      try {
-        const servers = watchedStores(cluster);
-        const calls = {
-          seconds: options.number('seconds'),
-          items: 1,
-          payload_bytes,
-          servers,
-          call: () => pipeline.pass(),
-        };
-        await closedCalls({ ...calls, callers, seconds: options.number('warm-up') });
-        return await closedCalls({ ...calls, callers });
-      } finally {
-        await pipeline.close();
-      }
-    },
-  );
+  const [items, queues] = [options.number('batch'), options.number('queues')];
+  const shape = { ...PIPELINE_SHAPE, engine, queues, groups, watched: options.flag('turns') };
+  const figures = await withProfiledCluster(options.flag('profile'), shape, async (cluster, count) => {
+    const pipeline = await Pipeline.open(cluster, payload_bytes);
+    const onAcknowledged = (): void => {
+      count.items += items;
+    };
+    try {
+      const call = (): Promise<boolean> => pipeline.passBatch(items, onAcknowledged);
+      const calls = { callers, items, payload_bytes, servers: watchedStores(cluster), call };
+      await closedCalls({ ...calls, seconds: options.number('warm-up') });
+      return await closedCalls({ ...calls, seconds: options.number('seconds') });
+    } finally {
+      await pipeline.close();
+    }
+  });
   return { subject: 'mixed', engine, case: name, payload_bytes, concurrency: callers, ...figures };
 }

@@ -2,17 +2,19 @@
 import type { LocalCluster } from '../../src/ts/cli/local_cluster.js';
 import { until } from './until.js';
 
-/** Milliseconds from `began_ms` until the store has applied what the master had a moment before. */
-export async function caughtUp(cluster: LocalCluster, store: number, began_ms: number): Promise<number> {
-  const master = await cluster.master();
-  return until(async () => {
-    const goal = await applied(cluster, master);
-    const reached = await applied(cluster, store);
-    return goal !== null && reached !== null && reached >= goal ? true : null;
-  }, began_ms);
+/** Waits until the store has applied, in one group after the other, what the master had a moment before. */
+export async function caughtUp(cluster: LocalCluster, store: number, groups: number): Promise<void> {
+  for (let group = 0; group < groups; group += 1) {
+    const master = await cluster.master(group);
+    await until(async () => {
+      const goal = await applied(cluster, master, group);
+      const reached = await applied(cluster, store, group);
+      return goal !== null && reached !== null && reached >= goal ? true : null;
+    });
+  }
 }
 
 /** The last instance that the store has applied; null if it does not answer. */
-export function applied(cluster: LocalCluster, store: number): Promise<number | null> {
-  return cluster.metric(store, 'phxqueue_paxos_applied_instance{group="0"}');
+export function applied(cluster: LocalCluster, store: number, group = 0): Promise<number | null> {
+  return cluster.metric(store, `phxqueue_paxos_applied_instance{group="${group}"}`);
 }

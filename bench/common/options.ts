@@ -34,7 +34,7 @@ const known = {
   engine: { kind: 'text', value: 'NAME', about: 'log engine of the servers: native, portable or both' },
   size: numbers('B,...', 'bytes of an item', 1, 1 << 20),
   concurrency: numbers('N,...', 'calls under way, each of a caller that waits for its answer; 0: none', 0, 10_000),
-  window: numbers('N,...', 'items under way in one producer that batches; 0: none', 0, 100_000),
+  window: numbers('N,...', 'items, or batches of them, under way in one producer; 0: none', 0, 100_000),
   rate: number('N', 'items a second that are added whether earlier ones are done or not', 1, 1_000_000),
   load: amount('SHARE', 'the same at this share of the most that was reached; 0: not', 0, 1),
   seconds: amount('S', 'how long each row is measured', 0.1, 3_600),

@@ -61,7 +61,7 @@ export class Pipeline {
     const uin = this.#last;
     const handled = new Promise<void>((resolve) => this.#waiting.set(uin, resolve));
     try {
-      await this.#producer.enqueue({ topic_id: TOPIC_ID, pub_id: 1, handle_id: 1, uin, buffer: this.#buffer });
+      await this.#producer.enqueue(this.#itemOf(uin));
       onAcknowledged?.();
       await handled;
       return true;
@@ -71,6 +71,33 @@ export class Pipeline {
     } finally {
       this.#waiting.delete(uin);
     }
+  }
+
+  /** The same for so many items in one call: resolves when all were handled, to false if any was refused. */
+  passBatch(items: number, onAcknowledged?: () => void): Promise<boolean> {
+    return items === 1 ? this.pass(onAcknowledged) : this.#passSeveral(items, onAcknowledged);
+  }
+
+  async #passSeveral(items: number, onAcknowledged?: () => void): Promise<boolean> {
+    if (this.is_full) return false;
+    const uins = Array.from({ length: items }, () => ++this.#last);
+    const handled = uins.map((uin) => new Promise<void>((resolve) => this.#waiting.set(uin, resolve)));
+    try {
+      const results = await this.#producer.enqueueAll(uins.map((uin) => this.#itemOf(uin)));
+      if (results.some(({ error }) => error !== undefined)) return false;
+      onAcknowledged?.();
+      await Promise.all(handled);
+      return true;
+    } catch (error) {
+      if (error instanceof EnqueueError) return false;
+      throw error;
+    } finally {
+      for (const uin of uins) this.#waiting.delete(uin);
+    }
+  }
+
+  #itemOf(uin: bigint) {
+    return { topic_id: TOPIC_ID, pub_id: 1, handle_id: 1, uin, buffer: this.#buffer };
   }
 
   async close(): Promise<void> {

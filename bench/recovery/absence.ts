@@ -1,6 +1,7 @@
 /** A replica that is away while items are added, comes back under a modest load, and is started again with all that it has. */
 import { setTimeout as delay } from 'node:timers/promises';
 import type { LocalCluster } from '../../src/ts/cli/local_cluster.js';
+import { groupOfQueue } from '../../src/ts/store/state_machine.js';
 import { paced } from '../common/calls.js';
 import { applied, caughtUp } from '../common/catching_up.js';
 import { latenciesOf } from '../common/latencies.js';
@@ -9,13 +10,13 @@ import { NO_CURSOR, Queues } from '../common/queues.js';
 import { Reader } from '../common/reader.js';
 import { NO_COST, NO_LATENCIES, type Row } from '../common/row.js';
 import { withCluster } from '../common/servers.js';
+import { longestTurn } from '../common/turns.js';
 import { until } from '../common/until.js';
 import { progress } from '../storage/report.js';
 
 const CONSUMER_GROUP = 1;
-const ITEMS_PER_ADD = 100;
 const ITEMS_PER_GET = 2_000;
-/** The newest items make a checkpoint worth its writing after the acknowledgements of the others. */
+/** The newest items of a group make a checkpoint worth its writing after the acknowledgements of the others. */
 const NEWEST_BYTES = 9 * 2 ** 20;
 /** Nothing is held for others, so that what is acknowledged can only be had as a checkpoint; these are made each second. */
 const SHORT_HISTORY = { store_paxos_hold_log_count: 0, store_make_cp_interval_s: 1 };
@@ -29,14 +30,19 @@ const ACKNOWLEDGED = [
   { name: 'all read', share: 1 },
 ] as const;
 
-/** What such a row tells: none of the usual figures but a rate. */
-type Recovered = Pick<Row, 'items_per_s' | 'details'>;
+/** What such a row tells: none of the usual figures but a rate and a turn. */
+type Recovered = Pick<Row, 'items_per_s' | 'store_turn_ms' | 'details'>;
 
 /** Two rows for each size and share: catching up, and starting with everything that there is. */
 export async function measureAbsence(options: Options, engine: Engine): Promise<Row[]> {
   const rows: Row[] = [];
+  const [items, batch] = [options.number('items'), options.number('batch')];
+  const [queues_count, groups] = [options.number('queues'), options.number('groups')];
+  const shape = { engine, queues: queues_count, groups, watched: options.flag('turns'), topic: SHORT_HISTORY };
+  const smallest_group_share = Math.max(1, Math.floor(queues_count / groups)) / queues_count;
   for (const payload_bytes of options.numbers('size')) {
-    const enough = options.number('items') * payload_bytes >= 2 * NEWEST_BYTES;
+    const newest = Math.min(items, Math.ceil(NEWEST_BYTES / smallest_group_share / payload_bytes));
+    const enough = items >= 2 * newest;
     // Of fewer no checkpoint is made.
     for (const { name, share } of enough ? ACKNOWLEDGED : ACKNOWLEDGED.slice(0, 1)) {
       progress(`recovery: ${engine}, ${payload_bytes} B, a replica is away, ${name}`);
@@ -44,14 +50,13 @@ export async function measureAbsence(options: Options, engine: Engine): Promise<
         const about = { subject: 'recovery', engine, case: `${what}, ${name}`, payload_bytes, concurrency: 0 };
         rows.push({ ...about, ...NO_LATENCIES, ...NO_COST, ...recovered, failed: 0 });
       };
-      const queues_count = options.number('queues');
-      await withCluster({ engine, queues: queues_count, topic: SHORT_HISTORY }, async (cluster) => {
+      await withCluster(shape, async (cluster) => {
         const queues = new Queues(cluster, { queues: queues_count, payload_bytes });
         try {
           const away = (await cluster.master()) === 2 ? 1 : 2;
-          await miss(cluster, queues, away, { items: options.number('items'), payload_bytes, share });
+          await miss(cluster, queues, away, { items, newest, batch, groups, share });
           add('catch up', await catchUp(cluster, queues, away, options));
-          add('restart', await restart(cluster, queues, away));
+          add('restart', await restart(cluster, queues, away, options));
         } finally {
           await queues.close();
         }
@@ -63,7 +68,10 @@ export async function measureAbsence(options: Options, engine: Engine): Promise<
 
 interface Missed {
   readonly items: number;
-  readonly payload_bytes: number;
+  /** How many of them come after the acknowledgements. */
+  readonly newest: number;
+  readonly batch: number;
+  readonly groups: number;
   readonly share: number;
 }
 
@@ -72,19 +80,20 @@ async function miss(
   cluster: LocalCluster,
   queues: Queues,
   away: number,
-  { items, payload_bytes, share }: Missed,
+  { items, newest, batch, groups, share }: Missed,
 ): Promise<void> {
-  await queues.add(queues.count * ITEMS_PER_ADD, ITEMS_PER_ADD);
+  await queues.add(queues.count * batch, batch);
   await cluster.stores[away]?.stop();
-  const newest = Math.min(items, Math.ceil(NEWEST_BYTES / payload_bytes));
-  await queues.add(items - newest, ITEMS_PER_ADD);
-  // All queues are of one Paxos group, which numbers their items.
-  const through = BigInt(Math.floor(queues.added * share));
-  const readers = Array.from({ length: queues.count }, (_, queue) => {
-    return new Reader(queues, queue, CONSUMER_GROUP, ITEMS_PER_GET);
-  });
-  if (share > 0) await Promise.all(readers.map((reader) => acknowledge(reader, through)));
-  await queues.add(newest, ITEMS_PER_ADD);
+  await queues.add(items - newest, batch);
+  const all = Array.from({ length: queues.count }, (_, queue) => queue);
+  const acknowledgeShare = (queue: number): Promise<void> => {
+    // A Paxos group numbers the items of all its queues.
+    const of_group = all.filter((other) => groupOfQueue(other, groups) === groupOfQueue(queue, groups));
+    const added = of_group.reduce((sum, other) => sum + queues.addedTo(other), 0);
+    return acknowledge(new Reader(queues, queue, CONSUMER_GROUP, ITEMS_PER_GET), BigInt(Math.floor(added * share)));
+  };
+  if (share > 0) await Promise.all(all.map(acknowledgeShare));
+  await queues.add(newest, batch);
   if (share > 0) await truncated(cluster);
 }
 
@@ -111,30 +120,44 @@ async function catchUp(cluster: LocalCluster, queues: Queues, away: number, opti
   };
   await delay(1_000);
   const add_p99_before_ms = p99();
-  const began_ms = performance.now();
+  const [began_ms, since_ms] = [performance.now(), Date.now()];
   cluster.stores[away]?.start();
   const listens_s = (await until(() => applied(cluster, away), began_ms)) / 1_000;
-  const caught_up_s = (await caughtUp(cluster, away, began_ms)) / 1_000;
+  await caughtUp(cluster, away, options.number('groups'));
+  const caught_up_s = (performance.now() - began_ms) / 1_000;
   const received_mb = ((await cluster.metric(away, 'phxqueue_paxos_received_bytes')) ?? 0) / MB;
   const add_p99_ms = p99();
   end.abort();
   await load;
   const items_per_s = options.number('items') / (caught_up_s - listens_s);
-  return { items_per_s, details: { listens_s, caught_up_s, received_mb, add_p99_ms, add_p99_before_ms } };
+  const others = cluster.stores.filter((_, store) => store !== away).map(({ pid }) => pid);
+  const store_turn_ms = options.flag('turns') ? await longestTurnOf(others, since_ms) : null;
+  const details = { listens_s, caught_up_s, received_mb, add_p99_ms, add_p99_before_ms };
+  return { items_per_s, store_turn_ms, details };
 }
 
 /** Kills the store and starts it again: how long until it serves. */
-async function restart(cluster: LocalCluster, queues: Queues, store: number): Promise<Recovered> {
+async function restart(cluster: LocalCluster, queues: Queues, store: number, options: Options): Promise<Recovered> {
   await cluster.stores[store]?.kill();
-  const began_ms = performance.now();
+  const [began_ms, since_ms] = [performance.now(), Date.now()];
   cluster.stores[store]?.start();
   await cluster.storeReady(store);
   const ready_s = (performance.now() - began_ms) / 1_000;
   const disk_mb = ((await cluster.metric(store, 'phxqueue_log_disk_bytes')) ?? 0) / MB;
-  return { items_per_s: queues.added / ready_s, details: { ready_s, disk_mb } };
+  const pid = cluster.stores[store]?.pid ?? null;
+  const store_turn_ms = options.flag('turns') ? await longestTurnOf([pid], since_ms) : null;
+  return { items_per_s: queues.added / ready_s, store_turn_ms, details: { ready_s, disk_mb } };
 }
 
-/** Waits until the stores that run have deleted what log they can. */
+/** The longest turn of these servers since then; waits until they have written down those up to now. */
+async function longestTurnOf(pids: readonly (number | null)[], since_ms: number): Promise<number> {
+  const now_ms = Date.now();
+  for (const pid of pids) await until(() => longestTurn(pid, now_ms));
+  const turns_ms = await Promise.all(pids.map((pid) => longestTurn(pid, since_ms)));
+  return Math.max(...turns_ms.filter((turn_ms) => turn_ms !== null));
+}
+
+/** Waits until the stores that run have deleted what log they can; the first group stands for all. */
 async function truncated(cluster: LocalCluster): Promise<void> {
   const began_ms = performance.now();
   const first = (): Promise<(number | null)[]> => {

@@ -94,14 +94,14 @@ interface Gap {
  */
 export async function measureFailover(options: Options, engine: Engine): Promise<Row[]> {
   const rows: Row[] = [];
-  const concurrency = options.number('concurrency');
+  const [concurrency, groups] = [options.number('concurrency'), options.number('groups')];
   for (const payload_bytes of options.numbers('size')) {
     for (const [name, gapOf] of [
       ['kill', gapOfKill],
       ['stop', gapOfStop],
     ] as const) {
       progress(`recovery: ${engine}, the leading store gets a ${name}`);
-      const gaps = await withCluster({ engine, queues: 1 }, (cluster) =>
+      const gaps = await withCluster({ engine, queues: groups, groups }, (cluster) =>
         measure(cluster, gapOf, { kills: options.number('kills'), concurrency, payload_bytes }),
       );
       for (const [what, times_ms] of [
@@ -138,8 +138,8 @@ async function measure(
   const gaps: Gap[] = [];
   try {
     for (let kill = 0; kill < kills; kill++) {
-      const leader = await cluster.master();
       await delay(CALM_MS);
+      const leader = await cluster.master();
       gaps.push(await gapOf(cluster, leader, adds, gets));
       cluster.stores[leader]?.start();
       await cluster.storeReady(leader);

@@ -87,7 +87,7 @@ test.serial('dequeue: all items come out, by bare Gets and through the consumer'
 });
 
 test.serial('e2e: items are followed to their handlers, at a window, a rate and a share of the most', (t) => {
-  const { report } = run(t, 'e2e', [...BRIEFLY, '--rate', '100']);
+  const { report } = run(t, 'e2e', [...BRIEFLY, '--rate', '100', '--batch', '2', '--turns']);
   checkSchema(t, report, 'e2e');
   t.deepEqual(
     report.rows.map((row) => `${row.case} ${row.concurrency}`),
@@ -105,13 +105,14 @@ long('wake: an item at a time, beside what the disk takes', (t) => {
 });
 
 long('mixed: several groups beside one', (t) => {
-  const { report } = run(t, 'mixed', [...BRIEFLY, '--groups', '4']);
+  const { report, stdout } = run(t, 'mixed', [...BRIEFLY, '--groups', '4', '--batch', '2', '--turns', '--profile']);
   checkSchema(t, report, 'mixed');
   t.deepEqual(
     report.rows.map((row) => row.case),
     ['1 group', '4 groups'],
   );
   t.true((report.rows[1]?.details?.['of_one_group'] ?? 0) > 0);
+  t.is(stdout.match(/the leading store, [1-9]\d* items/g)?.length, 2);
 });
 
 long('footprint: memory with unread items', (t) => {
@@ -123,11 +124,13 @@ long('footprint: memory with unread items', (t) => {
 });
 
 long('recovery: a replica that was away catches up, and starts again', (t) => {
-  const { report } = run(t, 'recovery', ['--items', '20000', '--queues', '2', '--only', 'absence']);
+  const filling = ['--items', '20000', '--batch', '200', '--queues', '2', '--groups', '2'];
+  const { report } = run(t, 'recovery', [...filling, '--turns', '--only', 'absence']);
   t.deepEqual(
     report.rows.map((row) => row.case),
     ['catch up, nothing read', 'restart, nothing read'],
   );
+  for (const { store_turn_ms } of report.rows) t.not(store_turn_ms, null);
 });
 
 long('lock: locks are acquired, renewed and read', (t) => {
