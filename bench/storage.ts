@@ -3,59 +3,63 @@
  * itself can do is measured in the same run. docs/benchmarks.md says what the figures mean.
  */
 import { mkdir, writeFile } from 'node:fs/promises';
-import { cpus } from 'node:os';
+import { cpus, tmpdir } from 'node:os';
 import { withFolder } from './common/cleanup.js';
-import { EXIT_USAGE } from './common/report.js';
+import type { Options } from './common/options.js';
+import { readOptions } from './common/report.js';
 import { runAdd } from './storage/add.js';
 import { runAppends } from './storage/appends.js';
 import { runFilledLog } from './storage/filled_log.js';
 import { runMemory } from './storage/memory.js';
-import { type Options, readOptions, USAGE } from './storage/options.js';
 import { endProgress } from './storage/report.js';
 
 const SCHEMA_VERSION = 1;
+const SECTIONS = ['appends', 'add', 'reads', 'recovery', 'memory'];
 
-await main();
-
-async function main(): Promise<void> {
-  let options: Options;
-  try {
-    options = readOptions();
-  } catch (error) {
-    console.error(`${error instanceof Error ? error.message : String(error)}\n\n${USAGE}`);
-    process.exitCode = EXIT_USAGE;
-    return;
-  }
-  if (options.help) console.log(USAGE);
-  else await run(options);
-}
+const asked = readOptions({
+  subject: 'storage',
+  about: 'Measures both log engines by turns, without network and Paxos. Size and concurrency are those of appends.',
+  options: {
+    engine: 'both',
+    size: '128,1024,16384',
+    concurrency: '1,16,256,2048',
+    seconds: '1',
+    rounds: '3',
+    fill_mib: '1024',
+    entries_million: '2',
+    segment_mib: '32',
+    folder: '',
+    'profile-folder': '',
+    only: SECTIONS.join(','),
+  },
+  parts: SECTIONS,
+});
+if (asked !== null) await run(asked);
 
 async function run(options: Options): Promise<void> {
+  const { engines, skipped } = options;
+  const [seconds, rounds] = [options.number('seconds'), options.number('rounds')];
+  const parent = options.text('folder') ?? tmpdir();
   const machine = {
     node: process.version,
     processors: cpus().length,
     processor: cpus()[0]?.model ?? 'unknown',
-    folder: options.folder,
+    folder: parent,
   };
   console.log(
     `node ${machine.node}, ${machine.processors} × ${machine.processor}, ${machine.folder}; ` +
-      `median of ${options.rounds} × ${options.seconds} s`,
+      `median of ${rounds} × ${seconds} s`,
   );
-  if (options.skipped !== '') console.log(`native skipped: ${options.skipped}`);
-  const { engines, seconds, rounds, skipped } = options;
+  if (skipped !== '') console.log(`native skipped: ${skipped}`);
   const report: Record<string, unknown> = { version: SCHEMA_VERSION, machine, engines, seconds, rounds, skipped };
-  const { only } = options;
-  if (only.includes('appends')) report['appends'] = await inFolder(options, (folder) => runAppends(options, folder));
-  if (only.includes('add')) report['add'] = await inFolder(options, (folder) => runAdd(options, folder));
-  if (only.includes('reads') || only.includes('recovery')) {
-    Object.assign(report, await inFolder(options, (folder) => runFilledLog(options, folder)));
+  await mkdir(parent, { recursive: true });
+  if (options.runs('appends')) report['appends'] = await withFolder((folder) => runAppends(options, folder), parent);
+  if (options.runs('add')) report['add'] = await withFolder((folder) => runAdd(options, folder), parent);
+  if (options.runs('reads') || options.runs('recovery')) {
+    Object.assign(report, await withFolder((folder) => runFilledLog(options, folder), parent));
   }
-  if (only.includes('memory')) report['memory'] = await inFolder(options, (folder) => runMemory(options, folder));
+  if (options.runs('memory')) report['memory'] = await withFolder((folder) => runMemory(options, folder), parent);
   endProgress();
-  if (options.json !== null) await writeFile(options.json, `${JSON.stringify(report, null, 2)}\n`);
-}
-
-async function inFolder<T>(options: Options, use: (folder: string) => Promise<T>): Promise<T> {
-  await mkdir(options.folder, { recursive: true });
-  return withFolder(use, options.folder);
+  const json = options.text('json');
+  if (json !== null) await writeFile(json, `${JSON.stringify(report, null, 2)}\n`);
 }

@@ -16,6 +16,12 @@ export class LatencyHistogram {
     this.#times_us.record(Math.max(1, Math.round(time_ms * 1_000)));
   }
 
+  /** The quantiles that the storage benchmark tells; NaN without any time. */
+  microseconds(): { readonly p50_us: number; readonly p99_us: number } {
+    const at = (percent: number): number => (this.count === 0 ? Number.NaN : this.#times_us.percentile(percent));
+    return { p50_us: at(50), p99_us: at(99) };
+  }
+
   /** The quantiles that a row tells; null without any time. */
   quantiles(): Latencies {
     const at = (percent: number): number | null =>

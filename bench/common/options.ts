@@ -31,13 +31,13 @@ const amount = (value: string, about: string, min: number, max: number): Numbers
 };
 
 const known = {
-  engine: { kind: 'text', value: 'NAME', about: 'log engine of the servers: native, portable or both' },
+  engine: { kind: 'text', value: 'NAME', about: 'log engine: native, portable or both' },
   size: numbers('B,...', 'bytes of an item', 1, 1 << 20),
   concurrency: numbers('N,...', 'calls under way, each of a caller that waits for its answer; 0: none', 0, 10_000),
   window: numbers('N,...', 'items, or batches of them, under way in one producer; 0: none', 0, 100_000),
   rate: number('N', 'items a second that are added whether earlier ones are done or not', 1, 1_000_000),
   load: amount('SHARE', 'the same at this share of the most that was reached; 0: not', 0, 1),
-  seconds: amount('S', 'how long each row is measured', 0.1, 3_600),
+  seconds: amount('S', 'how long each row is measured', 0.01, 3_600),
   'warm-up': amount('S', 'how long new servers serve before anything is measured', 0.1, 3_600),
   minutes: amount('M', 'how long it goes on', 0.05, 100_000),
   batch: number('N', 'items of one call', 1, 10_000),
@@ -49,6 +49,12 @@ const known = {
   'lease-s': amount('S', 'lease of these keys, to measure how they are forgotten; 0: for ever', 0, 1_000_000),
   limit: number('N', 'items a minute that are let through', 1, 1_000_000),
   kills: number('N', 'how often the leading store is killed, and how often it is asked to stop', 1, 1_000),
+  rounds: number('N', 'measurements of each figure; their median is reported', 1, 100),
+  fill_mib: number('M', 'size of the log in reads and recovery', 1, 1 << 14),
+  entries_million: amount('M', 'entries in memory', 0.01, 10),
+  segment_mib: number('M', 'size of a segment', 1, 1_024),
+  folder: { kind: 'text', value: 'DIR', about: 'where the logs are made; else in the folder for temporary files' },
+  'profile-folder': { kind: 'text', value: 'DIR', about: 'each process writes a CPU profile there' },
   only: { kind: 'text', value: 'PART,...', about: 'run these parts only' },
   from: { kind: 'text', value: 'FILE', about: 'measure nothing: take the figures of an earlier run' },
   profile: {
@@ -128,6 +134,11 @@ export class Options {
     const [first] = this.numbers(name);
     assert(first !== undefined, `the subject has the option ${name}`);
     return first;
+  }
+
+  /** Of an option that is given in MiB. */
+  bytes(name: OptionName): number {
+    return this.number(name) * 2 ** 20;
   }
 
   /** The engines that are asked for and that there are. */

@@ -2,7 +2,7 @@
 import { once } from 'node:events';
 import { connect, createServer } from 'node:net';
 import { DiskLimit } from '../storage/disk_limit.js';
-import { quantile } from '../storage/figures.js';
+import { median } from '../storage/figures.js';
 import { withFolder } from './cleanup.js';
 
 const SEGMENT_BYTES = 1024 * 1024;
@@ -53,6 +53,6 @@ async function loopback(): Promise<Pick<RawLimits, 'round_trips_per_s' | 'round_
     server.close();
   }
   const total_ms = times_ms.reduce((sum, time_ms) => sum + time_ms, 0);
-  const round_trip_p50_ms = quantile(Float64Array.from(times_ms).sort(), 0.5);
+  const round_trip_p50_ms = median(times_ms);
   return { round_trips_per_s: (ROUND_TRIPS * 1_000) / total_ms, round_trip_p50_ms };
 }

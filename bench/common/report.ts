@@ -10,7 +10,7 @@ import { type Reached, reachedBy } from './targets.js';
 /** Rises when a key changes its meaning. */
 export const SCHEMA_VERSION = 2;
 /** Exit code of a wrong command line. */
-export const EXIT_USAGE = 2;
+const EXIT_USAGE = 2;
 
 /** What `--json FILE` writes. */
 export interface Report {

@@ -1,7 +1,8 @@
 /** Section `add`: the way of the body of an Add request into the log, and what it costs the event loop. */
+
+import type { Options } from '../common/options.js';
 import { APPEND_KEYS, type AppendKey, type EngineName, type Figures, PARSE_KEYS } from './command.js';
 import { medianRatio, medians } from './figures.js';
-import type { Options } from './options.js';
 import {
   atLeast,
   atMost,
@@ -51,10 +52,11 @@ export interface AddReport {
 }
 
 export async function runAdd(options: Options, folder: string): Promise<AddReport> {
-  const { engines, seconds, rounds, profile } = options;
-  return Processes.with(folder, engines, profile, async (processes) => {
+  const { engines } = options;
+  const [seconds, rounds] = [options.number('seconds'), options.number('rounds')];
+  return Processes.with(folder, engines, options.text('profile-folder'), async (processes) => {
     progress('add: preparing the logs');
-    await processes.openPrimed(options.segment_bytes);
+    await processes.openPrimed(options.bytes('segment_mib'));
     const rows: AddRow[] = [];
     const cells: AddCell[] = [];
     for (const shape of SHAPES) {

@@ -1,7 +1,8 @@
 /** Section `appends`: how many entries become durable in a second, how long each takes, and what it costs the event loop. */
+
+import type { Options } from '../common/options.js';
 import { APPEND_KEYS, type AppendKey, type Figures, LIMIT_KEYS, type LimitKey, type Subject } from './command.js';
 import { median, medianRatio, medians } from './figures.js';
-import type { Options } from './options.js';
 import {
   atLeast,
   atMost,
@@ -54,13 +55,13 @@ interface Measured {
 
 export async function runAppends(options: Options, folder: string): Promise<AppendsReport> {
   const subjects: Subject[] = [...options.engines, 'growing'];
-  return Processes.with(folder, [...subjects, 'limit'], options.profile, async (processes) => {
+  return Processes.with(folder, [...subjects, 'limit'], options.text('profile-folder'), async (processes) => {
     progress('appends: preparing the logs');
-    await processes.openPrimed(options.segment_bytes);
+    await processes.openPrimed(options.bytes('segment_mib'));
     const rows: AppendRow[] = [];
     const cells: AppendCell[] = [];
-    for (const bytes of options.sizes) {
-      for (const outstanding of options.outstanding) {
+    for (const bytes of options.numbers('size')) {
+      for (const outstanding of options.numbers('concurrency').filter((number) => number > 0)) {
         progress(`appends: ${bytes} B, ${outstanding} outstanding`);
         const measured = await measureCell(options, processes, subjects, bytes, outstanding);
         rows.push(...rowsOf(measured));
@@ -81,10 +82,10 @@ async function measureCell(
   bytes: number,
   outstanding: number,
 ): Promise<Measured> {
-  const { seconds } = options;
+  const seconds = options.number('seconds');
   const lead: Subject = subjects[0] ?? 'growing';
   const limit: Figures<LimitKey>[] = [];
-  const rounds = await inRounds(options.rounds, subjects, async (subject) => {
+  const rounds = await inRounds(options.number('rounds'), subjects, async (subject) => {
     const figures = await processes.of(subject).ask({ task: 'appends', bytes, outstanding, seconds }, APPEND_KEYS);
     if (subject === lead) {
       const { batch_bytes } = figures;

@@ -1,6 +1,7 @@
 /** A closed loop: a fixed number of operations is outstanding, and each that completes starts the next. */
+
+import { LatencyHistogram } from '../common/latencies.js';
 import type { Figures, LoopKey } from './command.js';
-import { quantile } from './figures.js';
 import { LoopClock, type LoopTime } from './loop_time.js';
 
 const WARM_UP_SHARE = 0.2;
@@ -30,7 +31,7 @@ class ClosedLoop {
   private readonly resolve: (figures: Figures<LoopKey>) => void;
   private readonly reject: (error: Error) => void;
   private readonly stride: number;
-  private readonly latencies_ms: number[] = [];
+  private readonly latencies = new LatencyHistogram();
   private started = 0;
   private completed = 0;
   private running = 0;
@@ -81,7 +82,7 @@ class ClosedLoop {
     const began_ms = performance.now();
     this.options.start((error) => {
       const now_ms = performance.now();
-      if (this.phase === 'measured' && began_ms >= this.from_ms) this.latencies_ms.push(now_ms - began_ms);
+      if (this.phase === 'measured' && began_ms >= this.from_ms) this.latencies.record(now_ms - began_ms);
       if (now_ms >= this.until_ms) this.turn(now_ms);
       this.next(error);
     });
@@ -104,11 +105,9 @@ class ClosedLoop {
 
   private figures(now_ms: number, time: LoopTime): Figures<LoopKey> {
     const operations = this.completed - this.from_completed;
-    const latencies_ms = Float64Array.from(this.latencies_ms).sort();
     return {
       per_s: (operations * 1000) / (now_ms - this.from_ms),
-      p50_us: quantile(latencies_ms, 0.5) * 1000,
-      p99_us: quantile(latencies_ms, 0.99) * 1000,
+      ...this.latencies.microseconds(),
       loop_ns: time.loop_ns / operations,
       thread_cpu_ns: time.thread_cpu_ns / operations,
       process_cpu_ns: time.process_cpu_ns / operations,

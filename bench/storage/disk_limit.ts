@@ -4,8 +4,8 @@
  */
 import { closeSync, fdatasyncSync, openSync, writeSync } from 'node:fs';
 import { join } from 'node:path';
+import { LatencyHistogram } from '../common/latencies.js';
 import type { Figures, LimitKey } from './command.js';
-import { quantile } from './figures.js';
 
 /** As many bytes as a log takes that uses its segments again. */
 const FILE_SEGMENTS = 4;
@@ -37,23 +37,17 @@ export class DiskLimit {
     const batch = Buffer.alloc(Math.max(8, Math.round(batch_bytes / 8) * 8), 'l');
     this.run(batch, seconds * WARM_UP_SHARE);
     const started_ms = performance.now();
-    const latencies_ms = Float64Array.from(this.run(batch, seconds));
+    const latencies = this.run(batch, seconds);
     const elapsed_ms = performance.now() - started_ms;
-    const batches_per_s = (latencies_ms.length * 1000) / elapsed_ms;
-    latencies_ms.sort();
-    return {
-      batches_per_s,
-      p50_us: quantile(latencies_ms, 0.5) * 1000,
-      p99_us: quantile(latencies_ms, 0.99) * 1000,
-    };
+    return { batches_per_s: (latencies.count * 1000) / elapsed_ms, ...latencies.microseconds() };
   }
 
   close(): void {
     closeSync(this.descriptor);
   }
 
-  private run(batch: Buffer, seconds: number): number[] {
-    const latencies_ms: number[] = [];
+  private run(batch: Buffer, seconds: number): LatencyHistogram {
+    const latencies = new LatencyHistogram();
     let now_ms = performance.now();
     const until_ms = now_ms + seconds * 1000;
     while (now_ms < until_ms) {
@@ -63,8 +57,8 @@ export class DiskLimit {
       fdatasyncSync(this.descriptor);
       this.position += batch.length;
       now_ms = performance.now();
-      latencies_ms.push(now_ms - began_ms);
+      latencies.record(now_ms - began_ms);
     }
-    return latencies_ms;
+    return latencies;
   }
 }

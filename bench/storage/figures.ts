@@ -22,8 +22,3 @@ export function medians<K extends string>(rounds: readonly Figures<K>[], keys: r
 export function medianRatio(over: readonly number[], under: readonly number[]): number {
   return median(over.map((value, round) => value / (under[round] ?? Number.NaN)));
 }
-
-/** Of values that are sorted already; NaN of none. */
-export function quantile(sorted: ArrayLike<number>, share: number): number {
-  return sorted[Math.min(sorted.length - 1, Math.floor(sorted.length * share))] ?? Number.NaN;
-}

@@ -1,9 +1,9 @@
 /** Sections `reads` and `recovery`: one filled log in the page cache, which the engines open in turn. */
 import { closeSync, fdatasyncSync, openSync, readdirSync } from 'node:fs';
 import { join } from 'node:path';
+import type { Options } from '../common/options.js';
 import { type EngineName, OPEN_KEYS, type OpenKey, READ_KEYS, type ReadKey } from './command.js';
 import { medianRatio, medians } from './figures.js';
-import type { Options } from './options.js';
 import { MeasuredProcess } from './process.js';
 import { atLeast, fixed, printHeading, printTable, printTarget, progress, type Target, whole } from './report.js';
 import { column, inRounds, type Rounds } from './rounds.js';
@@ -39,12 +39,14 @@ type FilledKey = OpenKey | ReadKey | SingleKey;
 const FILLED_KEYS: readonly FilledKey[] = [...OPEN_KEYS, ...READ_KEYS, 'single_wall_us', 'single_loop_us'];
 
 export async function runFilledLog(options: Options, folder: string): Promise<FilledLogReport> {
-  const { engines, rounds, seconds, segment_bytes } = options;
-  const records = Math.floor((options.fill_mib * 1024 * 1024) / RECORD_BYTES);
+  const { engines } = options;
+  const [seconds, rounds] = [options.number('seconds'), options.number('rounds')];
+  const segment_bytes = options.bytes('segment_mib');
+  const records = Math.floor(options.bytes('fill_mib') / RECORD_BYTES);
   const log = join(folder, 'filled');
-  progress(`recovery: filling ${options.fill_mib} MiB`);
+  progress(`recovery: filling ${options.number('fill_mib')} MiB`);
   await fill(options, log, records);
-  const wantsReads = options.only.includes('reads');
+  const wantsReads = options.runs('reads');
   const measured = await inRounds<EngineName, FilledKey>(rounds, engines, async (engine, round) => {
     progress(`recovery, reads: ${engine}, round ${round + 1}`);
     // A new process each time: what a former opening left in memory must not speed up this one.
@@ -61,7 +63,7 @@ export async function runFilledLog(options: Options, folder: string): Promise<Fi
     });
   });
   const report = {
-    recovery: options.only.includes('recovery') ? recoveryOf(engines, measured) : null,
+    recovery: options.runs('recovery') ? recoveryOf(engines, measured) : null,
     reads: wantsReads ? readsOf(engines, measured) : null,
   };
   print(report);
@@ -72,7 +74,7 @@ export async function runFilledLog(options: Options, folder: string): Promise<Fi
 async function fill(options: Options, folder: string, records: number): Promise<void> {
   const subject = options.engines[0] ?? 'portable';
   await withProcess(options, async (one) => {
-    await one.ask({ task: 'open', subject, folder, segment_bytes: options.segment_bytes, sync: false });
+    await one.ask({ task: 'open', subject, folder, segment_bytes: options.bytes('segment_mib'), sync: false });
     await one.ask({ task: 'fill', records, bytes: RECORD_BYTES });
     await one.ask({ task: 'close' });
   });
@@ -150,7 +152,7 @@ function print({ recovery, reads }: FilledLogReport): void {
 }
 
 async function withProcess<T>(options: Options, use: (one: MeasuredProcess) => Promise<T>): Promise<T> {
-  const one = new MeasuredProcess(options.profile);
+  const one = new MeasuredProcess(options.text('profile-folder'));
   try {
     return await use(one);
   } finally {

@@ -1,7 +1,7 @@
 /** Section `memory`: what a million entries cost in memory. */
 import { join } from 'node:path';
+import type { Options } from '../common/options.js';
 import { type EngineName, type Figures, MEMORY_KEYS, type MemoryKey } from './command.js';
-import type { Options } from './options.js';
 import { MeasuredProcess } from './process.js';
 import { atMost, fixed, printHeading, printTable, printTarget, progress, type Target } from './report.js';
 
@@ -28,7 +28,7 @@ export interface MemoryReport {
 export async function runMemory(options: Options, folder: string): Promise<MemoryReport> {
   const rows: MemoryRow[] = [];
   for (const engine of options.engines) {
-    progress(`memory: ${engine}, ${options.entries_million} million entries`);
+    progress(`memory: ${engine}, ${options.number('entries_million')} million entries`);
     rows.push(await measureMemory(options, engine, join(folder, engine)));
   }
   const of = (name: EngineName) =>
@@ -44,11 +44,11 @@ export async function runMemory(options: Options, folder: string): Promise<Memor
 }
 
 async function measureMemory(options: Options, engine: EngineName, folder: string): Promise<MemoryRow> {
-  const entries = Math.round(options.entries_million * 1e6);
+  const entries = Math.round(options.number('entries_million') * 1e6);
   const first = Math.round(entries * FIRST_SHARE);
-  const one = new MeasuredProcess(options.profile);
+  const one = new MeasuredProcess(options.text('profile-folder'));
   try {
-    await one.ask({ task: 'open', subject: engine, folder, segment_bytes: options.segment_bytes, sync: false });
+    await one.ask({ task: 'open', subject: engine, folder, segment_bytes: options.bytes('segment_mib'), sync: false });
     await one.ask({ task: 'fill', records: first, bytes: ENTRY_BYTES });
     const before = await one.ask({ task: 'memory' }, MEMORY_KEYS);
     await one.ask({ task: 'fill', records: entries - first, bytes: ENTRY_BYTES });

@@ -6,7 +6,7 @@ import { join } from 'node:path';
 import test from 'ava';
 import { makeAddBodies, TOPIC_ID } from '../../bench/storage/add_bodies.js';
 import { checkerOf } from '../../bench/storage/checker.js';
-import { median, medianRatio, medians, quantile } from '../../bench/storage/figures.js';
+import { median, medianRatio, medians } from '../../bench/storage/figures.js';
 import { GrowingFiles } from '../../bench/storage/growing_files.js';
 import { atLeast, atMost } from '../../bench/storage/report.js';
 import { openPortable } from '../../src/ts/wal/portable.js';
@@ -35,6 +35,7 @@ test('a run measures each engine in each section, and reports it', (t) => {
     else t.true(batch_bytes > 168);
   }
   t.is(report.appends.cells.length, 2);
+  for (const { limit_p50_us } of report.appends.cells) t.true(limit_p50_us > 0);
   t.is(report.add.rows.length, 3 * engines.length);
   for (const { engine, records } of report.recovery.rows) t.is(records, 4096, engine);
   for (const section of [report.recovery, report.reads, report.memory]) t.is(section.rows.length, engines.length);
@@ -78,15 +79,13 @@ test('Add bodies hold their items, and every engine finds them', (t) => {
   }
 });
 
-test('medians, ratios and quantiles', (t) => {
+test('medians and ratios', (t) => {
   t.is(median([3, 1, 2]), 2);
   t.is(median([4, 1, 2, 3]), 2.5);
   t.is(median([]), Number.NaN);
   t.deepEqual(medians([{ rate: 1 }, { rate: 5 }, { rate: 2 }], ['rate']), { rate: 2 });
   // The machine was twice as fast in the second round: the ratio is the same.
   t.is(medianRatio([10, 20, 30], [5, 10, 10]), 2);
-  t.is(quantile([1, 2, 3, 4], 0.5), 3);
-  t.is(quantile([1, 2, 3, 4], 1), 4);
 });
 
 test('a target is met by all values or not met', (t) => {

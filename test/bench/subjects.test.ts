@@ -210,7 +210,7 @@ test('options are checked', (t) => {
   t.is(message('--size', '1.5'), '--size is a whole number from 1 to 1048576, not 1.5');
   t.is(message('--size', '1,'), '--size is a whole number from 1 to 1048576, not nothing');
   t.is(message('--seconds', '1,2'), '--seconds is one number, not 1,2');
-  t.is(message('--seconds', '0'), '--seconds is a number from 0.1 to 3600, not 0');
+  t.is(message('--seconds', '0'), '--seconds is a number from 0.01 to 3600, not 0');
   t.regex(message('--batch', '3'), /batch/, 'an option of another subject');
   const options = new Options(usage, ['--size', '1,2', '--profile']);
   t.deepEqual(options.numbers('size'), [1, 2]);
