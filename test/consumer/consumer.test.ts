@@ -7,6 +7,7 @@ import { gate, prepare, textOf, WITH_RETRIES } from '../support/consumers.js';
 import { CONSUMER_PORT, deploy, quickQueue } from '../support/deployment.js';
 import { CURSOR_NONE } from '../support/fake_store.js';
 import { queueItem } from '../support/items.js';
+import { until } from '../support/patience.js';
 
 test('items come with their fields, in order, and are acknowledged afterwards', async (t) => {
   const seen: ConsumedItem[] = [];
@@ -70,7 +71,7 @@ test('a handler that does not end within the grace is left behind, its item unac
   store.put(0, [queueItem('a'), queueItem('b'), queueItem('c')]);
   consumer.start();
   await store.until(() => store.gets.length === 1, 'they are fetched');
-  while (consumer.figures.counts.handled < 2) await new Promise((resolve) => setImmediate(resolve));
+  await until('two are handled', () => consumer.figures.counts.handled >= 2);
   await consumer.stop();
   t.is(store.acknowledged(0), 1);
   t.true(signals[0]?.aborted);
@@ -79,11 +80,11 @@ test('a handler that does not end within the grace is left behind, its item unac
 test('a consumer that comes after one that acknowledged nothing gets the items again', async (t) => {
   const handled: string[] = [];
   const { store, global_config_path } = await prepare(t, async () => 'OK');
-  const run = async (handler: Handler, until: () => boolean): Promise<void> => {
+  const run = async (handler: Handler, isDone: () => boolean): Promise<void> => {
     const options = { global_config_path, ip: '127.0.0.1', port: CONSUMER_PORT, grace_ms: 10, log: () => undefined };
     const consumer = new Consumer({ ...options, handlers: { 1: handler } });
     consumer.start();
-    await store.until(until, 'its work is done');
+    await store.until(isDone, 'its work is done');
     await consumer.stop();
   };
   store.put(0, [queueItem('a'), queueItem('b')]);

@@ -10,7 +10,8 @@ import { DEFAULT_CORE_OPTIONS } from '../../src/ts/paxos/core/types.js';
 import { logIdentity } from '../../src/ts/paxos/identity.js';
 import { PaxosNode } from '../../src/ts/paxos/node.js';
 import { openLog } from '../../src/ts/wal/open.js';
-import { HOST, until } from '../paxos/sockets.js';
+import { HOST } from '../paxos/sockets.js';
+import { until } from '../support/patience.js';
 
 const KEYS = 30;
 const LEASE_MS = 600_000;
@@ -34,7 +35,7 @@ test('a restart goes on from a checkpoint: records, versions and time', async (t
       logger: { info: () => undefined, warn: () => undefined },
       onFailure: (error) => failures.push(error),
     });
-    await until(() => (node.mastership(0).role === 'master' ? true : undefined));
+    await until('it is master', () => node.mastership(0).role === 'master');
     return { log, machine, node };
   };
   const acquire = async ({ machine, node }: Awaited<ReturnType<typeof start>>, key: string): Promise<unknown> => {

@@ -8,9 +8,9 @@ import type { AcceptedEntry } from '../../src/ts/paxos/core/types.js';
 import { batchValue } from '../../src/ts/paxos/core/value.js';
 import { type Gap, recordOf, restoreGroup } from '../../src/ts/paxos/records.js';
 import type { LogEngine } from '../../src/ts/wal/engine.js';
+import { untilFound } from '../support/patience.js';
 import { append, folderInMemory, open } from '../wal/fixture.js';
 import { BEGINNING, FOUNDERS } from './beginning.js';
-import { until } from './sockets.js';
 
 const GROUP = 0;
 const OLD = ballotFrom(257);
@@ -86,7 +86,7 @@ class Replica {
 
   /** Somebody answers what is asked for. */
   async answer(from: number, through: number): Promise<void> {
-    await until(() => this.asked.find(([first]) => first === from));
+    await untilFound('these entries are asked for', () => this.asked.find(([first]) => first === from));
     if (!this.arrival.takes({ type: 'learn', entries: chosen(from, through) }, 0)) throw new Error('not taken');
   }
 
@@ -138,7 +138,7 @@ test('what was accepted here counts with its ballot until the checkpoint is ther
 test('an acceptance that the core has applied meanwhile stays what it is', async (t) => {
   const replica = await Replica.start(t);
   const complete = replica.arrival.complete();
-  await until(() => replica.asked[0]);
+  await untilFound('it asks', () => replica.asked[0]);
   // The core gets on by itself: what it accepted at 5 to 7 is chosen, and it holds nothing of that any more.
   for (const instance of [6, 7]) await replica.accept(instance, NEW);
   replica.applied_through = 7;
@@ -216,13 +216,13 @@ test('what comes late or twice is kept from the core, what the core asked for is
 test('it is given up when the group has come as far by itself, or on request', async (t) => {
   const replica = await Replica.start(t);
   const complete = replica.arrival.complete();
-  await until(() => replica.asked[0]);
+  await untilFound('it asks', () => replica.asked[0]);
   replica.applied_through = THROUGH;
   replica.arrival.tick(0);
   t.false(await complete);
   const other = await Replica.start(t);
   const closed = other.arrival.complete();
-  await until(() => other.asked[0]);
+  await untilFound('the other one asks', () => other.asked[0]);
   other.arrival.close();
   t.false(await closed);
 });

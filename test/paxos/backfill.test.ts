@@ -7,9 +7,9 @@ import { ballotFrom } from '../../src/ts/paxos/core/ballot.js';
 import type { AcceptedEntry } from '../../src/ts/paxos/core/types.js';
 import { type Gap, recordOf, restoreGroup } from '../../src/ts/paxos/records.js';
 import { type LogEngine, RecordKind } from '../../src/ts/wal/engine.js';
+import { until, untilFound } from '../support/patience.js';
 import { append, folderInMemory, open } from '../wal/fixture.js';
 import { BEGINNING, FOUNDERS } from './beginning.js';
-import { until } from './sockets.js';
 
 const GROUP = 0;
 const SEGMENT_BYTES = 64 * 1024;
@@ -99,7 +99,7 @@ test('what is missing is fetched in portions, written and trusted', async (t) =>
   // A restart here goes on where it was.
   t.deepEqual((await replica.restore()).gap, { from: 7, through: 10 });
   backfill.onLearn(chosenFrom(7, 9), 2);
-  await until(() => (replica.done === 1 ? true : undefined));
+  await until('it is done', () => replica.done === 1);
   const { gap, indexed } = await replica.restore();
   t.is(gap, null);
   t.deepEqual(indexed, [...[2, 3, 4, 5, 6, 7, 8, 9, 10].map((instance) => `chosen ${instance}`), 'restored']);
@@ -112,7 +112,7 @@ test('an answer that does not fit into a segment as a whole is written in severa
   backfill.tick(0);
   const large = chosenFrom(4, 7).map((entry) => ({ ...entry, value: Buffer.alloc(SEGMENT_BYTES / 4, 'x') }));
   backfill.onLearn(large, 0);
-  await until(() => replica.failures[0] ?? (replica.done === 1 ? true : undefined));
+  await until('it is done or has failed', () => replica.failures.length > 0 || replica.done === 1);
   t.deepEqual(replica.failures, []);
   t.is((await replica.restore()).gap, null);
 });
@@ -140,14 +140,14 @@ test('a full disk is tried again, a failed one stops the replica', async (t) => 
   replica.refusal = new PhxError('LOG_FULL', 'no room', { retryable: true });
   backfill.tick(0);
   backfill.onLearn(chosenFrom(4, 7), 0);
-  await until(() => {
+  await untilFound('it asks again', () => {
     backfill.tick(BACKFILL_RETRY_MS);
     return replica.asked[1];
   });
   t.deepEqual(replica.failures, []);
   replica.refusal = new PhxError('LOG_POISONED', 'the disk is gone');
   backfill.onLearn(chosenFrom(4, 7), BACKFILL_RETRY_MS);
-  t.like(await until(() => replica.failures[0]), { code: 'LOG_POISONED' });
+  t.like(await untilFound('it fails', () => replica.failures[0]), { code: 'LOG_POISONED' });
   t.is(replica.done, 0);
 });
 
@@ -156,7 +156,7 @@ test('after close nothing is reported', async (t) => {
   const backfill = await replica.backfill();
   backfill.onLearn(chosenFrom(4, 7), 0);
   backfill.close();
-  await until(() => (backfill.left === 0 ? true : undefined));
+  await until('nothing is left', () => backfill.left === 0);
   backfill.tick(10_000);
   t.deepEqual([replica.done, replica.asked], [0, []]);
 });

@@ -10,8 +10,9 @@ import { readNodeRecords } from '../../src/ts/paxos/node_records.js';
 import { recordOf } from '../../src/ts/paxos/records.js';
 import type { LogEngine } from '../../src/ts/wal/engine.js';
 import { openLog } from '../../src/ts/wal/open.js';
+import { SHORT_POLL_MS, until } from '../support/patience.js';
 import { all, type Cluster, cluster, votes } from './node_cluster.js';
-import { HOST, until } from './sockets.js';
+import { HOST } from './sockets.js';
 
 /** A folder as software left it that kept no node records: with a promise. */
 async function voteAsBefore(three: Cluster, replica: number): Promise<void> {
@@ -60,23 +61,23 @@ test.serial(
     // Only replica 2 sees the second start of replica 3.
     await three.stop(1);
     await three.start(3);
-    await until(() => (three.at(3).node.obstacle === '' ? true : undefined));
+    await until('it takes part', () => three.at(3).node.obstacle === '');
     await three.stop(2, 3);
     rmSync(three.folderOf(3), { recursive: true });
     cpSync(copy, three.folderOf(3), { recursive: true });
     await three.start(1, 3);
-    await until(() => (three.at(3).node.obstacle === '' ? true : undefined));
+    await until('it takes part', () => three.at(3).node.obstacle === '');
     await three.start(2);
     const { node } = three.at(3);
-    await until(() => (three.warnings.includes('this replica gives up its vote') ? true : undefined));
-    await until(() =>
-      three.infos.includes('this replica is a member of all groups, in its own place') ? true : undefined,
+    await until('it gives up its vote', () => three.warnings.includes('this replica gives up its vote'));
+    await until('it is a member again', () =>
+      three.infos.includes('this replica is a member of all groups, in its own place'),
     );
     t.regex(three.warnings.join('\n'), /its folder is older than what it had told the others/);
     await votes(three, 3);
     await three.stop(1);
     await three.propose('two');
-    await until(() => (node.appliedThrough(0) >= three.at(2).node.appliedThrough(0) ? true : undefined));
+    await until('it has caught up', () => node.appliedThrough(0) >= three.at(2).node.appliedThrough(0));
     t.deepEqual(three.at(3).recorder.applied, ['one', 'two']);
   },
 );
@@ -96,7 +97,7 @@ test.serial('a replica that lost its disk gets a vote of its own, and then anoth
     await add(`without ${lost}`);
     await three.start(lost);
     await votes(three, lost);
-    await until(() => (three.at(lost).recorder.applied.length === texts.length ? true : undefined));
+    await until('all is applied', () => three.at(lost).recorder.applied.length === texts.length);
     t.deepEqual(three.at(lost).recorder.applied, texts);
     t.regex(three.infos.join('\n'), new RegExp(`member \\d+ .* takes the place of ${lost} at replica ${lost}`));
   }
@@ -105,7 +106,7 @@ test.serial('a replica that lost its disk gets a vote of its own, and then anoth
   await add('last');
   for (const replica of all) {
     const { recorder } = three.at(replica);
-    await until(() => (recorder.applied.length === texts.length ? true : undefined));
+    await until('all is applied', () => recorder.applied.length === texts.length);
     t.deepEqual(recorder.applied, texts);
   }
 });
@@ -119,7 +120,11 @@ async function joiningAt3(three: Cluster): Promise<string> {
   const predecessor = `${three.folderOf(3)}.predecessor`;
   renameSync(three.folderOf(3), predecessor);
   await three.start(3);
-  await until(() => (/it is one in [1-9]\d* of 10 groups/.test(three.at(3).node.obstacle) ? true : undefined));
+  await until(
+    'it is a member of some groups',
+    () => /it is one in [1-9]\d* of 10 groups/.test(three.at(3).node.obstacle),
+    SHORT_POLL_MS,
+  );
   return predecessor;
 }
 
@@ -142,7 +147,7 @@ test.serial(
     t.regex(three.warnings.join('\n'), /another folder votes in its place/);
     await three.stop(2);
     await three.propose('four');
-    await until(() => (three.at(3).recorder.applied.length === 4 ? true : undefined));
+    await until('all is applied', () => three.at(3).recorder.applied.length === 4);
     t.deepEqual(three.at(3).recorder.applied, ['one', 'two', 'three', 'four']);
   },
 );
@@ -156,7 +161,7 @@ test.serial('a folder that some groups have replaced hears it from them, and giv
   three.infos.length = 0;
   await three.start(3);
   const enrolled = 'this replica is a member of all groups, in its own place';
-  await until(() => (three.infos.includes(enrolled) ? true : undefined));
+  await until('it is enrolled', () => three.infos.includes(enrolled));
   await votes(three, 3);
   t.regex(three.warnings.join('\n'), /another folder has taken its place meanwhile/);
 });
@@ -198,17 +203,17 @@ test.serial('what was being written when a replica gave up its vote counts when 
   await three.propose('one');
   const master = await three.master();
   slow = (master % 3) + 1;
-  await until(() => (three.at(slow).recorder.applied.length === 1 ? true : undefined));
+  await until('the first is applied', () => three.at(slow).recorder.applied.length === 1);
   held = [];
   await three.propose('two');
-  await until(() => (held !== null && held.length > 0 ? true : undefined));
+  await until('something is held back', () => held !== null && held.length > 0);
   await startCopyOf(three, slow, master);
-  await until(() => (three.warnings.includes('this replica gives up its vote') ? true : undefined));
+  await until('it gives up its vote', () => three.warnings.includes('this replica gives up its vote'));
   await three.propose('three');
   const durable: readonly (() => void)[] = held;
   held = null;
   for (const done of durable) done();
   await votes(three, slow);
-  await until(() => (three.at(slow).recorder.applied.length === 3 ? true : undefined));
+  await until('all is applied', () => three.at(slow).recorder.applied.length === 3);
   t.deepEqual(three.at(slow).recorder.applied, ['one', 'two', 'three']);
 });

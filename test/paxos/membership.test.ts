@@ -2,8 +2,8 @@
 import { rmSync } from 'node:fs';
 import test from 'ava';
 import type { Wanted } from '../../src/ts/paxos/placement.js';
+import { until } from '../support/patience.js';
 import { type Cluster, cluster, votes } from './node_cluster.js';
-import { until } from './sockets.js';
 
 const GROUPS = 4;
 
@@ -22,21 +22,20 @@ async function ask(store: Cluster, place: number, wanted: Wanted): Promise<{ don
 
 /** Asks until all groups are as wanted. */
 async function bring(store: Cluster, place: number, wanted: Wanted): Promise<void> {
-  await until(async () => ((await ask(store, place, wanted)).done ? true : undefined));
+  await until('the change is done', async () => (await ask(store, place, wanted)).done);
 }
 
 /** Asks until it hears such an obstacle. */
 async function obstacle(store: Cluster, place: number, wanted: Wanted, expected: RegExp): Promise<void> {
-  await until(async () => (expected.test((await ask(store, place, wanted)).why) ? true : undefined));
+  await until('the reason is the expected one', async () => expected.test((await ask(store, place, wanted)).why));
 }
 
 /** Waits until whoever leads knows that a replica does not answer. */
 async function missed(store: Cluster, place: number): Promise<void> {
   for (const group of Array(store.groups).keys()) {
-    await until(() => {
+    await until('it counts as gone', () => {
       const successors = [...store.running.values()].flatMap(({ node }) => node.hand_overs.successors(group));
-      const gone = successors.some((successor) => successor.place === place && !successor.is_fit);
-      return gone ? true : undefined;
+      return successors.some((successor) => successor.place === place && !successor.is_fit);
     });
   }
 }
@@ -52,7 +51,7 @@ function membersAt(store: Cluster, replica: number): string[] {
 
 async function allHave(store: Cluster, members: string, replicas = [...store.running.keys()]): Promise<void> {
   for (const replica of replicas) {
-    await until(() => (membersAt(store, replica).every((found) => found === members) ? true : undefined));
+    await until('all groups have these members', () => membersAt(store, replica).every((found) => found === members));
   }
 }
 
@@ -80,8 +79,8 @@ async function threeOfFive(t: Parameters<typeof cluster>[0]): Promise<Cluster> {
 test.serial('a store grows from three to five and shrinks again, and nobody votes unasked', async (t) => {
   const store = await threeOfFive(t);
   await store.start(4, 5);
-  await until(() => (store.at(4).node.obstacle.includes('has no vote') ? true : undefined));
-  await until(() => (store.at(1).node.membership.joining_places.length === 2 ? true : undefined));
+  await until('it has no vote', () => store.at(4).node.obstacle.includes('has no vote'));
+  await until('two are joining', () => store.at(1).node.membership.joining_places.length === 2);
   t.regex(
     store.at(1).node.membership.mismatch,
     /replica 4 is in the configuration, and no member of any group; replica 5/,
@@ -107,7 +106,7 @@ test.serial('a store grows from three to five and shrinks again, and nobody vote
 
   for (const place of [5, 4]) {
     await bring(store, place, 'none');
-    await until(() => (store.at(place).node.votes ? undefined : true));
+    await until('it has no vote', () => !store.at(place).node.votes);
   }
   await store.stop(4, 5);
   await reconfigure(store, 3, 1, 2, 3);
@@ -116,7 +115,7 @@ test.serial('a store grows from three to five and shrinks again, and nobody vote
   await store.stop(1);
   await store.propose('two of three');
   const applied = store.at(2).recorder.applied;
-  await until(() => (store.at(3).recorder.applied.length === applied.length ? true : undefined));
+  await until('all is applied', () => store.at(3).recorder.applied.length === applied.length);
   t.deepEqual(store.at(3).recorder.applied, applied);
   t.is(applied.at(-1), 'two of three');
 });
@@ -138,7 +137,7 @@ test.serial('disks are lost after a store has grown, and before: who joins knows
   await store.stop(3, 4);
   await store.propose('last');
   for (const replica of [1, 5]) {
-    await until(() => (store.at(replica).recorder.applied.at(-1) === 'last' ? true : undefined));
+    await until('the last is applied', () => store.at(replica).recorder.applied.at(-1) === 'last');
   }
   t.deepEqual(store.at(5).recorder.applied, store.at(1).recorder.applied);
 });
@@ -162,12 +161,12 @@ test.serial('no change that could leave a group without a majority is begun', as
   await allHave(store, '134/');
   await store.propose('without it');
   await store.start(2);
-  await until(() => (store.at(2).node.votes ? undefined : true));
+  await until('it has no vote', () => !store.at(2).node.votes);
   await bring(store, 2, 'voter');
   await votes(store, 2);
   await allHave(store, '1234/');
   const { applied } = store.at(1).recorder;
-  await until(() => (store.at(2).recorder.applied.length === applied.length ? true : undefined));
+  await until('all is applied', () => store.at(2).recorder.applied.length === applied.length);
   t.deepEqual(store.at(2).recorder.applied, applied);
 });
 
@@ -180,7 +179,7 @@ test.serial('a member that the configuration loses leads no more, votes on, and 
   for (const { node } of store.running.values()) node.membership.configure(rest);
   const others = rest.map(({ id }) => id);
   const leads = (replica: number): boolean => store.at(replica).node.mastership(0).role === 'master';
-  await until(() => (others.some(leads) ? true : undefined));
+  await until('another one leads', () => others.some(leads));
   t.regex(store.at(lost).node.membership.mismatch, /^this replica is not in the configuration, so it does not lead/);
   const [one = 0, other = 0] = others;
   t.is(store.at(one).node.membership.mismatch, `replica ${lost} is a member of groups, and not in the configuration`);
@@ -212,7 +211,7 @@ test.serial('a replica that comes back elsewhere is found there by those that ar
   await votes(store, 3);
   await store.stop(1);
   await store.propose('second');
-  await until(() => (store.at(3).recorder.applied.length === 2 ? true : undefined));
+  await until('both are applied', () => store.at(3).recorder.applied.length === 2);
   t.deepEqual(store.at(3).recorder.applied, ['first', 'second']);
 });
 
@@ -223,6 +222,6 @@ test.serial('a voter may die as soon as another one was added: that one learns i
   const leader = await store.master();
   await store.stop(leader);
   await store.propose('with the new one');
-  await until(() => (store.at(4).recorder.applied.at(-1) === 'with the new one' ? true : undefined));
+  await until('the last is applied', () => store.at(4).recorder.applied.at(-1) === 'with the new one');
   t.true(store.at(4).node.votes);
 });

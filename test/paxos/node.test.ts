@@ -4,8 +4,9 @@ import test from 'ava';
 import { PhxError } from '../../src/ts/errors.js';
 import { DEFAULT_CORE_OPTIONS } from '../../src/ts/paxos/core/types.js';
 import { helloBytes } from '../../src/ts/paxos/handshake.js';
+import { until, untilFound } from '../support/patience.js';
 import { all, cluster, POISON } from './node_cluster.js';
-import { HOST, reportOf, until } from './sockets.js';
+import { HOST, reportOf } from './sockets.js';
 
 /** For tests that keep to one master: a busy machine must neither cost it its lease, nor make it give way. */
 const PATIENT_CORE = { ...DEFAULT_CORE_OPTIONS, lease_ms: 10_000, lease_margin_ms: 500, fetch_timeout_ms: 2_000 };
@@ -24,7 +25,7 @@ test('what is proposed is applied by all, in one order', async (t) => {
   );
   for (const replica of all) {
     const { recorder } = three.at(replica);
-    await until(() => (recorder.applied.length === texts.length ? true : undefined));
+    await until('all is applied', () => recorder.applied.length === texts.length);
     t.deepEqual(recorder.applied, texts);
   }
 });
@@ -39,7 +40,7 @@ test('two of three go on without the master, and it catches up when it is back',
   t.not(await three.master(), first);
   await three.start(first);
   const { recorder } = three.at(first);
-  await until(() => (recorder.applied.length >= 2 ? true : undefined));
+  await until('two are applied', () => recorder.applied.length >= 2);
   t.deepEqual(recorder.applied, ['one', 'two']);
 });
 
@@ -62,7 +63,7 @@ test('behind a checkpoint the log is gone, and all were started again from it', 
   for (const text of ['a', 'b', 'c']) await three.propose(text);
   for (const replica of all) {
     const { node, log, recorder } = three.at(replica);
-    await until(() => (recorder.applied.length === 3 ? true : undefined));
+    await until('three are applied', () => recorder.applied.length === 3);
     t.true((await node.checkpoint()) >= 1);
     const { checkpoint, first_retained } = node.status(0);
     t.is(checkpoint, node.appliedThrough(0));
@@ -85,20 +86,22 @@ test('a replica that needs what the log no longer has gets a checkpoint, and goe
   for (const text of ['b', 'c']) await three.propose(text);
   for (const replica of [1, 2]) {
     const { node, recorder } = three.at(replica);
-    await until(() => (recorder.applied.length === 3 ? true : undefined));
+    await until('three are applied', () => recorder.applied.length === 3);
     await node.checkpoint();
   }
   await three.start(3);
   await three.propose('d');
   const { node, recorder } = three.at(3);
-  await until(() => (recorder.applied.length === 4 ? true : undefined));
+  await until('four are applied', () => recorder.applied.length === 4);
   t.deepEqual(recorder.applied, ['a', 'b', 'c', 'd']);
   t.regex(three.infos.join('\n'), /group \d: goes on behind the checkpoint of instance \d+/);
   t.is(node.status(0).first_retained, node.status(0).checkpoint + 1);
   // It has a vote again.
-  await three.stop(await until(() => [1, 2].find((id) => three.at(id).node.mastership(0).role !== 'master')));
+  await three.stop(
+    await untilFound('one is not master', () => [1, 2].find((id) => three.at(id).node.mastership(0).role !== 'master')),
+  );
   await three.propose('e');
-  await until(() => (recorder.applied.length === 5 ? true : undefined));
+  await until('five are applied', () => recorder.applied.length === 5);
 });
 
 test('a replica that has just gone is no fit successor, however long its lease grants run', async (t) => {
@@ -109,10 +112,13 @@ test('a replica that has just gone is no fit successor, however long its lease g
   const master = await three.master();
   const { hand_overs } = three.at(master).node;
   // One of the two others at least: in a race of two candidates the third may have granted its lease to the loser.
-  const gone = await until(() => hand_overs.successors(0).find(({ is_fit }) => is_fit)?.place);
+  const gone = await untilFound(
+    'a successor is fit',
+    () => hand_overs.successors(0).find(({ is_fit }) => is_fit)?.place,
+  );
   const isFit = (): boolean => hand_overs.successors(0).some(({ place, is_fit }) => place === gone && is_fit);
   await three.stop(gone);
-  await until(() => !isFit() || undefined);
+  await until('it is not fit', () => !isFit());
   t.true(
     hand_overs.successors(0).some(({ place }) => place === gone),
     'it is still a member',
@@ -139,18 +145,18 @@ test('a master knows when the disks of a majority are full', async (t) => {
   full.add(one);
   await three.propose('a');
   // The room of the other one counts only while its answers to heartbeats are fresh.
-  await until(() => (node.exchange.hasSpace(0) ? true : undefined));
+  await until('there is space', () => node.exchange.hasSpace(0));
   full.add(other);
-  await until(() => (node.exchange.hasSpace(0) ? undefined : true));
+  await until('there is no space', () => !node.exchange.hasSpace(0));
   full.delete(one);
-  await until(() => (node.exchange.hasSpace(0) ? true : undefined));
+  await until('there is space', () => node.exchange.hasSpace(0));
   full.add(master);
   t.false(node.exchange.hasSpace(0));
   full.delete(master);
   t.true(node.exchange.hasSpace(0));
   // The room of a replica that is away is no use.
   await three.stop(one);
-  await until(() => (node.exchange.hasSpace(0) ? undefined : true));
+  await until('there is no space', () => !node.exchange.hasSpace(0));
 });
 
 test('a node whose checkpoint fails stops', async (t) => {
@@ -159,7 +165,7 @@ test('a node whose checkpoint fails stops', async (t) => {
   await three.start(...all);
   await three.propose('a');
   const { node, recorder } = three.at(1);
-  await until(() => (recorder.applied.length === 1 ? true : undefined));
+  await until('one is applied', () => recorder.applied.length === 1);
   recorder.snapshot = () => {
     throw new Error('cannot be written');
   };
@@ -178,15 +184,15 @@ test('a master hands over on request: another one leads before its lease is over
   const first = await three.master();
   const { node, recorder } = three.at(first);
   // A group that nobody leads yet might be its own later.
-  await until(() => {
+  await until('both groups have a master', () => {
     const nodes = [...three.running.values()].map((running) => running.node);
-    return [0, 1].every((group) => nodes.some((any) => any.mastership(group).role === 'master')) ? true : undefined;
+    return [0, 1].every((group) => nodes.some((any) => any.mastership(group).role === 'master'));
   });
   t.true((await node.hand_overs.all()) >= 1);
   t.not(await three.master(), first);
   t.is(node.mastership(0).role, 'follower');
   await three.propose('two');
-  await until(() => (recorder.applied.length === 2 ? true : undefined));
+  await until('two are applied', () => recorder.applied.length === 2);
   t.is(await node.hand_overs.all(), 0, 'it leads nothing any more');
 });
 
@@ -196,8 +202,8 @@ test('one of three serves nothing and says so', async (t) => {
   await three.propose('kept');
   await three.stop(2, 3);
   const { node } = three.at(1);
-  await until(() => (node.mastership(0).role === 'master' ? undefined : true));
-  await until(() => (three.masterless.includes(1) ? true : undefined));
+  await until('it is master no more', () => node.mastership(0).role !== 'master');
+  await until('the lack of a master is told', () => three.masterless.includes(1));
   const error = await t.throwsAsync(node.propose(0, [Buffer.from('refused')]), { instanceOf: PhxError });
   t.true(['NO_MASTER', 'NOT_MASTER', 'PROPOSE_TIMEOUT'].includes(error.code), error.code);
 });
@@ -212,7 +218,7 @@ test('one turn may bring more than a segment of the log holds', async (t) => {
   await three.start(...all);
   await three.propose('formed');
   await three.stop(3);
-  const leaders = await until(() => {
+  const leaders = await untilFound('all groups have a master', () => {
     const found = [0, 1, 2, 3, 4].map((group) =>
       [1, 2].find((id) => three.at(id).node.mastership(group).role === 'master'),
     );

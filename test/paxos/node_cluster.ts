@@ -13,7 +13,8 @@ import type { Command, Replica, StateMachine } from '../../src/ts/paxos/replicat
 import { PROCESS_RUNTIME } from '../../src/ts/paxos/runtime.js';
 import type { LogEngine } from '../../src/ts/wal/engine.js';
 import { openLog } from '../../src/ts/wal/open.js';
-import { HOST, until } from './sockets.js';
+import { until, untilFound } from '../support/patience.js';
+import { HOST } from './sockets.js';
 
 /** The command at which a recorder fails. */
 export const POISON = Buffer.from('poison');
@@ -141,7 +142,10 @@ export class Cluster {
   }
 
   async master(): Promise<number> {
-    return until(() => [...this.running].find(([, { node }]) => node.mastership(0).role === 'master')?.[0]);
+    return untilFound(
+      'one is master',
+      () => [...this.running].find(([, { node }]) => node.mastership(0).role === 'master')?.[0],
+    );
   }
 
   /** Proposes at whoever leads until it is applied; once, although on a busy machine a try may lose its answer with the lease. */
@@ -175,7 +179,7 @@ export async function cluster(t: ExecutionContext, places = 3): Promise<Cluster>
 
 /** Waits until a replica votes. */
 export async function votes(three: Cluster, replica: number): Promise<void> {
-  await until(() => (three.at(replica).node.obstacle === '' ? true : undefined));
+  await until('it takes part', () => three.at(replica).node.obstacle === '');
 }
 
 export const all = [1, 2, 3] as const;

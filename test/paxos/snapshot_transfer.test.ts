@@ -17,8 +17,8 @@ import {
   type SnapshotSenderOptions,
 } from '../../src/ts/paxos/snapshot_transfer.js';
 import { type LogEngine, RecordKind } from '../../src/ts/wal/engine.js';
+import { SHORT_POLL_MS, until, untilFound } from '../support/patience.js';
 import { append, folderInMemory, open } from '../wal/fixture.js';
-import { until } from './sockets.js';
 
 const GROUP = 2;
 const SENDER = 1;
@@ -135,7 +135,7 @@ class Pair {
 
   /** The next message that was sent. */
   async next(): Promise<SnapshotMessage> {
-    return until(() => this.sent.shift()?.message);
+    return untilFound('a message is sent', () => this.sent.shift()?.message);
   }
 
   deliver(message: SnapshotMessage): void {
@@ -148,7 +148,9 @@ class Pair {
   /** Delivers everything until `enough`. */
   async run(enough: () => boolean): Promise<void> {
     while (!enough()) {
-      const message = await until(() => (enough() ? null : this.sent.shift()?.message));
+      const message = await untilFound('a message is sent, or enough were', () =>
+        enough() ? null : this.sent.shift()?.message,
+      );
       if (message !== null) this.deliver(message);
     }
   }
@@ -352,7 +354,7 @@ test('what was applied while the last part was on its way is not undone', async 
   const part = await pair.next();
   pair.deliver(part);
   pair.applied = 100;
-  await until(() => (pair.receiver.progress(GROUP) === null ? true : undefined));
+  await until('the transfer has ended', () => pair.receiver.progress(GROUP) === null);
   t.is(pair.own.record(GROUP), null);
   t.is(pair.installed.length, 0);
 });
@@ -442,15 +444,19 @@ test('where the disk is full it waits for room; where the disk fails the replica
     const progress = pair.receiver.progress(GROUP);
     return progress !== null && progress.have_bytes === progress.total_bytes;
   });
-  await until(() => {
-    pair.now_ms += RECEIVING.idle_timeout_ms;
-    pair.receiver.tick(pair.now_ms);
-    return pair.now_ms > 10 * RECEIVING.idle_timeout_ms ? true : undefined;
-  });
+  await until(
+    'ten timeouts have passed',
+    () => {
+      pair.now_ms += RECEIVING.idle_timeout_ms;
+      pair.receiver.tick(pair.now_ms);
+      return pair.now_ms > 10 * RECEIVING.idle_timeout_ms;
+    },
+    SHORT_POLL_MS,
+  );
   t.not(pair.receiver.progress(GROUP), null, 'it is all there and stays');
   t.true(pair.no_room > 0, 'until then the group goes on');
   pair.refusal = null;
-  await until(() => {
+  await untilFound('it is installed', () => {
     pair.now_ms += RECEIVING.retry_ms;
     pair.receiver.tick(pair.now_ms);
     return pair.installed[0];
@@ -472,7 +478,7 @@ test('a sender whose own checkpoint is damaged says so and sends nothing', async
   pair.deliver(await pair.next());
   pair.logs[0].truncate(shadowGroupOf(GROUP), Number.MAX_SAFE_INTEGER);
   pair.deliver(await pair.next());
-  t.like(await until(() => pair.failures[0]), { code: 'LOG_CORRUPT' });
+  t.like(await untilFound('it fails', () => pair.failures[0]), { code: 'LOG_CORRUPT' });
   t.is(pair.sender.streams, 0);
   t.is(pair.sent.length, 0);
 });

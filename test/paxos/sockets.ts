@@ -1,24 +1,11 @@
-/** Raw peers and patience for tests over real sockets. */
+/** Raw peers for tests over real sockets. */
 import { once } from 'node:events';
 import { createServer, type Socket } from 'node:net';
-import { setTimeout as delay } from 'node:timers/promises';
 import { HelloReader, welcomeBytes } from '../../src/ts/paxos/handshake.js';
 import type { Report } from '../../src/ts/paxos/report.js';
 import type { Introductions } from '../../src/ts/paxos/transport.js';
-import { PATIENCE_MS } from '../support/patience.js';
 
 export const HOST = '127.0.0.1';
-const POLL_MS = 10;
-
-export async function until<T>(find: () => T | undefined | Promise<T | undefined>): Promise<T> {
-  const deadline_ms = performance.now() + PATIENCE_MS;
-  for (;;) {
-    const found = await find();
-    if (found !== undefined) return found;
-    if (performance.now() > deadline_ms) throw new Error(`not within ${PATIENCE_MS} ms`);
-    await delay(POLL_MS);
-  }
-}
 
 /** What a fresh replica says of itself; `seed` makes its birth. */
 export function reportOf(seed: number, change: Partial<Report> = {}): Report {

@@ -15,7 +15,8 @@ import { SEND_QUEUE_BYTES_MAX } from '../../src/ts/paxos/outgoing.js';
 import type { Replica } from '../../src/ts/paxos/replicated_log.js';
 import type { Report } from '../../src/ts/paxos/report.js';
 import { type Introductions, Transport } from '../../src/ts/paxos/transport.js';
-import { HOST, openDoor, reportOf, silentPeer, until } from './sockets.js';
+import { until, untilFound } from '../support/patience.js';
+import { HOST, openDoor, reportOf, silentPeer } from './sockets.js';
 
 const CLUSTER = 'test/store/1';
 const MEGABYTE = 1024 * 1024;
@@ -54,8 +55,8 @@ async function start(
   return { transport, received, warnings };
 }
 
-function connected(end: End, peers: number): Promise<true> {
-  return until(() => (end.transport.stats().connected_peers >= peers ? true : undefined));
+function connected(end: End, peers: number): Promise<void> {
+  return until('the peers are connected', () => end.transport.stats().connected_peers >= peers);
 }
 
 /** An accept of replica 1 with a command of so many bytes. */
@@ -77,10 +78,10 @@ function envelope(group: number, message: Message): GroupMessage {
 /** Sends until something arrives: what is sent before both connections are there is dropped, as it may be. */
 async function sendUntilReceived(from: End, to: number, at: End, message: Message): Promise<void> {
   const before = at.received.length;
-  await until(() => {
+  await until('a message arrives', () => {
     from.transport.send(to, envelope(0, message));
     from.transport.flush();
-    return at.received.length > before ? true : undefined;
+    return at.received.length > before;
   });
 }
 
@@ -105,7 +106,7 @@ test('messages arrive whole and, on one connection, in order', async (t) => {
   });
   one.transport.flush();
   const wanted = sizes.map((bytes, index) => `1 ${index % 4} ${1_000 + index} ${bytes}`);
-  const arrived = await until(() => {
+  const arrived = await untilFound('all have arrived', () => {
     const lines = two.received.flatMap(({ from, received: { group, message } }) =>
       message.type === 'accept' && message.instance >= 1_000
         ? [`${from} ${group} ${message.instance} ${commandsOf(message.value)[0]?.length}`]
@@ -123,7 +124,7 @@ test('a peer that comes back is dialled again', async (t) => {
   const first = await start(t, replicas, 2);
   await sendUntilReceived(one, 2, first, prepareOf(1));
   await first.transport.close();
-  await until(() => (one.transport.stats().connected_peers === 0 ? true : undefined));
+  await until('the peer is gone', () => one.transport.stats().connected_peers === 0);
   one.transport.send(2, envelope(0, prepareOf(1)));
   t.true(one.transport.stats().dropped_messages > 0, 'nobody is there: dropped, not kept');
   const second = await start(t, replicas, 2);
@@ -138,7 +139,7 @@ test('a peer that reads nothing costs bounded memory and does not hold up anothe
   const one = await start(t, replicas, 1);
   const two = await start(t, replicas, 2);
   await connected(one, 2);
-  await until(() => (slow.sockets.length >= 2 ? true : undefined));
+  await until('it has connected twice', () => slow.sockets.length >= 2);
   await sendUntilReceived(one, 2, two, accept(0, 1));
   const dropped_before = one.transport.stats().dropped_messages;
   const sent_before = one.transport.stats().sent_bytes;
@@ -189,7 +190,7 @@ test('both sides say why a replica is turned away, and do not repeat it', async 
   const replicas = await replicasOf(2);
   const one = await start(t, replicas, 1, 4);
   const two = await start(t, replicas, 2, 5);
-  await until(() => (one.warnings.length >= 2 && two.warnings.length >= 2 ? true : undefined));
+  await until('both have warned twice', () => one.warnings.length >= 2 && two.warnings.length >= 2);
   t.regex(one.warnings.join('\n'), /refused a replica connection from .*: this cluster has 4 groups, not 5/);
   t.regex(one.warnings.join('\n'), /replica 2 refused this one: this cluster has 5 groups, not 4/);
   // Several more attempts, on both connections.
@@ -225,9 +226,9 @@ test('connections to a peer that answers nothing are made anew', async (t) => {
   const silent = await silentPeer(replicas[1]?.paxos_port ?? 0);
   t.teardown(() => silent.close());
   const one = await start(t, replicas, 1);
-  await until(() => (silent.sockets.length >= 2 ? true : undefined));
+  await until('it has connected twice', () => silent.sockets.length >= 2);
   // As after a network that swallowed packets: nothing comes, nothing fails.
-  await until(() => (silent.sockets.length >= 4 ? true : undefined));
+  await until('it has connected four times', () => silent.sockets.length >= 4);
   t.regex(one.warnings.join('\n'), /replica 2 does not answer; connecting anew/);
 });
 
@@ -236,10 +237,12 @@ test('the connection for values is made anew alone if only that one has lost its
   const deaf = await silentPeer(replicas[1]?.paxos_port ?? 0);
   t.teardown(() => deaf.close());
   const one = await start(t, replicas, 1);
-  const [votes] = await until(() => (deaf.sockets.length === 2 ? deaf.sockets : undefined));
+  const [votes] = await untilFound('it has connected twice', () =>
+    deaf.sockets.length === 2 ? deaf.sockets : undefined,
+  );
   votes?.on('data', () => votes.write(ALIVE));
   votes?.resume();
-  await until(() => (deaf.sockets.length === 3 ? true : undefined));
+  await until('it connects again', () => deaf.sockets.length === 3);
   t.false(votes?.destroyed);
   t.deepEqual(one.warnings, ['replica 2 does not answer on the connection for values; connecting it anew']);
 });
@@ -251,7 +254,7 @@ test('a peer that is there answers, and its connections stay', async (t) => {
   await connected(one, 1);
   await connected(two, 1);
   const { received_bytes } = two.transport.stats();
-  await until(() => (two.transport.stats().received_bytes >= received_bytes + 5 * 8 ? true : undefined));
+  await until('the bytes have come', () => two.transport.stats().received_bytes >= received_bytes + 5 * 8);
   t.deepEqual([...one.warnings, ...two.warnings], []);
   t.is(one.transport.stats().connected_peers, 1);
   t.deepEqual(two.received, [], 'probes are nobody else’s business');
@@ -270,7 +273,7 @@ test('a peer that answers an introduction with endless nonsense is left', async 
   t.teardown(() => new Promise<void>((resolve) => server.close(() => resolve())));
   const replicas = [own, port].map((paxos_port, index) => ({ id: index + 1, host: HOST, paxos_port }));
   const one = await start(t, replicas, 1);
-  await until(() => (closed.length > 2 ? true : undefined));
+  await until('more than two are closed', () => closed.length > 2);
   await Promise.all(closed.slice(0, 2));
   t.is(one.transport.stats().connected_peers, 0);
 });
@@ -338,7 +341,7 @@ test('a caller is let in only when it is remembered, and both sides learn who th
       return null;
     },
   });
-  await until(() => (waiting.length >= 2 ? true : undefined));
+  await until('two are waiting', () => waiting.length >= 2);
   await connected(one, 1);
   t.is(two.transport.stats().connected_peers, 0);
   t.deepEqual(welcomes, []);
@@ -376,7 +379,7 @@ test('an old folder is told so, with the introduction that it was told for', asy
       birth += 1;
     },
   });
-  await until(() => (found.length >= 3 ? true : undefined));
+  await until('three are found', () => found.length >= 3);
   t.deepEqual(
     found.slice(0, 3),
     [2, 3, 4].map((seed) => `1 ${reportOf(seed).birth}`),
@@ -400,14 +403,14 @@ test('what a replica is now is told on its connection, and whom it should not ta
   await connected(two, 1);
   report = reportOf(2, { position: 7, agreed: [null, reportOf(2).birth] });
   two.transport.tell();
-  await until(() => (heard.some(({ position }) => position === 7) ? true : undefined));
+  await until('the position is heard', () => heard.some(({ position }) => position === 7));
   t.deepEqual(
     heard.find(({ position }) => position === 7),
     report,
   );
   objection = 'it is another one';
   two.transport.tell();
-  await until(() => (one.warnings.length > 0 ? true : undefined));
+  await until('it warns', () => one.warnings.length > 0);
   t.is(one.warnings[0], 'replica 2: it is another one; closing the connection');
 });
 
@@ -425,9 +428,9 @@ test('who introduces itself anew is asked anew by its callers who it is', async 
       return null;
     },
   });
-  await until(() => (told.includes(now.birth) ? true : undefined));
+  await until('the birth is told', () => told.includes(now.birth));
   now = reportOf(5);
   one.transport.reintroduce();
-  await until(() => (told.includes(now.birth) ? true : undefined));
+  await until('the birth is told', () => told.includes(now.birth));
   t.is(told.at(-1), now.birth);
 });

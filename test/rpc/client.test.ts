@@ -5,6 +5,7 @@ import test, { type ExecutionContext } from 'ava';
 import { PhxError } from '../../src/ts/errors.js';
 import { RpcClient, type RpcClientOptions } from '../../src/ts/rpc/client.js';
 import { type RpcAnswer, RpcServer } from '../../src/ts/rpc/server.js';
+import { until } from '../support/patience.js';
 
 const BODY = Buffer.from('body');
 /** Longer than any test takes: what waits for it fails the test. */
@@ -190,7 +191,7 @@ test('a call that waits for a connection in vain was not sent', async (t) => {
   });
   const rpc = client(t, { connections_max: 1 });
   const first = rpc.call(place, 'store', 'Add', Buffer.from('first'));
-  while (seen.requests.length === 0) await new Promise((resolve) => setImmediate(resolve));
+  await until('the request has come', () => seen.requests.length > 0);
   const second = await failure(t, rpc.call(place, 'store', 'Add', Buffer.from('second'), { timeout_ms: 300 }));
   t.is(second.code, 'RPC_CONNECT');
   t.is(seen.requests.length, 1);
@@ -198,7 +199,7 @@ test('a call that waits for a connection in vain was not sent', async (t) => {
   t.is((await first).result, 0);
   // The one that gave up was not sent after all.
   const third = rpc.call(place, 'store', 'Add', Buffer.from('third'));
-  while (seen.requests.length < 2) await new Promise((resolve) => setImmediate(resolve));
+  await until('another request has come', () => seen.requests.length >= 2);
   answer();
   await third;
   t.true(seen.requests.at(-1)?.endsWith('third'));
@@ -221,7 +222,7 @@ test('a call can be given up before it is sent and while it runs', async (t) => 
   t.is(seen.connections, 0);
   const controller = new AbortController();
   const call = rpc.call(place, 'store', 'Add', BODY, { signal: controller.signal });
-  while (seen.requests.length === 0) await new Promise((resolve) => setImmediate(resolve));
+  await until('the request has come', () => seen.requests.length > 0);
   controller.abort();
   const error = await failure(t, call);
   t.is(error.code, 'ABORTED');
@@ -252,7 +253,7 @@ test('closing ends the calls that are under way, and allows no more', async (t) 
   const { place, seen } = await rawServer(t, () => undefined);
   const rpc = client(t);
   const call = failure(t, rpc.call(place, 'store', 'Add', BODY));
-  while (seen.requests.length === 0) await new Promise((resolve) => setImmediate(resolve));
+  await until('the request has come', () => seen.requests.length > 0);
   await rpc.close();
   t.is((await call).code, 'CLOSED');
   t.is((await failure(t, rpc.call(place, 'store', 'Add', BODY))).code, 'CLOSED');

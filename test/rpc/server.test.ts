@@ -8,6 +8,7 @@ import { encode } from '../../src/ts/protocol/messages.js';
 import { RetCode } from '../../src/ts/protocol/ret_code.js';
 import { type RpcAnswer, RpcServer, type RpcServerOptions } from '../../src/ts/rpc/server.js';
 import { capturedExchanges } from '../fixtures/wire.js';
+import { until } from '../support/patience.js';
 import { RawConnection, request } from '../support/raw_connection.js';
 
 const HELLO = encode('StringValue', { value: 'hello' });
@@ -56,10 +57,6 @@ async function open(t: ExecutionContext, server: RpcServer): Promise<RawConnecti
   const connection = await RawConnection.open(server.port);
   t.teardown(() => connection.socket.destroy());
   return connection;
-}
-
-async function until(holds: () => boolean): Promise<void> {
-  while (!holds()) await turn();
 }
 
 async function assertEchoes(t: ExecutionContext, connection: RawConnection): Promise<void> {
@@ -318,13 +315,13 @@ test('bodies that arrive slowly cannot fill the memory', async (t) => {
   const slow = await open(t, server);
   slow.send('POST /phxqueue_phxrpc/store/PHXEcho HTTP/1.0\r\nContent-Length: 2000\r\n\r\n');
   slow.send(Buffer.alloc(1200));
-  await until(() => server.stats().buffered_bytes === 1200);
+  await until('the bytes are buffered', () => server.stats().buffered_bytes === 1200);
   const other = await open(t, server);
   other.send(request('store/PHXEcho', encode('StringValue', { value: 'x'.repeat(500) })));
   await assertRefused(t, other, RetCode.PROPOSE_FAST_REJECT);
   await assertEchoes(t, other);
   slow.socket.destroy();
-  await until(() => server.stats().buffered_bytes === 0);
+  await until('nothing is buffered', () => server.stats().buffered_bytes === 0);
   t.is(server.stats().malformed, 1);
 });
 
@@ -337,12 +334,12 @@ test('replies that nobody takes cannot fill the memory', async (t) => {
   const deaf = await open(t, server);
   deaf.socket.pause();
   deaf.send(request('store/Get', ''));
-  await until(() => server.stats().buffered_bytes === reply.length);
+  await until('the reply is buffered', () => server.stats().buffered_bytes === reply.length);
   const other = await open(t, server);
   other.send(request('store/PHXEcho', HELLO));
   await assertRefused(t, other, RetCode.PROPOSE_FAST_REJECT);
   deaf.socket.destroy();
-  await until(() => server.stats().buffered_bytes === 0);
+  await until('nothing is buffered', () => server.stats().buffered_bytes === 0);
   await assertEchoes(t, other);
 });
 
@@ -424,7 +421,7 @@ test('a good request that is followed by nonsense gets its reply', async (t) => 
   connection.send(request('store/Get', ''));
   connection.send('nonsense\r\n\r\n');
   await held.called(1);
-  await until(() => server.stats().malformed === 1);
+  await until('the nonsense is counted', () => server.stats().malformed === 1);
   held.answer(0, 'done');
   t.is((await connection.reply()).body.toString(), 'done');
   await assertRefused(t, connection, -22, '400 Bad Request');
@@ -439,10 +436,10 @@ test('a client that leaves leaves nothing behind', async (t) => {
   await held.called(1);
   t.is(server.stats().buffered_bytes, 3);
   connection.socket.destroy();
-  await until(() => server.stats().connections === 0);
+  await until('the connection is gone', () => server.stats().connections === 0);
   held.answer(0, 'for nobody');
-  await until(() => server.stats().requests_in_work === 0);
-  await until(() => server.stats().buffered_bytes === 0);
+  await until('the request has ended', () => server.stats().requests_in_work === 0);
+  await until('nothing is buffered', () => server.stats().buffered_bytes === 0);
   t.is(server.stats().requests, 1);
 });
 

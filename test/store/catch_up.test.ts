@@ -1,7 +1,7 @@
 /** A replica that was away while the others truncated their logs: it gets a checkpoint, whatever happens on the way. */
 import test, { type ExecutionContext } from 'ava';
-import { until } from '../paxos/sockets.js';
 import { stateHash } from '../sim/state_check.js';
+import { SHORT_POLL_MS, until, untilFound } from '../support/patience.js';
 import { entriesAfter } from './index_entries.js';
 import { type Filter, Replicas, trim } from './replicas.js';
 
@@ -30,7 +30,7 @@ async function withOneFetching(t: ExecutionContext) {
   three.filter = noValues;
   await three.start(AWAY);
   const { node } = three.at(AWAY);
-  await until(() => (node.status(0).fetches ? true : undefined));
+  await until('it fetches', () => node.status(0).fetches, SHORT_POLL_MS);
   return { three, node, master: await three.master() };
 }
 
@@ -77,7 +77,7 @@ test('it catches up by a checkpoint while the others go on, and has the same sta
   const stop = three.load();
   await three.start(AWAY);
   const goes_on = new RegExp(`^${AWAY} group 0: goes on behind the checkpoint`);
-  await until(() => three.lines.find((line) => goes_on.test(line)));
+  await untilFound('it goes on', () => three.lines.find((line) => goes_on.test(line)));
   await stop();
   await inTheEnd(t, three);
 });
@@ -101,7 +101,7 @@ test('a receiver that dies while parts come begins again', async (t) => {
   const { filter, came } = parts(3);
   three.filter = filter;
   await three.start(AWAY);
-  await until(() => (came() > 3 ? true : undefined));
+  await until('some parts have come', () => came() > 3, SHORT_POLL_MS);
   await three.crash(AWAY);
   three.filter = everything;
   await three.start(AWAY);
@@ -113,7 +113,7 @@ test('a receiver that dies while entries are missing begins again, and takes par
   three.filter = noValues;
   await three.start(AWAY);
   const fetches = /^3 group 0: instances \d+ to \d+, which its checkpoint needs, are fetched; it goes on meanwhile/;
-  await until(() => three.lines.find((line) => fetches.test(line)));
+  await untilFound('it fetches', () => three.lines.find((line) => fetches.test(line)));
   t.false(three.at(AWAY).node.status(0).stands_still);
   // How much of the old one was known to be chosen when it was started is a matter of timing.
   t.true(three.at(AWAY).machine.lastCursor(0) <= 5, 'until all is there the old state stays');
@@ -135,7 +135,7 @@ test('another replica may lose its disk while entries are missing: the one that 
   await three.add();
   t.true(node.status(0).fetches);
   three.filter = everything;
-  await until(() => (three.at(lost).node.obstacle === '' ? true : undefined));
+  await until('it takes part', () => three.at(lost).node.obstacle === '');
   await inTheEnd(t, three);
 });
 
@@ -148,7 +148,7 @@ test('who lacks entries gives way to one that has them', async (t) => {
     const lost = to === AWAY ? type === 'heartbeat' : type === 'pre_vote_reply';
     return lost ? null : noValues(from, to, received);
   };
-  await until(() => (node.status(0).role === 'leader' ? true : undefined));
+  await until('it leads', () => node.status(0).role === 'leader', SHORT_POLL_MS);
   three.filter = noValues;
   t.is(await three.master(), master);
   t.true(node.status(0).fetches);
@@ -159,7 +159,7 @@ test('when a sender dies another one goes on where it stopped', async (t) => {
   const { filter, came, from } = parts(3);
   three.filter = filter;
   await three.start(AWAY);
-  await until(() => (came() > 3 ? true : undefined));
+  await until('some parts have come', () => came() > 3, SHORT_POLL_MS);
   const sender = from();
   await three.crash(sender);
   // Of the parts that come, not of the requests: the other one may have been asked already.

@@ -17,7 +17,8 @@ import { encodeAdd, encodeCursors } from '../../src/ts/store/command.js';
 import { StoreStateMachine } from '../../src/ts/store/state_machine.js';
 import type { LogEngine } from '../../src/ts/wal/engine.js';
 import { openLog } from '../../src/ts/wal/open.js';
-import { HOST, until } from '../paxos/sockets.js';
+import { HOST } from '../paxos/sockets.js';
+import { until, untilFound } from '../support/patience.js';
 import { addBody, testItem } from './requests.js';
 import { trimAll } from './trim_all.js';
 
@@ -132,7 +133,10 @@ export class Replicas {
   }
 
   master(): Promise<number> {
-    return until(() => [...this.running].find(([, { node }]) => node.mastership(0).role === 'master')?.[0]);
+    return untilFound(
+      'one is master',
+      () => [...this.running].find(([, { node }]) => node.mastership(0).role === 'master')?.[0],
+    );
   }
 
   /** Adds an item to a queue, with whoever leads. */
@@ -183,10 +187,10 @@ export class Replicas {
 
   /** Until those that run applied the same. */
   async settled(): Promise<void> {
-    await until(() => {
+    await until('all have applied the same', () => {
       const applied = new Set([...this.running.values()].map(({ node }) => node.appliedThrough(0)));
       const still = [...this.running.values()].some(({ node }) => node.status(0).stands_still);
-      return applied.size === 1 && !still ? true : undefined;
+      return applied.size === 1 && !still;
     });
   }
 

@@ -18,7 +18,7 @@ import { encodeAdd, encodeCursors } from '../../src/ts/store/command.js';
 import { StoreStateMachine } from '../../src/ts/store/state_machine.js';
 import type { LogEngine } from '../../src/ts/wal/engine.js';
 import { BEGINNING, FOUNDERS } from '../paxos/beginning.js';
-import { until } from '../paxos/sockets.js';
+import { SHORT_POLL_MS, until } from '../support/patience.js';
 import { append, folderInMemory, open } from '../wal/fixture.js';
 import { entriesAfter } from './index_entries.js';
 import { addBody, testItem } from './requests.js';
@@ -95,15 +95,19 @@ test('a replica that knows nothing of a group gets its checkpoint and its entrie
     onFailure: (error) => t.fail(String(error)),
   });
   sender.offer(2, GROUP, 0);
-  await until(() => {
-    for (const [, bytes] of wire.splice(0)) {
-      const message = decodeSnapshotMessage(bytes);
-      if (message.type === 'snapshot_offer') receiver.onOffer(1, GROUP, message.head, 0);
-      else if (message.type === 'snapshot_part') receiver.onPart(1, GROUP, message, 0);
-      else sender.onFetch(2, GROUP, message, 0);
-    }
-    return installed && sender.streams === 0 ? true : undefined;
-  });
+  await until(
+    'it is installed and the stream has ended',
+    () => {
+      for (const [, bytes] of wire.splice(0)) {
+        const message = decodeSnapshotMessage(bytes);
+        if (message.type === 'snapshot_offer') receiver.onOffer(1, GROUP, message.head, 0);
+        else if (message.type === 'snapshot_part') receiver.onPart(1, GROUP, message, 0);
+        else sender.onFetch(2, GROUP, message, 0);
+      }
+      return installed && sender.streams === 0;
+    },
+    SHORT_POLL_MS,
+  );
 
   const { gap, checkpoint } = await restored(own_log, own_store, own_machine);
   t.deepEqual(gap, { from: record?.first_needed, through: INSTANCES });

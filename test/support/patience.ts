@@ -1,4 +1,5 @@
 import { setTimeout as delay } from 'node:timers/promises';
+import { assert } from '../../src/ts/errors.js';
 
 /**
  * How long tests wait for what has to happen, in milliseconds. Only a failure takes that long: on a machine that has ten times as
@@ -16,4 +17,19 @@ export async function until(what: string, holds: () => boolean | Promise<boolean
     if (performance.now() > deadline_ms) throw new Error(`gave up waiting until ${what}`);
     await delay(poll_ms);
   }
+}
+
+/** Between questions about a state that soon passes, or that drive the work themselves. */
+export const SHORT_POLL_MS = 10;
+
+/** As `until`, for something that is looked for: resolves to the first result that is not undefined. */
+export async function untilFound<T>(what: string, find: () => T | undefined): Promise<T> {
+  let found: T | undefined;
+  const isFound = (): boolean => {
+    found = find();
+    return found !== undefined;
+  };
+  await until(what, isFound, SHORT_POLL_MS);
+  assert(found !== undefined, what);
+  return found;
 }

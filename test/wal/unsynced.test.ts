@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import test from 'ava';
 import { MARKS_NAME, type MarksRecord, readMarks } from '../../src/ts/wal/marks.js';
 import { openPortable } from '../../src/ts/wal/portable.js';
-import { until } from '../paxos/sockets.js';
+import { untilFound } from '../support/patience.js';
 import { append, engines, entriesOf, entry, folderInMemory, identity, open, state, text } from './fixture.js';
 import { LosingFiles } from './losing_files.js';
 import { Timers } from './timers.js';
@@ -25,7 +25,9 @@ for (const engine of engines) {
     t.deepEqual(marksIn(folder)?.durable, { segment: 1, offset: 4096 });
     // A segment is synced when the next one is begun.
     for (let instance = 2; instance <= 4; instance++) await append(log, entry(1, instance, Buffer.alloc(1000)));
-    const marked = await until(() => [marksIn(folder)?.durable].find((durable) => durable?.offset !== 4096));
+    const marked = await untilFound('the mark has moved', () =>
+      [marksIn(folder)?.durable].find((durable) => durable?.offset !== 4096),
+    );
     t.deepEqual(marked, { segment: 1, offset: 4096 + 3 * 1040 + 40 });
     await log.close();
     t.deepEqual(marksIn(folder)?.durable, { segment: 2, offset: 4096 + 1040 });
