@@ -21,7 +21,6 @@ import { progress } from './storage/report.js';
 const LEASE_MS = 60_000n;
 const TIMEOUT_MS = 30_000;
 const limits = { timeout_ms: TIMEOUT_MS };
-const WARM_UP_CLIENTS = 100;
 const CASES = ['acquire', 'renew', 'read'] as const;
 
 await runSubject(
@@ -57,7 +56,8 @@ async function measure(options: Options): Promise<Row[]> {
         }
         const servers = watchedLocks(cluster);
         const seconds = options.number('warm-up') / CASES.length;
-        await measureClients(engine, calls, { label: 'warm-up', clients: WARM_UP_CLIENTS, seconds, servers });
+        const most = Math.max(...options.numbers('concurrency'));
+        await measureClients(engine, calls, { label: 'warm-up', clients: most, seconds, servers });
         for (const clients of options.numbers('concurrency').filter((number) => number > 0)) {
           const load = { label: `${clients} clients`, clients, seconds: options.number('seconds'), servers };
           rows.push(...(await measureClients(engine, calls, load)));

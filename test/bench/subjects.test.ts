@@ -87,7 +87,7 @@ test.serial('dequeue: all items come out, by bare Gets and through the consumer'
 });
 
 test.serial('e2e: items are followed to their handlers, at a window, a rate and a share of the most', (t) => {
-  const { report } = run(t, 'e2e', [...BRIEFLY, '--rate', '100', '--batch', '2', '--turns']);
+  const { report } = run(t, 'e2e', [...BRIEFLY, '--rate', '100', '--batch', '2']);
   checkSchema(t, report, 'e2e');
   t.deepEqual(
     report.rows.map((row) => `${row.case} ${row.concurrency}`),
