@@ -65,7 +65,7 @@ const known = {
   turns: {
     kind: 'flag',
     value: '',
-    about: 'the stores write down the longest turns of their event loops, which takes up to a quarter of a core',
+    about: 'the stores write down the longest turns and callbacks of their event loops, which slows them down',
   },
   keyed: { kind: 'flag', value: '', about: 'the items of a producer have ordering keys, as many as are under way' },
   grow: {

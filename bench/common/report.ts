@@ -81,6 +81,7 @@ function printRows(rows: readonly Row[]): void {
     'RSS MiB',
     'clients',
     'turn ms',
+    'callback',
     'written/B',
     'failed',
   ];
@@ -102,6 +103,7 @@ function printRows(rows: readonly Row[]): void {
       figure(row.store_rss_mib, 0),
       figure(row.client_rss_mib, 0),
       figure(row.store_turn_ms, 1),
+      figure(row.store_callback_ms, 1),
       figure(row.written_per_payload_byte, 2),
       String(row.failed),
     ]),

@@ -14,6 +14,7 @@ export interface Cost {
   readonly store_rss_mib: number | null;
   readonly client_rss_mib: number | null;
   readonly store_turn_ms: number | null;
+  readonly store_callback_ms: number | null;
   readonly written_per_payload_byte: number | null;
 }
 
@@ -42,6 +43,7 @@ export const FIGURES = [
   'store_rss_mib',
   'client_rss_mib',
   'store_turn_ms',
+  'store_callback_ms',
   'written_per_payload_byte',
 ] as const satisfies readonly (keyof Row)[];
 
@@ -53,6 +55,7 @@ export const NO_COST: Cost = {
   store_rss_mib: null,
   client_rss_mib: null,
   store_turn_ms: null,
+  store_callback_ms: null,
   written_per_payload_byte: null,
 };
 

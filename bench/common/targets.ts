@@ -38,7 +38,7 @@ export interface Reached {
 }
 
 /** No callback of a store may keep its event loop for longer, in milliseconds of processor time. */
-const TURN_MS = 10;
+const CALLBACK_MS = 10;
 
 export const GOALS: readonly Goal[] = [
   {
@@ -90,7 +90,7 @@ export const GOALS: readonly Goal[] = [
     subject: 'enqueue',
     case: 'window, watched',
     concurrency: 10_000,
-    at_most: { store_turn_ms: TURN_MS },
+    at_most: { store_callback_ms: CALLBACK_MS },
   },
   {
     name: '10,000 under way, 1 KiB',

@@ -1,7 +1,7 @@
 /** What servers and this process took of the machine, from /proc; null where there is none. */
 import { readFile } from 'node:fs/promises';
 import type { Cost } from './row.js';
-import { longestTurn } from './turns.js';
+import { longestTurns } from './turns.js';
 
 /** Of the times in /proc, on all platforms that Node.js runs on. */
 const TICKS_PER_S = 100;
@@ -75,14 +75,13 @@ export class UsageWatch {
     const complete = items > 0 && told.length > 0 && told.length === this.#servers.length;
     const sum = (key: keyof Taken): number => told.reduce((total, each) => total + each[key], 0);
     const usages = await Promise.all(this.#servers.map(({ pid }) => usageOf(pid)));
-    const turns = await Promise.all(this.#servers.map(({ pid }) => longestTurn(pid, this.#since_ms)));
-    const turns_ms = turns.filter((turn_ms) => turn_ms !== null);
+    const pids = this.#servers.map(({ pid }) => pid);
     return {
       store_cpu_s_per_million: complete ? (sum('cpu_s') / items) * MILLION : null,
       client_cpu_s_per_million: items > 0 ? (user + system) / items : null,
       store_rss_mib: complete ? Math.max(...usages.map((usage) => usage?.rss_bytes ?? 0)) / MIB : null,
       client_rss_mib: process.memoryUsage.rss() / MIB,
-      store_turn_ms: turns_ms.length === 0 ? null : Math.max(...turns_ms),
+      ...(await longestTurns(pids, this.#since_ms)),
       written_per_payload_byte: complete && payload > 0 ? sum('written_bytes') / told.length / payload : null,
     };
   }

@@ -10,7 +10,7 @@ import { NO_CURSOR, Queues } from '../common/queues.js';
 import { Reader } from '../common/reader.js';
 import { NO_COST, NO_LATENCIES, type Row } from '../common/row.js';
 import { withCluster } from '../common/servers.js';
-import { longestTurn } from '../common/turns.js';
+import { type LongestTurns, longestTurns } from '../common/turns.js';
 import { until } from '../common/until.js';
 import { progress } from '../storage/report.js';
 
@@ -31,7 +31,7 @@ const ACKNOWLEDGED = [
 ] as const;
 
 /** What such a row tells: none of the usual figures but a rate and a turn. */
-type Recovered = Pick<Row, 'items_per_s' | 'store_turn_ms' | 'details'>;
+type Recovered = Pick<Row, 'items_per_s' | 'details'> & Partial<LongestTurns>;
 
 /** Two rows for each size and share: catching up, and starting with everything that there is. */
 export async function measureAbsence(options: Options, engine: Engine): Promise<Row[]> {
@@ -131,9 +131,9 @@ async function catchUp(cluster: LocalCluster, queues: Queues, away: number, opti
   await load;
   const items_per_s = options.number('items') / (caught_up_s - listens_s);
   const others = cluster.stores.filter((_, store) => store !== away).map(({ pid }) => pid);
-  const store_turn_ms = options.flag('turns') ? await longestTurnOf(others, since_ms) : null;
+  const turns = options.flag('turns') ? await turnsUntilNow(others, since_ms) : {};
   const details = { listens_s, caught_up_s, received_mb, add_p99_ms, add_p99_before_ms };
-  return { items_per_s, store_turn_ms, details };
+  return { items_per_s, ...turns, details };
 }
 
 /** Kills the store and starts it again: how long until it serves. */
@@ -145,16 +145,15 @@ async function restart(cluster: LocalCluster, queues: Queues, store: number, opt
   const ready_s = (performance.now() - began_ms) / 1_000;
   const disk_mb = ((await cluster.metric(store, 'phxqueue_log_disk_bytes')) ?? 0) / MB;
   const pid = cluster.stores[store]?.pid ?? null;
-  const store_turn_ms = options.flag('turns') ? await longestTurnOf([pid], since_ms) : null;
-  return { items_per_s: queues.added / ready_s, store_turn_ms, details: { ready_s, disk_mb } };
+  const turns = options.flag('turns') ? await turnsUntilNow([pid], since_ms) : {};
+  return { items_per_s: queues.added / ready_s, ...turns, details: { ready_s, disk_mb } };
 }
 
 /** The longest turn of these servers since then; waits until they have written down those up to now. */
-async function longestTurnOf(pids: readonly (number | null)[], since_ms: number): Promise<number> {
+async function turnsUntilNow(pids: readonly (number | null)[], since_ms: number): Promise<LongestTurns> {
   const now_ms = Date.now();
-  for (const pid of pids) await until(() => longestTurn(pid, now_ms));
-  const turns_ms = await Promise.all(pids.map((pid) => longestTurn(pid, since_ms)));
-  return Math.max(...turns_ms.filter((turn_ms) => turn_ms !== null));
+  for (const pid of pids) await until(async () => (await longestTurns([pid], now_ms)).store_turn_ms);
+  return longestTurns(pids, since_ms);
 }
 
 /** Waits until the stores that run have deleted what log they can; the first group stands for all. */

@@ -130,7 +130,8 @@ long('recovery: a replica that was away catches up, and starts again', (t) => {
     report.rows.map((row) => row.case),
     ['catch up, nothing read', 'restart, nothing read'],
   );
-  for (const { store_turn_ms } of report.rows) t.not(store_turn_ms, null);
+  for (const { store_turn_ms, store_callback_ms } of report.rows)
+    t.false([store_turn_ms, store_callback_ms].includes(null));
 });
 
 long('lock: locks are acquired, renewed and read', (t) => {
