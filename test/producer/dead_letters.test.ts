@@ -55,12 +55,23 @@ test('a group that stays without a leader is an error', async (t) => {
   await t.throwsAsync(listed, { code: 'RPC_RESULT', message: '1 of 2 Paxos groups have no leader that answers' });
 });
 
+test('the wait begins when a round has failed, however long that took', async (t) => {
+  const { ids, listed } = await setUp(t, 4, [[], [], [], [0, 1]], 0);
+  t.deepEqual(await listed(), ids);
+});
+
+test('closing ends the wait', async (t) => {
+  const { letters, listed } = await setUp(t, 4, [], 3_000);
+  await Promise.all([t.throwsAsync(listed, { code: 'CLOSED' }), letters.close()]);
+});
+
 test('a letter is dropped once its group has a leader again', async (t) => {
   const { store, letters } = await setUp(t, 0, []);
   let refusals = 2 * store.addrs.length;
   store.operatorAnswer = () => {
     refusals -= 1;
-    if (refusals >= 0) return { result: RetCode.NO_MASTER, body: [] };
+    if (refusals >= 0)
+      return { result: refusals < store.addrs.length ? RetCode.SVR_BLOCK : RetCode.NO_MASTER, body: [] };
     return { result: RetCode.OK, body: [encode('DropDeadLetterResponse', { dropped: true })] };
   };
   t.true(await letters.drop(1, 2n));

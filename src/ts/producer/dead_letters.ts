@@ -30,7 +30,7 @@ export interface DeadLettersOptions {
   readonly global_config_path: string;
   /** Name of the topic. Not needed if there is only one. */
   readonly topic?: string;
-  /** How long a call waits for a Paxos group to have a leader again, in milliseconds. Default 5,000. */
+  /** For how long a call that found a Paxos group without a leader tries again, in milliseconds. Default 5,000. */
   readonly failover_wait_ms?: number;
   /** Gets one line for each oddity in the configuration. */
   readonly onWarning?: (line: string) => void;
@@ -169,7 +169,7 @@ export class DeadLetters {
           groups = led.groups;
           for (const [group, letters] of led.by_group) found.set(group, letters);
         } catch (error) {
-          if (!(error instanceof PhxError)) throw error;
+          if (!(error instanceof PhxError) || error.code === 'CLOSED') throw error;
           failure = `; ${error.message}`;
         }
         if (found.size === groups) return [...found.values()].flat();
@@ -199,14 +199,17 @@ export class DeadLetters {
 
   /** Repeats a call that fails in a way that may pass, for as long as a failover may take. */
   async #overFailover<T>(call: () => Promise<T>): Promise<T> {
-    const limit = new CallLimit(this.#failover_wait_ms);
+    let limit: CallLimit | undefined;
     const backoff = new Backoff(FAILOVER_BACKOFF);
     for (;;) {
       try {
         return await call();
       } catch (error) {
-        if (!(error instanceof PhxError && error.retryable) || limit.over) throw error;
+        const may_pass = error instanceof EnqueueError ? error.passing : error instanceof PhxError && error.retryable;
+        if (!may_pass || limit?.over === true) throw error;
       }
+      // From the first failure on: a leader that hangs may have taken longer than all of the wait.
+      limit ??= new CallLimit(this.#failover_wait_ms);
       await limit.pause(backoff.next());
     }
   }
