@@ -19,7 +19,7 @@ const window_values_max = 16;
 const window_bytes_max = 512 * 1024;
 /** Most items that one Get looks at; filters may skip most of them. */
 const scanned_items_max = 65_536;
-/** All Gets of the process together read one full window in a callback. */
+/** All Gets of the process together filter and frame one full window in a callback. */
 const budget = new WorkBudget(1);
 
 /** What a Get asks for, after its cursors were reconciled. */

@@ -39,6 +39,9 @@ const PLACE_FIELDS = 3;
 /** Most bytes that reads without a thread hand out in one callback, where a read counts as `READ_BYTES_MIN` at least. */
 const CALLBACK_BYTES_MAX = 256 * 1024;
 const READ_BYTES_MIN = 1024;
+/** Once so many bytes were read and wait to be handed out, threads read. The addon takes one where the places of entries find no room. */
+const WAITING_BYTES_MAX = 2 * 1024 * 1024;
+const NO_ROOM = new Float64Array(1);
 /**
  * How often the process gives memory back, in milliseconds. Records, and what they are made of, come and go in all sizes: between what
  * stays there would be ever more that lies empty.
@@ -138,9 +141,10 @@ class NativeEngine implements LogEngine {
 
   async readRange(group: number, from: number, through: number, bytes_max: number): Promise<LogEntry[]> {
     this.checkOpen();
-    const read = translated(() => this.log.readRange(group, from, through, bytes_max, this.places));
+    const room = this.read_budget.waiting < WAITING_BYTES_MAX ? this.places : NO_ROOM;
+    const read = translated(() => this.log.readRange(group, from, through, bytes_max, room));
     if (read instanceof Uint8Array) {
-      const entries = entriesIn(read, this.places, 1, this.places[0] ?? 0);
+      const entries = entriesIn(read, room, 1, room[0] ?? 0);
       await this.read_budget.spend(Math.max(read.length, READ_BYTES_MIN));
       return entries;
     }
