@@ -153,8 +153,8 @@ async function folderBytes(folder: string): Promise<number> {
 }
 
 function tell(minutes: number, { items_per_s, rss_mib, fds, disk_mib, yardstick_us }: Minute): void {
-  const list = (values: readonly number[]): string => values.map((value) => fixed(value, 0)).join(' ');
-  const memory = `RSS ${list(rss_mib)} MiB, ${list(fds)} files, disk ${list(disk_mib)} MiB`;
+  const list = (values: readonly number[], digits = 0): string => values.map((value) => fixed(value, digits)).join(' ');
+  const memory = `RSS ${list(rss_mib, 1)} MiB, ${list(fds)} files, disk ${list(disk_mib)} MiB`;
   console.log(
     `${fixed(minutes, 1).padStart(6)} min: ${whole(items_per_s)} items/s, ${memory}, yardstick ${whole(yardstick_us)} µs`,
   );
