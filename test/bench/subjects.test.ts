@@ -146,7 +146,7 @@ long('lock: locks are acquired, renewed and read', (t) => {
 long('soak: tells each of its minutes, and how far they drift apart', (t) => {
   const { report, stdout } = run(t, 'soak', ['--minutes', '0.1', '--window', '20', '--queues', '2']);
   checkSchema(t, report, 'soak');
-  t.true((stdout.match(/items\/s, RSS \d+ \d+ \d+ MiB, \d+ \d+ \d+ files, disk/g)?.length ?? 0) > 3);
+  t.true((stdout.match(/items\/s, RSS (\d+\.\d ){3}MiB, \d+ \d+ \d+ files, disk/g)?.length ?? 0) > 3);
   t.regex(stdout, /yardstick [1-9][\d,]* µs/);
   t.is(report.rows[0]?.details?.['not_handled'], 0);
   t.is(report.targets.length, 5);
