@@ -430,68 +430,6 @@ export interface StringValue {
   value: string;
 }
 
-/** All messages by name. */
-export interface Messages {
-  Addr: Addr;
-  Cookie: Cookie;
-  Cookies: Cookies;
-  Meta: Meta;
-  QItem: QItem;
-  ConsumerContext: ConsumerContext;
-  SequenceRun: SequenceRun;
-  CursorRun: CursorRun;
-  DelayedItem: DelayedItem;
-  AddRequest: AddRequest;
-  AddResponse: AddResponse;
-  HandledReport: HandledReport;
-  GetRequest: GetRequest;
-  GetResponse: GetResponse;
-  TakeTokensRequest: TakeTokensRequest;
-  TakeTokensResponse: TakeTokensResponse;
-  AddrScale: AddrScale;
-  GroupQueue: GroupQueue;
-  TakeOverRequest: TakeOverRequest;
-  TakeOverResponse: TakeOverResponse;
-  LoadInfo: LoadInfo;
-  GetAddrScaleRequest: GetAddrScaleRequest;
-  GetAddrScaleResponse: GetAddrScaleResponse;
-  StringInfo: StringInfo;
-  StringKeyInfo: StringKeyInfo;
-  LockInfo: LockInfo;
-  GetStringRequest: GetStringRequest;
-  GetStringResponse: GetStringResponse;
-  SetStringRequest: SetStringRequest;
-  SetStringResponse: SetStringResponse;
-  DeleteStringRequest: DeleteStringRequest;
-  DeleteStringResponse: DeleteStringResponse;
-  GetLockInfoRequest: GetLockInfoRequest;
-  GetLockInfoResponse: GetLockInfoResponse;
-  AcquireLockRequest: AcquireLockRequest;
-  AcquireLockResponse: AcquireLockResponse;
-  AddManyRequest: AddManyRequest;
-  PartAnswer: PartAnswer;
-  ManyResponse: ManyResponse;
-  GetManyRequest: GetManyRequest;
-  MembersRequest: MembersRequest;
-  Member: Member;
-  GroupMembers: GroupMembers;
-  MembersResponse: MembersResponse;
-  StatusRequest: StatusRequest;
-  StatusResponse: StatusResponse;
-  HandOverRequest: HandOverRequest;
-  HandOverResponse: HandOverResponse;
-  DeadLetter: DeadLetter;
-  BuryRequest: BuryRequest;
-  BuryResponse: BuryResponse;
-  DeadLettersRequest: DeadLettersRequest;
-  DeadLettersResponse: DeadLettersResponse;
-  DropDeadLetterRequest: DropDeadLetterRequest;
-  DropDeadLetterResponse: DropDeadLetterResponse;
-  StringValue: StringValue;
-}
-
-export type MessageName = keyof Messages;
-
 /** What `encode` takes for a message: any of its fields, at every depth. */
 export type Init<T> = T extends Uint8Array | bigint | number | string | boolean | undefined
   ? T

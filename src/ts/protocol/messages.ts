@@ -9,8 +9,10 @@ import Long from 'long';
 import { google, phxqueue, phxqueue_phxrpc } from '#proto';
 import { PhxError } from '../errors.js';
 import { readGetResponse } from './get_response.js';
-import type { Init, MessageName, Messages } from './message_types.js';
+import type { MessageName, Messages } from './message_names.js';
+import type { Init } from './message_types.js';
 
+export type * from './message_names.js';
 export type * from './message_types.js';
 
 /** The codec of a message in the generated code. */

@@ -1,0 +1,63 @@
+import type * as types from './message_types.js';
+
+/** All messages by name. */
+export interface Messages {
+  Addr: types.Addr;
+  Cookie: types.Cookie;
+  Cookies: types.Cookies;
+  Meta: types.Meta;
+  QItem: types.QItem;
+  ConsumerContext: types.ConsumerContext;
+  SequenceRun: types.SequenceRun;
+  CursorRun: types.CursorRun;
+  DelayedItem: types.DelayedItem;
+  AddRequest: types.AddRequest;
+  AddResponse: types.AddResponse;
+  HandledReport: types.HandledReport;
+  GetRequest: types.GetRequest;
+  GetResponse: types.GetResponse;
+  TakeTokensRequest: types.TakeTokensRequest;
+  TakeTokensResponse: types.TakeTokensResponse;
+  AddrScale: types.AddrScale;
+  GroupQueue: types.GroupQueue;
+  TakeOverRequest: types.TakeOverRequest;
+  TakeOverResponse: types.TakeOverResponse;
+  LoadInfo: types.LoadInfo;
+  GetAddrScaleRequest: types.GetAddrScaleRequest;
+  GetAddrScaleResponse: types.GetAddrScaleResponse;
+  StringInfo: types.StringInfo;
+  StringKeyInfo: types.StringKeyInfo;
+  LockInfo: types.LockInfo;
+  GetStringRequest: types.GetStringRequest;
+  GetStringResponse: types.GetStringResponse;
+  SetStringRequest: types.SetStringRequest;
+  SetStringResponse: types.SetStringResponse;
+  DeleteStringRequest: types.DeleteStringRequest;
+  DeleteStringResponse: types.DeleteStringResponse;
+  GetLockInfoRequest: types.GetLockInfoRequest;
+  GetLockInfoResponse: types.GetLockInfoResponse;
+  AcquireLockRequest: types.AcquireLockRequest;
+  AcquireLockResponse: types.AcquireLockResponse;
+  AddManyRequest: types.AddManyRequest;
+  PartAnswer: types.PartAnswer;
+  ManyResponse: types.ManyResponse;
+  GetManyRequest: types.GetManyRequest;
+  MembersRequest: types.MembersRequest;
+  Member: types.Member;
+  GroupMembers: types.GroupMembers;
+  MembersResponse: types.MembersResponse;
+  StatusRequest: types.StatusRequest;
+  StatusResponse: types.StatusResponse;
+  HandOverRequest: types.HandOverRequest;
+  HandOverResponse: types.HandOverResponse;
+  DeadLetter: types.DeadLetter;
+  BuryRequest: types.BuryRequest;
+  BuryResponse: types.BuryResponse;
+  DeadLettersRequest: types.DeadLettersRequest;
+  DeadLettersResponse: types.DeadLettersResponse;
+  DropDeadLetterRequest: types.DropDeadLetterRequest;
+  DropDeadLetterResponse: types.DropDeadLetterResponse;
+  StringValue: types.StringValue;
+}
+
+export type MessageName = keyof Messages;
