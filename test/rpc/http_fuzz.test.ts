@@ -70,6 +70,7 @@ const SMUGGLING: Readonly<Record<string, string>> = {
   'another coding behind chunks': 'Transfer-Encoding: chunked, identity\r\n\r\n0\r\n\r\n',
   'chunks behind a control character': 'Transfer-Encoding: \x0bchunked\r\n\r\n0\r\n\r\n',
   'a chunk that is longer than its size': 'Transfer-Encoding: chunked\r\n\r\n3\r\nabcd\r\n0\r\n\r\n',
+  'a chunk that ends with LF alone': 'Transfer-Encoding: chunked\r\n\r\n1\r\n\r\n',
   'a size with a sign': 'Transfer-Encoding: chunked\r\n\r\n+3\r\nabc\r\n0\r\n\r\n',
   'a size with a prefix': 'Transfer-Encoding: chunked\r\n\r\n0x3\r\nabc\r\n0\r\n\r\n',
   'a size with a space': 'Transfer-Encoding: chunked\r\n\r\n3 \r\nabc\r\n0\r\n\r\n',

@@ -144,9 +144,10 @@ export class HttpReader {
   }
 
   #readChunkEnd(): boolean {
-    const line = this.#line();
-    if (line === null) return false;
-    if (line !== '') throw new UnreadableRequest(400, 'a chunk that is longer than it says');
+    const end = this.#bytes.toString('latin1', this.#at, this.#at + 2);
+    if (!'\r\n'.startsWith(end)) throw new UnreadableRequest(400, 'a chunk that is longer than it says');
+    if (end.length < 2) return false;
+    this.#at += 2;
     this.#expected = 'chunk_line';
     return true;
   }
