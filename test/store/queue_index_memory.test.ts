@@ -1,22 +1,9 @@
 // In a file of its own: it weighs all buffers of its process.
-import { setTimeout as delay } from 'node:timers/promises';
 import test from 'ava';
 import { QueueIndex } from '../../src/ts/store/queue_index.js';
-import { collect } from '../support/collector.js';
+import { buffersFallBelow, collect } from '../support/collector.js';
 
 const ITEMS = 500_000;
-const LOOKS_MAX = 300;
-const LOOK_MS = 10;
-
-/** Whether small collections bring all buffers below so many bytes. They are freed on another thread, which tells nobody. */
-async function fallsBelow(bytes: number): Promise<boolean> {
-  for (let looks = 0; looks < LOOKS_MAX; looks += 1) {
-    collect({ type: 'minor' });
-    if (process.memoryUsage().arrayBuffers < bytes) return true;
-    await delay(LOOK_MS);
-  }
-  return false;
-}
 
 test('an index leaves no memory to collections of the whole heap, neither as it grows nor when it is trimmed', async (t) => {
   // Ends any marking of the whole heap, during which new buffers count as alive.
@@ -28,7 +15,7 @@ test('an index leaves no memory to collections of the whole heap, neither as it 
     if (cursor % 2_000 === 0) collect({ type: 'minor' });
   }
   const { memoryBytes: bytes } = index;
-  t.true(await fallsBelow(before + 1.2 * bytes), 'as it grows');
+  t.true(await buffersFallBelow(before + 1.2 * bytes), 'as it grows');
   index.trim(ITEMS, 0);
-  t.true(await fallsBelow(before + 0.2 * bytes), 'when it is trimmed');
+  t.true(await buffersFallBelow(before + 0.2 * bytes), 'when it is trimmed');
 });

@@ -58,7 +58,7 @@ export class SingleContext extends RunContext implements HandlerContext {
     super(topic_id, queue, run, log);
     this.cursor_id = cursor_id;
     this.attempt = count + 1;
-    this.updateBuffer = (buffer) => updateBuffer(0, buffer);
+    this.updateBuffer = updateBuffer.bind(undefined, 0);
   }
 }
 

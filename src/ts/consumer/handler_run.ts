@@ -38,9 +38,10 @@ export class HandlerRun {
       this.#controller = controller;
       // A handler may hand it to as many calls as it likes.
       setMaxListeners(0, controller.signal);
-      this.#onGiveUp = () => controller.abort(new PhxError('ABORTED', 'the consumer stops'));
-      if (this.#give_up.aborted) this.#onGiveUp();
-      else this.#give_up.addEventListener('abort', this.#onGiveUp, { once: true });
+      const onGiveUp = (): void => controller.abort(new PhxError('ABORTED', 'the consumer stops'));
+      this.#onGiveUp = onGiveUp;
+      if (this.#give_up.aborted) onGiveUp();
+      else this.#give_up.addEventListener('abort', onGiveUp, { once: true });
       if (this.#expired) this.#expire();
     }
     return this.#controller.signal;

@@ -83,7 +83,7 @@ export class PullLoop implements ServedQueue {
   #limit = 0;
   #waits_in_vain = 0;
   readonly #group_bit: bigint;
-  #onProgress: () => void = () => undefined;
+  #onProgress: (() => void) | null = null;
 
   constructor(queue: AssignedQueue, ports: PullLoopPorts) {
     this.queue = queue;
@@ -297,7 +297,7 @@ export class PullLoop implements ServedQueue {
     if (skipped > 0) consumer_events.skip.publish({ items: skipped, drop_all, ...this.queue });
     this.#ports.delivery.deliver(wanted, keyless, ({ cursor_id }, outcome) => {
       window.finish(cursor_id, outcome);
-      this.#onProgress();
+      this.#onProgress?.();
     });
   }
 
@@ -359,14 +359,15 @@ export class PullLoop implements ServedQueue {
       if (isEnough()) enough.abort(null);
     };
     // Once for all that is done in a row.
-    this.#onProgress = () => {
+    const onProgress = (): void => {
       if (!looks) queueMicrotask(look);
       looks = true;
     };
+    this.#onProgress = onProgress;
     look();
     await pause(this.#stop.signal.aborted ? 0 : wait_ms, enough.signal);
     this.#stop.signal.removeEventListener('abort', onStop);
-    this.#onProgress = () => undefined;
+    this.#onProgress = null;
   }
 
   /** How long a rest takes that begins now, in milliseconds: a pause of n takes n to 2n. */

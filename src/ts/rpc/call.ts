@@ -30,7 +30,7 @@ export interface RpcCallSettings {
 export class RpcCall implements Dispatcher.DispatchHandler {
   readonly #settings: RpcCallSettings;
   readonly #timer: NodeJS.Timeout;
-  readonly #onAbort: () => void;
+  readonly #onAbort = (): void => this.#fail('ABORTED', 'was aborted');
   #controller: Dispatcher.DispatchController | null = null;
   #settled = false;
   #result: number = TransportResult.BROKEN;
@@ -39,7 +39,6 @@ export class RpcCall implements Dispatcher.DispatchHandler {
 
   constructor(settings: RpcCallSettings) {
     this.#settings = settings;
-    this.#onAbort = () => this.#fail('ABORTED', 'was aborted');
     this.#timer = setTimeout(() => this.#onTimeout(), settings.timeout_ms);
     settings.signal?.addEventListener('abort', this.#onAbort);
   }

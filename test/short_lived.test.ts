@@ -1,0 +1,52 @@
+/**
+ * Keeps calls and handlers to the rule of CONTRIBUTING.md: no function literal is assigned to a property. In a file of its own: it
+ * weighs all buffers of its process.
+ */
+import test from 'ava';
+import { consumedItem } from '../src/ts/consumer/consumed_item.js';
+import { SingleContext } from '../src/ts/consumer/contexts.js';
+import { HandlerRun } from '../src/ts/consumer/handler_run.js';
+import { RpcClient } from '../src/ts/rpc/client.js';
+import { RpcServer } from '../src/ts/rpc/server.js';
+import { buffersFallBelow, collect } from './support/collector.js';
+import { queueItem } from './support/items.js';
+import { PATIENCE_MS } from './support/patience.js';
+
+const BUFFERS = 100;
+const BUFFER_BYTES = 50_000;
+
+/** Whether small collections free most of the buffers that `use` got, one after the other. */
+async function dieYoung(use: (buffer: Buffer) => unknown): Promise<boolean> {
+  await use(Buffer.alloc(BUFFER_BYTES));
+  // Twice: the second one waits until the buffers that the first has found are freed.
+  collect();
+  collect();
+  const before = process.memoryUsage().arrayBuffers;
+  for (let used = 0; used < BUFFERS; used += 1) await use(Buffer.alloc(BUFFER_BYTES));
+  return buffersFallBelow(before + (BUFFERS * BUFFER_BYTES) / 4);
+}
+
+test.serial('the body of a call that has its answer waits for no collection of the whole heap', async (t) => {
+  const server = await RpcServer.listen({
+    host: '127.0.0.1',
+    port: 0,
+    service: 'store',
+    methods: { Add: async () => ({ result: 0, body: [] }) },
+    logger: { warn: () => undefined },
+  });
+  t.teardown(() => server.close(0));
+  const client = new RpcClient({ connect_timeout_ms: PATIENCE_MS, socket_timeout_ms: PATIENCE_MS });
+  t.teardown(() => client.close());
+  t.true(await dieYoung((body) => client.call({ ip: '127.0.0.1', port: server.port }, 'store', 'Add', body)));
+});
+
+test.serial('nor does an item that was handled', async (t) => {
+  const queue = { consumer_group_id: 1, store_id: 1, queue_id: 0, fence_token: 0n };
+  const { signal } = new AbortController();
+  const handle = (buffer: Buffer): SingleContext => {
+    const run = new HandlerRun({ deadline_ms: 0, grace_ms: 0 }, signal);
+    const update = (_position: number, bytes: Uint8Array): void => buffer.set(bytes);
+    return new SingleContext(consumedItem(queueItem('item')), queue, run, () => undefined, update);
+  };
+  t.true(await dieYoung(handle));
+});
