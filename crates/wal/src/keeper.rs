@@ -20,9 +20,9 @@ const COPY_BYTES_MAX: u64 = 1024 * 1024;
 /// `REST_MAX`.
 const REST_FACTOR: u32 = 4;
 const REST_MAX: Duration = Duration::from_millis(50);
-/// Where a segment is full after so many batches, blocks of a spare are not written in advance: that makes syncs of a few blocks
-/// faster, but those of many slower, as all bytes go to the disk twice (docs/optimisations.md, "Enqueue").
-const FEW_BATCHES: u64 = 512;
+/// Where a segment is full after so many batches, blocks of a spare are not written in advance. That makes each sync a little
+/// faster, but all bytes go to the disk twice, and syncs wait behind the zeros (docs/optimisations.md, "Reserved segments").
+const FEW_BATCHES: u64 = 8192;
 
 pub(crate) struct Keeper {
     shared: Arc<Shared>,

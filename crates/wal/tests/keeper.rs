@@ -120,6 +120,24 @@ fn where_a_segment_takes_few_batches_the_blocks_of_a_spare_are_reserved_if_the_f
     }
 }
 
+#[test]
+fn spares_of_32_mib_are_written_for_batches_of_a_few_items_and_reserved_for_those_of_some_blocks() {
+    for (batch_bytes, reserves) in [(1_000, false), (12_000, true)] {
+        let temporary = folder();
+        let files = Faults::none();
+        let segment_bytes = 32 * 1024 * 1024;
+        let large = Options { segment_bytes, sync: false, ..options(temporary.path()) };
+        let (log, waiter) = open(large, Arc::new(files.clone()));
+        let log = log.unwrap();
+        let bytes = body(1, batch_bytes);
+        for instance in 1..=u64::from(segment_bytes) / batch_bytes as u64 + 1 {
+            waiter.append(&log, &[entry(1, instance, &[&bytes])]).unwrap();
+        }
+        waiter.settle(&log);
+        assert_eq!(files.take_log().contains(&format!("reserve {}", spare_segment_name(3))), reserves);
+    }
+}
+
 /// A spare of 8 parts, each of which takes 50 ms.
 #[test]
 fn marks_are_written_while_a_spare_is_made_and_one_that_is_unfinished_at_a_close_is_made_anew() {
