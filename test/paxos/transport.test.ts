@@ -118,6 +118,22 @@ test('messages arrive whole and, on one connection, in order', async (t) => {
   t.true(two.transport.stats().received_bytes > 9 * MEGABYTE);
 });
 
+test('large values of one turn do not share a frame, whose memory the receiver would have to take anew', async (t) => {
+  const replicas = await replicasOf(2);
+  const one = await start(t, replicas, 1);
+  const two = await start(t, replicas, 2);
+  await sendUntilReceived(one, 2, two, accept(0, 1));
+  for (const instance of [1, 2, 3]) one.transport.send(2, envelope(0, accept(instance, MEGABYTE / 2)));
+  one.transport.flush();
+  const frames = await untilFound('all have arrived', () => {
+    const memories = two.received.flatMap(({ received: { message } }) =>
+      message.type === 'accept' && message.instance > 0 ? [message.value.buffer] : [],
+    );
+    return memories.length === 3 ? memories : undefined;
+  });
+  t.true(frames.every(({ byteLength }) => byteLength < MEGABYTE));
+});
+
 test('a peer that comes back is dialled again', async (t) => {
   const replicas = await replicasOf(2);
   const one = await start(t, replicas, 1);

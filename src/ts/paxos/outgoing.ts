@@ -14,8 +14,11 @@ export const HANDSHAKE_TIMEOUT_MS = 3_000;
 export const SEND_QUEUE_BYTES_MAX = 64 * 1024 * 1024;
 /** Frames up to this size are copied into one buffer: heartbeats of many groups are many small parts. */
 const COPIED_BYTES_MAX = 16 * 1024;
-/** Messages that wait for the end of a turn leave earlier once they have this size, so that frames stay small. */
-const FRAME_BYTES_TARGET = 4 * 1024 * 1024;
+/**
+ * Messages that wait for the end of a turn leave earlier once they have this size. A frame with a full value then stays below the size
+ * from which the receiver takes new memory for each (docs/optimisations.md, "Small frames").
+ */
+const FRAME_BYTES_TARGET = 64 * 1024;
 
 export interface OutgoingOptions {
   readonly identity: Identity;
