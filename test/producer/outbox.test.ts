@@ -97,8 +97,16 @@ test('lone items without a key gather in one queue until an Add is full, and the
   await first;
   const queues = (await Promise.all(enqueued)).map(({ queue_id }) => queue_id);
   t.is(new Set(queues.slice(0, 100)).size, 1, 'batch_limit is 100');
-  // The next one may be the same, by chance, and then it takes one more item.
-  t.true(new Set(queues).size <= 3);
+  t.is(new Set(queues.slice(100)).size, 1, 'the next one may be the same, by chance');
+});
+
+test('they go on in runs of batch_limit when an Add waits for each queue', async (t) => {
+  const { store, producer } = await start(t, true);
+  const enqueued = Array.from({ length: 2_900 }, (_, n) => producer.enqueue({ ...item(`${n}`), uin: 0n }));
+  const queues = (await Promise.all(enqueued)).map(({ queue_id }) => queue_id);
+  t.true(queues.every((queue_id, n) => n % 100 === 0 || queue_id === queues[n - 1]));
+  t.true(new Set(queues).size > 2);
+  t.true(store.adds.length < 29, 'runs for one queue share an Add');
 });
 
 test('an Add that is full by its bytes ends the gathering, too', async (t) => {

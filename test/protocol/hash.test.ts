@@ -58,6 +58,14 @@ test('the hash of an item has the value of the original', (t) => {
   t.is(itemHash(Buffer.from('hello'), 123n, 1700000000123), 482960090);
 });
 
+test('it covers all 64 bits of the time, behind contents of any length', (t) => {
+  for (const now_ms of [0, 2 ** 31, 2 ** 32 - 1, 2 ** 32, 1700000000123, 2 ** 53 - 1]) {
+    for (const buffer of [0, 79, 80, 1_000].map((length) => Buffer.alloc(length, 7))) {
+      t.is(itemHash(buffer, 5n, now_ms), crc32Uint64(BigInt(now_ms), crc32Uint64(5n, crc32(buffer))));
+    }
+  }
+});
+
 test('an address becomes the number of the original', (t) => {
   t.is(encodeAddr({ ip: '127.0.0.1', port: 8001, paxos_port: 0 }), 72058140023128064n);
   t.is(encodeAddr({ ip: '127.0.0.1', port: 8001 }), 72058140023128064n);

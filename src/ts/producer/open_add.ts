@@ -153,15 +153,11 @@ export class OpenAdd {
 
   /** Stores that take many Adds at once have less work with few large ones. */
   hasRoom(items: number, bytes: number): boolean {
-    if (this.keepsLimits(items, bytes)) return true;
-    const fits = this.items.length + items <= SHARED_ITEMS_MAX && this.bytes + bytes <= SHARED_BYTES_MAX;
-    return this.line.master !== null && fits && this.bytes + bytes <= this.limits.bytes_max;
-  }
-
-  /** Whether with so much more it keeps to the topic's limits for an Add of one call. */
-  keepsLimits(items: number, bytes: number): boolean {
-    const { items_max, bytes_max } = this.limits;
-    return this.items.length + items <= items_max && this.bytes + bytes <= bytes_max;
+    const all_items = this.items.length + items;
+    const all_bytes = this.bytes + bytes;
+    if (all_bytes > this.limits.bytes_max) return false;
+    if (all_items <= this.limits.items_max) return true;
+    return this.line.master !== null && all_items <= SHARED_ITEMS_MAX && all_bytes <= SHARED_BYTES_MAX;
   }
 
   get half_full(): boolean {

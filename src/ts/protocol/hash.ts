@@ -55,7 +55,7 @@ function u64(value: bigint): bigint {
 }
 
 /** From so many bytes on zlib is faster, its call included. */
-const ZLIB_BYTES_MIN = 256;
+const ZLIB_BYTES_MIN = 80;
 
 /** CRC-32 as in zlib; `start` is the CRC of what comes before. */
 export function crc32(bytes: Uint8Array, start = 0): number {
@@ -84,5 +84,6 @@ function crc32Short(bytes: Uint8Array, length: number, start: number): number {
 
 /** The field `hash` of an item's meta: CRC-32 over buffer, uin and the time in milliseconds. Nothing depends on it. */
 export function itemHash(buffer: Uint8Array, uin: bigint, now_ms: number): number {
-  return crc32Uint64(BigInt(now_ms), crc32Uint64(uin, crc32(buffer)));
+  const low = crc32Int32(now_ms | 0, crc32Uint64(uin, crc32(buffer)));
+  return crc32Int32(Math.floor(now_ms / 2 ** 32), low);
 }
