@@ -109,6 +109,17 @@ test('they go on in runs of batch_limit when an Add waits for each queue', async
   t.true(store.adds.length < 29, 'runs for one queue share an Add');
 });
 
+test('items with a key in the same queue do not change the length of a run', async (t) => {
+  const { producer } = await start(t, true);
+  const keyless = Array.from({ length: 1_000 }, (_, n) => {
+    const keyed = producer.enqueue(item('keyed', n));
+    return producer.enqueue({ ...item(`${n}`), uin: 0n }).finally(() => keyed);
+  });
+  const queues = (await Promise.all(keyless)).map(({ queue_id }) => queue_id);
+  t.true(queues.every((queue_id, n) => n % 100 === 0 || queue_id === queues[n - 1]));
+  t.true(new Set(queues).size > 1);
+});
+
 test('an Add that is full by its bytes ends the gathering, too', async (t) => {
   const { store, producer } = await start(t, true, { topic: { items_byte_size_limit: 10_000 } });
   const go = hold(store);

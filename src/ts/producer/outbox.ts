@@ -64,13 +64,12 @@ export class Outbox {
   }
 
   /**
-   * Whether an Add waits for a queue that would take an item of so many bytes, and does not hold a whole multiple of the items that a
-   * call may have in one: then it is another queue's turn. Not where it waits for requests that hang: who can go elsewhere does.
+   * Whether an Add waits for a queue that would take an item of so many bytes. Not where it waits for requests that hang: who can go
+   * elsewhere does.
    */
   gathers(route_key: string, bytes: number): boolean {
     const open = this.#open.get(route_key);
-    if (open === undefined || open.line.late >= LATE_MAX) return false;
-    return open.items.length % open.limits.items_max !== 0 && open.hasRoom(1, bytes);
+    return open !== undefined && open.line.late < LATE_MAX && open.hasRoom(1, bytes);
   }
 
   /** The item with this number is not sent to that queue any more. */

@@ -84,6 +84,8 @@ export class Sender {
   readonly #outbox: Outbox;
   /** Of the last lone item without an ordering key. */
   #last_place: Place | null = null;
+  /** How many such items have gone there in a row. */
+  #run_items = 0;
 
   constructor(files: TopicFiles, client: StoreClient, options: SendOptions) {
     this.#selector = new Selector(files);
@@ -129,22 +131,28 @@ export class Sender {
   }
 
   /**
-   * Where a lone item goes; null if there is more to it than to send it there. Items without an ordering key that gather fill one Add
-   * after the other, for one queue each: an Add for each queue would be a quarter more work for the stores.
+   * Where a lone item goes; null if there is more to it than to send it there. Items without an ordering key that gather go in runs
+   * of `batch_limit`, for one queue each: an Add for each queue would be a quarter more work for the stores.
    */
   #plainPlace(item: Outgoing, limit: CallLimit): Place | null {
     const { pub_id, uin, bytes, due = null } = item;
     if (bytes.length > this.#limits.bytes_max || limit.is_tight) return null;
     const last = this.#last_place;
     const gathers = uin === 0n && due === null;
-    const joins = gathers && last?.pub_id === pub_id && !this.#blocks.any;
-    if (joins && this.#outbox.gathers(last.choice.key, bytes.length)) return last;
+    const joins = gathers && last?.pub_id === pub_id && this.#run_items < this.#limits.items_max && !this.#blocks.any;
+    if (joins && this.#outbox.gathers(last.choice.key, bytes.length)) {
+      this.#run_items += 1;
+      return last;
+    }
     const key = this.#selector.randomKey();
     try {
       const choice = this.#selector.choose(item, key, 0, NOWHERE, this.#blockedNow());
       if (choice.drop_all) return null;
       const place = { pub_id, key, choice };
-      if (gathers) this.#last_place = place;
+      if (gathers) {
+        this.#last_place = place;
+        this.#run_items = 1;
+      }
       return place;
     } catch {
       // It comes up again on the other way, where it ends the call.
