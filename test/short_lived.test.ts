@@ -40,7 +40,7 @@ test.serial('the body of a call that has its answer waits for no collection of t
   t.true(await dieYoung((body) => client.call({ ip: '127.0.0.1', port: server.port }, 'store', 'Add', body)));
 });
 
-test.serial('nor does an item that was handled', async (t) => {
+test.serial('nor does what the context of a handler can reach', async (t) => {
   const queue = { consumer_group_id: 1, store_id: 1, queue_id: 0, fence_token: 0n };
   const { signal } = new AbortController();
   const handle = (buffer: Buffer): SingleContext => {

@@ -20,12 +20,15 @@ interface Kind {
   readonly syscalls: readonly string[];
   /** How it fails, besides being the last. */
   readonly errors: readonly string[];
+  /** The one engine that makes this call. */
+  readonly only?: EngineName;
 }
 
 const KINDS: readonly Kind[] = [
   { syscalls: ['fdatasync'], errors: ['EIO', 'ENOSPC'] },
   { syscalls: ['fsync'], errors: ['EIO'] },
   { syscalls: ['pwrite64', 'pwritev'], errors: ['EIO', 'ENOSPC', 'EDQUOT'] },
+  { syscalls: ['fallocate'], errors: ['EIO', 'ENOSPC', 'EOPNOTSUPP'], only: 'native' },
   { syscalls: ['rename', 'renameat', 'renameat2'], errors: ['EIO', 'ENOSPC'] },
   { syscalls: ['unlink', 'unlinkat'], errors: ['EIO'] },
   // Also what is said on the standard output, and what wakes the threads of a process: it can be the last, it must not fail.
@@ -102,7 +105,7 @@ for (const engine of engines) {
     t.deepEqual(readdirSync(series.folder), []);
   });
 
-  for (const { syscalls, errors } of KINDS) {
+  for (const { syscalls, errors } of KINDS.filter(({ only = engine }) => only === engine)) {
     const name = syscalls[0];
     run(`${engine}: killed at the N-th ${name}`, async (t) => {
       t.timeout(30 * 60_000);

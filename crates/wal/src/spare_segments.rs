@@ -1,7 +1,7 @@
 //! Segment files beside the log: the spare, which the log goes on in when the newest segment is full, and retired ones,
 //! which were removed from the log and become spares. A spare has its full size and consists of blocks that were
 //! written before: to write over such blocks is faster than to grow a file, and cannot fail for lack of space. Nor can it
-//! where blocks are only reserved, for a log whose batches are large.
+//! where blocks are only reserved, for a log whose batches are of a block or more.
 //!
 //! What there is stands in `SpareSegments`, under the log's mutex; the work on files is done without it.
 

@@ -134,7 +134,11 @@ fn spares_of_32_mib_are_written_for_batches_of_a_few_items_and_reserved_for_thos
             waiter.append(&log, &[entry(1, instance, &[&bytes])]).unwrap();
         }
         waiter.settle(&log);
-        assert_eq!(files.take_log().contains(&format!("reserve {}", spare_segment_name(3))), reserves);
+        let asked = files.take_log();
+        let spare = spare_segment_name(3);
+        let count = |call: &str| asked.iter().filter(|asked| **asked == format!("{call} {spare}")).count();
+        // The header, and before it the blocks in parts of 1 MiB.
+        assert_eq!((count("reserve"), count("write")), if reserves { (1, 1) } else { (0, 33) });
     }
 }
 

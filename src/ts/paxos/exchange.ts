@@ -91,7 +91,7 @@ export class Exchange {
     return lacking.size === 0 || core.isQuorum((id) => core.answers(id) && !lacking.has(placeOf(id)));
   }
 
-  /** Queues a message to a member; it leaves with `flush`. */
+  /** Queues a message to a member; it leaves with `flush` at the latest. */
   send(group: number, to: number, message: PeerMessage): void {
     const place = placeOf(to);
     // Who joins fetches what is chosen: values that are only proposed would be a burden to it.

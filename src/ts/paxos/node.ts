@@ -1,6 +1,6 @@
 /**
  * The shell around the protocol core: performs its effects on log, connections and state machine, and feeds it with what comes
- * back. The work of one turn of the event loop leaves together: one append to the log, one frame to each peer.
+ * back. The work of one turn of the event loop leaves together: one append to the log, as a rule one frame to each peer.
  */
 import { assert, PhxError } from '../errors.js';
 import { DEFAULT_CHECKPOINT_OPTIONS } from './checkpointer.js';

@@ -65,9 +65,9 @@ export interface TransportStats {
 
 /** The way to the peers, as a node sees it. */
 export interface Connections {
-  /** Queues a message to the replica at a place; it leaves with `flush`. */
+  /** Queues a message to the replica at a place; it leaves with `flush` at the latest. */
   send(place: number, message: GroupMessage): void;
-  /** Sends what was queued since the last call. */
+  /** Sends what is still queued. */
   flush(): void;
   /** Tells all peers what this replica is now. */
   tell(): void;
@@ -138,12 +138,12 @@ export class Transport implements Connections {
     return transport;
   }
 
-  /** Queues a message to the replica at a place; it leaves with `flush`. */
+  /** Queues a message to the replica at a place; it leaves with `flush` at the latest. */
   send(place: number, message: GroupMessage): void {
     this.#peers.get(place)?.[laneOf(message.message)].push(encodeMessage(message));
   }
 
-  /** Sends what was queued since the last call, one frame for each connection. */
+  /** Sends what is still queued, one frame for each connection. */
   flush(): void {
     for (const { control, data } of this.#peers.values()) {
       control.flush();
