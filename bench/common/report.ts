@@ -83,6 +83,7 @@ function printRows(rows: readonly Row[]): void {
     'turn ms',
     'callback',
     'written/B',
+    'stolen %',
     'failed',
   ];
   const figure = (value: number | null, digits: number): string => fixed(value ?? undefined, digits);
@@ -105,6 +106,7 @@ function printRows(rows: readonly Row[]): void {
       figure(row.store_turn_ms, 1),
       figure(row.store_callback_ms, 1),
       figure(row.written_per_payload_byte, 2),
+      figure(row.stolen_percent, 1),
       String(row.failed),
     ]),
   );

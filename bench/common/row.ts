@@ -16,6 +16,7 @@ export interface Cost {
   readonly store_turn_ms: number | null;
   readonly store_callback_ms: number | null;
   readonly written_per_payload_byte: number | null;
+  readonly stolen_percent: number | null;
 }
 
 export interface Row extends Latencies, Cost {
@@ -45,6 +46,7 @@ export const FIGURES = [
   'store_turn_ms',
   'store_callback_ms',
   'written_per_payload_byte',
+  'stolen_percent',
 ] as const satisfies readonly (keyof Row)[];
 
 export const NO_LATENCIES: Latencies = { p50_ms: null, p99_ms: null, p999_ms: null };
@@ -57,6 +59,7 @@ export const NO_COST: Cost = {
   store_turn_ms: null,
   store_callback_ms: null,
   written_per_payload_byte: null,
+  stolen_percent: null,
 };
 
 /** A figure or a detail of a row; null if it has none of this name. */

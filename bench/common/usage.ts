@@ -1,6 +1,7 @@
 /** What servers and this process took of the machine, from /proc; null where there is none. */
 import { readFile } from 'node:fs/promises';
 import type { Cost } from './row.js';
+import { processorTicks, stolenPercent } from './stolen_time.js';
 import { longestTurns } from './turns.js';
 
 /** Of the times in /proc, on all platforms that Node.js runs on. */
@@ -51,6 +52,7 @@ export class UsageWatch {
   readonly #servers: readonly WatchedServer[];
   readonly #before: readonly (Taken | null)[];
   readonly #own_before = process.cpuUsage();
+  readonly #ticks_before = processorTicks();
   readonly #since_ms = Date.now();
 
   static async start(servers: readonly WatchedServer[]): Promise<UsageWatch> {
@@ -83,6 +85,7 @@ export class UsageWatch {
       client_rss_mib: process.memoryUsage.rss() / MIB,
       ...(await longestTurns(pids, this.#since_ms)),
       written_per_payload_byte: complete && payload > 0 ? sum('written_bytes') / told.length / payload : null,
+      stolen_percent: stolenPercent(this.#ticks_before, processorTicks()),
     };
   }
 }

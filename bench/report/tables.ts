@@ -35,6 +35,7 @@ export function withTables(page: string, report: Report): string {
       'p99 ms',
       'CPU-s a million: stores',
       'clients',
+      'Stolen %',
     ],
     rows.map(rowCells),
   );
@@ -94,6 +95,7 @@ function rowCells(row: Row): string[] {
     cell(row.p99_ms, 2),
     cell(row.store_cpu_s_per_million, 1),
     cell(row.client_cpu_s_per_million, 1),
+    cell(row.stolen_percent, 1),
   ];
 }
 

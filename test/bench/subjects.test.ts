@@ -10,6 +10,7 @@ import { Options, UsageError } from '../../bench/common/options.js';
 import { moduleOf, spentBy } from '../../bench/common/profile.js';
 import type { Report } from '../../bench/common/report.js';
 import { FIGURES, NO_COST, NO_LATENCIES, type Row } from '../../bench/common/row.js';
+import { stolenPercent, ticksIn } from '../../bench/common/stolen_time.js';
 import { reachedBy } from '../../bench/common/targets.js';
 import { until } from '../../bench/common/until.js';
 import { chartOf } from '../../bench/report/chart.js';
@@ -296,4 +297,12 @@ test('a report replaces its tables in the page, and draws rates beside their goa
   t.is(withTables(written, report), written);
   const chart = chartOf(report.rows);
   t.regex(chart, /^<svg .+1,900\/s native.+653\/s NATS.+<\/svg>\n$/s);
+});
+
+test('stolen time is a share of all time between two looks, in which that of guests counts once', (t) => {
+  const before = ticksIn('cpu  100 0 50 800 10 0 5 35 40 0\ncpu0 50 0 25 400 5 0 2 20 20 0\n');
+  const after = ticksIn('cpu  200 0 100 830 10 0 15 45 90 0\ncpu0 99 0 50 415 5 0 7 25 45 0\n');
+  t.is(stolenPercent(before, after), 5);
+  t.is(stolenPercent(after, after), null);
+  t.is(stolenPercent(null, after), null);
 });
