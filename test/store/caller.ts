@@ -31,6 +31,11 @@ export class Caller {
     return decode('AddResponse', await this.#call('Add', addBody(queue_id, items))).cursor_id;
   }
 
+  /** Makes the same Add so many times. */
+  async addRepeatedly(body: Uint8Array, times: number): Promise<void> {
+    for (let time = 0; time < times; time += 1) await this.#call('Add', body);
+  }
+
   async get(queue_id: number, prev: bigint, next: bigint, more: Init<GetRequest> = {}): Promise<GetResponse> {
     const request = { topic_id: TOPIC_ID, store_id: STORE_ID, queue_id, limit: 1_000, consumer_group_id: 1 };
     const body = encode('GetRequest', { ...request, ...more, prev_cursor_id: prev, next_cursor_id: next });

@@ -1,8 +1,9 @@
 import { readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import test from 'ava';
+import { GROWTH_ITEMS_MAX } from '../../src/ts/store/retention/retention_watch.js';
 import { Caller, consumed, firstRetained } from './caller.js';
-import { NO_CURSOR } from './requests.js';
+import { addBody, NO_CURSOR, testItem } from './requests.js';
 import { StoreCluster } from './store_fixture.js';
 
 test('after all replicas stopped abruptly every acknowledged item is back under its cursor', async (t) => {
@@ -122,6 +123,20 @@ test('items that all acknowledged before the checkpoint are not read again, the 
   t.regex(cluster.lines.join('\n'), /read 1 items of 1 Paxos groups/);
   const after = await new Caller(t, cluster).getAll(0);
   t.deepEqual(after, { prev: last - 1n, items: [[last, 'kept']] });
+});
+
+test('after a million items what all acknowledged is let go of before the interval is over', async (t) => {
+  const topic = { store_make_cp_interval_s: 3_600, store_paxos_hold_log_count: 0 };
+  const cluster = await StoreCluster.start(t, { replicas: 1, topic });
+  const caller = new Caller(t, cluster);
+  // A checkpoint has to let go of a good share of the instances.
+  await caller.addRepeatedly(addBody(0, [testItem('')]), 100);
+  await consumed(caller);
+  const items = Array.from({ length: 5_000 }, () => testItem(''));
+  await caller.addRepeatedly(addBody(1, items), GROWTH_ITEMS_MAX / items.length - 1);
+  t.is(await firstRetained(cluster, 0), 1);
+  await caller.addRepeatedly(addBody(1, items), 1);
+  await cluster.until('the log is truncated', async () => (await firstRetained(cluster, 0)) > 10);
 });
 
 test('a copy of the high-water marks that was lost while the store was down is told', async (t) => {

@@ -30,6 +30,7 @@ import { WaitingGets, waitLimits } from './waiting_gets.js';
 const CURSOR_SYNC_MAX_MS = 500;
 const MEMBERS_WATCH_MS = 1_000;
 const BACKLOG_MS = 1_000;
+const GROWTH_WATCH_MS = 1_000;
 /** How long a group that was given away for damaged entries stays here if it comes back. */
 const LEAVE_AGAIN_MS = 300_000;
 
@@ -87,6 +88,9 @@ export class StoreServing implements Serving {
       ...(heap_keeper === null ? [] : [heap_keeper.start()]),
       every(MEMBERS_WATCH_MS, () => members.watch((line) => logger.warn(line))),
       every(BACKLOG_MS, () => this.#tellBacklogs()),
+      every(GROWTH_WATCH_MS, () => {
+        if (parts.retention.isDueEarly(machine)) this.#trim();
+      }),
       repeat(
         () => Math.max(1, configuration.topic.store_make_cp_interval_s) * 1_000,
         () => this.#trim(),

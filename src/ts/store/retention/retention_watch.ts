@@ -1,10 +1,13 @@
 /** Runs retention in a store, says what an operator has to know, and measures it. */
 import { Gauge, type Registry } from 'prom-client';
 import type { Topic } from '../../config/schema.js';
+import type { StoreStateMachine } from '../state_machine.js';
 import { type RetentionLimits, type RetentionParts, type RetentionResult, retain } from './retention.js';
 
 /** Queues that one line names. */
 const named_max = 20;
+/** So many new entries of the indexes, about 11 MiB, do not wait for the end of the interval between two runs. */
+export const GROWTH_ITEMS_MAX = 1_000_000;
 
 /** The limits of a topic, for a store of so many Paxos groups. */
 export function retentionLimits(topic: Topic, groups: number): RetentionLimits {
@@ -22,6 +25,8 @@ export class RetentionWatch {
   #last: RetentionResult = { trimmed_items: 0, unclaimed_queues: [], never_consumed: [], dropped_items: 0 };
   #said = '';
   #dropped_items = 0;
+  /** Entries of all indexes after the last run. */
+  #kept_items = 0;
 
   constructor(logger: { warn(message: string): void }, registry: Registry) {
     this.#logger = logger;
@@ -45,8 +50,14 @@ export class RetentionWatch {
     );
   }
 
+  /** Whether so much was added since the last run that the next one should come now: memory would grow with the rate otherwise. */
+  isDueEarly(machine: StoreStateMachine): boolean {
+    return indexedItems(machine) - this.#kept_items >= GROWTH_ITEMS_MAX;
+  }
+
   run(parts: RetentionParts): void {
     const result = retain(parts);
+    this.#kept_items = indexedItems(parts.machine);
     this.#last = result;
     this.#dropped_items += result.dropped_items;
     this.#warn(result);
@@ -82,6 +93,12 @@ export class RetentionWatch {
     this.#said = said;
     for (const line of lines) this.#logger.warn(line);
   }
+}
+
+function indexedItems(machine: StoreStateMachine): number {
+  let items = 0;
+  for (const { index } of machine.queues()) items += index.items;
+  return items;
 }
 
 function list(names: readonly string[]): string {
