@@ -39,6 +39,7 @@ export class HandlerRun {
       // A handler may hand it to as many calls as it likes.
       setMaxListeners(0, controller.signal);
       const onGiveUp = (): void => controller.abort(new PhxError('ABORTED', 'the consumer stops'));
+      // Named first: V8 would put a literal that is assigned at once among the old objects (CONTRIBUTING.md).
       this.#onGiveUp = onGiveUp;
       if (this.#give_up.aborted) onGiveUp();
       else this.#give_up.addEventListener('abort', onGiveUp, { once: true });

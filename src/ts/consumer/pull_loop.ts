@@ -363,6 +363,7 @@ export class PullLoop implements ServedQueue {
       if (!looks) queueMicrotask(look);
       looks = true;
     };
+    // Named first: V8 would put a literal that is assigned at once among the old objects (CONTRIBUTING.md).
     this.#onProgress = onProgress;
     look();
     await pause(this.#stop.signal.aborted ? 0 : wait_ms, enough.signal);
