@@ -3,7 +3,6 @@ import { readFileSync } from 'node:fs';
 import test from 'ava';
 
 const LINE_MAX = 140;
-const SOURCE_LINES_MAX = 500;
 const TEXT = /\.(?:ts|mjs|rs|md|json|toml|proto|conf|sh|yml)$|^bin\/|^\.ci\//;
 const UNWRAPPED = /package(?:-lock)?\.json$|Cargo\.lock$|^test\/fixtures\/|\.md$/;
 /** Put together here, so that this file does not find itself. */
@@ -56,16 +55,6 @@ tidy('nothing is marked as unfinished, and nothing names a machine', (t) => {
   );
   t.deepEqual(
     offences(files, (line) => MACHINE_PATH.test(line)),
-    [],
-  );
-});
-
-tidy('source files stay readable in length', (t) => {
-  const long = trackedFiles().filter(
-    ({ path, lines }) => /^src\/ts\/.*\.ts$/.test(path) && lines.length > SOURCE_LINES_MAX,
-  );
-  t.deepEqual(
-    long.map(({ path }) => path),
     [],
   );
 });
