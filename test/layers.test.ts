@@ -5,7 +5,7 @@ import test from 'ava';
 const SOURCE = resolve('src/ts');
 
 /** What every folder may import. */
-const COMMON: readonly string[] = ['errors.js', 'event_channel.js', 'socket_reader.js', 'work_budget.js'];
+const COMMON: readonly string[] = ['disk.js', 'errors.js', 'event_channel.js', 'socket_reader.js', 'work_budget.js'];
 
 /** Which folders a folder may import from, besides itself and COMMON. */
 const ALLOWED: Readonly<Record<string, readonly string[]>> = {

@@ -1,5 +1,6 @@
 import { type FileHandle, mkdir, open } from 'node:fs/promises';
 import { dirname } from 'node:path';
+import { syncFolderAndAncestors } from '../disk.js';
 import { PhxError } from '../errors.js';
 
 const NEWLINE = 0x0a;
@@ -40,6 +41,8 @@ function toLine(letter: DeadLetter): string {
  */
 export class DeadLetterFile {
   readonly path: string;
+  /** Inode of the file whose path was last synced. An operator may move the file away at any time. */
+  #synced_inode: number | null = null;
 
   constructor(path: string) {
     this.path = path;
@@ -52,6 +55,10 @@ export class DeadLetterFile {
       await mkdir(dirname(this.path), { recursive: true });
       const file = await open(this.path, 'a+');
       try {
+        const { ino, size } = await file.stat();
+        // A new file may reuse the inode of a deleted one.
+        if (size === 0 || ino !== this.#synced_inode) await syncFolderAndAncestors(dirname(this.path));
+        this.#synced_inode = ino;
         const bytes = Buffer.from((await endsWithinLine(file)) ? `\n${lines}` : lines, 'utf8');
         // One write: with O_APPEND lines of different processes do not mix.
         const { bytesWritten } = await file.write(bytes);

@@ -5,6 +5,7 @@
 import { createHash } from 'node:crypto';
 import { mkdir, open, readFile, rename } from 'node:fs/promises';
 import { join } from 'node:path';
+import { syncFolder, syncFolderAndAncestors } from '../disk.js';
 import { PhxError } from '../errors.js';
 
 export interface Identity {
@@ -25,6 +26,8 @@ export async function claimFolder(folder: string, identity: Identity): Promise<v
   const path = join(folder, FILE);
   const found = await readIdentity(path);
   if (found === null) {
+    // The identity file is written last, so a start that is interrupted here syncs the path again.
+    await syncFolderAndAncestors(folder);
     await writeDurably(folder, path, `${JSON.stringify({ format: FORMAT, ...identity })}\n`);
     return;
   }
@@ -85,10 +88,5 @@ async function writeDurably(folder: string, path: string, text: string): Promise
     await file.close();
   }
   await rename(temporary, path);
-  const directory = await open(folder, 'r');
-  try {
-    await directory.sync();
-  } finally {
-    await directory.close();
-  }
+  await syncFolder(folder);
 }

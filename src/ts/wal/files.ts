@@ -1,4 +1,4 @@
-import { PhxError } from '../errors.js';
+import { isDiskFull, systemCode } from '../disk.js';
 
 /**
  * The file operations that the portable engine stands on. A simulator puts its own disk here; `node_files.ts` is the
@@ -54,15 +54,11 @@ export interface LogFile {
 
 /** Whether the disk is full, the quota exhausted, or no descriptor left: that passes, other errors do not. */
 export function isLackOfSpace(error: unknown): boolean {
-  return hasCode(error, ['ENOSPC', 'EDQUOT']) || isLackOfDescriptors(error);
+  return isDiskFull(error) || isLackOfDescriptors(error);
 }
 
 /** Whether the process, or the machine, has as many files open as it may. */
 export function isLackOfDescriptors(error: unknown): boolean {
-  return hasCode(error, ['EMFILE', 'ENFILE']);
-}
-
-function hasCode(error: unknown, codes: readonly string[]): boolean {
-  if (!(error instanceof Error) || error instanceof PhxError || !('code' in error)) return false;
-  return typeof error.code === 'string' && codes.includes(error.code);
+  const code = systemCode(error);
+  return code === 'EMFILE' || code === 'ENFILE';
 }

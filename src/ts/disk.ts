@@ -1,0 +1,47 @@
+/** File system helpers that the log, the servers and the consumer share. */
+import { open, realpath, stat } from 'node:fs/promises';
+import { constants } from 'node:os';
+import { dirname } from 'node:path';
+
+/** Errors of a folder that this user may not read, or whose file system cannot sync folders. */
+const UNSYNCABLE_CODES: readonly unknown[] = ['EACCES', 'EPERM', 'EROFS', 'EINVAL', 'ENOTSUP'];
+
+/** Whether a file operation failed because the disk is full or the quota is used up. */
+export function isDiskFull(error: unknown): boolean {
+  const code = systemCode(error);
+  return code === 'ENOSPC' || code === 'EDQUOT';
+}
+
+/** The name of a system error, such as `ENOENT`; undefined for any other value. */
+export function systemCode(error: unknown): unknown {
+  if (!(error instanceof Error) || !('code' in error)) return undefined;
+  // Node.js has no name for EDQUOT: its code reads "Unknown system error -122".
+  return 'errno' in error && error.errno === -constants.errno.EDQUOT ? 'EDQUOT' : error.code;
+}
+
+/**
+ * Syncs a folder and its ancestors on the same file system, so that its path and the names in it survive a power cut.
+ * Every ancestor is synced, because another program or an interrupted start may have just created it.
+ */
+export async function syncFolderAndAncestors(folder: string): Promise<void> {
+  let path = await realpath(folder);
+  const { dev } = await stat(path);
+  for (;;) {
+    await syncFolder(path).catch((error: unknown) => {
+      if (!UNSYNCABLE_CODES.includes(systemCode(error))) throw error;
+    });
+    const parent = dirname(path);
+    if (parent === path || (await stat(parent)).dev !== dev) return;
+    path = parent;
+  }
+}
+
+/** Makes the creations, renames and removals in a folder durable. */
+export async function syncFolder(folder: string): Promise<void> {
+  const handle = await open(folder, 'r');
+  try {
+    await handle.sync();
+  } finally {
+    await handle.close();
+  }
+}
