@@ -1,7 +1,17 @@
 /** log/clear_log.sh and data/clear_data.sh, on a copy of the repository's folders. */
 import { spawn, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
-import { copyFileSync, mkdirSync, mkdtempSync, readdirSync, realpathSync, rmSync, writeFileSync } from 'node:fs';
+import {
+  closeSync,
+  copyFileSync,
+  mkdirSync,
+  mkdtempSync,
+  openSync,
+  readdirSync,
+  realpathSync,
+  rmSync,
+  writeFileSync,
+} from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
 import test, { type ExecutionContext } from 'ava';
@@ -14,6 +24,8 @@ function repository(t: ExecutionContext): string {
     writeFileSync(join(root, folder, 'store.0', 'file'), 'content');
     copyFileSync(resolve(folder, `clear_${folder}.sh`), join(root, folder, `clear_${folder}.sh`));
   }
+  mkdirSync(join(root, 'scripts'));
+  copyFileSync(resolve('scripts/clear_folder.sh'), join(root, 'scripts/clear_folder.sh'));
   mkdirSync(join(root, 'bin'));
   writeFileSync(join(root, 'bin', 'store_main'), 'process.stdin.resume();');
   return root;
@@ -28,6 +40,29 @@ for (const folder of ['log', 'data']) {
     t.is(status, 0);
     t.is(stdout, `${folder}/ is clean\n`);
     t.deepEqual(readdirSync(join(root, folder)), [`clear_${folder}.sh`]);
+  });
+
+  test(`${script} ignores a shell that will start a server next`, (t) => {
+    const root = repository(t);
+    const { status, stderr } = spawnSync('sh', ['-c', `${script} && echo bin/store_main`], {
+      cwd: root,
+      encoding: 'utf8',
+    });
+    t.is(status, 0, stderr);
+    t.deepEqual(readdirSync(join(root, folder)), [`clear_${folder}.sh`]);
+  });
+
+  test(`${script} refuses while a server that was started elsewhere has a file open in the folder`, (t) => {
+    const root = repository(t);
+    const file = openSync(join(root, folder, 'store.0', 'file'), 'a');
+    const server = spawn(process.execPath, [join(root, 'bin/store_main')], {
+      cwd: '/',
+      stdio: ['pipe', file, 'inherit'],
+    });
+    t.teardown(() => server.kill());
+    closeSync(file);
+    t.is(spawnSync(join(root, script)).status, 1);
+    t.deepEqual(readdirSync(join(root, folder)), [`clear_${folder}.sh`, 'store.0']);
   });
 
   test(`${script} refuses while a server of this repository runs`, async (t) => {

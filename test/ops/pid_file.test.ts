@@ -1,8 +1,17 @@
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import {
+  closeSync,
+  existsSync,
+  mkdtempSync,
+  openSync,
+  readdirSync,
+  readFileSync,
+  rmSync,
+  writeFileSync,
+} from 'node:fs';
 import { tmpdir } from 'node:os';
-import { join } from 'node:path';
+import { dirname, join } from 'node:path';
 import test, { type ExecutionContext } from 'ava';
 import { PidFile } from '../../src/ts/ops/pid_file.js';
 
@@ -20,26 +29,52 @@ test('the file names the process and goes with it', (t) => {
   t.false(existsSync(file));
 });
 
-test('another process of the program that lives is respected', (t) => {
-  const file = path(t);
-  // Named like a program that this process's parent runs as: node.
-  writeFileSync(file, `${process.ppid}\n`);
-  t.throws(() => PidFile.claim(file, '', ''), { code: 'CONFIG', message: /runs already, as process \d+ .*kill \d+/ });
-  t.is(readFileSync(file, 'utf8'), `${process.ppid}\n`);
-});
+/** Starts a process with the command line of a server, which keeps `open_file` open. Returns its id. */
+async function lookalike(t: ExecutionContext, open_file: string): Promise<number> {
+  const descriptor = openSync(open_file, 'a');
+  const args = ['-e', 'console.error(); process.stdin.resume()', 'bin/p_main', '-c', 'etc/p.1.conf'];
+  const child = spawn(process.execPath, args, { stdio: ['pipe', descriptor, 'pipe'] });
+  t.teardown(() => child.kill());
+  closeSync(descriptor);
+  await once(child.stderr ?? child, 'data');
+  return child.pid ?? 0;
+}
+
+for (const name of ['p_main.pid', 'p_main.INFO']) {
+  test(`a running server that has ${name} open keeps the file`, async (t) => {
+    const file = path(t);
+    const pid = await lookalike(t, join(dirname(file), name));
+    writeFileSync(file, `${pid}\n`);
+    t.throws(() => PidFile.claim(file, 'p_main', './etc/p.1.conf'), {
+      code: 'CONFIG',
+      message: /runs already, as process \d+ .*kill \d+/,
+    });
+    t.is(readFileSync(file, 'utf8'), `${pid}\n`);
+  });
+}
 
 test('a process of the program with another configuration is no obstacle', async (t) => {
   const file = path(t);
-  const child = spawn(process.execPath, ['-e', 'process.stdin.resume()', 'p_main', '-c', 'etc/p.1.conf'], {
-    stdio: ['pipe', 'ignore', 'inherit'],
-  });
-  await once(child, 'spawn');
-  writeFileSync(file, `${child.pid}\n`);
-  t.throws(() => PidFile.claim(file, 'p_main', './etc/p.1.conf'), { code: 'CONFIG' });
+  writeFileSync(file, `${await lookalike(t, file)}\n`);
   PidFile.claim(file, 'p_main', 'etc/p.0.conf');
   t.is(readFileSync(file, 'utf8'), `${process.pid}\n`);
-  child.stdin.end();
-  await once(child, 'close');
+});
+
+test('a stale id that now belongs to a thread does not block the start', async (t) => {
+  const file = path(t);
+  const pid = await lookalike(t, file);
+  const thread = readdirSync(`/proc/${pid}/task`).find((id) => Number(id) !== pid);
+  t.truthy(thread);
+  writeFileSync(file, `${thread}\n`);
+  PidFile.claim(file, 'p_main', 'etc/p.1.conf');
+  t.is(readFileSync(file, 'utf8'), `${process.pid}\n`);
+});
+
+test('a stale id that now belongs to the same command in another folder does not block the start', async (t) => {
+  const file = path(t);
+  writeFileSync(file, `${await lookalike(t, path(t))}\n`);
+  PidFile.claim(file, 'p_main', 'etc/p.1.conf');
+  t.is(readFileSync(file, 'utf8'), `${process.pid}\n`);
 });
 
 test('a number left behind, taken by an unrelated process, or garbage does not matter', async (t) => {

@@ -1,75 +1,114 @@
-import { readFileSync, rmSync, writeFileSync } from 'node:fs';
-import { basename } from 'node:path';
+import { spawnSync } from 'node:child_process';
+import {
+  closeSync,
+  existsSync,
+  openSync,
+  readdirSync,
+  readFileSync,
+  readlinkSync,
+  realpathSync,
+  rmSync,
+  writeFileSync,
+} from 'node:fs';
+import { basename, dirname, join } from 'node:path';
+import { isDiskFull } from '../disk.js';
 import { PhxError } from '../errors.js';
 
-/** `<program>.pid` in the log folder: the process id of the server, as long as it runs. */
+/** How long `ps` may take on a system without /proc. */
+const PS_TIMEOUT_MS = 5_000;
+
+/** `<program>.pid` in the log folder. It names the server's process, which keeps it open as proof of ownership. */
 export class PidFile {
   readonly #path: string;
+  #descriptor: number | null;
   /** False: the disk had no room for it. */
   readonly written: boolean;
 
-  private constructor(path: string, written: boolean) {
+  private constructor(path: string, descriptor: number | null) {
     this.#path = path;
-    this.written = written;
+    this.#descriptor = descriptor;
+    this.written = descriptor !== null;
   }
 
   /**
-   * Writes the file. Throws PhxError CONFIG while another process of that program, started with that configuration
-   * file, is named in it and lives.
+   * Writes the file. Throws PhxError CONFIG if the file names a running server of that program with that configuration
+   * file. A stale file is replaced.
    */
   static claim(path: string, program: string, conf: string): PidFile {
     const other = readPid(path);
-    if (other !== null && other !== process.pid && runs(other, [program, basename(conf)])) {
+    if (other !== null && isServer(other, path, program, conf)) {
       throw new PhxError(
         'CONFIG',
         `${program} runs already, as process ${other} (${path}); stop it first: kill ${other}`,
       );
     }
+    let descriptor: number | null = null;
     try {
-      writeFileSync(path, `${process.pid}\n`);
-      return new PidFile(path, true);
+      descriptor = openSync(path, 'w');
+      writeFileSync(descriptor, `${process.pid}\n`);
+      return new PidFile(path, descriptor);
     } catch (error) {
+      if (descriptor !== null) closeSync(descriptor);
       // A server that frees the disk has to start on a full one. Its data folder is locked in any case.
-      if (codeOf(error) !== 'ENOSPC') throw error;
-      return new PidFile(path, false);
+      if (!isDiskFull(error)) throw error;
+      return new PidFile(path, null);
     }
   }
 
   /** Removes the file, unless another process has taken it over. */
   release(): void {
     if (readPid(this.#path) === process.pid) rmSync(this.#path, { force: true });
+    if (this.#descriptor !== null) closeSync(this.#descriptor);
+    this.#descriptor = null;
   }
 }
 
 function readPid(path: string): number | null {
-  try {
-    const pid = Number(readFileSync(path, 'utf8').trim());
-    return Number.isInteger(pid) && pid > 0 ? pid : null;
-  } catch {
-    return null;
-  }
+  const pid = Number(attempt(() => readFileSync(path, 'utf8')));
+  return Number.isInteger(pid) && pid > 0 ? pid : null;
 }
 
 /**
- * The number may belong to another process by now: after a power cut, servers that start together easily get each
- * other's. Where /proc tells, the words of its command line decide.
+ * Whether `pid` is the server that wrote the file at `path`. Ids are reused after a reboot or a container restart: the
+ * id may now belong to a thread, to a wrapper with the same command line, or to a server in another folder.
  */
-function runs(pid: number, words: readonly string[]): boolean {
-  let foreign = false;
-  try {
-    process.kill(pid, 0);
-  } catch (error) {
-    foreign = codeOf(error) === 'EPERM';
-    if (!foreign) return false;
-  }
-  try {
-    const command_line = readFileSync(`/proc/${pid}/cmdline`, 'utf8');
-    return words.every((word) => command_line.includes(word));
-  } catch {
-    return !foreign;
-  }
+function isServer(pid: number, path: string, program: string, conf: string): boolean {
+  if (pid === process.pid || pid === process.ppid || isThread(pid)) return false;
+  const words = commandLine(pid);
+  if (!words.some((word) => basename(word) === program)) return false;
+  if (!words.some((word) => word.includes(basename(conf)))) return false;
+  const files = openFiles(pid);
+  // The open files of another user's process are hidden, so only the command line can decide.
+  if (files === null) return basename(words[0] ?? '').startsWith('node');
+  // Older releases keep only their log open.
+  const folder = realpathSync(dirname(path));
+  return [basename(path), `${program}.INFO`].some((name) => files.includes(join(folder, name)));
 }
 
-function codeOf(error: unknown): unknown {
-  return error instanceof Error && 'code' in error ? error.code : undefined;
+/** Linux numbers threads and processes alike, and shows a thread with its process's command line and files. */
+function isThread(pid: number): boolean {
+  const status = attempt(() => readFileSync(`/proc/${pid}/status`, 'utf8')) ?? '';
+  return Number(/^Tgid:\s*(\d+)/m.exec(status)?.[1] ?? pid) !== pid;
+}
+
+/** The arguments of a process; empty if it does not exist. */
+function commandLine(pid: number): string[] {
+  if (existsSync('/proc/self')) return attempt(() => readFileSync(`/proc/${pid}/cmdline`, 'utf8'))?.split('\0') ?? [];
+  const ps = spawnSync('ps', ['-p', `${pid}`, '-o', 'args='], { encoding: 'utf8', timeout: PS_TIMEOUT_MS });
+  return ps.status === 0 ? ps.stdout.trim().split(' ') : [];
+}
+
+/** The paths that a process has open; null if the system does not show them. */
+function openFiles(pid: number): string[] | null {
+  const descriptors = attempt(() => readdirSync(`/proc/${pid}/fd`)) ?? [];
+  const files = descriptors.flatMap((name) => attempt(() => readlinkSync(`/proc/${pid}/fd/${name}`)) ?? []);
+  return files.length === 0 ? null : files;
+}
+
+function attempt<T>(read: () => T): T | null {
+  try {
+    return read();
+  } catch {
+    return null;
+  }
 }
