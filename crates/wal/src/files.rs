@@ -1,9 +1,11 @@
 //! The file operations that the engine stands on. Tests put failing ones here.
 
+#[cfg(target_os = "linux")]
 use crate::error::is_lack_of_space;
+#[cfg(target_os = "linux")]
 use rustix::io::ReadWriteFlags;
 use std::fs::{File, OpenOptions};
-use std::io::{self, IoSliceMut};
+use std::io;
 use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -151,9 +153,15 @@ impl LogFile for File {
         self.write_all_at(bytes, position)
     }
 
+    #[cfg(not(target_os = "linux"))]
+    fn read_cached(&self, _target: &mut [u8], _position: u64) -> Option<()> {
+        None
+    }
+
+    #[cfg(target_os = "linux")]
     fn read_cached(&self, target: &mut [u8], position: u64) -> Option<()> {
         let length = target.len();
-        let mut buffers = [IoSliceMut::new(target)];
+        let mut buffers = [io::IoSliceMut::new(target)];
         // A part of it, or any error: the ordinary read finds out more.
         let read = rustix::io::preadv2(self, &mut buffers, position, ReadWriteFlags::NOWAIT).ok()?;
         (read == length).then_some(())

@@ -45,8 +45,8 @@ impl FolderLock {
         let path = folder.join(&name);
         // From here on dropping it takes everything back.
         let mut lock = FolderLock { name, path, released, listening: None, folder: handle };
-        // Whoever finds it left behind by another user has to be able to ask.
-        std::fs::set_permissions(&socket, Permissions::from_mode(0o666)).map_err(failed)?;
+        // Lets other users probe a leftover socket. Some shared volumes refuse chmod, and the lock works without it.
+        let _ = std::fs::set_permissions(&socket, Permissions::from_mode(0o666));
         lock.listening = Some(answer(listener, Arc::clone(&lock.released)).map_err(failed)?);
         for other in lock_names(folder).map_err(failed)? {
             if other == lock.name {
@@ -89,7 +89,8 @@ impl Drop for FolderLock {
 
 fn socket_path(folder: &Path, handle: &File, name: &str) -> PathBuf {
     let path = folder.join(name);
-    if path.as_os_str().len() <= SOCKET_PATH_BYTES_MAX {
+    // Only Linux has /proc/self/fd. Elsewhere `bind` reports a path that is too long.
+    if path.as_os_str().len() <= SOCKET_PATH_BYTES_MAX || !cfg!(target_os = "linux") {
         return path;
     }
     descriptor_path(handle, name)

@@ -6,7 +6,7 @@
  */
 import { randomBytes } from 'node:crypto';
 import { closeSync, constants, openSync } from 'node:fs';
-import { readdir, stat, unlink } from 'node:fs/promises';
+import { chmod, readdir, stat, unlink } from 'node:fs/promises';
 import { connect, createServer, type Server } from 'node:net';
 import { join } from 'node:path';
 import { PhxError } from '../errors.js';
@@ -38,6 +38,8 @@ export async function lockFolder(folder: string): Promise<FolderLock> {
   };
   try {
     server = await listen(socketPath(name));
+    // Lets other users probe a leftover socket. Some shared volumes refuse chmod, and the lock works without it.
+    await chmod(join(folder, name), 0o666).catch(() => undefined);
     for (const other of await readdir(folder)) {
       if (other === name || !isLockName(other)) continue;
       if (await answers(socketPath(other))) {
@@ -71,7 +73,10 @@ export async function findHolder(folder: string): Promise<string | null> {
 
 function socketPathOf(folder: string, folderDescriptor: number, file: string): string {
   const path = join(folder, file);
-  return Buffer.byteLength(path) <= SOCKET_PATH_BYTES_MAX ? path : `/proc/self/fd/${folderDescriptor}/${file}`;
+  if (Buffer.byteLength(path) <= SOCKET_PATH_BYTES_MAX) return path;
+  if (process.platform === 'linux') return `/proc/self/fd/${folderDescriptor}/${file}`;
+  const limit = `the path of its lock socket would exceed ${SOCKET_PATH_BYTES_MAX} bytes`;
+  throw new PhxError('LOG_IO', `cannot lock ${folder}: ${limit}; use a shorter path or a symbolic link`);
 }
 
 function listen(path: string): Promise<Server> {
@@ -79,8 +84,7 @@ function listen(path: string): Promise<Server> {
     const server = createServer((socket) => socket.destroy());
     server.unref();
     server.once('error', reject);
-    // Whoever finds it left behind by another user has to be able to ask.
-    server.listen({ path, readableAll: true, writableAll: true }, () => {
+    server.listen({ path }, () => {
       server.off('error', reject);
       resolve(server);
     });
