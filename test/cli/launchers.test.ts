@@ -1,10 +1,29 @@
-import { readFileSync } from 'node:fs';
+import { spawnSync } from 'node:child_process';
+import { mkdtempSync, readdirSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join, resolve } from 'node:path';
 import test from 'ava';
 import { NODE_ARGS } from '../../src/ts/cli/local_cluster.js';
 
-test('stores and lock servers get the same options of Node.js from their launchers as in a local cluster', (t) => {
-  for (const [name, args] of Object.entries(NODE_ARGS)) {
-    const [first] = readFileSync(`bin/${name}_main`, 'utf8').split('\n');
-    t.is(first, `#!/usr/bin/env -S node ${args.join(' ')}`);
+test('no shebang needs more than BusyBox offers', (t) => {
+  const launchers = readdirSync('bin').flatMap((name) => (name.includes('.') ? [] : `bin/${name}`));
+  for (const path of [...launchers, 'log/clear_log.sh', 'data/clear_data.sh']) {
+    t.regex(readFileSync(path, 'utf8'), /^#!(\/bin\/sh|\/usr\/bin\/env node)\n/, path);
   }
 });
+
+for (const [name, node_args] of Object.entries(NODE_ARGS)) {
+  test(`${name}_main keeps its pid and arguments, and gets a local cluster's Node.js options, through a symlink`, (t) => {
+    const folder = mkdtempSync(join(tmpdir(), 'phxqueue-launcher-'));
+    t.teardown(() => rmSync(folder, { recursive: true, force: true }));
+    const link = join(folder, 'a link');
+    symlinkSync(resolve(`bin/${name}_main`), link);
+    const probe = join(folder, 'probe.cjs');
+    writeFileSync(probe, 'console.error(JSON.stringify([process.pid, process.execArgv, process.argv.slice(2)]));');
+    const args = ['-c', 'two words', '--help'];
+    const env = { ...process.env, NODE_OPTIONS: `--require "${probe}"` };
+    const { pid, stdout, stderr } = spawnSync(link, args, { env, encoding: 'utf8' });
+    t.deepEqual(JSON.parse(stderr), [pid, node_args, args]);
+    t.true(stdout.startsWith(`${name}_main, PhxQueue`));
+  });
+}

@@ -16,6 +16,11 @@ import { PidFile } from './pid_file.js';
 const OPEN_FILES_MIN = 4_000;
 /** How long a server may take to stop after a signal, in milliseconds. */
 const STOP_MS_MAX = 15_000;
+/**
+ * A second signal within this time repeats the first: npm and other wrappers forward the Ctrl-C that the terminal has
+ * already sent to the whole process group.
+ */
+const DUPLICATE_SIGNAL_MS = 2_000;
 /** How long the last log lines may take before the process ends, in milliseconds. */
 const LOG_FLUSH_MS = 1_000;
 
@@ -94,7 +99,8 @@ class ServerLife<Conf extends LifecycleConf> {
   #log: OpenLog | null = null;
   #pid_file: PidFile | null = null;
   #server: RunningServer | null = null;
-  #ending = false;
+  /** When the first SIGTERM or SIGINT arrived. */
+  #signalled_ms: number | null = null;
 
   constructor(program: ServerProgram<Conf>, args: Arguments) {
     this.#program = program;
@@ -134,9 +140,13 @@ class ServerLife<Conf extends LifecycleConf> {
   }
 
   #stop(signal: string): void {
-    // Someone who asks twice does not want to wait.
-    if (this.#ending) process.exit(1);
-    this.#ending = true;
+    if (this.#signalled_ms !== null) {
+      if (performance.now() - this.#signalled_ms < DUPLICATE_SIGNAL_MS) return;
+      this.#log?.logger.warn(`second ${signal}: ${this.#program.name} exits without finishing the orderly stop`);
+      this.#end(1);
+      return;
+    }
+    this.#signalled_ms = performance.now();
     this.#log?.logger.info(`${signal}: ${this.#program.name} stops`);
     const timer = setTimeout(() => {
       this.#log?.logger.error(`not stopped after ${STOP_MS_MAX} ms; the process ends now`);
@@ -216,7 +226,7 @@ usage: ${name} -c FILE [-d] [-l LEVEL]${Object.keys(switches ?? {})
   -v         version and this text
   --help     this text
 ${own.join('')}
-SIGTERM or Ctrl-C stops the server gracefully.
+SIGTERM or Ctrl-C stops the server gracefully. A second signal, ${DUPLICATE_SIGNAL_MS / 1_000} s or more later, ends it at once.
 `;
 }
 
