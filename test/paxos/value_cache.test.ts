@@ -41,3 +41,38 @@ test('many values pass through without leaving anything behind', (t) => {
   t.is(cache.get(0, 9_991)?.length, VALUE_BYTES);
   t.is(cache.get(0, 9_990), null);
 });
+
+const CACHE_BYTES = 1024 * 1024;
+
+/** Puts 3,000 values into a cache. Returns how many stay, and the size of the buffers that they keep alive. */
+function fill(valueAt: (instance: number) => Uint8Array): { kept: number; pinned_bytes: number } {
+  const cache = new ValueCache(CACHE_BYTES);
+  const instances = Array.from({ length: 3_000 }, (_, index) => index);
+  for (const instance of instances) cache.put(0, instance, valueAt(instance));
+  const kept = instances.flatMap((instance) => cache.get(0, instance) ?? []);
+  const buffers = [...new Set(kept.map(({ buffer }) => buffer))];
+  return { kept: kept.length, pinned_bytes: buffers.reduce((sum, { byteLength }) => sum + byteLength, 0) };
+}
+
+test('small values do not keep their pool slabs alive', (t) => {
+  const { kept, pinned_bytes } = fill(() => new Uint8Array(new ArrayBuffer(64 * 1024), 8, VALUE_BYTES));
+  t.is(kept, Math.floor(CACHE_BYTES / TAKEN_BYTES));
+  t.is(pinned_bytes, kept * VALUE_BYTES);
+});
+
+test('a copied value has the bytes of the original', (t) => {
+  const cache = new ValueCache(CACHE_BYTES);
+  const slab = Uint8Array.from({ length: 8192 }, (_, index) => index);
+  cache.put(0, 1, slab.subarray(5, 8));
+  t.deepEqual(cache.get(0, 1), Uint8Array.of(5, 6, 7));
+});
+
+test('large values are not copied, and the frame that they share counts once', (t) => {
+  let frame = new ArrayBuffer(0);
+  const { kept, pinned_bytes } = fill((instance) => {
+    if (instance % 2 === 0) frame = new ArrayBuffer(200_000);
+    return new Uint8Array(frame, (instance % 2) * 40_000, 40_000);
+  });
+  t.is(kept, 10);
+  t.is(pinned_bytes, 1_000_000);
+});

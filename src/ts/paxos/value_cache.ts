@@ -1,10 +1,17 @@
 /** What a value takes besides its bytes: buffers, views and entries of maps, as measured. */
 export const VALUE_OVERHEAD_BYTES = 400;
 
+/**
+ * A value up to this size is copied if it would keep a much larger buffer alive. Node.js cuts small buffers out of shared
+ * slabs (64 KiB each in Node.js 26), and a slab stays in memory as long as any part of it does.
+ */
+const COPY_BYTES_MAX = 32 * 1024;
+
 interface CachedValue {
   readonly group: number;
   readonly instance: number;
-  readonly bytes: number;
+  /** The memory that is freed when this entry is evicted. */
+  bytes: number;
   /** Null once it is out: V8 keeps what was in a Map for longer than that. */
   value: Uint8Array | null;
 }
@@ -25,13 +32,23 @@ export class ValueCache {
     return this.#bytes;
   }
 
-  put(group: number, instance: number, value: Uint8Array): void {
+  /** Adds a value. The limit counts the whole buffer behind the value, not only its own bytes. */
+  put(group: number, instance: number, view: Uint8Array): void {
     let values = this.#groups.get(group);
     if (values === undefined) {
       values = new Map();
       this.#groups.set(group, values);
     }
-    const cached = { group, instance, bytes: value.length + VALUE_OVERHEAD_BYTES, value };
+    const is_wasteful = view.buffer.byteLength > 2 * view.length + VALUE_OVERHEAD_BYTES;
+    const value = is_wasteful && view.length <= COPY_BYTES_MAX ? new Uint8Array(view) : view;
+    const { buffer } = value;
+    const previous = this.#order.at(-1);
+    if (previous?.value?.buffer === buffer) {
+      // Values of one frame share its buffer. The newest one is evicted last, so it carries the cost.
+      previous.bytes -= buffer.byteLength;
+      this.#bytes -= buffer.byteLength;
+    }
+    const cached = { group, instance, bytes: buffer.byteLength + VALUE_OVERHEAD_BYTES, value };
     values.set(instance, cached);
     this.#order.push(cached);
     this.#bytes += cached.bytes;
