@@ -21,7 +21,14 @@ function fullMaster(bytes: number): Replication {
     view: { topic_id: 1, lock_id: 1, addressOf: () => null },
     hasSpace: () => true,
     log: {
-      ...{ self: 1, groups: 1, replicas: [], mastership: () => ({ role: 'master' }), appliedThrough: () => 0 },
+      ...{
+        self: 1,
+        groups: 1,
+        replicas: [],
+        mastership: () => ({ role: 'master' }),
+        featureLevel: () => 0,
+        appliedThrough: () => 0,
+      },
       propose: () => Promise.resolve({ instance: 1, result: { code: RetCode.OK, version: 9 } }),
       value: () => new Uint8Array(),
     },

@@ -75,6 +75,8 @@ export class Cluster {
   /** Of the logs; the usual size if not given. */
   segment_bytes: number | null = null;
   limits = DEFAULT_LIMITS;
+  /** The highest feature level that a replica supports when it next starts. */
+  level_max = 0;
   /** What a replica takes for its log. */
   logOf = (_replica: number, log: LogEngine): LogEngine => log;
   /** By how much the wall clock of all was set ahead. */
@@ -112,6 +114,7 @@ export class Cluster {
         core: this.core,
         checkpoints: this.checkpoints,
         limits: this.limits,
+        level_max: this.level_max,
         propose_timeout_ms: 20_000,
         runtime: { ...PROCESS_RUNTIME, wall_ms: () => Date.now() + this.wall_ahead_ms },
         logger: { info: (line) => this.infos.push(line), warn: (line) => this.warnings.push(line) },

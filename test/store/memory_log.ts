@@ -63,6 +63,10 @@ export class MemoryLog implements ReplicatedLog {
     return new Promise((resolve) => setImmediate(resolve, value));
   }
 
+  featureLevel(): number {
+    return 0;
+  }
+
   appliedThrough(group: number): number {
     return this.#values[group]?.size ?? 0;
   }

@@ -6,6 +6,7 @@ import { type Addr, decode, encode, type MessageName } from '../protocol/message
 import { RetCode, retCodeName } from '../protocol/ret_code.js';
 import { RpcClient } from '../rpc/client.js';
 import { MasterClient } from '../rpc/master_client.js';
+import { describeUpgrade, type UpgradeOptions, upgrade } from './upgrade.js';
 
 const ALL_ONES = '18446744073709551615';
 
@@ -19,12 +20,17 @@ usage: lock_tool_main -c FILE -f FUNCTION [options]
   DeleteString  -t TOPIC -l LOCK -k KEY [-r VERSION]
   GetLockInfo   -t TOPIC -l LOCK -k KEY
   AcquireLock   -t TOPIC -l LOCK -k KEY -s CLIENT [-r VERSION] [-T LEASE]
+  Upgrade       -t TOPIC -l LOCK [--level N] [--dry-run]
 
   -c FILE       addresses of the servers, for example etc/lock_client.conf
   -t, -l        topic id and lock id
   -r VERSION    version that the key must have; default 2^64-1, which is any (of AcquireLock: none)
   -T LEASE      milliseconds; default 2^64-1, which is for ever; 0 deletes or releases
+  --level N     the feature level to reach; default: the highest that every server supports
+  --dry-run     Upgrade checks the servers, but changes nothing
   --help        this text
+
+Upgrade raises the feature level after every server runs the new release. It cannot be undone; see docs/upgrades.md.
 `;
 
 interface Arguments {
@@ -117,6 +123,8 @@ async function run(argv: readonly string[]): Promise<void> {
       version: { type: 'string', short: 'r', default: ALL_ONES },
       text: { type: 'string', short: 's', default: '' },
       lease: { type: 'string', short: 'T', default: ALL_ONES },
+      level: { type: 'string' },
+      'dry-run': { type: 'boolean', default: false },
       help: { type: 'boolean', short: 'h', default: false },
     },
   });
@@ -124,15 +132,44 @@ async function run(argv: readonly string[]): Promise<void> {
     process.stdout.write(USAGE);
     return;
   }
+  const topic_id = Number(u64('-t', values.topic));
+  const lock_id = Number(u64('-l', values.lock));
+  if (values.function === 'Upgrade' && values.conf !== undefined) {
+    const level = values.level === undefined ? null : Number(u64('--level', values.level));
+    await raiseLevel(values.conf, { cluster: { topic_id, id: lock_id }, level, dry_run: values['dry-run'] });
+    return;
+  }
+  // A write must not be carried out when its caller expects a dry run.
+  if (values['dry-run'] || values.level !== undefined) {
+    throw new PhxError('CONFIG', '--level and --dry-run need -c FILE and -f Upgrade');
+  }
   const tool = TOOLS.get(values.function);
   if (tool === undefined || values.conf === undefined) {
-    throw new PhxError('CONFIG', `-c FILE and -f, one of ${[...TOOLS.keys()].join(', ')}, are needed (see --help)`);
+    throw new PhxError(
+      'CONFIG',
+      `-c FILE and -f, one of ${[...TOOLS.keys(), 'Upgrade'].join(', ')}, are needed (see --help)`,
+    );
   }
   const { key, text } = values;
   const numbers = { version: u64('-r', values.version), lease_ms: u64('-T', values.lease) };
-  const topic_id = Number(u64('-t', values.topic));
-  const args = { key, text, topic_id, lock_id: Number(u64('-l', values.lock)), ...numbers };
+  const args = { key, text, topic_id, lock_id, ...numbers };
   await call(values.function, tool, args, values.conf);
+}
+
+async function raiseLevel(
+  conf_path: string,
+  options: Pick<UpgradeOptions, 'cluster' | 'level' | 'dry_run'>,
+): Promise<void> {
+  const { servers, connect_timeout_ms } = loadClientConf(conf_path);
+  const client = new RpcClient({ connect_timeout_ms });
+  try {
+    const result = await upgrade({ client, service: 'lock', addresses: servers, ...options });
+    const failed = result.reasons.length > 0;
+    (failed ? process.stderr : process.stdout).write(`${describeUpgrade(result).join('\n')}\n`);
+    if (failed) process.exitCode = 1;
+  } finally {
+    await client.close();
+  }
 }
 
 async function call(method: string, tool: Tool, args: Arguments, conf_path: string): Promise<void> {

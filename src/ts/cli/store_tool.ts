@@ -15,6 +15,7 @@ import { resetFencesFunction } from './store_tool/reset_fences.js';
 import { status } from './store_tool/status.js';
 import { TARGET_USAGE, target_options } from './store_tool/target.js';
 import { STATUS, type ToolFunction, type ToolOutput, UsageError } from './store_tool/tool.js';
+import { upgradeFunction } from './store_tool/upgrade.js';
 
 const FUNCTIONS: readonly ToolFunction[] = [
   status,
@@ -27,6 +28,7 @@ const FUNCTIONS: readonly ToolFunction[] = [
   deadLetters,
   handOver,
   members,
+  upgradeFunction,
   ping,
 ];
 

@@ -71,6 +71,7 @@ export class LockServer {
     const starting = ReplicaServer.start<LockStateMachine>(
       {
         service: 'lock',
+        cluster: { topic_id: this.#place.files.info.topic_id, id: this.#place.lock_id },
         conf: this.#conf,
         identity,
         replicas,

@@ -27,6 +27,8 @@ export interface EnrolmentOptions {
   readonly position: VotePosition;
   readonly runtime: Pick<Runtime, 'seed' | 'after'>;
   readonly form_with_majority: boolean;
+  /** The highest feature level that this replica supports. */
+  readonly level_max: number;
   readonly logger: TransportLogger;
   /** Appends records; `durable(record)` has to follow. */
   readonly write: (record: number, records: readonly LogRecord[]) => void;
@@ -67,7 +69,7 @@ export class Enrolment implements Introductions {
       return `replica ${id}${replica === undefined ? '' : ` (${replica.host}:${replica.paxos_port})`}`;
     };
     this.#formation = new Formation(
-      { place, replicas: replicas.length, run: this.#randomBirth(), nameOf },
+      { place, replicas: replicas.length, run: this.#randomBirth(), level_max: options.level_max, nameOf },
       { ...own, start: own.start + 1 },
       found.peers,
     );
@@ -110,6 +112,11 @@ export class Enrolment implements Introductions {
 
   get may_vote(): boolean {
     return this.#formation.may_vote;
+  }
+
+  /** The feature level at which the cluster starts; 0 unless this replica is an initial member. */
+  get initial_level(): number {
+    return this.#formation.initial_level;
   }
 
   /** Whether this replica follows its groups without a vote. */

@@ -125,6 +125,12 @@ export class Formation {
     return { birth, start, run: this.#config.run, position, agreed, formed, member };
   }
 
+  /** The feature level at which the cluster starts; 0 unless this replica is an initial member. */
+  get initial_level(): number {
+    const { agreed, formed, initial_level = 0 } = this.#own;
+    return agreed !== null && formed !== null && sameFounders(agreed, formed) ? initial_level : 0;
+  }
+
   /** Whether this replica may take part in the groups. */
   get may_vote(): boolean {
     return this.#voting;
@@ -322,8 +328,18 @@ export class Formation {
 
   #agree(founders: FounderList): void {
     assert(this.#own.agreed === null, 'a birth agrees once');
-    this.#own = { ...this.#own, agreed: founders };
+    const initial_level = this.#lowestLevelOf(founders);
+    this.#own = { ...this.#own, agreed: founders, ...(initial_level > 0 && { initial_level }) };
     this.#own_changed = true;
+  }
+
+  /** The highest feature level that all initial members support. An absent one could be of any release, so it counts as 0. */
+  #lowestLevelOf(founders: FounderList): number {
+    const levels = this.#others.map((replica) => {
+      const report = this.#heard.get(replica);
+      return report?.birth === founders[replica - 1] ? (report?.level_max ?? 0) : 0;
+    });
+    return Math.min(this.#config.level_max ?? 0, ...levels);
   }
 
   /** The births of all that are there. */

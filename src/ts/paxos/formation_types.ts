@@ -21,6 +21,8 @@ export interface OwnRecord {
   readonly member: number | null;
   /** Its ids, by group; null where they are its place in all groups, or it has none. */
   readonly ids: readonly number[] | null;
+  /** The feature level that all initial members supported at bootstrap. Only initial members have it; omitted means 0. */
+  readonly initial_level?: number;
 }
 
 export interface FormationConfig {
@@ -30,6 +32,8 @@ export interface FormationConfig {
   readonly replicas: number;
   /** 64 random bits of this start of the process. */
   readonly run: string;
+  /** The highest feature level that this replica supports; 0 by default. */
+  readonly level_max?: number;
   /** How people call the replica at a place. */
   readonly nameOf: (place: number) => string;
 }

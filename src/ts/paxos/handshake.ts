@@ -1,5 +1,5 @@
 /**
- * The first bytes on a replica connection, version 3: the magic, a u32 length, then a JSON object that says who calls whom.
+ * The first bytes on a replica connection, version 4: the magic, a u32 length, then a JSON object that says who calls whom.
  * Nothing else is read from a caller before it was checked. The answer is one byte, and for a caller that is let in a frame
  * with the same about the other side; what follows it is one byte for each status that the caller sends.
  */
@@ -8,6 +8,7 @@ import { FrameReader, frameHead } from './frames.js';
 import { type Report, reportFrom } from './report.js';
 
 const MAGIC = Buffer.from('PHXPAXOS', 'latin1');
+/** Release 0.1.0 refuses every other version, so this never changes: new features are negotiated with `level_max`. */
 const PROTOCOL_VERSION = 4;
 const HEAD_BYTES = MAGIC.length + 4;
 const HELLO_BYTES_MAX = 8192;

@@ -10,6 +10,9 @@ import { foundersOf } from './configurations.js';
 import type { Effect, Input, MembersChange } from './core/types.js';
 import { Enrolment } from './enrolment.js';
 import { Exchange } from './exchange.js';
+import { LeveledStateMachine } from './features/levels.js';
+import { PeerLevels } from './features/peer_levels.js';
+import { FeatureUpgrade } from './features/upgrade.js';
 import { FetchService } from './fetch_service.js';
 import { tell } from './group_news.js';
 import { type GroupStatus, groupStatus } from './group_status.js';
@@ -39,7 +42,10 @@ export class PaxosNode implements ReplicatedLog {
   readonly groups: number;
   readonly membership: Membership;
   readonly exchange: Exchange;
+  readonly upgrade: FeatureUpgrade;
   readonly #options: PaxosNodeOptions;
+  readonly #machine: LeveledStateMachine;
+  readonly #peer_levels: PeerLevels;
   readonly #runtime: Runtime;
   readonly #restored: RestoredGroups;
   readonly #values: Values;
@@ -60,11 +66,17 @@ export class PaxosNode implements ReplicatedLog {
   #closed = false;
   #closing: Promise<void> | null = null;
 
-  private constructor(options: PaxosNodeOptions, runtime: Runtime, restored: RestoredGroups) {
+  private constructor(
+    options: PaxosNodeOptions,
+    runtime: Runtime,
+    restored: RestoredGroups,
+    machine: LeveledStateMachine,
+  ) {
     const { groups, checkpoints } = restored;
     const { log, limits = DEFAULT_LIMITS } = options;
     this.#options = options;
     this.#runtime = runtime;
+    this.#machine = machine;
     this.#values = new Values(log, limits.value_cache_bytes_max);
     this.#restored = restored;
     this.self = options.identity.replica;
@@ -142,6 +154,14 @@ export class PaxosNode implements ReplicatedLog {
       change: (group, change) => this.#changeMembers(group, change),
       handOver: () => this.hand_overs.all(),
     });
+    this.#peer_levels = new PeerLevels(this.#enrolment, machine);
+    this.upgrade = new FeatureUpgrade({
+      log: this,
+      machine,
+      peers: this.#peer_levels,
+      configurations: () => this.membership.newest,
+      logger: options.logger,
+    });
     this.#stopWatch = runtime.every(WATCH_MS, () => this.#watch());
     this.#ticks.start();
   }
@@ -152,7 +172,8 @@ export class PaxosNode implements ReplicatedLog {
    */
   static async start(options: PaxosNodeOptions): Promise<PaxosNode> {
     const runtime = options.runtime ?? PROCESS_RUNTIME;
-    const { identity, log, stateMachine, core } = options;
+    const { identity, log, core, level_max = 0 } = options;
+    const stateMachine = new LeveledStateMachine(options.stateMachine, identity.groups, level_max);
     checkPlaces(options.replicas.length);
     const restored = await RestoredGroups.read({
       log,
@@ -163,7 +184,7 @@ export class PaxosNode implements ReplicatedLog {
       checkpoints: options.checkpoints ?? DEFAULT_CHECKPOINT_OPTIONS,
       runtime,
     });
-    const node = new PaxosNode(options, runtime, restored);
+    const node = new PaxosNode(options, runtime, restored, stateMachine);
     try {
       await node.#enrolment.start();
       const connections = await runtime.connect({
@@ -171,7 +192,7 @@ export class PaxosNode implements ReplicatedLog {
         replicas: node.membership.address_book,
         listen_host: options.listen_host,
         logger: options.logger,
-        introductions: node.#enrolment,
+        introductions: node.#peer_levels,
         receive: (from, received) => {
           if (!node.#closed) node.exchange.receive(from, received);
         },
@@ -198,13 +219,21 @@ export class PaxosNode implements ReplicatedLog {
     return master === this.self ? { role: 'unknown' } : { role: 'follower', master };
   }
 
-  propose(group: number, command: readonly Uint8Array[]): Promise<Applied> {
+  propose(group: number, command: readonly Uint8Array[], level = 0): Promise<Applied> {
     if (this.#closed) return Promise.reject(new PhxError('CLOSED', 'this node is closed'));
     if (!this.#votesIn(group)) return Promise.reject(refusalError('NO_MASTER'));
+    if (level > this.featureLevel(group)) {
+      const message = `this needs feature level ${level}: upgrade every replica, then raise the level (docs/upgrades.md)`;
+      return Promise.reject(new PhxError('UNSUPPORTED', message));
+    }
     const bytes = command.reduce((sum, part) => sum + part.length, 0);
     const { id, applied } = this.#waiters.add(group);
     this.#step(group, { type: 'propose', proposal: { id, parts: command, bytes, deadline_ms: this.#deadlineMs() } });
     return applied;
+  }
+
+  featureLevel(group: number): number {
+    return this.#machine.levelOf(group);
   }
 
   #deadlineMs(): number {
@@ -295,6 +324,7 @@ export class PaxosNode implements ReplicatedLog {
       position: this.#position,
       runtime: this.#runtime,
       form_with_majority: form_with_majority ?? false,
+      level_max: this.#machine.level_max,
       write: (record, records) => {
         this.#writer.add(NODE_GROUP, record, records);
         this.#writer.flush();
@@ -447,7 +477,7 @@ export class PaxosNode implements ReplicatedLog {
   #apply(group: number, effect: Effect & { type: 'apply' }): void {
     const { instance, value, proposals } = effect;
     const commands = commandsIn(value);
-    const results = this.#options.stateMachine.apply(group, instance, commands);
+    const results = this.#machine.apply(group, instance, commands);
     assert(results.length === commands.length, 'the state machine answers each command');
     this.#restored.checkpointer.applied(group, instance, value.length);
     if (commands.length > 0) this.#values.put(group, instance, value);
@@ -485,7 +515,8 @@ export class PaxosNode implements ReplicatedLog {
 
   #watch(): void {
     this.#orDie(() => this.membership.watch());
-    const { may_vote, obstacle } = this.#enrolment;
+    const { may_vote, obstacle, initial_level } = this.#enrolment;
+    if (initial_level > 0) this.upgrade.initialize(initial_level).catch((error: unknown) => this.#fail(error));
     const masterless = this.#masters.look(this.#runtime.monotonic_ms(), (group) => {
       return may_vote && (this.#snapshots.standsStill(group) || this.mastership(group).role !== 'unknown');
     });

@@ -43,6 +43,8 @@ export interface PaxosNodeOptions {
   readonly logger: TransportLogger;
   readonly limits?: NodeLimits;
   readonly runtime?: Runtime;
+  /** The highest feature level that this replica supports; 0 by default. */
+  readonly level_max?: number;
   /** Form a new cluster with a majority of the replicas (docs/internals/forming.md says what that gives up). */
   readonly form_with_majority?: boolean;
   /**

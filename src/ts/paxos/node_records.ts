@@ -96,7 +96,10 @@ function ownFrom(parsed: object): OwnRecord {
   if (member !== null && !isCount(member)) throw malformed('a wrong field');
   const ids = idsIn(parsed);
   if (ids === undefined) throw malformed('a wrong field');
-  return { birth, start, origin, agreed, formed, member, ids };
+  const own = { birth, start, origin, agreed, formed, member, ids };
+  if (!('initial_level' in parsed)) return own;
+  if (!isCount(parsed.initial_level)) throw malformed('a wrong field');
+  return { initial_level: parsed.initial_level, ...own };
 }
 
 function peersFrom(parsed: object): KnownPeer[] {

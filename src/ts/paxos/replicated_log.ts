@@ -85,8 +85,14 @@ export interface ReplicatedLog {
    * Proposes one command. Its parts are concatenated; they must not change until this resolves, and never if it rejects.
    * Resolves once it is durable on a majority and applied here. Rejects with PhxError NOT_MASTER or NO_MASTER (nothing was
    * proposed), SIZE_TOO_LARGE, PROPOSE_FAST_REJECT (nothing was proposed), PROPOSE_TIMEOUT (the outcome is unknown), CLOSED.
+   *
+   * `level` is the feature level that introduced the command, 0 by default. While the group is below it, the proposal is
+   * rejected with UNSUPPORTED, because an older member could not apply it.
    */
-  propose(group: number, command: readonly Uint8Array[]): Promise<Applied>;
+  propose(group: number, command: readonly Uint8Array[], level?: number): Promise<Applied>;
+
+  /** The feature level of a group as of its last applied instance. It never falls. */
+  featureLevel(group: number): number;
 
   /** Value of an applied instance that is still needed, from memory or from the log. Rejects with LOG_CORRUPT. */
   value(group: number, instance: number): Uint8Array | Promise<Uint8Array>;

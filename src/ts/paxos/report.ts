@@ -26,6 +26,8 @@ export interface Report {
   readonly formed: FounderList | null;
   /** The lowest id under which it votes in a group, of a founder its place; null if it has no vote. */
   readonly member: number | null;
+  /** The highest feature level that the replica supports. Release 0.1.0 omits it, which means 0. */
+  readonly level_max?: number;
 }
 
 const BIRTH = /^[0-9a-f]{16}$/;
@@ -49,7 +51,9 @@ export function reportFrom(parsed: unknown): Report | null {
   if (!isBirth(birth) || !isBirth(run) || agreed === undefined || formed === undefined) return null;
   if (!isCount(start) || start < 1 || !isCount(position)) return null;
   if (member !== null && !(isCount(member) && member >= 1)) return null;
-  return { birth, start, run, position, agreed, formed, member };
+  const report = { birth, start, run, position, agreed, formed, member };
+  if (!('level_max' in parsed)) return report;
+  return isCount(parsed.level_max) ? { level_max: parsed.level_max, ...report } : null;
 }
 
 /** A list as parsed from JSON; undefined if it is neither null nor a list of births. A cluster may have grown or shrunk since. */

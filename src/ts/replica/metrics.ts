@@ -243,6 +243,12 @@ export class ReplicaMetrics {
   }
 
   #observePeers(node: PaxosNode): void {
+    this.gauge('phxqueue_paxos_feature_level', 'Lowest feature level of any Paxos group', [], (set) =>
+      set(Math.min(...node.upgrade.levels)),
+    );
+    this.gauge('phxqueue_paxos_feature_level_max', 'Highest feature level that this release supports', [], (set) =>
+      set(node.upgrade.level_max),
+    );
     this.gauge('phxqueue_paxos_votes', '1 if this replica has a vote', [], (set) => set(node.votes ? 1 : 0));
     this.gauge(
       'phxqueue_paxos_members_mismatch',

@@ -9,6 +9,7 @@ import { PhxError } from '../errors.js';
 import { AdminServer, type Condition } from '../ops/admin.js';
 import type { CheckpointOptions } from '../paxos/checkpointer.js';
 import type { CoreOptions } from '../paxos/core/types.js';
+import { FEATURE_LEVEL_MAX } from '../paxos/features/levels.js';
 import type { HandOvers } from '../paxos/hand_over.js';
 import { claimFolder, type Identity } from '../paxos/identity.js';
 import { PaxosNode } from '../paxos/node.js';
@@ -28,6 +29,7 @@ import type { ReplicaMetrics } from './metrics.js';
 import { noMasterLine } from './no_master.js';
 import { openReplicaLog } from './open_log.js';
 import { replicaStatus } from './status.js';
+import { answerUpgrade, type ClusterId } from './upgrade_method.js';
 
 /** How often it looks who leads, who is better placed to, how far the others are, and whether the disk has room. */
 const LOOK_MS = 1_000;
@@ -57,6 +59,7 @@ export interface ProcessOptions {
 /** What a service is made of, to run as a replica. */
 export interface ServiceParts<Machine extends StateMachine> {
   readonly service: RpcService;
+  readonly cluster: ClusterId;
   readonly conf: ReplicaConf;
   readonly identity: Identity;
   readonly replicas: readonly Replica[];
@@ -222,13 +225,13 @@ export class ReplicaServer<Machine extends StateMachine> {
   }
 
   async #listen(): Promise<RpcServer> {
-    const { service, conf, methods, body_bytes_max } = this.#parts;
+    const { service, cluster, conf, methods, body_bytes_max } = this.#parts;
     const { server } = conf;
     const rpc = await RpcServer.listen({
       host: server.listen_ip,
       port: server.port,
       service,
-      methods,
+      methods: { Upgrade: (body) => answerUpgrade(body, cluster, this.#running?.node ?? null), ...methods },
       limits: {
         body_bytes_max,
         requests_max: server.requests_max,
@@ -289,6 +292,7 @@ export class ReplicaServer<Machine extends StateMachine> {
         return parts.propose_timeout_ms;
       },
       logger,
+      level_max: FEATURE_LEVEL_MAX,
       form_with_majority,
       onNoMaster: (groups, connected_peers, obstacle) => this.#sayNoMaster(groups, connected_peers, obstacle),
       onFailure: (error) => this.fail(error),

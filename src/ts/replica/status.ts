@@ -20,6 +20,7 @@ function groupStatuses(node: PaxosNode) {
       checkpoint_instance: checkpoint,
       first_retained_instance: first_retained,
       waiting_proposals: state.waiting,
+      feature_level: node.featureLevel(group),
       stands_still,
       members,
     };
@@ -33,6 +34,8 @@ export function replicaStatus(node: PaxosNode, log: LogEngine): Readonly<Record<
     replica: node.self,
     replicas: node.replicas,
     votes: node.votes,
+    feature_level: Math.min(...node.upgrade.levels),
+    feature_level_max: node.upgrade.level_max,
     connected_peers,
     peer_traffic: { sent_bytes, received_bytes, dropped_messages },
     groups: groupStatuses(node),

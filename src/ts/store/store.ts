@@ -81,6 +81,7 @@ export class Store {
       this.#replica = await ReplicaServer.start<StoreStateMachine>(
         {
           service: 'store',
+          cluster: { topic_id: this.#place.files.info.topic_id, id: this.#place.store_id },
           conf: this.#conf,
           identity,
           replicas,

@@ -2,6 +2,7 @@
 import { PhxError } from '../../errors.js';
 import { type Ballot, replicaOf, roundOf } from '../../paxos/core/ballot.js';
 import { commandsOf, isAcceptable, originOf, rosterOf } from '../../paxos/core/value.js';
+import { decodeLevelRecord } from '../../paxos/features/levels.js';
 import { placeOf } from '../../paxos/places.js';
 import { entryOf, stateOf } from '../../paxos/records.js';
 import { scanAddRequest, scanItem } from '../../protocol/add_request.js';
@@ -37,6 +38,8 @@ function explainValue(value: Uint8Array): unknown {
 }
 
 function explainCommand(bytes: Uint8Array): unknown {
+  const level = decodeLevelRecord(bytes);
+  if (level !== null) return { type: 'feature_level', level };
   const defect = commandDefect(bytes);
   if (defect !== null) return unknown(defect);
   const command = decodeCommand(bytes);

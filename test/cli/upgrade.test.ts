@@ -1,0 +1,100 @@
+import { join } from 'node:path';
+import test from 'ava';
+import { storeTool } from '../../src/ts/cli/store_tool.js';
+import { upgrade } from '../../src/ts/cli/upgrade.js';
+import { PhxError } from '../../src/ts/errors.js';
+import { decode, encode } from '../../src/ts/protocol/messages.js';
+import { RetCode, TransportResult } from '../../src/ts/protocol/ret_code.js';
+import { answerUpgrade } from '../../src/ts/replica/upgrade_method.js';
+import { StoreCluster } from '../store/store_fixture.js';
+
+const CLUSTER = { topic_id: 1000, id: 1 };
+
+/** Three members with two groups behind a fake client. A port is a replica number; port 4 is no member. */
+function fakeCluster(states: Record<number, 'down' | 'old' | number> = {}, levels = [0, 0]) {
+  const call = async ({ port }: { port: number }, _service: string, _method: string, body: Uint8Array) => {
+    const state = states[port] ?? 1;
+    if (state === 'down') throw new PhxError('RPC_CONNECT', 'connection refused');
+    if (state === 'old') return { result: TransportResult.BROKEN, body: new Uint8Array() };
+    const { level } = JSON.parse(decode('StringValue', body).value);
+    // Replica N leads group N - 1.
+    if (port <= levels.length) levels[port - 1] = Math.max(levels[port - 1] ?? 0, level);
+    const value = JSON.stringify({ replica: port, level_max: state, levels, members: [1, 2, 3], refusals: [] });
+    return { result: RetCode.OK, body: encode('StringValue', { value }) };
+  };
+  const run = (options = {}, ports = [1, 2, 3]) => {
+    const addresses = ports.map((port) => ({ ip: '127.0.0.1', port }));
+    return upgrade({
+      client: { call },
+      service: 'store',
+      cluster: CLUSTER,
+      addresses,
+      level: null,
+      dry_run: false,
+      ...options,
+    });
+  };
+  return { levels, run };
+}
+
+test('an upgrade goes to the highest common level, and repeating it changes nothing', async (t) => {
+  const { run, levels } = fakeCluster({ 1: 3, 2: 2, 3: 3 });
+  t.deepEqual(await run({ dry_run: true }), { outcome: 'possible', level: 0, target_level: 2, reasons: [] });
+  t.deepEqual(levels, [0, 0]);
+  t.like(await run({ level: 1 }), { outcome: 'raised', level: 1 });
+  t.like(await run(), { outcome: 'raised', level: 2 });
+  t.like(await run(), { outcome: 'unchanged', level: 2 });
+  t.regex((await run({ level: 1 })).reasons.join(), /cannot be lowered/);
+  t.deepEqual((await run({ level: 3 })).reasons, ['replica 2 supports only feature level 2']);
+  t.deepEqual(levels, [2, 2]);
+});
+
+test('an upgrade is refused while a member is too old, down or not listed', async (t) => {
+  for (const [states, ports, reason] of [
+    [{ 3: 'old' }, [1, 2, 3], /127\.0\.0\.1:3 is too old/],
+    [{ 3: 'down' }, [1, 2, 3], /127\.0\.0\.1:3 did not answer/],
+    [{ 1: 'old', 2: 'old', 3: 'old' }, [1, 2, 3], /too old/],
+    [{}, [1, 2], /replica 3 did not/],
+  ] as const) {
+    const { run, levels } = fakeCluster(states);
+    const { outcome, reasons } = await run({}, [...ports]);
+    t.is(outcome, 'refused');
+    t.regex(reasons.join('\n'), reason);
+    t.deepEqual(levels, [0, 0]);
+  }
+});
+
+test('an interrupted upgrade is finished, although a removed replica is still in the files', async (t) => {
+  const { run, levels } = fakeCluster({ 4: 'down' }, [1, 0]);
+  t.is((await run({}, [1, 2, 3, 4])).outcome, 'raised');
+  t.deepEqual(levels, [1, 1]);
+});
+
+test('a server refuses an Upgrade request that is malformed or meant for another cluster', async (t) => {
+  const ask = (value: string) => answerUpgrade(encode('StringValue', { value }), CLUSTER, null);
+  for (const value of ['', 'null', '{"topic_id":1000,"id":1}', '{"topic_id":1000,"id":1,"level":-1}']) {
+    await t.throwsAsync(ask(value), { code: 'PROTOBUF_PARSE' });
+  }
+  t.is((await ask('{"topic_id":7,"id":1,"level":1}')).result, RetCode.RANGE_TOPIC);
+  t.is((await ask('{"topic_id":1000,"id":2,"level":1}')).result, RetCode.ARG);
+  t.is((await ask('{"topic_id":1000,"id":1,"level":1}')).result, RetCode.NO_MASTER);
+});
+
+test('store_tool_main upgrade reports the level of real stores, and rejects stray arguments', async (t) => {
+  const cluster = await StoreCluster.start(t, { replicas: 3, groups: 2, topic: { store_paxos_master_lease: 5_000 } });
+  const run = async (...args: string[]) => {
+    const lines: string[] = [];
+    const add = (line: string) => lines.push(line);
+    const status = await storeTool(['-f', join(cluster.folder, 'global.conf'), ...args], { print: add, complain: add });
+    return { status, text: lines.join('\n') };
+  };
+  t.like(JSON.parse((await run('upgrade', '--json')).text), { level: 1, target_level: 1, reasons: [] });
+  t.deepEqual(await run('upgrade'), { status: 0, text: 'the feature level is already 1' });
+  const [{ page }] = JSON.parse((await run('status', '--json')).text);
+  t.like(page, { feature_level: 1, feature_level_max: 1 });
+
+  const refused = await run('upgrade', '--level', '99');
+  t.is(refused.status, 1);
+  t.regex(refused.text, /replica 1 supports only feature level 1/);
+  t.is((await run('upgrade', 'status')).status, 2);
+});
