@@ -124,13 +124,13 @@ test('reset-fences lets consumers without locks in again', async (t) => {
   const { cluster, caller } = await three(t);
   await caller.add(4, ['a']);
   await caller.get(4, NO_CURSOR, NO_CURSOR, { fence_token: 12n });
-  await t.throwsAsync(caller.get(4, NO_CURSOR, NO_CURSOR), { message: 'Get: 10302' });
+  await t.throwsAsync(caller.get(4, NO_CURSOR, NO_CURSOR, { process_id: 1n }), { message: 'Get: 10302' });
   t.is((await run(cluster, 'reset-fences', '--queue', '5')).status, 0);
-  await t.throwsAsync(caller.get(4, NO_CURSOR, NO_CURSOR), { message: 'Get: 10302' });
+  await t.throwsAsync(caller.get(4, NO_CURSOR, NO_CURSOR, { process_id: 1n }), { message: 'Get: 10302' });
   const { status, lines } = await run(cluster, 'reset-fences', '--queue', '4', '--group', '1');
   t.is(status, 0);
   t.regex(lines.join('\n'), /queue 4, consumer group 1: token 12 is forgotten/);
-  t.is((await caller.get(4, NO_CURSOR, NO_CURSOR)).items.length, 1);
+  t.is((await caller.get(4, NO_CURSOR, NO_CURSOR, { process_id: 1n })).items.length, 1);
 });
 
 // By itself: a hand-over has little time, and the stores of the other tests start in this very thread.

@@ -5,6 +5,9 @@ import { RetCode } from '../../src/ts/protocol/ret_code.js';
 import { until } from '../support/patience.js';
 import { behind, StoreUnderTest, texts } from './store_under_test.js';
 
+/** A consumer of this project that holds no lock. */
+const UNLOCKED = { process_id: 1n };
+
 let store: StoreUnderTest;
 
 test.before(async () => {
@@ -23,13 +26,24 @@ async function filled(...items: readonly string[]): Promise<number> {
   return queue;
 }
 
-test.serial('fence_token: without one a Get is served until one came, for that queue and group alone', async (t) => {
-  const [queue, other] = [await filled('a'), await filled('b')];
-  t.is((await get(queue)).result, RetCode.OK);
+test.serial(
+  'fence_token: a process without a token is served until a token arrives for its queue and group',
+  async (t) => {
+    const [queue, other] = [await filled('a'), await filled('b')];
+    t.is((await get(queue, UNLOCKED)).result, RetCode.OK);
+    t.is((await get(queue, { fence_token: 5n })).result, RetCode.OK);
+    t.is((await get(queue, UNLOCKED)).result, RetCode.ACQUIRE_LOCK_FAIL);
+    t.is((await get(queue, { consumer_group_id: 2, ...UNLOCKED })).result, RetCode.OK);
+    t.is((await get(other, UNLOCKED)).result, RetCode.OK);
+  },
+);
+
+test.serial('fence_token: a C++ consumer, which sends no token, is served and leaves the fence in place', async (t) => {
+  const queue = await filled('a');
+  await get(queue, { fence_token: 5n });
+  t.deepEqual(texts((await get(queue)).response), ['a']);
+  t.is((await get(queue, { fence_token: 4n })).result, RetCode.ACQUIRE_LOCK_FAIL);
   t.is((await get(queue, { fence_token: 5n })).result, RetCode.OK);
-  t.is((await get(queue)).result, RetCode.ACQUIRE_LOCK_FAIL);
-  t.is((await get(queue, { consumer_group_id: 2 })).result, RetCode.OK);
-  t.is((await get(other)).result, RetCode.OK);
 });
 
 test.serial('fence_token: a lower one than came before gets nothing, and acknowledges nothing', async (t) => {
@@ -69,8 +83,8 @@ test.serial('ResetFences: tokens of some queues and groups are forgotten', async
   const { result, body } = await reset({ queue_ids: [queue], consumer_group_ids: [1] });
   t.is(result, RetCode.OK);
   t.deepEqual(JSON.parse(decode('StringValue', body).value).reset, [{ queue_id: queue, consumer_group: 1, token: 9 }]);
-  t.is((await get(queue)).result, RetCode.OK);
-  t.is((await get(other)).result, RetCode.ACQUIRE_LOCK_FAIL);
+  t.is((await get(queue, UNLOCKED)).result, RetCode.OK);
+  t.is((await get(other, UNLOCKED)).result, RetCode.ACQUIRE_LOCK_FAIL);
   t.is((await reset({ queue_ids: 'all' })).result, RetCode.ARG);
   t.is((await reset('{')).result, RetCode.ARG);
 });

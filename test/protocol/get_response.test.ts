@@ -1,6 +1,7 @@
 import test from 'ava';
 import fc from 'fast-check';
 import { PhxError } from '../../src/ts/errors.js';
+import { encodeFetchedItem } from '../../src/ts/protocol/item_rewrite.js';
 import { decode, encode, type QItem } from '../../src/ts/protocol/messages.js';
 import { damaged, item_bytes } from './arbitrary_adds.js';
 
@@ -43,4 +44,30 @@ test('cursors and a redirection come with the items, a part of a message that co
   );
   t.like(response, { prev_cursor_id: 5n, next_cursor_id: 2n ** 64n - 1n });
   t.deepEqual(response.redirect_addr, { ip: 'ä', port: 2, paxos_port: 0 });
+});
+
+test('the session of a reply is read', (t) => {
+  const crashes = [
+    { cursor_id: 9n, isolated: false },
+    { cursor_id: 4n, isolated: true },
+  ];
+  const session = { standby: true, lag_ms: 70n, crashes };
+  t.deepEqual(decode('GetResponse', encode('GetResponse', { session })).session, session);
+});
+
+test('an item keeps unknown fields and text that is not UTF-8 when it is encoded again', (t) => {
+  const known = encode('QItem', { buffer: Buffer.from('a'), count: 1, meta: { uin: 7n } });
+  const extras = {
+    'item field 1000': 'c23e03010203',
+    'meta field 1000': 'ca0c03c03e05',
+    'client_id of invalid UTF-8': 'ca0c05ba0302fffe',
+  };
+  for (const [name, hex] of Object.entries(extras)) {
+    const [item] = decode('GetResponse', framed(Buffer.concat([known, Buffer.from(hex, 'hex')]))).items;
+    if (item === undefined) throw new Error('the reply has no item');
+    const again = Buffer.from(encodeFetchedItem({ ...item, count: 2, buffer: Buffer.from('b') }));
+    t.true(again.includes(Buffer.from(hex, 'hex')), name);
+    t.like(decode('QItem', again), { count: 2, buffer: Buffer.from('b'), meta: { uin: 7n } }, name);
+  }
+  t.false('original' in (decode('GetResponse', framed(known)).items[0] ?? {}));
 });

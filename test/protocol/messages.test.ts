@@ -120,6 +120,10 @@ test('a decoded message has every scalar, a sub-message only if it was sent', (t
     handled_report: undefined,
     fence_token: 0n,
     taken_over_by: '',
+    process_id: 0n,
+    session_state: 0,
+    isolated_cursor_id: 0n,
+    delay_ms: 0n,
   });
   t.deepEqual(decode('GetResponse', new Uint8Array()).items, []);
   const context = decode('ConsumerContext', new Uint8Array());

@@ -5,6 +5,7 @@ import { addItems } from '../../src/ts/store/add.js';
 import { type GetDependencies, type Got, getItems } from '../../src/ts/store/get.js';
 import { no_mark } from '../../src/ts/store/reconciliation/group_ledger.js';
 import { ownRoom, type ReplyRoom } from '../../src/ts/store/reply_room.js';
+import { Sessions } from '../../src/ts/store/sessions.js';
 import { StoreStateMachine } from '../../src/ts/store/state_machine.js';
 import type { StoreView } from '../../src/ts/store/store_view.js';
 import { Takeovers } from '../../src/ts/store/takeovers.js';
@@ -53,6 +54,7 @@ export class GetFixture {
   readonly waiting_gets: WaitingGets;
   readonly caller = new TestCaller();
   readonly takeovers = new Takeovers();
+  readonly sessions = new Sessions();
   readonly jumps: [number, number, number][] = [];
   view: StoreView = testView();
   now_ms: () => number = () => 0;
@@ -108,6 +110,8 @@ export class GetFixture {
       machine: this.machine,
       waiting_gets: this.waiting_gets,
       takeovers: this.takeovers,
+      sessions: this.sessions,
+      wall_ms: () => this.wall_ms,
       caller,
       room,
       now_ms: () => this.now_ms(),

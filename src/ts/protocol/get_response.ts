@@ -3,7 +3,7 @@
  * message. It reads the same values as the generated code, and refuses the same bytes.
  */
 import { cookies_tag, ItemTag, MetaTag } from './item_tags.js';
-import type { Addr, Cookie, Cookies, GetResponse, Meta, QItem } from './message_types.js';
+import type { Addr, Cookie, Cookies, Crash, FetchedItem, GetResponse, Meta, Session } from './message_types.js';
 import { WireReader, WireType } from './wire_reader.js';
 
 const varint = WireType.varint;
@@ -14,17 +14,30 @@ const ResponseTag = {
   prev_cursor_id: (11 << 3) | varint,
   next_cursor_id: (12 << 3) | varint,
   redirect_addr: (101 << 3) | bytes,
+  session: (1000 << 3) | bytes,
 } as const;
 
+const SessionTag = { standby: (1 << 3) | varint, lag_ms: (2 << 3) | varint, crashes: (3 << 3) | bytes } as const;
+const CrashTag = { cursor_id: (1 << 3) | varint, isolated: (2 << 3) | varint } as const;
 const CookieTag = { key: (1 << 3) | bytes, val: (2 << 3) | bytes } as const;
 const AddrTag = { ip: (1 << 3) | bytes, port: (2 << 3) | varint, paxos_port: (3 << 3) | varint } as const;
 
 const no_bytes = new Uint8Array(0);
 const utf8 = new TextDecoder('utf-8', { ignoreBOM: true });
 
+class ResponseReader extends WireReader {
+  /** Whether the current item has bytes that its decoded fields do not represent. */
+  lossy = false;
+
+  skipUnknown(tag: number): void {
+    this.lossy = true;
+    this.skip(tag);
+  }
+}
+
 /** Byte fields are views into `body`. Throws PhxError PROTOBUF_PARSE. */
 export function readGetResponse(body: Uint8Array): GetResponse {
-  const reader = new WireReader(body);
+  const reader = new ResponseReader(body);
   const response: GetResponse = { items: [], prev_cursor_id: 0n, next_cursor_id: 0n, redirect_addr: undefined };
   while (reader.pos < reader.end) {
     const tag = reader.tag();
@@ -41,6 +54,9 @@ export function readGetResponse(body: Uint8Array): GetResponse {
       case ResponseTag.redirect_addr:
         response.redirect_addr = readAddr(reader, response.redirect_addr);
         break;
+      case ResponseTag.session:
+        response.session = readSession(reader, response.session);
+        break;
       default:
         reader.skip(tag);
     }
@@ -48,9 +64,11 @@ export function readGetResponse(body: Uint8Array): GetResponse {
   return response;
 }
 
-function readItem(reader: WireReader): QItem {
+function readItem(reader: ResponseReader): FetchedItem {
   const outer_end = reader.enter();
-  const item: QItem = {
+  const start = reader.pos;
+  reader.lossy = false;
+  const item: FetchedItem = {
     buffer: no_bytes,
     buffer_type: 0,
     consumer_group_ids: 0n,
@@ -96,15 +114,16 @@ function readItem(reader: WireReader): QItem {
         item.meta = readMeta(reader, item.meta);
         break;
       default:
-        reader.skip(tag);
+        reader.skipUnknown(tag);
     }
   }
+  if (reader.lossy) item.original = reader.bytes.subarray(start, reader.end);
   reader.end = outer_end;
   return item;
 }
 
 /** What comes in two parts is one message: `first` is what came before. */
-function readMeta(reader: WireReader, first: Meta | undefined): Meta {
+function readMeta(reader: ResponseReader, first: Meta | undefined): Meta {
   const outer_end = reader.enter();
   const meta = first ?? {
     topic_id: 0,
@@ -152,39 +171,39 @@ function readMeta(reader: WireReader, first: Meta | undefined): Meta {
         meta.user_cookies = readCookies(reader, meta.user_cookies);
         break;
       default:
-        reader.skip(tag);
+        reader.skipUnknown(tag);
     }
   }
   reader.end = outer_end;
   return meta;
 }
 
-function readCookies(reader: WireReader, first: Cookies | undefined): Cookies {
+function readCookies(reader: ResponseReader, first: Cookies | undefined): Cookies {
   const outer_end = reader.enter();
   const cookies = first ?? { cookies: [] };
   while (reader.pos < reader.end) {
     const tag = reader.tag();
     if (tag === cookies_tag) cookies.cookies.push(readCookie(reader));
-    else reader.skip(tag);
+    else reader.skipUnknown(tag);
   }
   reader.end = outer_end;
   return cookies;
 }
 
-function readCookie(reader: WireReader): Cookie {
+function readCookie(reader: ResponseReader): Cookie {
   const outer_end = reader.enter();
   const cookie: Cookie = { key: '', val: no_bytes };
   while (reader.pos < reader.end) {
     const tag = reader.tag();
     if (tag === CookieTag.key) cookie.key = readText(reader);
     else if (tag === CookieTag.val) cookie.val = reader.content();
-    else reader.skip(tag);
+    else reader.skipUnknown(tag);
   }
   reader.end = outer_end;
   return cookie;
 }
 
-function readAddr(reader: WireReader, first: Addr | undefined): Addr {
+function readAddr(reader: ResponseReader, first: Addr | undefined): Addr {
   const outer_end = reader.enter();
   const addr = first ?? { ip: '', port: 0, paxos_port: 0 };
   while (reader.pos < reader.end) {
@@ -198,7 +217,37 @@ function readAddr(reader: WireReader, first: Addr | undefined): Addr {
   return addr;
 }
 
-function readText(reader: WireReader): string {
+function readText(reader: ResponseReader): string {
   const content = reader.content();
-  return content.length === 0 ? '' : utf8.decode(content);
+  if (content.length === 0) return '';
+  const text = utf8.decode(content);
+  if (text.includes('\uFFFD')) reader.lossy = true;
+  return text;
+}
+
+function readSession(reader: WireReader, first: Session | undefined): Session {
+  const outer_end = reader.enter();
+  const session = first ?? { standby: false, lag_ms: 0n, crashes: [] };
+  while (reader.pos < reader.end) {
+    const tag = reader.tag();
+    if (tag === SessionTag.standby) session.standby = reader.uint32() !== 0;
+    else if (tag === SessionTag.lag_ms) session.lag_ms = reader.uint64();
+    else if (tag === SessionTag.crashes) session.crashes.push(readCrash(reader));
+    else reader.skip(tag);
+  }
+  reader.end = outer_end;
+  return session;
+}
+
+function readCrash(reader: WireReader): Crash {
+  const outer_end = reader.enter();
+  const crash = { cursor_id: 0n, isolated: false };
+  while (reader.pos < reader.end) {
+    const tag = reader.tag();
+    if (tag === CrashTag.cursor_id) crash.cursor_id = reader.uint64();
+    else if (tag === CrashTag.isolated) crash.isolated = reader.uint32() !== 0;
+    else reader.skip(tag);
+  }
+  reader.end = outer_end;
+  return crash;
 }

@@ -15,6 +15,8 @@ export interface Messages {
   AddResponse: types.AddResponse;
   HandledReport: types.HandledReport;
   GetRequest: types.GetRequest;
+  Crash: types.Crash;
+  Session: types.Session;
   GetResponse: types.GetResponse;
   TakeTokensRequest: types.TakeTokensRequest;
   TakeTokensResponse: types.TakeTokensResponse;

@@ -140,13 +140,46 @@ export interface GetRequest {
   fence_token: bigint;
   /** "ip:port" of the consumer that took the queue over, empty for the queue's own. An extension. */
   taken_over_by: string;
+  /** Identifies the consumer process; 0n: the Get belongs to no session. An extension, like the three fields below. */
+  process_id: bigint;
+  /** One of `SessionState`. */
+  session_state: number;
+  /** The only item that the process runs now; 0n: none. */
+  isolated_cursor_id: bigint;
+  /** Asks only for items appended at least this long ago by the store's clock. Replaces `atime`; 0n: `atime` applies. */
+  delay_ms: bigint;
+}
+
+/** A consumer process that died with unacknowledged items. */
+export interface Crash {
+  /** The items through this cursor were in flight. */
+  cursor_id: bigint;
+  /** The crash concerns only the item at `cursor_id`, which ran alone. */
+  isolated: boolean;
+}
+
+/** The store's reply to the session fields of a Get. */
+export interface Session {
+  /** Another process serves the queue. Nothing was delivered or acknowledged. */
+  standby: boolean;
+  /** Age of the newest delivered item by the store's clock. */
+  lag_ms: bigint;
+  crashes: Crash[];
+}
+
+/** An item of a GetResponse. */
+export interface FetchedItem extends QItem {
+  /** The item's bytes. Present only if encoding the fields would lose data: unknown fields, or text that is not UTF-8. */
+  original?: Uint8Array;
 }
 
 export interface GetResponse {
-  items: QItem[];
+  items: FetchedItem[];
   prev_cursor_id: bigint;
   next_cursor_id: bigint;
   redirect_addr: Addr | undefined;
+  /** Absent if the Get had no `process_id`, or if the store does not support sessions. */
+  session?: Session;
 }
 
 export interface TakeTokensRequest {

@@ -15,6 +15,9 @@ import type { Init } from './message_types.js';
 export type * from './message_names.js';
 export type * from './message_types.js';
 
+/** Values of `GetRequest.session_state`: how the sender's previous Get ended, or that this Get is its last one. */
+export const SessionState = { JOINING: 0, SERVING: 1, STANDBY: 2, LEAVING: 3 } as const;
+
 /** The codec of a message in the generated code. */
 interface Generated {
   encode(message: object): { finish(): Uint8Array };
@@ -38,6 +41,8 @@ const generated: Record<MessageName, Generated> = {
   AddResponse: comm.AddResponse,
   HandledReport: comm.HandledReport,
   GetRequest: comm.GetRequest,
+  Crash: comm.Crash,
+  Session: comm.Session,
   GetResponse: comm.GetResponse,
   TakeTokensRequest: comm.TakeTokensRequest,
   TakeTokensResponse: comm.TakeTokensResponse,
@@ -175,8 +180,20 @@ const shapes: Shapes = {
     handled_report: { one: 'HandledReport' },
     fence_token: 'u64',
     taken_over_by: 'same',
+    process_id: 'u64',
+    session_state: 'same',
+    isolated_cursor_id: 'u64',
+    delay_ms: 'u64',
   },
-  GetResponse: { items: { list: 'QItem' }, prev_cursor_id: 'u64', next_cursor_id: 'u64', ...redirect },
+  Crash: { cursor_id: 'u64', isolated: 'same' },
+  Session: { standby: 'same', lag_ms: 'u64', crashes: { list: 'Crash' } },
+  GetResponse: {
+    items: { list: 'QItem' },
+    prev_cursor_id: 'u64',
+    next_cursor_id: 'u64',
+    ...redirect,
+    session: { one: 'Session' },
+  },
   TakeTokensRequest: {
     ...destination,
     consumer_group_id: 'same',

@@ -5,7 +5,7 @@
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { PhxError } from '../errors.js';
 import type { ReplicatedLog } from '../paxos/replicated_log.js';
-import type { GetRequest } from '../protocol/messages.js';
+import { type GetRequest, type Init, type Session, SessionState } from '../protocol/messages.js';
 import { RetCode } from '../protocol/ret_code.js';
 import { proposalRefusal } from '../replica/mastership.js';
 import type { RpcCaller } from '../rpc/connection.js';
@@ -13,16 +13,22 @@ import { checkDestination, checkMaster, type Refusal, refusal } from './admissio
 import { encodeCursors } from './command.js';
 import { type CursorPair, consumer_group_max, cursor_none, cursorFromWire } from './cursors.js';
 import { checkFence, passFence } from './fences/fence_check.js';
-import { type Moment, type ReadResult, readQueue } from './read_queue.js';
+import { type Moment, momentOf, type ReadResult, readQueue } from './read_queue.js';
 import type { Mark } from './reconciliation/group_ledger.js';
 import type { ReplyRoom } from './reply_room.js';
 import { firstReadable } from './retained_range.js';
+import type { Sessions } from './sessions.js';
 import { groupOfQueue, type QueueState, type StoreStateMachine } from './state_machine.js';
 import type { StoreView } from './store_view.js';
 import type { Takeovers } from './takeovers.js';
 import type { WaitingGets } from './waiting_gets.js';
 
 const MS_PER_S = 1_000;
+
+/** The sender of a Get. Within a GetMany it is `gone` as soon as one Get is answered, while its `connection` stays open. */
+export interface GetCaller extends RpcCaller {
+  readonly connection?: RpcCaller;
+}
 
 /** What `getItems` needs. */
 export interface GetDependencies {
@@ -31,10 +37,13 @@ export interface GetDependencies {
   readonly machine: StoreStateMachine;
   readonly waiting_gets: WaitingGets;
   readonly takeovers: Pick<Takeovers, 'admit'>;
-  readonly caller: RpcCaller;
+  readonly sessions: Sessions;
+  readonly caller: GetCaller;
   readonly room: ReplyRoom;
   /** Monotonic clock. */
   readonly now_ms: () => number;
+  /** The clock that stamps Adds, in milliseconds since 1970. */
+  readonly wall_ms: () => number;
   /** A consumer group's acknowledged cursor is ahead of the replicated one. */
   readonly onAcknowledged: (group: number, queue_id: number, consumer_group: number) => void;
   /** A consumer group's cursor was below what is retained: it goes on behind `to`. */
@@ -54,17 +63,31 @@ export interface Got extends Pick<ReadResult, 'items' | 'item_bytes' | 'frames'>
   readonly skipped_items: number;
   /** How long it waited for items. */
   readonly waited_ms: number;
+  /** Present if the Get had a process id. */
+  readonly session?: Init<Session>;
 }
+
+/** The answer to a process that must stand by, because another process serves the queue. */
+const STANDBY: Got = {
+  code: RetCode.OK,
+  items: 0,
+  item_bytes: 0,
+  frames: [],
+  cursors: { prev: cursor_none, next: cursor_none },
+  skipped_items: 0,
+  waited_ms: 0,
+  session: { standby: true },
+};
 
 /** A Get that was refused, perhaps after it had waited for items. */
 export type RefusedGet = Refusal & Partial<Pick<Got, 'waited_ms'>>;
 
 /** Answers a Get. Cursors move only if it succeeds. */
 export async function getItems(request: GetRequest, dependencies: GetDependencies): Promise<Got | RefusedGet> {
-  const { view, log } = dependencies;
+  const { view, log, machine, sessions, caller, now_ms } = dependencies;
   const refused = checkDestination(view, request);
   if (refused !== null) return refused;
-  const elsewhere = checkMaster(view, log, groupOfQueue(request.queue_id, log.groups));
+  const elsewhere = checkLeadership(request, dependencies);
   if (elsewhere !== null) return elsewhere;
   if (request.consumer_group_id < 1 || request.consumer_group_id > consumer_group_max) {
     return refusal(RetCode.GET_ADJUST_CURSOR_ID_FAIL);
@@ -72,9 +95,27 @@ export async function getItems(request: GetRequest, dependencies: GetDependencie
   const getter = new Getter(request, dependencies);
   // One that moves no cursor needs no lock, and says nothing of who consumes the queue.
   if (request.random) return getter.run();
-  const given_back = dependencies.takeovers.admit(request, view, dependencies.now_ms());
-  const whoLeads = (): Refusal | null => checkMaster(view, log, groupOfQueue(request.queue_id, log.groups));
-  return given_back ?? (await passFence(request, log, dependencies.machine, whoLeads)) ?? getter.run();
+  const given_back = dependencies.takeovers.admit(request, view, now_ms());
+  const fenced = given_back ?? (await passFence(request, log, machine, () => checkLeadership(request, dependencies)));
+  if (fenced !== null) return fenced;
+  if (!hasSession(request)) return getter.run();
+  const cursor = machine.ensureQueue(request.queue_id).cursors.of(request.consumer_group_id);
+  if (!sessions.admit(request, caller.connection ?? caller, cursor, now_ms())) return STANDBY;
+  const got = await getter.run();
+  // The session ends after the last acknowledgement, so that the next process does not get those items again.
+  if (request.session_state === SessionState.LEAVING) sessions.release(request);
+  return got;
+}
+
+function hasSession({ process_id, random }: GetRequest): boolean {
+  return process_id !== 0n && !random;
+}
+
+/** Returns a refusal unless this replica is the master of the request's queue. */
+function checkLeadership(request: GetRequest, { view, log, sessions }: GetDependencies): Refusal | null {
+  const elsewhere = checkMaster(view, log, groupOfQueue(request.queue_id, log.groups));
+  if (elsewhere !== null) sessions.forgetHolder(request);
+  return elsewhere;
 }
 
 /** One Get that is in order. */
@@ -101,9 +142,10 @@ class Getter {
       if ('code' in read) return this.#refused(read);
       this.#skipped_items += read.skipped_items;
       const left_ms = this.#until_ms - this.#dependencies.now_ms();
-      if (read.items > 0 || left_ms <= 0 || !(await this.#waitForMore(read, left_ms))) {
+      if (read.items > 0 || left_ms <= 0 || !this.#holdsSession() || !(await this.#waitForMore(read, left_ms))) {
         const lost = this.#lost();
-        return lost === null ? this.#got(read) : this.#refused(lost);
+        if (lost !== null) return this.#refused(lost);
+        return this.#holdsSession() ? this.#got(read) : { ...STANDBY, waited_ms: this.#waited_ms };
       }
       start = read.end;
     }
@@ -130,7 +172,7 @@ class Getter {
     if (read === null) return refusal(RetCode.GET_ITEM_BY_CURSOR_ID);
     // While values were read, or while this process stood still, another replica may have become master.
     const lost = this.#lost();
-    if (lost !== null || random) return lost ?? read;
+    if (lost !== null || random || !this.#holdsSession()) return lost ?? read;
     // Who asks for nothing and is not where the group stands served the queue before: that must not send back who serves it now.
     if (limit <= 0 && read.end.next !== queue.cursors.of(consumer_group_id).next) return read;
     const is_ahead = queue.cursors.commit(consumer_group_id, read.end);
@@ -143,7 +185,7 @@ class Getter {
 
   async #readOrNull(queue: QueueState, start: CursorPair): Promise<ReadResult | null> {
     const { view, log, room, now_ms, onUnreadable } = this.#dependencies;
-    const { consumer_group_id, limit } = this.#request;
+    const { consumer_group_id, limit, delay_ms, process_id } = this.#request;
     const deadline_ms = now_ms() + view.get_loop_max_time_ms;
     try {
       return await room.take((bytes_max) =>
@@ -152,6 +194,8 @@ class Getter {
           items_max: limit,
           bytes_max,
           youngest: this.#youngest(),
+          by_append_time: delay_ms > 0n,
+          wants_append_time: process_id !== 0n,
           wants: (item) => item.isFor(consumer_group_id) && !view.skips(item, queue.queue_id, consumer_group_id),
           value: (instance) => log.value(queue.group, instance),
           expired: () => now_ms() > deadline_ms,
@@ -206,6 +250,8 @@ class Getter {
 
   /** The youngest item that is asked for: later by as much as the Get waited for items, and by nothing else that took time. */
   #youngest(): Moment | null {
+    const { delay_ms } = this.#request;
+    if (delay_ms > 0n) return momentOf(Math.max(0, this.#dependencies.wall_ms() - Number(delay_ms)));
     const seconds = Number(this.#request.atime);
     if (seconds === 0) return null;
     const total_ms = this.#request.atime_ms + Math.floor(this.#waited_ms);
@@ -226,19 +272,23 @@ class Getter {
   /** Another replica leads, another consumer has the lock, or the queue's own consumer is there again. */
   #lost(): Refusal | null {
     const { view, log, machine, takeovers, now_ms } = this.#dependencies;
-    const elsewhere = checkMaster(view, log, this.#group);
+    const elsewhere = checkLeadership(this.#request, this.#dependencies);
     if (elsewhere !== null || this.#request.random) return elsewhere;
     const fenced = checkFence(this.#request, machine, log.groups);
     const now = now_ms();
     return fenced ?? takeovers.admit(this.#request, view, now, Math.max(now, this.#until_ms));
   }
 
+  #holdsSession(): boolean {
+    return !hasSession(this.#request) || this.#dependencies.sessions.holds(this.#request);
+  }
+
   #refused(refused: Refusal): RefusedGet {
     return { ...refused, waited_ms: this.#waited_ms };
   }
 
-  #got({ items, item_bytes, frames, end }: ReadResult): Got {
-    return {
+  #got({ items, item_bytes, frames, end, last_appended_ms }: ReadResult): Got {
+    const got = {
       code: RetCode.OK,
       items,
       item_bytes,
@@ -247,5 +297,9 @@ class Getter {
       skipped_items: this.#skipped_items,
       waited_ms: this.#waited_ms,
     };
+    if (!hasSession(this.#request)) return got;
+    const { sessions, wall_ms } = this.#dependencies;
+    const lag_ms = last_appended_ms === null ? 0n : BigInt(Math.max(0, wall_ms() - last_appended_ms));
+    return { session: { lag_ms, crashes: sessions.crashesOf(this.#request) }, ...got };
   }
 }

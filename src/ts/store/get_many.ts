@@ -7,11 +7,12 @@ import { decode, encode } from '../protocol/messages.js';
 import { RetCode } from '../protocol/ret_code.js';
 import type { RpcCaller } from '../rpc/connection.js';
 import type { RpcAnswer } from '../rpc/server.js';
+import type { GetCaller } from './get.js';
 import { answerOf } from './part_answer.js';
 import { type ReplyRoom, SharedRoom } from './reply_room.js';
 
 /** Serves one Get. It waits until it has something, or `caller` is gone. */
-export type GetOne = (body: Uint8Array, caller: RpcCaller, room: ReplyRoom) => Promise<RpcAnswer>;
+export type GetOne = (body: Uint8Array, caller: GetCaller, room: ReplyRoom) => Promise<RpcAnswer>;
 
 /**
  * Hands all Gets of a request to `get`; their items take about `bytes_max` bytes at most. Rejects with PhxError PROTOBUF_PARSE if the
@@ -20,7 +21,7 @@ export type GetOne = (body: Uint8Array, caller: RpcCaller, room: ReplyRoom) => P
 export async function getMany(body: Uint8Array, caller: RpcCaller, bytes_max: number, get: GetOne): Promise<RpcAnswer> {
   const { gets } = decode('GetManyRequest', body);
   if (gets.length > GETS_MAX) return { result: RetCode.SIZE_TOO_LARGE, body: [] };
-  const together = new TogetherCaller();
+  const together = new TogetherCaller(caller);
   const forget = caller.onGone(() => together.leave());
   const room = new SharedRoom(bytes_max);
   const answers = await Promise.all(
@@ -35,9 +36,14 @@ export async function getMany(body: Uint8Array, caller: RpcCaller, bytes_max: nu
 }
 
 /** Whom the Gets of a request wait for: he leaves with the first answer. */
-class TogetherCaller implements RpcCaller {
+class TogetherCaller implements GetCaller {
+  readonly connection: RpcCaller;
   readonly #on_gone = new Set<() => void>();
   #gone = false;
+
+  constructor(connection: RpcCaller) {
+    this.connection = connection;
+  }
 
   get gone(): boolean {
     return this.#gone;

@@ -30,6 +30,10 @@ export interface ReadRequest {
   readonly bytes_max: number;
   /** The first item that came later than this stays, and those behind it. Null: no limit. */
   readonly youngest: Moment | null;
+  /** Compares only the append time with `youngest`, and ignores the `atime` that a client wrote into the item. */
+  readonly by_append_time?: boolean;
+  /** Asks for `last_appended_ms` in the result. */
+  readonly wants_append_time?: boolean;
   /** Whether the asking consumer group gets this item. The object is the same for all of them. */
   readonly wants: (item: ItemScan) => boolean;
   /** Reads the value of an instance of the queue's Paxos group. */
@@ -61,6 +65,8 @@ export interface ReadResult {
   readonly skipped_items: number;
   /** Why there are no more. A moment: that of the next item, which is younger than was asked for. */
   readonly ended_by: 'end_of_queue' | 'limit' | Moment;
+  /** When the last delivered item was appended, in milliseconds since 1970. Null without items, or unless requested. */
+  readonly last_appended_ms: number | null;
 }
 
 /** Reads items after `start`. Rejects with what `value` rejects with. */
@@ -83,7 +89,7 @@ export function readQueue(index: QueueIndex, request: ReadRequest): Promise<Read
 /** What a queue has behind `start` where it has nothing. */
 export function nothingRead(start: CursorPair): ReadResult {
   const nothing = { items: 0, item_bytes: 0, frames: [], walked: new WalkedItems(), skipped_items: 0 };
-  return { end: start, ended_by: 'end_of_queue', ...nothing };
+  return { end: start, ended_by: 'end_of_queue', last_appended_ms: null, ...nothing };
 }
 
 class Reader {
@@ -93,6 +99,7 @@ class Reader {
   readonly #frames: Uint8Array[] = [];
   readonly #walked = new WalkedItems();
   #scanned_items = 0;
+  #last_appended_ms: number | null = null;
   /** The last value of a window often goes on in the next one. */
   #values: Values = new Map();
   readonly #item = new ItemScan();
@@ -136,6 +143,12 @@ class Reader {
     this.#values = values;
     const younger = this.#filter(window, values);
     const frame = frameItems(window, values);
+    if (frame.length > 0 && this.#request.wants_append_time === true) {
+      const last = window.wanted.lastIndexOf(1, window.length - 1);
+      const value = valueAt(values, window.instances[last]);
+      // The filter may already have looked up a later item, and `AppendTimes` only moves forward.
+      this.#last_appended_ms = new AppendTimes().of(value, window.offsets[last] ?? 0);
+    }
     if (frame.length > 0) this.#frames.push(frame);
     if (this.#request.is_followed) walkFrame(window, values, frame, this.#walked);
     this.#scanned_items += window.length;
@@ -174,10 +187,11 @@ class Reader {
    * clock is ahead would otherwise block the queue until then.
    */
   #laterThan(youngest: Moment, { atime, atime_ms }: ItemFields, value: Uint8Array, offset: number): Moment | null {
-    if (!isLater(atime, atime_ms, youngest)) return null;
+    const { by_append_time = false } = this.#request;
+    if (!by_append_time && !isLater(atime, atime_ms, youngest)) return null;
     const appended = momentOf(this.#append_times.of(value, offset));
     if (!isLater(appended.seconds, appended.milliseconds, youngest)) return null;
-    return isLater(atime, atime_ms, appended) ? appended : { seconds: atime, milliseconds: atime_ms };
+    return by_append_time || isLater(atime, atime_ms, appended) ? appended : { seconds: atime, milliseconds: atime_ms };
   }
 
   result(ended_by: ReadResult['ended_by']): ReadResult {
@@ -189,11 +203,13 @@ class Reader {
       end: { prev: this.#request.start.prev, next: this.next },
       skipped_items: this.#scanned_items - this.items,
       ended_by,
+      last_appended_ms: this.#last_appended_ms,
     };
   }
 }
 
-function momentOf(time_ms: number): Moment {
+/** Converts milliseconds since 1970. */
+export function momentOf(time_ms: number): Moment {
   return { seconds: Math.floor(time_ms / 1_000), milliseconds: time_ms % 1_000 };
 }
 

@@ -3,11 +3,11 @@
  * into the reply, with only their cursor_id replaced.
  *
  *   AddResponse  cursor_id 1 varint | redirect_addr 101 | cursor_runs 1000 repeated | sequenced 1001
- *   GetResponse  items 1 repeated   | prev_cursor_id 11 | next_cursor_id 12 | redirect_addr 101
+ *   GetResponse  items 1 repeated   | prev_cursor_id 11 | next_cursor_id 12 | redirect_addr 101 | session 1000
  *
  * Every reply has a redirect_addr, empty if there is nowhere to go, as those of the original have.
  */
-import { type CursorRun, encode } from '../protocol/messages.js';
+import { type CursorRun, encode, type Init, type Session } from '../protocol/messages.js';
 import { copyBytes } from './copy_bytes.js';
 import { type CursorPair, cursor_none, cursorToWire } from './cursors.js';
 import { CurrentValue, type ReadWindow, type Values } from './read_window.js';
@@ -65,11 +65,12 @@ export function refusalReply(redirect: StoreAddress | null): Uint8Array[] {
 }
 
 /** Body of the answer to a Get; `frames` are from `frameItems`. */
-export function getReply(frames: readonly Uint8Array[], cursors: CursorPair): Uint8Array[] {
+export function getReply(frames: readonly Uint8Array[], cursors: CursorPair, session?: Init<Session>): Uint8Array[] {
   const tail = encode('GetResponse', {
     prev_cursor_id: cursorToWire(cursors.prev),
     next_cursor_id: cursorToWire(cursors.next),
     redirect_addr: {},
+    session,
   });
   return [...frames, tail];
 }
