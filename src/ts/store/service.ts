@@ -28,6 +28,7 @@ import { answerReplay } from './replay/replay_call.js';
 import type { Replayer } from './replay/replayer.js';
 import { addReply, getReply, refusalReply } from './reply.js';
 import { ownRoom, type ReplyRoom } from './reply_room.js';
+import { Sessions } from './sessions.js';
 import { getStale } from './stale_get.js';
 import type { QueueState, StoreStateMachine } from './state_machine.js';
 import type { StoreView } from './store_view.js';
@@ -91,6 +92,7 @@ export class StoreService {
   readonly #jumps: SeldomLog<string>;
   readonly #buckets = new TokenBuckets();
   readonly #takeovers = new Takeovers();
+  readonly #sessions = new Sessions();
   #replication: Replication | null = null;
 
   constructor(options: StoreServiceOptions) {
@@ -163,6 +165,8 @@ export class StoreService {
       machine,
       waiting_gets,
       takeovers: this.#takeovers,
+      sessions: this.#sessions,
+      wall_ms: Date.now,
       caller,
       room,
       now_ms: () => performance.now(),
@@ -190,7 +194,7 @@ export class StoreService {
         waited_ms,
       });
     }
-    return { result: RetCode.OK, body: getReply(frames, cursors), waited_ms };
+    return { result: RetCode.OK, body: getReply(frames, cursors, got.session), waited_ms };
   }
 
   async #getStale(request: GetRequest, { log, machine }: Replication): Promise<RpcAnswer> {
