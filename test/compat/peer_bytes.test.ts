@@ -1,0 +1,90 @@
+/** Replicas of this checkout and of release 0.1.0 understand each other's bytes. */
+import test from 'ava';
+import { decodeMessages, encodeMessage } from '../../src/ts/paxos/codec.js';
+import { FrameReader, frameHead } from '../../src/ts/paxos/frames.js';
+import { AnswerReader, HelloReader, statusIn } from '../../src/ts/paxos/handshake.js';
+import { CURRENT } from './deployment.js';
+import { type PeerBytes, plain } from './generate_peer_bytes.js';
+import { FRAME_HEAD_BYTES, HELLO_HEAD_BYTES, shakeHands } from './handshake.js';
+import { fixture } from './released_data.js';
+import { withoutAdditions } from './shape.js';
+
+const { handshake, answers: expected, old_folder_refusal, messages } = fixture<PeerBytes>('peer_bytes.json');
+
+/** Where the JSON object of each part begins, and the bytes before it that never change. */
+const PARTS = {
+  hello: { json_at: HELLO_HEAD_BYTES, fixed: [0, 8] },
+  welcome: { json_at: 1 + FRAME_HEAD_BYTES, fixed: [0, 1] },
+  status: { json_at: FRAME_HEAD_BYTES + 8, fixed: [FRAME_HEAD_BYTES + 4, FRAME_HEAD_BYTES + 8] },
+} as const;
+/** The release refuses a longer hello, welcome or status. */
+const PART_BYTES_MAX = 8192;
+
+function bytes(hex = ''): Buffer {
+  return Buffer.from(hex, 'hex');
+}
+
+function fieldsOf(part: keyof typeof PARTS, hex: string | undefined): Record<string, unknown> {
+  return JSON.parse(bytes(hex).toString('utf8', PARTS[part].json_at));
+}
+
+function payloadOf(frame: string): Buffer {
+  return Buffer.concat([...new FrameReader().push(bytes(frame))]);
+}
+
+function refusalIn(hex: string): unknown {
+  const reader = new AnswerReader();
+  reader.push(bytes(hex));
+  return reader.refusal();
+}
+
+test('the hello, welcome and status of release 0.1.0 are read', (t) => {
+  const {
+    version: _,
+    credentials: __,
+    cluster,
+    from,
+    to,
+    groups,
+    replicas,
+    ...report
+  } = fieldsOf('hello', handshake.hello);
+  t.like(new HelloReader().push(bytes(handshake.hello))?.hello, { cluster, from, to, groups, replicas, report });
+  t.like(new AnswerReader().push(bytes(handshake.welcome))?.report, fieldsOf('welcome', handshake.welcome));
+  t.like(statusIn(payloadOf(handshake.status)), fieldsOf('status', handshake.status));
+});
+
+test('the refusals of release 0.1.0 are read', (t) => {
+  t.like(refusalIn(handshake.refusal), { old_folder: false, reason: bytes(handshake.refusal).toString('utf8', 1) });
+  t.like(refusalIn(old_folder_refusal), { old_folder: true, reason: 'an older copy' });
+});
+
+test('a running replica accepts a peer of release 0.1.0, and sends every field that the peer needs', async (t) => {
+  const sent = await shakeHands(CURRENT, 2, handshake);
+  for (const part of ['hello', 'welcome', 'status'] as const) {
+    const [actual, released] = [fieldsOf(part, sent[part]), fieldsOf(part, expected[part])];
+    t.deepEqual(bytes(sent[part]).subarray(...PARTS[part].fixed), bytes(expected[part]).subarray(...PARTS[part].fixed));
+    t.true(bytes(sent[part]).length <= PART_BYTES_MAX);
+    // `run` is random, and `position` grows with whatever the replica writes at its start.
+    t.regex(String(actual['run']), /^[0-9a-f]{16}$/, part);
+    t.true(Number.isSafeInteger(actual['position']), part);
+    t.deepEqual(
+      withoutAdditions({ ...actual, run: released['run'], position: released['position'] }, released),
+      released,
+      part,
+    );
+  }
+  t.is(sent.alive, expected.alive);
+  t.is(bytes(sent.refusal)[0], bytes(expected.refusal)[0]);
+  t.true(bytes(sent.refusal).length > 1, 'a refusal has a reason');
+});
+
+test('each kind of peer message of release 0.1.0 is decoded, and encoded to the same bytes', (t) => {
+  t.is(new Set(messages.map(({ envelope }) => envelope.message.type)).size, 18);
+  for (const { envelope, frame } of messages) {
+    const decoded = [...decodeMessages(payloadOf(frame))];
+    t.deepEqual(withoutAdditions(plain(decoded), [envelope]), [envelope]);
+    const parts = decoded.flatMap((message) => encodeMessage(message));
+    t.is(Buffer.concat([frameHead(parts), ...parts]).toString('hex'), frame, envelope.message.type);
+  }
+});
