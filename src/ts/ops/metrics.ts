@@ -1,11 +1,52 @@
-import { collectDefaultMetrics, Registry } from 'prom-client';
+import { Counter, collectDefaultMetrics, Gauge, Registry } from 'prom-client';
+import { assert } from '../errors.js';
 
 /** How often the delay of the event loop is sampled, in milliseconds; each sample wakes the process. */
 const LOOP_SAMPLE_MS = 100;
+/** The statistics that prom-client computes from the time between two samples. */
+const LOOP_STATISTICS = ['min', 'max', 'mean', 'p50', 'p90', 'p99'] as const;
 
 /** A registry with the figures of the process (CPU, memory, event loop, open files); a server adds its own. */
 export function processMetrics(): Registry {
   const register = new Registry();
   collectDefaultMetrics({ register, eventLoopMonitoringPrecision: LOOP_SAMPLE_MS });
+  for (const statistic of LOOP_STATISTICS) {
+    subtractSampleInterval(gaugeNamed(register, `nodejs_eventloop_lag_${statistic}_seconds`));
+  }
   return register;
+}
+
+/**
+ * Registers the counter `<name>_total` with the values of the gauge `name`. Use it for a count that was released as a
+ * gauge: the gauge stays for existing dashboards.
+ */
+export function mirrorAsCounter(registry: Registry, name: string): void {
+  const gauge = gaugeNamed(registry, name);
+  const counter: Counter = new Counter({
+    name: `${name}_total`,
+    help: Reflect.get(gauge, 'help'),
+    labelNames: Reflect.get(gauge, 'labelNames'),
+    registers: [registry],
+    collect: async () => {
+      const { values } = await gauge.get();
+      counter.reset();
+      for (const { labels, value } of values) counter.inc(labels, value);
+    },
+  });
+}
+
+/** Node.js records the whole time between two samples, so an idle process would report a lag of one interval. */
+function subtractSampleInterval(gauge: Gauge): void {
+  const set = gauge.set.bind(gauge);
+  gauge.set = (labels: unknown, interval_s?: number): void => {
+    const lag_s = (interval_s ?? Number(labels)) - LOOP_SAMPLE_MS / 1_000;
+    // Without a sample since the last scrape, the mean is NaN and the minimum is centuries.
+    set(lag_s > 0 && lag_s < process.uptime() ? lag_s : 0);
+  };
+}
+
+function gaugeNamed(registry: Registry, name: string): Gauge {
+  const metric = registry.getSingleMetric(name);
+  assert(metric instanceof Gauge, `${name} is a gauge`);
+  return metric;
 }
