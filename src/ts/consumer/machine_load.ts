@@ -1,37 +1,61 @@
-/** How busy the machine is, as a scheduler wants to hear it. */
+/** The CPU load that a consumer reports to the scheduler. */
 import { type CpuInfo, cpus } from 'node:os';
+import { allowedCpus, cpuQuotas, type ReadText, readText } from './cpu_limits.js';
 
+type ReadCpus = () => readonly Pick<CpuInfo, 'times'>[];
+
+/** Running totals of the CPU time that was used and that was available under one limit. */
 interface Times {
   readonly busy_ms: number;
   readonly all_ms: number;
 }
 
-/** Percent of the processors' time that was used since the last look. */
+/**
+ * Measures how much of the available CPU time was used since the last call. The CPUs that the process may run on and each
+ * cgroup quota above it are separate limits, and the one that is closest to exhaustion counts.
+ */
 export class MachineLoad {
-  readonly #read: () => readonly Pick<CpuInfo, 'times'>[];
-  #last: Times;
+  readonly #readCpus: ReadCpus;
+  readonly #read: ReadText;
+  readonly #now_ms: () => number;
+  #last: ReadonlyMap<string, Times>;
 
-  /** `read` is for tests. */
-  constructor(read: () => readonly Pick<CpuInfo, 'times'>[] = cpus) {
+  /** The arguments are for tests. */
+  constructor(readCpus: ReadCpus = cpus, read: ReadText = readText, now_ms = (): number => performance.now()) {
+    this.#readCpus = readCpus;
     this.#read = read;
+    this.#now_ms = now_ms;
     this.#last = this.#times();
   }
 
   /** From 0 to 100, as a whole number; 0 if no time has passed. */
   percent(): number {
-    const now = this.#times();
-    const all_ms = now.all_ms - this.#last.all_ms;
-    const busy_ms = now.busy_ms - this.#last.busy_ms;
-    this.#last = now;
-    return all_ms <= 0 ? 0 : Math.round(Math.min(100, Math.max(0, (100 * busy_ms) / all_ms)));
+    const before = this.#last;
+    this.#last = this.#times();
+    let share = 0;
+    for (const [limit, now] of this.#last) {
+      const last = before.get(limit) ?? now;
+      if (now.all_ms > last.all_ms) share = Math.max(share, (now.busy_ms - last.busy_ms) / (now.all_ms - last.all_ms));
+    }
+    return Math.round(100 * Math.min(1, share));
   }
 
-  #times(): Times {
+  /** A key includes the size of its limit, so that totals from before and after a resize are not compared. */
+  #times(): Map<string, Times> {
+    const all = this.#readCpus();
+    const isAllowed = allowedCpus(this.#read);
+    const allowed = all.filter((_, cpu) => isAllowed(cpu));
+    // Some containers renumber the CPUs that they show.
+    const usable = allowed.length > 0 ? allowed : all;
     let [busy_ms, all_ms] = [0, 0];
-    for (const { times } of this.#read()) {
+    for (const { times } of usable) {
       busy_ms += times.user + times.nice + times.sys + times.irq;
       all_ms += times.user + times.nice + times.sys + times.irq + times.idle;
     }
-    return { busy_ms, all_ms };
+    const limits = new Map([[`${usable.length} CPUs`, { busy_ms, all_ms }]]);
+    for (const quota of cpuQuotas(this.#read)) {
+      limits.set(`${quota.cpus} ${quota.folder}`, { busy_ms: quota.used_ms, all_ms: quota.cpus * this.#now_ms() });
+    }
+    return limits;
   }
 }
