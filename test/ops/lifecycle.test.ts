@@ -17,10 +17,10 @@ interface Ended {
 }
 
 /** A folder with the configuration of a store. */
-async function folder(t: ExecutionContext): Promise<string> {
+async function folder(t: ExecutionContext, stores = 1): Promise<string> {
   const path = mkdtempSync(join(tmpdir(), 'phxqueue-life-'));
   t.teardown(() => rmSync(path, { recursive: true, force: true }));
-  await LocalCluster.prepare({ folder: path, engine: 'portable' });
+  await LocalCluster.prepare({ folder: path, engine: 'portable', stores });
   return path;
 }
 
@@ -81,7 +81,10 @@ test('in the background: returns when it listens, refuses a second one, stops on
   // As one word it asks for the background, too, and the server must not hear of that.
   const started = await run(cwd, '-dc', CONF[1] ?? '');
   t.is(started.code, 0, started.stderr);
-  t.regex(started.stdout, /^store_main serves store 1 .*, process \d+; log: log\/store\.0\/store_main\.INFO\n$/);
+  t.regex(
+    started.stdout,
+    /^store_main (serves store 1|has started) .*, process \d+; log: log\/store\.0\/store_main\.INFO\n$/,
+  );
   const pid = pidOf(cwd);
   t.true(lives(pid));
   t.regex(readFileSync(`/proc/${pid}/cmdline`, 'utf8'), /bin\/store_main\0-c\0etc\/store_server\.0\.conf/);
@@ -95,6 +98,22 @@ test('in the background: returns when it listens, refuses a second one, stops on
   t.false(existsSync(join(cwd, 'log/store.0/store_main.pid')));
   t.is(readFileSync(join(cwd, 'log/store.0/store_main.stderr'), 'utf8').split('runs already').length, 2);
   t.regex(readFileSync(join(cwd, 'log/store.0/store_main.INFO'), 'utf8'), /INFO: store_main stopped\n$/);
+});
+
+test('a new store says that it waits for the other replicas, and that it serves only when it does', async (t) => {
+  const cwd = await folder(t, 2);
+  const log = (): string => readFileSync(join(cwd, 'log/store.0/store_main.INFO'), 'utf8');
+  const { stdout } = await run(cwd, ...CONF, '-d');
+  const pids = [pidOf(cwd)];
+  t.teardown(async () => {
+    for (const pid of pids) process.kill(pid, 'SIGTERM');
+    await until('the processes are gone', () => !pids.some(lives));
+  });
+  t.regex(stdout, /^store_main has started but is not ready yet \(.+\), process \d+; log: /);
+  t.notRegex(log(), /store_main serves/);
+  await run(cwd, '-c', 'etc/store_server.1.conf', '-d');
+  pids.push(Number(readFileSync(join(cwd, 'log/store.1/store_main.pid'), 'utf8')));
+  await until('the store serves', () => log().includes('store_main serves store 1'));
 });
 
 test('in the background: a start that fails says why', async (t) => {
@@ -120,7 +139,7 @@ test('in the foreground: SIGINT ends it with exit code 0', async (t) => {
   process.kill(pidOf(cwd), 'SIGINT');
   const { code, stdout } = await ended;
   t.is(code, 0);
-  t.regex(stdout, /^store_main serves store 1/);
+  t.regex(stdout, /^store_main serves store 1/m);
 });
 
 test('a server outlives those who read what it says', async (t) => {

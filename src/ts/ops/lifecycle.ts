@@ -5,9 +5,11 @@
 import { spawn } from 'node:child_process';
 import { closeSync, mkdirSync, openSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
+import { setTimeout as delay } from 'node:timers/promises';
 import { parseArgs } from 'node:util';
 import type { Registry } from 'prom-client';
 import { assert, PhxError } from '../errors.js';
+import type { Condition } from './admin.js';
 import { type Logger, type OpenLog, openLogger } from './logger.js';
 import { processMetrics } from './metrics.js';
 import { PidFile } from './pid_file.js';
@@ -21,6 +23,10 @@ const STOP_MS_MAX = 15_000;
  * already sent to the whole process group.
  */
 const DUPLICATE_SIGNAL_MS = 2_000;
+/** How long a server that listens may take to become ready before the terminal is told why it waits. */
+const READY_GRACE_MS = 1_500;
+/** How often a starting server is asked whether it is ready. */
+const READY_POLL_MS = 100;
 /** How long the last log lines may take before the process ends, in milliseconds. */
 const LOG_FLUSH_MS = 1_000;
 
@@ -46,8 +52,10 @@ export interface ServerContext {
 }
 
 export interface RunningServer {
-  /** What it does now, for people: `listens on 127.0.0.1:5100`. */
+  /** The server's work once it is ready, as it follows the program's name: `serves store 1 on 127.0.0.1:5100`. */
   readonly description: string;
+  /** The condition behind `/readyz`. A server without this method is ready as soon as it has started. */
+  ready?(): Condition;
   /** Stops gracefully. */
   close(): Promise<void>;
 }
@@ -121,7 +129,7 @@ class ServerLife<Conf extends LifecycleConf> {
       const conf = this.#program.loadConf(this.#args.conf, (line) => warnings.push(line));
       const level = this.#args.level ?? conf.log.level;
       this.#log = await openLogger({ ...conf.log, level, program: name });
-      const { logger, path } = this.#log;
+      const { logger } = this.#log;
       this.#pid_file = PidFile.claim(join(conf.log.dir, `${name}.pid`), name, this.#args.conf);
       if (!this.#pid_file.written) logger.warn(`the disk has no room for ${name}.pid`);
       logger.info(`${name} starts with ${this.#args.conf}, process ${process.pid}, Node ${process.versions.node}`);
@@ -131,12 +139,30 @@ class ServerLife<Conf extends LifecycleConf> {
       const context = { logger, registry, switches, fail: (error: unknown) => this.#fail(error) };
       const server = await this.#program.start(conf, context);
       this.#server = server;
-      logger.info(`${name} ${server.description}`);
-      process.stdout.write(`${name} ${server.description}; log: ${path}\n`);
-      report({ listening: `${name} ${server.description}, process ${process.pid}; log: ${path}` });
+      this.#announce(server, this.#log).catch((error: unknown) => this.#fail(error));
     } catch (error) {
       this.#fail(error);
     }
+  }
+
+  /** Says that the server serves once that is true. If that takes a while, first says why it waits. */
+  async #announce(server: RunningServer, { logger, path }: OpenLog): Promise<void> {
+    const say = (text: string): void => {
+      const line = `${this.#program.name} ${text}`;
+      logger.info(line);
+      process.stdout.write(`${line}; log: ${path}\n`);
+      report({ listening: `${line}, process ${process.pid}; log: ${path}` });
+    };
+    let explain_at_ms = performance.now() + READY_GRACE_MS;
+    for (let state = server.ready?.(); state?.ok === false; state = server.ready?.()) {
+      if (performance.now() >= explain_at_ms) {
+        say(`has started but is not ready yet (${state.reason})`);
+        explain_at_ms = Number.POSITIVE_INFINITY;
+      }
+      await delay(READY_POLL_MS);
+      if (this.#signalled_ms !== null) return;
+    }
+    say(server.description);
   }
 
   #stop(signal: string): void {
