@@ -1,7 +1,7 @@
 /** The demonstration as a person runs it, and ends it. */
-import { spawn } from 'node:child_process';
+import { spawn, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
-import { mkdtempSync, rmSync } from 'node:fs';
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import test from 'ava';
@@ -37,4 +37,30 @@ test('Ctrl-C, which stops the servers too, ends the demonstration soon, and leav
   // Workers of consumers go right behind them.
   await until('all processes are gone', () => !lives(group));
   t.false(lives(group));
+});
+
+/** Runs the demo to its end, after `setup` has run in the same process. */
+function runDemo(args: readonly string[], setup = ''): { status: number | null; stderr: string } {
+  const program = `${setup}; const { main } = await import(${JSON.stringify(MAIN.href)}); await main(process.argv.slice(1));`;
+  return spawnSync(process.execPath, ['--input-type=module', '-e', program, '--', ...args], { encoding: 'utf8' });
+}
+
+test('a wrong option or a folder with other files is one line, not a stack trace', (t) => {
+  const folder = mkdtempSync(join(tmpdir(), 'phxqueue-demo-'));
+  t.teardown(() => rmSync(folder, { recursive: true, force: true }));
+  writeFileSync(join(folder, 'precious'), '');
+  for (const args of [['--nonsense'], ['--folder', folder]]) {
+    const { status, stderr } = runDemo(args);
+    t.is(status, 1);
+    t.regex(stderr, /^demo: .*\n$/);
+  }
+});
+
+test('on a machine that is too slow the demo says what it waited for and where the logs are', (t) => {
+  const folder = mkdtempSync(join(tmpdir(), 'phxqueue-demo-'));
+  t.teardown(() => rmSync(folder, { recursive: true, force: true }));
+  const racing_clock = 'let now_ms = 0; performance.now = () => (now_ms += 1e6)';
+  const { status, stderr } = runDemo(['--folder', folder], racing_clock);
+  t.is(status, 1);
+  t.regex(stderr, /^demo: store \d is not ready after .*\nAll servers are stopped; their logs are in .*\n$/);
 });

@@ -2,6 +2,7 @@
 import { mkdir, readdir, rm, writeFile } from 'node:fs/promises';
 import { join, relative } from 'node:path';
 import { parseArgs } from 'node:util';
+import { PhxError } from '../errors.js';
 import { Producer } from '../producer/producer.js';
 import { nativeAvailable } from '../wal/open.js';
 import { type Balance, DeliveryLedger } from './delivery_ledger.js';
@@ -29,7 +30,8 @@ const KEYS = 20;
 const ITEMS_BEFORE = 1_000;
 const ITEMS_AFTER = 2_000;
 const PAUSE_MS = 20;
-const SETTLE_WITHIN_MS = 20_000;
+/** Only a failure takes this long, even on a slow machine. */
+const SETTLE_WITHIN_MS = 120_000;
 /** What shells give a program that SIGINT ended. */
 const INTERRUPTED_EXIT_CODE = 130;
 
@@ -47,6 +49,18 @@ interface Story {
 
 /** Runs the demonstration with command-line arguments; sets the exit code. */
 export async function main(argv: readonly string[]): Promise<void> {
+  try {
+    await run(argv);
+  } catch (error) {
+    // Operating errors, system errors and wrong options all have a code. Anything else is a bug and keeps its stack.
+    if (!(error instanceof Error && 'code' in error)) throw error;
+    console.error(`demo: ${error.message}`);
+    // Calls that are in flight would go on retrying.
+    process.exit(1);
+  }
+}
+
+async function run(argv: readonly string[]): Promise<void> {
   const { values } = parseArgs({
     args: [...argv],
     options: {
@@ -61,13 +75,19 @@ export async function main(argv: readonly string[]): Promise<void> {
     return;
   }
   const interrupted = new AbortController();
-  for (const signal of ['SIGINT', 'SIGTERM'] as const) process.once(signal, () => interrupted.abort());
+  // Not `once`: npm forwards a Ctrl-C that the terminal has already sent, and the duplicate must not kill the process.
+  for (const signal of ['SIGINT', 'SIGTERM'] as const) process.on(signal, () => interrupted.abort());
   const { signal } = interrupted;
   const { folder } = values;
   await empty(folder);
-  const finished = values.full
-    ? await demonstrateFully(folder, signal)
-    : await demonstrate(folder, values.keep, signal);
+  const running = values.full ? demonstrateFully(folder, signal) : demonstrate(folder, values.keep, signal);
+  const finished = await running.catch((error: unknown) => {
+    if (!(error instanceof PhxError)) throw error;
+    const advice =
+      `All servers are stopped; their logs are in ${join(folder, 'log')}. ` +
+      'If the machine is very busy, run the demo again when it is less so.';
+    throw new PhxError(error.code, `${error.message}\n${advice}`, { cause: error });
+  });
   say(`All servers are stopped. Logs and data remain in ${folder}.`);
   // What was under way when Ctrl-C came still tries to reach them.
   if (!finished) process.exit(INTERRUPTED_EXIT_CODE);
@@ -113,15 +133,15 @@ async function empty(folder: string): Promise<void> {
 async function refuseForeignFolder(folder: string): Promise<void> {
   const names = await readdir(folder).catch((): string[] => []);
   if (names.length === 0 || names.includes(MARK) || folder === OWN_FOLDER) return;
-  throw new Error(`${folder} is not empty and not of a demonstration; name another with --folder`);
+  throw new PhxError('CONFIG', `${folder} is not empty and not of a demonstration; name another with --folder`);
 }
 
 async function tell(cluster: LocalCluster, ledger: DeliveryLedger, signal: AbortSignal): Promise<Story> {
   const began_ms = performance.now();
   say(`Starting 3 stores and 3 consumers on 127.0.0.1 (storage engine: ${engineLine()}) ...`);
   await cluster.start();
-  const killed = await cluster.master();
-  say(`Ready after ${seconds(began_ms)} s; store ${killed} leads.`);
+  const first_leader = await cluster.master();
+  say(`Ready after ${seconds(began_ms)} s; store ${first_leader} leads.`);
   const producer = await Producer.open({ global_config_path: cluster.global_config_path });
   try {
     const before = new KeyedLoad({ producer, ledger, keys: KEYS, pause_ms: 0 });
@@ -131,12 +151,16 @@ async function tell(cluster: LocalCluster, ledger: DeliveryLedger, signal: Abort
     say(`  ${ledger.balance().consumed} consumed.`);
 
     const after = new KeyedLoad({ producer, ledger, keys: KEYS, pause_ms: PAUSE_MS });
-    say(`Enqueuing ${ITEMS_AFTER} more; in the middle of it store ${killed} is killed (kill -9) ...`);
+    say(`Enqueuing ${ITEMS_AFTER} more; in the middle of it the leader is killed (kill -9) ...`);
     const running = after.run(ITEMS_AFTER, signal);
+    // The load is awaited below. Until then its failure must not count as an unhandled rejection.
+    running.catch(() => undefined);
     await ledger.reached(ITEMS_BEFORE + ITEMS_AFTER / 4, SETTLE_WITHIN_MS);
+    // On a busy machine the leader may have changed since the start.
+    const killed = await cluster.master();
     await cluster.stores[killed]?.kill();
     const leads_now = await cluster.master();
-    say(`  store ${leads_now} leads now.`);
+    say(`  store ${killed} was killed; store ${leads_now} leads now.`);
     await running;
     const settled = await ledger.settled(SETTLE_WITHIN_MS);
     say(`Starting store ${killed} again ...`);

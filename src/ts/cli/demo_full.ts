@@ -78,6 +78,8 @@ async function demonstrate(scene: Scene): Promise<Check[]> {
   const load = new KeyedLoad({ producer, ledger, keys: KEYS, pause_ms: PAUSE_MS });
   const stopped = new AbortController();
   const running = load.run(ITEMS_MAX, AbortSignal.any([signal, stopped.signal]));
+  // The load is awaited at the end. Until then its failure must not count as an unhandled rejection.
+  running.catch(() => undefined);
   const endLoad = async (): Promise<void> => {
     stopped.abort();
     await running;
