@@ -19,6 +19,8 @@ export interface StoreClusterOptions {
   readonly groups?: number;
   /** More keys of the topic. */
   readonly topic?: Readonly<Record<string, unknown>>;
+  /** Replaces `queue_infos`, `pubs` or `consumer_groups` of the topic's file. */
+  readonly layout?: Readonly<Record<string, unknown>>;
   /** More lines of the section [Store]. */
   readonly store_keys?: string;
 }
@@ -124,9 +126,22 @@ export class StoreCluster {
     await writeFile(path, JSON.stringify(topicFile(topic, ranges)));
   }
 
-  async #writeFiles({ groups, topic, store_keys }: StoreClusterOptions): Promise<void> {
+  /** Writes the topic's file anew, with other `queue_infos`, `pubs` or `consumer_groups`. */
+  async changeLayout({ topic, layout }: Pick<StoreClusterOptions, 'topic' | 'layout'>): Promise<void> {
+    await writeFile(join(this.folder, 'topic.conf'), JSON.stringify(topicFile(topic, '0-9', layout)));
+  }
+
+  /** The sum of a metric's series on one replica. */
+  async metric(replica: number, name: string): Promise<number> {
+    const page = await fetch(`http://127.0.0.1:${this.store(replica).admin_port}/metrics`);
+    const series = (await page.text()).split('\n').filter((line) => line.split(/[ {]/)[0] === name);
+    return series.reduce((sum, line) => sum + Number(line.split(' ').at(-1)), 0);
+  }
+
+  async #writeFiles({ groups, topic, layout, store_keys }: StoreClusterOptions): Promise<void> {
     const path = (name: string): string => join(this.folder, name);
     const json = (name: string, value: unknown): Promise<void> => writeFile(path(name), JSON.stringify(value));
+    const pub_ids = layout === undefined ? [1] : [];
     await Promise.all([
       json('global.conf', {
         topic_infos: [
@@ -138,8 +153,8 @@ export class StoreCluster {
           },
         ],
       }),
-      json('topic.conf', topicFile(topic, '0-9')),
-      json('store.conf', { stores: [{ store_id: STORE_ID, addrs: this.addresses, scale: 100, pub_ids: [1] }] }),
+      json('topic.conf', topicFile(topic, '0-9', layout)),
+      json('store.conf', { stores: [{ store_id: STORE_ID, addrs: this.addresses, scale: 100, pub_ids }] }),
       ...this.addresses.map(({ ip, port, paxos_port }, i) =>
         writeFile(
           this.confPath(i),
@@ -165,11 +180,16 @@ Port = 0
   }
 }
 
-function topicFile(topic: Readonly<Record<string, unknown>> | undefined, ranges: string): unknown {
+function topicFile(
+  topic: StoreClusterOptions['topic'],
+  ranges: string,
+  layout: StoreClusterOptions['layout'] = {},
+): unknown {
   return {
     topic: { topic_id: TOPIC_ID, handle_ids: [1, 2], ...PATIENT, ...topic },
     queue_infos: [{ queue_info_id: 1, ranges: [ranges] }],
     pubs: [{ pub_id: 1, consumer_group_ids: [1], queue_info_ids: [1] }],
     consumer_groups: [{ consumer_group_id: 1 }],
+    ...layout,
   };
 }

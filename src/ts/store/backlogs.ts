@@ -1,3 +1,4 @@
+import type { StrandedItems } from './retention/stranded_items.js';
 import type { StoreStateMachine } from './state_machine.js';
 import type { StoreView } from './store_view.js';
 
@@ -8,17 +9,22 @@ export interface Backlog {
   readonly items: number;
 }
 
-/** Of each queue and each group that it is configured for; true where its Paxos group `isLed`. */
+/** The backlog of each configured consumer group in each queue, and the stranded backlogs. Accurate on a queue's master. */
 export function backlogs(
   machine: Pick<StoreStateMachine, 'queues'>,
   view: Pick<StoreView, 'groupsOf'>,
+  stranded: Pick<StrandedItems, 'backlogs'>,
   isLed: (group: number) => boolean = () => true,
 ): Backlog[] {
   const found: Backlog[] = [];
-  for (const { queue_id, group, index, cursors } of machine.queues()) {
+  for (const queue of machine.queues()) {
+    const { queue_id, group, index, cursors } = queue;
     if (!isLed(group)) continue;
     for (const consumer_group_id of view.groupsOf(queue_id)) {
       found.push({ queue_id, consumer_group_id, items: index.countAfter(cursors.of(consumer_group_id).prev) });
+    }
+    for (const { consumer_group, items } of stranded.backlogs(queue)) {
+      found.push({ queue_id, consumer_group_id: consumer_group, items });
     }
   }
   return found;

@@ -54,6 +54,18 @@ export class ConfiguredView implements StoreView {
     return groups;
   }
 
+  groupsOfPub(pub_id: number): readonly number[] | undefined {
+    return this.#files.topic.pub(pub_id)?.consumer_group_ids;
+  }
+
+  isSubscribed(consumer_group: number): boolean {
+    return this.#files.topic.pubs.some((pub) => pub.consumer_group_ids.includes(consumer_group));
+  }
+
+  isIgnored(consumer_group: number): boolean {
+    return this.#files.topic.topic.consumer_ignore_consumer_group_ids.includes(consumer_group);
+  }
+
   isFor(queue_id: number, consumer_group: number, pub_ids: readonly number[]): boolean {
     const { topic } = this.#files;
     if (!this.groupsOf(queue_id).includes(consumer_group)) return false;

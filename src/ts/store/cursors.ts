@@ -57,6 +57,12 @@ export class QueueCursors {
   readonly #groups = new Map<number, MutableGroupCursor>();
   /** Consumer groups that were sent back: a Get that began before that acknowledges nothing. */
   readonly #replayed = new Set<number>();
+  readonly #polled = new Set<number>();
+
+  /** Consumer groups whose Gets this process has served as the master. Not replicated. */
+  get polled(): ReadonlySet<number> {
+    return this.#polled;
+  }
 
   /** Consumer groups that ever acknowledged or fetched here, with their cursors. */
   entries(): Iterable<[number, GroupCursor]> {
@@ -102,6 +108,7 @@ export class QueueCursors {
    */
   commit(consumer_group: number, answer: CursorPair): boolean | null {
     const stored = this.#ensure(consumer_group);
+    this.#polled.add(consumer_group);
     // Nothing is acknowledged that was not handed out since.
     if (this.#replayed.has(consumer_group) && answer.prev > Math.max(stored.prev, stored.next)) return null;
     stored.prev = Math.max(stored.prev, answer.prev);

@@ -6,6 +6,7 @@ import { backlogs } from './backlogs.js';
 import type { CursorSync } from './cursor_sync.js';
 import { observeReconciliation } from './reconciliation/metrics.js';
 import type { Reconciler } from './reconciliation/reconciler.js';
+import type { StrandedItems } from './retention/stranded_items.js';
 import { sentBySite } from './site_traffic.js';
 import type { StoreStateMachine } from './state_machine.js';
 import type { StoreView } from './store_view.js';
@@ -18,6 +19,7 @@ export interface MeasuredParts {
   readonly cursor_sync: CursorSync;
   readonly waiting_gets: WaitingGets;
   readonly reconciler: Reconciler;
+  readonly stranded: StrandedItems;
   readonly view: () => StoreView;
 }
 
@@ -95,7 +97,7 @@ export class StoreMetrics {
     );
   }
 
-  #observeQueues({ machine, cursor_sync, waiting_gets, view }: MeasuredParts): void {
+  #observeQueues({ machine, cursor_sync, waiting_gets, stranded, view }: MeasuredParts): void {
     this.replica.gauge('phxqueue_store_queue_items', 'Items of a queue that are kept', ['queue'], (set) => {
       for (const { queue_id, index } of machine.queues()) set(index.items, String(queue_id));
     });
@@ -104,8 +106,19 @@ export class StoreMetrics {
       'Items of a queue that a consumer group has not acknowledged; true on the master',
       ['queue', 'consumer_group'],
       (set) => {
-        for (const { queue_id, consumer_group_id, items } of backlogs(machine, view())) {
+        for (const { queue_id, consumer_group_id, items } of backlogs(machine, view(), stranded)) {
           set(items, String(queue_id), String(consumer_group_id));
+        }
+      },
+    );
+    this.replica.gauge(
+      'phxqueue_store_stranded_items',
+      'Unacknowledged items of a queue whose consumer group is no longer configured for it',
+      ['queue'],
+      (set) => {
+        for (const queue of machine.queues()) {
+          const items = stranded.count(queue);
+          if (items > 0) set(items, String(queue.queue_id));
         }
       },
     );

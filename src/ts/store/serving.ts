@@ -20,7 +20,10 @@ import type { StoreMetrics } from './metrics.js';
 import { ProposeGate } from './propose_gate.js';
 import { Reconciler } from './reconciliation/reconciler.js';
 import { Replayer } from './replay/replayer.js';
+import { AbsentGroups } from './retention/absent_groups.js';
+import type { RetentionParts } from './retention/retention.js';
 import { type RetentionWatch, retentionLimits } from './retention/retention_watch.js';
+import { StrandedItems } from './retention/stranded_items.js';
 import type { Replication } from './service.js';
 import type { StoreStateMachine } from './state_machine.js';
 import { storeStatus } from './status.js';
@@ -30,7 +33,7 @@ import { WaitingGets, waitLimits } from './waiting_gets.js';
 const CURSOR_SYNC_MAX_MS = 500;
 const MEMBERS_WATCH_MS = 1_000;
 const BACKLOG_MS = 1_000;
-const GROWTH_WATCH_MS = 1_000;
+const RETENTION_WATCH_MS = 1_000;
 /** How long a group that was given away for damaged entries stays here if it comes back. */
 const LEAVE_AGAIN_MS = 300_000;
 
@@ -54,6 +57,8 @@ export class StoreServing implements Serving {
   readonly #reconciler: Reconciler;
   readonly #replayer: Replayer;
   readonly #releaser: Releaser;
+  readonly #absent_groups: AbsentGroups;
+  readonly #stranded: StrandedItems;
   readonly #timers: readonly { stop(): void }[];
   /** By group: when it was given away for damaged entries. */
   readonly #left_ms = new Map<number, number>();
@@ -80,6 +85,15 @@ export class StoreServing implements Serving {
       view: () => configuration.view,
       onDefect: fail,
     });
+    this.#absent_groups = new AbsentGroups({ log: node, logger, now_ms: () => performance.now() });
+    this.#stranded = new StrandedItems({
+      log: node,
+      machine,
+      view: () => configuration.view,
+      isDiskFull: () => log.low_on_space,
+      now_ms: () => performance.now(),
+      onDropped: (...dropped) => parts.retention.strandedDropped(...dropped),
+    });
     this.#cursor_sync = this.#syncCursors();
     this.#waiting_gets = this.#letGetsWait();
     members.serve(node);
@@ -88,9 +102,7 @@ export class StoreServing implements Serving {
       ...(heap_keeper === null ? [] : [heap_keeper.start()]),
       every(MEMBERS_WATCH_MS, () => members.watch((line) => logger.warn(line))),
       every(BACKLOG_MS, () => this.#tellBacklogs()),
-      every(GROWTH_WATCH_MS, () => {
-        if (parts.retention.isDueEarly(machine)) this.#trim();
-      }),
+      every(RETENTION_WATCH_MS, () => this.#watchRetention()),
       repeat(
         () => Math.max(1, configuration.topic.store_make_cp_interval_s) * 1_000,
         () => this.#trim(),
@@ -100,7 +112,7 @@ export class StoreServing implements Serving {
     this.#replayer.start();
     this.#releaser.start();
     const observed = { cursor_sync: this.#cursor_sync, waiting_gets: this.#waiting_gets, reconciler: this.#reconciler };
-    parts.metrics.observe({ node, machine, ...observed, view: () => configuration.view });
+    parts.metrics.observe({ node, machine, ...observed, stranded: this.#stranded, view: () => configuration.view });
     this.replication = {
       log: node,
       machine,
@@ -132,7 +144,8 @@ export class StoreServing implements Serving {
   /** Queues and acknowledgements, for people; see status.ts. */
   status(): Readonly<Record<string, unknown>> {
     const { machine } = this.#running;
-    return storeStatus({ machine, cursor_sync: this.#cursor_sync, view: this.#parts.configuration.view });
+    const { view } = this.#parts.configuration;
+    return storeStatus({ machine, cursor_sync: this.#cursor_sync, view, stranded: this.#stranded });
   }
 
   /** Replicates acknowledgements: only the master can. */
@@ -149,6 +162,7 @@ export class StoreServing implements Serving {
     this.#reconciler.stop();
     this.#replayer.stop();
     this.#releaser.stop();
+    this.#stranded.stop();
     if (graceful) await this.#cursor_sync.close();
     else this.#cursor_sync.abandon();
   }
@@ -194,24 +208,40 @@ export class StoreServing implements Serving {
     if (!store_events.backlog.active) return;
     const { node, machine } = this.#running;
     const isLed = (group: number): boolean => node.mastership(group).role === 'master';
-    for (const backlog of backlogs(machine, this.#parts.configuration.view, isLed))
+    for (const backlog of backlogs(machine, this.#parts.configuration.view, this.#stranded, isLed))
       store_events.backlog.publish(backlog);
+  }
+
+  #watchRetention(): void {
+    const { machine, fail } = this.#running;
+    const { retention } = this.#parts;
+    this.#absent_groups.recordPolls(this.#retentionParts()).catch(fail);
+    if (retention.isDueEarly(machine)) this.#trim();
+    this.#stranded.review().then(() => retention.reportStranded(machine, this.#stranded), fail);
   }
 
   /** Lets go of what everybody acknowledged: first in the index, then, behind a checkpoint, in the log. */
   #trim(): void {
+    const { node, fail } = this.#running;
+    const parts = this.#retentionParts();
+    this.#parts.retention.run(parts);
+    this.#absent_groups.expire(parts).catch(fail);
+    // What fails in it goes to `onFailure` of the node.
+    void node.checkpoint();
+  }
+
+  #retentionParts(): RetentionParts {
     const { node, log, machine } = this.#running;
     const { view, topic } = this.#parts.configuration;
-    this.#parts.retention.run({
+    return {
       machine,
       groupsOf: (queue_id) => view.groupsOf(queue_id),
+      stranded: this.#stranded,
       limits: retentionLimits(topic, node.groups),
       appliedThrough: (group) => node.appliedThrough(group),
       now_ms: Date.now(),
       low_on_space: log.low_on_space,
-    });
-    // What fails in it goes to `onFailure` of the node.
-    void node.checkpoint();
+    };
   }
 }
 

@@ -30,6 +30,12 @@ export interface StoreView {
   isValidQueue(queue_id: number): boolean;
   /** Consumer groups that must acknowledge the queue's items before the store may forget them, ascending. */
   groupsOf(queue_id: number): readonly number[];
+  /** The consumer groups of a pub, or undefined if the topic has no such pub. */
+  groupsOfPub(pub_id: number): readonly number[] | undefined;
+  /** Whether any pub of the topic lists the consumer group. */
+  isSubscribed(consumer_group: number): boolean;
+  /** Whether `consumer_ignore_consumer_group_ids` lists the consumer group. */
+  isIgnored(consumer_group: number): boolean;
   /** Whether a queue of one of these pubs (any, if empty) is for a consumer group. */
   isFor(queue_id: number, consumer_group: number, pub_ids: readonly number[]): boolean;
   /** What the configuration wants delivered again. */

@@ -78,12 +78,10 @@ test('a configured group that never consumed holds everything, and is named', (t
   t.like(store.retain(no_history), { first: 1, trimmed_items: 0, dropped_items: 0, never_consumed });
 });
 
-test('up to the age that an operator sets', (t) => {
+test('a replica never deletes unacknowledged items on its own, however old they are', (t) => {
   const store = new Store();
   store.acknowledge(1, 12);
-  const limits = { ...no_history, unconsumed_hold_s: 60 };
-  t.like(store.retain(limits), { first: 7, trimmed_items: 6, dropped_items: 6 }, 'those before the fourth instance');
-  t.like(store.retain(limits, [1, 2], 1_000_000), { first: 13 }, 'but nothing that another group still needs');
+  t.like(store.retain({ ...no_history, unconsumed_hold_s: 60 }, [1, 2], 1_000_000), { first: 1, dropped_items: 0 });
 });
 
 test('a queue that the configuration no longer has keeps its items, and is named', (t) => {

@@ -1,4 +1,5 @@
 /** `store_tool_main queues`: depth of queues, and how far each consumer group is behind. */
+import { groupList } from '../../replica/master_watch.js';
 import { table } from '../wal_tool/table.js';
 import { numberOption } from './numbers.js';
 import { askStatus, mastersOf, queuesOf, silences } from './status_view.js';
@@ -12,7 +13,8 @@ export const queues: ToolFunction = {
 
 A line for each queue and consumer group, as the queue's master sees it: items that are kept, cursors of the first and the last of
 them, up to where the group acknowledged and was handed out, and how many items it has not acknowledged. Queues that never had
-an item, and those of Paxos groups without a master, are missing.
+an item, and those of Paxos groups without a master, are missing. A warning names each queue with stranded items:
+unacknowledged items of a consumer group that is no longer configured for the queue.
 
   --queue Q           that queue only
   --group G           that consumer group only
@@ -42,7 +44,10 @@ Exit status: 0; 1 a Paxos group has no master; 2 wrong usage.`,
               (!values.lagging || lag.lag_items > 0),
           ),
         }))
-        .filter(({ consumer_groups }) => !values.lagging || consumer_groups.length > 0);
+        .filter(
+          ({ consumer_groups, stranded_items }) =>
+            !values.lagging || consumer_groups.length > 0 || (consumer_group === null && stranded_items > 0),
+        );
       if (values.json) output.print(JSON.stringify(found));
       else {
         const rows = found.flatMap(({ queue, items, first_cursor, last_cursor, consumer_groups }) => {
@@ -56,9 +61,19 @@ Exit status: 0; 1 a Paxos group has no master; 2 wrong usage.`,
         const head = ['queue', 'items', 'first', 'last', 'group', 'acknowledged', 'handed out', 'lag'];
         for (const line of table(head, rows, 0)) output.print(line);
       }
+      for (const { queue, stranded_items } of found) {
+        if (stranded_items === 0) continue;
+        output.complain(
+          `warning: queue ${queue} has ${stranded_items} stranded items; see "Stranded items" in docs/operations.md`,
+        );
+      }
       for (const line of silences(answers)) output.complain(line);
       const map = mastersOf(answers);
-      return map.length > 0 && map.every((master) => master !== null) ? STATUS.fine : STATUS.problems;
+      const masterless = [...map.keys()].filter((group) => map[group] === null);
+      if (masterless.length > 0) {
+        output.complain(`the list is incomplete: no master answered for Paxos ${groupList(masterless)}`);
+      }
+      return map.length > 0 && masterless.length === 0 ? STATUS.fine : STATUS.problems;
     } finally {
       await target.close();
     }

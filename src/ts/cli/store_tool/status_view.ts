@@ -17,6 +17,8 @@ export interface QueueView {
   readonly queue: number;
   readonly group: number;
   readonly items: number;
+  /** Unacknowledged items whose consumer group is no longer configured for the queue. */
+  readonly stranded_items: number;
   readonly first_cursor: number | null;
   readonly last_cursor: number | null;
   readonly consumer_groups: readonly LagView[];
@@ -101,6 +103,7 @@ function queueView(value: unknown): QueueView {
     queue: numberOf(fields['queue']),
     group: numberOf(fields['group']),
     items: numberOf(fields['items']),
+    stranded_items: numberOf(fields['stranded_items']),
     first_cursor: numberOrNull(fields['first_cursor']),
     last_cursor: numberOrNull(fields['last_cursor']),
     consumer_groups: listOf(fields['consumer_groups']).map((lag) => {

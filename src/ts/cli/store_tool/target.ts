@@ -3,10 +3,10 @@ import { type ParseArgsConfig, parseArgs } from 'node:util';
 import { loadGlobalConfig, type StoreConfig, type TopicFiles } from '../../config/global_config.js';
 import { PhxError } from '../../errors.js';
 import type { Addr } from '../../protocol/messages.js';
-import { retCodeName } from '../../protocol/ret_code.js';
 import { RpcClient } from '../../rpc/client.js';
 import { GLOBAL_CONFIG_PATH } from '../defaults.js';
 import { type ToolOutput, UsageError } from './tool.js';
+import { refusalText, watchedCall } from './watched_call.js';
 
 /** The options of all functions, and how `--help` tells of them. */
 export const target_options = {
@@ -17,9 +17,12 @@ export const target_options = {
   help: { type: 'boolean', short: 'h', default: false },
 } as const;
 
-export const TARGET_USAGE = `  -f, --config FILE   global configuration (default ${GLOBAL_CONFIG_PATH})
+/** The common options of a function that prints only text. */
+export const TEXT_TARGET_USAGE = `  -f, --config FILE   global configuration (default ${GLOBAL_CONFIG_PATH})
   --topic NAME        needed where there are several topics
-  --store ID          needed where the topic has several stores
+  --store ID          needed where the topic has several stores`;
+
+export const TARGET_USAGE = `${TEXT_TARGET_USAGE}
   --json              one JSON document in place of text`;
 
 export interface TargetValues {
@@ -28,10 +31,10 @@ export interface TargetValues {
   readonly store?: string | undefined;
 }
 
-/** What a replica answered, or why it did not. */
+/** The answer of a replica, or the reason why there is none. `result` is the return code if the replica refused. */
 export type Reply =
   | { readonly addr: Addr; readonly body: Uint8Array }
-  | { readonly addr: Addr; readonly body: null; readonly reason: string };
+  | { readonly addr: Addr; readonly body: null; readonly reason: string; readonly result?: number };
 
 /** A store and the connections to it. Whoever opens it closes it. */
 export class Target {
@@ -68,9 +71,9 @@ export class Target {
   /** Asks one replica. */
   async call(addr: Addr, method: string, body: Uint8Array, timeout_ms: number): Promise<Reply> {
     try {
-      const reply = await this.client.call(addr, 'store', method, body, { timeout_ms });
+      const reply = await watchedCall(this.client, addr, method, body, timeout_ms);
       if (reply.result === 0) return { addr, body: reply.body };
-      return { addr, body: null, reason: `it answers ${retCodeName(reply.result)} (${reply.result})` };
+      return { addr, body: null, reason: refusalText(reply.result), result: reply.result };
     } catch (error) {
       if (!(error instanceof PhxError)) throw error;
       return { addr, body: null, reason: error.message };

@@ -108,6 +108,7 @@ export class Replayer {
       const replays = machine.replays.of(group);
       for (const record of replays.records()) {
         const { queue_id, consumer_group, through } = record;
+        if (replays.expiredThrough(queue_id, consumer_group) !== cursor_none) continue;
         const at = machine.queue(queue_id)?.cursors.of(consumer_group).replicated_prev ?? cursor_none;
         const left_out = replays.leftOut(queue_id, consumer_group);
         const end = left_out === 0 ? 'done' : 'cut short';
@@ -158,11 +159,13 @@ export class Replayer {
   }
 
   /** The consumer groups that come here at all, of those that are asked for. */
-  #groupsFor({ queue_id, cursors }: QueueState, { consumer_group_ids, pub_ids }: ReplayRequest): number[] {
+  #groupsFor({ queue_id, group, cursors }: QueueState, { consumer_group_ids, pub_ids }: ReplayRequest): number[] {
+    const replays = this.#options.machine.replays.of(group);
     return [...cursors.entries()]
       .filter(([consumer_group, { prev }]) => {
         const asked = consumer_group_ids.length === 0 || consumer_group_ids.includes(consumer_group);
-        return asked && prev !== cursor_none && this.#options.isFor(queue_id, consumer_group, pub_ids);
+        const has_consumed = prev > replays.expiredThrough(queue_id, consumer_group);
+        return asked && has_consumed && this.#options.isFor(queue_id, consumer_group, pub_ids);
       })
       .map(([consumer_group]) => consumer_group);
   }

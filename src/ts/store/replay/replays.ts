@@ -21,7 +21,7 @@ export type ReplayRecord = Pick<ReplayEntry, 'queue_id' | 'consumer_group' | 'ta
 
 /** The replays of one Paxos group. */
 export class GroupReplays {
-  /** Of the entries of the configuration that were done, in the order in which they were. */
+  /** Completed entries of `replay_infos`, and the poll records of retention/absent_groups.ts, in log order. */
   readonly identities = new Set<string>();
   readonly #records = new Map<string, ReplayRecord>();
   /** Items that did not come again, by the key of their record. */
@@ -36,6 +36,12 @@ export class GroupReplays {
   /** Whether a queue was ever replayed for a consumer group. */
   has(queue_id: number, consumer_group: number): boolean {
     return this.#records.has(keyOf(queue_id, consumer_group));
+  }
+
+  /** The cursor up to which the items of an absent consumer group have expired (retention/absent_groups.ts); 0 if none have. */
+  expiredThrough(queue_id: number, consumer_group: number): number {
+    const record = this.#records.get(keyOf(queue_id, consumer_group));
+    return record?.through === cursor_none ? record.target : cursor_none;
   }
 
   /** A consumer group went past items behind `cursor` that its master did not have any more. */

@@ -7,6 +7,7 @@
  */
 import { cursor_none } from '../cursors.js';
 import type { QueueState, StoreStateMachine } from '../state_machine.js';
+import type { StrandedItems } from './stranded_items.js';
 
 /** How much history is kept. */
 export interface RetentionLimits {
@@ -16,7 +17,7 @@ export interface RetentionLimits {
   readonly hold_s: number;
   /** Bytes of the newest items of a Paxos group. */
   readonly hold_bytes: number;
-  /** A consumer group that never acknowledged anything in a queue holds items up to this age, in seconds; 0: any. */
+  /** A consumer group that has never polled this store holds items up to this age, in seconds; 0: any. */
   readonly unconsumed_hold_s: number;
 }
 
@@ -30,7 +31,7 @@ export interface RetentionResult {
   readonly unclaimed_queues: readonly number[];
   /** Queues with items, and consumer groups that never acknowledged anything there. */
   readonly never_consumed: readonly { readonly queue_id: number; readonly consumer_group: number }[];
-  /** Items that were let go of though such a group had not seen them. */
+  /** Trimmed items that had expired for an absent consumer group. */
   readonly dropped_items: number;
 }
 
@@ -38,6 +39,8 @@ export interface RetentionParts {
   readonly machine: StoreStateMachine;
   /** Consumer groups configured for a queue. */
   readonly groupsOf: (queue_id: number) => readonly number[];
+  /** Protects the items of groups that are no longer configured. Without it, only queues with no group at all keep them. */
+  readonly stranded?: Pick<StrandedItems, 'trimLimit' | 'count'>;
   readonly limits: RetentionLimits;
   /** Highest applied instance of a Paxos group. */
   readonly appliedThrough: (group: number) => number;
@@ -55,15 +58,18 @@ export function retain(parts: RetentionParts): RetentionResult {
   for (const queue of parts.machine.queues()) {
     if (queue.index.items === 0) continue;
     const groups = parts.groupsOf(queue.queue_id);
-    if (groups.length === 0) {
+    if (groups.length === 0 && parts.stranded?.count(queue) !== 0) {
       unclaimed_queues.push(queue.queue_id);
       continue;
     }
     const never = groups.filter((group) => isUnconsumed(queue, group, parts.machine));
     for (const consumer_group of never) never_consumed.push({ queue_id: queue.queue_id, consumer_group });
-    const trimmed = queue.index.trim(trimThrough(queue, groups, never, parts), 0);
-    result.trimmed_items += trimmed;
-    if (never.length > 0) result.dropped_items += trimmed;
+    const through = trimThrough(queue, groups, parts);
+    const replays = parts.machine.replays.of(queue.group);
+    const expired_through = Math.max(0, ...groups.map((group) => replays.expiredThrough(queue.queue_id, group)));
+    const dropped = queue.index.trim(Math.min(through, expired_through), 0);
+    result.dropped_items += dropped;
+    result.trimmed_items += dropped + queue.index.trim(through, 0);
   }
   for (const group of new Set([...parts.machine.queues()].map((queue) => queue.group))) {
     parts.machine.timeline(group).forgetBefore(parts.machine.firstNeeded(group));
@@ -81,34 +87,31 @@ export function historyFrom(group: number, parts: RetentionParts): number {
   return Math.max(by_count, by_age, timeline.firstOfNewest(limits.hold_bytes));
 }
 
-/** The cursor up to which nobody needs a queue's items; `never`: those of its consumer groups that never acknowledged anything. */
-function trimThrough(
-  queue: QueueState,
-  groups: readonly number[],
-  never: readonly number[],
-  parts: RetentionParts,
-): number {
-  const { machine, limits, now_ms } = parts;
-  let needed_after = Number.POSITIVE_INFINITY;
-  for (const group of groups) {
-    const { replicated_prev } = queue.cursors.of(group);
-    needed_after = Math.min(needed_after, never.includes(group) ? unseen() : replicated_prev);
-  }
-  return Math.min(needed_after, queue.index.lastCursorBefore(historyFrom(queue.group, parts)));
-
-  function unseen(): number {
-    if (limits.unconsumed_hold_s === 0) return cursor_none;
-    const too_old_before = machine.timeline(queue.group).firstAfter(now_ms - limits.unconsumed_hold_s * 1_000);
-    return queue.index.lastCursorBefore(too_old_before);
-  }
+/** The cursor up to which a queue's items are older than `unconsumed_hold_s` and are kept for the `absent` groups alone. */
+export function expirableThrough(queue: QueueState, absent: readonly number[], parts: RetentionParts): number {
+  const { machine, limits, now_ms, groupsOf } = parts;
+  const others = groupsOf(queue.queue_id).filter((group) => !absent.includes(group));
+  const too_old_before = machine.timeline(queue.group).firstAfter(now_ms - limits.unconsumed_hold_s * 1_000);
+  return Math.min(trimThrough(queue, others, parts), queue.index.lastCursorBefore(too_old_before));
 }
 
-/** Whether a consumer group never acknowledged anything in a queue. One that was sent back to its beginning did. */
-function isUnconsumed(
+/** Whether a consumer group never acknowledged anything in a queue. A replay counts as an acknowledgement, an expiry does not. */
+export function isUnconsumed(
   { queue_id, group, cursors }: QueueState,
   consumer_group: number,
   machine: StoreStateMachine,
 ): boolean {
-  const has_no_cursor = cursors.of(consumer_group).replicated_prev === cursor_none;
-  return has_no_cursor && !machine.replays.of(group).has(queue_id, consumer_group);
+  const replays = machine.replays.of(group);
+  const { replicated_prev } = cursors.of(consumer_group);
+  if (replicated_prev === cursor_none) return !replays.has(queue_id, consumer_group);
+  return replicated_prev === replays.expiredThrough(queue_id, consumer_group);
+}
+
+/** The cursor up to which a queue's items are needed neither by `groups`, nor as history, nor as stranded items. */
+function trimThrough(queue: QueueState, groups: readonly number[], parts: RetentionParts): number {
+  return Math.min(
+    ...groups.map((group) => queue.cursors.of(group).replicated_prev),
+    parts.stranded?.trimLimit(queue) ?? Number.POSITIVE_INFINITY,
+    queue.index.lastCursorBefore(historyFrom(queue.group, parts)),
+  );
 }

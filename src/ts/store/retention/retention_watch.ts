@@ -1,8 +1,9 @@
 /** Runs retention in a store, says what an operator has to know, and measures it. */
-import { Gauge, type Registry } from 'prom-client';
+import { Counter, Gauge, type Registry } from 'prom-client';
 import type { Topic } from '../../config/schema.js';
 import type { StoreStateMachine } from '../state_machine.js';
 import { type RetentionLimits, type RetentionParts, type RetentionResult, retain } from './retention.js';
+import type { StrandedItems } from './stranded_items.js';
 
 /** Queues that one line names. */
 const named_max = 20;
@@ -24,12 +25,19 @@ export class RetentionWatch {
   readonly #logger: { warn(message: string): void };
   #last: RetentionResult = { trimmed_items: 0, unclaimed_queues: [], never_consumed: [], dropped_items: 0 };
   #said = '';
+  #said_stranded = '';
+  readonly #dropped_stranded: Counter;
   #dropped_items = 0;
   /** Entries of all indexes after the last run. */
   #kept_items = 0;
 
   constructor(logger: { warn(message: string): void }, registry: Registry) {
     this.#logger = logger;
+    this.#dropped_stranded = new Counter({
+      name: 'phxqueue_store_dropped_stranded_items_total',
+      help: 'Unacknowledged items that are no longer kept for a consumer group that was taken off their queue',
+      registers: [registry],
+    });
     const gauge = (name: string, help: string, read: () => number): void => {
       const made: Gauge = new Gauge({ name, help, registers: [registry], collect: () => made.set(read()) });
     };
@@ -45,7 +53,7 @@ export class RetentionWatch {
     );
     gauge(
       'phxqueue_store_dropped_unconsumed_items',
-      'Items let go of since the start though a consumer group that never consumed had not seen them',
+      'Items deleted since the start that had expired for a consumer group that never polled',
       () => this.#dropped_items,
     );
   }
@@ -63,35 +71,49 @@ export class RetentionWatch {
     this.#warn(result);
     if (result.dropped_items > 0) {
       this.#logger.warn(
-        `${result.dropped_items} items are older than store_unconsumed_hold_s: let go of, ` +
-          'though a consumer group that never consumed has not seen them',
+        `deleted ${result.dropped_items} items that are older than store_unconsumed_hold_s and were kept only for a ` +
+          'consumer group that had never polled this store; start its consumers, or remove it from the pub',
       );
     }
   }
 
+  /** Logs the queues that have stranded items, whenever that set changes. */
+  reportStranded(machine: StoreStateMachine, stranded: Pick<StrandedItems, 'backlogs' | 'count'>): void {
+    const names = [...machine.queues()]
+      .filter((queue) => stranded.count(queue) > 0)
+      .map((queue) => {
+        const groups = stranded.backlogs(queue).map(({ consumer_group }) => consumer_group);
+        return groups.length === 0 ? `${queue.queue_id}` : `${queue.queue_id} (consumer group ${groups.join(', ')})`;
+      });
+    const said = names.join();
+    if (said === this.#said_stranded) return;
+    this.#said_stranded = said;
+    if (names.length === 0) return;
+    this.#logger.warn(
+      `stranded items in queue ${list(names)}: the configuration no longer assigns their consumer groups to these queues. ` +
+        'List them with "store_tool_main queues --lagging" and restore the configuration to drain them; ' +
+        'see "Stranded items" in docs/operations.md for how long they are kept',
+    );
+  }
+
+  /** Counts and logs stranded items that are given up. */
+  strandedDropped(queue_id: number, consumer_group: number, items: number, reason: string): void {
+    this.#dropped_stranded.inc(items);
+    this.#logger.warn(
+      `queue ${queue_id}: ${items} unacknowledged items are no longer kept for consumer group ${consumer_group}, because ${reason}`,
+    );
+  }
+
   /** Says it again only when it changes. */
-  #warn({ unclaimed_queues, never_consumed }: RetentionResult): void {
-    const lines: string[] = [];
-    if (unclaimed_queues.length > 0) {
-      const which = list(unclaimed_queues.map(String));
-      lines.push(
-        `${unclaimed_queues.length} queues hold items, but no consumer group is configured for them: ${which}; ` +
-          'the items stay, and can be looked at with the method Peek',
-      );
-    }
-    if (never_consumed.length > 0) {
-      const which = list(
-        never_consumed.map(({ queue_id, consumer_group }) => `${queue_id} by group ${consumer_group}`),
-      );
-      lines.push(
-        `queues with items that a configured consumer group never acknowledged: ${which}; nothing of them is let go of ` +
-          'until it does, or until store_unconsumed_hold_s',
-      );
-    }
-    const said = lines.join('\n');
+  #warn({ never_consumed }: RetentionResult): void {
+    const said = list(never_consumed.map(({ queue_id, consumer_group }) => `${queue_id} by group ${consumer_group}`));
     if (said === this.#said) return;
     this.#said = said;
-    for (const line of lines) this.#logger.warn(line);
+    if (said === '') return;
+    this.#logger.warn(
+      `queues with items that a configured consumer group never acknowledged: ${said}. The items are kept; check that ` +
+        'the consumers of the group run. store_unconsumed_hold_s applies only to a group that has never polled this store',
+    );
   }
 }
 

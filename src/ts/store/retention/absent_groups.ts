@@ -1,0 +1,129 @@
+/**
+ * Applies `store_unconsumed_hold_s`: expires old items of consumer groups that have never come to this store.
+ *
+ * Only a master sees polls, so only a master decides, and it replicates the decision by moving the group's cursor. Followers
+ * trim by replicated cursors alone. Both facts are written as REPLAY commands, which every release can apply and checkpoint:
+ *
+ *   the group has polled    a REPLAY without entries whose identity is `polled:<consumer group>`
+ *   its items have expired  an entry that moves the cursor forward, with `through` 0 (a real replay only moves it back)
+ */
+import { PhxError } from '../../errors.js';
+import type { ReplicatedLog } from '../../paxos/replicated_log.js';
+import { cursor_none } from '../cursors.js';
+import { chain_start } from '../reconciliation/chain.js';
+import { encodeReplay, type ReplayEntry, replay_entries_max } from '../replay/replay_command.js';
+import { expirableThrough, isUnconsumed, type RetentionParts } from './retention.js';
+
+/** A new master waits this long for polls before it expires anything, or `store_unconsumed_hold_s` if that is shorter. */
+const POLL_WAIT_MS_MAX = 300_000;
+
+/** Dependencies of {@link AbsentGroups}. */
+export interface AbsentGroupsOptions {
+  readonly log: Pick<ReplicatedLog, 'groups' | 'mastership' | 'propose'>;
+  /** Monotonic clock. */
+  readonly now_ms: () => number;
+  readonly logger: { warn(message: string): void };
+}
+
+/** Records which consumer groups have polled, and expires the items of the others, in the Paxos groups that this replica leads. */
+export class AbsentGroups {
+  readonly #options: AbsentGroupsOptions;
+  /** Start of this replica's leadership, by Paxos group. */
+  readonly #led_since_ms = new Map<number, number>();
+  /** Paxos groups with a proposal in flight. */
+  readonly #proposing = new Set<number>();
+
+  constructor(options: AbsentGroupsOptions) {
+    this.#options = options;
+  }
+
+  /** Replicates the first poll of each consumer group, so that it outlives failovers and restarts. Call it every second. */
+  async recordPolls({ machine, limits }: RetentionParts): Promise<void> {
+    const { log, now_ms } = this.#options;
+    for (let group = 0; group < log.groups; group += 1) {
+      if (log.mastership(group).role !== 'master') this.#led_since_ms.delete(group);
+      else if (!this.#led_since_ms.has(group)) this.#led_since_ms.set(group, now_ms());
+    }
+    if (limits.unconsumed_hold_s === 0) return;
+    const unrecorded = new Map<number, Set<string>>();
+    for (const { group, cursors } of machine.queues()) {
+      if (!this.#led_since_ms.has(group)) continue;
+      for (const identity of [...cursors.polled].map(pollIdentity)) {
+        if (machine.replays.of(group).identities.has(identity)) continue;
+        unrecorded.set(group, (unrecorded.get(group) ?? new Set<string>()).add(identity));
+      }
+    }
+    await Promise.all(
+      [...unrecorded].map(([group, identities]) =>
+        this.#propose(
+          group,
+          [...identities].map((identity) => encodeReplay(identity, [])),
+        ),
+      ),
+    );
+  }
+
+  /** Moves the cursors of absent consumer groups past the items that are too old. The next trim deletes those items. */
+  async expire(parts: RetentionParts): Promise<void> {
+    const { machine, limits, groupsOf } = parts;
+    if (limits.unconsumed_hold_s === 0) return;
+    const now_ms = this.#options.now_ms();
+    const wait_ms = Math.min(limits.unconsumed_hold_s * 1_000, POLL_WAIT_MS_MAX);
+    const known = new Map<number, boolean>();
+    const isAbsent = (consumer_group: number): boolean => {
+      const is_absent = known.get(consumer_group) ?? !this.#hasCome(consumer_group, parts);
+      known.set(consumer_group, is_absent);
+      return is_absent;
+    };
+    const expiries = new Map<number, ReplayEntry[]>();
+    for (const queue of machine.queues()) {
+      const { queue_id, group, cursors } = queue;
+      if (now_ms - (this.#led_since_ms.get(group) ?? now_ms) < wait_ms) continue;
+      const absent = groupsOf(queue_id).filter(isAbsent);
+      if (absent.length === 0) continue;
+      const target = expirableThrough(queue, absent, parts);
+      for (const consumer_group of absent) {
+        if (target <= cursors.of(consumer_group).replicated_prev) continue;
+        const entries = expiries.get(group) ?? [];
+        entries.push({ queue_id, consumer_group, target, through: cursor_none, epoch: 0, point: chain_start });
+        expiries.set(group, entries);
+      }
+    }
+    await Promise.all(
+      [...expiries].map(([group, entries]) =>
+        this.#propose(group, [encodeReplay('', entries.slice(0, replay_entries_max))]),
+      ),
+    );
+  }
+
+  /** Whether the consumer group ever polled or acknowledged any queue of this store, in any Paxos group. */
+  #hasCome(consumer_group: number, { machine }: RetentionParts): boolean {
+    const identity = pollIdentity(consumer_group);
+    for (let group = 0; group < this.#options.log.groups; group += 1) {
+      if (machine.replays.of(group).identities.has(identity)) return true;
+    }
+    for (const queue of machine.queues()) {
+      if (queue.cursors.polled.has(consumer_group) || !isUnconsumed(queue, consumer_group, machine)) return true;
+    }
+    return false;
+  }
+
+  /** A skipped or failed proposal needs no retry: the next round derives it from the state again. */
+  async #propose(group: number, commands: readonly Uint8Array[][]): Promise<void> {
+    const { log, logger } = this.#options;
+    if (this.#proposing.has(group)) return;
+    this.#proposing.add(group);
+    try {
+      await Promise.all(commands.map((command) => log.propose(group, command)));
+    } catch (error) {
+      if (!(error instanceof PhxError)) throw error;
+      logger.warn(`group ${group}: a retention update is not replicated yet and will be retried: ${error.message}`);
+    } finally {
+      this.#proposing.delete(group);
+    }
+  }
+}
+
+function pollIdentity(consumer_group: number): string {
+  return `polled:${consumer_group}`;
+}

@@ -1,0 +1,273 @@
+/**
+ * Finds stranded items: unacknowledged items of a consumer group that the configuration no longer assigns to their queue.
+ * Retention keeps them, and metrics and tools report them. Each replica works this out for itself, from its own configuration.
+ *
+ * An item's mask usually names all 64 groups, so the item's pub decides how long it is kept:
+ *
+ *   the group still subscribes to the pub, or the pub is gone and the group consumes others    until it is delivered
+ *   the group has left the pub                                                                  a day, or until the disk is full
+ *
+ * A queue with no consumer group at all keeps both kinds.
+ */
+import { PhxError } from '../../errors.js';
+import type { ReplicatedLog } from '../../paxos/replicated_log.js';
+import type { ItemScan } from '../../protocol/add_request.js';
+import { cursor_none } from '../cursors.js';
+import { readQueue } from '../read_queue.js';
+import { firstReadable } from '../retained_range.js';
+import type { QueueState, StoreStateMachine } from '../state_machine.js';
+import type { StoreView } from '../store_view.js';
+
+/** How long the backlog of a group that left a pub is kept: long enough to undo a mistake, without filling the disk for good. */
+export const UNSUBSCRIBED_HOLD_MS = 24 * 3_600_000;
+/** Items that one step of a scan reads from the index. */
+const SCAN_ITEMS_MAX = 1_024;
+
+type View = Pick<StoreView, 'groupsOf' | 'groupsOfPub' | 'isSubscribed' | 'isIgnored'>;
+
+/** Dependencies of {@link StrandedItems}. */
+export interface StrandedItemsOptions {
+  readonly log: Pick<ReplicatedLog, 'value'>;
+  readonly machine: StoreStateMachine;
+  /** The current configuration. A reload returns a new object. */
+  readonly view: () => View;
+  readonly isDiskFull: () => boolean;
+  /** Monotonic clock. */
+  readonly now_ms: () => number;
+  /** Called when unacknowledged items stop being kept for a consumer group. */
+  readonly onDropped: (queue_id: number, consumer_group: number, items: number, reason: string) => void;
+}
+
+/** The stranded items of one consumer group in one queue. */
+export interface StrandedBacklog {
+  readonly consumer_group: number;
+  readonly items: number;
+}
+
+/** A consumer group that used to read a queue. */
+interface FormerGroup {
+  /** The group's replicated cursor when the scan began. */
+  readonly cursor: number;
+  /** `trimmedThrough` of the index when the scan began. */
+  readonly trimmed_through: number;
+  readonly noticed_ms: number;
+  /** Items up to this cursor were in the queue when the group left. Later ones count only if it subscribes to their pub. */
+  left_at: number;
+  scanned_through: number;
+  subscribed_items: number;
+  unsubscribed_items: number;
+}
+
+interface QueueWatch {
+  /** The configuration of the last review. */
+  view: View | null;
+  is_oldest_checked: boolean;
+  /** False if the queue may have had groups that `former` lacks. */
+  knows_all_groups: boolean;
+  readonly former: Map<number, FormerGroup>;
+}
+
+/** Tracks the stranded items of all queues of a store. */
+export class StrandedItems {
+  readonly #options: StrandedItemsOptions;
+  readonly #watches = new Map<number, QueueWatch>();
+  #review: Promise<void> | null = null;
+  #stopped = false;
+
+  constructor(options: StrandedItemsOptions) {
+    this.#options = options;
+  }
+
+  /** Catches up with the configuration and the queues. Call it every second; concurrent calls share one run. */
+  review(): Promise<void> {
+    this.#review ??= this.#reviewAll().finally(() => {
+      this.#review = null;
+    });
+    return this.#review;
+  }
+
+  /** Ends a running review at its next step. */
+  stop(): void {
+    this.#stopped = true;
+  }
+
+  /** The highest cursor that retention may trim without deleting a stranded item. Nothing is trimmed ahead of the review. */
+  trimLimit({ queue_id }: QueueState): number {
+    const view = this.#options.view();
+    const watch = this.#watches.get(queue_id);
+    if (watch?.view !== view || !watch.is_oldest_checked) return cursor_none;
+    if (view.groupsOf(queue_id).length === 0 && !knowsReaders(watch)) return cursor_none;
+    const limits = [...watch.former.values()].map((former) =>
+      itemsOf(former) > 0 ? former.cursor : former.scanned_through,
+    );
+    return Math.min(...limits);
+  }
+
+  /** The stranded items of a queue by consumer group, as far as the groups are known. */
+  backlogs({ queue_id }: QueueState): StrandedBacklog[] {
+    const configured = this.#options.view().groupsOf(queue_id);
+    return [...(this.#watches.get(queue_id)?.former ?? [])]
+      .map(([consumer_group, former]) => ({ consumer_group, items: itemsOf(former) }))
+      .filter(({ consumer_group, items }) => items > 0 && !configured.includes(consumer_group));
+  }
+
+  /** The largest stranded backlog of a queue, or all its items if the queue's former groups are unknown. */
+  count(queue: QueueState): number {
+    const largest = Math.max(0, ...this.backlogs(queue).map(({ items }) => items));
+    if (largest > 0 || this.#options.view().groupsOf(queue.queue_id).length > 0) return largest;
+    const watch = this.#watches.get(queue.queue_id);
+    return watch !== undefined && knowsReaders(watch) ? 0 : queue.index.items;
+  }
+
+  async #reviewAll(): Promise<void> {
+    for (const queue of [...this.#options.machine.queues()]) {
+      if (this.#stopped) return;
+      let watch = this.#watches.get(queue.queue_id);
+      if (watch === undefined) {
+        watch = { view: null, is_oldest_checked: false, knows_all_groups: false, former: new Map() };
+        this.#watches.set(queue.queue_id, watch);
+      }
+      const view = this.#options.view();
+      if (watch.view !== view) this.#reconfigure(queue, watch, view);
+      if (!watch.is_oldest_checked && queue.index.items > 0) await this.#checkOldest(queue, watch, view);
+      for (const [consumer_group, { replicated_prev }] of queue.cursors.entries()) {
+        if (replicated_prev !== cursor_none) this.#track(queue, watch, view, consumer_group);
+      }
+      for (const [consumer_group, former] of watch.former) {
+        await this.#count(queue, view, consumer_group, former);
+        if (view.groupsOf(queue.queue_id).length > 0) this.#expire(queue, watch, consumer_group, former);
+      }
+    }
+  }
+
+  #reconfigure(queue: QueueState, watch: QueueWatch, view: View): void {
+    const { queue_id, index, cursors } = queue;
+    const before = watch.view?.groupsOf(queue_id) ?? [];
+    const configured = view.groupsOf(queue_id);
+    watch.view = view;
+    if (before.length > 0) watch.knows_all_groups = true;
+    for (const consumer_group of [...before, ...watch.former.keys()]) {
+      const former = watch.former.get(consumer_group);
+      if (configured.includes(consumer_group)) {
+        watch.former.delete(consumer_group);
+      } else if (view.isIgnored(consumer_group)) {
+        watch.former.delete(consumer_group);
+        const items = former === undefined ? index.countAfter(cursors.of(consumer_group).prev) : itemsOf(former);
+        if (items === 0 || configured.length === 0) continue;
+        this.#options.onDropped(queue_id, consumer_group, items, 'it is in consumer_ignore_consumer_group_ids');
+      } else if (former === undefined) {
+        this.#track(queue, watch, view, consumer_group);
+      } else {
+        // Subscriptions may have changed, so the items are counted again.
+        former.scanned_through = former.cursor;
+        former.subscribed_items = 0;
+        former.unsubscribed_items = 0;
+      }
+    }
+  }
+
+  /** Finds the groups that left before this process started and have no cursor here: their backlog begins at the oldest item. */
+  async #checkOldest(queue: QueueState, watch: QueueWatch, view: View): Promise<void> {
+    let pub_id = 0;
+    await this.#scan(queue, cursor_none, 1, (item) => {
+      pub_id = item.pub_id;
+    });
+    const groups = view.groupsOfPub(pub_id);
+    for (const consumer_group of groups ?? []) this.#track(queue, watch, view, consumer_group);
+    if (groups !== undefined) watch.knows_all_groups = true;
+    watch.is_oldest_checked = true;
+  }
+
+  #track(queue: QueueState, watch: QueueWatch, view: View, consumer_group: number): void {
+    if (view.groupsOf(queue.queue_id).includes(consumer_group) || view.isIgnored(consumer_group)) return;
+    const cursor = queue.cursors.of(consumer_group).replicated_prev;
+    if (watch.former.get(consumer_group)?.cursor === cursor || isTrimmedPast(queue, consumer_group)) return;
+    watch.former.set(consumer_group, {
+      cursor,
+      trimmed_through: queue.index.trimmedThrough,
+      noticed_ms: this.#options.now_ms(),
+      left_at: queue.index.lastCursor,
+      scanned_through: cursor,
+      subscribed_items: 0,
+      unsubscribed_items: 0,
+    });
+  }
+
+  async #count(queue: QueueState, view: View, consumer_group: number, former: FormerGroup): Promise<void> {
+    const { queue_id, index } = queue;
+    const is_unclaimed = view.groupsOf(queue_id).length === 0;
+    const end = index.lastCursor;
+    while (!this.#stopped && former.scanned_through < end) {
+      const from = former.scanned_through;
+      const backlog_items = is_unclaimed ? SCAN_ITEMS_MAX : index.countAfter(from) - index.countAfter(former.left_at);
+      let subscribed = 0;
+      let others = 0;
+      const items_max = backlog_items > 0 ? Math.min(backlog_items, SCAN_ITEMS_MAX) : SCAN_ITEMS_MAX;
+      const through = await this.#scan(queue, from, items_max, (item) => {
+        if (!item.isFor(consumer_group)) return;
+        const groups = view.groupsOfPub(item.pub_id);
+        if (groups?.includes(consumer_group) ?? view.isSubscribed(consumer_group)) subscribed += 1;
+        else others += 1;
+      });
+      if (through === from) return;
+      former.subscribed_items += subscribed;
+      if (backlog_items > 0) former.unsubscribed_items += others;
+      former.scanned_through = through;
+    }
+  }
+
+  #expire({ queue_id, index }: QueueState, watch: QueueWatch, consumer_group: number, former: FormerGroup): void {
+    const { isDiskFull, now_ms, onDropped } = this.#options;
+    const is_due = now_ms() - former.noticed_ms >= UNSUBSCRIBED_HOLD_MS;
+    if (former.subscribed_items === 0 && former.unsubscribed_items > 0 && (is_due || isDiskFull())) {
+      const reason = is_due ? 'it left the queue a day ago' : 'it left the queue and the disk is full';
+      onDropped(queue_id, consumer_group, former.unsubscribed_items, reason);
+      former.unsubscribed_items = 0;
+      former.left_at = cursor_none;
+    }
+    if (index.trimmedThrough > Math.max(former.cursor, former.trimmed_through)) watch.former.delete(consumer_group);
+  }
+
+  /** Visits one window of at most `items_max` items after `from`. Returns the last cursor, or `from` if the log is unreadable. */
+  async #scan(queue: QueueState, from: number, items_max: number, visit: (item: ItemScan) => void): Promise<number> {
+    try {
+      const { end } = await readQueue(queue.index, {
+        start: { prev: cursor_none, next: from },
+        items_max,
+        bytes_max: Number.POSITIVE_INFINITY,
+        youngest: null,
+        wants: (item) => {
+          visit(item);
+          return false;
+        },
+        value: (instance) => this.#options.log.value(queue.group, instance),
+        expired: () => true,
+        is_followed: false,
+      });
+      return end.next;
+    } catch (error) {
+      if (!(error instanceof PhxError)) throw error;
+      return from;
+    }
+  }
+}
+
+function itemsOf({ subscribed_items, unsubscribed_items }: FormerGroup): number {
+  return subscribed_items + unsubscribed_items;
+}
+
+function knowsReaders({ knows_all_groups, former }: QueueWatch): boolean {
+  return knows_all_groups && former.size > 0;
+}
+
+/** Whether items after the group's cursor are already deleted, which means that it left the queue long ago. */
+function isTrimmedPast(queue: QueueState, consumer_group: number): boolean {
+  const { replicated_prev } = queue.cursors.of(consumer_group);
+  for (const [each, { replicated }] of queue.ledger.groups()) {
+    // Item counts stay exact across a restart, which forgets the cursor of the last trimmed item.
+    if (each === consumer_group && replicated.epoch > 0 && replicated.cursor === replicated_prev) {
+      return replicated.items < queue.added_items - queue.index.items;
+    }
+  }
+  return firstReadable(queue, replicated_prev) > replicated_prev;
+}

@@ -1,0 +1,187 @@
+import test from 'ava';
+import { PhxError } from '../../../src/ts/errors.js';
+import { commandsIn } from '../../../src/ts/paxos/restored_groups.js';
+import { encodeAdd, encodeCursors } from '../../../src/ts/store/command.js';
+import { Replayer } from '../../../src/ts/store/replay/replayer.js';
+import { AbsentGroups } from '../../../src/ts/store/retention/absent_groups.js';
+import { no_history, type RetentionParts, retain } from '../../../src/ts/store/retention/retention.js';
+import { decodeSnapshot } from '../../../src/ts/store/snapshot.js';
+import { StoreStateMachine } from '../../../src/ts/store/state_machine.js';
+import { Caller } from '../caller.js';
+import { MemoryLog } from '../memory_log.js';
+import { addBody, NO_CURSOR, test_replicas, testItem } from '../requests.js';
+import { StoreCluster } from '../store_fixture.js';
+
+const HOLD_S = 60;
+const GROUPS = 2;
+const QUEUE = 0;
+/** A queue of the other Paxos group. */
+const OTHER_QUEUE = 1;
+
+/** A master whose queues are configured for consumer groups 1 and 2. */
+class Master {
+  readonly machine = new StoreStateMachine(GROUPS);
+  readonly log = new MemoryLog(this.machine, GROUPS, test_replicas);
+  readonly warnings: string[] = [];
+  now_ms = 100_000;
+  readonly #absent = new AbsentGroups({
+    log: this.log,
+    now_ms: () => this.now_ms,
+    logger: { warn: (line) => this.warnings.push(line) },
+  });
+
+  /** Ten items, ten seconds apart, of which group 1 has acknowledged eight. */
+  static async withItems(): Promise<Master> {
+    const master = new Master();
+    for (let i = 1; i <= 10; i += 1)
+      await master.log.propose(0, encodeAdd(i * 10_000, addBody(QUEUE, [testItem('x')])));
+    await master.acknowledge(QUEUE, 1, 8);
+    return master;
+  }
+
+  async acknowledge(queue_id: number, consumer_group: number, prev: number): Promise<void> {
+    await this.log.propose(queue_id % GROUPS, encodeCursors([{ queue_id, consumer_group, prev }]));
+  }
+
+  /** An empty poll, or one whose items are never acknowledged. */
+  poll(queue_id: number, consumer_group: number): void {
+    this.machine.ensureQueue(queue_id).cursors.commit(consumer_group, { prev: 0, next: 0 });
+  }
+
+  /** Lets time pass between two rounds, trims, and returns the first cursor that is left. */
+  async pass(seconds: number): Promise<number | null> {
+    await this.#absent.recordPolls(this.parts());
+    this.now_ms += seconds * 1_000;
+    await this.#absent.expire(this.parts());
+    retain(this.parts());
+    return this.machine.ensureQueue(QUEUE).index.firstCursor;
+  }
+
+  /** Another replica that has applied the same log and has seen no poll. */
+  async successor(): Promise<Master> {
+    const next = new Master();
+    for (let group = 0; group < GROUPS; group += 1) {
+      for (let instance = 1; instance <= this.log.appliedThrough(group); instance += 1) {
+        const commands = commandsIn(await this.log.value(group, instance));
+        await Promise.all(commands.map(({ bytes }) => next.log.propose(group, [bytes])));
+      }
+    }
+    next.now_ms = this.now_ms;
+    return next;
+  }
+
+  parts(): RetentionParts {
+    return {
+      machine: this.machine,
+      groupsOf: () => [1, 2],
+      limits: { ...no_history, unconsumed_hold_s: HOLD_S },
+      appliedThrough: (group) => this.log.appliedThrough(group),
+      now_ms: this.now_ms,
+      low_on_space: false,
+    };
+  }
+}
+
+test('items expire for a group that never came, up to what the other groups still need', async (t) => {
+  const master = await Master.withItems();
+  t.is(await master.pass(HOLD_S - 1), 1, 'a new master first waits for polls');
+  t.is(await master.pass(1), 9);
+  await master.acknowledge(QUEUE, 1, 10);
+  t.is(await master.pass(1), 10, 'an expiry does not count as consumption');
+});
+
+test('items younger than the hold do not expire', async (t) => {
+  const master = await Master.withItems();
+  master.now_ms = 40_000;
+  t.is(await master.pass(HOLD_S), 4);
+});
+
+test('a follower deletes and counts what the master has expired', async (t) => {
+  const master = await Master.withItems();
+  await master.pass(HOLD_S);
+  const follower = await master.successor();
+  const never_consumed = [{ queue_id: QUEUE, consumer_group: 2 }];
+  t.like(retain(follower.parts()), { trimmed_items: 8, dropped_items: 8, never_consumed });
+});
+
+test('a follower expires nothing', async (t) => {
+  const follower = await Master.withItems();
+  follower.log.role = () => ({ role: 'follower', master: 2 });
+  t.is(await follower.pass(10 * HOLD_S), 1);
+});
+
+test('a group that acknowledged a queue of another Paxos group loses nothing', async (t) => {
+  const master = await Master.withItems();
+  await master.log.propose(1, encodeAdd(0, addBody(OTHER_QUEUE, [testItem('x')])));
+  await master.acknowledge(OTHER_QUEUE, 2, 1);
+  t.is(await master.pass(10 * HOLD_S), 1);
+});
+
+for (const queue_id of [QUEUE, OTHER_QUEUE]) {
+  test(`a group that polled queue ${queue_id} once and hangs loses nothing, even after a failover`, async (t) => {
+    const master = await Master.withItems();
+    master.poll(queue_id, 2);
+    t.is(await master.pass(10 * HOLD_S), 1);
+    t.is(await (await master.successor()).pass(10 * HOLD_S), 1);
+    const { replays } = decodeSnapshot(Buffer.concat(master.machine.snapshot(queue_id % GROUPS)));
+    t.deepEqual([...replays.identities], ['polled:2'], 'a checkpoint keeps the record');
+    const { proposals } = master.log;
+    await master.pass(1);
+    t.is(master.log.proposals, proposals, 'the poll is recorded once');
+  });
+}
+
+test('a poll whose record failed is recorded later', async (t) => {
+  const master = await Master.withItems();
+  master.poll(QUEUE, 2);
+  master.log.failure = new PhxError('PROPOSE_TIMEOUT', 'no majority');
+  t.is(await master.pass(10 * HOLD_S), 1);
+  t.regex(master.warnings.join(), /will be retried/);
+  master.log.failure = null;
+  await master.pass(1);
+  t.is(await (await master.successor()).pass(10 * HOLD_S), 1);
+});
+
+test('a group that arrives after an expiry keeps everything that is left', async (t) => {
+  const master = await Master.withItems();
+  await master.pass(HOLD_S);
+  master.poll(QUEUE, 2);
+  await master.acknowledge(QUEUE, 1, 10);
+  t.is(await master.pass(10 * HOLD_S), 9);
+});
+
+test('an expiry is not listed as a replay', async (t) => {
+  const master = await Master.withItems();
+  await master.pass(HOLD_S);
+  const replayer = new Replayer({
+    log: master.log,
+    machine: master.machine,
+    configured: () => [],
+    isFor: () => true,
+    logger: { info: t.fail, warn: t.fail },
+    onDefect: (error) => t.fail(String(error)),
+  });
+  t.deepEqual(replayer.progress(), []);
+});
+
+test('in a cluster, every replica keeps the items of a stuck consumer and deletes those of an absent group', async (t) => {
+  const cluster = await StoreCluster.start(t, {
+    replicas: 3,
+    topic: { store_unconsumed_hold_s: 1, store_paxos_hold_log_count: 0, store_make_cp_interval_s: 1 },
+    layout: {
+      queue_infos: [0, 1].map((queue) => ({ queue_info_id: queue + 1, ranges: [`${queue}`] })),
+      pubs: [1, 2].map((id) => ({ pub_id: id, consumer_group_ids: [id], queue_info_ids: [id] })),
+      consumer_groups: [{ consumer_group_id: 1 }, { consumer_group_id: 2 }],
+    },
+  });
+  const caller = new Caller(t, cluster);
+  await caller.add(0, ['in flight']);
+  t.is((await caller.get(0, NO_CURSOR, NO_CURSOR)).items.length, 1);
+  await cluster.until('the items of group 2 expire on all replicas', async () => {
+    await caller.addRepeatedly(addBody(1, [testItem('for the absent group', { pub_id: 2 })]), 1);
+    const dropped = [0, 1, 2].map((replica) => cluster.metric(replica, 'phxqueue_store_dropped_unconsumed_items'));
+    return Math.min(...(await Promise.all(dropped))) > 0;
+  });
+  await caller.handOver();
+  t.deepEqual((await caller.getAll(0)).items, [[1n, 'in flight']]);
+});
