@@ -17,7 +17,7 @@ export const deadLetters: ToolFunction = {
 
 Items whose retry chain is at its end lie among the dead letters of their store until somebody takes them away. LETTER is the first number
 of a line of the list. redrive puts the item into the first queue of its pub, for the consumer group that could not handle it alone, and
-drops the letter once it is there; if it is interrupted in between, the item comes twice.
+drops the letter once it is there; if it is interrupted in between, the item comes twice. --json applies to list and show.
 
   --group G           only of this consumer group
   --pub P             only of this pub
@@ -53,7 +53,8 @@ Exit status: 0 done; 1 not, or not all: a replica does not answer, or there is n
       for (const id of ids) {
         const line = await act(letters, action, store_id, id, values.json);
         if (line === null) missing += 1;
-        if (line === null) output.complain(`there is no letter ${id}`);
+        if (line === null)
+          output.complain(`there is no letter ${id}; "dead-letters list" shows the letters of this store`);
         else output.print(line);
       }
       return missing === 0 ? STATUS.fine : STATUS.problems;

@@ -50,8 +50,14 @@ Exit status: 0 handed over; 1 not, or not all: the other one does not answer, la
       const { handed_over, failed, silent } = sum(replies);
       if (values.json) output.print(JSON.stringify({ handed_over, failed, silent }));
       else if (handed_over.length > 0) output.print(`handed over: ${groupList(handed_over)}`);
-      else if (failed.length === 0) output.print('nothing to hand over: no replica that answers leads that');
-      if (failed.length > 0) output.complain(`not handed over: ${groupList(failed)}`);
+      else if (failed.length === 0)
+        output.print(
+          'nothing to hand over: no replica that answered leads those groups; see "store_tool_main masters"',
+        );
+      if (failed.length > 0) {
+        const advice = 'the new master must be up, caught up and a voter; see "store_tool_main status"';
+        output.complain(`not handed over: ${groupList(failed)}: ${advice}`);
+      }
       for (const line of silent) output.complain(line);
       // Of a single group it is enough that the one that leads answers.
       const done = failed.length === 0 && (silent.length === 0 || handed_over.length > 0);

@@ -22,7 +22,7 @@ Each group changes one member at a time, and none where the others that answer w
 done, for example because a replica is down, goes on when the command is given again.
 
 ${TARGET_USAGE}
-  --timeout S         give up after so many seconds without progress (default 60)
+  --timeout S         give up after so many seconds without progress (default 60); the last round may add up to 3
 
 Exit status: 0 as wanted, and all replicas agree; 1 not done, or list found something wrong; 2 wrong usage.`;
 
@@ -116,9 +116,12 @@ async function bring(target: Target, request: Request, json: boolean, output: To
   let best = -1;
   let progress_ms = performance.now();
   for (;;) {
-    const round = roundOf(await ask(target, wanted, place, CHANGE_TIMEOUT_MS), request);
-    if (round.done > best || round.changed > 0) progress_ms = performance.now();
-    if (round.done > best && !json)
+    const left_ms = progress_ms + stalled_ms - performance.now();
+    // The last round still needs time to learn why there is no progress.
+    const timeout_ms = Math.min(CHANGE_TIMEOUT_MS, Math.max(LIST_TIMEOUT_MS, Math.ceil(left_ms)));
+    const round = roundOf(await ask(target, wanted, place, timeout_ms), request);
+    if (round.done > Math.max(best, 0) || round.changed > 0) progress_ms = performance.now();
+    if (round.done > best && round.groups > 0 && !json)
       output.print(`replica ${place}: ${round.done} of ${round.groups} groups are as wanted`);
     best = Math.max(best, round.done);
     const finished = round.groups > 0 && round.done === round.groups && round.obstacle === '';

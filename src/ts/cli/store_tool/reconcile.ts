@@ -4,7 +4,7 @@ import type { RpcClient } from '../../rpc/client.js';
 import type { ReconciliationReport, ReportedQueue } from '../../store/reconciliation/report.js';
 import { askJson } from './ask_json.js';
 import { numberOption } from './numbers.js';
-import { parsedArguments, TARGET_USAGE, Target, target_options } from './target.js';
+import { parsedArguments, Target, TEXT_TARGET_USAGE, target_options } from './target.js';
 import { STATUS, type ToolFunction } from './tool.js';
 
 /** All replicas agree, and with what was handed out. */
@@ -25,7 +25,7 @@ between them (docs/reconciliation.md), and says in which queue, for which consum
   --queue Q           tell the account of this queue, too
   --known N           differences between in and out are counted for good: so many of each replica were looked into
                       and do not make it unclean any more (0)
-${TARGET_USAGE}
+${TEXT_TARGET_USAGE}
 
 Exit status: 0 clean; 1 something does not agree; 2 wrong usage; 3 a replica did not answer.`,
   run: async (args, output) => {
@@ -61,9 +61,11 @@ export interface ReconcileOptions {
 /** Prints what the replicas say; resolves to the exit code of the process. */
 export async function reconcile({ client, addresses, queue_id, known = 0, print }: ReconcileOptions): Promise<number> {
   let code: number = EXIT_CLEAN;
-  for (const address of addresses) {
+  const reports = await Promise.all(
+    addresses.map(async (address) => ({ address, report: await askReport(client, address, queue_id) })),
+  );
+  for (const { address, report } of reports) {
     const place = `${address.ip}:${address.port}`;
-    const report = await askReport(client, address, queue_id);
     if (typeof report === 'string') {
       print(`${place}: ${report}`);
       code = Math.max(code, code === EXIT_DIFFERENT ? EXIT_DIFFERENT : EXIT_UNKNOWN);

@@ -2,9 +2,9 @@
 import type { Addr } from '../../protocol/messages.js';
 import type { RpcClient } from '../../rpc/client.js';
 import type { ReplayAnswer } from '../../store/replay/replay_call.js';
-import { askJson } from './ask_json.js';
+import { askAllJson, coverageLine } from './ask_json.js';
 import { numberOption } from './numbers.js';
-import { parsedArguments, TARGET_USAGE, Target, target_options } from './target.js';
+import { parsedArguments, Target, TEXT_TARGET_USAGE, target_options } from './target.js';
 import { type ToolFunction, UsageError } from './tool.js';
 
 /** How long a replica may look for where to begin, in milliseconds. */
@@ -23,7 +23,7 @@ earlier replays have come, and whether one was cut short: where a replica with l
   --since S           deliver again what came at this time or later: seconds since 1970
   --group G           only this consumer group; may be given several times (default: all)
   --pub P             only queues of this pub; may be given several times (default: all)
-${TARGET_USAGE}
+${TEXT_TARGET_USAGE}
 
 Exit status: 0; 1 a replica did not answer, or a Paxos group has no leader; 2 wrong usage.`,
   run: async (args, output) => {
@@ -75,9 +75,8 @@ export async function replay({ client, addresses, request, print }: ReplayOption
   let code = 0;
   const led = new Set<number>();
   let groups = 0;
-  for (const address of addresses) {
-    const place = `${address.ip}:${address.port}`;
-    const answer = await askJson<ReplayAnswer>(client, address, 'Replay', JSON.stringify(request), REPLAY_MS);
+  const answers = await askAllJson<ReplayAnswer>(client, addresses, 'Replay', JSON.stringify(request), REPLAY_MS);
+  for (const { place, answer } of answers) {
     if (typeof answer === 'string') {
       print(`${place}: ${answer}`);
       code = 1;
@@ -101,7 +100,7 @@ export async function replay({ client, addresses, request, print }: ReplayOption
   const replays = request.cursor !== undefined || request.timestamp_s !== undefined;
   if (replays) {
     const all = led.size > 0 && led.size === groups;
-    print(`${led.size} of ${groups} Paxos groups were replayed${all ? '' : ': some had no master, repeat it'}`);
+    print(coverageLine(led.size, groups, 'replayed'));
     if (!all) code = 1;
   }
   return code;

@@ -1,8 +1,8 @@
 /** `reset-fences`: has the stores forget which tokens of locks they have seen. */
 import type { ResetAnswer } from '../../store/fences/reset_call.js';
-import { askJson } from './ask_json.js';
+import { askAllJson, coverageLine } from './ask_json.js';
 import { numberOption } from './numbers.js';
-import { parsedArguments, TARGET_USAGE, Target, target_options } from './target.js';
+import { parsedArguments, Target, TEXT_TARGET_USAGE, target_options } from './target.js';
 import { STATUS, type ToolFunction } from './tool.js';
 
 export const resetFencesFunction: ToolFunction = {
@@ -16,7 +16,7 @@ be forgotten: the lock servers lost what they had, so tokens begin anew; or the 
 
   --queue Q           only this queue; may be given several times (default: all)
   --group G           only this consumer group; may be given several times (default: all)
-${TARGET_USAGE}
+${TEXT_TARGET_USAGE}
 
 Exit status: 0; 1 a replica did not answer, or a Paxos group has no master: repeat it; 2 wrong usage.`,
   run: async (args, output) => {
@@ -31,11 +31,11 @@ Exit status: 0; 1 a replica did not answer, or a Paxos group has no master: repe
     const target = Target.open(values, output);
     let code: number = STATUS.fine;
     const led = new Set<number>();
-    let groups = 1;
+    let groups = 0;
     try {
-      for (const address of target.store.addrs) {
-        const place = `${address.ip}:${address.port}`;
-        const answer = await askJson<ResetAnswer>(target.client, address, 'ResetFences', JSON.stringify(asked));
+      const { client, store } = target;
+      const answers = await askAllJson<ResetAnswer>(client, store.addrs, 'ResetFences', JSON.stringify(asked));
+      for (const { place, answer } of answers) {
         if (typeof answer === 'string') {
           output.print(`${place}: ${answer}`);
           code = STATUS.problems;
@@ -47,11 +47,8 @@ Exit status: 0; 1 a replica did not answer, or a Paxos group has no master: repe
           output.print(`${place}: queue ${queue_id}, consumer group ${consumer_group}: token ${token} is forgotten`);
         }
       }
-      const all = led.size === groups;
-      output.print(
-        `${led.size} of ${groups} Paxos groups were asked${all ? '' : ': some have no master now, repeat it'}`,
-      );
-      return all ? code : STATUS.problems;
+      output.print(coverageLine(led.size, groups, 'asked'));
+      return led.size === groups ? code : STATUS.problems;
     } finally {
       await target.close();
     }
