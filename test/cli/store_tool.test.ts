@@ -66,9 +66,9 @@ test('wrong usage is exit status 2, with what to do instead', async (t) => {
       /name one with --topic: etc\/globalconfig.conf has test/,
     ],
     [['members', '--store', '7', '-f', 'etc/globalconfig.conf'], /name one with --store: topic test has 1/],
-    [['-c', file, '-f', 'PHXEcho', '-s', 'x'], /Server0.IP: is missing/],
+    [['-c', file, '-f', 'PHXEcho', '-s', 'x'], /Server0.IP: missing/],
     [['-c', file, '-f', 'Add'], /only -f PHXEcho is known/],
-    [['-c', '/nowhere', '-f', 'PHXEcho', '-s', 'x'], /cannot be read/],
+    [['-c', '/nowhere', '-f', 'PHXEcho', '-s', 'x'], /no such file/],
   ] as const) {
     const { code, err } = await run(...args);
     t.is(code, 2, args.join(' '));

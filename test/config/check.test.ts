@@ -1,3 +1,4 @@
+import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import test, { type ExecutionContext } from 'ava';
 import { configCheck } from '../../src/ts/cli/config_check.js';
@@ -193,7 +194,10 @@ test('the program is silent and ends with 0 when all is well', (t) => {
   t.deepEqual(run('-f', 'etc/globalconfig.conf'), { status: 0, out: [], err: [] });
   const { status, out } = run('-f', 'etc/rich/globalconfig.conf', '-d');
   t.is(status, 0);
-  t.regex(out.join('\n'), /^topic 1100 "orders": .*\netc\/rich\/globalconfig\.conf: fine$/);
+  t.regex(
+    out.join('\n'),
+    /^topic 1100 "orders": .*\norders: topic\.batch_limit = 200\n.*\netc\/rich\/globalconfig\.conf: fine$/s,
+  );
 });
 
 test('the program prints each problem and ends with 1', (t) => {
@@ -210,3 +214,111 @@ test('without arguments the program explains itself, wrong ones are refused', (t
   t.is(run('-d').status, 1);
   t.is(run('-z').status, 1);
 });
+
+/** Writes a copy of a sample with one edit, and returns its path. */
+function editedSample(t: ExecutionContext, sample: string, from: string | RegExp, to: string): string {
+  const folder = temporaryFolder(t);
+  writeFiles(folder, { 'edited.conf': readFileSync(sample, 'utf8').replace(from, to) });
+  return join(folder, 'edited.conf');
+}
+
+for (const [sample, port, value] of [
+  ['store_server.0', '5100', 'data_dir = "./data/store.0"'],
+  ['lock_server.0', '7100', 'groups = 1'],
+  ['scheduler_server.0', '6100', 'server.socket_timeout_ms = 120000'],
+  ['consumer_server.0', '8001', 'nproc = 2'],
+] as const) {
+  test(`the program checks ${sample}.conf against the global configuration, and prints its values with -d`, (t) => {
+    const { status, out } = run('-c', `etc/${sample}.conf`, '-d');
+    t.is(status, 0);
+    t.true(out.includes(value), out.join('\n'));
+    const unlisted = run('-f', editedSample(t, `etc/${sample}.conf`, port, '9999'));
+    t.is(unlisted.status, 1);
+    t.regex(unlisted.err.join(), /127\.0\.0\.1:9999 is not in etc\//);
+  });
+}
+
+test('the program checks a client file, and a topic file by itself', (t) => {
+  t.true(run('-f', 'etc/lock_client.conf', '-d').out.includes('servers[2].port = 7300'));
+  t.regex(run('-f', editedSample(t, 'etc/lock_client.conf', '7300', 'x')).err.join(), /Server2\.Port: "x" is not/);
+  const twice = run('-f', editedSample(t, 'etc/topicconfig.conf', '"pubs"', '"pubs": [], "pubs"'));
+  t.is(twice.status, 1);
+  t.regex(twice.err.join(), /pubs: is given twice/);
+});
+
+test('an error: a data folder with another number of groups', (t) => {
+  const data = temporaryFolder(t);
+  writeFiles(data, { 'identity.json': { format: 1, cluster: 'test/store/1', replica: 1, groups: 4 } });
+  const { errors } = checkConfig(editedSample(t, 'etc/store_server.0.conf', './data/store.0', data));
+  t.regex(errors.join(), /belongs to replica 1 of test\/store\/1 with 4 Paxos groups, but .* with 1 Paxos groups/);
+});
+
+test('an error: two topics on one store or lock server; a shared scheduler is fine', (t) => {
+  const paths = { consumer_config_path: 'consumer.conf', scheduler_config_path: 'scheduler.conf' };
+  const first = { topic_id: 7, topic_name: 'a', topic_config_path: 'topic.conf', ...paths };
+  const second = { topic_id: 8, topic_name: 'b', topic_config_path: 'topic_b.conf', ...paths };
+  const errorsWith = (store_config_path: string, lock_config_path: string): readonly string[] => {
+    const topic_infos = [
+      { store_config_path: 'store.conf', lock_config_path: 'lock.conf', ...first },
+      { store_config_path, lock_config_path, ...second },
+    ];
+    const files = topicFiles({
+      'global.conf': { topic_infos },
+      'topic_b.conf': topicFile({ topic: { topic_id: 8 } }),
+      'store_b.conf': { stores: [{ store_id: 1, addrs: [addr(5400)] }] },
+      'lock.conf': { locks: [{ lock_id: 1, addrs: [addr(7100)] }] },
+      'scheduler.conf': { scheduler: { addrs: [{ ip: '127.0.0.1', port: 6100 }] } },
+    });
+    return check(t, files).errors;
+  };
+  t.deepEqual(errorsWith('store_b.conf', ''), []);
+  t.regex(errorsWith('store.conf', '').join(), /topic "b" lists 127\.0\.0\.1:5100, which is a store of topic "a"/);
+  t.regex(errorsWith('store_b.conf', 'lock.conf').join(), /127\.0\.0\.1:7100, which is a lock server of topic "a"/);
+});
+
+test('a warning: equal consumers that get 0 and 4 of four queues', (t) => {
+  const folder = temporaryFolder(t);
+  const runWith = (ranges: readonly string[]) => {
+    writeFiles(folder, {
+      'global.conf': readFileSync('etc/globalconfig.conf', 'utf8').replaceAll(/etc\/(?=topic|consumer)/g, `${folder}/`),
+      'topicconfig.conf': readFileSync('etc/topicconfig.conf', 'utf8').replace('["0"]', JSON.stringify(ranges)),
+      'consumerconfig.conf': {
+        consumers: [8001, 8002].map((port) => ({ addr: { ip: '127.0.0.1', port }, scale: 1000 })),
+      },
+    });
+    return run('-f', join(folder, 'global.conf'));
+  };
+  // The ring gives these four queues to the second consumer.
+  const { status, err } = runWith(['1-2', '4', '6']);
+  t.is(status, 0);
+  t.regex(
+    err.join(),
+    /^warning: .*4 queues of consumer group 1 are split unevenly: .*8001 .* gets 0, .*8002 .* gets 4;/,
+  );
+  t.deepEqual(runWith(['0-99']).err, []);
+});
+
+for (const [sample, from, to, note] of [
+  ['etc/topicconfig.conf', '{', '{ // a comment', /has comments/],
+  ['etc/topicconfig.conf', '"pubs"', 'pubs', /only JSON5 allows/],
+  ['etc/topicconfig.conf', '"skip_lock": "1"', '"skip_lock": true', /skip_lock: true is not a plain number; write 1/],
+  ['etc/topicconfig.conf', '["0"]', '["0 - 9"]', /write "0-9"/],
+  ['etc/consumerconfig.conf', '"scale": "1000",', '', /scale: is missing, which means 0/],
+  ['etc/store_server.0.conf', 'NPaxosIOThread = 3', '', /NPaxosIOThread: missing/],
+  ['etc/store_server.0.conf', './data/store.0', './My Data', /DataDirPath: is not a single bare word/],
+  ['etc/full/consumer_server.0.conf', '"30"', '"2"', /nproc: only 2 of up to 30 queues/],
+] as const) {
+  test(`a difference from the C++ original is a note with -d, and an error with --cpp: ${note.source}`, (t) => {
+    const file = editedSample(t, sample, from, to);
+    t.is(run('-f', file).status, 0);
+    t.regex(
+      run('-f', file, '-d')
+        .out.filter((line) => line.startsWith('note: '))
+        .join(),
+      note,
+    );
+    const strict = run('-f', file, '--cpp');
+    t.is(strict.status, 1);
+    t.regex(strict.err.join(), note);
+  });
+}

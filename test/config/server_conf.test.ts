@@ -59,12 +59,12 @@ test('what is left out has its default', (t) => {
   t.is(conf.server.listen_ip, '10.0.0.1');
 });
 
-test('a value is the first word, the first occurrence counts, comments and foreign line ends are fine', (t) => {
+test('the first occurrence of a key counts; comments and foreign line ends are fine', (t) => {
   const content = `\uFEFF# a comment\r\n; another\r\n  # indented\r\n${minimal.replaceAll('\n', '\r\n')}NGroup=7 # seven\r\nNGroup = 8\r\n`;
   const { conf, warnings } = load(t, content);
   t.is(conf.groups, 7);
   t.is(conf.topic, 'test');
-  t.deepEqual(warnings, ['store.conf: line 13: NGroup is given again in [Store]; remove one, the first counts']);
+  t.deepEqual(warnings, ['store.conf: line 13: NGroup is given twice in [Store]; remove one, line 12 counts']);
 });
 
 test('a section may come in pieces', (t) => {
@@ -72,12 +72,12 @@ test('a section may come in pieces', (t) => {
 });
 
 test('lines that are not read are reported', (t) => {
-  const { conf, warnings } = load(t, `Early = 1\n${minimal}  NGroup = 3\nnonsense\n[Stor]\n[Log]\nLogLevl = 1\n`);
+  const { conf, warnings } = load(t, `Early = 1\n${minimal}NGroup 3\nnonsense\n[Stor]\n[Log]\nLogLevl = 1\n`);
   t.is(conf.groups, 100);
   t.deepEqual(warnings, [
+    'store.conf: line 10: "NGroup 3" is not read; write "Key = value", or # for a comment',
+    'store.conf: line 11: "nonsense" is not read; write "Key = value", or # for a comment',
     'store.conf: line 1: Early stands before any [Section]; move it into its section',
-    'store.conf: line 10: "  NGroup = 3" is not read; write "Key = value" from the first column on, or # for a comment',
-    'store.conf: line 11: "nonsense" is not read; write "Key = value" from the first column on, or # for a comment',
     'store.conf: Stor: unknown key; did you mean Store?',
     'store.conf: Log.LogLevl: unknown key; did you mean LogLevel?',
   ]);

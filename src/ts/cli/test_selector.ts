@@ -69,7 +69,8 @@ function wholeNumber(name: string, text: string | undefined): bigint {
 }
 
 function attempts({ config, topic_id, pub_id, uin, switches }: Asked): string[] {
-  const files = loadGlobalConfig(config).topicById(topic_id);
+  const onWarning = (line: string): void => void process.stderr.write(`warning: ${line}\n`);
+  const files = loadGlobalConfig(config, { onWarning }).topicById(topic_id);
   if (files === undefined) throw new PhxError('CONFIG', `${config} has no topic ${topic_id}`);
   if (files.topic.pub(pub_id) === undefined) throw new PhxError('CONFIG', `topic ${topic_id} has no pub ${pub_id}`);
   const ring = new StoreRing(files.stores.filter((store) => servesPub(store, pub_id)));

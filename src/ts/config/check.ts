@@ -1,5 +1,25 @@
-import { readGlobalConfig } from './global_config.js';
-import { StrictReporter } from './report.js';
+/** Checks a configuration file of any kind, together with the files that it names. */
+import { resolve } from 'node:path';
+import { PhxError } from '../errors.js';
+import { loadClientConf } from './client_conf.js';
+import { folderIdentity } from './existing_data.js';
+import { camelCase, type Field } from './fields.js';
+import { readGlobalConfig, type TopicFiles } from './global_config.js';
+import { parseIni } from './ini_syntax.js';
+import { parseJson } from './json_file.js';
+import { folderOwner, ownConsumer, ownLock, ownScheduler, ownStore } from './own_address.js';
+import { SILENT_REPORTER, StrictReporter } from './report.js';
+import {
+  type ConsumerConfig,
+  consumer_config,
+  lock_config,
+  scheduler_config,
+  store_config,
+  topic_config,
+} from './schema.js';
+import { loadConsumerConf, loadLockConf, loadSchedulerConf, loadStoreConf } from './server_conf.js';
+import { readTextFile } from './text_file.js';
+import { TopicConfig } from './topic.js';
 
 /** What a check found. Configuration is fine if there are no errors. */
 export interface CheckResult {
@@ -7,30 +27,165 @@ export interface CheckResult {
   readonly errors: readonly string[];
   /** Legal, but probably not meant. */
   readonly warnings: readonly string[];
+  /** Valid here, but refused or misread by the programs of the C++ original. */
+  readonly cpp_problems: readonly string[];
   /** What was looked at, one line for each topic. */
   readonly checked: readonly string[];
+  /** The values as a program uses them, defaults included: one `key = value` per line. */
+  readonly values: readonly string[];
+  /** The topics that were read. */
+  readonly topics: readonly TopicFiles[];
+  /** Set if the file is that of a consumer that its topic lists. */
+  readonly consumer?: { readonly files: TopicFiles; readonly own: ConsumerConfig; readonly cpp_nproc: number };
 }
 
+type Findings = Pick<CheckResult, 'values' | 'topics' | 'consumer'>;
+
+interface CheckOptions {
+  readonly base: string;
+  readonly report: StrictReporter;
+}
+
+/** The files that a global file names, other than the topic's, by their top-level key. */
+const LIST_FILES: Readonly<Record<string, Field<unknown>>> = {
+  stores: store_config,
+  consumers: consumer_config,
+  scheduler: scheduler_config,
+  locks: lock_config,
+};
+
 /**
- * Checks a global configuration file and all files that it names, and finds all problems at once. Stricter than a running
- * program: unknown keys, ids given twice and rules about things that are not there are errors. Never throws.
+ * Checks a file, whose kind it recognises by its contents, and finds all problems at once. Stricter than a running
+ * program: unknown keys, keys given twice and values that are kept only for compatibility are errors. Never throws.
  */
-export function checkConfig(path: string, base?: string): CheckResult {
+export function checkConfig(path: string, base = '.'): CheckResult {
   const report = new StrictReporter();
-  const config = readGlobalConfig(path, base === undefined ? {} : { base }, report);
-  const checked = config.topics.map(({ info, topic, stores, consumers, locks, scheduler }) => {
-    const queues = topic.queue_infos.reduce((sum, { queue_info_id }) => sum + topic.queuesOf(queue_info_id).length, 0);
-    const counts = [
-      [topic.pubs.length, 'pubs'],
-      [topic.consumer_groups.length, 'consumer groups'],
-      [topic.queue_infos.length, 'queue_infos'],
-      [queues, 'queues'],
-      [stores.length, 'stores'],
-      [consumers.length, 'consumers'],
-      [locks.length, 'locks'],
-      [scheduler.addrs.length, 'schedulers'],
-    ];
-    return `topic ${info.topic_id} "${info.topic_name}": ${counts.map((pair) => pair.join(' ')).join(', ')}`;
+  const found = checkFile(path, { base, report });
+  return {
+    // Topics may share a file, which is then read once for each.
+    errors: [...new Set(report.errors)],
+    warnings: [...new Set(report.warnings)],
+    cpp_problems: [...new Set(report.cpp_problems)],
+    checked: found.topics.map(summaryOf),
+    ...found,
+  };
+}
+
+function checkFile(path: string, options: CheckOptions): Findings {
+  const content = readTextFile(path, options.base, options.report);
+  if (content === null) return { values: [], topics: [] };
+  const sections = parseIni(content, path, SILENT_REPORTER).sections.map((name) => name.toLowerCase());
+  const is_json = /^\s*(?:\{|\/\*)/m.test(content) || !sections.some((name) => /^[a-z]\w*$/.test(name));
+  if (is_json) return checkJson(path, content, options);
+  if (sections.includes('store')) return checkReplica(path, 'store', options);
+  if (sections.includes('lock')) return checkReplica(path, 'lock', options);
+  if (sections.includes('scheduler')) return checkScheduler(path, options);
+  if (sections.some((name) => /^(?:clienttimeout|server\d+)$/.test(name))) {
+    const { file: _, ...conf } = loadClientConf(path, options);
+    return { values: valueLines(conf), topics: [] };
+  }
+  const fix = 'add [Store], [Lock] or [Scheduler] for a server, or [Server0] for a tool';
+  options.report.error({ file: path, key: '' }, 'has no section that says which program it is for', fix);
+  return { values: [], topics: [] };
+}
+
+function checkJson(path: string, content: string, options: CheckOptions): Findings {
+  const { report } = options;
+  const value = parseJson(content, path, report);
+  if (value === undefined) return { values: [], topics: [] };
+  const has = (key: string): boolean =>
+    typeof value === 'object' && value !== null && (key in value || camelCase(key) in value);
+  const at = { file: path, key: '', report };
+  if (!has('topic_infos')) {
+    if (has('consumer')) return checkConsumer(path, options);
+    if (has('topic') || has('queue_infos')) {
+      return { values: valueLines(new TopicConfig(topic_config.read(value, at), at, report)), topics: [] };
+    }
+    const schema = Object.entries(LIST_FILES).find(([key]) => has(key))?.[1];
+    if (schema !== undefined) return { values: valueLines(schema.read(value, at)), topics: [] };
+  }
+  const { topics } = readGlobalConfig(path, options, report);
+  const values = topics.flatMap(({ info, topic, ...servers }) =>
+    [info, topic, servers].flatMap((part) => valueLines(part)).map((line) => `${info.topic_name}: ${line}`),
+  );
+  return { values, topics };
+}
+
+function checkReplica(path: string, service: 'store' | 'lock', options: CheckOptions): Findings {
+  const conf = (service === 'store' ? loadStoreConf : loadLockConf)(path, options);
+  const section = service === 'store' ? 'Store' : 'Lock';
+  const own = { ip: conf.server.bind_ip, port: conf.server.port, paxos_port: conf.paxos_port };
+  return checkServer(conf, `${section}.Topic`, options, (files) => {
+    (service === 'store' ? ownStore : ownLock)(files, own, path);
+    const recorded = conf.data_dir === '' ? null : folderIdentity(resolve(options.base, conf.data_dir));
+    const owner = folderOwner(files, service, own.ip, own.port);
+    if (recorded === null || owner === null) return;
+    const describe = ({ cluster, replica, groups }: typeof recorded): string =>
+      cluster === '' ? 'an unknown replica' : `replica ${replica} of ${cluster} with ${groups} Paxos groups`;
+    const [found, expected] = [describe(recorded), describe({ groups: conf.groups, ...owner })];
+    if (found === expected) return;
+    const what = `"${conf.data_dir}" belongs to ${found}, but this file describes ${expected}`;
+    options.report.error({ file: path, key: `${section}.DataDirPath` }, what, 'correct the file');
   });
-  return { errors: report.errors, warnings: report.warnings, checked };
+}
+
+function checkScheduler(path: string, options: CheckOptions): Findings {
+  const conf = loadSchedulerConf(path, options);
+  const own = { ip: conf.server.bind_ip, port: conf.server.port };
+  return checkServer(conf, 'Scheduler.Topic', options, (files) => void ownScheduler(files, own, path));
+}
+
+function checkConsumer(path: string, options: CheckOptions): Findings {
+  const conf = loadConsumerConf(path, options);
+  let consumer: Findings['consumer'];
+  const found = checkServer(conf, 'consumer.topic', options, (files) => {
+    consumer = { files, own: ownConsumer(files, conf, path), cpp_nproc: conf.cpp_nproc };
+  });
+  return consumer === undefined ? found : { consumer, ...found };
+}
+
+/** Checks the global configuration that a server's file names. `checkListed` may throw PhxError CONFIG. */
+function checkServer(
+  conf: { readonly file: string; readonly topic: string; readonly global_config_path: string },
+  topic_key: string,
+  options: CheckOptions,
+  checkListed: (files: TopicFiles) => void,
+): Findings {
+  const { file, ...settings } = conf;
+  const values = valueLines(settings);
+  if (conf.global_config_path === '') return { values, topics: [] };
+  const global = readGlobalConfig(conf.global_config_path, options, options.report);
+  try {
+    if (conf.topic !== '' && global.topics.length > 0)
+      checkListed(global.requireTopic(conf.topic, { file, key: topic_key }));
+  } catch (error) {
+    if (!(error instanceof PhxError)) throw error;
+    options.report.errors.push(error.message);
+  }
+  return { values, topics: global.topics };
+}
+
+/** One `key = value` line for each number, string or list of them within `value`. */
+function valueLines(value: unknown, key = ''): string[] {
+  const isObject = (each: unknown): each is object => typeof each === 'object' && each !== null;
+  if (Array.isArray(value) && value.some(isObject)) return value.flatMap((each, i) => valueLines(each, `${key}[${i}]`));
+  if (!isObject(value) || Array.isArray(value)) {
+    return [`${key} = ${typeof value === 'bigint' ? value : JSON.stringify(value)}`];
+  }
+  return Object.entries(value).flatMap(([name, each]) => valueLines(each, key === '' ? name : `${key}.${name}`));
+}
+
+function summaryOf({ info, topic, stores, consumers, locks, scheduler }: TopicFiles): string {
+  const queues = topic.queue_infos.reduce((sum, { queue_info_id }) => sum + topic.queuesOf(queue_info_id).length, 0);
+  const counts = [
+    [topic.pubs.length, 'pubs'],
+    [topic.consumer_groups.length, 'consumer groups'],
+    [topic.queue_infos.length, 'queue_infos'],
+    [queues, 'queues'],
+    [stores.length, 'stores'],
+    [consumers.length, 'consumers'],
+    [locks.length, 'locks'],
+    [scheduler.addrs.length, 'schedulers'],
+  ];
+  return `topic ${info.topic_id} "${info.topic_name}": ${counts.map((pair) => pair.join(' ')).join(', ')}`;
 }

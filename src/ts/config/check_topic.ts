@@ -204,30 +204,65 @@ function checkConsumers({ info, topic, consumers }: TopicFiles, report: Reporter
   }
 }
 
-/** No two servers listen on one address, no two consumers share an identity. */
-function checkEndpoints({ info, stores, locks, scheduler, consumers }: TopicFiles, report: Reporter): void {
-  const listening = new Map<string, Place>();
-  const identities = new Map<string, Place>();
-  const claim = (taken: Map<string, Place>, ip: string, port: number, place: Place): void => {
-    const endpoint = `${ip}:${port}`;
-    const other = taken.get(endpoint);
-    if (other === undefined) taken.set(endpoint, place);
-    else report.oversight(place, `${endpoint} is also that of ${other.key} in ${other.file}`, 'give each its own');
-  };
-  for (const { file, key, members } of [
-    { file: info.store_config_path, key: 'stores', members: stores },
-    { file: info.lock_config_path, key: 'locks', members: locks },
-    { file: info.scheduler_config_path, key: 'scheduler', members: [scheduler] },
-  ]) {
-    for (const [i, { addrs }] of members.entries()) {
-      for (const [j, { ip, port, paxos_port }] of addrs.entries()) {
+/** An address that a server of a topic listens on. */
+interface Listener {
+  readonly service: 'store' | 'lock server' | 'scheduler';
+  readonly endpoint: string;
+  readonly place: Place;
+}
+
+function listenersOf({ info, stores, locks, scheduler }: TopicFiles): Listener[] {
+  const services = [
+    { service: 'store', file: info.store_config_path, key: 'stores', members: stores },
+    { service: 'lock server', file: info.lock_config_path, key: 'locks', members: locks },
+    { service: 'scheduler', file: info.scheduler_config_path, key: 'scheduler', members: [scheduler] },
+  ] as const;
+  return services.flatMap(({ service, file, key, members }) =>
+    members.flatMap(({ addrs }, i) =>
+      addrs.flatMap((addr, j) => {
         const where = `${key === 'scheduler' ? key : `${key}[${i}]`}.addrs[${j}]`;
-        claim(listening, ip, port, { file, key: `${where}.port` });
-        if (paxos_port > 0) claim(listening, ip, paxos_port, { file, key: `${where}.paxos_port` });
-      }
+        return (['port', 'paxos_port'] as const)
+          .filter((port) => addr[port] > 0)
+          .map((port) => ({ service, endpoint: `${addr.ip}:${addr[port]}`, place: { file, key: `${where}.${port}` } }));
+      }),
+    ),
+  );
+}
+
+/** No two servers listen on one address, no two consumers share an identity. */
+function checkEndpoints(files: TopicFiles, report: Reporter): void {
+  const identities = files.consumers.map(({ addr }, i) => ({
+    endpoint: `${addr.ip}:${addr.port}`,
+    place: { file: files.info.consumer_config_path, key: `consumers[${i}].addr` },
+  }));
+  for (const claims of [listenersOf(files), identities]) {
+    const taken = new Map<string, Place>();
+    for (const { endpoint, place } of claims) {
+      const other = taken.get(endpoint);
+      if (other === undefined) taken.set(endpoint, place);
+      else report.oversight(place, `${endpoint} is also that of ${other.key} in ${other.file}`, 'give each its own');
     }
   }
-  for (const [i, { addr }] of consumers.entries()) {
-    claim(identities, addr.ip, addr.port, { file: info.consumer_config_path, key: `consumers[${i}].addr` });
+}
+
+/** Reports servers that two topics list. A store or lock server serves one topic; a scheduler serves any number. */
+export function checkSharedEndpoints(topics: readonly TopicFiles[], report: Reporter): void {
+  const taken = new Map<string, { readonly service: Listener['service']; readonly topic: string }>();
+  for (const files of topics) {
+    const topic = files.info.topic_name;
+    // One line per service is enough: a copied file repeats every address.
+    const reported = new Set<string>();
+    for (const { service, endpoint, place } of listenersOf(files)) {
+      const other = taken.get(endpoint);
+      if (other === undefined) taken.set(endpoint, { service, topic });
+      if (other === undefined || other.topic === topic || reported.has(service)) continue;
+      if (service === 'scheduler' && other.service === 'scheduler') continue;
+      reported.add(service);
+      const what =
+        `topic "${topic}" lists ${endpoint}, which is a ${other.service} of topic "${other.topic}", ` +
+        'but a store or lock server serves only one topic';
+      const unless = service === 'lock server' ? ', or remove its lock_config_path if it needs no locks' : '';
+      report.oversight(place, what, `give topic "${topic}" its own ${service}s${unless}`);
+    }
   }
 }

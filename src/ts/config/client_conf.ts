@@ -1,7 +1,9 @@
 /** The .conf file of tools that call servers by a list of addresses instead of by the global configuration. */
-import { int32, ipv4, message, port, required, text } from './fields.js';
-import { parseIni } from './ini.js';
-import { type LoadOptions, readTextFile, reporterOf } from './json_file.js';
+import { duration, type Field, host, int32, message, port, required, text } from './fields.js';
+import { IniFile } from './ini.js';
+import { parseIni } from './ini_syntax.js';
+import { type LoadOptions, reporterOf, SILENT_REPORTER } from './report.js';
+import { readTextFile } from './text_file.js';
 
 /** Servers that a tool may call, and how long it waits for them. */
 export interface ClientConf {
@@ -11,33 +13,51 @@ export interface ClientConf {
   readonly socket_timeout_ms: number;
 }
 
-const SERVERS_MAX = 100;
+const SERVERS_MAX = 1_000;
 
-const client_conf = message({
-  ClientTimeout: message({ ConnectTimeoutMS: int32(200, { min: 1 }), SocketTimeoutMS: int32(5_000, { min: 1 }) }),
-  Server: message({
-    ServerCount: required(int32(0, { min: 1, max: SERVERS_MAX }), 'add how many sections Server0, Server1 … there are'),
-    PackageName: text(),
+const general_sections = {
+  ClientTimeout: message({
+    ConnectTimeoutMS: duration('ms', 200, { min: 1 }),
+    SocketTimeoutMS: duration('ms', 5_000, { min: 1 }),
   }),
-});
-const server = message({ IP: required(ipv4()), Port: required(port()) });
+  Server: message({ ServerCount: int32(1, { min: 1, max: SERVERS_MAX }), PackageName: text() }),
+};
+const server = message({ IP: required(host()), Port: required(port()) });
 
 /** Reads a client's file. Throws PhxError CONFIG. */
 export function loadClientConf(path: string, options: LoadOptions = {}): ClientConf {
   const report = reporterOf(options);
-  const sections = parseIni(readTextFile(path, options.base, report) ?? '', path, report);
-  const section = (name: string): unknown => Object.fromEntries(sections.get(name) ?? []);
-  const at = { file: path, key: '', report };
-  const raw = { ClientTimeout: section('ClientTimeout'), Server: section('Server') };
-  const { ClientTimeout, Server } = client_conf.read(raw, at);
-  const servers = Array.from({ length: Server.ServerCount }, (_, i) => {
-    const { IP, Port } = server.read(section(`Server${i}`), { ...at, key: `Server${i}` });
-    return { ip: IP, port: Port };
-  });
+  const content = readTextFile(path, options.base, report) ?? '';
+  // ServerCount decides which sections the schema has, so it is read first.
+  const count = new IniFile(content, path, message(general_sections), SILENT_REPORTER).values.Server.ServerCount;
+  const names = Array.from({ length: count }, (_, i) => `Server${i}`);
+  const surplus = parseIni(content, path, SILENT_REPORTER).sections.filter(
+    (name) => Number(/^server(\d+)$/i.exec(name)?.[1]) >= count,
+  );
+  const server_sections: Record<string, Field<unknown>> = Object.fromEntries([
+    ...names.map((name) => [name, server]),
+    ...surplus.map((name) => [name, unusedSection(count)]),
+  ]);
+  const ini = new IniFile(content, path, message({ ...server_sections, ...general_sections }), report);
+  // The key has no effect, so another reading of it needs no warning.
+  ini.takeChange('Server.PackageName');
+  ini.reportChanges();
+  if (!ini.has('Server.ServerCount'))
+    report.cppProblem?.({ file: path, key: 'Server.ServerCount' }, 'missing', 'add it');
+  const { ClientTimeout } = ini.values;
+  const sections: Readonly<Record<string, unknown>> = ini.values;
+  const servers = names.map((name) => server.read(sections[name], { file: path, key: name, report: SILENT_REPORTER }));
   return {
     file: path,
-    servers,
+    servers: servers.map(({ IP, Port }) => ({ ip: IP, port: Port })),
     connect_timeout_ms: ClientTimeout.ConnectTimeoutMS,
     socket_timeout_ms: ClientTimeout.SocketTimeoutMS,
+  };
+}
+
+function unusedSection(count: number): Field<void> {
+  return {
+    absent: () => undefined,
+    read: (_, at) => at.report.oversight(at, `is not used, because ServerCount is ${count}`, 'raise ServerCount'),
   };
 }

@@ -4,7 +4,9 @@
  */
 import { isIPv4 } from 'node:net';
 import { nearestName } from './nearest.js';
+import { PERCENT_UNITS, sizeUnits, timeUnits, type Units, wholeNumberOf } from './quantity.js';
 import type { Place, Reporter } from './report.js';
+import { isGarbled, NOT_UTF8 } from './text_file.js';
 
 /** Where a value stands, and who hears about problems with it. */
 export interface Context extends Place {
@@ -17,13 +19,20 @@ export interface Field<T> {
   read(value: unknown, at: Context): T;
   /** The value where there is none. */
   absent(at: Context): T;
+  /** The fields of an object, by key. */
+  readonly shape?: Shape | undefined;
 }
 
 /** The type of the values of a field. */
 export type ValueOf<F> = F extends Field<infer T> ? T : never;
 
-type Shape = Readonly<Record<string, Field<unknown>>>;
-type ShapeValue<S extends Shape> = { readonly [Key in keyof S]: ValueOf<S[Key]> };
+/** The fields of an object, by key. */
+export type Shape = Readonly<Record<string, Field<unknown>>>;
+/** The type of the objects of a shape. */
+export type ShapeValue<S extends Shape> = { readonly [Key in keyof S]: ValueOf<S[Key]> };
+
+/** The problem that is reported for a required key that is absent. */
+export const MISSING = 'missing';
 
 const INT32_MAX = 0x7fff_ffff;
 const U64_MAX = 0xffff_ffff_ffff_ffffn;
@@ -35,27 +44,73 @@ export interface Range {
 }
 
 /** A 32-bit integer, written as a number or in quotes. Without a range: 0 and above. */
-export function int32(fallback = 0, { min = 0, max = INT32_MAX }: Range = {}): Field<number> {
+export function int32(fallback = 0, { min = 0, max = INT32_MAX }: Range = {}, units?: Units): Field<number> {
+  const range = `give a number from ${min} to ${max}`;
+  const fix = units === undefined ? range : `${range} (${units.base}), or one with a unit (${units.hint})`;
   return {
     absent: () => fallback,
     read: (value, at) => {
-      const number = integerOf(value);
+      const number = wholeNumberOf(value, units);
       if (number === null) {
-        at.report.error(at, `${show(value)} is not a whole number`, `give a number from ${min} to ${max}`);
+        at.report.error(at, `${show(value)} is not a whole number${units ? ` of ${units.base}` : ''}`, fix);
         return fallback;
       }
       if (number < min || number > max) {
-        at.report.error(at, `${show(value)} is out of range`, `give a number from ${min} to ${max}`);
+        at.report.error(at, `${show(value)} is out of range`, fix);
         return fallback;
       }
+      if (!/^[+-]?\d+$/.test(String(value))) reportNotPlain(value, number, at);
       return Number(number);
     },
   };
 }
 
-/** 0 or 1. */
+/** A duration in `unit`. The file may give it with another unit, such as `"10s"`. */
+export function duration(unit: 'us' | 'ms' | 's', fallback = 0, range: Range = {}): Field<number> {
+  return int32(fallback, range, timeUnits(unit));
+}
+
+/** A size in `unit`. The file may give it with another unit, such as `"64 MB"`. */
+export function size(unit: 'bytes' | 'MiB', fallback = 0, range: Range = {}): Field<number> {
+  return int32(fallback, range, sizeUnits(unit));
+}
+
+/** A percentage, with or without the percent sign. */
+export function percent(fallback: number, range: Range = {}): Field<number> {
+  return int32(fallback, range, PERCENT_UNITS);
+}
+
+/** A number from 0 on that may also be given by name; `names[n]` lists the lower-case names of n. */
+export function namedNumber(fallback: number, names: readonly (readonly string[])[]): Field<number> {
+  const max = names.length - 1;
+  const digits = int32(fallback, { max });
+  return {
+    absent: digits.absent,
+    read: (value, at) => {
+      if (wholeNumberOf(value) !== null) return digits.read(value, at);
+      const word = typeof value === 'object' ? '' : String(value).trim().toLowerCase();
+      const number = names.findIndex((spellings) => spellings.includes(word));
+      if (number >= 0) {
+        reportNotPlain(value, number, at);
+        return number;
+      }
+      const fix = `give a number from 0 to ${max}, or one of ${names.map(([first]) => first).join(', ')}`;
+      at.report.error(at, `${show(value)} is unknown`, fix);
+      return fallback;
+    },
+  };
+}
+
+/** 0 or 1, also written as a boolean or as yes/no or on/off. */
 export function flag(fallback: 0 | 1): Field<number> {
-  return int32(fallback, { max: 1 });
+  return namedNumber(fallback, [
+    ['false', 'no', 'off'],
+    ['true', 'yes', 'on'],
+  ]);
+}
+
+function reportNotPlain(value: unknown, number: number | bigint, at: Context): void {
+  at.report.cppProblem?.(at, `${show(value)} is not a plain number`, `write ${number}`);
 }
 
 /** A TCP port. */
@@ -68,7 +123,7 @@ export function uint64(fallback: bigint): Field<bigint> {
   return {
     absent: () => fallback,
     read: (value, at) => {
-      const number = integerOf(value);
+      const number = wholeNumberOf(value);
       if (number !== null && number >= 0n && number <= U64_MAX && (typeof value !== 'number' || number < 2n ** 53n)) {
         return number;
       }
@@ -79,7 +134,8 @@ export function uint64(fallback: bigint): Field<bigint> {
   };
 }
 
-export function text(fallback = ''): Field<string> {
+/** A string, without any check of its contents. */
+export function rawText(fallback = ''): Field<string> {
   return {
     absent: () => fallback,
     read: (value, at) => {
@@ -90,10 +146,23 @@ export function text(fallback = ''): Field<string> {
   };
 }
 
+/** A string. One in a wrong encoding is reported and kept as decoded, because data may be stored under that name. */
+export function text(fallback = ''): Field<string> {
+  const raw = rawText(fallback);
+  return {
+    absent: raw.absent,
+    read: (value, at) => {
+      const found = raw.read(value, at);
+      if (isGarbled(found)) at.report.oversight(at, `${show(found)} ${NOT_UTF8}`, 'save the file as UTF-8');
+      return found;
+    },
+  };
+}
+
 /** A text that has to be there and not be empty. */
-export function name(fix = 'add it'): Field<string> {
+export function name(fix = 'add it', field: Field<string> = text()): Field<string> {
   const read = (value: unknown, at: Context): string => {
-    const found = text().read(value, at);
+    const found = field.read(value, at);
     if (value === '') at.report.error(at, 'is empty', fix);
     return found;
   };
@@ -105,7 +174,7 @@ export function choice<const Word extends string>(words: readonly Word[], fallba
   return {
     absent: () => fallback,
     read: (value, at) => {
-      const word = words.find((candidate) => candidate === value);
+      const word = words.find((candidate) => typeof value === 'string' && candidate === value.trim().toLowerCase());
       if (word === undefined) at.report.error(at, `${show(value)} is unknown`, `give one of ${words.join(', ')}`);
       return word ?? fallback;
     },
@@ -124,12 +193,24 @@ export function ipv4(fallback = ''): Field<string> {
   };
 }
 
+/** A host name or an IP address. */
+export function host(): Field<string> {
+  return {
+    absent: () => '',
+    read: (value, at) => {
+      if (typeof value === 'string' && /^[\w.:%[\]-]+$/.test(value)) return value;
+      at.report.error(at, `${show(value)} is not an address`, 'give one IP address or host name');
+      return '';
+    },
+  };
+}
+
 /** A field that has to be there. */
 export function required<T>(field: Field<T>, fix = 'add it'): Field<T> {
   return {
     read: field.read,
     absent: (at) => {
-      at.report.error(at, 'missing', fix);
+      at.report.error(at, MISSING, fix);
       return field.absent(at);
     },
   };
@@ -137,7 +218,7 @@ export function required<T>(field: Field<T>, fix = 'add it'): Field<T> {
 
 /** A field that may be missing altogether: null then. */
 export function optional<T>(field: Field<T>): Field<T | null> {
-  return { read: field.read, absent: () => null };
+  return { read: field.read, absent: () => null, shape: field.shape };
 }
 
 /** A list; a missing one is empty. */
@@ -165,7 +246,7 @@ export function message<const S extends Shape>(shape: S): Field<ShapeValue<S>> {
     // Each key of the shape got the value of its field; Object.fromEntries forgets that.
     return Object.fromEntries(values) as ShapeValue<S>;
   };
-  return { read, absent: (at) => read({}, at) };
+  return { read, absent: (at) => read({}, at), shape };
 }
 
 function givenKeys(value: unknown, spellings: ReadonlyMap<string, string>, at: Context): Map<string, unknown> {
@@ -200,12 +281,6 @@ function within(at: Context, key: string): Context {
 /** The spelling of a key that protobuf's JSON uses. */
 export function camelCase(key: string): string {
   return key.replaceAll(/_+(.?)/g, (_, next: string) => next.toUpperCase());
-}
-
-function integerOf(value: unknown): bigint | null {
-  if (typeof value === 'number') return Number.isInteger(value) ? BigInt(value) : null;
-  if (typeof value === 'string' && /^[+-]?\d{1,20}$/.test(value)) return BigInt(value.replace('+', ''));
-  return null;
 }
 
 function show(value: unknown): string {

@@ -1,9 +1,9 @@
 /** The global configuration file and the five files that it names for each topic, loaded and checked together. */
-import { checkTopic } from './check_topic.js';
+import { checkSharedEndpoints, checkTopic } from './check_topic.js';
 import type { Field } from './fields.js';
-import { type LoadOptions, parseJson, readTextFile, reporterOf } from './json_file.js';
+import { parseJson } from './json_file.js';
 import { nearestName } from './nearest.js';
-import { configError, type Place, type Reporter } from './report.js';
+import { configError, type LoadOptions, type Place, type Reporter, reporterOf } from './report.js';
 import {
   type ConsumerConfig,
   consumer_config,
@@ -17,9 +17,10 @@ import {
   type TopicInfo,
   topic_config,
 } from './schema.js';
+import { readTextFile } from './text_file.js';
 import { firstById, TopicConfig } from './topic.js';
 
-export type { LoadOptions } from './json_file.js';
+export type { LoadOptions } from './report.js';
 export type { ConsumerConfig, LockConfig, SchedulerConfig, StoreConfig, TopicInfo } from './schema.js';
 
 /** All configuration of one topic. */
@@ -110,6 +111,7 @@ export function readGlobalConfig(
     const topic = readTopic(info, { file: path, key }, read, report);
     if (topic !== null) topics.push(topic);
   }
+  checkSharedEndpoints(topics, report);
   return new GlobalConfig(path, topics, texts);
 }
 

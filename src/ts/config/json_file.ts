@@ -1,73 +1,69 @@
-import { readFileSync, statSync } from 'node:fs';
-import { resolve } from 'node:path';
+/** Parses the JSON configuration files. */
 import JSON5 from 'json5';
-import { type Place, type Reporter, runtimeReporter } from './report.js';
+import type { Reporter } from './report.js';
 
-/** Longest configuration file that is read, in bytes. */
-export const CONFIG_FILE_BYTES_MAX = 16 * 1024 * 1024;
+/** Comments, strings, punctuation and bare words of a valid JSON5 text. */
+const TOKENS =
+  /\/\/[^\r\n\u2028\u2029]*|\/\*.*?\*\/|"[^"\\]*(?:\\.[^"\\]*)*"|'[^'\\]*(?:\\.[^'\\]*)*'|[{}[\]:,]|[^\s{}[\]:,/]+/gs;
 
-/** Where files are looked for and who hears about problems. */
-export interface LoadOptions {
-  /** Folder that relative paths start from; by default the working directory of the process. */
-  readonly base?: string;
-  /** Contents of files by their paths as given, in place of what is on the disk. */
-  readonly texts?: ReadonlyMap<string, string>;
-  /** Takes each warning as one line. */
-  readonly onWarning?: (line: string) => void;
-}
+/** A token of standard JSON. */
+const PLAIN_TOKEN = /^(?:["{}[\]:,]|(?:true|false|null|-?\d+(?:\.\d+)?(?:e[+-]?\d+)?)$)/i;
 
-/** The reporter of a program that runs; see `runtimeReporter`. */
-export function reporterOf(options: LoadOptions): Reporter {
-  return runtimeReporter(options.onWarning ?? (() => undefined));
-}
-
-/** Reads a configuration file. Null if that failed and the reporter did not throw. `named_at`: what names the file. */
-export function readTextFile(
-  file: string,
-  base: string | undefined,
-  report: Reporter,
-  named_at?: Place,
-): string | null {
-  const path = resolve(base ?? '.', file);
-  try {
-    const { size } = statSync(path);
-    if (size > CONFIG_FILE_BYTES_MAX) {
-      report.error({ file, key: '' }, `is ${size} bytes long`, `${CONFIG_FILE_BYTES_MAX} are allowed`);
-      return null;
-    }
-    return readFileSync(path, 'utf8');
-  } catch (cause) {
-    const reason = cause instanceof Error && 'code' in cause ? String(cause.code) : String(cause);
-    if (reason === 'ENOENT') reportMissing(file, path, report, named_at);
-    else report.error({ file, key: '' }, `cannot be read (${reason})`, 'make it a readable file');
-    return null;
-  }
-}
-
-function reportMissing(file: string, path: string, report: Reporter, named_at: Place | undefined): void {
-  if (named_at === undefined) report.error({ file, key: '' }, 'no such file', `create ${path} or give another path`);
-  else {
-    const fix = `create ${path} or correct the path`;
-    report.error(named_at, `names ${JSON.stringify(file)}, but there is no such file`, fix);
-  }
-}
-
-/** Reads a JSON file. Undefined if that failed and the reporter did not throw. */
-export function readJsonFile(file: string, base: string | undefined, report: Reporter): unknown {
-  const text = readTextFile(file, base, report);
-  return text === null ? undefined : parseJson(text, file, report);
+/** An object or a list whose closing bracket has not been reached yet. */
+interface OpenValue {
+  readonly path: string;
+  /** The keys seen so far; null for a list. */
+  readonly keys: Set<string> | null;
+  /** Path of the member that is being read. */
+  member: string;
+  index: number;
 }
 
 /**
- * The value of a JSON file, which may have trailing commas and comments, as the samples do. Undefined if it is none and the reporter did
- * not throw.
+ * Parses a JSON file, which may have trailing commas and comments. Returns undefined if the syntax is wrong and the
+ * reporter did not throw.
  */
 export function parseJson(text: string, file: string, report: Reporter): unknown {
+  let value: unknown;
   try {
-    return JSON5.parse<unknown>(text);
+    value = JSON5.parse<unknown>(text);
   } catch (cause) {
     const what = cause instanceof Error ? cause.message.replace(/^JSON5: /, '') : String(cause);
     report.error({ file, key: '' }, `is no JSON: ${what}`, 'correct the syntax there');
     return undefined;
   }
+  const tokens = text.match(TOKENS) ?? [];
+  const code = tokens.filter((token) => !token.startsWith('/'));
+  if (code.length < tokens.length) report.cppProblem?.({ file, key: '' }, 'has comments', 'remove them');
+  if (code.some((token) => !PLAIN_TOKEN.test(token))) {
+    report.cppProblem?.({ file, key: '' }, 'has keys or values that only JSON5 allows', 'write plain JSON');
+  }
+  for (const key of duplicateKeys(code)) {
+    report.oversight({ file, key }, 'is given twice, and only the last one counts', 'merge the two or remove one');
+  }
+  return value;
+}
+
+/** Paths of the keys that an object repeats. The JSON5 parser keeps the last one and cannot report the others. */
+function duplicateKeys(tokens: readonly string[]): string[] {
+  const duplicates: string[] = [];
+  const open: OpenValue[] = [];
+  for (const [i, token] of tokens.entries()) {
+    const parent = open.at(-1);
+    if (token === '{' || token === '[') {
+      const path = parent?.member ?? '';
+      open.push({ path, keys: token === '{' ? new Set() : null, member: `${path}[0]`, index: 0 });
+    } else if (token === '}' || token === ']') {
+      open.pop();
+    } else if (parent?.keys === null && token === ',') {
+      parent.index += 1;
+      parent.member = `${parent.path}[${parent.index}]`;
+    } else if (parent?.keys && tokens[i + 1] === ':') {
+      const [key = ''] = Object.keys(JSON5.parse<object>(`{${token}:0}`));
+      parent.member = parent.path === '' ? key : `${parent.path}.${key}`;
+      if (parent.keys.has(key)) duplicates.push(parent.member);
+      parent.keys.add(key);
+    }
+  }
+  return duplicates;
 }

@@ -1,4 +1,5 @@
 /** Finds a server in the configuration by its own address. */
+import type { FolderOwner } from './existing_data.js';
 import type { TopicFiles } from './global_config.js';
 import { configError, type Place } from './report.js';
 import type { ConsumerConfig, LockConfig, StoreConfig } from './schema.js';
@@ -48,6 +49,19 @@ export function ownLock(files: TopicFiles, own: OwnAddress, conf_path: string): 
   const listed_in = files.info.lock_config_path;
   const { set, index } = requireListed(files.locks, own, { conf_path, section: 'Lock', listed_in });
   return { lock: set, index };
+}
+
+/** The identity that the replica at `ip`:`port` records in its data folder; null if the files do not list it. */
+export function folderOwner(
+  files: TopicFiles,
+  service: 'store' | 'lock',
+  ip: string,
+  port: number,
+): FolderOwner | null {
+  const found = find<StoreConfig | LockConfig>(service === 'store' ? files.stores : files.locks, ip, port);
+  if (found === null) return null;
+  const id = 'store_id' in found.set ? found.set.store_id : found.set.lock_id;
+  return { cluster: `${files.info.topic_name}/${service}/${id}`, replica: found.index + 1 };
 }
 
 function find<Set extends ReplicaSet>(sets: readonly Set[], ip: string, port: number) {

@@ -1,3 +1,4 @@
+import { type Field, list, rawText } from './fields.js';
 import type { Place, Reporter } from './report.js';
 
 /** Most queues of one queue_info: a slip such as `0-20000000` must not fill the memory. */
@@ -5,12 +6,40 @@ export const QUEUES_PER_INFO_MAX = 100_000;
 /** Largest queue id. */
 const queue_id_max = 0x7fff_ffff;
 
+const RANGE = /^\s*(\d{1,10})\s*(?:[-–]\s*(\d{1,10})\s*)?$/;
+
+const range_text = rawText();
+const range_list = list<string>({
+  absent: range_text.absent,
+  read: (value, at) => {
+    const range = range_text.read(typeof value === 'number' ? String(value) : value, at);
+    const plain = range.replaceAll(/\s/g, '').replace('–', '-');
+    if (plain !== value && RANGE.test(range)) {
+      at.report.cppProblem?.(at, `${JSON.stringify(value)} is not a plain range`, `write "${plain}"`);
+    }
+    return range;
+  },
+});
+
+/** The `ranges` of a queue_info. An element is a string or, for a single queue, a number. */
+export const queue_ranges: Field<readonly string[]> = {
+  absent: range_list.absent,
+  read: (value, at) => {
+    const [first, last, ...more]: readonly unknown[] = Array.isArray(value) ? value : [];
+    if (typeof first === 'number' && typeof last === 'number' && more.length === 0 && last > first + 1) {
+      const fix = `write ["${first}-${last}"] for the range, or ["${first}", "${last}"] for the two queues`;
+      at.report.error(at, `[${first}, ${last}] could mean a range or two queues`, fix);
+    }
+    return range_list.read(value, at);
+  },
+};
+
 /** The queue ids of `ranges`, each `"a-b"` or `"a"`, ascending by range. A bad range is reported and left out. */
 export function queuesOfRanges(ranges: readonly string[], at: Place, report: Reporter): readonly number[] {
   const bounds: [number, number][] = [];
   let count = 0;
   for (const [i, range] of ranges.entries()) {
-    const [, first = '', last = first] = /^(\d{1,10})(?:-(\d{1,10}))?$/.exec(range) ?? [];
+    const [, first = '', last = first] = RANGE.exec(range) ?? [];
     const low = Number(first);
     const high = Number(last);
     const place = { file: at.file, key: `${at.key}[${i}]` };

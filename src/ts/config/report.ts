@@ -14,6 +14,25 @@ export interface Reporter {
   oversight(place: Place, what: string, fix: string): void;
   /** What is legal and still probably not meant. */
   warning(place: Place, what: string, fix: string): void;
+  /** Reports input that is valid here, but that the programs of the C++ original refuse or misread. */
+  cppProblem?(place: Place, what: string, fix: string): void;
+}
+
+/** Options of all functions that load a configuration file. */
+export interface LoadOptions {
+  /** Folder that relative paths start from; by default the working directory of the process. */
+  readonly base?: string;
+  /** Contents of files by their paths as given, in place of what is on the disk. */
+  readonly texts?: ReadonlyMap<string, string>;
+  /** Takes each warning as one line. */
+  readonly onWarning?: (line: string) => void;
+  /** Receives all problems instead of `onWarning`. Loading continues after an error unless the reporter throws. */
+  readonly report?: Reporter;
+}
+
+/** The reporter that the options ask for; by default a `runtimeReporter`. */
+export function reporterOf(options: LoadOptions): Reporter {
+  return options.report ?? runtimeReporter(options.onWarning ?? (() => undefined));
 }
 
 /** The one line that says what is wrong: `file: key: what; fix`. */
@@ -38,10 +57,14 @@ export function runtimeReporter(onWarning: (line: string) => void): Reporter {
   };
 }
 
+/** Ignores every problem, for a trial reading. */
+export const SILENT_REPORTER: Reporter = { error: () => {}, oversight: () => {}, warning: () => {} };
+
 /** For the check: collects everything and never throws. */
 export class StrictReporter implements Reporter {
   readonly errors: string[] = [];
   readonly warnings: string[] = [];
+  readonly cpp_problems: string[] = [];
 
   error(place: Place, what: string, fix: string): void {
     this.errors.push(problemLine(place, what, fix));
@@ -53,5 +76,9 @@ export class StrictReporter implements Reporter {
 
   warning(place: Place, what: string, fix: string): void {
     this.warnings.push(problemLine(place, what, fix));
+  }
+
+  cppProblem(place: Place, what: string, fix: string): void {
+    this.cpp_problems.push(problemLine(place, what, fix));
   }
 }

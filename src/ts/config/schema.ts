@@ -2,7 +2,24 @@
  * Every key of the six JSON files, with its type, its range and its default. docs/configuration.md says what each is
  * for. A default is that of the C++ original unless a comment says why it is not.
  */
-import { flag, int32, ipv4, list, message, name, port, required, text, uint64, type ValueOf } from './fields.js';
+import {
+  duration,
+  type Field,
+  flag,
+  int32,
+  ipv4,
+  list,
+  message,
+  name,
+  percent,
+  port,
+  required,
+  size,
+  text,
+  uint64,
+  type ValueOf,
+} from './fields.js';
+import { queue_ranges } from './queue_ranges.js';
 
 /** Largest `items_byte_size_limit`: an Add has to fit well into a segment of the log. */
 export const ITEMS_BYTES_MAX = 16 * 1024 * 1024;
@@ -13,7 +30,6 @@ const id = required(int32(0, { min: 1 }));
 const group_id = int32(0, { min: 1, max: CONSUMER_GROUP_ID_MAX });
 /** -1 stands for "any". */
 const id_or_any = int32(-1, { min: -1 });
-const percent = (fallback: number) => int32(fallback, { max: 100 });
 const positive = (fallback: number) => int32(fallback, { min: 1 });
 
 const addr = message({ ip: required(ipv4()), port: required(port()), paxos_port: port({ min: 0 }) });
@@ -31,6 +47,14 @@ const topic_info = message({
 export const global_config = message({ topic_infos: required(list(topic_info)) });
 
 // An absent scale is 0 in the original, and such a store or consumer is never chosen: nobody can have meant that.
+const own_scale = int32(100);
+const scale: Field<number> = {
+  read: own_scale.read,
+  absent: (at) => {
+    at.report.cppProblem?.(at, 'is missing, which means 0 there', 'add it');
+    return own_scale.absent(at);
+  },
+};
 const store_addr = message({
   ip: required(ipv4()),
   port: required(port()),
@@ -40,13 +64,13 @@ const store_addr = message({
 const store = message({
   store_id: id,
   addrs: required(list(store_addr)),
-  scale: int32(100),
+  scale,
   pub_ids: list(int32()),
   preferred_site: text(),
 });
 export const store_config = message({ stores: list(store) });
 
-const consumer = message({ addr, scale: int32(100), consumer_group_ids: list(group_id) });
+const consumer = message({ addr, scale, consumer_group_ids: list(group_id) });
 export const consumer_config = message({ consumers: list(consumer) });
 
 const scheduler = message({ addrs: list(addr) });
@@ -58,69 +82,69 @@ export const lock_config = message({ locks: list(lock) });
 const topic = message({
   topic_id: id,
   handle_ids: list(int32()),
-  items_byte_size_limit: int32(2_097_152, { min: 1, max: ITEMS_BYTES_MAX }),
+  items_byte_size_limit: size('bytes', 2_097_152, { min: 1, max: ITEMS_BYTES_MAX }),
   batch_limit: positive(100),
 
-  store_make_cp_interval_s: int32(10),
+  store_make_cp_interval_s: duration('s', 10),
   store_adjust_master_rate_time_interval_10s: int32(1),
-  store_adjust_min_master_rate: percent(100),
-  store_adjust_max_master_rate: percent(100),
-  store_sync_interval_s: int32(5),
-  store_adjust_master_rate_time_interval_s: int32(10),
+  store_adjust_min_master_rate: percent(100, { max: 100 }),
+  store_adjust_max_master_rate: percent(100, { max: 100 }),
+  store_sync_interval_s: duration('s', 5),
+  store_adjust_master_rate_time_interval_s: duration('s', 10),
   store_preferred_site: text(),
-  store_get_loop_max_time_ms: int32(20),
-  store_paxos_propose_timeout_ms: positive(1500),
+  store_get_loop_max_time_ms: duration('ms', 20),
+  store_paxos_propose_timeout_ms: duration('ms', 1500, { min: 1 }),
   store_paxos_max_hold_threads: int32(200),
   // 5000 in the original: a killed master is missed for as long as that. Leases here are renewed apart from the log.
-  store_paxos_master_lease: int32(300, { min: 100, max: 600_000 }),
-  store_paxos_propose_wait_time_threshold_ms: int32(800),
+  store_paxos_master_lease: duration('ms', 300, { min: 100, max: 600_000 }),
+  store_paxos_propose_wait_time_threshold_ms: duration('ms', 800),
   store_paxos_log_sync: flag(1),
   store_paxos_batch_count: int32(20),
-  store_paxos_batch_delay_time_ms: int32(20),
+  store_paxos_batch_delay_time_ms: duration('ms', 20),
   store_paxos_fsync_interval: int32(0),
   store_paxos_oss_attr_id: int32(),
   store_paxos_oss_attr_id_usetime: int32(),
   store_paxos_hold_log_count: int32(100_000),
   // Not of the original: how much of what everybody acknowledged stays for replays, and how long unseen items do.
-  store_hold_s: int32(0, { min: 0 }),
-  store_hold_bytes: int32(268_435_456, { min: 0 }),
-  store_unconsumed_hold_s: int32(0, { min: 0 }),
+  store_hold_s: duration('s', 0, { min: 0 }),
+  store_hold_bytes: size('bytes', 268_435_456, { min: 0 }),
+  store_unconsumed_hold_s: duration('s', 0, { min: 0 }),
   // Not of the original: memory for dead letters, of all Paxos groups of a store together.
   // Both are in checkpoints, which have a limit of 256 MiB for each Paxos group.
-  store_dead_letter_bytes: int32(67_108_864, { min: 0, max: 100_000_000 }),
-  store_delayed_bytes: int32(67_108_864, { min: 0, max: 100_000_000 }),
+  store_dead_letter_bytes: size('bytes', 67_108_864, { min: 0, max: 100_000_000 }),
+  store_delayed_bytes: size('bytes', 67_108_864, { min: 0, max: 100_000_000 }),
 
-  consumer_lock_lease_time_s: positive(30),
-  consumer_max_mem_size_mb_per_proc: int32(300),
+  consumer_lock_lease_time_s: duration('s', 30, { min: 1 }),
+  consumer_max_mem_size_mb_per_proc: size('MiB', 300),
   consumer_ignore_consumer_group_ids: list(group_id),
-  consumer_lock_interval_s: positive(20),
+  consumer_lock_interval_s: duration('s', 20, { min: 1 }),
   consumer_max_loop_per_proc: int32(0),
   // Not in the original, where a handler that never ends holds its queue up for ever.
-  consumer_handler_deadline_ms: int32(300_000),
-  consumer_handler_grace_ms: int32(10_000),
+  consumer_handler_deadline_ms: duration('ms', 300_000),
+  consumer_handler_grace_ms: duration('ms', 10_000),
   // Not in the original, where the queues of a dead consumer wait for it unless there is a scheduler.
-  consumer_takeover_s: int32(10, { min: 0, max: 86_400 }),
+  consumer_takeover_s: duration('s', 10, { min: 0, max: 86_400 }),
 
   producer_retry_switch_store: flag(1),
   producer_nretry_raw_add: int32(0, { max: 100 }),
   producer_retry_switch_queue: flag(1),
-  producer_batch_delay_time_ms: int32(0),
+  producer_batch_delay_time_ms: duration('ms', 0),
 
   // The queues of a consumer that died are to be served within 30 s: it is missed after scheduler_hash_keep_time_s, at the next
   // look at the weights, and the others ask for them. 10, 60 and 20 s in the original: up to 90 s.
-  scheduler_get_scale_interval_s: positive(3),
+  scheduler_get_scale_interval_s: duration('s', 3, { min: 1 }),
   scheduler_strict: int32(0),
   scheduler_max_load: int32(80),
-  scheduler_max_mean_load_percent: int32(150),
-  scheduler_max_init_weight_percent: int32(200),
+  scheduler_max_mean_load_percent: percent(150),
+  scheduler_max_init_weight_percent: percent(200),
   scheduler_load_sticky: int32(5),
   // 500 in the original: half the weight of a consumer of the samples, so that no load ever changes a weight.
   scheduler_weight_sticky: int32(50),
-  scheduler_load_balance_interval_s: positive(2),
+  scheduler_load_balance_interval_s: duration('s', 2, { min: 1 }),
   // 20 in the original: as long a dead scheduler is waited for.
-  scheduler_lock_lease_time_s: positive(5),
-  scheduler_renew_lock_interval_s: int32(5),
-  scheduler_hash_keep_time_s: positive(20),
+  scheduler_lock_lease_time_s: duration('s', 5, { min: 1 }),
+  scheduler_renew_lock_interval_s: duration('s', 5),
+  scheduler_hash_keep_time_s: duration('s', 20, { min: 1 }),
   scheduler_master_ip: text(),
   scheduler_master_port: port({ min: 0 }),
   scheduler_lock_key: text('__scheduler__.__master__'),
@@ -128,17 +152,17 @@ const topic = message({
   scheduler_use_init_weight: flag(1),
 
   lock_adjust_master_rate_time_interval_10s: int32(1),
-  lock_adjust_min_master_rate: percent(100),
-  lock_adjust_max_master_rate: percent(100),
-  lock_adjust_master_rate_time_interval_s: int32(1),
-  lock_paxos_propose_timeout_ms: positive(1500),
+  lock_adjust_min_master_rate: percent(100, { max: 100 }),
+  lock_adjust_max_master_rate: percent(100, { max: 100 }),
+  lock_adjust_master_rate_time_interval_s: duration('s', 1),
+  lock_paxos_propose_timeout_ms: duration('ms', 1500, { min: 1 }),
   lock_paxos_max_hold_threads: int32(200),
   // As for the store.
-  lock_paxos_master_lease: int32(300, { min: 100, max: 600_000 }),
-  lock_paxos_propose_wait_time_threshold_ms: int32(800),
+  lock_paxos_master_lease: duration('ms', 300, { min: 100, max: 600_000 }),
+  lock_paxos_propose_wait_time_threshold_ms: duration('ms', 800),
   lock_paxos_log_sync: flag(1),
   lock_paxos_batch_count: int32(20),
-  lock_paxos_batch_delay_time_ms: int32(20),
+  lock_paxos_batch_delay_time_ms: duration('ms', 20),
   lock_paxos_fsync_interval: int32(0),
   lock_paxos_nr_hold_log: int32(100_000),
   lock_paxos_oss_attr_id: int32(),
@@ -148,18 +172,18 @@ const topic = message({
 
 const queue_info = message({
   queue_info_id: id,
-  ranges: list(text()),
+  ranges: queue_ranges,
   handle_by_random_uin: flag(0),
   freq_limit: int32(),
   freq_interval: int32(),
-  sleep_us_per_get: int32(0),
+  sleep_us_per_get: duration('us', 0),
   // 1 s in the original: a consumer would stay away 1 to 2 s after a change of master, which takes about half a second.
-  sleep_us_on_get_fail: int32(200_000),
-  sleep_us_on_get_no_item: int32(200_000),
-  sleep_us_on_get_size_too_small: int32(20_000),
+  sleep_us_on_get_fail: duration('us', 200_000),
+  sleep_us_on_get_no_item: duration('us', 200_000),
+  sleep_us_on_get_size_too_small: duration('us', 20_000),
   get_size_too_small_threshold: int32(5),
   drop_all: flag(0),
-  delay: int32(),
+  delay: duration('s'),
   count: int32(1, { min: -1 }),
 });
 

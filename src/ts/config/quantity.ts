@@ -1,0 +1,61 @@
+/** Whole numbers as people write them: plain, in quotes, or with a unit of time or size. */
+
+/** The units that a key accepts, and the one that a bare number has. */
+export interface Units {
+  /** Name of the unit of a bare number. */
+  readonly base: string;
+  /** Size of each unit, by its lower-case name. */
+  readonly factors: ReadonlyMap<string, bigint>;
+  /** Lists the units in error messages. */
+  readonly hint: string;
+}
+
+const TIME_FACTORS = factorsOf([
+  ['us µs μs usec microsecond microseconds', 1n],
+  ['ms msec millisecond milliseconds', 1_000n],
+  ['s sec secs second seconds', 1_000_000n],
+  ['m min mins minute minutes', 60_000_000n],
+  ['h hr hour hours', 3_600_000_000n],
+  ['d day days', 86_400_000_000n],
+]);
+const SIZE_FACTORS = factorsOf([
+  ['b byte bytes', 1n],
+  ['k kb kib', 1n << 10n],
+  ['m mb mib', 1n << 20n],
+  ['g gb gib', 1n << 30n],
+]);
+const QUANTITY = /^([+-]?\d{1,20})(?:\.(\d{1,20}))?(?:e\+?(\d{1,2}))?\s*([\p{L}%]*)$/u;
+
+/** Units of a percentage. */
+export const PERCENT_UNITS: Units = { base: '%', factors: factorsOf([['%', 1n]]), hint: '%' };
+
+/** Units of a duration whose bare numbers are in `base`. */
+export function timeUnits(base: 'us' | 'ms' | 's'): Units {
+  return { base, factors: TIME_FACTORS, hint: 'us, ms, s, min, h, d' };
+}
+
+/** Units of a size whose bare numbers are in `base`. KB, MB and GB are powers of 1024. */
+export function sizeUnits(base: 'bytes' | 'MiB'): Units {
+  return { base, factors: SIZE_FACTORS, hint: 'B, KB, MB, GB' };
+}
+
+/** Converts a value to a whole number of base units. Returns null if it has an unknown unit or would need rounding. */
+export function wholeNumberOf(value: unknown, units?: Units): bigint | null {
+  if (typeof value === 'number') return Number.isInteger(value) ? BigInt(value) : null;
+  if (typeof value !== 'string') return null;
+  const written = value.trim().toLowerCase();
+  if (/^0x[\da-f]{1,16}$/.test(written)) return BigInt(written);
+  const [, whole, fraction = '', exponent = '0', unit = ''] = QUANTITY.exec(written) ?? [];
+  // "1.000" is one in some countries and a thousand in others.
+  if (whole === undefined || (fraction.length === 3 && Number(whole) !== 0)) return null;
+  const factor = unit === '' ? 1n : units?.factors.get(unit);
+  const base_factor = unit === '' ? 1n : units?.factors.get(units.base.toLowerCase());
+  if (factor === undefined || base_factor === undefined) return null;
+  const numerator = BigInt(`${whole}${fraction}`) * 10n ** BigInt(exponent) * factor;
+  const denominator = 10n ** BigInt(fraction.length) * base_factor;
+  return numerator % denominator === 0n ? numerator / denominator : null;
+}
+
+function factorsOf(rows: readonly (readonly [names: string, factor: bigint])[]): ReadonlyMap<string, bigint> {
+  return new Map(rows.flatMap(([names, factor]) => names.split(' ').map((name) => [name, factor] as const)));
+}
