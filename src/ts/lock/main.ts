@@ -1,7 +1,9 @@
 /** lock_main: a replica of a lock as a server process. */
 import { loadLockConf } from '../config/server_conf.js';
 import { runServer } from '../ops/lifecycle.js';
+import { confirmConf } from '../replica/confirm_conf.js';
 import { startLockServer } from './lock_server.js';
+import { findPlace } from './place.js';
 
 export { LockServer, type LockServerOptions, startLockServer } from './lock_server.js';
 
@@ -21,8 +23,8 @@ export async function main(argv: readonly string[]): Promise<void> {
           'that majority. Never where it has ever served anything (docs/internals/forming.md)',
         ],
       },
-      start: (conf, { logger, registry, switches, fail }) =>
-        startLockServer(conf, {
+      start: async (conf, { logger, registry, switches, fail }) =>
+        startLockServer(await confirmConf(conf, 'Lock.NrGroup', findPlace, logger), {
           logger,
           registry,
           form_with_majority: switches.has(FORM_WITH_MAJORITY),

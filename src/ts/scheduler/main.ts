@@ -1,4 +1,5 @@
 /** scheduler_main: tells the consumers what each of them weighs. */
+import { withUsableAdmin } from '../config/optional_admin.js';
 import { loadSchedulerConf } from '../config/server_conf.js';
 import { runServer } from '../ops/lifecycle.js';
 import { startScheduler } from './scheduler_server.js';
@@ -11,7 +12,8 @@ export function main(argv: readonly string[]): Promise<void> {
       about: 'one of the schedulers of a topic; the one that leads tells the consumers what each of them weighs',
       example_conf: 'etc/scheduler_server.0.conf',
       loadConf: (path, onWarning) => loadSchedulerConf(path, { onWarning }),
-      start: (conf, { logger, registry, fail }) => startScheduler(conf, { logger, registry, onFatal: fail }),
+      start: async (conf, { logger, registry, fail }) =>
+        startScheduler(await withUsableAdmin(conf, (line) => logger.warn(line)), { logger, registry, onFatal: fail }),
     },
     argv,
   );

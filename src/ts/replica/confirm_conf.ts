@@ -1,0 +1,88 @@
+/** Settles the settings of a replica that earlier releases read differently and that only the network can decide. */
+import { connect } from 'node:net';
+import { plainLine } from '../config/ini.js';
+import { withUsableAdmin } from '../config/optional_admin.js';
+import { problemLine } from '../config/report.js';
+import type { ReplicaConf } from '../config/server_conf.js';
+import { AnswerReader, helloBytes } from '../paxos/handshake.js';
+import type { Identity } from '../paxos/identity.js';
+import type { Replica } from '../paxos/replicated_log.js';
+
+/** How long a peer may take to answer, in milliseconds. */
+const PROBE_TIMEOUT_MS = 5_000;
+/** The probe is refused before the peer looks at its report, which only has to be well-formed. */
+const PROBE_ID = '0000000000000000';
+
+interface Cluster {
+  readonly identity: Identity;
+  readonly replicas: readonly Replica[];
+}
+
+/** Returns the configuration to start with. `findCluster` may throw PhxError CONFIG. */
+export async function confirmConf(
+  conf: ReplicaConf,
+  groups_key: 'Store.NGroup' | 'Lock.NrGroup',
+  findCluster: (conf: ReplicaConf, onWarning: (line: string) => void) => Cluster,
+  logger: { warn(line: string): void },
+): Promise<ReplicaConf> {
+  const warn = (line: string): void => logger.warn(line);
+  // The server logs the warnings of the global configuration when it loads that again.
+  const cluster = (): Cluster => findCluster(conf, () => undefined);
+  return withUsableAdmin(await withPeerGroups(conf, groups_key, cluster, warn), warn);
+}
+
+/**
+ * A replica with an empty data folder may be joining a cluster that an earlier release formed while skipping the line
+ * with the number of groups. It can join only with the cluster's number, so it asks its peers before it claims the folder.
+ */
+async function withPeerGroups(
+  conf: ReplicaConf,
+  key: string,
+  findCluster: () => Cluster,
+  warn: (line: string) => void,
+): Promise<ReplicaConf> {
+  const { previous_groups, groups } = conf;
+  if (previous_groups === undefined) return conf;
+  const cluster = findCluster();
+  const peers = cluster.replicas.filter(({ id }) => id !== cluster.identity.replica);
+  const answers = await Promise.all(peers.map((peer) => askGroups(cluster, peer)));
+  const place = { file: conf.file, key };
+  const line = plainLine(key, previous_groups);
+  if (answers.includes(previous_groups)) {
+    const what = `${groups} is not used: earlier releases skipped this line, and the other replicas have ${previous_groups} Paxos groups`;
+    warn(problemLine(place, what, `write ${line}`));
+    return { ...conf, groups: previous_groups };
+  }
+  if (peers.length > 0 && !answers.includes(groups)) {
+    const what = `no other replica confirmed ${groups} Paxos groups, and an earlier release would have used ${previous_groups}`;
+    const fix = `if such a release formed the cluster, stop this server, empty ${conf.data_dir} and write ${line}`;
+    warn(problemLine(place, what, fix));
+  }
+  return conf;
+}
+
+/** Sends a handshake with zero groups. Every release refuses it and names its own number. Null: no usable answer. */
+function askGroups({ identity, replicas }: Cluster, peer: Replica): Promise<number | null> {
+  const report = { birth: PROBE_ID, start: 1, run: PROBE_ID, position: 0, agreed: null, formed: null, member: null };
+  const { cluster, replica: from } = identity;
+  return new Promise((resolve) => {
+    const answer = new AnswerReader();
+    const socket = connect({ host: peer.host, port: peer.paxos_port });
+    const timer = setTimeout(() => socket.destroy(), PROBE_TIMEOUT_MS);
+    socket.write(helloBytes({ cluster, from, to: peer.id, groups: 0, replicas: replicas.length, report }));
+    socket.on('data', (chunk) => {
+      try {
+        answer.push(chunk);
+      } catch {
+        // Another program listens on that port.
+        socket.destroy();
+      }
+    });
+    socket.on('error', () => socket.destroy());
+    socket.on('close', () => {
+      clearTimeout(timer);
+      const groups = /^this cluster has (\d+) groups/.exec(answer.refusal()?.reason ?? '')?.[1];
+      resolve(groups === undefined ? null : Number(groups));
+    });
+  });
+}
