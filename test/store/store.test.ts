@@ -109,7 +109,7 @@ test('a replica without a majority is healthy, not ready, and says why', async (
   t.deepEqual(await page(store.admin_port, '/readyz'), { status: 503, text: 'groups 0-3 without a master\n' });
 });
 
-test('a new replica whose peers have never been there says whom it waits for, and again', async (t) => {
+test('a new replica whose peers have never been there says whom it waits for, without an error', async (t) => {
   const cluster = await StoreCluster.prepare(t, { replicas: 3 });
   const { admin_port } = await cluster.startOne(0);
   const [, second, third] = cluster.addresses.map(({ paxos_port }, i) => `replica ${i + 1} (127.0.0.1:${paxos_port})`);
@@ -117,10 +117,12 @@ test('a new replica whose peers have never been there says whom it waits for, an
     `it waits to hear from ${second}, ${third}: ` +
     'a new cluster forms only when all 3 replicas have been up together';
   t.deepEqual(await page(admin_port, '/readyz'), { status: 503, text: `${sentence}\n` });
-  const line =
-    `0 ERROR MASTERSTAT: ERR: Propose err. paxos_ret 404: no master for group 0: this replica does not vote: ` +
-    `${sentence} (1 of 3 replicas are connected)`;
-  await cluster.until('the log says so twice', () => cluster.lines.filter((logged) => logged === line).length >= 2);
+  const line = `0 INFO this replica is new and does not serve yet: ${sentence}; until then `;
+  await cluster.until('the log says so', () => cluster.lines.some((logged) => logged.startsWith(line)));
+  t.deepEqual(
+    cluster.lines.filter((logged) => logged.startsWith('0 ERROR')),
+    [],
+  );
 });
 
 test('after a failed write a replica says so, answers nothing any more and asks to be ended, once', async (t) => {

@@ -158,7 +158,7 @@ test('without a majority the answer is 10105, and the log says what that means',
   t.false(store.ready().ok);
   t.true(store.health().ok);
   await cluster.until('the log names the reason', () =>
-    cluster.lines.some((line) => line.includes('MASTERSTAT: ERR: Propose err. paxos_ret 404')),
+    cluster.lines.some((line) => line.includes('this replica is new and does not serve yet')),
   );
 });
 

@@ -277,6 +277,11 @@ export class PaxosNode implements ReplicatedLog {
     return groupStatus(this.#restored.at(group), record, this.#snapshots.statusOf(group), this.#runtime.monotonic_ms());
   }
 
+  /** Whether this replica knows that its cluster has formed. */
+  get formed(): boolean {
+    return this.#enrolment.report().formed !== null;
+  }
+
   /** Whether it takes part in votes. */
   get votes(): boolean {
     return this.#enrolment.may_vote;

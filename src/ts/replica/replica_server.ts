@@ -26,7 +26,7 @@ import { isDamage, LogHome } from './log_home.js';
 import { groupList, MasterWatch } from './master_watch.js';
 import { MastershipKeeper } from './mastership_keeper.js';
 import type { ReplicaMetrics } from './metrics.js';
-import { noMasterLine } from './no_master.js';
+import { mastersView, NoMasterLog } from './no_master.js';
 import { openReplicaLog } from './open_log.js';
 import { replicaStatus } from './status.js';
 import { answerUpgrade, type ClusterId } from './upgrade_method.js';
@@ -112,6 +112,7 @@ export class ReplicaServer<Machine extends StateMachine> {
   readonly #parts: ServiceParts<Machine>;
   readonly #options: ProcessOptions;
   readonly #logs: LogHome;
+  readonly #no_master: NoMasterLog;
   /** What was started, in this order; `close` goes backwards. */
   readonly #stops: ((graceful: boolean) => Promise<void>)[] = [];
   #rpc: RpcServer | null = null;
@@ -128,6 +129,7 @@ export class ReplicaServer<Machine extends StateMachine> {
     const { conf, identity, replicas } = parts;
     this.#parts = parts;
     this.#options = options;
+    this.#no_master = new NoMasterLog(options.logger);
     this.#logs = new LogHome({
       data_dir: conf.data_dir,
       open: (folder) => openReplicaLog(conf, identity, folder, options),
@@ -373,9 +375,12 @@ export class ReplicaServer<Machine extends StateMachine> {
   }
 
   #sayNoMaster(groups: readonly number[], connected_peers: number, obstacle: string): void {
-    const replicas = this.#parts.replicas.length;
+    if (this.#running === null) return;
+    const { node } = this.#running;
+    const is_new = !node.formed && this.#logs.set_aside === null;
     const { without_master: until_then } = this.#parts;
-    this.#options.logger.error(noMasterLine({ groups, replicas, connected_peers, obstacle, until_then }));
+    const state = { connected_peers, obstacle, is_new, until_then, ...mastersView(node, groups) };
+    this.#no_master.report(state, performance.now());
   }
 
   #stop(graceful: boolean): Promise<void> {
