@@ -1,6 +1,7 @@
 /** What every replica of a service measures. The names are an interface: people's dashboards use them. */
 import { Counter, Gauge, Histogram, type Registry } from 'prom-client';
 import { assert } from '../errors.js';
+import { mirrorAsCounter } from '../ops/metrics.js';
 import { Observations } from '../ops/observations.js';
 import { paxos_events } from '../paxos/events.js';
 import type { PaxosNode } from '../paxos/node.js';
@@ -10,6 +11,21 @@ import type { LogEngine } from '../wal/engine.js';
 import type { HandOverReason } from './mastership_keeper.js';
 
 const latency_buckets_s = [0.0005, 0.001, 0.002, 0.005, 0.01, 0.02, 0.05, 0.1, 0.2, 0.5, 1, 2, 5];
+
+/** Counts that were released as gauges. Each is also served as a counter whose name ends in `_total`. */
+const COUNTING_GAUGES = [
+  'phxqueue_log_appended_bytes',
+  'phxqueue_log_appended_records',
+  'phxqueue_log_rewritten_bytes',
+  'phxqueue_log_syncs',
+  'phxqueue_log_written_bytes',
+  'phxqueue_paxos_dropped_messages',
+  'phxqueue_paxos_received_bytes',
+  'phxqueue_paxos_sent_bytes',
+  'phxqueue_rpc_malformed',
+  'phxqueue_rpc_overloads',
+  'phxqueue_rpc_oversized',
+] as const;
 
 /** The parts of a running replica that are asked when the metrics are read. */
 export interface ReplicaParts {
@@ -143,6 +159,7 @@ export class ReplicaMetrics {
     this.#observeLog(parts);
     this.#observePeers(parts.node);
     this.#observeRpc(parts.rpc);
+    for (const name of COUNTING_GAUGES) mirrorAsCounter(this.registry, name);
   }
 
   /** Registers a counter whose sums are read when somebody asks: what is counted often is counted without its help. */

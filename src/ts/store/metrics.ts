@@ -1,5 +1,6 @@
 /** What a store measures. The names are an interface: people's dashboards use them. */
 import type { Registry } from 'prom-client';
+import { mirrorAsCounter } from '../ops/metrics.js';
 import type { PaxosNode } from '../paxos/node.js';
 import { ReplicaMetrics } from '../replica/metrics.js';
 import { backlogs } from './backlogs.js';
@@ -84,6 +85,9 @@ export class StoreMetrics {
     this.#observeQueues(parts);
     this.#observeSites(parts);
     observeReconciliation(this.registry, parts.machine, parts.reconciler);
+    for (const name of ['site_sent_bytes', 'reconciliation_rounds', 'reconciliation_compared_queues']) {
+      mirrorAsCounter(this.registry, `phxqueue_store_${name}`);
+    }
   }
 
   #observeSites({ node, view }: MeasuredParts): void {

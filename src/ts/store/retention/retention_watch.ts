@@ -1,6 +1,7 @@
 /** Runs retention in a store, says what an operator has to know, and measures it. */
 import { Counter, Gauge, type Registry } from 'prom-client';
 import type { Topic } from '../../config/schema.js';
+import { mirrorAsCounter } from '../../ops/metrics.js';
 import type { StoreStateMachine } from '../state_machine.js';
 import { type RetentionLimits, type RetentionParts, type RetentionResult, retain } from './retention.js';
 import type { StrandedItems } from './stranded_items.js';
@@ -56,6 +57,7 @@ export class RetentionWatch {
       'Items deleted since the start that had expired for a consumer group that never polled',
       () => this.#dropped_items,
     );
+    mirrorAsCounter(registry, 'phxqueue_store_dropped_unconsumed_items');
   }
 
   /** Whether so much was added since the last run that the next one should come now: memory would grow with the rate otherwise. */
