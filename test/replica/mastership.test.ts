@@ -41,6 +41,8 @@ class World {
   /** By group: the place of its leader. */
   readonly leaders: number[];
   readonly unfit = new Set<number>();
+  /** Places whose disks are full. */
+  readonly full = new Set<number>();
   readonly handed: string[] = [];
   /** Groups that come back at once. */
   bounces = false;
@@ -58,6 +60,7 @@ class World {
       log: {
         self: 1,
         groups: GROUPS,
+        exchange: { isDiskFull: (place) => this.full.has(place === 'self' ? 1 : place) },
         mastership: (group) => {
           const master = this.leaders[group] ?? 0;
           if (master === 0) return { role: 'unknown' };
@@ -186,4 +189,53 @@ test('the share is of all Paxos groups', (t) => {
   const rules = configured(t, { topic: { store_adjust_max_master_rate: 40 } }, 10);
   t.is(rules.groups_max, 4);
   t.is(rules.interval_ms, 10_000);
+});
+
+test('a replica with a full disk hands all groups over at once, even beyond the share of the others', async (t) => {
+  const world = new World([1, 2, 3, 1, 2, 3]);
+  world.rules = { ...world.rules, groups_max: 2 };
+  world.full.add(1);
+  await world.pass(LOOK_MS);
+  t.deepEqual(world.leaders, [2, 2, 3, 3, 2, 3]);
+});
+
+test('a replica with a full disk is handed no group until it has had space for an interval', async (t) => {
+  const world = new World([1, 1, 3, 1, 1, 3]);
+  world.full.add(2);
+  await world.pass(5 * INTERVAL_MS);
+  world.full.clear();
+  await world.pass(INTERVAL_MS - LOOK_MS);
+  t.deepEqual(world.handed, []);
+  await world.pass(2 * INTERVAL_MS);
+  t.deepEqual(world.leaders, [1, 2, 3, 1, 2, 3]);
+});
+
+test('with two full disks the groups go to the third replica, and with three they stay', async (t) => {
+  const world = new World([1, 1, 1, 1, 1, 1]);
+  for (const place of [1, 2, 3]) world.full.add(place);
+  await world.pass(5 * INTERVAL_MS);
+  t.deepEqual(world.handed, []);
+  world.full.delete(3);
+  await world.pass(5 * INTERVAL_MS);
+  t.deepEqual(world.handed, ['0>3', '1>3', '2>3', '3>3', '4>3', '5>3']);
+});
+
+test('a disk that is full again every few seconds attracts no groups', async (t) => {
+  const world = new World([1, 2, 3, 1, 2, 3]);
+  for (const place of [1, 3]) world.full.add(place);
+  for (let round = 0; round < 10; round += 1) {
+    world.full.add(2);
+    await world.pass(LOOK_MS);
+    world.full.delete(2);
+    await world.pass(3 * LOOK_MS);
+  }
+  t.deepEqual(world.handed, []);
+});
+
+test('a group that comes back to a full disk is handed over once per interval', async (t) => {
+  const world = new World([1, 2, 3, 2, 2, 3]);
+  world.full.add(1);
+  world.bounces = true;
+  await world.pass(3 * INTERVAL_MS);
+  t.deepEqual(world.handed, ['0>3', '0>3', '0>3']);
 });

@@ -91,6 +91,11 @@ export class Exchange {
     return lacking.size === 0 || core.isQuorum((id) => core.answers(id) && !lacking.has(placeOf(id)));
   }
 
+  /** Whether the disk of the replica at a place is full: by its last message, or by the local log for this replica. */
+  isDiskFull(place: number | 'self'): boolean {
+    return place === 'self' ? this.#parts.lacksSpace() : this.#lacking_space.has(place);
+  }
+
   /** Queues a message to a member; it leaves with `flush` at the latest. */
   send(group: number, to: number, message: PeerMessage): void {
     const place = placeOf(to);

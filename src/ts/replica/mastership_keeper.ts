@@ -2,7 +2,10 @@
  * Brings the leadership of Paxos groups home. Who leads a group gives it to a replica where it is better placed, as soon as
  * that one has been fit for a while: so after a failure the groups are spread as before, and no client notices more than a
  * redirection. Nobody takes a group away from another replica.
+ *
+ * A replica whose disk is full hands all its groups to replicas with space, and is handed none.
  */
+import type { Exchange } from '../paxos/exchange.js';
 import type { HandOvers } from '../paxos/hand_over.js';
 import type { ReplicatedLog } from '../paxos/replicated_log.js';
 import type { MastershipRules } from './homes.js';
@@ -11,11 +14,13 @@ import { groupList } from './master_watch.js';
 /** Each time that a group comes back, it stays twice as long; at most so many times the usual interval. */
 const INTERVALS_MAX = 64;
 
-/** Why a group is handed over: a better place, too many groups here, or the process around the server wants it. */
-export type HandOverReason = 'home' | 'rate' | 'hook';
+/** Why a group is handed over: a better place, too many groups here, the process around the server wants it, or a full disk. */
+export type HandOverReason = 'home' | 'rate' | 'hook' | 'disk_full';
 
 export interface MastershipKeeperParts {
-  readonly log: Pick<ReplicatedLog, 'self' | 'groups' | 'mastership'>;
+  readonly log: Pick<ReplicatedLog, 'self' | 'groups' | 'mastership'> & {
+    readonly exchange: Pick<Exchange, 'isDiskFull'>;
+  };
   readonly hand_overs: Pick<HandOvers, 'successors' | 'one'>;
   readonly rules: () => MastershipRules;
   /** Whether this replica should not lead the group, for reasons of its owner. */
@@ -47,6 +52,10 @@ export class MastershipKeeper {
   readonly #handed = new Map<number, Handed>();
   /** By group that this replica leads: since when. */
   readonly #led_since_ms = new Map<number, number>();
+  /** When each other replica last reported a full disk, by place. */
+  readonly #full_at_ms = new Map<number, number>();
+  /** When each group was last handed over because the disk here is full. */
+  readonly #evacuated_at_ms = new Map<number, number>();
   #round_at_ms: number;
   #round: Promise<void> | null = null;
   #closed = false;
@@ -59,13 +68,15 @@ export class MastershipKeeper {
   /** Looks who is fit; once an interval hands over what is better placed elsewhere. Resolves when that is done. */
   async look(): Promise<void> {
     if (this.#closed || this.#round !== null) return;
-    const { now_ms, rules } = this.#parts;
+    const { log, now_ms, rules } = this.#parts;
     const led = this.#ledHere();
     this.#watchFitness(led);
     this.#watchLed(led);
-    if (now_ms() - this.#round_at_ms < rules().interval_ms) return;
+    // A master with a full disk refuses Adds, so it does not wait for the interval.
+    const is_full = log.exchange.isDiskFull('self');
+    if (!is_full && now_ms() - this.#round_at_ms < rules().interval_ms) return;
     this.#round_at_ms = now_ms();
-    this.#round = this.#hand(led);
+    this.#round = is_full ? this.#evacuate(led) : this.#hand(led);
     try {
       await this.#round;
     } finally {
@@ -88,7 +99,9 @@ export class MastershipKeeper {
   #watchFitness(led: readonly number[]): void {
     const now_ms = this.#parts.now_ms();
     const all = led.flatMap((group) => this.#parts.hand_overs.successors(group));
-    const unfit = new Set(all.filter(({ is_fit }) => !is_fit).map(({ place }) => place));
+    const full = all.map(({ place }) => place).filter((place) => this.#parts.log.exchange.isDiskFull(place));
+    for (const place of full) this.#full_at_ms.set(place, now_ms);
+    const unfit = new Set([...full, ...all.filter(({ is_fit }) => !is_fit).map(({ place }) => place)]);
     const fit = new Set(all.map(({ place }) => place).filter((place) => !unfit.has(place)));
     for (const place of [...this.#fit_since_ms.keys()]) if (!fit.has(place)) this.#fit_since_ms.delete(place);
     for (const place of fit) if (!this.#fit_since_ms.has(place)) this.#fit_since_ms.set(place, now_ms);
@@ -111,17 +124,49 @@ export class MastershipKeeper {
         if (this.#isHome(group) === atHome) await this.#handOne(this.#surplus(group, counts), counts, done);
       }
     }
+    this.#report(done, '');
+  }
+
+  async #evacuate(led: readonly number[]): Promise<void> {
+    const counts = this.#countLed();
+    const done = new Map<number, number[]>();
+    for (const group of led) await this.#handOne(this.#toFreeDisk(group, counts), counts, done);
+    this.#report(done, ', because the disk of this replica is full');
+  }
+
+  #report(done: ReadonlyMap<number, readonly number[]>, cause: string): void {
     for (const [place, groups] of done) {
       const which = groupList([...groups].sort((a, b) => a - b));
-      this.#parts.logger.info(`mastership: handed ${which} to replica ${place}`);
+      this.#parts.logger.info(`mastership: handed ${which} to replica ${place}${cause}`);
     }
+  }
+
+  /**
+   * The best replica with space, even if it leads more than its share. To prevent flapping, a replica that was full within the last
+   * interval does not count, and a group is tried once per interval.
+   */
+  #toFreeDisk(group: number, counts: ReadonlyMap<number, number>): Move | null {
+    const { log, hand_overs, rules, now_ms } = this.#parts;
+    const { rank, interval_ms } = rules();
+    const isRecent = (at_ms: number | undefined): boolean => at_ms !== undefined && now_ms() - at_ms < interval_ms;
+    if (log.mastership(group).role !== 'master' || isRecent(this.#evacuated_at_ms.get(group))) return null;
+    const ledBy = (place: number): number => counts.get(place) ?? 0;
+    const [place] = hand_overs
+      .successors(group)
+      .filter(
+        ({ place, is_fit }) => is_fit && !log.exchange.isDiskFull(place) && !isRecent(this.#full_at_ms.get(place)),
+      )
+      .map(({ place }) => place)
+      .sort((a, b) => rank(group, a) - rank(group, b) || ledBy(a) - ledBy(b) || a - b);
+    return place === undefined ? null : { group, place, reason: 'disk_full' };
   }
 
   async #handOne(move: Move | null, counts: Map<number, number>, done: Map<number, number[]>): Promise<void> {
     if (move === null || this.#closed) return;
     const { group, place, reason } = move;
     const { log, hand_overs, now_ms, onHandOver } = this.#parts;
-    this.#remember(group, now_ms());
+    if (reason === 'disk_full') this.#evacuated_at_ms.set(group, now_ms());
+    else this.#remember(group, now_ms());
     const handed = await hand_overs.one(group, place);
     onHandOver(reason, handed);
     if (!handed) return;
