@@ -6,6 +6,8 @@ export class FailingLog implements LogEngine {
   readonly #log: LogEngine;
   /** True: every write fails from now on. */
   broken = false;
+  /** True: the log reports that it has no room for another segment. */
+  is_full = false;
 
   constructor(log: LogEngine) {
     this.#log = log;
@@ -20,7 +22,7 @@ export class FailingLog implements LogEngine {
   }
 
   get low_on_space(): boolean {
-    return this.#log.low_on_space;
+    return this.is_full || this.#log.low_on_space;
   }
 
   append(records: readonly LogRecord[], done: (error: Error | null) => void): void {

@@ -39,6 +39,7 @@ export function testView(changes: Partial<StoreView> = {}): StoreView {
 export const test_add_settings = {
   checkAdd: checkAddPortably,
   hasSpace: () => true,
+  admitRetry: () => true,
   gate: new ProposeGate({ groups: 10, now_ms: () => 0 }),
 };
 

@@ -40,7 +40,7 @@ test('the status page of a store says who leads, what is queued, and how far con
     status.queues.map((queue: Record<string, unknown>) => ({ ...queue, consumer_groups: undefined })),
     [
       {
-        ...{ queue: 4, group: 0, items: 3, first_cursor: cursor, last_cursor: cursor + 2 },
+        ...{ queue: 4, group: 0, items: 3, stranded_items: 0, first_cursor: cursor, last_cursor: cursor + 2 },
         consumer_groups: undefined,
       },
     ],

@@ -1,6 +1,7 @@
 /** Add: checks a request, replicates its bytes as they are, and answers with the cursor of its first item. */
 import { assert, PhxError } from '../errors.js';
 import type { ReplicatedLog } from '../paxos/replicated_log.js';
+import { ItemScan, scanAddRequest } from '../protocol/add_request.js';
 import { scanAddSequences } from '../protocol/add_sequences.js';
 import { RetCode } from '../protocol/ret_code.js';
 import { proposalRefusal } from '../replica/mastership.js';
@@ -18,6 +19,8 @@ export interface AddDependencies {
   readonly checkAdd: AddChecker;
   /** False while disks of a Paxos group are full: what is left of them serves acknowledgements and retention, so that items can leave. */
   readonly hasSpace: (group: number) => boolean;
+  /** Whether retries of this size still fit while `hasSpace` is false; see retry_reserve.ts. */
+  readonly admitRetry: (group: number, bytes: number) => boolean;
   readonly gate: ProposeGate;
   /** Wall clock. */
   readonly now_ms: () => number;
@@ -50,7 +53,7 @@ const nothing_added = {
  * PhxError PROTOBUF_PARSE if it is no Add request or holds a malformed item; nothing was proposed then.
  */
 export async function addItems(body: Uint8Array, dependencies: AddDependencies): Promise<Added | Refusal> {
-  const { view, log, checkAdd, hasSpace, gate, now_ms } = dependencies;
+  const { view, log, checkAdd, hasSpace, admitRetry, gate, now_ms } = dependencies;
   const check = checkAdd(body, view.topic_id);
   const { queue_id, items } = check;
   if (items === 0) return { ...nothing_added, queue_id };
@@ -61,8 +64,10 @@ export async function addItems(body: Uint8Array, dependencies: AddDependencies):
   const group = groupOfQueue(queue_id, log.groups);
   const elsewhere = checkMaster(view, log, group);
   if (elsewhere !== null) return elsewhere;
-  if (!hasSpace(group) || gate.isStuck(group, view.propose_wait_threshold_ms))
+  if (gate.isStuck(group, view.propose_wait_threshold_ms)) return refusal(RetCode.PROPOSE_FAST_REJECT);
+  if (!hasSpace(group) && !(everyItem(body, isRetry) && admitRetry(group, body.length))) {
     return refusal(RetCode.PROPOSE_FAST_REJECT);
+  }
   const sequenced = scanAddSequences(body) !== null;
   const under_way = gate.begin(group);
   try {
@@ -84,6 +89,22 @@ function checkItems(view: StoreView, check: AddCheck): Refusal | null {
   const { items, item_bytes, strangers } = check;
   if (items > view.items_max || item_bytes > view.items_byte_size_limit) return refusal(RetCode.SIZE_TOO_LARGE);
   return strangers === 0 ? null : refusal(RetCode.RANGE_TOPIC);
+}
+
+/** The consumers of this project and those of the C++ original both count an item's failed deliveries in `count`. */
+function isRetry(item: ItemScan): boolean {
+  return item.count > 0;
+}
+
+/** A second pass over the items of an Add, for the rare cases that `AddCheck` cannot decide. */
+function everyItem(body: Uint8Array, holds: (item: ItemScan) => boolean): boolean {
+  const { items } = scanAddRequest(body);
+  const item = new ItemScan();
+  for (let i = 0; i < items.length; i += 1) {
+    item.read(body, items.startOf(i), items.endOf(i));
+    if (!holds(item)) return false;
+  }
+  return true;
 }
 
 function isAddResult(result: unknown): result is AddResult {

@@ -57,6 +57,8 @@ export interface Replication {
   readonly replayer: Replayer;
   /** Whether the disk has room for items. */
   readonly hasSpace: (group: number) => boolean;
+  /** Whether retries or dead letters of this size fit, even if the disk has no room for new items. */
+  readonly admitRetry: (group: number, bytes: number) => boolean;
   /** Lets another replica lead a Paxos group, if it can. */
   readonly leave: (group: number) => void;
   readonly gate: ProposeGate;
@@ -128,8 +130,8 @@ export class StoreService {
   async #add(body: Uint8Array): Promise<RpcAnswer> {
     const about = (): string => placeOf(scanAddRequest(body));
     if (this.#replication === null) return this.#refuse('Add', refusal(RetCode.NO_MASTER), about);
-    const { log, machine, checkAdd, hasSpace, gate } = this.#replication;
-    const dependencies = { view: this.view, log, machine, checkAdd, hasSpace, gate, now_ms: Date.now };
+    const { log, machine, checkAdd, hasSpace, admitRetry, gate } = this.#replication;
+    const dependencies = { view: this.view, log, machine, checkAdd, hasSpace, admitRetry, gate, now_ms: Date.now };
     const added = await addItems(body, dependencies);
     if ('redirect' in added) return this.#refuse('Add', added, about);
     if (added.first_cursor === null) {

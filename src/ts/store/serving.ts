@@ -24,6 +24,7 @@ import { AbsentGroups } from './retention/absent_groups.js';
 import type { RetentionParts } from './retention/retention.js';
 import { type RetentionWatch, retentionLimits } from './retention/retention_watch.js';
 import { StrandedItems } from './retention/stranded_items.js';
+import { RetryReserve } from './retry_reserve.js';
 import type { Replication } from './service.js';
 import type { StoreStateMachine } from './state_machine.js';
 import { storeStatus } from './status.js';
@@ -33,6 +34,7 @@ import { WaitingGets, waitLimits } from './waiting_gets.js';
 const CURSOR_SYNC_MAX_MS = 500;
 const MEMBERS_WATCH_MS = 1_000;
 const BACKLOG_MS = 1_000;
+const SPACE_WATCH_MS = 1_000;
 const RETENTION_WATCH_MS = 1_000;
 /** How long a group that was given away for damaged entries stays here if it comes back. */
 const LEAVE_AGAIN_MS = 300_000;
@@ -79,7 +81,14 @@ export class StoreServing implements Serving {
       isFor: (queue_id, group, pub_ids) => configuration.view.isFor(queue_id, group, pub_ids),
       onDefect: fail,
     });
-    const hasSpace = (group: number): boolean => node.exchange.hasSpace(group);
+    const reserve = new RetryReserve({
+      log,
+      groups: node.groups,
+      // Only a master knows which other replicas answer.
+      hasSpace: (group) =>
+        node.exchange.hasSpace(group) || (!log.low_on_space && node.mastership(group).role !== 'master'),
+    });
+    const hasSpace = (group: number): boolean => reserve.hasSpace(group);
     this.#releaser = new Releaser({
       ...{ log: node, machine, logger, hasSpace, now_ms: Date.now },
       view: () => configuration.view,
@@ -103,6 +112,7 @@ export class StoreServing implements Serving {
       every(MEMBERS_WATCH_MS, () => members.watch((line) => logger.warn(line))),
       every(BACKLOG_MS, () => this.#tellBacklogs()),
       every(RETENTION_WATCH_MS, () => this.#watchRetention()),
+      every(SPACE_WATCH_MS, () => reserve.watch()),
       repeat(
         () => Math.max(1, configuration.topic.store_make_cp_interval_s) * 1_000,
         () => this.#trim(),
@@ -122,6 +132,7 @@ export class StoreServing implements Serving {
       replayer: this.#replayer,
       checkAdd: (log.engine === 'native' ? nativeAddChecker() : null) ?? checkAddPortably,
       hasSpace,
+      admitRetry: (group, bytes) => reserve.admit(group, bytes),
       leave: (group) => this.#leave(group),
       gate: new ProposeGate({ groups: node.groups, now_ms: () => performance.now() }),
     };

@@ -98,7 +98,7 @@ export class Store {
             Members: (body) => this.#members.answer(body),
           },
           metrics: this.#metrics.replica,
-          refused_when_full: 'Adds',
+          refused_when_full: 'Adds of new items',
           without_master: 'nothing is added or handed out',
           newMachine: () => new StoreStateMachine(identity.groups),
           contentsOf: (machine) => `${itemsOf(machine)} items`,

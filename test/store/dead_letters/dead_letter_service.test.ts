@@ -9,12 +9,12 @@ import { addBody, STORE_ID, TOPIC_ID, test_add_settings, test_replicas, testItem
 
 const item = encode('QItem', testItem('a'));
 
-async function setUp(view = testView()) {
+async function setUp(view = testView(), admitRetry = (): boolean => true) {
   const machine = new StoreStateMachine(2);
   const log = new MemoryLog(machine, 2, test_replicas);
   await addItems(addBody(0, [testItem('a'), testItem('b')]), { view, log, ...test_add_settings, now_ms: () => 1 });
   const service = new DeadLetterService(() => view);
-  service.serve({ log, machine });
+  service.serve({ log, machine, admitRetry });
   const bury = async (...letters: Init<DeadLetter>[]): Promise<number> => {
     const body = encode('BuryRequest', { topic_id: TOPIC_ID, store_id: STORE_ID, letters });
     return (await service.methods.Bury(body)).result;
@@ -71,4 +71,10 @@ test('what would be more than the limit is refused', async (t) => {
   t.is(await bury(letter), RetCode.OK);
   t.is(await bury({ ...letter, cursor_id: 2n }), RetCode.SIZE_TOO_LARGE);
   t.is((await list()).length, 1);
+});
+
+test('a letter that does not fit on a full disk is refused with the code that sends it to the file of the consumer', async (t) => {
+  const { bury, list } = await setUp(testView(), () => false);
+  t.is(await bury(letter), RetCode.SIZE_TOO_LARGE);
+  t.deepEqual(await list(), []);
 });

@@ -21,6 +21,8 @@ const u32_max = 0xffff_ffff;
 interface Parts {
   readonly log: ReplicatedLog;
   readonly machine: StoreStateMachine;
+  /** Whether dead letters of this size fit on the disk; see retry_reserve.ts. */
+  readonly admitRetry: (group: number, bytes: number) => boolean;
 }
 
 /** See the head of this file. Until `serve` is called the answer is that there is no master. */
@@ -50,7 +52,7 @@ export class DeadLetterService {
     const wrong = checkDestination(view, { topic_id, store_id, queue_id }) ?? checkLetters(view, queue_id, letters);
     if (wrong !== null) return refused(wrong);
     if (this.#parts === null) return refused(refusal(RetCode.NO_MASTER));
-    const { log, machine } = this.#parts;
+    const { log, machine, admitRetry } = this.#parts;
     const group = groupOfQueue(queue_id, log.groups);
     const elsewhere = checkMaster(view, log, group);
     if (elsewhere !== null) return refused(elsewhere);
@@ -59,6 +61,8 @@ export class DeadLetterService {
     if (items.some(({ cursor }) => cursor > machine.lastCursor(group))) return refused(refusal(RetCode.ARG));
     const bytes = items.reduce((sum, item) => sum + letterBytes(item), machine.dead_letters.of(group).bytes);
     if (bytes > view.dead_letter_bytes_max / log.groups) return refused(refusal(RetCode.SIZE_TOO_LARGE));
+    // This code makes the consumer write the letters to its own file and go on.
+    if (!admitRetry(group, body.length)) return refused(refusal(RetCode.SIZE_TOO_LARGE));
     const failed = await this.#propose(group, encodeBury(Date.now(), items));
     return failed ?? { result: RetCode.OK, body: [encode('BuryResponse', { redirect_addr: {} })] };
   }
