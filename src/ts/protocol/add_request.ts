@@ -129,6 +129,16 @@ export class ItemScan implements ItemFields {
     return bigintOf(this.#groups_low, this.#groups_high);
   }
 
+  /** The mask of consumer groups 1 to 32. */
+  get groups_low(): number {
+    return this.#groups_low;
+  }
+
+  /** The mask of consumer groups 33 to 64. */
+  get groups_high(): number {
+    return this.#groups_high;
+  }
+
   /** Whether the item is for a consumer group from 1 to 64. */
   isFor(consumer_group: number): boolean {
     const half = consumer_group > 32 ? this.#groups_high : this.#groups_low;
