@@ -157,12 +157,12 @@ test.serial(
   async (t) => {
     const queue = store.freshQueue();
     const only = (groups: bigint): ReturnType<typeof testItem> => testItem(`${groups}`, { consumer_group_ids: groups });
-    const first = await store.add(queue, only(1n), only(2n), only(3n), only(1n << 63n), only(0n));
+    const first = await store.add(queue, only(1n), only(2n), only(3n), only((1n << 63n) | 4n), only(4n));
     const got = await store.get(queue);
     t.deepEqual(texts(got), ['1', '3']);
     t.is(got.next_cursor_id, first + 4n);
     t.deepEqual(texts(await store.get(queue, { consumer_group_id: 2 })), ['2', '3']);
-    t.deepEqual(texts(await store.get(queue, { consumer_group_id: 64 })), [`${1n << 63n}`]);
+    t.deepEqual(texts(await store.get(queue, { consumer_group_id: 64 })), [`${(1n << 63n) | 4n}`]);
   },
 );
 

@@ -18,7 +18,9 @@ const checkers: [string, AddChecker][] = [
 function verdict(check: AddChecker, body: Uint8Array): AddCheck | 'malformed' {
   try {
     const found = check(body, TOPIC_ID);
-    return found.malformed_at === null ? found : { ...found, strangers: 0 };
+    return found.malformed_at === null
+      ? found
+      : { ...found, strangers: 0, common_groups_low: 0, common_groups_high: 0 };
   } catch (error) {
     if (error instanceof PhxError && error.code === 'PROTOBUF_PARSE') return 'malformed';
     throw error;
@@ -31,6 +33,14 @@ for (const [name, check] of checkers) {
     const body = addBody(3, [testItem('a'), testItem('b'), stranger, testItem('d', { meta: undefined })]);
     t.like(check(body, TOPIC_ID), { topic_id: TOPIC_ID, queue_id: 3, items: 4, strangers: 2, malformed_at: null });
     t.like(check(body, TOPIC_ID + 1), { items: 4, strangers: 3 });
+  });
+
+  test(`${name}: the groups that all items share are found, also among items of one shape`, (t) => {
+    const masks = [0b111n, 0b111n, 0b111n, 0b101n].map((low) => (1n << 63n) | low);
+    const items = masks.map((consumer_group_ids) => testItem('a', { consumer_group_ids }));
+    t.like(check(addBody(0, items), TOPIC_ID), { common_groups_low: 0b101, common_groups_high: 1 << 31 });
+    const without = addBody(0, [...items, { meta: { topic_id: TOPIC_ID } }]);
+    t.like(check(without, TOPIC_ID), { common_groups_low: 0, common_groups_high: 0 });
   });
 
   test(`${name}: a malformed item is told by its place, a malformed envelope is thrown`, (t) => {

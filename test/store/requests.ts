@@ -23,6 +23,7 @@ export function testView(changes: Partial<StoreView> = {}): StoreView {
     queue_ids: [0, 1, 2, 3, 4, 5, 6, 7, 8, 9],
     isValidQueue: (queue_id) => queue_id >= 0 && queue_id <= 9,
     groupsOf: () => [1],
+    recipientsOf: () => ({ low: -1, high: -1 }),
     groupsOfPub: () => [1],
     isSubscribed: (consumer_group) => consumer_group === 1,
     isIgnored: () => false,

@@ -21,6 +21,8 @@ export interface StoreClusterOptions {
   readonly topic?: Readonly<Record<string, unknown>>;
   /** Replaces `queue_infos`, `pubs` or `consumer_groups` of the topic's file. */
   readonly layout?: Readonly<Record<string, unknown>>;
+  /** The log engine; portable by default. */
+  readonly engine?: 'portable' | 'auto';
   /** More lines of the section [Store]. */
   readonly store_keys?: string;
 }
@@ -138,7 +140,7 @@ export class StoreCluster {
     return series.reduce((sum, line) => sum + Number(line.split(' ').at(-1)), 0);
   }
 
-  async #writeFiles({ groups, topic, layout, store_keys }: StoreClusterOptions): Promise<void> {
+  async #writeFiles({ groups, topic, layout, engine, store_keys }: StoreClusterOptions): Promise<void> {
     const path = (name: string): string => join(this.folder, name);
     const json = (name: string, value: unknown): Promise<void> => writeFile(path(name), JSON.stringify(value));
     const pub_ids = layout === undefined ? [1] : [];
@@ -169,7 +171,7 @@ PhxQueueGlobalConfigPath = ${path('global.conf')}
 PaxosPort = ${paxos_port}
 NPaxosIOThread = 3
 NGroup = ${groups ?? 1}
-Engine = portable
+Engine = ${engine ?? 'portable'}
 ${store_keys ?? ''}
 [Admin]
 Port = 0

@@ -10,7 +10,7 @@ import { checkDestination, checkMaster, type Refusal, refusal } from './admissio
 import { encodeAdd } from './command.js';
 import type { ProposeGate } from './propose_gate.js';
 import { type AddResult, groupOfQueue } from './state_machine.js';
-import type { StoreView } from './store_view.js';
+import { type GroupMask, overlaps, type StoreView } from './store_view.js';
 
 /** What `addItems` needs. */
 export interface AddDependencies {
@@ -59,7 +59,7 @@ export async function addItems(body: Uint8Array, dependencies: AddDependencies):
   if (items === 0) return { ...nothing_added, queue_id };
   // A malformed item has to be found before a Get meets it.
   if (check.malformed_at !== null) throw new PhxError('PROTOBUF_PARSE', `malformed item at byte ${check.malformed_at}`);
-  const refused = checkDestination(view, check) ?? checkItems(view, check);
+  const refused = checkDestination(view, check) ?? checkItems(view, check) ?? checkRecipients(view, check, body);
   if (refused !== null) return refused;
   const group = groupOfQueue(queue_id, log.groups);
   const elsewhere = checkMaster(view, log, group);
@@ -89,6 +89,17 @@ function checkItems(view: StoreView, check: AddCheck): Refusal | null {
   const { items, item_bytes, strangers } = check;
   if (items > view.items_max || item_bytes > view.items_byte_size_limit) return refusal(RetCode.SIZE_TOO_LARGE);
   return strangers === 0 ? null : refusal(RetCode.RANGE_TOPIC);
+}
+
+/** Refuses an item that no consumer group of the queue would receive. */
+function checkRecipients(view: StoreView, check: AddCheck, body: Uint8Array): Refusal | null {
+  const recipients = view.recipientsOf(check.queue_id);
+  if (overlaps(recipients, check.common_groups_low, check.common_groups_high)) return null;
+  return allAddressedTo(recipients, body) ? null : refusal(RetCode.RANGE_CONSUMER_GROUP);
+}
+
+function allAddressedTo(recipients: GroupMask, body: Uint8Array): boolean {
+  return everyItem(body, (item) => overlaps(recipients, item.groups_low, item.groups_high));
 }
 
 /** The consumers of this project and those of the C++ original both count an item's failed deliveries in `count`. */

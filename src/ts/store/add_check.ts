@@ -15,6 +15,9 @@ export interface AddCheck {
   readonly item_bytes: number;
   /** Items whose meta names another topic than `own_topic_id`; of no meaning where an item is malformed. */
   readonly strangers: number;
+  /** The consumer groups that all items are addressed to, as the int32 halves of a mask; of no meaning where an item is malformed. */
+  readonly common_groups_low: number;
+  readonly common_groups_high: number;
   /** Byte of the body at which the first malformed item begins, or null. */
   readonly malformed_at: number | null;
 }
@@ -27,6 +30,8 @@ export const checkAddPortably: AddChecker = (body, own_topic_id) => {
   const { items: ranges, ...destination } = scanAddRequest(body);
   let item_bytes = 0;
   let strangers = 0;
+  let common_groups_low = -1;
+  let common_groups_high = -1;
   let malformed_at: number | null = null;
   const item = new ItemScan();
   for (let i = 0; i < ranges.length; i += 1) {
@@ -36,16 +41,26 @@ export const checkAddPortably: AddChecker = (body, own_topic_id) => {
     try {
       item.read(body, start, end);
       if (item.topic_id !== own_topic_id) strangers += 1;
+      common_groups_low &= item.groups_low;
+      common_groups_high &= item.groups_high;
     } catch (error) {
       if (!(error instanceof PhxError)) throw error;
       malformed_at ??= start;
     }
   }
-  return { items: ranges.length, item_bytes, strangers, malformed_at, ...destination };
+  return {
+    items: ranges.length,
+    item_bytes,
+    strangers,
+    common_groups_low,
+    common_groups_high,
+    malformed_at,
+    ...destination,
+  };
 };
 
-/** Numbers that the addon fills in: topic, store and queue, items, their bytes, strangers, where an item is malformed. */
-const RESULT_FIELDS = 7;
+/** Numbers that the addon fills in: topic, store and queue, items, their bytes, strangers, where an item is malformed, common groups. */
+const RESULT_FIELDS = 9;
 const NONE = -1;
 
 /** In the addon, null where there is none. */
@@ -67,6 +82,8 @@ export function nativeAddChecker(): AddChecker | null {
       items: result[3] ?? 0,
       item_bytes: result[4] ?? 0,
       strangers: result[5] ?? 0,
+      common_groups_low: result[7] ?? 0,
+      common_groups_high: result[8] ?? 0,
       malformed_at: malformed_at === NONE ? null : malformed_at,
     };
   };

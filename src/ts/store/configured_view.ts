@@ -1,9 +1,10 @@
 import type { TopicFiles } from '../config/global_config.js';
 import { findStore } from '../config/own_address.js';
 import type { QueueInfo, ReplayInfo, StoreConfig } from '../config/schema.js';
+import { servesPub } from '../config/serves_pub.js';
 import type { Replica } from '../paxos/replicated_log.js';
 import type { ItemFields } from '../protocol/add_request.js';
-import type { StoreAddress, StoreView } from './store_view.js';
+import type { GroupMask, StoreAddress, StoreView } from './store_view.js';
 
 /** Items of one Add, unless the topic's `batch_limit` allows more. */
 const ADD_ITEMS_MAX = 10_000;
@@ -23,6 +24,7 @@ export class ConfiguredView implements StoreView {
   readonly #files: TopicFiles;
   readonly #store: StoreConfig | null;
   readonly #groups_of_queue = new Map<number, readonly number[]>();
+  readonly #recipients = new Map<number, GroupMask>();
 
   constructor(files: TopicFiles, own: { readonly ip: string; readonly port: number }) {
     const { topic } = files.topic;
@@ -52,6 +54,15 @@ export class ConfiguredView implements StoreView {
       this.#groups_of_queue.set(queue_id, groups);
     }
     return groups;
+  }
+
+  recipientsOf(queue_id: number): GroupMask {
+    let mask = this.#recipients.get(queue_id);
+    if (mask === undefined) {
+      mask = this.#findRecipients(queue_id);
+      this.#recipients.set(queue_id, mask);
+    }
+    return mask;
   }
 
   groupsOfPub(pub_id: number): readonly number[] | undefined {
@@ -100,6 +111,19 @@ export class ConfiguredView implements StoreView {
       queue_id,
       consumer_group_id,
     });
+  }
+
+  /** Unlike `groupsOf`, this includes ignored groups: clients other than consumers may read for them. */
+  #findRecipients(queue_id: number): GroupMask {
+    const { topic } = this.#files;
+    const groups = topic.pubs
+      .filter(
+        ({ pub_id }) =>
+          topic.isValidQueue(queue_id, pub_id) && (this.#store === null || servesPub(this.#store, pub_id)),
+      )
+      .flatMap((pub) => pub.consumer_group_ids);
+    const mask = groups.length === 0 ? -1n : groups.reduce((bits, group) => bits | (1n << BigInt(group - 1)), 0n);
+    return { low: Number(BigInt.asIntN(32, mask)), high: Number(BigInt.asIntN(32, mask >> 32n)) };
   }
 
   /** Consumers read a queue of this store only for groups of the pubs that it serves: the others never acknowledge here. */

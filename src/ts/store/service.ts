@@ -36,6 +36,25 @@ import { TokenBuckets, takeTokens } from './take_tokens.js';
 import { Takeovers } from './takeovers.js';
 import type { WaitingGets } from './waiting_gets.js';
 
+/** The cause and the remedy of the refusals that an operator can do something about. */
+const REFUSAL_CAUSES: ReadonlyMap<RetCode, string> = new Map([
+  [
+    RetCode.RANGE_TOPIC,
+    'the request or the meta of an item names another topic: compare the configuration of client and store',
+  ],
+  [RetCode.RANGE_STORE, 'this replica belongs to another store: compare the configuration of client and store'],
+  [RetCode.RANGE_PUB, 'no pub uses this queue: compare the configuration of client and store'],
+  [
+    RetCode.RANGE_CONSUMER_GROUP,
+    'an item is addressed to no consumer group of this queue: set its consumer_group_ids, to all ones for every group',
+  ],
+  [RetCode.SIZE_TOO_LARGE, 'the request exceeds items_byte_size_limit or has too many items: send less at once'],
+  [
+    RetCode.PROPOSE_FAST_REJECT,
+    'the store is overloaded, or its disks or store_delayed_bytes are full: check its metrics',
+  ],
+]);
+
 /** A consumer group's acknowledged cursor is ahead of the replicated one. */
 export type OnAcknowledged = (group: number, queue_id: number, consumer_group: number) => void;
 
@@ -274,7 +293,8 @@ export class StoreService {
     store_events.refuse.publish({ method, ret: code });
     // Clients that look for the master are no news.
     if (code !== RetCode.NOT_MASTER && code !== RetCode.NO_MASTER) {
-      const line = `${method} refused with ${retCodeName(code)} (${code}): ${detail()}`;
+      const cause = REFUSAL_CAUSES.get(code);
+      const line = `${method} refused with ${retCodeName(code)} (${code}): ${detail()}${cause === undefined ? '' : `; ${cause}`}`;
       this.#refusals.warn(`${method} ${code}`, line);
     }
     return { result: code, body: refusalReply(redirect) };

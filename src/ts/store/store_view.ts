@@ -7,6 +7,17 @@ import type { ServerAddress } from '../replica/mastership.js';
 /** Address of a store. */
 export type StoreAddress = ServerAddress;
 
+/** A set of consumer groups: bit `g - 1` of the two halves stands for group `g`. */
+export interface GroupMask {
+  readonly low: number;
+  readonly high: number;
+}
+
+/** Whether a set of consumer groups has a member in common with the mask whose halves are `low` and `high`. */
+export function overlaps(mask: GroupMask, low: number, high: number): boolean {
+  return ((mask.low & low) | (mask.high & high)) !== 0;
+}
+
 /** A snapshot of the configuration, as far as a store is concerned. A reload makes a new one. */
 export interface StoreView {
   readonly topic_id: number;
@@ -30,6 +41,8 @@ export interface StoreView {
   isValidQueue(queue_id: number): boolean;
   /** Consumer groups that must acknowledge the queue's items before the store may forget them, ascending. */
   groupsOf(queue_id: number): readonly number[];
+  /** An item must be addressed to one of these groups: those that the queue's pubs list, or any if they list none. */
+  recipientsOf(queue_id: number): GroupMask;
   /** The consumer groups of a pub, or undefined if the topic has no such pub. */
   groupsOfPub(pub_id: number): readonly number[] | undefined;
   /** Whether any pub of the topic lists the consumer group. */

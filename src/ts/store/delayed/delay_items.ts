@@ -1,14 +1,14 @@
 /** The Add of items that are to be delivered later: checks them, and has them kept aside by a majority. */
 import { assert, PhxError } from '../../errors.js';
 import type { ReplicatedLog } from '../../paxos/replicated_log.js';
-import { scanItem } from '../../protocol/add_request.js';
+import { ItemScan } from '../../protocol/add_request.js';
 import { type AddRequest, decode, encode, type DelayedItem as SentItem } from '../../protocol/messages.js';
 import { RetCode } from '../../protocol/ret_code.js';
 import { proposalRefusal } from '../../replica/mastership.js';
 import { checkDestination, checkMaster, type Refusal, refusal } from '../admission.js';
 import type { ProposeGate } from '../propose_gate.js';
 import { groupOfQueue, type StoreStateMachine } from '../state_machine.js';
-import type { StoreView } from '../store_view.js';
+import { overlaps, type StoreView } from '../store_view.js';
 import { encodeDelay, type ItemToDelay } from './delay_command.js';
 import type { DelayResult } from './delayed.js';
 import { delayedBytes } from './group_delayed.js';
@@ -48,7 +48,7 @@ export async function delayItems(
   if (delayed_items.length === 0) return null;
   const time_ms = now_ms();
   const items = delayed_items.map((each) => itemToDelay(each, time_ms));
-  const refused = checkDestination(view, request) ?? checkItems(view, items, time_ms);
+  const refused = checkDestination(view, request) ?? checkItems(view, queue_id, items, time_ms);
   if (refused !== null) return refused;
   const group = groupOfQueue(queue_id, log.groups);
   const elsewhere = checkMaster(view, log, group);
@@ -91,10 +91,14 @@ function itemToDelay({ item, deliver_at_ms, delay_ms, sequence }: SentItem, now_
 }
 
 /** Throws PROTOBUF_PARSE for an item that cannot be read: it has to be found before a Get meets it. */
-function checkItems(view: StoreView, items: readonly ItemToDelay[], now_ms: number): Refusal | null {
+function checkItems(view: StoreView, queue_id: number, items: readonly ItemToDelay[], now_ms: number): Refusal | null {
+  const recipients = view.recipientsOf(queue_id);
+  const scan = new ItemScan();
   let bytes = 0;
   for (const { item, due_ms } of items) {
-    if (scanItem(item).topic_id !== view.topic_id) return refusal(RetCode.RANGE_TOPIC);
+    scan.read(item, 0, item.length);
+    if (scan.topic_id !== view.topic_id) return refusal(RetCode.RANGE_TOPIC);
+    if (!overlaps(recipients, scan.groups_low, scan.groups_high)) return refusal(RetCode.RANGE_CONSUMER_GROUP);
     if (due_ms > now_ms + delay_ms_max) return refusal(RetCode.ARG);
     bytes += item.length;
   }
