@@ -23,6 +23,8 @@ pub struct AddRequest {
     pub item_bytes: usize,
     /// Items whose meta names another topic than the one asked about.
     pub strangers: usize,
+    /// Mask of the consumer groups that at least one item is not addressed to.
+    pub omitted_groups: u64,
     /// Where the first malformed item begins. The envelope is sound all the same.
     pub malformed_item: Option<usize>,
 }
@@ -43,6 +45,7 @@ const REQUEST_STORE_ID: u32 = (2 << 3) | VARINT;
 const REQUEST_QUEUE_ID: u32 = (3 << 3) | VARINT;
 const REQUEST_ITEMS: u32 = (50 << 3) | BYTES;
 const REQUEST_MASTER_ADDR: u32 = (100 << 3) | BYTES;
+const ITEM_CONSUMER_GROUP_IDS: u32 = (8 << 3) | VARINT;
 const ITEM_SYS_COOKIES: u32 = (62 << 3) | BYTES;
 const ITEM_META: u32 = (201 << 3) | BYTES;
 const META_TOPIC_ID: u32 = (2 << 3) | VARINT;
@@ -65,7 +68,10 @@ pub fn scan_add_request(body: &[u8], topic_id: i32, shapes: &mut ItemShapes) -> 
                 request.item_bytes += item.len();
                 let next_may_be_alike = request.items == 1 && end + item.len() < body.len();
                 match shapes.topic_of(item, next_may_be_alike) {
-                    Ok(topic) => request.strangers += usize::from(topic != topic_id),
+                    Ok((topic, groups)) => {
+                        request.strangers += usize::from(topic != topic_id);
+                        request.omitted_groups |= !groups;
+                    }
                     Err(_) => request.malformed_item = request.malformed_item.or(Some(start)),
                 }
             }
@@ -85,13 +91,13 @@ pub fn scan_add_request(body: &[u8], topic_id: i32, shapes: &mut ItemShapes) -> 
 pub struct ItemShapes {
     /// Length of the item before, 0 before the first.
     last_bytes: usize,
-    /// The newest shape, and the topic of all items that have it.
-    shape: Option<(ItemShape, i32)>,
+    /// The newest shape, and the topic and consumer group mask of all items that have it.
+    shape: Option<(ItemShape, (i32, u64))>,
 }
 
 impl ItemShapes {
-    /// Checks an item; the topic of its meta. Learns its shape if there are others of its length.
-    fn topic_of(&mut self, item: &[u8], next_may_be_alike: bool) -> Result<i32> {
+    /// Checks an item; the topic of its meta and its consumer group mask. Learns its shape if there are others of its length.
+    fn topic_of(&mut self, item: &[u8], next_may_be_alike: bool) -> Result<(i32, u64)> {
         if let Some((shape, topic)) = &self.shape
             && shape.fits(item)
         {
@@ -277,17 +283,18 @@ impl<'a, T: Trace> Reader<'a, '_, T> {
         Ok(())
     }
 
-    /// Checks an item; the topic of its meta, 0 without one.
-    fn item_topic(&mut self) -> Result<i32> {
-        let mut topic_id = 0;
+    /// Checks an item; the topic of its meta, 0 without one, and its consumer group mask.
+    fn item_topic(&mut self) -> Result<(i32, u64)> {
+        let (mut topic_id, mut groups) = (0, 0);
         while !self.rest.is_empty() {
             match self.tag()? {
+                ITEM_CONSUMER_GROUP_IDS => groups = self.varint()?,
                 ITEM_META => self.content()?.meta(&mut topic_id)?,
                 ITEM_SYS_COOKIES => self.content()?.cookies()?,
                 tag => self.skip(tag, 0)?,
             }
         }
-        Ok(topic_id)
+        Ok((topic_id, groups))
     }
 
     fn meta(&mut self, topic_id: &mut i32) -> Result<()> {
@@ -370,7 +377,7 @@ mod tests {
 
     fn item(topic_id: u64) -> Vec<u8> {
         let meta = [number(META_TOPIC_ID, topic_id), number((5 << 3) | VARINT, u64::MAX)].concat();
-        [field(10, b"buffer"), field(ITEM_META, &meta)].concat()
+        [field(10, b"buffer"), number(ITEM_CONSUMER_GROUP_IDS, 0b101), field(ITEM_META, &meta)].concat()
     }
 
     fn request(items: &[Vec<u8>]) -> Vec<u8> {
@@ -384,7 +391,7 @@ mod tests {
         let items = [item(7), item(8), item(7)];
         let body = request(&items);
         let item_bytes = items.iter().map(Vec::len).sum();
-        let counts = AddRequest { items: 3, item_bytes, strangers: 1, ..AddRequest::default() };
+        let counts = AddRequest { items: 3, item_bytes, strangers: 1, omitted_groups: !0b101, ..AddRequest::default() };
         let expected = AddRequest { topic_id: 7, queue_id: 3, ..counts };
         assert_eq!(scan(&body, 7), Ok(expected));
     }

@@ -102,7 +102,8 @@ export interface NativeBinding {
   openLog(options: NativeOptions, committed: NativeCommitted): Promise<NativeLog>;
   /**
    * Scans an Add request (crates/wal/src/node_add.rs). Returns the byte at which the envelope is malformed, or -1; `result`
-   * gets topic, store, queue, number of items, their bytes, those of another topic, the byte of a malformed item or -1.
+   * gets topic, store, queue, number of items, their bytes, those of another topic, the byte of a malformed item or -1,
+   * and the two halves of the mask of the consumer groups that all items are addressed to.
    */
   scanAddRequestBody(body: Uint8Array, ownTopicId: number, result: Int32Array): number;
   /** The CRC-32 of zlib, continued from `before`, that of the bytes before these. */
