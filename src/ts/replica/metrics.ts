@@ -237,7 +237,7 @@ export class ReplicaMetrics {
       ],
       [
         'phxqueue_log_low_on_space',
-        `1 while the disk has no room for another segment: ${refused_when_full} are refused`,
+        `1 while the disk has no room for another segment; ${refused_when_full} are refused if a majority is full`,
         () => (log.low_on_space ? 1 : 0),
       ],
       [

@@ -366,8 +366,9 @@ export class ReplicaServer<Machine extends StateMachine> {
     const { conf, refused_when_full } = this.#parts;
     if (this.#low_on_space) {
       this.#options.logger.error(
-        `the disk of ${resolve(conf.data_dir)} has no room for another segment of the log: ${refused_when_full} are refused ` +
-          'with -10319, everything else goes on; make space, and they are taken again by themselves',
+        `the disk of ${resolve(conf.data_dir)} has no room for another segment of the log: this replica hands its groups ` +
+          `to replicas with space. While a majority of the disks is full, ${refused_when_full} are refused with -10319. ` +
+          'Make space; the replica then recovers by itself',
       );
     } else {
       this.#options.logger.info(`the disk has room again: ${refused_when_full} are taken`);
