@@ -107,7 +107,7 @@ function isRetry(item: ItemScan): boolean {
   return item.count > 0;
 }
 
-/** A second pass over the items of an Add, for the rare cases that `AddCheck` cannot decide. */
+/** Scans the items of an Add again, for the rare cases that `AddCheck` cannot decide. */
 function everyItem(body: Uint8Array, holds: (item: ItemScan) => boolean): boolean {
   const { items } = scanAddRequest(body);
   const item = new ItemScan();

@@ -108,6 +108,20 @@ test('the backlog of a group that left its pub is kept for a day, then counted a
   t.deepEqual(replica.dropped, ['6 of group 2: it left the queue a day ago']);
 });
 
+test('a reader whose group was never configured holds nothing', async (t) => {
+  const replica = await withLaggingGroup();
+  await replica.acknowledge(40, 5);
+  await replica.acknowledge(2, 10);
+  t.deepEqual(await replica.review(), { kept: 0, stranded: 0 });
+});
+
+test('a group that left while the store was down keeps its backlog', async (t) => {
+  const replica = await withLaggingGroup();
+  replica.view = layout({ 1: [1] }, [1]);
+  replica.restart();
+  t.deepEqual(await replica.review(), { kept: 6, stranded: 6 });
+});
+
 test('a full disk ends that day early', async (t) => {
   const replica = await withLaggingGroup();
   replica.view = layout({ 1: [1] }, [1]);

@@ -71,11 +71,16 @@ interface QueueWatch {
 export class StrandedItems {
   readonly #options: StrandedItemsOptions;
   readonly #watches = new Map<number, QueueWatch>();
+  /** The `queue:group` pairs that had a cursor at the start, and so may have left while the store was down. */
+  readonly #initial_readers = new Set<string>();
   #review: Promise<void> | null = null;
   #stopped = false;
 
   constructor(options: StrandedItemsOptions) {
     this.#options = options;
+    for (const { queue_id, cursors } of options.machine.queues()) {
+      cursors.forEachReplicated((consumer_group) => this.#initial_readers.add(`${queue_id}:${consumer_group}`));
+    }
   }
 
   /** Catches up with the configuration and the queues. Call it every second; concurrent calls share one run. */
@@ -131,7 +136,10 @@ export class StrandedItems {
       if (watch.view !== view) this.#reconfigure(queue, watch, view);
       if (!watch.is_oldest_checked && queue.index.items > 0) await this.#checkOldest(queue, watch, view);
       for (const [consumer_group, { replicated_prev }] of queue.cursors.entries()) {
-        if (replicated_prev !== cursor_none) this.#track(queue, watch, view, consumer_group);
+        if (replicated_prev === cursor_none) continue;
+        // A client may read for a group that was never configured. Nothing is kept for such a group.
+        const is_initial = this.#initial_readers.delete(`${queue.queue_id}:${consumer_group}`);
+        if (is_initial || watch.former.has(consumer_group)) this.#track(queue, watch, view, consumer_group);
       }
       for (const [consumer_group, former] of watch.former) {
         await this.#count(queue, view, consumer_group, former);
