@@ -10,6 +10,7 @@ const stuck: LedGroup = {
   highest_ballot: NO_BALLOT,
   configurations: [],
   applied_through: 0,
+  lease_ms: 300,
   answers: () => true,
   appliedAt: () => 0,
 };
@@ -19,7 +20,7 @@ test('handing over ends even if nothing becomes of any try, as when the other re
   let asked = 0;
   const hand_overs = new HandOvers({
     groups: [stuck],
-    core: { lease_ms: 300, candidate_lag_max: 0 },
+    core: { candidate_lag_max: 0 },
     runtime: {
       after: (_delay_ms, run) => {
         due.push(run);

@@ -106,3 +106,20 @@ test('there are no ticks before the start, after the end, or because of what a t
   t.is(heard.length, length);
   t.is(clock.waiting, 0);
 });
+
+test('a tick reports how late it is', (t) => {
+  let now_ms = 0;
+  const timers: { readonly at_ms: number; readonly run: () => void }[] = [];
+  const after = (delay_ms: number, run: () => void): (() => void) => {
+    timers.push({ at_ms: now_ms + delay_ms, run });
+    return () => undefined;
+  };
+  const reported: number[] = [];
+  new Ticks(1, { monotonic_ms: () => now_ms, after }, (late_ms) => reported.push(late_ms)).start();
+  for (const late_ms of [0, 400, -1]) {
+    const timer = timers.shift();
+    now_ms = (timer?.at_ms ?? 0) + late_ms;
+    timer?.run();
+  }
+  t.deepEqual(reported, [0, 400, 0]);
+});

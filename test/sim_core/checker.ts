@@ -70,6 +70,11 @@ export class Checker {
     this.#require(masters.length <= 1, `replicas ${masters.join(' and ')} both serve as master`);
   }
 
+  /** Fails with `problem`, the result of a check in lease_checker.ts, unless that is null. */
+  lease(problem: string | null): void {
+    if (problem !== null) throw new Violation(this.#now(), problem);
+  }
+
   /** Linearizable: a master has applied whatever was acknowledged before. */
   read(replica: number, applied_through: number): void {
     this.reads += 1;

@@ -47,6 +47,16 @@ export class SimDisk {
     return this.#base;
   }
 
+  /** The shortest lease length that a restart could find, whichever pending writes survive the crash. */
+  get assured_grant_ms(): number {
+    let shortest_ms = this.#longest_grant_ms;
+    for (const { writes } of this.#pending) {
+      for (const write of writes)
+        if (write.type === 'longest_grant') shortest_ms = Math.min(shortest_ms, write.lease_ms);
+    }
+    return shortest_ms;
+  }
+
   /** Group commit: what waits when a sync starts becomes durable when it ends. */
   append(append: number, writes: readonly LogWrite[], durable: (append: number) => void): void {
     this.#pending.push({ append, writes });

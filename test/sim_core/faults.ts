@@ -13,6 +13,8 @@ export interface Faults {
   readonly partition_mean_ms: number;
   readonly pause_mean_ms: number;
   readonly sleep_mean_ms: number;
+  /** Time between periods of CPU starvation, in which replicas stall again and again. */
+  readonly starvation_mean_ms: number;
   readonly transfer_mean_ms: number;
   readonly change_mean_ms: number;
   readonly checkpoint_mean_ms: number;
@@ -42,6 +44,7 @@ export function drawFaults(random: Random): Faults {
     partition_mean_ms: random.between(1_000, 20_000),
     pause_mean_ms: random.between(1_000, 20_000),
     sleep_mean_ms: random.between(1_000, 20_000),
+    starvation_mean_ms: random.pick([5_000, 20_000, Number.POSITIVE_INFINITY]),
     transfer_mean_ms: random.pick([200, 500, 5_000]),
     change_mean_ms: random.pick([300, 1_000, 5_000]),
     checkpoint_mean_ms: random.pick([200, 2_000, 20_000]),
@@ -65,6 +68,8 @@ export function coreOptions({ lease_ms }: Faults, random: Random): CoreOptions {
   return {
     ...DEFAULT_CORE_OPTIONS,
     lease_ms,
+    lease_max_ms: random.pick([lease_ms, 1_500, 3_000]),
+    lease_calm_ms: random.pick([500, 2_000, 5_000]),
     lease_margin_ms: lease_ms / 20,
     heartbeat_ms: lease_ms / 3,
     window_max: random.pick([1, 4, 16]),

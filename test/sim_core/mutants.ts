@@ -91,6 +91,50 @@ export const MUTANTS: readonly Mutant[] = [
     ],
   },
   {
+    name: 'a longer lease is granted before its length is on disk',
+    changes: [
+      {
+        file: 'paxos/core/acceptor.js',
+        from: 'Math.min(request.lease_ms, state.longest_grant_ms)',
+        to: 'state.longest_grant_ms === 0 ? 0 : request.lease_ms',
+      },
+    ],
+  },
+  {
+    name: 'the length on disk is lowered while a longer grant runs',
+    changes: [{ file: 'paxos/core/acceptor.js', from: 'if (state.grant.until_ms <= until_ms)', to: 'if (true)' }],
+  },
+  {
+    name: 'the length on disk is lowered while a longer one is being written',
+    changes: [{ file: 'paxos/core/acceptor.js', from: '|| state.written_grant_ms > state.longest_grant_ms', to: '' }],
+  },
+  {
+    name: 'longer leases are still granted after the length on disk was lowered',
+    changes: [{ file: 'paxos/core/acceptor.js', from: 'state.longest_grant_ms = lease_ms;', to: '' }],
+  },
+  {
+    name: 'a shortened grant counts in full',
+    changes: [{ file: 'paxos/core/leader.js', from: 'message.shortened_to_ms ?? requested_ms', to: 'requested_ms' }],
+  },
+  {
+    name: 'a grant counts with the length of a later heartbeat',
+    changes: [
+      {
+        file: 'paxos/core/leader.js',
+        from: 'role.requested.at(message.sent_at_ms)',
+        to: 'role.requested.at(state.now_ms)',
+      },
+    ],
+  },
+  {
+    name: 'two heartbeats with one timestamp ask for different lengths',
+    changes: [{ file: 'paxos/core/lease_length.js', from: 'now_ms > this.#last_sent_at_ms && ', to: '' }],
+  },
+  {
+    name: 'a longer lease has no more margin for clock drift',
+    changes: [{ file: 'paxos/core/lease_length.js', from: 'DRIFT_MAX = 0.1', to: 'DRIFT_MAX = 0' }],
+  },
+  {
     name: 'a withheld vote is given',
     changes: [{ file: 'paxos/core/state.js', from: 'this.voting = config.voting;', to: 'this.voting = true;' }],
   },

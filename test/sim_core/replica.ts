@@ -12,6 +12,8 @@ export class Replica {
   group: Group | null = null;
   incarnation = 0;
   paused_until_ms = 0;
+  /** When the present pause began, or null. */
+  paused_since_ms: number | null = null;
   /** Since when the machine sleeps: its monotonic clock stands still. */
   asleep_since_ms: number | null = null;
   applied_through = 0;

@@ -12,6 +12,7 @@ import { Census } from './census.js';
 import { Checker, proposalOf, Violation } from './checker.js';
 import { SimDisk } from './disk.js';
 import { arrivals, coreOptions, crashProbability, drawDiskFaults, drawFaults, type Faults } from './faults.js';
+import { leasePath, unbackedLease, uncoveredGrant } from './lease_checker.js';
 import { Operator } from './operator.js';
 import type { SimulationOptions, SimulationResult } from './outcome.js';
 import { Partitions } from './partitions.js';
@@ -19,6 +20,7 @@ import { memberOf, Replica } from './replica.js';
 import { Timeline } from './timeline.js';
 
 const RESTART_BEFORE_VOTE = 0.1;
+const STALLS_PER_STARVATION = 6;
 const TICK_MS = 20;
 const CONVERGE_MS = 60_000;
 const PROPOSE_TIMEOUT_MS = 1_500;
@@ -114,6 +116,7 @@ export class Simulation {
     replica.incarnation += 1;
     replica.backlog = [];
     replica.paused_until_ms = 0;
+    replica.paused_since_ms = null;
     replica.asleep_since_ms = null;
     replica.disk.crash();
   }
@@ -149,11 +152,14 @@ export class Simulation {
     }
     const { incarnation } = replica;
     for (const effect of effects) {
+      const path = leasePath(replica, effect, this.#core);
+      if (path !== null) this.#sometimes(path);
       this.#perform(replica, group, effect);
       if (this.#crashesAfter(replica, effect)) break;
       if (replica.incarnation !== incarnation) break;
     }
     this.#checkMasters();
+    this.#checker.lease(uncoveredGrant(replica, (each) => this.#clock(each), this.#core));
   }
 
   /** The effects of a step. A replica that finds out that it has applied something wrong is repaired and comes back. */
@@ -291,6 +297,8 @@ export class Simulation {
   #checkMasters(): void {
     const masters = this.#census.masters((replica) => this.#clock(replica));
     this.#checker.masters(masters.map(({ id }) => id));
+    for (const master of masters)
+      this.#checker.lease(unbackedLease(master, this.#census.replicas, (each) => this.#clock(each)));
     for (const { id, group } of masters) if (group !== null) this.#checker.read(id, group.applied_through);
   }
 
@@ -321,6 +329,7 @@ export class Simulation {
     this.#repeat(this.#faults.crash_mean_ms, () => this.#crashSome());
     this.#repeat(this.#faults.partition_mean_ms, () => this.#partition());
     this.#repeat(this.#faults.pause_mean_ms, () => this.#pause(this.#random.pick(this.#census.living)));
+    this.#repeat(this.#faults.starvation_mean_ms, () => this.#starve());
     this.#repeat(this.#faults.sleep_mean_ms, () => this.#sleep(this.#random.pick(this.#census.living)));
   }
 
@@ -438,8 +447,17 @@ export class Simulation {
     });
   }
 
-  #pause(replica: Replica): void {
-    const length_ms = this.#random.wait(500);
+  /** Replicas stall in quick succession, which makes their leases grow. */
+  #starve(): void {
+    for (let stall = 0; stall < STALLS_PER_STARVATION; stall += 1) {
+      this.#timeline.after(this.#random.between(0, 2_000), () => {
+        if (!this.#healing) this.#pause(this.#random.pick(this.#census.living), this.#random.between(100, 500));
+      });
+    }
+  }
+
+  #pause(replica: Replica, length_ms = this.#random.wait(500)): void {
+    replica.paused_since_ms ??= this.#timeline.now_ms;
     replica.paused_until_ms = this.#timeline.now_ms + length_ms;
     this.#trace(`${replica.id} pauses for ${length_ms.toFixed(0)} ms`);
     if (replica.group?.isMaster(this.#clock(replica)) === true) this.#sometimes('a master is paused');
@@ -457,11 +475,14 @@ export class Simulation {
   #resume(replica: Replica): void {
     const { now_ms } = this.#timeline;
     if (now_ms < replica.paused_until_ms) return;
+    const duration_ms = (replica.asleep_since_ms ?? now_ms) - (replica.paused_since_ms ?? now_ms);
+    replica.paused_since_ms = null;
     if (replica.asleep_since_ms !== null) {
       replica.offset_ms -= (now_ms - replica.asleep_since_ms) * replica.rate;
       replica.asleep_since_ms = null;
       this.#step(replica, { type: 'clock_jump' });
     }
+    if (duration_ms > 0) this.#step(replica, { type: 'stall', duration_ms });
     const backlog = replica.backlog;
     replica.backlog = [];
     for (const run of backlog) run();

@@ -107,8 +107,8 @@ export const CORE_MUTANTS: readonly Mutant[] = [
     changes: [
       {
         file: 'paxos/core/leader.js',
-        from: 'noteGrant(role, from, message.sent_at_ms);',
-        to: 'noteGrant(role, from, state.now_ms);',
+        from: 'noteGrant(state, role, from, message.sent_at_ms, granted_ms);',
+        to: 'noteGrant(state, role, from, state.now_ms, granted_ms);',
       },
     ],
   },

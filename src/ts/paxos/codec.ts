@@ -108,7 +108,7 @@ export function encodeMessage(envelope: GroupMessage): Uint8Array[] {
       fields
         .u64(message.ballot)
         .f64(message.sent_at_ms)
-        .u64(message.granted ? 1 : 0)
+        .u64(grantField(message))
         .u64(message.instance)
         .u64(message.chain);
       break;
@@ -186,14 +186,7 @@ function decodeFields(reader: Reader, typeIndex: number, end: number): PeerMessa
         lease_ms: reader.f64(),
       };
     case 'heartbeat_reply':
-      return {
-        type,
-        ballot: reader.ballot(),
-        sent_at_ms: reader.f64(),
-        granted: reader.u64() === 1,
-        instance: reader.u64(),
-        chain: reader.u64(),
-      };
+      return decodeHeartbeatReply(reader);
     case 'fetch':
       return { type, from: reader.u64(), through: reader.u64() };
     case 'learn':
@@ -205,6 +198,26 @@ function decodeFields(reader: Reader, typeIndex: number, end: number): PeerMessa
     case SNAPSHOT:
       return decodeSnapshotMessage(reader.bytesUntil(end));
   }
+}
+
+/**
+ * 0: refused; 1: granted as requested; above: granted for that many milliseconds only. Replicas that know only fixed
+ * leases read everything but 1 as a refusal, which is safe.
+ */
+function grantField({ granted, shortened_to_ms }: Message & { type: 'heartbeat_reply' }): number {
+  if (!granted) return 0;
+  if (shortened_to_ms === undefined) return 1;
+  return shortened_to_ms > 1 ? shortened_to_ms : 0;
+}
+
+function decodeHeartbeatReply(reader: Reader): Message {
+  const ballot = reader.ballot();
+  const sent_at_ms = reader.f64();
+  const grant = reader.u64();
+  const instance = reader.u64();
+  const chain = reader.u64();
+  const reply = { type: 'heartbeat_reply', ballot, sent_at_ms, granted: grant > 0, instance, chain } as const;
+  return grant > 1 ? { shortened_to_ms: grant, ...reply } : reply;
 }
 
 /** Collects the fields of one message, which is finished before the next one is begun; values stay where they are. */

@@ -19,6 +19,10 @@ export interface GroupStatus {
   readonly fetches: boolean;
   /** How much longer this replica holds the lease of a master, in milliseconds. */
   readonly lease_left_ms: number;
+  /** The length of the lease that this replica asks for when it leads. */
+  readonly lease_ms: number;
+  /** By how much timeouts are extended because the lease is longer than usual. */
+  readonly timeout_extension_ms: number;
   /** The newest members. */
   readonly members: readonly MemberStatus[];
 }
@@ -55,6 +59,8 @@ export function groupStatus(
     stands_still: brought.stands_still,
     fetches: brought.fetches,
     lease_left_ms: Math.round(core.leaseLeft(now_ms)),
+    lease_ms: core.lease_ms,
+    timeout_extension_ms: core.timeout_extension_ms,
     members: newest.map((member) => ({
       id: member.id,
       place: placeOf(member.id),

@@ -28,12 +28,20 @@ export interface Successor {
 /** What is asked of a group. */
 export type LedGroup = Pick<
   Group,
-  'self' | 'role' | 'leader' | 'highest_ballot' | 'configurations' | 'applied_through' | 'answers' | 'appliedAt'
+  | 'self'
+  | 'role'
+  | 'leader'
+  | 'highest_ballot'
+  | 'configurations'
+  | 'applied_through'
+  | 'lease_ms'
+  | 'answers'
+  | 'appliedAt'
 >;
 
 export interface HandOverParts {
   readonly groups: readonly LedGroup[];
-  readonly core: Pick<CoreOptions, 'lease_ms' | 'candidate_lag_max'>;
+  readonly core: Pick<CoreOptions, 'candidate_lag_max'>;
   readonly runtime: Pick<Runtime, 'after'>;
   /** Whether the replica at a place is connected. */
   readonly isConnected: (place: number) => boolean;
@@ -54,13 +62,14 @@ export class HandOvers {
    * that cannot be had, after TRIES_MAX leases at the latest: to the number of groups that others lead now.
    */
   async all(): Promise<number> {
-    const { groups, core, runtime } = this.#parts;
+    const { groups, runtime } = this.#parts;
     let handed_over = 0;
     // What did not come about in time may do so once more: another replica may be the best one now.
     for (let tries = 0; tries < TRIES_MAX; tries += 1) {
       const led = [...groups.entries()].filter(([, group]) => group.role === 'leader');
       if (led.length === 0) break;
-      const stop = runtime.after(core.lease_ms, () => this.giveUp());
+      const lease_ms = Math.max(...led.map(([, group]) => group.lease_ms));
+      const stop = runtime.after(lease_ms, () => this.giveUp());
       const outcomes = await Promise.all(led.map(([group, state]) => this.#away(group, state)));
       stop();
       handed_over += outcomes.filter((outcome) => outcome === 'done').length;
@@ -73,13 +82,13 @@ export class HandOvers {
    * replica leads it now.
    */
   async one(group: number, place: number | null): Promise<boolean> {
-    const { groups, core, runtime } = this.#parts;
+    const { groups, runtime } = this.#parts;
     const state = groups[group];
     if (state?.role !== 'leader') return false;
     const to = place === null ? null : votersOf(state).find((id) => placeOf(id) === place);
     if (to === undefined) return false;
     // The core gives up by itself what does not come about; after that it takes an election.
-    const stop = runtime.after(2 * core.lease_ms, () => this.#settle(group, 'failed'));
+    const stop = runtime.after(2 * state.lease_ms, () => this.#settle(group, 'failed'));
     const outcome = await this.#try(group, state, to);
     stop();
     return outcome === 'done';

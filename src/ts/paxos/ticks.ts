@@ -5,6 +5,8 @@ import type { Runtime } from './runtime.js';
 const BUSY_MS = 25;
 /** The longest time without a tick: what is no group's wants to be looked after too. */
 const REST_MS = 100;
+/** A tick that is at least this late is reported to the groups as a stall of the process. */
+export const STALL_MIN_MS = 50;
 /** Timers of Node.js may be so much too early. */
 const EARLY_MS = 2;
 
@@ -12,14 +14,14 @@ export class Ticks {
   /** Until when ticks change nothing in each group (`core/quiet.ts`). */
   readonly #quiet_until_ms: Float64Array;
   readonly #runtime: Pick<Runtime, 'monotonic_ms' | 'after'>;
-  readonly #run: () => void;
+  readonly #run: (late_ms: number) => void;
   /** Of the next tick; while there is none to be set, -Infinity. */
   #next_at_ms = Number.NEGATIVE_INFINITY;
   #stopped = false;
   #stopTimer: () => void = () => undefined;
 
-  /** `run` is called at each tick, from `start` on. */
-  constructor(groups: number, runtime: Pick<Runtime, 'monotonic_ms' | 'after'>, run: () => void) {
+  /** `run` is called at each tick, from `start` on, with the time by which the tick is late. */
+  constructor(groups: number, runtime: Pick<Runtime, 'monotonic_ms' | 'after'>, run: (late_ms: number) => void) {
     this.#quiet_until_ms = new Float64Array(groups).fill(Number.NEGATIVE_INFINITY);
     this.#runtime = runtime;
     this.#run = run;
@@ -53,8 +55,9 @@ export class Ticks {
   }
 
   #tick(): void {
+    const late_ms = Math.max(0, this.#runtime.monotonic_ms() - this.#next_at_ms);
     this.#next_at_ms = Number.NEGATIVE_INFINITY;
-    this.#run();
+    this.#run(late_ms);
     this.#next();
   }
 

@@ -11,14 +11,19 @@ const ACCEPTED_AHEAD_BYTES = 512 * 1024 * 1024;
 /** Twice what a leader has in flight with full batches. */
 const ACCEPTED_AHEAD_BYTES_MIN = 16 * 1024 * 1024;
 
-/** The options for so many groups and a lease. A long one says that the replicas are far apart, so the waits grow with it. */
-export function optionsFor(lease_ms: number, groups: number): CoreOptions {
+/**
+ * The core options for a number of groups and a configured lease, which stays fixed; with null the lease adapts. A long
+ * configured lease means that the replicas are far apart, so the timeouts grow with it.
+ */
+export function optionsFor(configured_lease_ms: number | null, groups: number): CoreOptions {
   const usual = DEFAULT_CORE_OPTIONS;
+  const lease_ms = configured_lease_ms ?? usual.lease_ms;
   const scaled = (usual_ms: number, max_ms: number): number =>
     Math.max(usual_ms, Math.min(max_ms, Math.round((usual_ms * lease_ms) / usual.lease_ms)));
   return {
     ...usual,
     lease_ms,
+    lease_max_ms: configured_lease_ms ?? usual.lease_max_ms,
     accepted_ahead_bytes_max: Math.min(
       usual.accepted_ahead_bytes_max,
       Math.max(ACCEPTED_AHEAD_BYTES_MIN, ACCEPTED_AHEAD_BYTES / groups),

@@ -92,7 +92,7 @@ export function onAccept(state: GroupState, leader: number, message: Message & {
 /** Learns from a leader without a vote. */
 function follow(state: GroupState, leader: number, ballot: Ballot, chosen_through: number): void {
   if (ballot >= state.highest_seen) state.leader = leader;
-  state.election_at_ms = state.now_ms + state.config.options.lease_ms + state.jitter();
+  state.election_at_ms = state.now_ms + state.extended(state.config.options.lease_ms) + state.jitter();
   submit(state, ballot);
   heedClaim(state, leader, ballot, chosen_through);
 }
@@ -137,7 +137,7 @@ export function onHeartbeat(state: GroupState, leader: number, message: Message 
   const { ballot, sent_at_ms, lease_ms, chosen_through, applied_through } = message;
   if (!state.voting) {
     follow(state, leader, ballot, chosen_through);
-    answerHeartbeat(state, { leader, ballot, sent_at_ms, lease_ms, applied_through }, false);
+    answerHeartbeat(state, { leader, ballot, sent_at_ms, lease_ms, applied_through }, 0);
     return;
   }
   if (ballot < state.promised) {
@@ -154,33 +154,52 @@ export function onHeartbeat(state: GroupState, leader: number, message: Message 
 }
 
 /**
- * Grants a lease, or first records its length where it is longer than any before: after a restart a replica does not
- * remember whom it granted a lease, but it knows how long to wait.
+ * Grants a lease, but none longer than the length on disk: after a restart a replica does not remember its grants, only
+ * how long to wait. While a longer length is being written it grants the old one, so that a slow disk costs no lease.
  */
 export function grantLease(state: GroupState, request: LeaseRequest): void {
-  if (request.lease_ms > state.longest_grant_ms) {
+  if (request.lease_ms > state.written_grant_ms) {
     const { lease_ms } = request;
+    state.written_grant_ms = lease_ms;
     state.write({ type: 'longest_grant', lease_ms }, { type: 'longest_grant', lease_ms, request });
-    return;
   }
+  const granted_ms = Math.min(request.lease_ms, state.longest_grant_ms);
+  if (granted_ms === 0) return;
   if (request.ballot < state.promised || boundByLease(state, request.leader) || !state.voting) return;
-  const until_ms = state.now_ms + request.lease_ms + state.config.options.lease_margin_ms;
+  const until_ms = state.now_ms + granted_ms + state.config.options.lease_margin_ms;
+  if (state.grant.until_ms <= until_ms) shortenRestartWait(state, granted_ms);
   const { ballot } = request;
-  state.grant = { to: request.leader, ballot, until_ms: Math.max(until_ms, state.grant.until_ms) };
+  // A late heartbeat must not let the release of its older ballot end the grants for a newer one.
+  const newest = state.grant.to === request.leader && state.grant.ballot > ballot ? state.grant.ballot : ballot;
+  state.grant = { to: request.leader, ballot: newest, until_ms: Math.max(until_ms, state.grant.until_ms) };
   state.election_at_ms = state.grant.until_ms + state.jitter();
   state.failed_elections = 0;
   const { leader, sent_at_ms } = request;
   if (leader !== state.config.self) {
-    answerHeartbeat(state, request, true);
+    state.had_grace = false;
+    answerHeartbeat(state, request, granted_ms);
   } else if (state.role.type === 'leader' && state.role.ballot === ballot) {
-    noteGrant(state.role, leader, sent_at_ms);
+    noteGrant(state, state.role, leader, sent_at_ms, granted_ms);
   }
 }
 
-function answerHeartbeat(state: GroupState, request: LeaseRequest, granted: boolean): void {
+/** Lowers the length on disk to `lease_ms`. The caller has checked that no running grant outlasts one of that length. */
+function shortenRestartWait(state: GroupState, lease_ms: number): void {
+  // The completion of a pending longer write would allow grants that the disk no longer covers.
+  if (lease_ms >= state.longest_grant_ms || state.written_grant_ms > state.longest_grant_ms) return;
+  // The write may reach the disk at any moment, so the lower limit holds from now on.
+  state.longest_grant_ms = lease_ms;
+  state.written_grant_ms = lease_ms;
+  state.write({ type: 'longest_grant', lease_ms }, null);
+}
+
+/** Replies to a heartbeat with a grant of `granted_ms`, or with none if that is 0. */
+function answerHeartbeat(state: GroupState, request: LeaseRequest, granted_ms: number): void {
   const { leader, ballot, sent_at_ms, applied_through } = request;
   const { instance, chain } = linkFor(state, applied_through);
-  state.send(leader, { type: 'heartbeat_reply', ballot, sent_at_ms, granted, instance, chain });
+  const reply = { type: 'heartbeat_reply', ballot, sent_at_ms, granted: granted_ms > 0, instance, chain } as const;
+  const isShortened = granted_ms > 0 && granted_ms < request.lease_ms;
+  state.send(leader, isShortened ? { shortened_to_ms: Math.floor(granted_ms), ...reply } : reply);
 }
 
 /** From now on this replica votes, or does not. */
@@ -194,7 +213,7 @@ export function endGrant(state: GroupState, ballot: Ballot): void {
   if (state.grant.ballot !== ballot) return;
   state.grant.until_ms = Number.NEGATIVE_INFINITY;
   // Its successor gets its chance before anybody else stands.
-  state.election_at_ms = state.now_ms + state.config.options.election_timeout_ms + state.jitter();
+  state.election_at_ms = state.now_ms + state.extended(state.config.options.election_timeout_ms) + state.jitter();
 }
 
 /** Whoever led or stood for election under a lower ballot becomes a follower. */

@@ -59,7 +59,7 @@ function startPreVote(state: GroupState): void {
     type: 'pre_candidate',
     round,
     votes,
-    until_ms: state.now_ms + options.election_timeout_ms,
+    until_ms: state.now_ms + state.extended(options.election_timeout_ms),
   };
   state.broadcast({ type: 'pre_vote', round, chosen_through: state.chosen_through });
   if (state.isQuorumOfAll((id) => votes.has(id))) startPrepare(state);

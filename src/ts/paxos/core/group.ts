@@ -32,6 +32,7 @@ import type { Configuration } from './members.js';
 import { heedMembers, isRemoved, isSettled, onChangeMembers, onRemoved } from './members_change.js';
 import { quietUntil } from './quiet.js';
 import { onSnapshotInstalled } from './snapshot.js';
+import { onStall } from './stall.js';
 import { type Completion, type GroupConfig, GroupState, type Restored } from './state.js';
 import { answers, continueTransfer, onTakeOver, onTransfer } from './transfer.js';
 import type { AcceptedEntry, Effect, Input, Message } from './types.js';
@@ -69,6 +70,9 @@ export class Group {
         break;
       case 'clock_jump':
         if (state.role.type === 'leader') voidLease(state, state.role);
+        break;
+      case 'stall':
+        onStall(state, input.duration_ms);
         break;
       case 'voting':
         onVoting(state, input.allowed);
@@ -121,6 +125,21 @@ export class Group {
   /** How much longer this replica holds the lease of a leader at `now_ms`, 0 if it holds none. */
   leaseLeft(now_ms: number): number {
     return Math.max(0, (leaseUntil(this.#state) ?? now_ms) - now_ms);
+  }
+
+  /** How much longer a grant keeps this replica from voting for another leader at `now_ms`, 0 if none does. */
+  grantLeft(now_ms: number): number {
+    return Math.max(0, this.#state.grant.until_ms - now_ms);
+  }
+
+  /** The length of the lease that this replica asks for when it leads, as of its last step. */
+  get lease_ms(): number {
+    return this.#state.lease.lengthAt(this.#state.now_ms);
+  }
+
+  /** By how much timeouts are extended because the lease is longer than usual. */
+  get timeout_extension_ms(): number {
+    return this.#state.extended(0);
   }
 
   /** Id of this member, 0 if it is none. */

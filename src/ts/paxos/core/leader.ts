@@ -4,8 +4,9 @@ import { accept, grantLease, stepDown } from './acceptor.js';
 import type { Ballot } from './ballot.js';
 import { compareChains } from './divergence.js';
 import { advanceChosen, fetchGap } from './learner.js';
+import { RequestedLengths } from './lease_length.js';
 import { MEMBERS_DELAY } from './members.js';
-import { type GroupState, type Leader, noteGrant, type Role } from './state.js';
+import { type GroupState, type Leader, lastGrantedAt, noteGrant, type Role } from './state.js';
 import { answers, bestSuccessor, giveUpLease } from './transfer.js';
 import type { AcceptedEntry, Message, Proposal } from './types.js';
 import { batchValue, membersValue, noopValue } from './value.js';
@@ -49,6 +50,9 @@ export function becomeLeader(state: GroupState, candidate: Role & { type: 'candi
     barrier: last,
     in_flight: new Map(),
     granted: new Map(),
+    requested: new RequestedLengths(state.config.options.lease_ms),
+    renewed_at_ms: null,
+    resumed_at_ms: Number.NEGATIVE_INFINITY,
     round_trips: new Map(),
     applied: new Map(),
     comparisons: new Map(),
@@ -75,7 +79,7 @@ export function tickLeader(state: GroupState): void {
   const { options } = state.config;
   if (role.type !== 'leader') return;
   const lease_until_ms = leaseUntil(state) ?? Number.NEGATIVE_INFINITY;
-  if (now_ms - Math.max(lease_until_ms, role.since_ms) > options.lease_ms) {
+  if (now_ms - Math.max(lease_until_ms, role.since_ms, role.resumed_at_ms) > state.extended(options.lease_ms)) {
     // No majority follows; whoever asks here should hear it instead of waiting for a timeout.
     stepDown(state);
     return;
@@ -98,7 +102,8 @@ export function tickLeader(state: GroupState): void {
  */
 function giveWayIfBehind(state: GroupState, leader: Leader): void {
   const { claim, chosen_through, now_ms, config } = state;
-  if (chosen_through >= claim.through || now_ms - leader.since_ms <= 2 * config.options.fetch_timeout_ms) return;
+  if (chosen_through >= claim.through) return;
+  if (now_ms - leader.since_ms <= state.extended(2 * config.options.fetch_timeout_ms)) return;
   giveUpLease(state, leader, state.isVoter(claim.from) ? claim.from : null);
   state.emit({ type: 'gave_way', to: claim.from, missing: claim.through - chosen_through });
 }
@@ -110,10 +115,11 @@ function giveWayIfBehind(state: GroupState, leader: Leader): void {
 function giveWayIfStuck(state: GroupState): void {
   const { role, applied_through, chosen_through, now_ms, config } = state;
   if (role.type !== 'leader') return;
+  const timeout_ms = state.extended(2 * Math.max(config.options.fetch_timeout_ms, config.options.heartbeat_ms));
   if (applied_through === chosen_through || applied_through > role.applied_through) {
     role.applied_through = applied_through;
     role.applied_at_ms = now_ms;
-  } else if (now_ms - role.applied_at_ms > 2 * Math.max(config.options.fetch_timeout_ms, config.options.heartbeat_ms)) {
+  } else if (now_ms - role.applied_at_ms > timeout_ms) {
     const to = bestSuccessor(state, role);
     if (to === null) return;
     giveUpLease(state, role, to);
@@ -129,7 +135,7 @@ export function heartbeat(state: GroupState, leader: Leader): void {
   const askedNow = whoIsAsked(state, leader);
   // All groups of a replica at the same times: their heartbeats share a frame, and so do the answers.
   leader.heartbeat_at_ms = (Math.floor(now_ms / options.heartbeat_ms) + 1) * options.heartbeat_ms;
-  const { lease_ms } = options;
+  const lease_ms = leader.requested.request(now_ms, state.lease.lengthAt(now_ms));
   const { chosen_through, applied_through } = state;
   leader.told_through = chosen_through;
   grantLease(state, { leader: self, ballot, sent_at_ms: now_ms, lease_ms, applied_through });
@@ -148,7 +154,7 @@ function whoIsAsked(state: GroupState, leader: Leader): (peer: number) => boolea
   const round = Math.floor(now_ms / heartbeat_ms);
   const mayRest = (peer: number): boolean =>
     (members.others.indexOf(peer) + round) % 2 === 0 &&
-    (leader.granted.get(peer) ?? Number.NEGATIVE_INFINITY) >= now_ms - ASKED_BEFORE * heartbeat_ms;
+    lastGrantedAt(leader, peer) >= now_ms - ASKED_BEFORE * heartbeat_ms;
   const atRest = state.transfer === null && chosen_through === leader.told_through && leader.in_flight.size === 0;
   const grants = (peer: number): boolean => peer === config.self || (!mayRest(peer) && answers(state, leader, peer));
   const suffices = atRest && state.isQuorumOfAll(grants);
@@ -162,31 +168,49 @@ export function onHeartbeatReply(
 ): void {
   const { role } = state;
   if (role.type !== 'leader' || role.ballot !== message.ballot) return;
-  if (message.granted) noteGrant(role, from, message.sent_at_ms);
+  if (message.granted) {
+    const requested_ms = role.requested.at(message.sent_at_ms);
+    const granted_ms = Math.min(requested_ms, message.shortened_to_ms ?? requested_ms);
+    noteGrant(state, role, from, message.sent_at_ms, granted_ms);
+    observeRenewal(state, role);
+  }
   role.round_trips.set(from, state.now_ms - message.sent_at_ms);
   role.applied.set(from, Math.max(message.instance, role.applied.get(from) ?? 0));
   compareChains(state, role, from, message);
 }
 
+/**
+ * Measures how late a majority renewed the lease. Only a renewal that arrives counts: silence may mean that the peers are
+ * down or cut off, and a longer lease would then only delay the failover.
+ */
+function observeRenewal(state: GroupState, leader: Leader): void {
+  const previous_ms = leader.renewed_at_ms;
+  const renewed_at_ms = state.members.reachedByAll(state.chosen_through, (id) => leader.granted.get(id)?.sent_at_ms);
+  if (renewed_at_ms === null || (previous_ms !== null && renewed_at_ms <= previous_ms)) return;
+  leader.renewed_at_ms = renewed_at_ms;
+  state.had_grace = false;
+  const due_ms = previous_ms === null ? renewed_at_ms : previous_ms + state.config.options.heartbeat_ms;
+  state.lease.observe(state.now_ms, state.now_ms - due_ms);
+}
+
 /** The lease is void, and so are the answers to heartbeats that are under way: nobody knows how old they are. */
 export function voidLease(state: GroupState, leader: Leader): void {
   leader.granted.clear();
+  leader.renewed_at_ms = null;
   leader.since_ms = state.now_ms;
   leader.void_until_ms = state.now_ms;
   leader.heartbeat_at_ms = state.now_ms;
 }
 
 /**
- * Until when this replica holds the lease: counted from the sending of the oldest heartbeat that a majority has granted,
- * less the margin. With a change of the members on its way it takes a majority of the old and of the new ones: either may
+ * Until when this replica holds the lease: as long as it may rely on the grants of a majority.
+ * With a change of the members on its way it takes a majority of the old and of the new ones: either may
  * elect the next leader. Null if it does not lead.
  */
 export function leaseUntil(state: GroupState): number | null {
   const { role } = state;
   if (role.type !== 'leader') return null;
-  const oldest = state.members.reachedByAll(state.chosen_through, (id) => role.granted.get(id));
-  const { options } = state.config;
-  return oldest === null ? null : oldest + options.lease_ms - options.lease_margin_ms;
+  return state.members.reachedByAll(state.chosen_through, (id) => role.granted.get(id)?.until_ms);
 }
 
 /** Queues a proposal, or refuses it at once. */
@@ -330,7 +354,8 @@ export function onAccepted(state: GroupState, from: number, ballot: Ballot, inst
 
 /** Gives up on proposals whose time is over. Those in flight may still be chosen. */
 export function expireProposals(state: GroupState): void {
-  const { now_ms } = state;
+  // Deadlines are extended like the other timeouts while the lease is longer than usual.
+  const now_ms = state.now_ms - state.extended(0);
   const expired = state.waiting.findIndex((proposal) => proposal.deadline_ms > now_ms);
   const count = expired < 0 ? state.waiting.length : expired;
   for (const proposal of state.waiting.splice(0, count)) {

@@ -102,11 +102,11 @@ export function announce(state: GroupState, instance: number, asked: PendingProp
  */
 export function heedMembers(state: GroupState): void {
   const { role, members, chosen_through } = state;
-  const { self, options } = state.config;
+  const { self } = state.config;
   const voter = members.isVoter(chosen_through + 1, self);
   const to = role.type === 'leader' && !(voter && state.standing) ? bestSuccessor(state, role) : null;
   if (role.type === 'leader' && to !== null) {
-    state.transfer ??= { to, until_ms: state.now_ms + options.transfer_timeout_ms, requested: false, asked: false };
+    state.transfer ??= { to, until_ms: state.now_ms + state.transfer_timeout_ms, requested: false, asked: false };
   } else if (role.type === 'leader') {
     assert(voter, 'a group without this replica has other voters');
     const above = Math.max(chosen_through, role.prepared_above);

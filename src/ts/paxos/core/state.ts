@@ -3,6 +3,7 @@ import { assert } from '../../errors.js';
 import { type Ballot, NO_BALLOT } from './ballot.js';
 import { Chain, type Checksum } from './chain.js';
 import type { Comparison } from './divergence.js';
+import { AdaptiveLease, type RequestedLengths, usableMs } from './lease_length.js';
 import { type Configuration, MEMBERS_DELAY, Members } from './members.js';
 import type { WaitingChange } from './members_change.js';
 import type { Transfer } from './transfer.js';
@@ -80,6 +81,14 @@ export type Role =
     }
   | Leader;
 
+/** The grants of one acceptor, on the leader's clock. */
+export interface Grant {
+  /** When the newest granted heartbeat was sent. */
+  readonly sent_at_ms: number;
+  /** Until when the leader may rely on the acceptor. An older, longer grant may outlast the newest one. */
+  readonly until_ms: number;
+}
+
 export interface Leader {
   readonly type: 'leader';
   readonly ballot: Ballot;
@@ -95,8 +104,13 @@ export interface Leader {
   /** Highest instance that may have been chosen before this leadership: reads wait until it is applied. */
   readonly barrier: number;
   readonly in_flight: Map<number, InFlight>;
-  /** For each acceptor the time, on this clock, of the newest heartbeat for which it granted the lease. */
-  readonly granted: Map<number, number>;
+  /** The grants for this ballot, by acceptor. */
+  readonly granted: Map<number, Grant>;
+  readonly requested: RequestedLengths;
+  /** When the newest heartbeat that a majority granted was sent, or null if there is none. */
+  renewed_at_ms: number | null;
+  /** When this process resumed after a stall. The leader then gets time to renew its lease before it steps down. */
+  resumed_at_ms: number;
   /** How long the last answer of each peer to a heartbeat took, in milliseconds. */
   readonly round_trips: Map<number, number>;
   /** Up to where each peer had applied when it last answered. */
@@ -120,10 +134,26 @@ export function proposedUpTo({ role }: GroupState, instance: number): boolean {
   return role.type === 'leader' && instance > role.prepared_above;
 }
 
-/** `from` granted the lease that the leader asked for at `sent_at_ms`. */
-export function noteGrant(leader: Leader, from: number, sent_at_ms: number): void {
+/** `from` granted a lease of `granted_ms` for the heartbeat sent at `sent_at_ms`. */
+export function noteGrant(
+  state: GroupState,
+  leader: Leader,
+  from: number,
+  sent_at_ms: number,
+  granted_ms: number,
+): void {
   if (sent_at_ms <= leader.void_until_ms) return;
-  leader.granted.set(from, Math.max(sent_at_ms, leader.granted.get(from) ?? 0));
+  const until_ms = sent_at_ms + usableMs(state.config.options, granted_ms);
+  const before = leader.granted.get(from);
+  leader.granted.set(from, {
+    sent_at_ms: Math.max(sent_at_ms, before?.sent_at_ms ?? sent_at_ms),
+    until_ms: Math.max(until_ms, before?.until_ms ?? until_ms),
+  });
+}
+
+/** When the newest heartbeat that `peer` granted was sent, -Infinity if it granted none. */
+export function lastGrantedAt(leader: Leader, peer: number): number {
+  return leader.granted.get(peer)?.sent_at_ms ?? Number.NEGATIVE_INFINITY;
 }
 
 /** Somebody's word that everything up to `through` is chosen; entries accepted at `ballot` or above are those values. */
@@ -197,7 +227,13 @@ export class GroupState {
    * nobody, for a lease granted before a restart.
    */
   grant: { to: number; ballot: Ballot; until_ms: number };
+  /** The longest lease that may be granted now: a restart would wait at least this long. */
   longest_grant_ms = 0;
+  /** The length in the newest `longest_grant` write. Above `longest_grant_ms` until that write is durable. */
+  written_grant_ms = 0;
+  readonly lease: AdaptiveLease;
+  /** Whether a stall has postponed a timeout since this replica last granted or renewed a lease. */
+  had_grace = false;
 
   voting: boolean;
   /** Whether it may lead. */
@@ -230,6 +266,7 @@ export class GroupState {
     assert(config.options.window_max <= MEMBERS_DELAY, 'whose votes count is known for all that is in flight');
     this.config = config;
     this.now_ms = now_ms;
+    this.lease = new AdaptiveLease(config.options);
     this.voting = config.voting;
     this.promised = restored.promised;
     this.highest_seen = restored.promised;
@@ -277,7 +314,21 @@ export class GroupState {
 
   /** How long an election may take from the moment at which its ballot is written down: two disks write, one after the other. */
   get election_timeout_ms(): number {
-    return this.config.options.election_timeout_ms * this.#patience;
+    return this.extended(this.config.options.election_timeout_ms * this.#patience);
+  }
+
+  /** How long a hand-over may take. Proposals wait meanwhile, so it grows less than other timeouts. */
+  get transfer_timeout_ms(): number {
+    return this.config.options.transfer_timeout_ms + this.#lease_growth_ms / 4;
+  }
+
+  /** A timeout, extended while the lease is longer than usual: the same delays would make it expire. */
+  extended(timeout_ms: number): number {
+    return timeout_ms + this.#lease_growth_ms / 2;
+  }
+
+  get #lease_growth_ms(): number {
+    return this.lease.lengthAt(this.now_ms) - this.config.options.lease_ms;
   }
 
   /** When to stand again if nobody leads by then. Those who got into each other's way stand ever further apart. */

@@ -8,7 +8,7 @@ import { boundByLease, endGrant, stepDown } from './acceptor.js';
 import type { Ballot } from './ballot.js';
 import { startPrepare } from './election.js';
 import { heartbeat } from './leader.js';
-import type { GroupState, Leader } from './state.js';
+import { type GroupState, type Leader, lastGrantedAt } from './state.js';
 import type { TransferRefusal } from './types.js';
 
 /** A voter that granted nothing for so many heartbeats is taken for one that is down; one at rest is asked every second time. */
@@ -38,7 +38,7 @@ export function onTransfer(state: GroupState, to: number | null): void {
   else if (target === null || !state.isVoter(target)) refuse(state, 'TRANSFER_UNKNOWN');
   else if (appliedAt(role, target) + options.candidate_lag_max < state.applied_through) refuse(state, 'TRANSFER_LAGS');
   else {
-    const until_ms = state.now_ms + options.transfer_timeout_ms;
+    const until_ms = state.now_ms + state.transfer_timeout_ms;
     state.transfer = { to: target, until_ms, requested: true, asked: false };
   }
 }
@@ -63,7 +63,7 @@ export function bestSuccessor(state: GroupState, leader: Leader): number | null 
 /** Whether a voter granted one of the last heartbeats, as far as this leader knows. */
 export function answers(state: GroupState, leader: Leader, peer: number): boolean {
   const since_ms = state.now_ms - HEARTBEATS_MISSED * state.config.options.heartbeat_ms;
-  return (leader.granted.get(peer) ?? Number.NEGATIVE_INFINITY) >= since_ms;
+  return lastGrantedAt(leader, peer) >= since_ms;
 }
 
 /** After each step: hands over when all is ready, gives up when the time is over. */

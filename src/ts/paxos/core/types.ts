@@ -56,6 +56,8 @@ export type Message =
       readonly ballot: Ballot;
       readonly sent_at_ms: number;
       readonly granted: boolean;
+      /** Set if the grant is shorter than requested, because the longer length is not on disk yet. A whole number above 1. */
+      readonly shortened_to_ms?: number;
       readonly instance: number;
       readonly chain: number;
     }
@@ -114,6 +116,8 @@ export type Input =
   | { readonly type: 'durable'; readonly append: number }
   /** The clock cannot be trusted across the last moments (the machine was suspended): leases held are void. */
   | { readonly type: 'clock_jump' }
+  /** This process has just resumed after it did not run for this long, for example for lack of CPU. */
+  | { readonly type: 'stall'; readonly duration_ms: number }
   /** Whether this replica may vote. Without a vote it promises, accepts and grants nothing and fetches what is chosen. */
   | { readonly type: 'voting'; readonly allowed: boolean }
   /**
@@ -206,8 +210,12 @@ export type Effect =
 
 /** Tuning. All times in milliseconds. */
 export interface CoreOptions {
-  /** Length of the leader's lease. */
+  /** Length of the leader's lease on a calm machine. */
   readonly lease_ms: number;
+  /** The lease grows up to this length after repeated delays. It is fixed if this is not above `lease_ms`. */
+  readonly lease_max_ms: number;
+  /** A longer lease is kept for this long after the last delay that needed it. */
+  readonly lease_calm_ms: number;
   /** Both sides of a lease keep this distance to its end, against drift of their clocks. */
   readonly lease_margin_ms: number;
   readonly heartbeat_ms: number;
@@ -241,6 +249,9 @@ export interface CoreOptions {
 
 export const DEFAULT_CORE_OPTIONS: CoreOptions = {
   lease_ms: 300,
+  // Failover at this length still ends within the 5 s that clients wait for a master.
+  lease_max_ms: 3_000,
+  lease_calm_ms: 30_000,
   lease_margin_ms: 15,
   heartbeat_ms: 100,
   election_jitter_ms: 60,
