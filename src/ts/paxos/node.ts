@@ -30,7 +30,7 @@ import { roundTrips } from './round_trips.js';
 import { PROCESS_RUNTIME, type Runtime } from './runtime.js';
 import { isSnapshotMessage } from './snapshot_messages.js';
 import { Snapshots } from './snapshots.js';
-import { Ticks } from './ticks.js';
+import { STALL_MIN_MS, Ticks } from './ticks.js';
 import { Values } from './values.js';
 import { VotePosition } from './vote_position.js';
 import { refusalError, Waiters } from './waiters.js';
@@ -81,7 +81,7 @@ export class PaxosNode implements ReplicatedLog {
     this.#restored = restored;
     this.self = options.identity.replica;
     this.groups = groups.length;
-    this.#ticks = new Ticks(groups.length, runtime, () => this.#tick());
+    this.#ticks = new Ticks(groups.length, runtime, (late_ms) => this.#tick(late_ms));
     this.#masters = new MastersWatch(groups.length);
     this.hand_overs = new HandOvers({
       isConnected: (place) => this.#enrolment.isConnected(place),
@@ -504,8 +504,11 @@ export class PaxosNode implements ReplicatedLog {
     if (!this.#snapshots.offer(to, group)) this.#answer(to, group, { type: 'learn', entries: [] });
   }
 
-  #tick(): void {
+  #tick(late_ms = 0): void {
     this.#watchClock();
+    if (late_ms >= STALL_MIN_MS) {
+      for (let group = 0; group < this.groups; group += 1) this.#step(group, { type: 'stall', duration_ms: late_ms });
+    }
     this.#orDie(() => this.#snapshots.tick());
     for (const group of this.#ticks.due(this.#runtime.monotonic_ms())) this.#step(group, { type: 'tick' });
     this.#orDie(() => this.membership.tick());
