@@ -11,6 +11,7 @@ import {
   list,
   message,
   name,
+  optional,
   percent,
   port,
   required,
@@ -96,7 +97,8 @@ const topic = message({
   store_paxos_propose_timeout_ms: duration('ms', 1500, { min: 1 }),
   store_paxos_max_hold_threads: int32(200),
   // 5000 in the original: a killed master is missed for as long as that. Leases here are renewed apart from the log.
-  store_paxos_master_lease: duration('ms', 300, { min: 100, max: 600_000 }),
+  // Null if it is not set: the lease then starts at 300 ms and adapts.
+  store_paxos_master_lease: optional(duration('ms', 300, { min: 100, max: 600_000 })),
   store_paxos_propose_wait_time_threshold_ms: duration('ms', 800),
   store_paxos_log_sync: flag(1),
   store_paxos_batch_count: int32(20),
@@ -158,7 +160,7 @@ const topic = message({
   lock_paxos_propose_timeout_ms: duration('ms', 1500, { min: 1 }),
   lock_paxos_max_hold_threads: int32(200),
   // As for the store.
-  lock_paxos_master_lease: duration('ms', 300, { min: 100, max: 600_000 }),
+  lock_paxos_master_lease: optional(duration('ms', 300, { min: 100, max: 600_000 })),
   lock_paxos_propose_wait_time_threshold_ms: duration('ms', 800),
   lock_paxos_log_sync: flag(1),
   lock_paxos_batch_count: int32(20),

@@ -129,7 +129,9 @@ export class ReplicaConfiguration<Listed extends ReplicaSet> {
     const { files: started, fixedKeys, own, sets } = this.#options;
     const [now, then] = [fresh.topic.topic, started.topic.topic];
     const path = fresh.info.topic_config_path;
-    const lines = fixedKeys(now, then).map((key) => `${path}: topic.${key}: ${now[key]} instead of ${then[key]}`);
+    const lines = fixedKeys(now, then).map(
+      (key) => `${path}: topic.${key}: ${now[key] ?? 'no value'} instead of ${then[key] ?? 'no value'}`,
+    );
     if (this.#set !== null && !this.#keepsPlace(fresh, this.#set)) {
       const what = `${own.ip}:${own.port} is not at its place of ${sets.noun} ${sets.idOf(this.#set)} any more`;
       lines.push(`${sets.placeOf(fresh)}: ${what}; its replicas stay as they were`);

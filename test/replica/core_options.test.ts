@@ -1,0 +1,22 @@
+import test from 'ava';
+import { runtimeReporter } from '../../src/ts/config/report.js';
+import { topic_config } from '../../src/ts/config/schema.js';
+import { coreOptions as lockOptions } from '../../src/ts/lock/options.js';
+import { coreOptions as storeOptions } from '../../src/ts/store/paxos_options.js';
+
+for (const [key, optionsOf] of [
+  ['store_paxos_master_lease', storeOptions],
+  ['lock_paxos_master_lease', lockOptions],
+] as const) {
+  test(`the lease adapts unless ${key} is set`, (t) => {
+    const rangeOf = (keys: Readonly<Record<string, number>>): number[] => {
+      const context = { file: 'topic.conf', key: '', report: runtimeReporter(() => undefined) };
+      const { topic } = topic_config.read({ topic: { topic_id: 1, ...keys } }, context);
+      const { lease_ms, lease_max_ms } = optionsOf(topic, 1);
+      return [lease_ms, lease_max_ms];
+    };
+    t.deepEqual(rangeOf({}), [300, 3_000]);
+    t.deepEqual(rangeOf({ [key]: 300 }), [300, 300]);
+    t.deepEqual(rangeOf({ [key]: 5_000 }), [5_000, 5_000]);
+  });
+}
