@@ -21,3 +21,14 @@ test('a group is stuck while its oldest proposal is older than the threshold', (
   gate.end(0, second);
   t.false(gate.isStuck(0, 100));
 });
+
+test('the threshold grows by the timeout extension of the group', (t) => {
+  let now_ms = 0;
+  const gate = new ProposeGate({ groups: 2, now_ms: () => now_ms, extensionMs: (group) => 1_000 * group });
+  gate.begin(0);
+  gate.begin(1);
+  now_ms = 1_800;
+  t.deepEqual([gate.isStuck(0, 800), gate.isStuck(1, 800)], [true, false]);
+  now_ms += 1;
+  t.true(gate.isStuck(1, 800));
+});

@@ -14,15 +14,19 @@ export interface ProposeGateOptions {
   readonly groups: number;
   /** Monotonic clock. */
   readonly now_ms: () => number;
+  /** Added to the threshold of a group: on a starved machine slow proposals are normal. Default: 0. */
+  readonly extensionMs?: (group: number) => number;
 }
 
 /** See the head of this file. Bounded by what the replicated log takes upon itself. */
 export class ProposeGate {
   readonly #now_ms: () => number;
+  readonly #extensionMs: (group: number) => number;
   /** Per Paxos group, the oldest first. */
   readonly #under_way: readonly Set<UnderWay>[];
 
-  constructor({ groups, now_ms }: ProposeGateOptions) {
+  constructor({ groups, now_ms, extensionMs = () => 0 }: ProposeGateOptions) {
+    this.#extensionMs = extensionMs;
     this.#now_ms = now_ms;
     this.#under_way = Array.from({ length: groups }, () => new Set<UnderWay>());
   }
@@ -30,7 +34,10 @@ export class ProposeGate {
   /** Whether a group is stuck: its oldest proposal is older than `threshold_ms`. 0: never. */
   isStuck(group: number, threshold_ms: number): boolean {
     if (threshold_ms <= 0) return false;
-    for (const { began_ms } of this.#of(group)) return this.#now_ms() - began_ms > threshold_ms;
+    for (const { began_ms } of this.#of(group)) {
+      const overdue_ms = this.#now_ms() - began_ms - threshold_ms;
+      return overdue_ms > 0 && overdue_ms > this.#extensionMs(group);
+    }
     return false;
   }
 

@@ -134,7 +134,11 @@ export class StoreServing implements Serving {
       hasSpace,
       admitRetry: (group, bytes) => reserve.admit(group, bytes),
       leave: (group) => this.#leave(group),
-      gate: new ProposeGate({ groups: node.groups, now_ms: () => performance.now() }),
+      gate: new ProposeGate({
+        groups: node.groups,
+        now_ms: () => performance.now(),
+        extensionMs: (group) => node.status(group).timeout_extension_ms,
+      }),
     };
   }
 
