@@ -219,6 +219,11 @@ export class ReplicaMetrics {
       (group) => (node.status(group).fetches ? 1 : 0),
     );
     perGroup(
+      'phxqueue_paxos_lease_seconds',
+      'Length of the lease that this replica asks for when it leads the Paxos group',
+      (group) => node.status(group).lease_ms / 1_000,
+    );
+    perGroup(
       'phxqueue_paxos_waiting_proposals',
       'Proposals that wait for a place in the pipeline',
       (group) => node.status(group).waiting,
