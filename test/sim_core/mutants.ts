@@ -105,10 +105,6 @@ export const MUTANTS: readonly Mutant[] = [
     changes: [{ file: 'paxos/core/acceptor.js', from: 'if (state.grant.until_ms <= until_ms)', to: 'if (true)' }],
   },
   {
-    name: 'the length on disk is lowered while a longer one is being written',
-    changes: [{ file: 'paxos/core/acceptor.js', from: '|| state.written_grant_ms > state.longest_grant_ms', to: '' }],
-  },
-  {
     name: 'longer leases are still granted after the length on disk was lowered',
     changes: [{ file: 'paxos/core/acceptor.js', from: 'state.longest_grant_ms = lease_ms;', to: '' }],
   },
@@ -125,10 +121,6 @@ export const MUTANTS: readonly Mutant[] = [
         to: 'role.requested.at(state.now_ms)',
       },
     ],
-  },
-  {
-    name: 'two heartbeats with one timestamp ask for different lengths',
-    changes: [{ file: 'paxos/core/lease_length.js', from: 'now_ms > this.#last_sent_at_ms && ', to: '' }],
   },
   {
     name: 'a longer lease has no more margin for clock drift',

@@ -447,7 +447,7 @@ export class Simulation {
     });
   }
 
-  /** Replicas stall in quick succession, which makes their leases grow. */
+  /** Replicas stall again and again, which makes their leases grow. */
   #starve(): void {
     for (let stall = 0; stall < STALLS_PER_STARVATION; stall += 1) {
       this.#timeline.after(this.#random.between(0, 2_000), () => {
@@ -482,7 +482,11 @@ export class Simulation {
       replica.asleep_since_ms = null;
       this.#step(replica, { type: 'clock_jump' });
     }
-    if (duration_ms > 0) this.#step(replica, { type: 'stall', duration_ms });
+    if (duration_ms > 0) {
+      // As in Node.js, overdue timers run before the sockets are read.
+      this.#step(replica, { type: 'stall', duration_ms });
+      this.#step(replica, { type: 'tick' });
+    }
     const backlog = replica.backlog;
     replica.backlog = [];
     for (const run of backlog) run();

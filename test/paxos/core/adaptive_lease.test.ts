@@ -189,3 +189,13 @@ test('late messages of an earlier ballot do not end the grant for the same leade
   probe.receive(3, { type: 'release', ballot: ballotFrom(ballotOf(1, 3)) });
   t.is(probe.group.grantLeft(probe.now_ms), 315);
 });
+
+test('a follower does not lower the length on disk while a longer one is being written', (t) => {
+  const probe = follower(1_200);
+  probe.receive(3, heartbeatFor(2_400));
+  probe.pass(1_000);
+  probe.receive(3, heartbeatFor(300));
+  probe.sync();
+  t.is(probe.group.grantLeft(probe.now_ms), 2_415);
+  t.deepEqual(probe.written.slice(1), [{ type: 'longest_grant', lease_ms: 2_400 }]);
+});
