@@ -1,4 +1,4 @@
-/** A flipped bit in the log of a store that does not run, with real processes. */
+/** Damage beyond correction in the log of a stopped store, with real processes. */
 import { readdir } from 'node:fs/promises';
 import { join } from 'node:path';
 import test from 'ava';

@@ -39,7 +39,7 @@ test('-10320 GET_ITEM_BY_CURSOR_ID: an item that cannot be read is an error, and
   t.is(sound.prev_cursor_id, 2n ** 64n - 1n);
 });
 
-/** Flips a bit of each place where a file of the folder holds the text; returns how many there were. */
+/** Flips two bits, which no checksum corrects, at each place where a file of the folder holds the text; returns how many there were. */
 async function flip(folder: string, text: string): Promise<number> {
   let flipped = 0;
   for (const name of await readdir(folder, { recursive: true })) {
@@ -48,7 +48,7 @@ async function flip(folder: string, text: string): Promise<number> {
     if (bytes === null) continue;
     for (let at = bytes.indexOf(text); at >= 0; at = bytes.indexOf(text, at + 1)) {
       const file = await open(path, 'r+');
-      await file.write(Buffer.from([(bytes[at] ?? 0) ^ 1]), 0, 1, at);
+      await file.write(Buffer.from([(bytes[at] ?? 0) ^ 0b11]), 0, 1, at);
       await file.close();
       flipped += 1;
     }

@@ -132,15 +132,19 @@ test('an entry that a checkpoint covers is chosen, and below what it retains non
   t.deepEqual(await gapIn(log), { from: 40, through: 40 });
 });
 
+function damagedSlot(damaged_slot: number): LogEngine['state'] {
+  return (_group, slot) => (slot === damaged_slot ? fakeFailure() : null);
+}
+
 test('what may have been a vote is refused', async (t) => {
   const vote = { code: 'LOG_CORRUPT', message: /may have held a vote/ } as const;
   // Nothing behind says that it is chosen.
   await t.throwsAsync(gapIn(await damagedLog(t, 40, [40])), vote);
   await t.throwsAsync(gapIn(await damagedLog(t, 40, [20, 39, 40])), vote);
   t.deepEqual(await gapIn(await damagedLog(t, 40, [39])), { from: 39, through: 39 });
-  // A slot might be any state.
-  await t.throwsAsync(gapIn(await damagedLog(t, 40, [0])), vote);
-  await t.throwsAsync(gapIn(await damagedLog(t, 40, [15])), vote);
+  // A low number is a state record's slot if that record cannot be read, and an instance otherwise.
+  await t.throwsAsync(gapIn(Object.create(await damagedLog(t, 40, [15]), { state: { value: damagedSlot(15) } })), vote);
+  t.deepEqual(await gapIn(await damagedLog(t, 40, [15])), { from: 15, through: 15 });
   t.deepEqual(await gapIn(await damagedLog(t, 40, [16])), { from: 16, through: 16 });
   // There is nobody to ask.
   await t.throwsAsync(gapIn(await damagedLog(t, 40, [20]), 1), vote);

@@ -47,6 +47,7 @@ export function fakeLog(recovery: Partial<RecoveryReport> = {}): FakeLog {
       disk_bytes: 0,
       live_bytes: 0,
       appended_records: 0,
+      appended_states: 0,
       appended_bytes: 0,
       rewritten_bytes: 0,
       written_bytes: 0,

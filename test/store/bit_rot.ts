@@ -1,11 +1,17 @@
-/** Damage of a store's log at rest, where the log is certain to notice. */
-import { readdir, readFile, rm, writeFile } from 'node:fs/promises';
+/** Damage to a store's log that the log is certain to notice, and that no checksum can correct. */
+import { open, readdir, readFile, rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { shadowGroupOf } from '../../src/ts/paxos/checkpoint.js';
 import { type Identity, logIdentity } from '../../src/ts/paxos/identity.js';
 import { NODE_GROUP } from '../../src/ts/paxos/node_records.js';
 import { RecordKind } from '../../src/ts/wal/engine.js';
-import { RECORD_HEADER_BYTES, segmentName, segmentOfName, segmentSeed } from '../../src/ts/wal/format.js';
+import {
+  RECORD_HEADER_BYTES,
+  SEGMENT_HEADER_BYTES,
+  segmentName,
+  segmentOfName,
+  segmentSeed,
+} from '../../src/ts/wal/format.js';
 import { MARKS_NAME } from '../../src/ts/wal/marks.js';
 import { type ScannedRecord, scanSegment } from '../../src/ts/wal/segment_scan.js';
 
@@ -14,7 +20,7 @@ export const ROTS = [
   'a promise',
   'a node record',
   'the header of a record',
-  'the header of a segment',
+  'the start of a segment',
   'the high-water marks',
   'a missing segment',
   'a checkpoint',
@@ -42,8 +48,12 @@ export async function rot(folder: string, identity: Identity, what: Rot): Promis
       return rotRecord(folder, identity, ({ group }) => group === shadowGroupOf(GROUP));
     case 'the header of a record':
       return rotRecord(folder, identity, ({ group }) => group === GROUP, 0);
-    case 'the header of a segment':
-      return flip(join(folder, segmentName(await firstSegment(folder))), 20);
+    case 'the start of a segment':
+      return overwrite(
+        join(folder, segmentName(await firstSegment(folder))),
+        0,
+        Buffer.alloc(2 * SEGMENT_HEADER_BYTES),
+      );
     case 'a missing segment':
       return rm(join(folder, segmentName(await firstSegment(folder))));
     case 'the high-water marks': {
@@ -56,11 +66,17 @@ export async function rot(folder: string, identity: Identity, what: Rot): Promis
   }
 }
 
-/** One bit of a file; once more undoes it. */
-export async function flip(path: string, at: number): Promise<void> {
-  const bytes = await readFile(path);
-  bytes.writeUInt8(bytes.readUInt8(at) ^ 1, at);
-  await writeFile(path, bytes);
+/** Flips the bits of `mask` in one byte of a file: two by default, which a checksum cannot correct. A second call undoes it. */
+export async function flip(path: string, at: number, mask = 0b11): Promise<void> {
+  const file = await open(path, 'r');
+  const { buffer } = await file.read(Buffer.alloc(1), 0, 1, at).finally(() => file.close());
+  await overwrite(path, at, Buffer.of(buffer.readUInt8() ^ mask));
+}
+
+/** Writes in place, so that a running store sees the bytes. */
+export async function overwrite(path: string, at: number, bytes: Uint8Array): Promise<void> {
+  const file = await open(path, 'r+');
+  await file.write(bytes, 0, bytes.length, at).finally(() => file.close());
 }
 
 /** Where the newest record is for which `wanted` holds: path, and the place of its first byte behind the header. */

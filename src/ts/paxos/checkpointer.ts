@@ -63,6 +63,8 @@ const MARK_STEP_BYTES_MIN = 1024 * 1024;
 export class Checkpointer {
   readonly #parts: CheckpointerParts;
   readonly #progress: GroupProgress[];
+  /** Groups that need a new checkpoint whatever it gains. */
+  readonly #forced = new Set<number>();
   #running: Promise<number> | null = null;
   #closed = false;
 
@@ -75,6 +77,11 @@ export class Checkpointer {
   /** An instance was applied whose value has so many bytes. */
   applied(group: number, instance: number, value_bytes: number): void {
     this.#progressOf(group).add(instance, value_bytes);
+  }
+
+  /** Makes a checkpoint of the group due, because the present one is damaged. */
+  force(group: number): void {
+    this.#forced.add(group);
   }
 
   /**
@@ -99,6 +106,7 @@ export class Checkpointer {
       if (!this.#isDue(group)) continue;
       try {
         await this.#make(group);
+        this.#forced.delete(group);
         made += 1;
       } catch (error) {
         if (!isLackOfRoom(error)) throw error;
@@ -110,6 +118,7 @@ export class Checkpointer {
   #isDue(group: number): boolean {
     const { options, store, stateMachine, log } = this.#parts;
     if (this.#parts.standsStill(group)) return false;
+    if (this.#forced.has(group)) return true;
     const { applied_through } = this.#parts.group(group);
     const last = store.record(group);
     const first_needed = Math.min(stateMachine.firstNeeded(group), applied_through + 1);

@@ -2,6 +2,7 @@
 import { assert } from '../errors.js';
 import { crc32 } from '../wal/checksum.js';
 import type { LogEngine } from '../wal/engine.js';
+import type { LogRepair } from '../wal/log_repair.js';
 import { CheckpointStore } from './checkpoint_store.js';
 import { Checkpointer, type CheckpointOptions } from './checkpointer.js';
 import { NO_BALLOT } from './core/ballot.js';
@@ -31,6 +32,8 @@ export interface GroupsOptions {
   readonly core: CoreOptions;
   readonly checkpoints: CheckpointOptions;
   readonly runtime: Runtime;
+  /** Corrects damaged entries that no peer can replace. */
+  readonly repair?: LogRepair | undefined;
 }
 
 /** A group of which the log has nothing. */
@@ -62,7 +65,7 @@ export class RestoredGroups {
     this.#options = options;
     this.#founders = options.founders;
     this.checkpoints = new CheckpointStore(log);
-    this.#damaged = new DamagedEntries(log, this.checkpoints, options.founders.members.length);
+    this.#damaged = new DamagedEntries(log, this.checkpoints, options.founders.members.length, options.repair);
     this.checkpointer = new Checkpointer({
       log,
       store: this.checkpoints,
@@ -100,6 +103,11 @@ export class RestoredGroups {
   async servableThrough(group: number, from: number): Promise<number> {
     const sound = await this.#damaged.servableThrough(group, from);
     return sound === 0 ? this.at(group).applied_through : sound;
+  }
+
+  /** Corrects damaged entries that no peer has supplied. True if the group should be restored again. */
+  correct(group: number, gap: Gap): Promise<boolean> {
+    return this.#damaged.correct(group, gap);
   }
 
   at(group: number): Group {

@@ -12,6 +12,7 @@ import type { CheckpointHead } from './checkpoint.js';
 import type { PeerMessage } from './codec.js';
 import { decodeConfigurations } from './configurations.js';
 import type { Effect, Input } from './core/types.js';
+import { PEER_WAIT_MS } from './damaged_entries.js';
 import type { GroupStatus } from './group_status.js';
 import { placeOf } from './places.js';
 import type { Gap } from './records.js';
@@ -34,6 +35,8 @@ export interface SnapshotsParts {
   /** Bytes of a checkpoint in one message. */
   readonly part_bytes_max: number;
   readonly monotonic_ms: () => number;
+  /** Whether peers have let this replica in, so that they answer its fetches. */
+  readonly takesPart: () => boolean;
   readonly send: (to: number, group: number, message: PeerMessage) => void;
   /** Reads chosen entries of a group that stands still, for others. */
   readonly serve: (group: number, fetch: Effect & { type: 'serve_fetch' }) => void;
@@ -52,6 +55,8 @@ interface Standstill {
   /** The core was there before and goes on; else it begins with what the log holds. */
   readonly goes_on: boolean;
   backfill: Backfill | null;
+  /** The gap that `backfill` fetches, and since when peers could have answered. Null once a correction was tried. */
+  awaited: { readonly gap: Gap; since_ms: number | null } | null;
   /** The member that is asked for entries; null: whoever comes first. */
   source: number | null;
   /** Inputs that the core has to hear of nevertheless, in their order. */
@@ -174,8 +179,28 @@ export class Snapshots {
     const now_ms = this.#parts.monotonic_ms();
     this.#sender.tick(now_ms);
     this.#receiver.tick(now_ms);
-    for (const { backfill } of this.#standstills.values()) backfill?.tick(now_ms);
+    for (const [group, standstill] of this.#standstills) {
+      standstill.backfill?.tick(now_ms);
+      this.#correctIfOverdue(group, standstill, now_ms);
+    }
     for (const arrival of this.#arrivals.values()) arrival.tick(now_ms);
+  }
+
+  /** Every copy of an entry may be damaged, so the wait for peers ends with an attempt to correct the local one. */
+  #correctIfOverdue(group: number, standstill: Standstill, now_ms: number): void {
+    const { awaited, backfill } = standstill;
+    if (awaited === null || backfill === null || !this.#parts.takesPart()) return;
+    awaited.since_ms ??= now_ms;
+    if (now_ms - awaited.since_ms < PEER_WAIT_MS) return;
+    standstill.awaited = null;
+    this.#parts.restored
+      .correct(group, awaited.gap)
+      .then((corrected) => {
+        if (!corrected || this.#closed || standstill.backfill !== backfill) return;
+        backfill.close();
+        this.#restore(group, standstill);
+      })
+      .catch((error: unknown) => this.#fail(error));
   }
 
   /** Nothing is offered, taken in or restored any more. */
@@ -331,6 +356,7 @@ export class Snapshots {
     const what = `instances ${gap.from} to ${gap.through}, ${why}, are fetched`;
     logger.info(`group ${group}: ${what}; it takes no part until then`);
     standstill.phase = 'filling';
+    standstill.awaited = { gap, since_ms: null };
     standstill.backfill = new Backfill({
       log,
       group,
@@ -374,5 +400,5 @@ export class Snapshots {
 }
 
 function newStandstill(phase: Standstill['phase'], goes_on: boolean): Standstill {
-  return { phase, goes_on, backfill: null, source: null, missed: [] };
+  return { phase, goes_on, backfill: null, awaited: null, source: null, missed: [] };
 }

@@ -7,8 +7,11 @@ import { ValueCache } from './value_cache.js';
 export class Values {
   readonly #log: LogEngine;
   readonly #cache: ValueCache;
+  readonly #onDamaged: ((group: number, instance: number) => void) | undefined;
 
-  constructor(log: LogEngine, cache_bytes_max: number) {
+  /** `onDamaged` is called when a read meets a damaged entry. */
+  constructor(log: LogEngine, cache_bytes_max: number, onDamaged?: (group: number, instance: number) => void) {
+    this.#onDamaged = onDamaged;
     this.#log = log;
     this.#cache = new ValueCache(cache_bytes_max);
   }
@@ -23,7 +26,13 @@ export class Values {
   }
 
   async #read(group: number, instance: number): Promise<Uint8Array> {
-    const body = await this.#log.read(group, instance);
+    let body: Uint8Array | null;
+    try {
+      body = await this.#log.read(group, instance);
+    } catch (error) {
+      if (error instanceof PhxError && error.code === 'LOG_CORRUPT') this.#onDamaged?.(group, instance);
+      throw error;
+    }
     if (body === null) throw new PhxError('LOG_CORRUPT', `group ${group}: instance ${instance} is not in the log`);
     return entryOf(instance, body).value;
   }

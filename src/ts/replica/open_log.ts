@@ -1,7 +1,11 @@
+import { join } from 'node:path';
 import type { ReplicaConf } from '../config/server_conf.js';
+import { policyAtStart } from '../paxos/damaged_entries.js';
 import { type Identity, logIdentity } from '../paxos/identity.js';
 import type { LogEngine } from '../wal/engine.js';
+import { LogRepair } from '../wal/log_repair.js';
 import { openLog } from '../wal/open.js';
+import { LOG_FOLDER } from './log_folder.js';
 
 /** A checkpoint lets go of many segments at once, and the log needs as many until the next one. 1 GiB. */
 const RETIRED_SEGMENTS_MAX = 32;
@@ -13,25 +17,35 @@ export interface OpenLogOptions {
   readonly openLog?: typeof openLog;
 }
 
-/** Opens a replica's log and says what was found in it. Throws LOG_*. */
+/** Makes the object that repairs the log in a replica's data folder. */
+export function replicaLogRepair({ data_dir }: ReplicaConf, identity: Identity, { logger }: OpenLogOptions): LogRepair {
+  return new LogRepair({ folder: join(data_dir, LOG_FOLDER), identity: logIdentity(identity), logger });
+}
+
+/** Opens a replica's log, corrects flipped bits if `repair` is for this folder, and logs what was found. Throws LOG_*. */
 export async function openReplicaLog(
   { engine, unsafe_no_sync }: ReplicaConf,
   identity: Identity,
   folder: string,
   options: OpenLogOptions,
+  repair?: LogRepair,
 ): Promise<LogEngine> {
   const { logger } = options;
   if (unsafe_no_sync) {
     logger.warn('UnsafeNoSync is set: nothing is synced, a power cut loses what was acknowledged');
   }
   const open = options.openLog ?? openLog;
-  const log = await open({
-    engine,
-    folder,
-    identity: logIdentity(identity),
-    sync: !unsafe_no_sync,
-    retired_max: RETIRED_SEGMENTS_MAX,
-  });
+  const openEngine = (): Promise<LogEngine> =>
+    open({
+      engine,
+      folder,
+      identity: logIdentity(identity),
+      sync: !unsafe_no_sync,
+      retired_max: RETIRED_SEGMENTS_MAX,
+    });
+  const log = await (repair?.folder === folder
+    ? repair.open(openEngine, policyAtStart(identity.groups))
+    : openEngine());
   const { segments, records, bytes, torn_bytes, corrupt, damaged_marks, elapsed_ms } = log.recovery;
   logger.info(
     `log opened by the ${log.engine} engine in ${Math.round(elapsed_ms)} ms: ` +

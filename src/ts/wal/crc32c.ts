@@ -68,3 +68,13 @@ export function crc32cU32(value: number, crc: number): number {
     (table[low >>> 24] ?? 0);
   return ~state >>> 0;
 }
+
+/** The top bytes of the first 256 table entries are all different. This maps each of them to its index. */
+const INDEX_BY_TOP_BYTE = new Uint8Array(256);
+for (let byte = 0; byte < 256; byte++) INDEX_BY_TOP_BYTE[(table[byte] ?? 0) >>> 24] = byte;
+
+/** Takes the XOR of two checksums whose messages end with the same byte, and returns their XOR before that byte. */
+export function crc32cRewind(difference: number): number {
+  const index = INDEX_BY_TOP_BYTE[difference >>> 24] ?? 0;
+  return ((difference ^ (table[index] ?? 0)) << 8) | index;
+}

@@ -62,6 +62,8 @@ export interface LogStats {
   /** Bytes of the records that are not superseded or truncated. */
   readonly live_bytes: number;
   readonly appended_records: number;
+  /** State records among them, counted when `append` accepts them. */
+  readonly appended_states: number;
   readonly appended_bytes: number;
   /** Bytes of records that were copied out of sparse segments. */
   readonly rewritten_bytes: number;

@@ -38,7 +38,7 @@ const GROUP_MAX = 0xffff_ffff;
 export const EngineKind = {
   /** Last record of a segment that is full: whatever follows in the file is meaningless. */
   seal: 3,
-  /** Version 1 only: written at a clean close. */
+  /** Has no key, and readers skip it. Version 1 wrote one at a clean close; a repair writes one over a hole. */
   mark: 4,
 } as const;
 

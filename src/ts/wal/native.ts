@@ -2,7 +2,16 @@
 import { PhxError } from '../errors.js';
 import { WorkBudget } from '../work_budget.js';
 import { type AppendDone, PENDING_BYTES_MAX } from './append_queue.js';
-import type { InstanceBounds, LogEngine, LogEntry, LogOptions, LogRecord, LogStats, RecoveryReport } from './engine.js';
+import {
+  type InstanceBounds,
+  type LogEngine,
+  type LogEntry,
+  type LogOptions,
+  type LogRecord,
+  type LogStats,
+  RecordKind,
+  type RecoveryReport,
+} from './engine.js';
 import { checkKey, RECORD_HEADER_BYTES, recordBytes, SEGMENT_BYTES_DEFAULT, SEGMENT_HEADER_BYTES } from './format.js';
 import { GatheredAppends } from './native_appends.js';
 import {
@@ -68,6 +77,7 @@ class NativeEngine implements LogEngine {
   private closing: Promise<void> | null = null;
   private readonly giving_back: NodeJS.Timeout;
   private appended_records = 0;
+  private appended_states = 0;
   private appended_bytes = 0;
 
   static async open(binding: NativeBinding, options: LogOptions, segment_bytes: number): Promise<NativeEngine> {
@@ -130,6 +140,7 @@ class NativeEngine implements LogEngine {
     else this.gather(records);
     this.pending.push(done, bytes);
     this.appended_records += records.length;
+    for (const { kind } of records) if (kind === RecordKind.state) this.appended_states++;
     this.appended_bytes += bytes;
     this.hold();
   }
@@ -171,6 +182,7 @@ class NativeEngine implements LogEngine {
       disk_bytes: diskBytes,
       live_bytes: liveBytes,
       appended_records: this.appended_records,
+      appended_states: this.appended_states,
       appended_bytes: this.appended_bytes,
       rewritten_bytes: rewrittenBytes,
       written_bytes: writtenBytes,

@@ -121,6 +121,7 @@ class PortableLog implements LogEngine, KeptLog {
   private failure: PhxError | null = null;
   private closing: Promise<void> | null = null;
   private appended_records = 0;
+  private appended_states = 0;
   private appended_bytes = 0;
   private written_bytes = 0;
   private syncs = 0;
@@ -184,6 +185,7 @@ class PortableLog implements LogEngine, KeptLog {
     }
     this.appended_bytes += this.queue.append(records, done);
     this.appended_records += records.length;
+    for (const { kind } of records) if (kind === RecordKind.state) this.appended_states++;
     this.wakeWriter();
   }
 
@@ -210,6 +212,7 @@ class PortableLog implements LogEngine, KeptLog {
       disk_bytes: segment_bytes + this.spares.disk_bytes,
       live_bytes,
       appended_records: this.appended_records,
+      appended_states: this.appended_states,
       appended_bytes: this.appended_bytes,
       rewritten_bytes: this.keeper.rewritten_bytes,
       written_bytes: this.written_bytes + this.spares.written_bytes,

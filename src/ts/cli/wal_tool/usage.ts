@@ -40,7 +40,8 @@ const verify = `Usage: wal_tool verify FOLDER [--json]
 
 Reads the whole log and prints each problem, with the segment, the offset and, where known, the group and instance:
 
-  corruption   what was durable can no longer be read; the store sets such a log aside
+  corruption   what was durable can no longer be read; the store corrects a flipped bit, fetches a chosen entry from
+               its peers, or else sets the log aside
   torn tail    the end of a write that a crash cut short; starting the store wipes it, and so does repair --write
 
 Damage of a record that a later one has replaced is listed, and is no problem.

@@ -1,0 +1,194 @@
+/** Stores that repair damage in two of three logs at once, with real files. One test at a time: they wait for many syncs. */
+import { readdir, readFile, writeFile } from 'node:fs/promises';
+import { join } from 'node:path';
+import test, { type ExecutionContext } from 'ava';
+import { SLOT_CHECKPOINT, shadowGroupOf } from '../../src/ts/paxos/checkpoint.js';
+import { NODE_GROUP } from '../../src/ts/paxos/node_records.js';
+import { RecordKind } from '../../src/ts/wal/engine.js';
+import { RECORD_HEADER_BYTES } from '../../src/ts/wal/format.js';
+import type { ScannedRecord } from '../../src/ts/wal/segment_scan.js';
+import { walTool } from '../cli/wal_tool_fixture.js';
+import { type EngineName, engines } from '../wal/fixture.js';
+import { flip, overwrite, placeOf } from './bit_rot.js';
+import { Caller, consumed, firstRetained } from './caller.js';
+import { StoreCluster } from './store_fixture.js';
+
+const ONE_BIT = 0x10;
+const TWO = [0, 1];
+const LARGE_ITEM = 'large '.repeat(2_000);
+
+type Wanted = (record: ScannedRecord) => boolean;
+
+const isEntry: Wanted = ({ kind, group }) => kind === RecordKind.entry && group === 0;
+const isLarge: Wanted = (record) => isEntry(record) && record.body_bytes > LARGE_ITEM.length;
+const isChunk: Wanted = ({ group }) => group === shadowGroupOf(0);
+
+function isState(of_group: number, slot: number): Wanted {
+  return ({ kind, group, instance }) => kind === RecordKind.state && group === of_group && instance === slot;
+}
+
+/** The path of the newest such record, and the offset of its body. */
+function find(cluster: StoreCluster, replica: number, wanted: Wanted): Promise<{ path: string; at: number }> {
+  const identity = { cluster: 'test/store/1', replica: replica + 1, groups: 1 };
+  return placeOf(join(cluster.dataFolder(replica), 'log'), identity, wanted);
+}
+
+async function start(t: ExecutionContext, engine: EngineName, replicas = 3, topic = {}): Promise<StoreCluster> {
+  const cluster = await StoreCluster.prepare(t, { replicas, topic });
+  for (let replica = 0; replica < replicas; replica++) {
+    const path = cluster.confPath(replica);
+    await writeFile(path, (await readFile(path, 'utf8')).replace('Engine = portable', `Engine = ${engine}`));
+  }
+  await cluster.startAll();
+  return cluster;
+}
+
+async function metric(cluster: StoreCluster, replica: number, name: string): Promise<number> {
+  const page = await (await fetch(`http://127.0.0.1:${cluster.store(replica).admin_port}/metrics`)).text();
+  return Number(
+    page
+      .split('\n')
+      .find((line) => line.startsWith(`${name} `))
+      ?.slice(name.length),
+  );
+}
+
+/** The store serves exactly these items, and no replica has given its log up. */
+async function assertServes(t: ExecutionContext, cluster: StoreCluster, texts: readonly string[]): Promise<void> {
+  const { items } = await new Caller(t, cluster).getAll(0);
+  t.deepEqual(
+    items.map(([, text]) => text),
+    texts,
+  );
+  for (const replica of cluster.addresses.keys()) {
+    t.deepEqual(
+      (await readdir(cluster.dataFolder(replica))).filter((name) => name.startsWith('log.')),
+      [],
+    );
+  }
+  t.deepEqual(cluster.fatal, []);
+}
+
+async function withCheckpoint(t: ExecutionContext, engine: EngineName): Promise<StoreCluster> {
+  const cluster = await start(t, engine, 3, { store_make_cp_interval_s: 1, store_paxos_hold_log_count: 0 });
+  await consumed(new Caller(t, cluster));
+  for (const replica of TWO)
+    await cluster.until('it has a checkpoint', async () => (await firstRetained(cluster, replica)) > 1);
+  return cluster;
+}
+
+for (const engine of engines) {
+  test.serial(`${engine}: a flipped bit in each kind of record of two stopped stores loses nothing`, async (t) => {
+    const cluster = await withCheckpoint(t, engine);
+    const kinds = [
+      isEntry,
+      isChunk,
+      isState(0, 0),
+      isState(0, 1),
+      isState(0, SLOT_CHECKPOINT),
+      isState(NODE_GROUP, 0),
+      isState(NODE_GROUP, 1),
+    ];
+    for (const in_header of [true, false]) {
+      await cluster.close();
+      for (const replica of TWO) {
+        const places = await Promise.all(kinds.map((wanted) => find(cluster, replica, wanted)));
+        for (const [index, { path, at }] of places.entries()) {
+          await flip(path, in_header ? at - RECORD_HEADER_BYTES + 6 * index + replica : at + replica, ONE_BIT);
+        }
+      }
+      await cluster.startAll();
+      for (const replica of TWO)
+        t.is(await metric(cluster, replica, 'phxqueue_log_repairs_total{source="checksum"}'), kinds.length);
+      await assertServes(t, cluster, ['kept']);
+    }
+  });
+
+  test.serial(`${engine}: two running stores repair erased sectors from the third and from memory`, async (t) => {
+    const cluster = await withCheckpoint(t, engine);
+    const caller = new Caller(t, cluster);
+    const texts = Array.from({ length: 30 }, (_, index) => `item ${index}`);
+    for (const text of texts) await caller.add(0, [text]);
+    // After a restart the marks cover all of these records, and no value is in memory.
+    await cluster.close();
+    await cluster.startAll();
+    for (const replica of TWO) {
+      const applied = await metric(cluster, replica, 'phxqueue_paxos_applied_instance{group="0"}');
+      const item = await find(cluster, replica, (record) => isEntry(record) && record.instance === applied - 15);
+      const chunk = await find(cluster, replica, isChunk);
+      await overwrite(item.path, item.at - (item.at % 512), Buffer.alloc(512));
+      await overwrite(chunk.path, chunk.at - RECORD_HEADER_BYTES, Buffer.alloc(64));
+    }
+    for (const replica of TWO) {
+      await cluster.until('a pass is over and left nothing', async () => {
+        const passes = await metric(cluster, replica, 'phxqueue_log_scrub_passes_total');
+        return passes > 0 && (await metric(cluster, replica, 'phxqueue_log_unrepaired_damage')) === 0;
+      });
+      t.true((await metric(cluster, replica, 'phxqueue_log_repairs_total{source="peer"}')) > 0);
+      t.regex(
+        cluster.lines.join('\n'),
+        new RegExp(`${replica} WARN log repair: replaced the damaged checkpoint of group 0`),
+      );
+    }
+    await cluster.haltAll();
+    for (const replica of TWO) t.is((await walTool('verify', cluster.dataFolder(replica))).status, 0);
+    await cluster.startAll();
+    await assertServes(t, cluster, ['kept', ...texts]);
+  });
+}
+
+test.serial('a large entry is fetched if it is known to be chosen, and corrected if it may be a vote', async (t) => {
+  const cluster = await start(t, 'portable');
+  const caller = new Caller(t, cluster);
+  const texts = [LARGE_ITEM, 'small', `${LARGE_ITEM}last`];
+  for (const text of texts) await caller.add(0, [text]);
+  await cluster.close();
+  for (const replica of TWO) {
+    const last = await find(cluster, replica, isLarge);
+    const first = await find(
+      cluster,
+      replica,
+      (record) => isLarge(record) && record.offset + RECORD_HEADER_BYTES < last.at,
+    );
+    for (const { path, at } of [first, last]) await flip(path, at + 5_000, ONE_BIT);
+  }
+  await cluster.startAll();
+  for (const replica of TWO)
+    t.regex(cluster.lines.join('\n'), new RegExp(`${replica} INFO .* which are damaged, are fetched`));
+  await assertServes(t, cluster, texts);
+});
+
+test.serial(
+  'a large entry with a flipped bit in all three logs is corrected once no peer has supplied it',
+  async (t) => {
+    const cluster = await start(t, 'portable');
+    const caller = new Caller(t, cluster);
+    const texts = [LARGE_ITEM, 'a', 'b', 'c'];
+    for (const text of texts) await caller.add(0, [text]);
+    await cluster.close();
+    for (const replica of [0, 1, 2]) {
+      const { path, at } = await find(cluster, replica, isLarge);
+      await flip(path, at + replica, ONE_BIT);
+    }
+    await cluster.startAll();
+    await assertServes(t, cluster, texts);
+  },
+);
+
+test.serial('a store without peers corrects a large entry, at its start and when a Get meets it', async (t) => {
+  const cluster = await start(t, 'portable', 1);
+  const caller = new Caller(t, cluster);
+  const texts = [LARGE_ITEM, 'a', 'b', 'c'];
+  for (const text of texts) await caller.add(0, [text]);
+  await cluster.close();
+  const { path, at } = await find(cluster, 0, isLarge);
+  await flip(path, at + 100, ONE_BIT);
+  await cluster.startAll();
+  await flip(path, at + 200, ONE_BIT);
+  await t.throwsAsync(caller.getAll(0), { message: 'Get: -10320' });
+  await cluster.until(
+    'both are corrected',
+    async () => (await metric(cluster, 0, 'phxqueue_log_repairs_total{source="checksum"}')) === 2,
+  );
+  await assertServes(t, cluster, texts);
+});
