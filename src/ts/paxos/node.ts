@@ -3,6 +3,7 @@
  * back. The work of one turn of the event loop leaves together: one append to the log, as a rule one frame to each peer.
  */
 import { assert, PhxError } from '../errors.js';
+import { BackgroundRepair } from './background_repair.js';
 import { DEFAULT_CHECKPOINT_OPTIONS } from './checkpointer.js';
 import { ClockWatch } from './clock_watch.js';
 import type { PeerMessage } from './codec.js';
@@ -43,6 +44,7 @@ export class PaxosNode implements ReplicatedLog {
   readonly membership: Membership;
   readonly exchange: Exchange;
   readonly upgrade: FeatureUpgrade;
+  readonly background_repair: BackgroundRepair | null;
   readonly #options: PaxosNodeOptions;
   readonly #machine: LeveledStateMachine;
   readonly #peer_levels: PeerLevels;
@@ -77,7 +79,9 @@ export class PaxosNode implements ReplicatedLog {
     this.#options = options;
     this.#runtime = runtime;
     this.#machine = machine;
-    this.#values = new Values(log, limits.value_cache_bytes_max);
+    this.#values = new Values(log, limits.value_cache_bytes_max, (group, instance) =>
+      this.background_repair?.onDamaged(group, instance),
+    );
     this.#restored = restored;
     this.self = options.identity.replica;
     this.groups = groups.length;
@@ -117,6 +121,7 @@ export class PaxosNode implements ReplicatedLog {
       logger: options.logger,
       part_bytes_max: limits.part_bytes_max,
       monotonic_ms: () => runtime.monotonic_ms(),
+      takesPart: () => this.#enrolment.takes_part,
       send: (to, group, message) => this.#answer(to, group, message),
       settle: (group) => {
         this.#waiters.rejectGroup(group, refusalError('PROPOSE_TIMEOUT'));
@@ -137,6 +142,7 @@ export class PaxosNode implements ReplicatedLog {
       waiting_bytes: () => this.#writer.waiting_bytes,
       lacksSpace: () => log.low_on_space,
       take: (group, from, message) => {
+        this.background_repair?.receive(group, message);
         if (isSnapshotMessage(message)) this.#orDie(() => this.#snapshots.receive(from, group, message));
         else this.#step(group, { type: 'message', from, message });
       },
@@ -162,6 +168,7 @@ export class PaxosNode implements ReplicatedLog {
       configurations: () => this.membership.newest,
       logger: options.logger,
     });
+    this.background_repair = this.#makeBackgroundRepair();
     this.#stopWatch = runtime.every(WATCH_MS, () => this.#watch());
     this.#ticks.start();
   }
@@ -183,6 +190,7 @@ export class PaxosNode implements ReplicatedLog {
       core,
       checkpoints: options.checkpoints ?? DEFAULT_CHECKPOINT_OPTIONS,
       runtime,
+      repair: options.repair,
     });
     const node = new PaxosNode(options, runtime, restored, stateMachine);
     try {
@@ -312,11 +320,28 @@ export class PaxosNode implements ReplicatedLog {
     this.#restored.checkpointer.close();
     this.#fetches.close();
     this.#snapshots.close();
+    this.background_repair?.close();
     this.hand_overs.giveUp();
     const closed = new PhxError('CLOSED', 'this node is closed');
     this.#enrolment.close(closed);
     await this.exchange.close();
     this.#waiters.rejectAll(closed);
+  }
+
+  #makeBackgroundRepair(): BackgroundRepair | null {
+    const { log, repair, scrub } = this.#options;
+    if (repair === undefined) return null;
+    return new BackgroundRepair({
+      log,
+      repair,
+      scrub,
+      restored: this.#restored,
+      place: this.self,
+      send: (to, group, message) => this.#answer(to, group, message),
+      checkpoint: () => this.checkpoint(),
+      after: (delay_ms, run) => this.#runtime.after(delay_ms, run),
+      onFailure: (error) => this.#fail(error),
+    });
   }
 
   #makeEnrolment(): Enrolment {

@@ -1,5 +1,7 @@
 /** What a node is made of, and its limits. */
 import type { LogEngine } from '../wal/engine.js';
+import type { LogRepair } from '../wal/log_repair.js';
+import type { ScrubOptions } from '../wal/scrubber.js';
 import type { CheckpointOptions } from './checkpointer.js';
 import type { CoreOptions } from './core/types.js';
 import type { Identity } from './identity.js';
@@ -35,6 +37,9 @@ export interface PaxosNodeOptions {
   readonly replicas: readonly Replica[];
   readonly listen_host: string;
   readonly log: LogEngine;
+  /** Access to the files of `log`. Without it the node neither scrubs nor corrects them. */
+  readonly repair?: LogRepair;
+  readonly scrub?: ScrubOptions;
   readonly stateMachine: StateMachine;
   readonly core: CoreOptions;
   readonly checkpoints?: CheckpointOptions;

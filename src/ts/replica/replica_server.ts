@@ -17,6 +17,7 @@ import type { Replica, StateMachine } from '../paxos/replicated_log.js';
 import type { RpcService } from '../rpc/envelope.js';
 import { type RpcMethod, RpcServer } from '../rpc/server.js';
 import type { LogEngine } from '../wal/engine.js';
+import type { LogRepair } from '../wal/log_repair.js';
 import type { openLog } from '../wal/open.js';
 import { makeDataFolder } from './data_folder.js';
 import { type DepartureParts, depart, leadNothing } from './departure.js';
@@ -27,7 +28,8 @@ import { groupList, MasterWatch } from './master_watch.js';
 import { MastershipKeeper } from './mastership_keeper.js';
 import type { ReplicaMetrics } from './metrics.js';
 import { mastersView, NoMasterLog } from './no_master.js';
-import { openReplicaLog } from './open_log.js';
+import { openReplicaLog, replicaLogRepair } from './open_log.js';
+import { observeRepair } from './repair_metrics.js';
 import { replicaStatus } from './status.js';
 import { answerUpgrade, type ClusterId } from './upgrade_method.js';
 
@@ -113,6 +115,7 @@ export class ReplicaServer<Machine extends StateMachine> {
   readonly #options: ProcessOptions;
   readonly #logs: LogHome;
   readonly #no_master: NoMasterLog;
+  readonly #repair: LogRepair;
   /** What was started, in this order; `close` goes backwards. */
   readonly #stops: ((graceful: boolean) => Promise<void>)[] = [];
   #rpc: RpcServer | null = null;
@@ -130,9 +133,10 @@ export class ReplicaServer<Machine extends StateMachine> {
     this.#parts = parts;
     this.#options = options;
     this.#no_master = new NoMasterLog(options.logger);
+    this.#repair = replicaLogRepair(conf, identity, options);
     this.#logs = new LogHome({
       data_dir: conf.data_dir,
-      open: (folder) => openReplicaLog(conf, identity, folder, options),
+      open: (folder) => openReplicaLog(conf, identity, folder, options, this.#repair),
       // Alone it has nobody from whom to learn what was lost.
       may_set_aside: conf.set_aside_damage && replicas.length > 1,
       logger: options.logger,
@@ -287,6 +291,7 @@ export class ReplicaServer<Machine extends StateMachine> {
       replicas,
       listen_host: conf.server.listen_ip,
       log,
+      repair: this.#repair,
       stateMachine: machine,
       core,
       checkpoints,
@@ -352,6 +357,7 @@ export class ReplicaServer<Machine extends StateMachine> {
       clearInterval(timer);
       await serving.stop(graceful);
     });
+    observeRepair(metrics, this.#repair, node);
     metrics.observe({ node, log, rpc, refused_when_full, set_aside: () => this.#logs.set_aside !== null });
   }
 
