@@ -20,6 +20,7 @@ const BOUNDED_LABELS = [
   'reason',
   'result',
   'site',
+  'source',
   'store',
 ];
 
