@@ -15,7 +15,15 @@ class Disk {
 
   stats(): LogStats {
     const { appended_bytes } = this;
-    const unused = { segments: 0, disk_bytes: 0, live_bytes: 0, appended_records: 0, written_bytes: 0, syncs: 0 };
+    const unused = {
+      segments: 0,
+      disk_bytes: 0,
+      live_bytes: 0,
+      appended_records: 0,
+      appended_states: 0,
+      written_bytes: 0,
+      syncs: 0,
+    };
     return { appended_bytes, rewritten_bytes: 0, index_bytes: 0, ...unused };
   }
 
