@@ -46,7 +46,7 @@ test.serial('nor does what the context of a handler can reach', async (t) => {
   const handle = (buffer: Buffer): SingleContext => {
     const run = new HandlerRun({ deadline_ms: 0, grace_ms: 0 }, signal);
     const update = (_position: number, bytes: Uint8Array): void => buffer.set(bytes);
-    return new SingleContext(consumedItem(queueItem('item')), queue, run, () => undefined, update);
+    return new SingleContext(consumedItem(queueItem('item')), 1, queue, run, () => undefined, update);
   };
   t.true(await dieYoung(handle));
 });

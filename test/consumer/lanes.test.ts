@@ -2,6 +2,7 @@ import test from 'ava';
 import fc from 'fast-check';
 import { loadGlobalConfig } from '../../src/ts/config/global_config.js';
 import { Delivery } from '../../src/ts/consumer/delivery.js';
+import { Isolation } from '../../src/ts/consumer/isolation.js';
 import { type LaneKey, Lanes } from '../../src/ts/consumer/lanes.js';
 import { leftOf } from '../support/collector.js';
 import { gate } from '../support/consumers.js';
@@ -89,6 +90,8 @@ test('items without keys run at the same time, also where a server gives all of 
       },
       handOver: async () => new Set(),
       onHung: () => t.fail(),
+      isolation: new Isolation(async () => true),
+      log: () => undefined,
     },
   );
   delivery.deliver(

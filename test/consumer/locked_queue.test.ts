@@ -12,7 +12,18 @@ function scene() {
   const lost = new AbortController();
   const note = (what: string) => async (): Promise<void> => void done.push(what);
   const lock = { token: 42n, lost: lost.signal, release: note('release') };
-  const loop = { progress: { ...QUEUE, acknowledged: 5, fetched: 6, in_flight: 1, waits_for_lock: false } };
+  const loop = {
+    progress: {
+      ...QUEUE,
+      acknowledged: 5,
+      fetched: 6,
+      in_flight: 1,
+      waits_for_lock: false,
+      standby: false,
+      error: null,
+      blocked_by: null,
+    },
+  };
   const ended = withResolvers();
   const steps = {
     start: () => void done.push('start'),

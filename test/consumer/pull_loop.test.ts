@@ -6,6 +6,7 @@ import test, { type ExecutionContext } from 'ava';
 import { loadGlobalConfig } from '../../src/ts/config/global_config.js';
 import { consumer_events } from '../../src/ts/consumer/events.js';
 import { PullLoop } from '../../src/ts/consumer/pull_loop.js';
+import { QueueSession } from '../../src/ts/consumer/session.js';
 import { gate } from '../support/consumers.js';
 import { deploy, quickQueue } from '../support/deployment.js';
 import { queueItem } from '../support/items.js';
@@ -78,7 +79,9 @@ async function serve(t: ExecutionContext, { wait_ms, items, rest_ms, slow = fals
           drained.open();
         },
         idle: async () => undefined,
+        saturated: false,
       },
+      session: new QueueSession(1n),
       observeLag: () => undefined,
       limits: { items_max: 1_000, bytes_max: 1_000_000 },
       log: () => undefined,

@@ -66,7 +66,16 @@ test('the queues of a consumer that stops reporting go to the others, and back w
 test('how busy the workers are', (t) => {
   const queue = (queue_id: number) => ({ consumer_group_id: 1, store_id: 1, queue_id });
   const at = (queue_id: number, in_flight: number) => {
-    return { ...queue(queue_id), acknowledged: null, fetched: null, in_flight, waits_for_lock: false };
+    return {
+      ...queue(queue_id),
+      acknowledged: null,
+      fetched: null,
+      in_flight,
+      waits_for_lock: false,
+      standby: false,
+      error: null,
+      blocked_by: null,
+    };
   };
   t.is(busyPercent([at(0, 3), at(1, 0), at(2, 1)], [[queue(0), queue(2)], [queue(1)]]), 50);
   t.is(busyPercent([at(0, 3)], []), 100);

@@ -131,6 +131,18 @@ test('a replica that leads again does not count its former holder as crashed', a
   t.deepEqual([got.items, crashesOf(got)], [3, []]);
 });
 
+test('a crash is counted although the lease of the master lapsed meanwhile', async (t) => {
+  const { store, spawn } = await setUp();
+  const [first, second] = [spawn(), spawn()];
+  await first.get();
+  first.die();
+  const { mastership } = store.log;
+  store.log.mastership = () => ({ role: 'unknown' });
+  await t.throwsAsync(second.get(), { message: `refused with ${RetCode.NO_MASTER}` });
+  store.log.mastership = mastership;
+  t.deepEqual(crashesOf(await second.get()), ['through 3']);
+});
+
 test('a newer lock holder and a client without a process id are served at once', async (t) => {
   const { store, spawn } = await setUp();
   await spawn().get({ fence_token: 1n });

@@ -23,6 +23,12 @@ export interface QueueProgress extends AssignedQueue {
   readonly in_flight: number;
   /** Nothing is fetched yet: somebody else has the lock of the queue, or no lock server answers. */
   readonly waits_for_lock: boolean;
+  /** Another process serves the queue, and this one takes over when that one stops. */
+  readonly standby: boolean;
+  /** Why the queue is not served: its store or its lock servers fail. Null if they work. */
+  readonly error: string | null;
+  /** Cursor of the unfinished item that keeps the queue from fetching although more handlers could run; null if none does. */
+  readonly blocked_by: number | null;
 }
 
 /** A queue that is being served. */

@@ -1,5 +1,18 @@
-import type { Cookies, QItem } from '../protocol/messages.js';
+import type { Cookies, FetchedItem, QItem } from '../protocol/messages.js';
 import type { ConsumedItem } from './handler.js';
+
+/** A fetched item, with what the consumer has learned about its deliveries. */
+export interface DeliveredItem extends FetchedItem {
+  /** Earlier deliveries from this queue that ended with the process. They are not part of `count`. */
+  crashes?: number;
+  /** Why the last delivery failed. */
+  failure?: string;
+}
+
+/** The number of an item's present delivery, from 1. */
+export function attemptOf({ count, crashes = 0 }: DeliveredItem): number {
+  return count + crashes + 1;
+}
 
 /** An item of the wire as a handler gets it. */
 export function consumedItem(item: QItem): ConsumedItem {

@@ -1,3 +1,4 @@
+import { once } from 'node:events';
 import { existsSync } from 'node:fs';
 import { resolve } from 'node:path';
 import { pathToFileURL } from 'node:url';
@@ -5,6 +6,7 @@ import { type ConsumerConfig, type GlobalConfig, loadGlobalConfig, type TopicFil
 import { findConsumer, ownConsumer } from '../config/own_address.js';
 import { type ConfigState, ConfigWatch } from '../config/watch.js';
 import { PhxError } from '../errors.js';
+import { NameCheck, type NamesOf } from '../producer/option_check.js';
 import type { Compressor } from '../protocol/compression.js';
 import { RpcClient } from '../rpc/client.js';
 import { type AssignedQueue, type Log, type QueueProgress, queueKey } from './assigned_queue.js';
@@ -14,6 +16,7 @@ import { consumer_events } from './events.js';
 import type { BatchHandlers, Handlers } from './handler.js';
 import { HANDLERS_CONCURRENT_MAX } from './lanes.js';
 import { QueueServer, type ServingSettings } from './queue_server.js';
+import { describeStall, QueueWatch } from './queue_watch.js';
 import { busyPercent, ScheduledWeights } from './scheduled_weights.js';
 import { Takeover } from './takeover.js';
 import { Tally, type TallyReport } from './tally.js';
@@ -44,18 +47,18 @@ export interface ConsumerOptions {
   /** How many handlers of one queue run at the same time. Default 100. */
   readonly handlers_concurrent_max?: number;
   /**
-   * How long a handler may take, in milliseconds; then its signal fires. 0: no end. Default: the topic's
+   * How long a handler may take, in milliseconds; then its signal fires. 0 or Infinity: no limit. Default: the topic's
    * consumer_handler_deadline_ms.
    */
   readonly handler_deadline_ms?: number;
   /**
    * How long a handler may go on after its deadline, in milliseconds; then its item counts as failed and its worker is
-   * replaced. Default: the topic's consumer_handler_grace_ms.
+   * replaced. 0: not at all; Infinity: no limit. Default: the topic's consumer_handler_grace_ms.
    */
   readonly handler_grace_ms?: number;
   /**
    * How long a worker may give no sign of life beyond deadline and grace, in milliseconds; then it is killed and replaced,
-   * as a handler keeps its event loop. Default 5,000.
+   * as a handler keeps its event loop. 0 or Infinity: no limit. Default 5,000.
    */
   readonly silence_ms?: number;
   /** What a failed item means for the later ones of its key: they go on ('retry', the default), or wait ('hold'). */
@@ -66,7 +69,10 @@ export interface ConsumerOptions {
   readonly in_flight_bytes_max?: number;
   /** File for items whose retry chain is at its end. Default data/consumer.<port>/dead_letters.jsonl. */
   readonly dead_letter_path?: string;
-  /** How long running handlers may take to finish when the consumer stops, in milliseconds. Default 10,000. */
+  /**
+   * How long running handlers may take to finish when the consumer stops, in milliseconds. 0: not at all; Infinity: no limit.
+   * Default 10,000.
+   */
   readonly grace_ms?: number;
   /**
    * Whether changed configuration files are picked up, within seconds. Default true. Files that cannot be worked with are
@@ -77,7 +83,32 @@ export interface ConsumerOptions {
   readonly log?: Log;
 }
 
+const OPTION_NAMES: NamesOf<ConsumerOptions> = {
+  global_config_path: true,
+  topic: true,
+  ip: true,
+  port: true,
+  handlers: true,
+  batch_handlers: true,
+  handler_modules: true,
+  compressors: true,
+  nproc: true,
+  handlers_concurrent_max: true,
+  handler_deadline_ms: true,
+  handler_grace_ms: true,
+  silence_ms: true,
+  on_error: true,
+  in_flight_items_max: true,
+  in_flight_bytes_max: true,
+  dead_letter_path: true,
+  grace_ms: true,
+  watch_config: true,
+  log: true,
+};
+
 const GRACE_MS = 10_000;
+/** How often the queues are checked for stalls, in milliseconds. */
+const QUEUE_WATCH_MS = 250;
 /** Longest wait, in milliseconds: a week. Timers of Node.js end at 24 days, and three such times are added up. */
 const WAIT_MS_MAX = 7 * 24 * 3_600 * 1_000;
 const IN_FLIGHT_ITEMS_MAX = 1_000;
@@ -115,11 +146,15 @@ export class Consumer {
   /** Handlers that hang in this process. */
   readonly #hung = new Set<string>();
   #stopped: Promise<void> | undefined;
+  /** Fires when `stop` is called. */
+  readonly #stopping = new AbortController();
+  #queue_watch_timer: NodeJS.Timeout | undefined;
 
   /** Loads the configuration and finds the queues. Throws PhxError CONFIG. */
   constructor(options: ConsumerOptions) {
     this.#options = options;
     this.#log = options.log ?? logToStderr;
+    new NameCheck('Consumer option', OPTION_NAMES, (line) => this.#log('warn', line)).check(options);
     const config = loadGlobalConfig(options.global_config_path, { onWarning: (line) => this.#log('warn', line) });
     this.#config = config;
     const only = config.topics.length === 1 ? config.topics[0]?.info.topic_name : undefined;
@@ -127,7 +162,7 @@ export class Consumer {
     if (topic_name === undefined) throw new PhxError('CONFIG', `${config.file} has several topics: name one of them`);
     const place = { file: 'consumer options', key: 'topic' };
     this.#files = config.requireTopic(topic_name, place);
-    checkOptions(options);
+    checkOptions(options, this.#log);
     const own = ownConsumer(this.#files, options, 'consumer options');
     this.#weights = new ScheduledWeights({
       own: { ip: options.ip, port: options.port },
@@ -140,7 +175,8 @@ export class Consumer {
     this.#takeover = new Takeover({
       own: { ip: options.ip, port: options.port },
       files: () => this.#files,
-      isFit: () => this.obstacle === null,
+      // A store that is down must not keep this consumer from taking over queues of other stores.
+      isFit: () => this.#own_fault === null,
       client: this.#client,
       onChange: () => this.#reassign('with those that their own consumers do not poll'),
     });
@@ -172,8 +208,15 @@ export class Consumer {
     return this.#runner.kind === 'workers' ? this.#runner.pool.progress : this.#runner.server.progress;
   }
 
-  /** Why not everything that is assigned is served right now; null if it is. */
+  /**
+   * Why some assigned queue is not served right now, or null if all are. A queue that another process serves while this one
+   * stands by counts as served.
+   */
   get obstacle(): string | null {
+    return this.#own_fault ?? describeStall(this.progress, 'unserved');
+  }
+
+  get #own_fault(): string | null {
     if (this.#runner === undefined || this.#stopped !== undefined) return 'the consumer does not run';
     const [hung] = this.#hung;
     if (hung !== undefined) return hung;
@@ -186,8 +229,9 @@ export class Consumer {
     return this.#runner?.kind === 'workers' ? this.#runner.pool.pids : [];
   }
 
-  /** Begins to serve. Does not wait for stores or workers. A consumer starts once. */
+  /** Begins to serve. Does not wait for stores or workers. Throws PhxError CLOSED after `stop`, CONFIG on a second call. */
   start(): void {
+    if (this.#stopped !== undefined) throw new PhxError('CLOSED', 'the consumer was stopped; create a new one');
     if (this.#runner !== undefined) throw new PhxError('CONFIG', 'the consumer was started already');
     consumer_events.assign.publish({ queues: this.#queues });
     this.#weights.start();
@@ -195,33 +239,46 @@ export class Consumer {
     this.#runner =
       handler_modules === undefined ? this.#serveHere(handlers, batch_handlers) : this.#fork(handler_modules);
     this.#takeover.start();
+    const watch = new QueueWatch(this.#log);
+    this.#queue_watch_timer = setInterval(() => watch.check(this.progress, performance.now()), QUEUE_WATCH_MS).unref();
   }
 
   /**
    * Fetches no more, lets running handlers finish for `grace_ms` milliseconds at most, and acknowledges what is
-   * finished. What is not comes again, to whoever serves the queue next.
+   * finished. The next consumer of each queue gets the rest again. Takes at most 3.5 s longer than the grace, even if no
+   * server answers. May be called at any time and repeatedly; a stopped consumer cannot start again.
    */
   stop(): Promise<void> {
     this.#stopped ??= this.#stop();
+    this.#stopping.abort();
     return this.#stopped;
   }
 
-  /** Serves until `signal` fires, or the process gets SIGINT or SIGTERM; resolves when the consumer has stopped. */
+  /** The same as `stop`, under the name that the other clients use. */
+  close(): Promise<void> {
+    return this.stop();
+  }
+
+  /**
+   * Starts the consumer unless it was started or stopped before. Serves until `signal` fires, the process gets SIGINT or SIGTERM,
+   * or `stop` is called, and resolves when the consumer has stopped.
+   */
   async run(signal?: AbortSignal): Promise<void> {
-    this.start();
-    await new Promise<void>((resolve) => {
-      const finish = (): void => {
-        process.off('SIGINT', finish);
-        process.off('SIGTERM', finish);
-        signal?.removeEventListener('abort', finish);
-        resolve();
-      };
-      process.once('SIGINT', finish);
-      process.once('SIGTERM', finish);
-      signal?.addEventListener('abort', finish, { once: true });
-      if (signal?.aborted === true) finish();
-    });
-    await this.stop();
+    const stop = (): void => void this.stop();
+    // The listeners stay until the end, because one Ctrl-C arrives twice under `npm start`.
+    process.on('SIGINT', stop);
+    process.on('SIGTERM', stop);
+    signal?.addEventListener('abort', stop, { once: true });
+    try {
+      if (signal?.aborted === true) stop();
+      if (this.#runner === undefined && this.#stopped === undefined) this.start();
+      if (this.#stopped === undefined) await once(this.#stopping.signal, 'abort');
+      await this.stop();
+    } finally {
+      process.off('SIGINT', stop);
+      process.off('SIGTERM', stop);
+      signal?.removeEventListener('abort', stop);
+    }
   }
 
   #serveHere(handlers: Handlers = {}, batch_handlers: BatchHandlers = {}): Runner {
@@ -247,6 +304,7 @@ export class Consumer {
   #fork(handler_modules: Readonly<Record<number, string | URL>>): Runner {
     const serving = this.#serving();
     const { deadline_ms, grace_ms } = serving.handler_limits;
+    const { silence_ms = SILENCE_MS } = this.#options;
     this.#shares = spreadQueues(this.#queues, this.#options.nproc ?? 1);
     const pool = new WorkerPool(
       {
@@ -256,9 +314,9 @@ export class Consumer {
           topic_name: this.#files.info.topic_name,
           handler_modules: moduleUrls(handler_modules),
           serving,
-          grace_ms: this.#options.grace_ms ?? GRACE_MS,
+          grace_ms: this.#grace_ms,
         },
-        silence_max_ms: deadline_ms === 0 ? 0 : deadline_ms + grace_ms + (this.#options.silence_ms ?? SILENCE_MS),
+        silence_max_ms: deadline_ms === 0 || silence_ms === 0 ? 0 : deadline_ms + grace_ms + silence_ms,
         log: this.#log,
         onTally: (report) => this.#tally.add(report),
       },
@@ -271,13 +329,14 @@ export class Consumer {
   #serving(): ServingSettings {
     const options = this.#options;
     const { topic } = this.#files.topic;
+    const deadline_ms = options.handler_deadline_ms ?? Math.min(topic.consumer_handler_deadline_ms, WAIT_MS_MAX);
     return {
       dead_letter_path: options.dead_letter_path ?? `data/consumer.${options.port}/dead_letters.jsonl`,
       handlers_concurrent_max: options.handlers_concurrent_max ?? HANDLERS_CONCURRENT_MAX,
-      on_error: options.on_error ?? 'retry',
+      on_error: options.on_error === 'hold' ? 'hold' : 'retry',
       handler_limits: {
-        deadline_ms: options.handler_deadline_ms ?? Math.min(topic.consumer_handler_deadline_ms, WAIT_MS_MAX),
-        grace_ms: options.handler_grace_ms ?? Math.min(topic.consumer_handler_grace_ms, WAIT_MS_MAX),
+        deadline_ms: deadline_ms === Number.POSITIVE_INFINITY ? 0 : deadline_ms,
+        grace_ms: finite(options.handler_grace_ms ?? Math.min(topic.consumer_handler_grace_ms, WAIT_MS_MAX)),
       },
       window_limits: {
         items_max: options.in_flight_items_max ?? IN_FLIGHT_ITEMS_MAX,
@@ -330,11 +389,16 @@ export class Consumer {
 
   async #stop(): Promise<void> {
     this.#watch?.close();
+    // A listener may call `stop` from within `start`, which then has yet to create the runner.
     await Promise.all([this.#weights.close(), this.#takeover.close()]);
+    clearInterval(this.#queue_watch_timer);
     await this.#client.close();
-    const grace_ms = this.#options.grace_ms ?? GRACE_MS;
-    if (this.#runner?.kind === 'in_process') await this.#runner.server.stop(grace_ms);
-    else await this.#runner?.pool.stop(grace_ms);
+    if (this.#runner?.kind === 'in_process') await this.#runner.server.stop(this.#grace_ms);
+    else await this.#runner?.pool.stop(this.#grace_ms);
+  }
+
+  get #grace_ms(): number {
+    return finite(this.#options.grace_ms ?? GRACE_MS);
   }
 
   #warn(groups: readonly number[]): void {
@@ -364,7 +428,12 @@ export class Consumer {
   }
 }
 
-function checkOptions(options: ConsumerOptions): void {
+/** Replaces Infinity, which JSON cannot carry to a worker, by a wait that `startTimer` also treats as endless. */
+function finite(wait_ms: number): number {
+  return Math.min(wait_ms, Number.MAX_SAFE_INTEGER);
+}
+
+function checkOptions(options: ConsumerOptions, log: Log): void {
   const { handlers, batch_handlers, handler_modules } = options;
   if ((handlers === undefined && batch_handlers === undefined) === (handler_modules === undefined)) {
     throw new PhxError('CONFIG', 'a consumer needs either handlers or handler_modules');
@@ -378,9 +447,13 @@ function checkOptions(options: ConsumerOptions): void {
   }
   const counts = ['nproc', 'handlers_concurrent_max', 'in_flight_items_max', 'in_flight_bytes_max'] as const;
   for (const name of counts) requireInteger(name, options[name], 1);
-  requireInteger('silence_ms', options.silence_ms, SILENCE_MIN_MS, WAIT_MS_MAX);
-  for (const name of ['handler_deadline_ms', 'handler_grace_ms', 'grace_ms'] as const) {
-    requireInteger(name, options[name], 0, WAIT_MS_MAX);
+  for (const name of ['silence_ms', 'handler_deadline_ms', 'handler_grace_ms', 'grace_ms'] as const) {
+    if (options[name] === 0 || options[name] === Number.POSITIVE_INFINITY) continue;
+    requireInteger(name, options[name], name === 'silence_ms' ? SILENCE_MIN_MS : 0, WAIT_MS_MAX);
+  }
+  const { on_error = 'retry' } = options;
+  if (on_error !== 'retry' && on_error !== 'hold') {
+    log('warn', `on_error must be "retry" or "hold", not ${JSON.stringify(on_error)}; using "retry"`);
   }
 }
 

@@ -49,7 +49,8 @@ export class SingleContext extends RunContext implements HandlerContext {
   readonly updateBuffer: (buffer: Uint8Array) => void;
 
   constructor(
-    { topic_id, cursor_id, count }: ConsumedItem,
+    { topic_id, cursor_id }: ConsumedItem,
+    attempt: number,
     queue: FencedQueue,
     run: HandlerRun,
     log: ContextLog,
@@ -57,7 +58,7 @@ export class SingleContext extends RunContext implements HandlerContext {
   ) {
     super(topic_id, queue, run, log);
     this.cursor_id = cursor_id;
-    this.attempt = count + 1;
+    this.attempt = attempt;
     this.updateBuffer = updateBuffer.bind(undefined, 0);
   }
 }

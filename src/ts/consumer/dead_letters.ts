@@ -5,7 +5,8 @@
 import type { StoreConfig, TopicFiles } from '../config/global_config.js';
 import { PhxError } from '../errors.js';
 import type { StoreClient } from '../producer/store_client.js';
-import { encode, type QItem } from '../protocol/messages.js';
+import { encodeFetchedItem } from '../protocol/item_rewrite.js';
+import type { FetchedItem } from '../protocol/messages.js';
 import { RetCode, retCodeName } from '../protocol/ret_code.js';
 import type { DeadLetter, DeadLetterFile } from './dead_letter_file.js';
 
@@ -16,7 +17,7 @@ const NO_PLACE: ReadonlySet<number> = new Set([RetCode.SIZE_TOO_LARGE, RetCode.S
 
 /** An item of a queue, and what is known of its failure. */
 export interface DyingItem {
-  readonly item: QItem;
+  readonly item: FetchedItem;
   readonly letter: DeadLetter;
 }
 
@@ -37,7 +38,7 @@ export class DeadLetterHome {
   async keep(files: TopicFiles, dying: readonly DyingItem[]): Promise<string> {
     const store_id = dying[0]?.letter.store_id;
     let store = files.stores.find((each) => each.store_id === store_id);
-    const homeless: DeadLetter[] = [];
+    const homeless: (DeadLetter & { readonly item_base64?: string })[] = [];
     // One by one: an item may be as large as a request, and what is too much for the store must not keep others out of it.
     for (const each of dying) {
       const code = store === undefined ? RetCode.SYS : await this.#bury(files, store.addrs, each);
@@ -48,7 +49,12 @@ export class DeadLetterHome {
       }
       // One that does not know of dead letters need not be asked again.
       if (code !== RetCode.SIZE_TOO_LARGE) store = undefined;
-      homeless.push(each.letter);
+      const { item, letter } = each;
+      // The fields of a line cannot hold cookies or extension fields.
+      const has_more = item.original !== undefined || (item.meta?.user_cookies?.cookies.length ?? 0) > 0;
+      homeless.push(
+        has_more ? { item_base64: Buffer.from(encodeFetchedItem(item)).toString('base64'), ...letter } : letter,
+      );
     }
     const in_store = `among the dead letters of store ${store_id}`;
     if (homeless.length === 0) return in_store;
@@ -63,7 +69,7 @@ export class DeadLetterHome {
     const buried = { queue_id, consumer_group_id, pub_id, reason, cursor_id };
     return this.#client.bury(
       { topic_id: files.info.topic_id, store_id, queue_id, addrs },
-      [{ ...buried, attempts: letter.count + 1, item: encode('QItem', item) }],
+      [{ ...buried, attempts: letter.count + 1, item: encodeFetchedItem(item) }],
       AbortSignal.timeout(TIMEOUT_MS),
     );
   }

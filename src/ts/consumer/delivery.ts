@@ -2,8 +2,11 @@ import { setMaxListeners } from 'node:events';
 import type { TopicConfig } from '../config/topic.js';
 import { Backoff, type BackoffLimits, pause } from '../producer/backoff.js';
 import type { QItem } from '../protocol/messages.js';
-import { type AssignedQueue, queueKey } from './assigned_queue.js';
+import { startTimer } from '../rpc/timers.js';
+import { type AssignedQueue, type Log, queueKey } from './assigned_queue.js';
+import type { DeliveredItem } from './consumed_item.js';
 import type { Outcome } from './handling_counts.js';
+import type { Isolation } from './isolation.js';
 import type { Handled } from './item_handling.js';
 import { type LaneKey, Lanes, type Task } from './lanes.js';
 import { type HandOver, RetryLine } from './retry_line.js';
@@ -16,6 +19,11 @@ export type OnError = 'retry' | 'hold';
 
 /** Least wait before an item that holds its key is delivered again. */
 const HOLD_BACKOFF: BackoffLimits = { first_ms: 100, longest_ms: 5_000 };
+
+/** The lane that runs suspects in cursor order, so that each can be acknowledged before the next one starts. */
+const SUSPECTS_LANE = 'suspects';
+/** How long the other handlers wait for a poison item to reach its retry queue or the dead letters, in milliseconds. */
+const POISON_WAIT_MS = 5_000;
 
 /** What a delivery needs of the rest of the consumer. */
 export interface DeliveryPorts {
@@ -30,6 +38,8 @@ export interface DeliveryPorts {
   /** Handles items. Never rejects. */
   readonly handle: (items: readonly QItem[], signal: AbortSignal) => Promise<Handled>;
   readonly handOver: HandOver;
+  readonly isolation: Isolation;
+  readonly log: Log;
   /** Told when a handler hangs: its key is free only when its process is replaced, or when it has `ended` after all. */
   readonly onHung: (reason: string, ended: Promise<void>) => void;
 }
@@ -57,6 +67,7 @@ export class Delivery {
   readonly #give_up = listenedTo(new AbortController());
   /** Items that were begun and are not done. */
   #busy = 0;
+  #overran = false;
   #onIdle: (() => void)[] = [];
 
   constructor(queue: AssignedQueue, ports: DeliveryPorts) {
@@ -69,6 +80,16 @@ export class Delivery {
   /** Handlers that run now. */
   get running(): number {
     return this.#lanes.running;
+  }
+
+  /** Whether a stop cut off items that had been started. */
+  get overran(): boolean {
+    return this.#overran;
+  }
+
+  /** Whether as many handlers run as may. */
+  get saturated(): boolean {
+    return this.#lanes.running >= this.#ports.handlers_concurrent_max;
   }
 
   /** Begins none of the items that wait: they are delivered once more. */
@@ -98,6 +119,12 @@ export class Delivery {
       // An earlier item of the key, for another handler, must not come behind this one.
       for (const [other, batch] of open)
         if (other !== handle_id && batch.lane_keys.has(lane_key)) enterBatch(other, batch);
+      if (this.#ports.isolation.isSuspect(cursor_id)) {
+        for (const [other, batch] of open) enterBatch(other, batch);
+        const batch_lanes = this.#ports.inBatches(handle_id) && !keyless ? [`handler ${handle_id}`] : [];
+        this.#enter([item], [SUSPECTS_LANE, lane_key, ...batch_lanes], onDone);
+        continue;
+      }
       if (!this.#ports.inBatches(handle_id)) {
         this.#enter([item], [lane_key], onDone);
         continue;
@@ -115,7 +142,10 @@ export class Delivery {
    */
   async stop(grace_ms: number): Promise<void> {
     this.#halt.abort();
-    const timer = setTimeout(() => this.#give_up.abort(), grace_ms);
+    const timer = startTimer(() => {
+      this.#overran ||= this.#busy > 0;
+      this.#give_up.abort();
+    }, grace_ms);
     await new Promise<void>((resolve) => {
       this.#give_up.signal.addEventListener('abort', () => resolve(), { once: true });
       void this.idle().then(resolve);
@@ -139,17 +169,26 @@ export class Delivery {
 
   /** From the first delivery until the lanes may go on. */
   async #serve(task: Task, items: readonly QItem[], signal: AbortSignal, onDone: OnDone): Promise<void> {
-    const { admit, handle, onHung } = this.#ports;
+    const { admit, handle, onHung, isolation } = this.#ports;
+    const [first] = items;
+    if (first === undefined) return;
+    if (isolation.isPoison(first.cursor_id)) return this.#failPoison(first, signal, onDone);
     let backoff: Backoff | undefined;
     let open = items;
     while (open.length > 0 && !signal.aborted) {
       const admitted = admit(open, signal);
       if (admitted !== true && !(await admitted)) return;
+      const turn = isolation.tryEnter(first.cursor_id) ? 'shared' : await isolation.enter(first.cursor_id, signal);
+      if (turn === 'cancelled') return;
+      if (turn === 'shared') this.#leaveSuspects(task);
       this.#busy += open.length;
       const handled = await handle(open, this.#give_up.signal);
       const failed = this.#settle(open, handled, onDone);
+      if (turn === 'shared') isolation.leaveShared();
+      else void isolation.leaveIsolated();
       if (handled.hung !== null) {
         onHung(`item ${open[0]?.cursor_id} of queue ${queueKey(this.#queue)}`, handled.hung);
+        this.#leaveSuspects(task);
         // Which may be never.
         await handled.hung;
         return;
@@ -162,6 +201,30 @@ export class Delivery {
       this.#lanes.keepOnly(task, lanesOf(open));
       await this.#lanes.rest(pause(Math.max(backoff.next(), this.#delayMs(open)), signal));
     }
+  }
+
+  /** Lets the next suspect start without waiting for this task. */
+  #leaveSuspects(task: Task): void {
+    if (task.lane_keys[0] === SUSPECTS_LANE) this.#lanes.keepOnly(task, new Set(task.lane_keys.slice(1)));
+  }
+
+  /** Fails an item that kills the process, without calling its handler. Each crash uses up one delivery of its retry chain. */
+  async #failPoison(item: QItem, signal: AbortSignal, onDone: OnDone): Promise<void> {
+    const { isolation, log } = this.#ports;
+    // The item takes a turn so that no other suspect can kill the process before the item is acknowledged.
+    const turn = await isolation.enter(item.cursor_id, signal);
+    if (turn === 'cancelled') return;
+    const crashes = Math.max(1, isolation.crashesOf(item.cursor_id));
+    const failure = `the consumer process died in ${crashes} deliveries of this item, also when the item ran alone`;
+    log('error', `item ${item.cursor_id} of queue ${queueKey(this.#queue)} failed: ${failure}`);
+    const failed: DeliveredItem = { ...item, count: item.count + crashes - 1, crashes: 0, failure };
+    this.#busy += 1;
+    const handed_over = new AbortController();
+    void this.#retry(failed, onDone).then(() => handed_over.abort());
+    await pause(POISON_WAIT_MS, handed_over.signal);
+    isolation.foundPoison();
+    if (turn === 'shared') isolation.leaveShared();
+    else await isolation.leaveIsolated();
   }
 
   /** Sees to items whose handler is done with them; returns those that failed. */
@@ -186,14 +249,17 @@ export class Delivery {
   }
 
   /** Of items that hold their keys: those that are delivered once more. The others become dead letters. */
-  #again(failed: readonly QItem[], onDone: OnDone): QItem[] {
+  #again(failed: readonly DeliveredItem[], onDone: OnDone): QItem[] {
     const again: QItem[] = [];
     for (const item of failed) {
       const { pub_id, count } = item;
       if (this.#ports.topic.queueInfoByCount(pub_id, count + 1) === undefined) {
         this.#busy += 1;
         void this.#retry(item, onDone);
-      } else again.push({ ...item, count: count + 1 });
+      } else {
+        const { failure: _, ...rest } = item;
+        again.push({ ...rest, count: count + 1 });
+      }
     }
     return again;
   }

@@ -4,8 +4,8 @@
  * there (subscribe in a handler's module), what concerns workers in their parent.
  */
 import { EventChannel } from '../event_channel.js';
-import type { QItem } from '../protocol/messages.js';
 import type { AssignedQueue } from './assigned_queue.js';
+import { attemptOf, type DeliveredItem } from './consumed_item.js';
 import type { HandlerResult } from './handler.js';
 
 /** An item in an event. */
@@ -84,6 +84,14 @@ export const consumer_events: { readonly [Name in keyof ConsumerEvents]: EventCh
 };
 
 /** What events say of an item. */
-export function eventItem({ cursor_id, pub_id, count, meta }: QItem, queue: AssignedQueue): EventItem {
-  return { cursor_id, pub_id, handle_id: meta?.handle_id ?? 0, uin: meta?.uin ?? 0n, attempt: count + 1, ...queue };
+export function eventItem(item: DeliveredItem, queue: AssignedQueue): EventItem {
+  const { cursor_id, pub_id, meta } = item;
+  return {
+    cursor_id,
+    pub_id,
+    handle_id: meta?.handle_id ?? 0,
+    uin: meta?.uin ?? 0n,
+    attempt: attemptOf(item),
+    ...queue,
+  };
 }

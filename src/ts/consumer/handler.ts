@@ -51,7 +51,7 @@ export interface DeliveryContext {
 export interface HandlerContext extends DeliveryContext {
   /** The item's place in its queue. */
   readonly cursor_id: bigint;
-  /** 1 for the first delivery along the retry chain, 2 for the first retry, and so on. */
+  /** 1 for the first delivery, 2 for the first retry, and so on. A delivery that ended with the process counts too. */
   readonly attempt: number;
   /** Replaces the item's bytes for its retries. */
   readonly updateBuffer: (buffer: Uint8Array) => void;

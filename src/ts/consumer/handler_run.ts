@@ -1,5 +1,6 @@
 import { setMaxListeners } from 'node:events';
 import { PhxError } from '../errors.js';
+import { startTimer } from '../rpc/timers.js';
 import type { HandlerLimits } from './handler.js';
 
 /** How a run of a handler came out. */
@@ -67,12 +68,12 @@ export class HandlerRun {
 
   #onDeadline(onOutcome: (outcome: RunOutcome) => void): void {
     this.#expire();
-    this.#timer = setTimeout(() => {
+    this.#timer = startTimer(() => {
       const ended = new Promise<void>((resolve) => {
         this.#onEnded = resolve;
       });
       onOutcome({ kind: 'hung', ended });
-    }, this.#limits.grace_ms).unref();
+    }, this.#limits.grace_ms)?.unref();
   }
 
   #expire(): void {

@@ -4,7 +4,7 @@ import type { Decompression } from '../protocol/compression.js';
 import type { QItem } from '../protocol/messages.js';
 import { RetCode } from '../protocol/ret_code.js';
 import { type AssignedQueue, type FencedQueue, type Log, queueKey } from './assigned_queue.js';
-import { consumedItem } from './consumed_item.js';
+import { attemptOf, consumedItem, type DeliveredItem } from './consumed_item.js';
 import { ManyContext, SingleContext } from './contexts.js';
 import { consumer_events, eventItem } from './events.js';
 import type { BatchHandlers, ConsumedItem, HandlerLimits, HandlerResult, Handlers } from './handler.js';
@@ -96,7 +96,7 @@ export class ItemHandling {
     try {
       return openedItem(item, this.#options.decompression);
     } catch (cause) {
-      this.#complain([item], queue, `its buffer cannot be decompressed: ${reasonOf(cause)}`);
+      this.#complain([item], queue, `its buffer cannot be decompressed: ${summaryOf(cause)}`);
       return null;
     }
   }
@@ -115,10 +115,11 @@ export class ItemHandling {
       return batch(consumed, new ManyContext(first?.topic_id ?? 0, queue, run, this.#logOfHandler, updateBuffer));
     }
     const handler = handlers[handle_id];
-    if (handler === undefined || first === undefined) {
+    const [item] = items;
+    if (handler === undefined || first === undefined || item === undefined) {
       throw new PhxError('CONFIG', `no handler for handle_id ${handle_id} (${RetCode.RANGE_HANDLE})`);
     }
-    return handler(first, new SingleContext(first, queue, run, this.#logOfHandler, updateBuffer));
+    return handler(first, new SingleContext(first, attemptOf(item), queue, run, this.#logOfHandler, updateBuffer));
   }
 
   #count(results: readonly HandlerResult[]): void {
@@ -142,7 +143,7 @@ export class ItemHandling {
       }
       case 'thrown': {
         const { cause } = outcome;
-        this.#complain(items, queue, reasonOf(cause));
+        this.#complain(items, queue, summaryOf(cause), reasonOf(cause));
         return all('ERROR');
       }
       case 'hung': {
@@ -153,8 +154,10 @@ export class ItemHandling {
     }
   }
 
-  #complain(items: readonly QItem[], queue: AssignedQueue, reason: string): void {
+  /** Logs `reason`, and keeps the shorter `summary` for the items' dead letters. */
+  #complain(items: readonly DeliveredItem[], queue: AssignedQueue, summary: string, reason = summary): void {
     for (const item of items) {
+      item.failure = summary;
       const { handle_id, uin } = consumedItem(item);
       const name = `handle_id ${handle_id} uin ${uin} pub_id ${item.pub_id} count ${item.count}`;
       this.#options.log('error', `item ${item.cursor_id} of queue ${queueKey(queue)}, ${name}, failed: ${reason}`);
@@ -186,6 +189,11 @@ function isOpened(consumed: ConsumedItem | null): consumed is ConsumedItem {
 function reasonOf(cause: unknown): string {
   if (cause instanceof PhxError) return cause.message;
   return cause instanceof Error ? (cause.stack ?? cause.message) : inspect(cause);
+}
+
+function summaryOf(cause: unknown): string {
+  if (cause instanceof PhxError) return cause.message;
+  return cause instanceof Error ? `${cause.name}: ${cause.message}` : inspect(cause);
 }
 
 function isResult(value: unknown): value is HandlerResult {

@@ -11,6 +11,8 @@ import { consumer_events } from './events.js';
 
 /** Wait after lock servers failed to answer, in milliseconds. */
 const RETRY_MS = 1_000;
+/** A failure of the lock servers is reported for this long, in milliseconds: more than the next try takes to fail. */
+const FAILURE_SHOWN_MS = 10_000;
 
 type Lock = Pick<HeldLock, 'token' | 'lost' | 'release'>;
 
@@ -45,14 +47,26 @@ export class LockedQueue implements ServedQueue {
   #grace_ms = 0;
   #loop: Loop | null = null;
   #done: Promise<void> | undefined;
+  #failure: { readonly message: string; readonly at_ms: number } | null = null;
 
   constructor(parts: LockedQueueParts) {
     this.#parts = parts;
   }
 
   get progress(): QueueProgress {
-    const nowhere = { ...this.#parts.queue, acknowledged: null, fetched: null, in_flight: 0, waits_for_lock: true };
-    return this.#loop?.progress ?? nowhere;
+    if (this.#loop !== null) return this.#loop.progress;
+    const failure = this.#failure;
+    const is_failing = failure !== null && performance.now() - failure.at_ms < FAILURE_SHOWN_MS;
+    return {
+      acknowledged: null,
+      fetched: null,
+      in_flight: 0,
+      waits_for_lock: true,
+      standby: false,
+      error: is_failing ? `its lock cannot be acquired: ${failure.message}` : null,
+      blocked_by: null,
+      ...this.#parts.queue,
+    };
   }
 
   /** Begins to wait for the lock. */
@@ -62,6 +76,8 @@ export class LockedQueue implements ServedQueue {
 
   /** Finishes and acknowledges what is in work, as a loop does, then lets others have the lock. */
   async stop(grace_ms: number): Promise<void> {
+    // A second call may shorten the grace.
+    if (this.#stop.signal.aborted) void this.#loop?.stop(grace_ms);
     this.#grace_ms = grace_ms;
     this.#stop.abort();
     await this.#done;
@@ -85,6 +101,7 @@ export class LockedQueue implements ServedQueue {
     } catch (error) {
       if (!(error instanceof LockError)) throw error;
       if (signal.aborted) return null;
+      this.#failure = { message: error.message, at_ms: performance.now() };
       consumer_events.lock_fail.publish({ ...queue, ret: error.ret });
       log('warn', `queue ${queueKey(queue)} is not served: no lock: ${error.message}`);
       return null;
@@ -95,6 +112,7 @@ export class LockedQueue implements ServedQueue {
     const { queue, makeLoop, log } = this.#parts;
     const loop = makeLoop(lock.token);
     this.#loop = loop;
+    this.#failure = null;
     consumer_events.lock.publish({ ...queue, token: lock.token });
     loop.start();
     await firstOf(lock.lost, this.#stop.signal);

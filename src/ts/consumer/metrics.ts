@@ -2,6 +2,7 @@ import { Counter, Gauge, type Registry } from 'prom-client';
 import { configMetrics } from '../ops/config_metrics.js';
 import { queueKey } from './assigned_queue.js';
 import type { Consumer } from './consumer.js';
+import { STALLS, stalledQueues } from './queue_watch.js';
 import type { Counts } from './tally.js';
 
 const COUNTERS: Readonly<Record<keyof Counts, { readonly name: string; readonly help: string }>> = {
@@ -42,6 +43,16 @@ export function consumerMetrics(consumer: Consumer, registry: Registry): void {
     registers,
     collect() {
       this.set(consumer.queues.length);
+    },
+  });
+  new Gauge({
+    name: 'phxqueue_consumer_stalled_queues',
+    help: 'Queues that fetch nothing: unserved (a server fails), standby (another process serves) or blocked (by a slow item).',
+    labelNames: ['reason'],
+    registers,
+    collect() {
+      const { progress } = consumer;
+      for (const reason of STALLS) this.set({ reason }, stalledQueues(progress, reason).length);
     },
   });
   new Gauge({

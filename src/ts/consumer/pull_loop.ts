@@ -2,14 +2,15 @@ import { setImmediate as nextTurn } from 'node:timers/promises';
 import type { TopicConfig } from '../config/topic.js';
 import { pause } from '../producer/backoff.js';
 import type { GetOutcome } from '../producer/store_client.js';
-import type { GetRequest, GetResponse, Init, QItem } from '../protocol/messages.js';
+import { type GetRequest, type GetResponse, type Init, SessionState } from '../protocol/messages.js';
 import { RetCode } from '../protocol/ret_code.js';
 import { type AssignedQueue, type Log, type QueueProgress, queueKey, type ServedQueue } from './assigned_queue.js';
-import { atimeMs } from './consumed_item.js';
+import { atimeMs, type DeliveredItem } from './consumed_item.js';
 import type { Delivery } from './delivery.js';
 import { consumer_events } from './events.js';
 import { HandlingTally } from './handling_counts.js';
 import type { Activity, PollOutcome } from './long_poll.js';
+import type { QueueSession } from './session.js';
 import { Window, type WindowLimits } from './window.js';
 
 /** The cursor that means "none": a Get with it resumes where the group's stored cursor stands. */
@@ -33,8 +34,14 @@ const UNKNOWN_QUEUE_US = 1_000_000;
 /** After so many Gets in a row that waited in vain a queue counts as quiet. */
 const QUIET_GETS = 2;
 
-/** How long a loop whose window is full stays away from the store, in milliseconds. */
-const FULL_POLL_MS = 2_000;
+/** Longest time between two Gets of a loop that fetches nothing, in milliseconds. The Gets keep its session alive. */
+const HEARTBEAT_MS = 2_000;
+
+/** Pause between the Gets of a standby, in microseconds: short at first, because a restarted process waits only briefly. */
+const STANDBY_FIRST_US = 50_000;
+const STANDBY_LATER_US = 400_000;
+/** How long a standby uses the short pause, in milliseconds. */
+const STANDBY_FIRST_MS = 1_000;
 
 /** What a pull loop needs of the rest of the consumer. */
 export interface PullLoopPorts {
@@ -44,14 +51,17 @@ export interface PullLoopPorts {
   /** The same at once, only to acknowledge. */
   readonly get: (request: Init<GetRequest>, signal: AbortSignal) => Promise<GetOutcome>;
   /** Brings the items to their handlers. */
-  readonly delivery: Pick<Delivery, 'deliver' | 'startOver' | 'stop' | 'idle'>;
+  readonly delivery: Pick<Delivery, 'deliver' | 'startOver' | 'stop' | 'idle' | 'saturated'>;
+  readonly session: QueueSession;
+  /** Whether the store should count the loop's stop as a crash. */
+  readonly stopIsCrash?: () => boolean;
   /** Told after each Get how far the queue is behind, in milliseconds. */
   readonly observeLag: (lag_ms: number) => void;
   readonly limits: WindowLimits;
   readonly log: Log;
   /** Of the lock of the queue, 0n without a lock. */
   readonly fence_token?: bigint;
-  /** Milliseconds since 1970. */
+  /** Monotonic clock. */
   readonly now_ms?: () => number;
   readonly random?: () => number;
 }
@@ -73,6 +83,9 @@ export class PullLoop implements ServedQueue {
   /** Items up to here were done with and left the window. */
   #left_cursor_id = BEFORE_ALL;
   #done: Promise<void> | undefined;
+  #stopped: Promise<void> | undefined;
+  /** The first item of a full window, once it has stayed unfinished for a whole heartbeat. */
+  #stuck_cursor_id: bigint | null = null;
   /** What the store holds for acknowledged, as far as this loop knows. */
   #acknowledged_cursor_id = CURSOR_NONE;
   /** Up to where everything is done with. */
@@ -84,24 +97,32 @@ export class PullLoop implements ServedQueue {
   #waits_in_vain = 0;
   readonly #group_bit: bigint;
   #onProgress: (() => void) | null = null;
+  readonly #wake = (): void => this.#onProgress?.();
 
   constructor(queue: AssignedQueue, ports: PullLoopPorts) {
     this.queue = queue;
     this.#ports = ports;
     this.#group_bit = 1n << BigInt(queue.consumer_group_id - 1);
     this.#window = new Window(ports.limits);
-    this.#now_ms = ports.now_ms ?? Date.now;
+    this.#now_ms = ports.now_ms ?? (() => performance.now());
     this.#random = ports.random ?? Math.random;
+    ports.session.onAnnounce = this.#wake;
   }
 
   get progress(): QueueProgress {
     const cursor = (wire: bigint): number | null => (wire === CURSOR_NONE ? null : Number(wire));
+    const { session, delivery } = this.#ports;
+    const stuck = this.#stuck_cursor_id;
+    const is_blocked = stuck !== null && stuck === this.#window.first && !delivery.saturated;
     return {
       ...this.queue,
       acknowledged: cursor(this.#acknowledged_cursor_id),
       fetched: cursor(this.#next_cursor_id),
       in_flight: this.#window.items,
       waits_for_lock: false,
+      standby: session.standby,
+      error: session.error,
+      blocked_by: is_blocked ? Number(stuck) : null,
     };
   }
 
@@ -112,10 +133,17 @@ export class PullLoop implements ServedQueue {
 
   /**
    * Fetches no more, lets running handlers finish for `grace_ms` milliseconds at most, starts no further ones, and
-   * acknowledges what is finished. Resolves when the loop has ended.
+   * acknowledges what is finished. Resolves when the loop has ended. A further call may shorten the grace.
    */
-  async stop(grace_ms: number): Promise<void> {
+  stop(grace_ms: number): Promise<void> {
+    if (this.#stopped !== undefined) void this.#ports.delivery.stop(grace_ms);
+    this.#stopped ??= this.#drain(grace_ms);
+    return this.#stopped;
+  }
+
+  async #drain(grace_ms: number): Promise<void> {
     this.#stop.abort();
+    this.#ports.session.close();
     let timer: NodeJS.Timeout | undefined;
     const drained = this.#ports.delivery.stop(grace_ms);
     void drained.then(() => {
@@ -131,18 +159,24 @@ export class PullLoop implements ServedQueue {
     const over = new AbortController();
     void drained.then(() => over.abort());
     for (;;) {
-      await pause(FULL_POLL_MS, over.signal);
+      await pause(HEARTBEAT_MS, over.signal);
       if (over.signal.aborted) return;
-      const request = this.#makeGet(this.#ports.topic.topic.topic_id, 0, 0);
-      const { response } = await this.#ports.get(request, over.signal);
-      if (response !== undefined) this.#adopt(response);
+      await this.#heartbeat(over.signal);
     }
+  }
+
+  /** Sends a Get that only acknowledges. */
+  async #heartbeat(signal: AbortSignal): Promise<void> {
+    const outcome = await this.#ports.get(this.#makeGet(this.#ports.topic.topic.topic_id, 0, 0), signal);
+    this.#ports.session.endGet(outcome, signal.aborted);
+    if (outcome.response !== undefined) this.#adopt(outcome.response);
   }
 
   /** Ends at once and acknowledges nothing: somebody else may serve the queue by now. Handlers that run are told to end. */
   async abandon(): Promise<void> {
     this.#stop.abort();
     this.#hang_up.abort();
+    this.#ports.session.close();
     await Promise.all([this.#ports.delivery.stop(0), this.#done]);
   }
 
@@ -157,7 +191,10 @@ export class PullLoop implements ServedQueue {
     return Math.max(1, Math.floor(Math.min(topic.topic.batch_limit, limits.items_max) / 2));
   }
 
+  /** None while suspects run: a Get that waits for items would delay their announcements. */
   get #room(): number {
+    const { first } = this.#window;
+    if (first !== null && this.#ports.session.isolation.isSearching(first)) return 0;
     return this.#window.roomBehind(placeOf(this.#next_cursor_id));
   }
 
@@ -168,35 +205,52 @@ export class PullLoop implements ServedQueue {
 
   async #run(): Promise<void> {
     while (!this.#stop.signal.aborted) {
-      if (this.#room < this.#room_min) {
-        await this.#progress(FULL_POLL_MS, () => this.#room >= this.#room_min);
-      }
+      if (this.#room < this.#room_min) await this.#awaitRoom();
+      else this.#stuck_cursor_id = null;
       if (this.#stop.signal.aborted) break;
       const wait_us = await this.#step();
       if (wait_us > 0) await this.#sleep(wait_us);
     }
   }
 
+  /** Waits until the window has room, a suspect needs a Get, or a heartbeat is due. */
+  async #awaitRoom(): Promise<void> {
+    const { first } = this.#window;
+    const isEnough = (): boolean => this.#room >= this.#room_min || this.#ports.session.has_announcement;
+    const is_enough = await this.#progress(HEARTBEAT_MS, isEnough);
+    const is_full = this.#window.roomBehind(placeOf(this.#next_cursor_id)) < this.#room_min;
+    this.#stuck_cursor_id = !is_enough && is_full ? first : null;
+  }
+
   /** One Get and all that follows from it; returns how long to wait before the next, in microseconds. */
   async #step(): Promise<number> {
-    const { topic } = this.#ports;
+    const { topic, session } = this.#ports;
     const queue_info = topic.queueInfoByQueue(this.queue.queue_id);
     if (queue_info === undefined) {
+      session.beginGet();
+      session.endGet({ ret: RetCode.RANGE_QUEUE, response: undefined }, false);
       consumer_events.get_fail.publish({ ...this.queue, ret: RetCode.RANGE_QUEUE });
       this.#ports.log('error', `queue ${queueKey(this.queue)} is not in the configuration; not served`);
       return UNKNOWN_QUEUE_US;
     }
     const batch_limit = topic.topic.batch_limit;
     if (this.#limit === 0) this.#limit = batch_limit;
-    const limit = Math.min(this.#limit, this.#room);
+    const limit = session.has_announcement ? 0 : Math.min(this.#limit, this.#room);
     const request = this.#makeGet(topic.topic.topic_id, limit, queue_info.delay);
     const activity = this.#activity;
     const asked_ms = this.#now_ms();
     consumer_events.get.publish({ limit, ...this.queue });
     // What is in flight is acknowledged behind this Get: it has to end, not to be cut off.
     const signal = activity === 'busy' ? this.#hang_up.signal : this.#stop.signal;
-    const { ret, response, waited } = await this.#ports.poll(request, activity, signal);
+    const outcome = await this.#ports.poll(request, activity, signal);
+    const { ret, response, waited } = outcome;
     const answered_ms = this.#now_ms();
+    session.endGet(outcome, signal.aborted);
+    if (response !== undefined && session.standby) {
+      this.#adopt(response);
+      this.#waits_in_vain = 0;
+      return session.standby_ms < STANDBY_FIRST_MS ? STANDBY_FIRST_US : STANDBY_LATER_US;
+    }
     this.#logGet(topic.topic.topic_id, ret, response);
     if (ret !== RetCode.OK || response === undefined) {
       consumer_events.get_fail.publish({ ...this.queue, ret });
@@ -206,9 +260,8 @@ export class PullLoop implements ServedQueue {
     }
     this.#limit = Math.min(batch_limit, this.#limit + Math.max(1, Math.floor(batch_limit / 10)));
     const { items } = response;
-    const newest = items.at(-1);
-    // Who asks for nothing does not hear how much there is.
-    if (limit > 0) this.#ports.observeLag(newest === undefined ? 0 : Math.max(0, answered_ms - atimeMs(newest)));
+    // A Get with limit 0 returns no items, so it says nothing about the lag.
+    if (limit > 0) this.#ports.observeLag(lagMs(response));
     consumer_events.get_succ.publish({ items: items.length, in_flight: this.#window.items, ...this.queue });
     this.#adopt(response);
     if (limit === 0) return 0;
@@ -224,7 +277,7 @@ export class PullLoop implements ServedQueue {
     const waited_us = Math.min(few_us, Math.max(0, answered_ms - asked_ms) * 1000);
     const rest_us = queue_info.sleep_us_per_get + few_us - waited_us;
     // This one is not cut short.
-    if (rest_us > 0) await pause(this.#restMs(rest_us), this.#stop.signal);
+    if (rest_us > 0) await this.#rest(rest_us, (ms) => this.#pause(ms));
     // What handlers do at once the next Get acknowledges. Where more waits they work while that is fetched.
     else if (items.length < limit) await nextTurn();
     // For so long handlers may still finish what the next Get is to acknowledge.
@@ -233,6 +286,10 @@ export class PullLoop implements ServedQueue {
 
   /** Takes the cursors over. A store that knows less starts further back, and so does this loop. */
   #adopt({ prev_cursor_id, next_cursor_id }: GetResponse): void {
+    const { session } = this.#ports;
+    // A standby gets no cursors. The process that serves the queue now gets the items that this one has not started.
+    if (session.standby && !this.#window.empty) this.#startOver(BEFORE_ALL);
+    session.isolation.acknowledged(placeOf(prev_cursor_id));
     this.#acknowledged_cursor_id = prev_cursor_id;
     this.#handled.restart(prev_cursor_id);
     this.#next_cursor_id = next_cursor_id;
@@ -257,7 +314,8 @@ export class PullLoop implements ServedQueue {
     const { consumer_group_id, store_id, queue_id } = this.queue;
     this.#advance();
     const handled_report = this.#handled.report;
-    const { fence_token = 0n } = this.#ports;
+    const { fence_token = 0n, session } = this.#ports;
+    const { process_id, session_state, isolated_cursor_id } = session.beginGet();
     const request = {
       topic_id,
       store_id,
@@ -266,12 +324,17 @@ export class PullLoop implements ServedQueue {
       consumer_group_id,
       prev_cursor_id: this.#finished_cursor_id,
       next_cursor_id: this.#next_cursor_id,
+      process_id,
+      session_state,
+      isolated_cursor_id,
       ...(handled_report === null ? {} : { handled_report }),
       ...(fence_token === 0n ? {} : { fence_token }),
     };
     if (delay_s <= 0) return request;
-    const newest_ms = this.#now_ms() - delay_s * 1000;
-    return { atime: BigInt(Math.floor(newest_ms / 1000)), atime_ms: Math.floor(newest_ms) % 1000, ...request };
+    // Only stores that do not know `delay_ms` use `atime`, and with it this machine's clock.
+    const newest_ms = Date.now() - delay_s * 1000;
+    const atime = BigInt(Math.floor(newest_ms / 1000));
+    return { delay_ms: BigInt(delay_s * 1000), atime, atime_ms: newest_ms % 1000, ...request };
   }
 
   #logGet(topic_id: number, ret: number, response: GetResponse | undefined): void {
@@ -285,7 +348,13 @@ export class PullLoop implements ServedQueue {
     );
   }
 
-  #deliver(items: readonly QItem[], drop_all: boolean, keyless: boolean): void {
+  #deliver(items: readonly DeliveredItem[], drop_all: boolean, keyless: boolean): void {
+    const { isolation } = this.#ports.session;
+    for (const item of items) {
+      const crashes = isolation.crashesOf(item.cursor_id);
+      if (crashes === 0) break;
+      item.crashes = crashes;
+    }
     const window = this.#window;
     const fresh = window.add(items);
     const wanted = fresh.filter((item) => {
@@ -302,7 +371,7 @@ export class PullLoop implements ServedQueue {
   }
 
   /** Items that are not for this group, and those that the configuration says to pass over, count as handled. */
-  #isSkipped(item: QItem): boolean {
+  #isSkipped(item: DeliveredItem): boolean {
     if ((item.consumer_group_ids & this.#group_bit) === 0n) return true;
     return this.#ports.topic.isSkipped({
       uin: item.meta?.uin ?? 0n,
@@ -328,11 +397,14 @@ export class PullLoop implements ServedQueue {
     if (this.#window.empty) this.#finished_cursor_id = this.#next_cursor_id;
   }
 
+  /** Acknowledges the finished items and ends the session, so that the store does not take this stop for a crash. */
   async #acknowledgeLast(): Promise<void> {
     const { topic_id } = this.#ports.topic.topic;
-    const request = this.#makeGet(topic_id, 0, 0);
+    const { may_hold } = this.#ports.session;
+    const session_state = this.#ports.stopIsCrash?.() === true ? SessionState.SERVING : SessionState.LEAVING;
+    const request = { ...this.#makeGet(topic_id, 0, 0), session_state };
     const acknowledged = this.#finished_cursor_id;
-    if (acknowledged === CURSOR_NONE || acknowledged === this.#acknowledged_cursor_id) return;
+    if (!may_hold && (acknowledged === CURSOR_NONE || acknowledged === this.#acknowledged_cursor_id)) return;
     const { ret, response } = await this.#ports.get(request, AbortSignal.timeout(LAST_ACK_MS));
     this.#logGet(topic_id, ret, response);
   }
@@ -340,14 +412,29 @@ export class PullLoop implements ServedQueue {
   /** Rests; not any longer than until the last item in flight is done with, which has to be acknowledged then. */
   #sleep(wait_us: number): Promise<void> {
     const had_items = !this.#window.empty;
-    return this.#progress(this.#restMs(wait_us), () => {
-      this.#advance();
-      return had_items && this.#window.empty;
-    });
+    const { session } = this.#ports;
+    const isEnough = (): boolean => (had_items && this.#window.empty) || session.has_announcement;
+    return this.#rest(wait_us, (ms) => this.#progress(ms, isEnough));
   }
 
-  /** Waits until `isEnough` once items were done with, but no longer than `wait_ms`, nor beyond a stop. */
-  async #progress(wait_ms: number, isEnough: () => boolean): Promise<void> {
+  /** Resolves to whether a stop ended the pause. */
+  async #pause(wait_ms: number): Promise<boolean> {
+    await pause(wait_ms, this.#stop.signal);
+    return this.#stop.signal.aborted;
+  }
+
+  /** Splits a long pause by heartbeats. `wait` resolves to true if the pause ends early. */
+  async #rest(wait_us: number, wait: (wait_ms: number) => Promise<boolean>): Promise<void> {
+    let left_ms = this.#restMs(wait_us);
+    for (; left_ms > HEARTBEAT_MS && this.#ports.session.serving; left_ms -= HEARTBEAT_MS) {
+      if (await wait(HEARTBEAT_MS)) return;
+      await this.#heartbeat(this.#stop.signal);
+    }
+    await wait(left_ms);
+  }
+
+  /** Waits until `isEnough` once items were done with, but no longer than `wait_ms`, nor beyond a stop. False: the time ran out. */
+  async #progress(wait_ms: number, isEnough: () => boolean): Promise<boolean> {
     const enough = new AbortController();
     // A reason that is given costs nothing; without one an error is made, with its stack.
     const onStop = (): void => enough.abort(null);
@@ -369,6 +456,7 @@ export class PullLoop implements ServedQueue {
     await pause(this.#stop.signal.aborted ? 0 : wait_ms, enough.signal);
     this.#stop.signal.removeEventListener('abort', onStop);
     this.#onProgress = null;
+    return enough.signal.aborted || this.#stop.signal.aborted;
   }
 
   /** How long a rest takes that begins now, in milliseconds: a pause of n takes n to 2n. */
@@ -377,6 +465,13 @@ export class PullLoop implements ServedQueue {
     consumer_events.pause.publish({ wait_ms, ...this.queue });
     return wait_ms;
   }
+}
+
+/** Age of the newest item of a reply. Only with a store that does not report it do the clients' clocks count. */
+function lagMs({ items, session }: GetResponse): number {
+  if (session !== undefined) return Number(session.lag_ms);
+  const newest = items.at(-1);
+  return newest === undefined ? 0 : Math.max(0, Date.now() - atimeMs(newest));
 }
 
 /** A cursor of the wire where it belongs among those of items: "none" lies before all. */

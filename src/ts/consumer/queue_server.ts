@@ -1,3 +1,4 @@
+import { randomBytes } from 'node:crypto';
 import { setMaxListeners } from 'node:events';
 import type { TopicFiles } from '../config/global_config.js';
 import type { TopicConfig } from '../config/topic.js';
@@ -11,18 +12,21 @@ import type { GetRequest, Init, QItem } from '../protocol/messages.js';
 import { RetCode } from '../protocol/ret_code.js';
 import { RpcClient } from '../rpc/client.js';
 import { MasterClient } from '../rpc/master_client.js';
+import { startTimer } from '../rpc/timers.js';
 import { type AssignedQueue, type Log, type QueueProgress, queueKey, type ServedQueue } from './assigned_queue.js';
 import { needsLocks } from './assignment.js';
 import { DeadLetterFile } from './dead_letter_file.js';
 import { DeadLetterHome } from './dead_letters.js';
 import { Delivery, type OnError } from './delivery.js';
 import type { BatchHandlers, HandlerLimits, Handlers } from './handler.js';
+import type { Isolation } from './isolation.js';
 import { ItemHandling } from './item_handling.js';
 import { LockedQueue } from './locked_queue.js';
 import { LongPoll } from './long_poll.js';
 import { PullLoop } from './pull_loop.js';
 import { RateLimits } from './rate_limits.js';
 import { Retry } from './retry.js';
+import { QueueSession } from './session.js';
 import type { Tally } from './tally.js';
 import type { WindowLimits } from './window.js';
 
@@ -35,6 +39,9 @@ const HAND_BACK_MS = 10_000;
 
 /** How long a consumer that stops waits for lock servers that are to release what it does not need any more, in milliseconds. */
 const LET_GO_MS = 1_000;
+
+/** How long after its grace a stop waits for stores and lock servers, in milliseconds. */
+export const STOP_MARGIN_MS = 3_000;
 
 /** Connections to one replica: a Get that waits for items holds its own, and nothing else should have to wait for that. */
 const CONNECTIONS_MAX = 4_096;
@@ -76,6 +83,8 @@ export class QueueServer {
   readonly #client = new RpcClient({ connections_max: CONNECTIONS_MAX });
   readonly #store_client = new StoreClient(new MasterClient(this.#client));
   readonly #long_poll = new LongPoll(this.#store_client);
+  /** Tells the stores this process from another one with the same ip and port. Never 0. */
+  readonly #process_id = randomBytes(8).readBigUInt64LE() | 1n;
   readonly #options: QueueServerOptions;
   readonly #sender: Sender;
   readonly #retry: Retry;
@@ -85,12 +94,13 @@ export class QueueServer {
   readonly #locks: LockClient;
   readonly #lock_calls: LockCalls;
   /** Queues that went to somebody else, and what they still have in work. */
-  readonly #leaving = new Map<string, Promise<void>>();
+  readonly #leaving = new Map<string, ServedQueue>();
   readonly #stopped = new AbortController();
   #rate_limits: RateLimits;
   #files: TopicFiles;
   #queues: readonly AssignedQueue[] = [];
   #stopping = false;
+  #out_of_memory = false;
 
   /** Begins to serve at once. */
   constructor(options: QueueServerOptions) {
@@ -135,14 +145,12 @@ export class QueueServer {
       const is_same = next?.taken_over_by === taken_over_by;
       if (next !== undefined && is_same && locked === this.#isLocked(next)) continue;
       this.#served.delete(key);
-      this.#leaving.set(
-        key,
-        queue.stop(HAND_BACK_MS).finally(() => {
-          this.#leaving.delete(key);
-          // It may have come back meanwhile.
-          this.#startMissing();
-        }),
-      );
+      this.#leaving.set(key, queue);
+      void queue.stop(HAND_BACK_MS).finally(() => {
+        this.#leaving.delete(key);
+        // It may have come back meanwhile.
+        this.#startMissing();
+      });
     }
     this.#startMissing();
   }
@@ -183,6 +191,8 @@ export class QueueServer {
   #makeLoop(queue: AssignedQueue, fence_token: bigint): PullLoop {
     const { tally, log, settings } = this.#options;
     const topic = (): TopicConfig => this.#files.topic;
+    const session = new QueueSession(this.#process_id);
+    const delivery = this.#makeDelivery(queue, fence_token, session.isolation);
     return new PullLoop(queue, {
       get topic() {
         return topic();
@@ -197,7 +207,9 @@ export class QueueServer {
         const get = this.#getOf(queue, request);
         return get === null ? Promise.resolve(UNKNOWN_STORE) : this.#store_client.get(get.route, get.request, signal);
       },
-      delivery: this.#makeDelivery(queue, fence_token),
+      delivery,
+      session,
+      stopIsCrash: () => this.#out_of_memory && delivery.overran,
       observeLag: (lag_ms) => tally.lag(queue, lag_ms),
       limits: settings.window_limits,
       log,
@@ -213,9 +225,9 @@ export class QueueServer {
     return { route: { topic_id: info.topic_id, store_id, queue_id, addrs }, request: { taken_over_by, ...request } };
   }
 
-  #makeDelivery(queue: AssignedQueue, fence_token: bigint): Delivery {
+  #makeDelivery(queue: AssignedQueue, fence_token: bigint, isolation: Isolation): Delivery {
     const fenced = { ...queue, fence_token };
-    const { settings, onHung } = this.#options;
+    const { settings, onHung, log } = this.#options;
     const key = queueKey(queue);
     const topic = (): TopicConfig => this.#files.topic;
     return new Delivery(queue, {
@@ -229,6 +241,8 @@ export class QueueServer {
       handle: (items, signal) => this.#handling.handle(items, fenced, signal),
       handOver: (items, signal, onDead) => this.#retry.handOver(items, queue, signal, onDead),
       onHung,
+      isolation,
+      log,
     });
   }
 
@@ -247,17 +261,24 @@ export class QueueServer {
 
   /**
    * Fetches no more, lets running handlers finish for `grace_ms` milliseconds at most, acknowledges what is finished,
-   * and closes the connections.
+   * and closes the connections. Takes at most `STOP_MARGIN_MS` longer than the grace, even if no server answers.
+   * With `out_of_memory`, handlers that are cut off count as crashed, because one of their items may be the cause.
    */
-  async stop(grace_ms: number): Promise<void> {
+  async stop(grace_ms: number, out_of_memory = false): Promise<void> {
+    this.#out_of_memory = out_of_memory;
     this.#stopping = true;
-    const served = [...this.#served.values()].map(({ queue }) => queue.stop(grace_ms));
-    await Promise.all([...served, ...this.#leaving.values()]);
+    let timer: NodeJS.Timeout | undefined;
+    const overdue = new Promise<void>((resolve) => {
+      timer = startTimer(resolve, grace_ms + STOP_MARGIN_MS);
+    });
+    const queues = [...[...this.#served.values()].map(({ queue }) => queue), ...this.#leaving.values()];
+    await Promise.race([Promise.all(queues.map((queue) => queue.stop(grace_ms))), overdue]);
     this.#stopped.abort();
     // Locks that were asked for when the queues were given up may come yet.
     const let_go = new AbortController();
-    await Promise.race([this.#locks.close(), pause(LET_GO_MS, let_go.signal)]);
+    await Promise.race([this.#locks.close(), pause(LET_GO_MS, let_go.signal), overdue]);
     let_go.abort();
+    clearTimeout(timer);
     await this.#client.close();
   }
 }

@@ -5,8 +5,10 @@ import { CallLimit } from '../producer/call_limit.js';
 import type { EnqueueError } from '../producer/enqueue_error.js';
 import type { Outgoing } from '../producer/pending.js';
 import { CURSOR_DROPPED, type Sender } from '../producer/sender.js';
-import { encode, type QItem } from '../protocol/messages.js';
+import { encodeFetchedItem } from '../protocol/item_rewrite.js';
+import type { QItem } from '../protocol/messages.js';
 import { type AssignedQueue, type Log, queueKey } from './assigned_queue.js';
+import type { DeliveredItem } from './consumed_item.js';
 import type { DeadLetter } from './dead_letter_file.js';
 import type { DeadLetterHome } from './dead_letters.js';
 import { consumer_events, eventItem } from './events.js';
@@ -14,6 +16,8 @@ import type { Tally } from './tally.js';
 
 /** How long one try may take, in milliseconds. */
 const HAND_OVER_MS = 10_000;
+/** Characters of a handler's error that a dead letter keeps. */
+const FAILURE_CHARS_MAX = 800;
 
 /**
  * Hands failed items over to the next queue of their pub's retry chain, with their count one higher, for the group that
@@ -108,11 +112,11 @@ export class Retry {
   #again(item: QItem, { consumer_group_id }: AssignedQueue): Outgoing {
     const now_ms = this.#now_ms();
     const count = item.count + 1;
-    const bytes = encode('QItem', {
+    const bytes = encodeFetchedItem({
       ...item,
       count,
       consumer_group_ids: 1n << BigInt(consumer_group_id - 1),
-      // A queue's delay counts from here.
+      // A store without `delay_ms` counts a queue's delay from here.
       atime: BigInt(Math.floor(now_ms / 1000)),
       atime_ms: Math.floor(now_ms) % 1000,
       cursor_id: CURSOR_DROPPED,
@@ -122,7 +126,8 @@ export class Retry {
 
   /** Returns the items that are not among the dead letters yet. */
   async #bury(dead: readonly [QItem, EnqueueError][], queue: AssignedQueue): Promise<QItem[]> {
-    if (dead.length === 0) return [];
+    const [first] = dead;
+    if (first === undefined) return [];
     const where = `${dead.length} items of queue ${queueKey(queue)}`;
     let home: string;
     try {
@@ -134,17 +139,17 @@ export class Retry {
       return dead.map(([item]) => item);
     }
     this.#tally.count('dead_letters', dead.length);
-    for (const [item, { ret, message }] of dead) {
-      consumer_events.dead_letter.publish({ ...eventItem(item, queue), ret, reason: message });
+    for (const [item, error] of dead) {
+      consumer_events.dead_letter.publish({ ...eventItem(item, queue), ret: error.ret, reason: reasonOf(item, error) });
     }
-    this.#log('error', `${where} are dead letters ${home}: ${dead[0]?.[1].message}`);
+    this.#log('error', `${where} are dead letters ${home}: ${reasonOf(...first)}`);
     return [];
   }
 
   #letter(item: QItem, error: EnqueueError, queue: AssignedQueue): DeadLetter {
     const { cursor_id, pub_id, count, buffer, buffer_type, meta } = item;
     return {
-      reason: error.message,
+      reason: reasonOf(item, error),
       ret: error.ret,
       topic_id: this.#files().info.topic_id,
       ...queue,
@@ -166,6 +171,11 @@ export class Retry {
     if (error.code === 'CONFIG') return !hasQueue(this.#files(), pub_id, count + 1);
     return error.code !== 'ABORTED' && error.code !== 'CLOSED';
   }
+}
+
+/** Why an item is a dead letter: how its last delivery failed, and why there is no further one. */
+function reasonOf({ failure = 'the handler returned ERROR' }: DeliveredItem, error: EnqueueError): string {
+  return `${failure.slice(0, FAILURE_CHARS_MAX)}; ${error.message}`;
 }
 
 /** Whether there is a queue for the delivery `count` of a pub's item. */

@@ -24,7 +24,20 @@ export function consumerStatus(
       const { acknowledged = null, fetched = null, in_flight = 0, waits_for_lock = false } = progress ?? {};
       const { consumer_group_id: consumer_group, store_id: store, queue_id } = queue;
       const lag_ms = lag_of.get(queueKey(queue)) ?? null;
-      return { consumer_group, store, queue: queue_id, acknowledged, fetched, in_flight, waits_for_lock, lag_ms };
+      const { standby = false, error = null, blocked_by = null } = progress ?? {};
+      return {
+        consumer_group,
+        store,
+        queue: queue_id,
+        acknowledged,
+        fetched,
+        in_flight,
+        waits_for_lock,
+        standby,
+        error,
+        blocked_by,
+        lag_ms,
+      };
     }),
   };
 }

@@ -41,7 +41,9 @@ async function start({ index, settings, config, queues }: Start): Promise<void> 
     return loaded.requireTopic(settings.topic_name, { file: settings.global_config_path, key: 'topic' });
   };
   const files = loadFiles(config);
+  tell({ kind: 'loading' });
   const loaded = await loadHandlers(settings.handler_modules);
+  if (stopping) return;
   server = new QueueServer({
     files,
     queues,
@@ -76,19 +78,20 @@ function assign(assigned: Assign): void {
 function watchLimits(topic: Topic, index: number): void {
   const limits = new WorkerLimits(topic, index);
   const check = (): void => {
-    const reason = limits.exceeded(process.memoryUsage.rss(), process.uptime());
+    const memory_bytes = process.memoryUsage.rss();
+    const reason = limits.exceeded(memory_bytes, process.uptime());
     if (reason === null) return;
     log('warn', `worker ${index}, process ${process.pid}, ${reason}; another one takes its place`);
     consumer_events.worker_limit.publish({ pid: process.pid, reason });
-    stop(own_grace_ms);
+    stop(own_grace_ms, limits.exceeded(memory_bytes, 0) !== null);
   };
   setInterval(check, LIMIT_CHECK_MS);
 }
 
-function stop(grace_ms: number): void {
+function stop(grace_ms: number, out_of_memory = false): void {
   if (stopping) return;
   stopping = true;
-  const stopped = server === undefined ? Promise.resolve() : server.stop(grace_ms);
+  const stopped = server === undefined ? Promise.resolve() : server.stop(grace_ms, out_of_memory);
   void stopped.then(() => tell({ kind: 'tally', report: tally.take() }, () => process.exit(0)));
 }
 

@@ -36,6 +36,8 @@ export type ToWorker =
 
 /** What a worker tells its parent. */
 export type FromWorker =
+  /** The worker begins to import the handler modules. */
+  | { readonly kind: 'loading' }
   | { readonly kind: 'ready' }
   | { readonly kind: 'log'; readonly level: LogLevel; readonly line: string }
   | { readonly kind: 'tally'; readonly report: TallyReport }
@@ -131,6 +133,7 @@ const LOG_LEVELS: readonly unknown[] = ['debug', 'info', 'warn', 'error'] satisf
 export function isFromWorker(value: unknown): value is FromWorker {
   if (!isRecord(value)) return false;
   switch (value['kind']) {
+    case 'loading':
     case 'ready':
       return true;
     case 'log':

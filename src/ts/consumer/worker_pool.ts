@@ -1,8 +1,11 @@
 import { type ChildProcess, fork } from 'node:child_process';
 import { Backoff, type BackoffLimits } from '../producer/backoff.js';
+import { startTimer } from '../rpc/timers.js';
 import type { AssignedQueue, Log, QueueProgress } from './assigned_queue.js';
 import { consumer_events } from './events.js';
+import { STOP_MARGIN_MS } from './queue_server.js';
 import type { TallyReport } from './tally.js';
+import { workerLaunch } from './worker_launch.js';
 import { type ConfigTexts, isFromWorker, type ToWorker, type WorkerSettings } from './worker_messages.js';
 
 /** How soon a worker that died is replaced: the first time, and at most after dying again and again. */
@@ -12,10 +15,16 @@ export const WORKER_RESTART: BackoffLimits = { first_ms: 100, longest_ms: 5_000 
 const WORKER_SETTLED_MS = 10_000;
 
 /** How long beyond its grace a worker may take to leave before it is killed. */
-const WORKER_EXIT_MS = 3_000;
+const WORKER_EXIT_MS = STOP_MARGIN_MS + 500;
+
+/**
+ * How long a worker may take to start, and then to import its handler modules, in milliseconds. The limit doubles with each
+ * worker in a row that exceeds it, so that a module that is merely slow loads in the end.
+ */
+const WORKER_START_MS = 60_000;
 
 /** How often workers are looked at that give no sign of life, in milliseconds. */
-const SILENCE_CHECK_MS = 1_000;
+const SILENCE_CHECK_MS = 250;
 
 /** What a pool of workers is told. */
 export interface WorkerPoolOptions {
@@ -47,6 +56,11 @@ class Worker {
   #stopping = false;
   #exited: Promise<void> = Promise.resolve();
   #heard_at_ms = 0;
+  /** The present step of the start: when it began, and its limit before doubling. */
+  #start_step = { since_ms: 0, limit_ms: WORKER_START_MS };
+  /** Workers in a row that were killed because they did not get ready. */
+  #slow_starts = 0;
+  #killed = false;
 
   constructor(index: number, options: WorkerPoolOptions, queues: readonly AssignedQueue[], config: ConfigTexts) {
     this.#index = index;
@@ -77,14 +91,27 @@ class Worker {
     this.#send({ kind: 'assign', config, queues });
   }
 
-  /** Kills the process if it has been silent for too long; another one follows. */
+  /** Kills the process if it has been silent or starting for too long; another one follows. */
   checkSilence(): void {
-    const silent_ms = Math.round(performance.now() - this.#heard_at_ms);
-    const { silence_max_ms, log } = this.#options;
-    if (!this.#ready || this.#stopping || silence_max_ms === 0 || silent_ms <= silence_max_ms) return;
-    log('error', `worker ${this.#index} has said nothing for ${silent_ms} ms: a handler keeps its event loop; killed`);
-    this.#heard_at_ms = performance.now();
+    if (this.#child === undefined || this.#stopping || this.#killed) return;
+    const now_ms = performance.now();
+    const { silence_max_ms } = this.#options;
+    if (this.#ready) {
+      const silent_ms = Math.round(now_ms - this.#heard_at_ms);
+      if (silence_max_ms === 0 || silent_ms <= silence_max_ms) return;
+      this.#kill(`has said nothing for ${silent_ms} ms: a handler keeps its event loop`);
+      return;
+    }
+    const limit_ms = this.#start_step.limit_ms * 2 ** this.#slow_starts;
+    if (now_ms - this.#start_step.since_ms <= limit_ms) return;
+    this.#slow_starts += 1;
+    this.#kill(`has not loaded its handler modules within ${limit_ms} ms`);
+  }
+
+  #kill(reason: string): void {
+    this.#killed = true;
     this.#child?.kill('SIGKILL');
+    this.#options.log('error', `worker ${this.#index} ${reason}; killed`);
   }
 
   async stop(grace_ms: number): Promise<void> {
@@ -93,15 +120,21 @@ class Worker {
     const child = this.#child;
     if (child === undefined) return;
     this.#send({ kind: 'stop', grace_ms });
-    const killer = setTimeout(() => child.kill('SIGKILL'), grace_ms + WORKER_EXIT_MS);
+    const killer = startTimer(() => child.kill('SIGKILL'), grace_ms + WORKER_EXIT_MS);
+    // A worker that is still loading runs no handlers, so it gets no grace.
+    const load_killer = setTimeout(() => this.#ready || child.kill('SIGKILL'), WORKER_EXIT_MS);
     await this.#exited;
     clearTimeout(killer);
+    clearTimeout(load_killer);
   }
 
   #start(): void {
-    const child = fork(this.#options.entry, [], { stdio: ['ignore', 'inherit', 'inherit', 'ipc'] });
+    const child = this.#fork();
+    if (child === null) return;
     const started_at_ms = performance.now();
     this.#child = child;
+    this.#killed = false;
+    this.#start_step = { since_ms: started_at_ms, limit_ms: WORKER_START_MS };
     child.on('message', (message) => this.#onMessage(child, message));
     this.#exited = new Promise((resolve) => {
       const onGone = (reason: string): void => {
@@ -112,27 +145,46 @@ class Worker {
         resolve();
         this.#onGone(reason, performance.now() - started_at_ms);
       };
-      child.once('error', (cause) => onGone(cause.message));
+      // Without a pid the process never started, and no exit follows.
+      child.on('error', (cause) => child.pid === undefined && onGone(cause.message));
       child.once('exit', (code, signal) => onGone(signal === null ? `exit code ${code}` : `signal ${signal}`));
     });
     const { settings } = this.#options;
     this.#send({ kind: 'start', index: this.#index, settings, config: this.#config, queues: this.#queues });
   }
 
+  /** Returns null, and schedules another try, if the system refuses to create the process. */
+  #fork(): ChildProcess | null {
+    try {
+      const launch = workerLaunch(process.execArgv, process.env);
+      return fork(this.#options.entry, [], { stdio: ['ignore', 'inherit', 'inherit', 'ipc'], ...launch });
+    } catch (cause) {
+      this.#onGone(`cannot start: ${String(cause)}`, 0);
+      return null;
+    }
+  }
+
   #onGone(reason: string, lived_ms: number): void {
     if (this.#stopping) return;
     if (lived_ms >= WORKER_SETTLED_MS) this.#backoff.reset();
     const wait_ms = Math.round(this.#backoff.next());
+    // Set first, because a listener may stop the consumer.
+    this.#restart_timer = setTimeout(() => this.#start(), wait_ms);
     consumer_events.worker_exit.publish({ worker: this.#index, reason });
     this.#options.log('error', `worker ${this.#index} died (${reason}), a new one starts in ${wait_ms} ms`);
-    this.#restart_timer = setTimeout(() => this.#start(), wait_ms);
   }
 
   #onMessage(child: ChildProcess, message: unknown): void {
     if (!isFromWorker(message)) return;
     this.#heard_at_ms = performance.now();
     switch (message.kind) {
+      case 'loading': {
+        const limit_ms = Math.min(WORKER_START_MS, this.#options.silence_max_ms || WORKER_START_MS);
+        this.#start_step = { since_ms: this.#heard_at_ms, limit_ms };
+        break;
+      }
       case 'ready':
+        this.#slow_starts = 0;
         this.#ready = this.#child === child;
         this.#options.log('info', `worker ${this.#index}, process ${child.pid}, serves ${this.#queues.length} queues`);
         break;
@@ -152,8 +204,10 @@ class Worker {
   }
 
   #send(message: ToWorker): void {
+    // A process that could not be created, for lack of file descriptors for example, has no channel.
+    if (this.#child?.connected !== true) return;
     // A send to a process that just died fails; its exit is seen on its own and a new process gets the queues anew.
-    this.#child?.send(message, (cause) => {
+    this.#child.send(message, (cause) => {
       if (cause !== null) this.#options.log('debug', `worker ${this.#index} is gone: ${cause.message}`);
     });
   }

@@ -114,7 +114,7 @@ function hasSession({ process_id, random }: GetRequest): boolean {
 /** Returns a refusal unless this replica is the master of the request's queue. */
 function checkLeadership(request: GetRequest, { view, log, sessions }: GetDependencies): Refusal | null {
   const elsewhere = checkMaster(view, log, groupOfQueue(request.queue_id, log.groups));
-  if (elsewhere !== null) sessions.forgetHolder(request);
+  if (elsewhere !== null) sessions.doubt(request);
   return elsewhere;
 }
 

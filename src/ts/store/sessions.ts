@@ -29,9 +29,11 @@ interface Holder {
 }
 
 interface Session {
-  /** `unknown`: another master may have granted the session. `released`: the holder stopped in order. */
-  holder: Holder | 'unknown' | 'released';
-  /** When a standby first found the holder gone or unknown. */
+  /** Null before the first Get, and after an orderly stop. */
+  holder: Holder | null;
+  /** Another master may have granted the session since this replica did. */
+  in_doubt: boolean;
+  /** When a standby first found the holder gone or in doubt. */
   contested_ms: number | null;
   crashes: readonly (Crash & { readonly process_id: bigint })[];
 }
@@ -50,16 +52,13 @@ export class Sessions {
         ({ cursor_id, process_id }) => cursor_id > cursor.prev && process_id !== request.process_id,
       );
     }
-    if (holder === 'unknown') {
-      const is_standby = request.session_state === SessionState.STANDBY;
-      if (is_standby && contestedMs(session, now_ms) < FAILOVER_GRACE_MS) return false;
-    } else if (holder !== 'released' && holder.request.process_id !== request.process_id) {
-      if (request.session_state === SessionState.LEAVING) return false;
-      const is_gone = holder.connection.gone || now_ms - holder.seen_ms >= SESSION_TIMEOUT_MS;
-      const has_waited = is_gone && contestedMs(session, now_ms) >= RECONNECT_GRACE_MS;
-      if (!has_waited && !preempts(request, holder.request)) return false;
-      if (is_gone) recordCrash(session, holder.request, cursor);
+    if (holder?.request.process_id !== request.process_id) {
+      if (!mayTake(request, session, now_ms)) return false;
+      // A process that served under another master has already replaced the holder there.
+      const is_failover = session.in_doubt && request.session_state === SessionState.SERVING;
+      if (holder !== null && isGone(holder, now_ms) && !is_failover) recordCrash(session, holder.request, cursor);
     }
+    session.in_doubt = false;
     session.holder = { request, connection, seen_ms: now_ms };
     session.contested_ms = null;
     return true;
@@ -68,19 +67,19 @@ export class Sessions {
   /** Whether no other process has taken the session since `request` was admitted. */
   holds(request: SessionRequest): boolean {
     const { holder } = this.#sessionOf(request);
-    return typeof holder === 'string' || holder.request.process_id === request.process_id;
+    return holder === null || holder.request.process_id === request.process_id;
   }
 
   /** Ends the session of a process that stops in order, so that the next process starts at once and no crash is counted. */
   release(request: SessionRequest): void {
-    if (this.holds(request)) this.#sessionOf(request).holder = 'released';
+    if (this.holds(request)) this.#sessionOf(request).holder = null;
   }
 
-  /** Forgets the holder of a queue that this replica does not lead, because another master may choose another process. */
-  forgetHolder(key: SessionKey): void {
+  /** Notes that this replica does not lead a queue, so that another master may choose another process. */
+  doubt(key: SessionKey): void {
     const session = this.#sessions.get(keyOf(key));
     if (session === undefined) return;
-    session.holder = 'unknown';
+    session.in_doubt = true;
     session.contested_ms = null;
   }
 
@@ -92,7 +91,7 @@ export class Sessions {
   #sessionOf(key: SessionKey): Session {
     let session = this.#sessions.get(keyOf(key));
     if (session === undefined) {
-      session = { holder: 'unknown', contested_ms: null, crashes: [] };
+      session = { holder: null, in_doubt: true, contested_ms: null, crashes: [] };
       this.#sessions.set(keyOf(key), session);
     }
     return session;
@@ -101,6 +100,24 @@ export class Sessions {
 
 function keyOf({ queue_id, consumer_group_id }: SessionKey): number {
   return queue_id * (consumer_group_max + 1) + consumer_group_id;
+}
+
+function isGone({ connection, seen_ms }: Holder, now_ms: number): boolean {
+  return connection.gone || now_ms - seen_ms >= SESSION_TIMEOUT_MS;
+}
+
+/** Whether a process other than the holder gets the session now. */
+function mayTake(request: SessionRequest, session: Session, now_ms: number): boolean {
+  const { holder, in_doubt } = session;
+  const state = request.session_state;
+  if (holder !== null && state !== SessionState.LEAVING && preempts(request, holder.request)) return true;
+  if (in_doubt) {
+    if (state === SessionState.STANDBY) return contestedMs(session, now_ms) >= FAILOVER_GRACE_MS;
+    return state !== SessionState.JOINING || holder === null || isGone(holder, now_ms);
+  }
+  if (holder === null) return true;
+  if (state === SessionState.LEAVING || !isGone(holder, now_ms)) return false;
+  return contestedMs(session, now_ms) >= RECONNECT_GRACE_MS;
 }
 
 function contestedMs(session: Session, now_ms: number): number {

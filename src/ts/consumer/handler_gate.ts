@@ -1,0 +1,59 @@
+/** A readers-writer lock around handlers, so that an item that is suspected of killing the process can run alone. */
+
+/** How often waiting handlers are asked again whether they still need to run alone, in milliseconds. */
+const RECHECK_MS = 250;
+
+interface Waiter {
+  readonly needsIsolation: () => boolean;
+  readonly resolve: (isolated: boolean) => void;
+}
+
+/** Admits any number of ordinary handlers or one isolated handler, in order of arrival. The lanes bound how many wait. */
+export class HandlerGate {
+  /** Items that were found to kill this process's predecessors. Each one ends the isolation of the other suspects. */
+  poison_items = 0;
+  readonly #waiting: Waiter[] = [];
+  #running = 0;
+  #isolated = false;
+  #recheck: NodeJS.Timeout | undefined;
+
+  /** Admits an ordinary handler if it need not wait. The caller must call `leave` if the result is true. */
+  tryEnter(): boolean {
+    if (this.#isolated || this.#waiting.length > 0) return false;
+    this.#running += 1;
+    return true;
+  }
+
+  /** Waits for a turn, and resolves to whether the handler runs alone. The caller must call `leave` afterwards. */
+  enter(needsIsolation: () => boolean): Promise<boolean> {
+    return new Promise((resolve) => {
+      this.#waiting.push({ needsIsolation, resolve });
+      this.#recheck ??= setInterval(() => this.#admit(), RECHECK_MS).unref();
+      this.#admit();
+    });
+  }
+
+  /** Ends a turn. */
+  leave(): void {
+    this.#running -= 1;
+    this.#isolated = false;
+    if (this.#waiting.length > 0) this.#admit();
+  }
+
+  #admit(): void {
+    for (let [next] = this.#waiting; next !== undefined; [next] = this.#waiting) {
+      if (this.#isolated) return;
+      const isolated = next.needsIsolation();
+      if (isolated && this.#running > 0) return;
+      this.#waiting.shift();
+      this.#running += 1;
+      this.#isolated = isolated;
+      next.resolve(isolated);
+    }
+    clearInterval(this.#recheck);
+    this.#recheck = undefined;
+  }
+}
+
+/** The gate of all consumers in this process, because a crash ends the handlers of every queue and topic. */
+export const HANDLER_GATE = new HandlerGate();

@@ -1,0 +1,102 @@
+/** A consumer says why it makes no progress, and why an item is a dead letter. */
+import { readFileSync } from 'node:fs';
+import test from 'ava';
+import type { QueueProgress } from '../../src/ts/consumer/assigned_queue.js';
+import { QueueWatch, REPEAT_MS, WARN_AFTER_MS } from '../../src/ts/consumer/queue_watch.js';
+import { QueueSession, UNSERVED_MS } from '../../src/ts/consumer/session.js';
+import { RetCode } from '../../src/ts/protocol/ret_code.js';
+import { gate, prepare, textOf } from '../support/consumers.js';
+import { quickQueue } from '../support/deployment.js';
+import { queueItem } from '../support/items.js';
+import { until } from '../support/patience.js';
+
+test('a consumer without a working store is not ready and warns, until the store serves it', async (t) => {
+  const { consumer, store, lines } = await prepare(t, async () => 'OK');
+  store.master = null;
+  consumer.start();
+  await until('it warns', () => lines.some((line) => line.startsWith('warn: 1 of 1 queues are not served')));
+  t.is(consumer.obstacle, '1 of 1 queues are not served; queue 1/1/0: its store answers 10105 (NO_MASTER)');
+  store.master = 0;
+  await until('it logs the recovery', () => lines.includes('info: all queues are served again'));
+  t.is(consumer.obstacle, null);
+});
+
+test('a served queue becomes unserved when its store is silent for too long, but not by a brief failure', (t) => {
+  let now_ms = 0;
+  const session = new QueueSession(1n, () => now_ms);
+  const response = { items: [], prev_cursor_id: 0n, next_cursor_id: 0n, redirect_addr: undefined };
+  session.beginGet();
+  session.endGet({ ret: RetCode.OK, response }, false);
+  session.beginGet();
+  session.endGet({ ret: RetCode.NO_MASTER, response: undefined }, false);
+  t.is(session.error, null);
+  session.beginGet();
+  session.endGet({ ret: RetCode.OK, response }, false);
+  session.beginGet();
+  now_ms += UNSERVED_MS;
+  t.is(session.error, 'its store does not answer');
+});
+
+test('a warning waits for the fault to last, and is repeated once a minute', (t) => {
+  const warned_at: number[] = [];
+  let now_ms = 0;
+  const watch = new QueueWatch(() => warned_at.push(now_ms));
+  const queue: QueueProgress = {
+    consumer_group_id: 1,
+    store_id: 1,
+    queue_id: 0,
+    acknowledged: null,
+    fetched: null,
+    in_flight: 0,
+    waits_for_lock: false,
+    standby: false,
+    error: 'down',
+    blocked_by: null,
+  };
+  for (; now_ms < 2 * REPEAT_MS; now_ms += 1_000) watch.check([queue], now_ms);
+  t.deepEqual(warned_at, [WARN_AFTER_MS, WARN_AFTER_MS + REPEAT_MS]);
+});
+
+test('a slow item that fills the window is named in a warning', async (t) => {
+  const slow = gate();
+  const { consumer, store, lines } = await prepare(
+    t,
+    async (item) => (textOf(item) === '0' ? slow.opened.then(() => 'OK') : 'OK'),
+    {},
+    { in_flight_items_max: 10 },
+  );
+  store.put(
+    0,
+    Array.from({ length: 30 }, (_, n) => queueItem(`${n}`)),
+  );
+  consumer.start();
+  await until('it warns', () => lines.some((line) => /^warn: .* waits for item 1 .* in_flight_items_max/.test(line)));
+  t.is(consumer.progress[0]?.blocked_by, 1);
+  slow.open();
+  await store.until(() => store.acknowledged(0) === 30, 'all are acknowledged');
+  t.is(consumer.progress[0]?.blocked_by, null);
+});
+
+test('a dead letter has the error of its handler, or says that no handler exists', async (t) => {
+  const { consumer, store, dead_letter_path } = await prepare(t, async (item) => {
+    if (textOf(item) === 'throws') throw new RangeError('card declined');
+    return 'ERROR';
+  });
+  const orphan = queueItem('orphan', 1n);
+  if (orphan.meta !== undefined) orphan.meta.handle_id = 2;
+  store.put(0, [queueItem('throws', 1n), queueItem('returns', 1n), orphan]);
+  consumer.start();
+  await store.until(() => store.acknowledged(0) === 3, 'all are dead letters');
+  const letters = readFileSync(dead_letter_path, 'utf8').trim().split('\n');
+  t.deepEqual(
+    letters.map((line) => JSON.parse(line).reason.split(';')[0]),
+    ['RangeError: card declined', 'the handler returned ERROR', 'no handler for handle_id 2 (-10106)'],
+  );
+});
+
+test("a Get of a delayed queue leaves the time to the store's clock", async (t) => {
+  const { consumer, store } = await prepare(t, async () => 'OK', { queue_infos: [quickQueue(1, '0', { delay: 3 })] });
+  consumer.start();
+  await store.until(() => store.gets.length > 0, 'a Get arrives');
+  t.is(store.gets[0]?.delay_ms, 3_000n);
+});

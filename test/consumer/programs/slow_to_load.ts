@@ -1,0 +1,10 @@
+/** A handler module whose import never ends in the first process. PHXQUEUE_TEST_MARKER names a file that does not exist yet. */
+import { existsSync, writeFileSync } from 'node:fs';
+
+const marker = process.env['PHXQUEUE_TEST_MARKER'] ?? '';
+if (!existsSync(marker)) {
+  writeFileSync(marker, '');
+  await new Promise(() => undefined);
+}
+
+export default async (): Promise<'OK'> => 'OK';
