@@ -1,5 +1,6 @@
 import { type GlobalConfig, loadGlobalConfig, type StoreConfig, type TopicFiles } from '../config/global_config.js';
 import { PhxError } from '../errors.js';
+import { rewriteItem } from '../protocol/item_rewrite.js';
 import {
   type Addr,
   type DeadLetter,
@@ -108,12 +109,12 @@ export class DeadLetters {
    * if only the drop failed, the item comes again with the next try.
    */
   async redrive(store_id: number, letter_id: bigint): Promise<Placement | null> {
-    const letter = await this.show(store_id, letter_id);
-    if (letter === null) return null;
-    const { item, pub_id, consumer_group_id } = letter;
+    const [letter] = await this.#collect(store_id, { letter_id });
+    if (letter === undefined) return null;
+    const { pub_id, consumer_group_id } = letter;
+    const item = decode('QItem', letter.item);
     const now_ms = Date.now();
-    const bytes = encode('QItem', {
-      ...item,
+    const bytes = rewriteItem(letter.item, {
       count: 0,
       consumer_group_ids: 1n << BigInt(consumer_group_id - 1),
       atime: BigInt(Math.floor(now_ms / 1000)),
