@@ -5,7 +5,10 @@ import { fileURLToPath } from 'node:url';
 import test from 'ava';
 import { HandlerGate } from '../../src/ts/consumer/handler_gate.js';
 import { Isolation } from '../../src/ts/consumer/isolation.js';
+import { QueueSession } from '../../src/ts/consumer/session.js';
+import type { Crash } from '../../src/ts/protocol/messages.js';
 import { gate } from '../support/consumers.js';
+import { queueItem } from '../support/items.js';
 import { until } from '../support/patience.js';
 import { realStores } from './real_stores.js';
 
@@ -78,6 +81,22 @@ test('one crash isolates nothing, and one crash alone does not make an item pois
   t.deepEqual([isolation.isSuspect(9n), isolation.isSuspect(10n), isolation.isPoison(5n)], [true, false, false]);
   isolation.begin(crashes(2, 2));
   t.deepEqual([isolation.isPoison(5n), isolation.isPoison(4n)], [true, false]);
+});
+
+test("a worker continues from its predecessor's history when a new master knows no crashes", (t) => {
+  let saved: readonly Crash[] = [{ cursor_id: 4n, isolated: false }, ...crashes(2, 1)];
+  const session = new QueueSession(1n);
+  session.backup = {
+    take: () => saved,
+    save: (history) => {
+      saved = history;
+    },
+  };
+  const items = [5n, 9n].map((cursor_id) => queueItem('a', 1n, { cursor_id }));
+  const response = { items, prev_cursor_id: 4n, next_cursor_id: 9n, redirect_addr: undefined };
+  session.endGet({ ret: 0, response: { session: { standby: false, lag_ms: 0n, crashes: [] }, ...response } }, false);
+  t.is(session.isolation.crashesOf(5n), 3);
+  t.deepEqual(saved, [...crashes(2, 1), ...crashes(1)]);
 });
 
 test('a suspect starts after the handlers of other queues have ended and the store knows of it', async (t) => {

@@ -26,7 +26,7 @@ import { LongPoll } from './long_poll.js';
 import { PullLoop } from './pull_loop.js';
 import { RateLimits } from './rate_limits.js';
 import { Retry } from './retry.js';
-import { QueueSession } from './session.js';
+import { type CrashBackup, QueueSession } from './session.js';
 import type { Tally } from './tally.js';
 import type { WindowLimits } from './window.js';
 
@@ -67,6 +67,8 @@ export interface QueueServerOptions {
   readonly compressors?: readonly Compressor[];
   readonly settings: ServingSettings;
   readonly tally: Tally;
+  /** Returns the backup of a queue's crash history, where a parent process keeps one. */
+  readonly crashBackupOf?: (queue_key: string) => CrashBackup;
   readonly log: Log;
   /** Told when a handler hangs: its process has to be replaced. */
   readonly onHung: (reason: string, ended: Promise<void>) => void;
@@ -192,6 +194,7 @@ export class QueueServer {
     const { tally, log, settings } = this.#options;
     const topic = (): TopicConfig => this.#files.topic;
     const session = new QueueSession(this.#process_id);
+    session.backup = this.#options.crashBackupOf?.(queueKey(queue));
     const delivery = this.#makeDelivery(queue, fence_token, session.isolation);
     return new PullLoop(queue, {
       get topic() {

@@ -1,11 +1,21 @@
 /** The consumer's side of a session with the master of a queue (docs/wire-format.md, "Sessions"). */
 import type { GetOutcome } from '../producer/store_client.js';
-import { type GetRequest, SessionState } from '../protocol/messages.js';
+import { type Crash, type GetRequest, type GetResponse, SessionState } from '../protocol/messages.js';
 import { RetCode, retCodeName, TransportResult } from '../protocol/ret_code.js';
 import { Isolation } from './isolation.js';
 
 /** A queue counts as not served when no Get has succeeded for this long, in milliseconds. A Get waits for up to 3 s. */
 export const UNSERVED_MS = 6_000;
+/** Crashes in a `CrashBackup`; the oldest one is dropped first. */
+const SAVED_CRASHES_MAX = 32;
+
+/** A copy of a queue's crash history that outlives this process, for the case that the store's master changes meanwhile. */
+export interface CrashBackup {
+  /** Returns the history that the previous process saved, once. */
+  take(): readonly Crash[];
+  /** Saves the history as it would be if this process died now. */
+  save(crashes: readonly Crash[]): void;
+}
 
 /** Tracks whether this process serves a queue or stands by, whether the store answers, and which item runs alone. */
 export class QueueSession {
@@ -14,6 +24,10 @@ export class QueueSession {
   onAnnounce: (() => void) | null = null;
   readonly #process_id: bigint;
   readonly #now_ms: () => number;
+  /** Set in a worker, whose parent keeps the backup. */
+  backup: CrashBackup | undefined;
+  /** The crashes before this session, and the last cursor of its first fetch. */
+  #history: { readonly crashes: readonly Crash[]; readonly fetched: bigint } | null = null;
   #state: number = SessionState.JOINING;
   #standby_since_ms = 0;
   #isolated_cursor_id = 0n;
@@ -81,7 +95,7 @@ export class QueueSession {
     if (response !== undefined) {
       const { session } = response;
       if (session?.standby === true && !this.standby) this.#standby_since_ms = this.#now_ms();
-      if (session?.standby === false && !this.serving) this.isolation.begin(session.crashes);
+      if (session?.standby === false && !this.serving) this.#begin(session.crashes, response);
       if (session === undefined) this.#state = SessionState.JOINING;
       else this.#state = session.standby ? SessionState.STANDBY : SessionState.SERVING;
       this.#unanswered_since_ms = null;
@@ -98,8 +112,27 @@ export class QueueSession {
     for (const resolve of [...this.#sent.splice(0), ...this.#unsent.splice(0)]) resolve(false);
   }
 
+  #begin(reported: readonly Crash[], { items }: GetResponse): void {
+    const first = items[0]?.cursor_id;
+    const saved = (this.backup?.take() ?? []).filter(({ cursor_id }) => first !== undefined && cursor_id >= first);
+    // A new master reports only the crashes since it took over.
+    const crashes = saved.length > reported.length ? saved : reported;
+    this.isolation.begin(crashes);
+    this.#history = crashes.length === 0 ? null : { crashes, fetched: items.at(-1)?.cursor_id ?? 0n };
+    this.#saveHistory();
+  }
+
+  #saveHistory(): void {
+    if (this.#history === null) return;
+    const { crashes, fetched } = this.#history;
+    const isolated = this.#isolated_cursor_id !== 0n;
+    const own = { cursor_id: isolated ? this.#isolated_cursor_id : fetched, isolated };
+    this.backup?.save([...crashes, own].slice(-SAVED_CRASHES_MAX));
+  }
+
   #announce(cursor_id: bigint): Promise<boolean> {
     this.#isolated_cursor_id = cursor_id;
+    this.#saveHistory();
     if (this.#closed) return Promise.resolve(false);
     return new Promise((resolve) => {
       this.#unsent.push(resolve);

@@ -6,6 +6,7 @@ import type { Log } from './assigned_queue.js';
 import { consumer_events } from './events.js';
 import { loadHandlers } from './handler_modules.js';
 import { QueueServer } from './queue_server.js';
+import type { CrashBackup } from './session.js';
 import { Tally } from './tally.js';
 import { WorkerLimits } from './worker_limits.js';
 import { type ConfigTexts, type FromWorker, isToWorker, type ToWorker } from './worker_messages.js';
@@ -33,7 +34,7 @@ function tell(message: FromWorker, onSent: () => void = () => undefined): void {
   else process.send(message, onSent);
 }
 
-async function start({ index, settings, config, queues }: Start): Promise<void> {
+async function start({ index, settings, config, queues, crashes }: Start): Promise<void> {
   own_grace_ms = settings.grace_ms;
   loadFiles = (config) => {
     // The parent has shown the warnings.
@@ -50,6 +51,7 @@ async function start({ index, settings, config, queues }: Start): Promise<void> 
     ...loaded,
     settings: settings.serving,
     tally,
+    crashBackupOf: crashBackups(crashes),
     log,
     onHung: (reason) => {
       log(
@@ -67,6 +69,25 @@ async function start({ index, settings, config, queues }: Start): Promise<void> 
   watchLimits(files.topic.topic, index);
   consumer_events.worker_run.publish({ pid: process.pid, queues: queues.length });
   tell({ kind: 'ready' });
+}
+
+/** Backups that begin with the previous worker's histories and are saved in the parent. */
+function crashBackups(crashes: Start['crashes']): (queue_key: string) => CrashBackup {
+  const inherited = new Map(Object.entries(crashes));
+  return (queue_key) => ({
+    take: () => {
+      const saved = inherited.get(queue_key) ?? [];
+      inherited.delete(queue_key);
+      return saved.map(([cursor_id, isolated]) => ({ cursor_id: BigInt(cursor_id), isolated }));
+    },
+    save: (history) => {
+      tell({
+        kind: 'crashes',
+        queue_key,
+        crashes: history.map(({ cursor_id, isolated }) => [Number(cursor_id), isolated]),
+      });
+    },
+  });
 }
 
 function assign(assigned: Assign): void {

@@ -3,8 +3,8 @@
  * `--max-old-space-size`, but not those that choose the parent's program or attach a debugger, a watcher or the test runner.
  */
 
-const PARENT_ONLY_OPTION =
-  /^(-[ceip]|-pe|--(eval|print|check|interactive|input-type|entry-url|run|debug-port)|--(inspect|watch|test|experimental-test|build-snapshot|snapshot-blob)(-.*)?)$/;
+const PARENT_ONLY_OPTION = /^(-[ceip]|-pe|--(eval|print|check|interactive|input-type|entry-url|run|debug-port))$/;
+const PARENT_ONLY_PREFIX = /^--(inspect|watch|test|experimental-test|build-snapshot|snapshot-blob)(-|$)/;
 
 /** Variables that the watcher and the test runner set for their own child process. */
 const PARENT_ONLY_VARIABLES = ['WATCH_REPORT_DEPENDENCIES', 'NODE_TEST_CONTEXT'];
@@ -31,8 +31,8 @@ export function workerLaunch(exec_argv: readonly string[], parent_env: NodeJS.Pr
 function inherited(args: readonly string[]): string[] {
   let keep = true;
   return args.filter((arg) => {
-    const name = /^"?(-[^="]*)/.exec(arg)?.[1];
-    if (name !== undefined) keep = !PARENT_ONLY_OPTION.test(name.replaceAll('_', '-'));
+    const name = /^"?(-[^="]*)/.exec(arg)?.[1]?.replaceAll('_', '-');
+    if (name !== undefined) keep = !PARENT_ONLY_OPTION.test(name) && !PARENT_ONLY_PREFIX.test(name);
     return keep;
   });
 }

@@ -20,6 +20,9 @@ export interface WorkerSettings {
  */
 export type ConfigTexts = readonly (readonly [path: string, text: string])[];
 
+/** A `Crash` as JSON can carry it. */
+export type SavedCrash = readonly [cursor_id: number, isolated: boolean];
+
 /** What the parent tells a worker. */
 export type ToWorker =
   | {
@@ -29,6 +32,8 @@ export type ToWorker =
       readonly settings: WorkerSettings;
       readonly config: ConfigTexts;
       readonly queues: readonly AssignedQueue[];
+      /** The crash histories that the previous worker saved, by queue key. */
+      readonly crashes: Readonly<Record<string, readonly SavedCrash[]>>;
     }
   /** These are the queues and the configuration from now on. */
   | { readonly kind: 'assign'; readonly config: ConfigTexts; readonly queues: readonly AssignedQueue[] }
@@ -39,6 +44,8 @@ export type FromWorker =
   /** The worker begins to import the handler modules. */
   | { readonly kind: 'loading' }
   | { readonly kind: 'ready' }
+  /** The crash history of a queue, as it would be if the worker died now. */
+  | { readonly kind: 'crashes'; readonly queue_key: string; readonly crashes: readonly SavedCrash[] }
   | { readonly kind: 'log'; readonly level: LogLevel; readonly line: string }
   | { readonly kind: 'tally'; readonly report: TallyReport }
   | { readonly kind: 'progress'; readonly queues: readonly QueueProgress[] }
@@ -103,6 +110,10 @@ function isTallyReport(value: unknown): value is TallyReport {
   );
 }
 
+function isSavedCrash(value: unknown): value is SavedCrash {
+  return Array.isArray(value) && Number.isInteger(value[0]) && typeof value[1] === 'boolean';
+}
+
 function isText(value: unknown): value is ConfigTexts[number] {
   return Array.isArray(value) && value.length === 2 && value.every((part) => typeof part === 'string');
 }
@@ -114,6 +125,7 @@ export function isToWorker(value: unknown): value is ToWorker {
     case 'start':
       return (
         haveNumbers(value, ['index']) &&
+        isRecord(value['crashes']) &&
         isWorkerSettings(value['settings']) &&
         isListOf(value['config'], isText) &&
         isListOf(value['queues'], isAssignedQueue)
@@ -136,6 +148,8 @@ export function isFromWorker(value: unknown): value is FromWorker {
     case 'loading':
     case 'ready':
       return true;
+    case 'crashes':
+      return typeof value['queue_key'] === 'string' && isListOf(value['crashes'], isSavedCrash);
     case 'log':
       return LOG_LEVELS.includes(value['level']) && typeof value['line'] === 'string';
     case 'failed':

@@ -6,7 +6,13 @@ import { consumer_events } from './events.js';
 import { STOP_MARGIN_MS } from './queue_server.js';
 import type { TallyReport } from './tally.js';
 import { workerLaunch } from './worker_launch.js';
-import { type ConfigTexts, isFromWorker, type ToWorker, type WorkerSettings } from './worker_messages.js';
+import {
+  type ConfigTexts,
+  isFromWorker,
+  type SavedCrash,
+  type ToWorker,
+  type WorkerSettings,
+} from './worker_messages.js';
 
 /** How soon a worker that died is replaced: the first time, and at most after dying again and again. */
 export const WORKER_RESTART: BackoffLimits = { first_ms: 100, longest_ms: 5_000 };
@@ -61,6 +67,8 @@ class Worker {
   /** Workers in a row that were killed because they did not get ready. */
   #slow_starts = 0;
   #killed = false;
+  /** The crash histories for the next process, by queue key. */
+  #crashes: Record<string, readonly SavedCrash[]> = {};
 
   constructor(index: number, options: WorkerPoolOptions, queues: readonly AssignedQueue[], config: ConfigTexts) {
     this.#index = index;
@@ -147,10 +155,21 @@ class Worker {
       };
       // Without a pid the process never started, and no exit follows.
       child.on('error', (cause) => child.pid === undefined && onGone(cause.message));
-      child.once('exit', (code, signal) => onGone(signal === null ? `exit code ${code}` : `signal ${signal}`));
+      child.once('exit', (code, signal) => {
+        // The saved histories count this exit as a crash, which an orderly stop is not.
+        if (code === 0) this.#crashes = {};
+        onGone(signal === null ? `exit code ${code}` : `signal ${signal}`);
+      });
     });
     const { settings } = this.#options;
-    this.#send({ kind: 'start', index: this.#index, settings, config: this.#config, queues: this.#queues });
+    this.#send({
+      kind: 'start',
+      index: this.#index,
+      settings,
+      config: this.#config,
+      queues: this.#queues,
+      crashes: this.#crashes,
+    });
   }
 
   /** Returns null, and schedules another try, if the system refuses to create the process. */
@@ -187,6 +206,9 @@ class Worker {
         this.#slow_starts = 0;
         this.#ready = this.#child === child;
         this.#options.log('info', `worker ${this.#index}, process ${child.pid}, serves ${this.#queues.length} queues`);
+        break;
+      case 'crashes':
+        this.#crashes[message.queue_key] = message.crashes;
         break;
       case 'log':
         this.#options.log(message.level, message.line);
