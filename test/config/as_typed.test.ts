@@ -260,3 +260,13 @@ test('the log path of a consumer expands variables', (t) => {
   const file = 'etc/consumer_server.0.conf';
   t.is(loadConsumerConf(file, replaced(t, file, './log', STATE)).log.dir, 'state/consumer.0');
 });
+
+test('a JSON file may have # comments, and a # within a string stays', (t) => {
+  const options = edited(t, GLOBAL, (text) => `# it's a comment\n${text.replace('"test",', '"a#b", # "name"')}`);
+  t.is(loadGlobalConfig(GLOBAL, options).topics[0]?.info.topic_name, 'a#b');
+  t.deepEqual(options.warnings, []);
+});
+
+test('the check says that an empty file is empty', (t) => {
+  t.regex(checkConfig(STORE, edited(t, STORE, () => '').base).errors.join(), /: is empty;/);
+});

@@ -74,6 +74,10 @@ export function checkConfig(path: string, base = '.'): CheckResult {
 function checkFile(path: string, options: CheckOptions): Findings {
   const content = readTextFile(path, options.base, options.report);
   if (content === null) return { values: [], topics: [] };
+  if (content.trim() === '') {
+    options.report.error({ file: path, key: '' }, 'is empty', 'start from a sample in etc/');
+    return { values: [], topics: [] };
+  }
   const sections = parseIni(content, path, SILENT_REPORTER).sections.map((name) => name.toLowerCase());
   const is_json = /^\s*(?:\{|\/\*)/m.test(content) || !sections.some((name) => /^[a-z]\w*$/.test(name));
   if (is_json) return checkJson(path, content, options);

@@ -4,7 +4,7 @@ import type { Reporter } from './report.js';
 
 /** Comments, strings, punctuation and bare words of a valid JSON5 text. */
 const TOKENS =
-  /\/\/[^\r\n\u2028\u2029]*|\/\*.*?\*\/|"[^"\\]*(?:\\.[^"\\]*)*"|'[^'\\]*(?:\\.[^'\\]*)*'|[{}[\]:,]|[^\s{}[\]:,/]+/gs;
+  /(?:\/\/|#)[^\r\n\u2028\u2029]*|\/\*.*?\*\/|"[^"\\]*(?:\\.[^"\\]*)*"|'[^'\\]*(?:\\.[^'\\]*)*'|[{}[\]:,]|[^\s{}[\]:,/#]+/gs;
 
 /** A token of standard JSON. */
 const PLAIN_TOKEN = /^(?:["{}[\]:,]|(?:true|false|null|-?\d+(?:\.\d+)?(?:e[+-]?\d+)?)$)/i;
@@ -26,14 +26,15 @@ interface OpenValue {
 export function parseJson(text: string, file: string, report: Reporter): unknown {
   let value: unknown;
   try {
-    value = JSON5.parse<unknown>(text);
+    // The other .conf files have # comments, so people write them here too.
+    value = JSON5.parse<unknown>(text.replace(TOKENS, (token) => (token.startsWith('#') ? '//' : token)));
   } catch (cause) {
     const what = cause instanceof Error ? cause.message.replace(/^JSON5: /, '') : String(cause);
     report.error({ file, key: '' }, `is no JSON: ${what}`, 'correct the syntax there');
     return undefined;
   }
   const tokens = text.match(TOKENS) ?? [];
-  const code = tokens.filter((token) => !token.startsWith('/'));
+  const code = tokens.filter((token) => !/^[/#]/.test(token));
   if (code.length < tokens.length) report.cppProblem?.({ file, key: '' }, 'has comments', 'remove them');
   if (code.some((token) => !PLAIN_TOKEN.test(token))) {
     report.cppProblem?.({ file, key: '' }, 'has keys or values that only JSON5 allows', 'write plain JSON');
