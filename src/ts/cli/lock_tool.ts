@@ -173,7 +173,8 @@ async function raiseLevel(
 }
 
 async function call(method: string, tool: Tool, args: Arguments, conf_path: string): Promise<void> {
-  const { servers, connect_timeout_ms, socket_timeout_ms } = loadClientConf(conf_path);
+  const onWarning = (line: string): void => void process.stderr.write(`warning: ${line}\n`);
+  const { servers, connect_timeout_ms, socket_timeout_ms } = loadClientConf(conf_path, { onWarning });
   const client = new RpcClient({ connect_timeout_ms, socket_timeout_ms });
   try {
     const { result, body } = await new MasterClient(client).call({
