@@ -1,6 +1,8 @@
 /** store_main: a replica of a store as a server process. */
 import { loadStoreConf } from '../config/server_conf.js';
 import { runServer } from '../ops/lifecycle.js';
+import { confirmConf } from '../replica/confirm_conf.js';
+import { findPlace } from './place.js';
 import { startStore } from './store.js';
 
 export { type Store, type StoreOptions, startStore } from './store.js';
@@ -22,8 +24,8 @@ export async function main(argv: readonly string[]): Promise<void> {
           'has lost its disk, the items of the old store are gone (docs/internals/forming.md)',
         ],
       },
-      start: (conf, { logger, registry, switches, fail }) =>
-        startStore(conf, {
+      start: async (conf, { logger, registry, switches, fail }) =>
+        startStore(await confirmConf(conf, 'Store.NGroup', findPlace, logger), {
           logger,
           registry,
           form_with_majority: switches.has(FORM_WITH_MAJORITY),

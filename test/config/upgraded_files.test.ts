@@ -1,0 +1,66 @@
+/** Real servers whose files release 0.1.0 read differently keep their data and their cluster. */
+import { existsSync } from 'node:fs';
+import { readFile, rename, rm, writeFile } from 'node:fs/promises';
+import { join } from 'node:path';
+import test from 'ava';
+import { CURRENT, Deployment, type Server, startAll } from '../compat/deployment.js';
+import { LAYOUT, restore } from '../compat/released_data.js';
+import { until } from '../support/patience.js';
+
+async function edit({ folder }: Deployment, server: Server, from: string | RegExp, to: string): Promise<void> {
+  const path = join(folder, server.conf);
+  await writeFile(path, (await readFile(path, 'utf8')).replace(from, to));
+}
+
+function logged(server: Server, text: string): Promise<void> {
+  return until(`${server.name} logs ${text}`, async () => (await server.log()).includes(text));
+}
+
+test.serial('a store keeps the folder that release 0.1.0 wrote under a path cut at a blank', async (t) => {
+  const deployment = await Deployment.forTest(t, LAYOUT);
+  await restore(deployment, 'store');
+  for (const server of deployment.stores) {
+    await rename(server.data_folder, join(deployment.folder, `My${server.replica}`));
+    await edit(deployment, server, `data/${server.name}`, `./My${server.replica} Data/store`);
+  }
+  await startAll(deployment.stores, CURRENT);
+  for (const server of deployment.stores) {
+    t.true((await server.status()).groups.every((group) => group.checkpoint_instance > 0));
+    t.false(existsSync(join(deployment.folder, `My${server.replica} Data`)));
+    await logged(server, 'move the contents of');
+  }
+});
+
+for (const [service, key] of [
+  ['stores', 'NGroup'],
+  ['locks', 'NrGroup'],
+] as const) {
+  test.serial(`an indented ${key} leaves a cluster at 100 groups, also on an empty folder`, async (t) => {
+    const deployment = await Deployment.forTest(t, { ...LAYOUT, store_groups: 100, lock_groups: 100 });
+    const [, kept, replaced] = deployment[service];
+    if (kept === undefined || replaced === undefined) throw new Error('a deployment has three replicas');
+    await startAll(deployment[service], CURRENT);
+    for (const server of [kept, replaced]) {
+      await server.stop();
+      await edit(deployment, server, `${key} = 100`, `  ${key} = 1`);
+      if (server === replaced) await rm(server.data_folder, { recursive: true });
+      await startAll([server], CURRENT);
+      t.is((await server.status()).groups.length, 100);
+    }
+    await logged(kept, 'the data folder has 100 Paxos groups');
+    await logged(replaced, 'the other replicas have 100 Paxos groups');
+  });
+}
+
+test.serial('a server starts without a lower-case [admin] section whose port is taken', async (t) => {
+  const deployment = await Deployment.forTest(t, LAYOUT);
+  const [first, second] = deployment.stores;
+  if (first === undefined || second === undefined) throw new Error('a deployment has three replicas');
+  first.start(CURRENT);
+  await first.ready('/healthz');
+  await edit(deployment, second, /\[Admin\]\nPort = \d+/, `[admin]\nPort = ${first.admin_port}`);
+  second.start(CURRENT);
+  await logged(second, 'so there is no admin port');
+  await until('the servers are connected', async () => (await first.status()).connected_peers === 1);
+  t.true(second.running);
+});
