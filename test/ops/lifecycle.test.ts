@@ -92,6 +92,7 @@ test('in the background: returns when it listens, refuses a second one, stops on
   const second = await run(cwd, ...CONF, '-d');
   t.is(second.code, 1);
   t.regex(second.stderr, new RegExp(`runs already, as process ${pid} .*stop it first: kill ${pid}`));
+  t.notRegex(readFileSync(join(cwd, 'log/store.0/store_main.INFO'), 'utf8'), /FATAL/);
 
   process.kill(pid, 'SIGTERM');
   await until('the process is gone', () => !lives(pid));

@@ -55,7 +55,7 @@ export async function main(argv: readonly string[]): Promise<void> {
     // Operating errors, system errors and wrong options all have a code. Anything else is a bug and keeps its stack.
     if (!(error instanceof Error && 'code' in error)) throw error;
     console.error(`demo: ${error.message}`);
-    // Calls that are in flight would go on retrying.
+    // Calls that are in flight would keep retrying.
     process.exit(1);
   }
 }

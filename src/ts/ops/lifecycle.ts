@@ -128,9 +128,11 @@ class ServerLife<Conf extends LifecycleConf> {
       const warnings: string[] = [];
       const conf = this.#program.loadConf(this.#args.conf, (line) => warnings.push(line));
       const level = this.#args.level ?? conf.log.level;
-      this.#log = await openLogger({ ...conf.log, level, program: name });
-      const { logger } = this.#log;
+      const log = await openLogger({ ...conf.log, level, program: name });
       this.#pid_file = PidFile.claim(join(conf.log.dir, `${name}.pid`), name, this.#args.conf);
+      // Only now: a refused second start must not write FATAL into the log of the server that runs.
+      this.#log = log;
+      const { logger } = log;
       if (!this.#pid_file.written) logger.warn(`the disk has no room for ${name}.pid`);
       logger.info(`${name} starts with ${this.#args.conf}, process ${process.pid}, Node ${process.versions.node}`);
       for (const line of [...warnings, ...openFilesWarning()]) logger.warn(line);
@@ -139,7 +141,7 @@ class ServerLife<Conf extends LifecycleConf> {
       const context = { logger, registry, switches, fail: (error: unknown) => this.#fail(error) };
       const server = await this.#program.start(conf, context);
       this.#server = server;
-      this.#announce(server, this.#log).catch((error: unknown) => this.#fail(error));
+      this.#announce(server, log).catch((error: unknown) => this.#fail(error));
     } catch (error) {
       this.#fail(error);
     }
