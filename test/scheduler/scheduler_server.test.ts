@@ -179,7 +179,8 @@ test('a scheduler that no lock server answers says so, and leads once one does',
   const setting = await configure(t, { schedulers: 1 });
   await setting.cluster.haltAll();
   const scheduler = await start(t, setting, 0);
-  await setting.cluster.until('it says that it cannot be elected', () => !scheduler.ready().ok);
+  t.false(scheduler.ready().ok, 'it is not ready before a lock server has answered');
+  await setting.cluster.until('it says that it cannot be elected', () => /ECONNREFUSED/.test(scheduler.ready().reason));
   t.false(scheduler.leads);
   await setting.cluster.startAll();
   await setting.cluster.until('it leads', () => scheduler.leads);

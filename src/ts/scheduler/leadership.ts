@@ -31,7 +31,9 @@ export class Leadership {
   readonly #stop = new AbortController();
   readonly #running: Promise<void>;
   #held: HeldLock | null = null;
+  /** Why the last attempt to take the lock got no answer. */
   #obstacle: string | null = null;
+  #has_answer = false;
 
   /** Begins to compete. */
   constructor(options: LeadershipOptions) {
@@ -52,9 +54,10 @@ export class Leadership {
     return rule.kind === 'fixed' ? rule.leads : this.#held?.held === true;
   }
 
-  /** Why nobody can be elected here; null if nothing is known to be in the way. */
+  /** Why this scheduler cannot take part in an election; null if it can, or if the leader is fixed. */
   get obstacle(): string | null {
-    return this.#obstacle;
+    if (this.#has_answer || this.#options.rule.kind === 'fixed') return this.#obstacle;
+    return this.#obstacle ?? 'no lock server has answered yet; schedulers need the lock servers to elect a leader';
   }
 
   /** Gives the lead up: another one can have it once this resolves. */
@@ -72,6 +75,7 @@ export class Leadership {
         locks ??= await this.#options.openLocks();
         const lock = await locks.tryAcquire(key, { lease_ms, signal });
         this.#obstacle = null;
+        this.#has_answer = true;
         if (lock !== null) await this.#lead(lock, signal);
         else await pause(Math.min(RETRY_MS, lease_ms / 4), signal);
       } catch (error) {
