@@ -390,7 +390,8 @@ class PortableLog implements LogEngine, KeptLog {
       if (copied_from !== 0 && this.contents.segmentOf(kind, group, instance) !== copied_from) continue;
       const start = at + RECORD_HEADER_BYTES;
       const isState = kind === RecordKind.state;
-      const body = isState ? Buffer.from(batch.buffer.subarray(start, start + body_bytes)) : null;
+      // Buffer.alloc, because a pooled copy would keep its whole slab alive.
+      const body = isState ? Buffer.alloc(body_bytes, batch.buffer.subarray(start, start + body_bytes)) : null;
       this.contents.put({ kind, group, instance, segment, offset: batch.start + at, body_bytes }, body);
     }
   }

@@ -173,7 +173,8 @@ class Recovery {
     this.bytes += recordBytes(body_bytes);
     const start = offset + RECORD_HEADER_BYTES;
     const isState = kind === RecordKind.state && !damaged;
-    const body = isState ? Buffer.from(content.subarray(start, start + body_bytes)) : null;
+    // Buffer.alloc, because a pooled copy would keep its whole slab alive.
+    const body = isState ? Buffer.alloc(body_bytes, content.subarray(start, start + body_bytes)) : null;
     this.contents.put({ kind, group, instance, segment, offset, body_bytes }, body);
     if (damaged) this.contents.noteDamaged(this.contents.segment(segment), offset);
   }
