@@ -41,6 +41,7 @@ export async function startConsumer(conf: ConsumerConf, { logger, registry }: Se
   const page = admin === null || conf.admin === null ? '' : `, admin port ${conf.admin.ip}:${admin.port}`;
   return {
     description: `serves ${consumer.queues.length} queues in ${conf.nproc} workers${page}`,
+    ready: () => ({ ok: consumer.obstacle === null, reason: consumer.obstacle ?? '' }),
     close: async () => {
       await consumer.stop();
       await admin?.close();
