@@ -6,11 +6,13 @@
  */
 
 import Long from 'long';
+import protobuf from 'protobufjs/minimal.js';
 import { google, phxqueue, phxqueue_phxrpc } from '#proto';
 import { PhxError } from '../errors.js';
 import { readGetResponse } from './get_response.js';
 import type { MessageName, Messages } from './message_names.js';
 import type { Init } from './message_types.js';
+import { WireReader } from './wire_reader.js';
 
 export type * from './message_names.js';
 export type * from './message_types.js';
@@ -21,7 +23,7 @@ export const SessionState = { JOINING: 0, SERVING: 1, STANDBY: 2, LEAVING: 3 } a
 /** The codec of a message in the generated code. */
 interface Generated {
   encode(message: object): { finish(): Uint8Array };
-  decode(bytes: Uint8Array): object;
+  decode(source: Uint8Array | protobuf.Reader): object;
 }
 
 const comm = phxqueue.comm.proto;
@@ -299,7 +301,7 @@ const fields_of = new Map<MessageName, readonly (readonly [string, Same | U64 | 
 export function decode<Name extends MessageName>(name: Name, bytes: Uint8Array): Messages[Name] {
   try {
     const message =
-      name === 'GetResponse' ? readGetResponse(bytes) : fromGenerated(name, generated[name].decode(bytes));
+      name === 'GetResponse' ? readGetResponse(bytes) : fromGenerated(name, generated[name].decode(readerOf(bytes)));
     return message as unknown as Messages[Name];
   } catch (cause) {
     throw new PhxError('PROTOBUF_PARSE', `${bytes.length} bytes are not a ${name}`, { cause });
@@ -311,13 +313,27 @@ export function encode<Name extends MessageName>(name: Name, message: Init<Messa
   return generated[name].encode(toGenerated(name, message as object)).finish();
 }
 
+/** An application may turn off the Long support of the shared protobufjs, which then rounds 64-bit fields to numbers. */
+function readerOf(bytes: Uint8Array): protobuf.Reader {
+  const reader = protobuf.Reader.create(bytes);
+  if (!protobuf.util.Long) reader.uint64 = readUint64;
+  return reader;
+}
+
+function readUint64(this: protobuf.Reader): Long {
+  const wire = new WireReader(this.buf, this.pos, this.len);
+  wire.varint();
+  this.pos = wire.pos;
+  return new Long(wire.low, wire.high, true);
+}
+
 function fromGenerated(name: MessageName, message: object): Record<string, unknown> {
   const source = message as Record<string, unknown>;
   const target: Record<string, unknown> = {};
   for (const [field, kind] of fields_of.get(name) ?? []) {
     const value = source[field];
     if (kind === 'same') target[field] = value;
-    else if (kind === 'u64') target[field] = toBigint(value as Long);
+    else if (kind === 'u64') target[field] = toBigint(value as Long | number);
     else if ('one' in kind) target[field] = value == null ? undefined : fromGenerated(kind.one, value as object);
     else target[field] = (value as object[]).map((element) => fromGenerated(kind.list, element));
   }
@@ -340,7 +356,10 @@ function toGenerated(name: MessageName, message: object): object {
 
 const u64_max = 0xffff_ffff_ffff_ffffn;
 
-function toBigint({ low, high }: Long): bigint {
+function toBigint(value: Long | number): bigint {
+  // Without Long support a field's default is a number, and 2^64 - 1 is rounded up.
+  if (typeof value === 'number') return value >= 2 ** 64 ? u64_max : BigInt(value);
+  const { low, high } = value;
   if (high === 0) return BigInt(low >>> 0);
   if (high === -1 && low === -1) return u64_max;
   return (BigInt(high >>> 0) << 32n) | BigInt(low >>> 0);

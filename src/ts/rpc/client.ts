@@ -1,6 +1,8 @@
 /** Makes calls: connections are kept and shared, every call has a time limit, and its failure says what is certain. */
 import { connect } from 'node:net';
-import { type buildConnector, type Dispatcher, Pool } from 'undici';
+import type { buildConnector, Dispatcher } from 'undici';
+// undici's index would install a global dispatcher, which breaks the application's own `fetch`.
+import Pool from 'undici/lib/dispatcher/pool.js';
 import { PhxError } from '../errors.js';
 import { RpcCall, type RpcReply } from './call.js';
 import { type RpcService, rpcPath } from './envelope.js';
