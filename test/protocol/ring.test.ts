@@ -5,6 +5,7 @@ const ip = '127.0.0.1';
 
 function store(first_port: number, scale = 100) {
   return {
+    store_id: first_port,
     scale,
     addrs: [0, 100, 200].map((step) => ({ ip, port: first_port + step, paxos_port: first_port + step + 1 })),
   };
@@ -75,6 +76,13 @@ test('where every store was tried, or none has a weight, the key itself chooses'
   const weightless = [store(5100, 0), store(6100, 0)];
   t.is(new StoreRing(weightless).select(4n), weightless[0]);
   t.is(new StoreRing([]).select(4n), undefined);
+});
+
+test('the last resort counts the stores by ascending id, whatever their order in the file', (t) => {
+  const [low, high] = [store(5100), store(6100)];
+  const ring = new StoreRing([high, low]);
+  const tried = new Set([low, high]);
+  t.deepEqual([ring.select(4n, tried), ring.select(5n, tried)], [low, high]);
 });
 
 test('stores share the keys of a ring about as their weights say', (t) => {

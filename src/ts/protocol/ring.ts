@@ -30,6 +30,7 @@ class Ring<Owner> {
 
 /** What a store ring needs to know of a store. */
 export interface RingStore {
+  readonly store_id: number;
   readonly addrs: readonly Endpoint[];
   /** Number of points. */
   readonly scale: number;
@@ -60,12 +61,15 @@ export class StoreRing<Store extends RingStore> {
   /**
    * The store for a key (see `storeKey`). Without `tried` the owner of the key; after failed attempts, that one of the
    * stores not in `tried` whose own next point is the smallest number. Where every store was tried, or none has a point:
-   * the store at place key mod number of stores. Undefined if there are no stores.
+   * the store at index key mod number of stores. Undefined if there are no stores.
    */
   select(key: bigint, tried: ReadonlySet<Store> = new Set()): Store | undefined {
     if (this.stores.length === 0) return undefined;
     const chosen = tried.size === 0 ? this.#ring.at(key) : this.#selectOther(key, tried);
-    return chosen?.[1] ?? this.stores[Number(key % BigInt(this.stores.length))];
+    if (chosen !== undefined) return chosen[1];
+    // Retries count by ascending id, as the original does. First attempts keep the listed order, so that no key changes its store.
+    const stores = tried.size === 0 ? this.stores : this.stores.toSorted((a, b) => a.store_id - b.store_id);
+    return stores[Number(key % BigInt(stores.length))];
   }
 
   #selectOther(key: bigint, tried: ReadonlySet<Store>): readonly [bigint, Store] | undefined {
@@ -80,7 +84,7 @@ export class StoreRing<Store extends RingStore> {
 }
 
 /** The points of a store on the producers' ring. */
-export function storePoints({ addrs, scale }: RingStore): bigint[] {
+export function storePoints({ addrs, scale }: Omit<RingStore, 'store_id'>): bigint[] {
   let seed = 0n;
   for (const addr of addrs) seed = hashUint64(encodeAddr(addr), seed);
   return Array.from({ length: scale }, (_, i) => hashInt32(i, seed));
