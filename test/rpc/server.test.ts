@@ -428,20 +428,24 @@ test('a good request that is followed by nonsense gets its reply', async (t) => 
   t.is(await connection.end(), '');
 });
 
-test('a client that leaves leaves nothing behind', async (t) => {
-  const held = new HeldMethod();
-  const server = await serve(t, { methods: { Get: held.run } });
-  const connection = await open(t, server);
-  connection.send(request('store/Get', 'abc'));
-  await held.called(1);
-  t.is(server.stats().buffered_bytes, 3);
-  connection.socket.destroy();
-  await until('the connection is gone', () => server.stats().connections === 0);
-  held.answer(0, 'for nobody');
-  await until('the request has ended', () => server.stats().requests_in_work === 0);
-  await until('nothing is buffered', () => server.stats().buffered_bytes === 0);
-  t.is(server.stats().requests, 1);
-});
+for (const how of ['destroy', 'resetAndDestroy'] as const) {
+  test(`a client that leaves by ${how} leaves nothing behind`, async (t) => {
+    const held = new HeldMethod();
+    const server = await serve(t, { methods: { Get: held.run } });
+    const connection = await open(t, server);
+    connection.send(request('store/Get', 'abc'));
+    await held.called(1);
+    t.is(server.stats().buffered_bytes, 3);
+    connection.socket[how]();
+    // An orderly close looks like a half-close, so that connection stays until its reply is sent.
+    if (how === 'resetAndDestroy') await until('the reset has arrived', () => server.stats().connections === 0);
+    held.answer(0, 'for nobody');
+    await until('the connection is gone', () => server.stats().connections === 0);
+    await until('the request has ended', () => server.stats().requests_in_work === 0);
+    await until('nothing is buffered', () => server.stats().buffered_bytes === 0);
+    t.is(server.stats().requests, 1);
+  });
+}
 
 test('a server that drains answers, and ends each connection with its next reply', async (t) => {
   const server = await serve(t);

@@ -3,9 +3,9 @@ import type { ByteBudget } from './byte_budget.js';
 
 /** Who made a call. */
 export interface RpcCaller {
-  /** Nobody reads the answer any more. */
+  /** The caller has closed its side of the connection. It may still read an answer, but no call should wait on its behalf. */
   readonly gone: boolean;
-  /** Calls `callback` once the caller is gone and nobody reads the answer. Returns a function that takes that back. */
+  /** Calls `callback` once the caller is gone. Returns a function that cancels this. */
   onGone(callback: () => void): () => void;
 }
 
@@ -39,6 +39,8 @@ export class Connection implements RpcCaller {
   /** Nothing is read: the server has no time, or the client takes no replies. */
   #paused = false;
   #clogged = false;
+  /** The client has finished sending. A half-close and a full close look the same until a write fails. */
+  #ended = false;
   readonly #on_gone = new Set<() => void>();
 
   constructor(socket: Socket, surplus: boolean, budget: ByteBudget) {
@@ -47,19 +49,28 @@ export class Connection implements RpcCaller {
     this.#budget = budget;
     socket.once('close', () => {
       this.#release(this.#held_bytes);
-      for (const callback of this.#on_gone) callback();
-      this.#on_gone.clear();
+      this.#notifyGone();
+    });
+    socket.once('end', () => {
+      this.#ended = true;
+      this.#notifyGone();
+      if (this.#owed.length === 0) this.end();
     });
     socket.on('drain', () => this.#unclog());
   }
 
   onGone(callback: () => void): () => void {
-    if (this.#socket.destroyed) queueMicrotask(callback);
+    if (this.gone) queueMicrotask(callback);
     this.#on_gone.add(callback);
     return () => this.#on_gone.delete(callback);
   }
 
   get gone(): boolean {
+    return this.#ended || this.#socket.destroyed;
+  }
+
+  /** No reply can be sent any more. */
+  get destroyed(): boolean {
     return this.#socket.destroyed;
   }
 
@@ -127,8 +138,13 @@ export class Connection implements RpcCaller {
     }
     socket.uncork();
     this.#owed = this.#owed.slice(sent);
-    if (closes) this.end();
+    if (closes || (this.#ended && this.#owed.length === 0)) this.end();
     else this.#unclog();
+  }
+
+  #notifyGone(): void {
+    for (const callback of this.#on_gone) callback();
+    this.#on_gone.clear();
   }
 
   #unclog(): void {

@@ -113,7 +113,7 @@ export class RpcServer {
       pause: ({ connection }) => this.#pause(connection),
       resume: () => this.#resume(),
     });
-    this.#server = createServer({ noDelay: true }, (socket) => this.#onConnection(socket));
+    this.#server = createServer({ noDelay: true, allowHalfOpen: true }, (socket) => this.#onConnection(socket));
     this.#server.maxConnections = 2 * connections_max;
     this.#server.on('drop', () => this.#countOverload('connection'));
     this.#server.once('listening', () => {
@@ -266,7 +266,7 @@ export class RpcServer {
 
   #begin(request: ArrivedRequest): void {
     // It broke off while it waited for its turn.
-    if (request.connection.gone) this.#budget.release(request.body.length);
+    if (request.connection.destroyed) this.#budget.release(request.body.length);
     else if (request.refusal !== null) this.#refuse(request, request.refusal);
     else if (this.#requests_in_work >= this.#limits.requests_max) this.#refuse(request, OVERLOAD);
     else this.#answer(request).catch(this.#onDefect);
