@@ -21,8 +21,10 @@ const head_bytes = 14;
 const expected_at = head_bytes + 1;
 const lease_at = expected_at + 8;
 
-/** Longest key, in bytes of UTF-8. */
+/** Longest key in a request, in bytes. */
 export const key_bytes_max = 4_096;
+/** Longest key in a command, in bytes. Escaping makes a key that is not UTF-8 a third longer. */
+const STORED_KEY_BYTES_MAX = 2 * key_bytes_max;
 
 /** When a command was proposed, and by which process. */
 export interface Stamp {
@@ -62,7 +64,7 @@ export type LockCommand = PutCommand | DeleteCommand | TimeCommand;
 export function encodeCommand(command: LockCommand): Uint8Array[] {
   if (command.kind === CommandKind.time) return [withHead(command, head_bytes)];
   const key = Buffer.from(command.key);
-  assert(key.length <= key_bytes_max, 'a key is bounded');
+  assert(key.length <= STORED_KEY_BYTES_MAX, 'a key is bounded');
   const puts = command.kind !== CommandKind.delete;
   const value = puts ? command.value : new Uint8Array(0);
   const key_at = (puts ? lease_at + 8 : lease_at) + 2;

@@ -13,6 +13,7 @@ import {
 } from './command.js';
 import type { LockRecord, WriteResult } from './lock_table.js';
 import { STATE_BYTES_MAX, VALUE_BYTES_MAX } from './options.js';
+import { wireKeyBytes } from './raw_fields.js';
 import { groupOfKey, type LockStateMachine } from './state_machine.js';
 
 /** What a lock server knows of itself, as it is now. */
@@ -101,7 +102,7 @@ export async function advanceTime(
 }
 
 function isKey(key: string): boolean {
-  return key !== '' && Buffer.byteLength(key) <= key_bytes_max;
+  return key !== '' && wireKeyBytes(key) <= key_bytes_max;
 }
 
 function checkRoom(group: number, write: Write, { machine, hasSpace }: Replication): Refusal | null {

@@ -7,7 +7,7 @@ import { type Refusal, refusal } from '../replica/mastership.js';
 import type { ReplicaMetrics } from '../replica/metrics.js';
 import { SeldomLog, type WarnLogger } from '../rpc/seldom_log.js';
 import type { RpcAnswer } from '../rpc/server.js';
-import { CommandKind, type Condition, fromWire, toWire } from './command.js';
+import { CommandKind, type Condition, fromWire } from './command.js';
 import { lock_events } from './events.js';
 import {
   checkDestination,
@@ -19,6 +19,7 @@ import {
   writeKey,
 } from './keys.js';
 import type { WriteResult } from './lock_table.js';
+import { CLIENT_ID, READ_KEY, rawField, recordResponse, storedKey, WRITE_KEY } from './raw_fields.js';
 
 const WRITES = {
   [CommandKind.set]: 'set',
@@ -93,52 +94,35 @@ export class LockService {
 
   async #getString(body: Uint8Array): Promise<RpcAnswer> {
     const request = decode('GetStringRequest', body);
-    const found = await this.#read(request, request.key);
-    if (!('record' in found)) return refusalReply(found);
-    const { record } = found;
-    if (record === null) return refusalReply(refusal(RetCode.KEY_NOT_EXIST));
-    const { key, version, value, lease_ms } = record;
-    const string_info = {
-      key,
-      version: BigInt(version),
-      lease_time_ms: toWire(lease_ms),
-      value: Buffer.from(value, 'latin1'),
-    };
-    return { result: RetCode.OK, body: [encode('GetStringResponse', { string_info, redirect_addr: {} })] };
+    const key = rawField(body, READ_KEY);
+    return readReply(key, await this.#read(request, storedKey(key)));
   }
 
   async #getLockInfo(body: Uint8Array): Promise<RpcAnswer> {
     const request = decode('GetLockInfoRequest', body);
-    const found = await this.#read(request, request.lock_key);
-    if (!('record' in found)) return refusalReply(found);
-    const { record } = found;
-    if (record === null) return refusalReply(refusal(RetCode.KEY_NOT_EXIST));
-    // As the original, without the key.
-    const lock_info = {
-      version: BigInt(record.version),
-      client_id: Buffer.from(record.value, 'latin1').toString(),
-      lease_time_ms: toWire(record.lease_ms),
-    };
-    return { result: RetCode.OK, body: [encode('GetLockInfoResponse', { lock_info, redirect_addr: {} })] };
+    return readReply(null, await this.#read(request, storedKey(rawField(body, READ_KEY))));
   }
 
   #setString(body: Uint8Array): Promise<RpcAnswer> {
     const request = decode('SetStringRequest', body);
-    const { key = '', version = 0n, value = new Uint8Array(0), lease_time_ms = 0n } = request.string_info ?? {};
+    const key = storedKey(rawField(body, WRITE_KEY));
+    const { version = 0n, value = new Uint8Array(0), lease_time_ms = 0n } = request.string_info ?? {};
     const lease_ms = fromWire(lease_time_ms);
     return this.#write(request, { kind: CommandKind.set, key, value, lease_ms, ...conditionOf(version, request) });
   }
 
   #deleteString(body: Uint8Array): Promise<RpcAnswer> {
     const request = decode('DeleteStringRequest', body);
-    const { key = '', version = 0n } = request.string_key_info ?? {};
+    const key = storedKey(rawField(body, WRITE_KEY));
+    const { version = 0n } = request.string_key_info ?? {};
     return this.#write(request, { kind: CommandKind.delete, key, ...conditionOf(version, request) });
   }
 
   #acquireLock(body: Uint8Array): Promise<RpcAnswer> {
     const request = decode('AcquireLockRequest', body);
-    const { lock_key: key = '', version = 0n, client_id = '', lease_time_ms = 0n } = request.lock_info ?? {};
-    const put = { key, value: Buffer.from(client_id), lease_ms: fromWire(lease_time_ms) };
+    const key = storedKey(rawField(body, WRITE_KEY));
+    const { version = 0n, lease_time_ms = 0n } = request.lock_info ?? {};
+    const put = { key, value: rawField(body, CLIENT_ID), lease_ms: fromWire(lease_time_ms) };
     return this.#write(request, { kind: CommandKind.acquire, ...put, ...conditionOf(version, request) });
   }
 
@@ -158,6 +142,12 @@ export class LockService {
     const version = request.exact && done.version > 0 ? { version: BigInt(done.version) } : {};
     return { result: done.code, body: [encode('AcquireLockResponse', { redirect_addr: {}, ...version })] };
   }
+}
+
+function readReply(key: Uint8Array | null, found: Found | Refusal): RpcAnswer {
+  if (!('record' in found)) return refusalReply(found);
+  if (found.record === null) return refusalReply(refusal(RetCode.KEY_NOT_EXIST));
+  return { result: RetCode.OK, body: recordResponse(key, found.record) };
 }
 
 /** All responses have their redirect_addr in the same field, and it is there even if there is nowhere to go. */
