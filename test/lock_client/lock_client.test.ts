@@ -218,18 +218,18 @@ test('an acquisition whose answer was lost is found again', async (t) => {
 });
 
 test('what was acquired after its caller had given up is released', async (t) => {
-  const { masters, locks } = await losing(t);
+  const { masters, calls, locks } = await losing(t);
   const stop = new AbortController();
   masters.onAnswer = () => stop.abort();
   const acquiring = locks.acquire('k', { lease_ms: LONG_MS, signal: stop.signal });
   await t.throwsAsync(acquiring, { instanceOf: LockError, code: 'ABORTED' });
   masters.onAnswer = () => undefined;
   await locks.close();
-  t.is(await locks.get('k'), null);
+  t.is(await calls.getString('k', { timeout_ms: LONG_MS }), null);
 });
 
 test('who waits for a while gives up although no server answers; what was acquired nevertheless is released', async (t) => {
-  const { masters, locks } = await losing(t);
+  const { masters, calls, locks } = await losing(t);
   const answer = new AbortController();
   masters.held_up = fired(answer.signal);
   const acquiring = locks.acquire('k', { lease_ms: LONG_MS, wait_ms: 10 });
@@ -237,7 +237,7 @@ test('who waits for a while gives up although no server answers; what was acquir
   answer.abort();
   await locks.close();
   t.deepEqual(masters.answered, ['AcquireLock', 'AcquireLock'], 'it was acquired, and released');
-  t.is(await locks.get('k'), null);
+  t.is(await calls.getString('k', { timeout_ms: LONG_MS }), null);
 });
 
 test('neither renewals nor releases whose answers were lost lose the lock', async (t) => {

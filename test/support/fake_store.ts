@@ -95,7 +95,7 @@ export class FakeStore {
         logger: { warn: () => undefined },
       });
       store.#servers.push(server);
-      store.addrs.push({ ip: HOST, port: server.port, paxos_port: 1 });
+      store.addrs.push({ ip: HOST, port: server.port, paxos_port: 10 * store_id + replica });
     }
     return store;
   }

@@ -95,7 +95,8 @@ function numberOf(text: string | undefined, option: string): number {
 async function run({ files, store_id, queue_id, consumer_group_id, random, gets_max }: Settings): Promise<number> {
   const { topic_id } = files.info;
   const addrs = files.stores.find((store) => store.store_id === store_id)?.addrs ?? [];
-  const client = new RpcClient();
+  // The first failure ends this tool, so the adaptive timeout would get no second try.
+  const client = new RpcClient({ connect_timeout_ms: 1_000 });
   const store = new StoreClient(new MasterClient(client));
   const stop = new AbortController();
   process.once('SIGINT', () => stop.abort());

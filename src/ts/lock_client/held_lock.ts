@@ -1,6 +1,7 @@
 /** A lock that this process holds: renewed until it is released or lost. */
 import { pause } from '../producer/backoff.js';
 import { RetCode } from '../protocol/ret_code.js';
+import { isOver } from '../rpc/master_client.js';
 import type { LockCalls } from './lock_calls.js';
 import { LockError } from './lock_error.js';
 
@@ -20,8 +21,9 @@ export interface HeldLockOptions {
   readonly version: bigint;
   /** Just before the acquisition left this process, on the monotonic clock. */
   readonly began_ms: number;
-  /** How long a call of the release may take, in milliseconds. */
+  /** How long the release may take altogether, in milliseconds. */
   readonly timeout_ms: number;
+  /** Called when the lock is lost, or its release has ended. */
   readonly onEnd: (lock: HeldLock) => void;
 }
 
@@ -65,7 +67,7 @@ export class HeldLock {
    * could be told: then the lease ends by itself.
    */
   release(): Promise<void> {
-    this.#releasing ??= this.#release();
+    this.#releasing ??= this.#release().finally(() => this.#options.onEnd(this));
     return this.#releasing;
   }
 
@@ -80,13 +82,13 @@ export class HeldLock {
   #lose(why: string): void {
     if (this.#ended.signal.aborted) return;
     this.#end();
+    this.#options.onEnd(this);
     this.#lost.abort(new LockError(RetCode.ACQUIRE_LOCK_FAIL, why));
   }
 
   #end(): void {
     clearTimeout(this.#timer);
     this.#ended.abort();
-    this.#options.onEnd(this);
   }
 
   async #keep(): Promise<void> {
@@ -134,21 +136,14 @@ export class HeldLock {
     this.#end();
     await this.#keeping;
     const { calls, timeout_ms } = this.#options;
-    const limits = { timeout_ms };
-    for (;;) {
-      const ret = await this.#releaseOnce(calls, timeout_ms);
-      if (ret === RetCode.OK || !(await this.#findVersion(limits))) return;
-    }
-  }
-
-  /** The answer; that the version differs if there was none. */
-  async #releaseOnce(calls: LockCalls, timeout_ms: number): Promise<number> {
-    try {
-      return (await calls.acquireLock(this.#record(0), { timeout_ms })).ret;
-    } catch (error) {
-      if (error instanceof LockError && error.outcome_unknown) return RetCode.VERSION_NOT_EQUAL;
-      throw error;
-    }
+    const until_ms = performance.now() + timeout_ms;
+    const remaining = () => ({ timeout_ms: until_ms - performance.now() });
+    do {
+      const { ret } = await calls.acquireLock(this.#record(0), remaining());
+      // A renewal whose reply was lost may have changed the version.
+      if (ret === RetCode.OK || !(await this.#findVersion(remaining()))) return;
+    } while (!isOver(until_ms));
+    throw LockError.ofTimeout(`the release of ${JSON.stringify(this.key)}`, timeout_ms);
   }
 
   #record(lease_ms: number) {

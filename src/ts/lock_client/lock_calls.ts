@@ -4,7 +4,7 @@ import { Backoff, type BackoffLimits, pause } from '../producer/backoff.js';
 import { type Addr, decode, encode, type LockInfo, type StringInfo } from '../protocol/messages.js';
 import { RetCode } from '../protocol/ret_code.js';
 import type { RpcReply } from '../rpc/call.js';
-import type { MasterClient } from '../rpc/master_client.js';
+import { isOver, type MasterClient } from '../rpc/master_client.js';
 import { LockError } from './lock_error.js';
 
 /** Waits between two rounds of tries while a key has no master. */
@@ -23,7 +23,7 @@ export interface LockRoute {
 /** How far a call may go. */
 export interface CallLimits {
   readonly signal?: AbortSignal;
-  /** How long it may take altogether, in milliseconds; waiting for a master included. */
+  /** How long it may take altogether, in milliseconds; waiting for a master included. Infinity: no limit. */
   readonly timeout_ms: number;
 }
 
@@ -31,6 +31,16 @@ export interface CallLimits {
 export interface Written {
   readonly ret: number;
   readonly version: bigint;
+}
+
+/** A write, and the record that it sends. */
+interface Write extends Pick<Call, 'method' | 'key' | 'encodeFor'> {
+  /** The version that the record must have. */
+  readonly expected: bigint;
+  /** The value or client id that the key has afterwards; null if the write removes the key. */
+  readonly value: Uint8Array | null;
+  /** Default false. */
+  readonly idempotent?: boolean;
 }
 
 /** What one call needs to be made. */
@@ -44,6 +54,8 @@ interface Call {
   readonly results: readonly number[];
 }
 
+/** UTF-8 cannot encode these, so keys that differ only in them would collide. */
+const LONE_SURROGATE = /\p{Surrogate}/u;
 const MISSING = [RetCode.KEY_NOT_EXIST];
 const REFUSED = [RetCode.VERSION_NOT_EQUAL, RetCode.ACQUIRE_LOCK_FAIL];
 
@@ -53,6 +65,8 @@ export class LockCalls {
   #route: LockRoute;
   /** Who answered last: keys of one Paxos group have one master, and often there is only one. */
   #guess: Addr | undefined;
+  /** Whether the last reply came from the C++ original; undefined before the first reply. */
+  #is_original: boolean | undefined;
 
   constructor(masters: Pick<MasterClient, 'call'>, route: LockRoute) {
     this.#masters = masters;
@@ -62,6 +76,7 @@ export class LockCalls {
   /** From now on calls go to these servers. */
   use(route: LockRoute): void {
     this.#route = route;
+    this.#guess = undefined;
   }
 
   /** Null if the key is not there. */
@@ -83,19 +98,24 @@ export class LockCalls {
   async setString(string_info: StringInfo, limits: CallLimits): Promise<Written> {
     const encodeFor = (target: Addr): Uint8Array =>
       encode('SetStringRequest', { string_info, exact: true, ...this.#head(target) });
-    return this.#write({ method: 'SetString', key: string_info.key, encodeFor }, limits);
+    const { key, version: expected, value } = string_info;
+    return this.#write({ method: 'SetString', key, encodeFor, expected, value }, limits);
   }
 
   async deleteString(key: string, version: bigint, limits: CallLimits): Promise<Written> {
     const encodeFor = (target: Addr): Uint8Array =>
       encode('DeleteStringRequest', { string_key_info: { key, version }, exact: true, ...this.#head(target) });
-    return this.#write({ method: 'DeleteString', key, encodeFor }, limits);
+    return this.#write({ method: 'DeleteString', key, encodeFor, expected: version, value: null }, limits);
   }
 
   async acquireLock(lock_info: LockInfo, limits: CallLimits): Promise<Written> {
     const encodeFor = (target: Addr): Uint8Array =>
       encode('AcquireLockRequest', { lock_info, exact: true, ...this.#head(target) });
-    return this.#write({ method: 'AcquireLock', key: lock_info.lock_key, encodeFor }, limits);
+    const { lock_key: key, version: expected, client_id, lease_time_ms } = lock_info;
+    const is_release = lease_time_ms === 0n;
+    const value = is_release ? null : Buffer.from(client_id);
+    // A repeated release cannot remove a later holder's lock: that record has another version.
+    return this.#write({ method: 'AcquireLock', key, encodeFor, expected, value, idempotent: is_release }, limits);
   }
 
   #head(target: Addr) {
@@ -104,26 +124,57 @@ export class LockCalls {
     return { topic_id, lock_id, master_addr: { ip, port, paxos_port } };
   }
 
-  async #write(call: Pick<Call, 'method' | 'key' | 'encodeFor'>, limits: CallLimits): Promise<Written> {
-    const { result, body } = await this.#call({ idempotent: false, results: REFUSED, ...call }, limits);
-    return { ret: result, version: decode('AcquireLockResponse', body).version };
+  async #write(write: Write, limits: CallLimits): Promise<Written> {
+    const { method, key, encodeFor, expected, value, idempotent = false } = write;
+    const until_ms = performance.now() + limits.timeout_ms;
+    const remaining = (): CallLimits => ({ ...limits, timeout_ms: until_ms - performance.now() });
+    // The C++ original accepts any expected version for a missing key.
+    if (this.#is_original !== false && expected !== 0n && expected !== ANY_VERSION) {
+      if ((await this.getString(key, limits)) === null) return { ret: RetCode.VERSION_NOT_EQUAL, version: 0n };
+    }
+    const { result, body } = await this.#call({ method, key, encodeFor, idempotent, results: REFUSED }, remaining());
+    const { version } = decode('AcquireLockResponse', body);
+    if (result !== RetCode.OK || version !== 0n || value === null) return { ret: result, version };
+    return this.#readVersion(method, key, value, remaining());
+  }
+
+  /** Reads the version of a write that succeeded, for the C++ original, whose replies lack it. */
+  async #readVersion(method: string, key: string, value: Uint8Array, limits: CallLimits): Promise<Written> {
+    const done = `${method} of ${JSON.stringify(key)} was carried out, but its version`;
+    let record: StringInfo | null;
+    try {
+      record = await this.getString(key, limits);
+    } catch (cause) {
+      if (!(cause instanceof LockError)) throw cause;
+      const options = { code: cause.code, outcome_unknown: true, cause };
+      throw new LockError(cause.ret, `${done} could not be read: ${cause.message}`, options);
+    }
+    if (record !== null && Buffer.compare(record.value, value) === 0)
+      return { ret: RetCode.OK, version: record.version };
+    // The lock has been lost already.
+    if (method === 'AcquireLock') return { ret: RetCode.VERSION_NOT_EQUAL, version: 0n };
+    const message = `${done} is unknown: the key has changed again, and C++ lock servers do not return versions`;
+    throw new LockError(RetCode.NO_IMPL, message, { code: 'UNSUPPORTED', outcome_unknown: true });
   }
 
   async #call(call: Call, { signal, timeout_ms }: CallLimits): Promise<RpcReply> {
-    const deadline_ms = performance.now() + timeout_ms;
+    if (LONE_SURROGATE.test(call.key)) {
+      throw new LockError(RetCode.KEY, `the key ${JSON.stringify(call.key)} is not well-formed Unicode`);
+    }
+    const until_ms = performance.now() + timeout_ms;
     const backoff = new Backoff(FAILOVER_BACKOFF);
     for (;;) {
-      const outcome = await this.#try(call, signal, Math.max(1, deadline_ms - performance.now()));
+      const outcome = await this.#try(call, signal, until_ms);
       if (!(outcome instanceof LockError)) return outcome;
       const again = outcome.passing || (call.idempotent && outcome.retryable);
       const wait_ms = backoff.next();
-      if (!again || performance.now() + wait_ms >= deadline_ms) throw outcome;
+      if (!again || isOver(until_ms - wait_ms)) throw outcome;
       await pause(wait_ms, signal);
       if (signal?.aborted === true) throw aborted(call.method, signal, false);
     }
   }
 
-  async #try(call: Call, signal: AbortSignal | undefined, timeout_ms: number): Promise<RpcReply | LockError> {
+  async #try(call: Call, signal: AbortSignal | undefined, until_ms: number): Promise<RpcReply | LockError> {
     const { method, key, idempotent, encodeFor, results } = call;
     const { topic_id, lock_id, addrs } = this.#route;
     if (signal?.aborted === true) throw aborted(call.method, signal, false);
@@ -136,11 +187,12 @@ export class LockCalls {
         idempotent,
         encodeFor,
         redirectOf,
-        timeout_ms,
+        until_ms,
         guess: this.#guess,
         signal,
       });
       this.#guess = reply.addr;
+      this.#is_original = reply.is_original === true;
       if (reply.result === RetCode.OK || results.includes(reply.result)) return reply;
       return LockError.ofAnswer(reply.result, `${method} of ${JSON.stringify(key)}`);
     } catch (cause) {

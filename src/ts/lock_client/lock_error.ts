@@ -1,5 +1,5 @@
 import type { ErrorCode, PhxError } from '../errors.js';
-import { RetCode, retCodeName } from '../protocol/ret_code.js';
+import { RetCode, retCodeName, TransportResult } from '../protocol/ret_code.js';
 import { CallError, type CallErrorOptions, noAnswer, SERVICE_CODES } from '../rpc/call_error.js';
 
 const CODES: ReadonlyMap<number, ErrorCode> = new Map<number, ErrorCode>([
@@ -37,6 +37,12 @@ export class LockError extends CallError {
   static ofNoAnswer(cause: PhxError): LockError {
     const { ret, options } = noAnswer(cause);
     return new LockError(ret, cause.message, options);
+  }
+
+  /** The error of a call that reached its time limit and may still be carried out. */
+  static ofTimeout(what: string, timeout_ms: number): LockError {
+    const options = { code: 'RPC_TIMEOUT', outcome_unknown: true } as const;
+    return new LockError(TransportResult.SOCKET_TIMEOUT, `${what} did not end within ${timeout_ms} ms`, options);
   }
 
   protected override get passing_codes(): ReadonlySet<number> {

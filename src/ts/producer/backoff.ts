@@ -1,3 +1,5 @@
+import { TIMER_MS_MAX } from '../rpc/timers.js';
+
 /** Bounds of an exponential back-off, in milliseconds. */
 export interface BackoffLimits {
   readonly first_ms: number;
@@ -33,18 +35,20 @@ export class Backoff {
 }
 
 /**
- * Waits `wait_ms` milliseconds, or until `signal` fires if that is sooner. Never rejects: the caller looks at its
- * signal afterwards. A wait of 0 resolves at once.
+ * Waits `wait_ms` milliseconds (24 days at most), or until one of the signals fires. Never rejects: the caller checks its
+ * signals afterwards. A wait of 0 resolves at once.
  */
-export function pause(wait_ms: number, signal?: AbortSignal): Promise<void> {
-  if (wait_ms <= 0 || signal?.aborted === true) return Promise.resolve();
+export function pause(wait_ms: number, signal?: AbortSignal, other?: AbortSignal): Promise<void> {
+  if (wait_ms <= 0 || signal?.aborted === true || other?.aborted === true) return Promise.resolve();
   return new Promise((resolve) => {
     const finish = (): void => {
       clearTimeout(timer);
       signal?.removeEventListener('abort', finish);
+      other?.removeEventListener('abort', finish);
       resolve();
     };
-    const timer = setTimeout(finish, wait_ms);
+    const timer = setTimeout(finish, Math.min(wait_ms, TIMER_MS_MAX));
     signal?.addEventListener('abort', finish, { once: true });
+    other?.addEventListener('abort', finish, { once: true });
   });
 }

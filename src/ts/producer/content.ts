@@ -50,7 +50,7 @@ export class ContentEncoder {
     this.#compress_bytes_min = compress_bytes_min ?? COMPRESS_BYTES_MIN;
   }
 
-  /** Throws EnqueueError ARG. */
+  /** Throws EnqueueError ARG, or SIZE_TOO_LARGE for a content that consumers could not decompress. */
   encode(content: BufferContent | ObjectContent): EncodedContent {
     const { buffer_type = 0 } = content;
     const plain = this.#plain(content);
@@ -59,6 +59,11 @@ export class ContentEncoder {
     }
     const asIs = { plain, buffer: plain, buffer_type };
     if (buffer_type !== 0 || this.#compressor.buffer_type === 0 || plain.length < this.#compress_bytes_min) return asIs;
+    const { decompressed_bytes_max = Number.POSITIVE_INFINITY } = this.#compressor;
+    if (plain.length > decompressed_bytes_max) {
+      const message = `a content of ${plain.length} bytes is above decompressed_bytes_max, ${decompressed_bytes_max} bytes`;
+      throw new EnqueueError(RetCode.SIZE_TOO_LARGE, message);
+    }
     const buffer = attempt('compress', () => this.#compressor.compress(plain));
     return buffer.length < plain.length ? { plain, buffer, buffer_type: this.#compressor.buffer_type } : asIs;
   }

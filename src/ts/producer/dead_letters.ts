@@ -1,6 +1,6 @@
-import { type GlobalConfig, loadGlobalConfig, type StoreConfig, type TopicFiles } from '../config/global_config.js';
+import type { GlobalConfig, StoreConfig, TopicFiles } from '../config/global_config.js';
+import type { ConfigWatch } from '../config/watch.js';
 import { PhxError } from '../errors.js';
-import { rewriteItem } from '../protocol/item_rewrite.js';
 import {
   type Addr,
   type DeadLetter,
@@ -13,29 +13,45 @@ import {
 } from '../protocol/messages.js';
 import { RetCode, retCodeName } from '../protocol/ret_code.js';
 import { RpcClient } from '../rpc/client.js';
-import { MasterClient } from '../rpc/master_client.js';
+import { isOver, MasterClient, tryMs } from '../rpc/master_client.js';
 import { Backoff } from './backoff.js';
 import { CallLimit } from './call_limit.js';
+import {
+  CLIENT_OPTIONS,
+  type ClientOptions,
+  connectTimeoutOf,
+  loadConfig,
+  requireTopic,
+  watchConfig,
+} from './client_config.js';
 import { EnqueueError } from './enqueue_error.js';
+import { NameCheck, type NamesOf, timeoutOption } from './option_check.js';
 import type { Placement } from './pending.js';
 import { FAILOVER_BACKOFF, Sender } from './sender.js';
 import { CURSOR_UNKNOWN, StoreClient } from './store_client.js';
 
-const TIMEOUT_MS = 10_000;
+/** The default `timeout_ms` is `failover_wait_ms` plus this, in milliseconds. */
+const ANSWER_MS = 25_000;
 const FAILOVER_WAIT_MS = 5_000;
 const PAGE_LETTERS = 1_000;
 
 /** Settings of `DeadLetters`. */
-export interface DeadLettersOptions {
-  /** Path of the global configuration file. Paths in it are relative to the working directory. */
-  readonly global_config_path: string;
-  /** Name of the topic. Not needed if there is only one. */
+export interface DeadLettersOptions extends ClientOptions {
+  /** Name of the topic. Default: the only topic, which the client keeps if others are added. */
   readonly topic?: string;
   /** For how long a call that found a Paxos group without a leader tries again, in milliseconds. Default 5,000. */
   readonly failover_wait_ms?: number;
-  /** Gets one line for each oddity in the configuration. */
-  readonly onWarning?: (line: string) => void;
+  /** How long a call may take altogether, in milliseconds; 0 or Infinity: no limit. Default: `failover_wait_ms` + 25,000. */
+  readonly timeout_ms?: number;
 }
+
+const OPTIONS: NamesOf<DeadLettersOptions> = {
+  topic: true,
+  failover_wait_ms: true,
+  timeout_ms: true,
+  ...CLIENT_OPTIONS,
+};
+const FILTER_FIELDS: NamesOf<LetterFilter> = { consumer_group_id: true, pub_id: true };
 
 /** Which letters. */
 export interface LetterFilter {
@@ -72,35 +88,45 @@ export interface OpenedLetter extends StoredLetter {
  * they are put into a queue again, or dropped.
  */
 export class DeadLetters {
-  readonly #files: TopicFiles;
-  readonly #client = new RpcClient();
-  readonly #masters = new MasterClient(this.#client);
+  #files: TopicFiles;
+  readonly #watch: ConfigWatch | undefined;
+  readonly #client: RpcClient;
+  readonly #masters: MasterClient;
   readonly #sender: Sender;
   readonly #failover_wait_ms: number;
+  readonly #timeout_ms: number;
+  readonly #filter_fields: NameCheck;
 
   /** Loads the configuration. Throws PhxError CONFIG. */
   constructor(options: DeadLettersOptions) {
-    const { global_config_path, topic, failover_wait_ms = FAILOVER_WAIT_MS, onWarning = () => undefined } = options;
+    const { topic, failover_wait_ms = FAILOVER_WAIT_MS, onWarning } = options;
+    new NameCheck('DeadLetters option', OPTIONS, onWarning).check(options);
+    this.#filter_fields = new NameCheck('dead letter filter', FILTER_FIELDS, onWarning);
     this.#failover_wait_ms = failover_wait_ms;
-    this.#files = topicOf(loadGlobalConfig(global_config_path, { onWarning }), topic);
-    this.#sender = new Sender(this.#files, new StoreClient(this.#masters), {
-      ...{ failover_wait_ms, retry_unknown: false, idempotent: true },
-    });
+    this.#timeout_ms = timeoutOption('timeout_ms', options.timeout_ms, Number(failover_wait_ms) + ANSWER_MS, onWarning);
+    const config = loadConfig(options);
+    this.#files = requireTopic(config, topic, undefined, 'dead letter');
+    this.#client = new RpcClient({ connect_timeout_ms: connectTimeoutOf(options) });
+    this.#masters = new MasterClient(this.#client);
+    const send_options = { failover_wait_ms, retry_unknown: false, idempotent: true };
+    this.#sender = new Sender(this.#files, new StoreClient(this.#masters), send_options);
+    this.#watch = watchConfig(config, options, (changed) => this.#use(changed, topic));
   }
 
   /**
    * The letters of a store, the oldest of each Paxos group first, without their items. Throws PhxError RPC_RESULT if no replica
-   * answers for some of them within `failover_wait_ms`.
+   * answers for some of them within `failover_wait_ms`, and RPC_TIMEOUT after `timeout_ms`.
    */
-  async list(store_id: number, { consumer_group_id = 0, pub_id = 0 }: LetterFilter = {}): Promise<StoredLetter[]> {
-    const letters = await this.#collect(store_id, { consumer_group_id, pub_id, limit: PAGE_LETTERS });
+  async list(store_id: number, filter: LetterFilter = {}): Promise<StoredLetter[]> {
+    this.#filter_fields.check(filter);
+    const { consumer_group_id = 0, pub_id = 0 } = filter;
+    const letters = await this.#collect(store_id, { consumer_group_id, pub_id, limit: PAGE_LETTERS }, this.#newLimit());
     return letters.map((letter) => storedLetter(store_id, letter));
   }
 
   /** A letter with its item, or null if there is none. Throws as `list` does. */
-  async show(store_id: number, letter_id: bigint): Promise<OpenedLetter | null> {
-    const [letter] = await this.#collect(store_id, { letter_id });
-    return letter === undefined ? null : { ...storedLetter(store_id, letter), item: decode('QItem', letter.item) };
+  show(store_id: number, letter_id: bigint): Promise<OpenedLetter | null> {
+    return this.#show(store_id, letter_id, this.#newLimit());
   }
 
   /**
@@ -109,38 +135,57 @@ export class DeadLetters {
    * if only the drop failed, the item comes again with the next try.
    */
   async redrive(store_id: number, letter_id: bigint): Promise<Placement | null> {
-    const [letter] = await this.#collect(store_id, { letter_id });
-    if (letter === undefined) return null;
-    const { pub_id, consumer_group_id } = letter;
-    const item = decode('QItem', letter.item);
+    const limit = this.#newLimit();
+    const letter = await this.#show(store_id, letter_id, limit);
+    if (letter === null) return null;
+    const { item, pub_id, consumer_group_id } = letter;
     const now_ms = Date.now();
-    const bytes = rewriteItem(letter.item, {
+    const bytes = encode('QItem', {
+      ...item,
       count: 0,
       consumer_group_ids: 1n << BigInt(consumer_group_id - 1),
       atime: BigInt(Math.floor(now_ms / 1000)),
       atime_ms: now_ms % 1000,
       cursor_id: CURSOR_UNKNOWN,
     });
-    const limit = new CallLimit(TIMEOUT_MS);
     const [result] = await this.#sender.send([{ pub_id, count: 0, uin: item.meta?.uin ?? 0n, bytes }], limit);
     if (result?.placement === undefined) {
       throw result?.error ?? new EnqueueError(RetCode.UNEXPECTED, 'the item has no result');
     }
-    await this.drop(store_id, letter_id);
+    await this.#drop(store_id, letter_id, limit);
     return result.placement;
   }
 
   /** Takes a letter away for good. Resolves to whether there was one. Throws EnqueueError. */
   drop(store_id: number, letter_id: bigint): Promise<boolean> {
-    return this.#overFailover(() => this.#dropAtMaster(store_id, letter_id));
+    return this.#drop(store_id, letter_id, this.#newLimit());
   }
 
-  /** Closes the connections. */
+  /** Ends the calls in flight with CLOSED, and closes the connections. */
   close(): Promise<void> {
+    this.#watch?.close();
     return this.#client.close();
   }
 
-  async #dropAtMaster(store_id: number, letter_id: bigint): Promise<boolean> {
+  #use(config: GlobalConfig, topic: string | undefined): void {
+    this.#files = requireTopic(config, topic, this.#files, 'dead letter');
+    this.#sender.use(this.#files);
+  }
+
+  #newLimit(): CallLimit {
+    return new CallLimit(this.#timeout_ms);
+  }
+
+  async #show(store_id: number, letter_id: bigint, limit: CallLimit): Promise<OpenedLetter | null> {
+    const [letter] = await this.#collect(store_id, { letter_id }, limit);
+    return letter === undefined ? null : { ...storedLetter(store_id, letter), item: decode('QItem', letter.item) };
+  }
+
+  #drop(store_id: number, letter_id: bigint, limit: CallLimit): Promise<boolean> {
+    return this.#overFailover(limit, () => this.#dropAtMaster(store_id, letter_id, limit));
+  }
+
+  async #dropAtMaster(store_id: number, letter_id: bigint, { until_ms }: CallLimit): Promise<boolean> {
     const { addrs } = this.#storeOf(store_id);
     const { topic_id } = this.#files.info;
     const { result, body } = await this.#masters.call({
@@ -151,22 +196,21 @@ export class DeadLetters {
       idempotent: true,
       encodeFor: () => encode('DropDeadLetterRequest', { topic_id, store_id, letter_id }),
       redirectOf: (answer) => decode('DropDeadLetterResponse', answer).redirect_addr ?? null,
-      timeout_ms: TIMEOUT_MS,
+      until_ms,
     });
     if (result !== RetCode.OK) throw EnqueueError.ofAnswer(result, `store ${store_id}`);
     return decode('DropDeadLetterResponse', body).dropped;
   }
 
   /** The letters of each Paxos group, from a replica that leads it; whether the others answer does not matter. */
-  #collect(store_id: number, request: Init<DeadLettersRequest>): Promise<DeadLetter[]> {
-    const { addrs } = this.#storeOf(store_id);
+  #collect(store_id: number, request: Init<DeadLettersRequest>, limit: CallLimit): Promise<DeadLetter[]> {
     const found = new Map<number, DeadLetter[]>();
     let groups = 1;
-    return this.#overFailover(async () => {
+    return this.#overFailover(limit, async () => {
       let failure = '';
-      for (const addr of addrs) {
+      for (const addr of this.#storeOf(store_id).addrs) {
         try {
-          const led = await this.#lettersAt(store_id, addr, request);
+          const led = await this.#lettersAt(store_id, addr, request, limit);
           groups = led.groups;
           for (const [group, letters] of led.by_group) found.set(group, letters);
         } catch (error) {
@@ -174,6 +218,7 @@ export class DeadLetters {
           failure = `; ${error.message}`;
         }
         if (found.size === groups) return [...found.values()].flat();
+        if (isOver(limit.until_ms)) throw this.#timedOut(failure);
       }
       const message = `${groups - found.size} of ${groups} Paxos groups have no leader that answers${failure}`;
       throw new PhxError('RPC_RESULT', message, { retryable: true });
@@ -185,8 +230,9 @@ export class DeadLetters {
     store_id: number,
     addr: Addr,
     request: Init<DeadLettersRequest>,
+    limit: CallLimit,
   ): Promise<{ by_group: Map<number, DeadLetter[]>; groups: number }> {
-    let page = await this.#ask(store_id, addr, request);
+    let page = await this.#ask(store_id, addr, request, limit);
     const by_group = new Map<number, DeadLetter[]>(page.led_group_ids.map((group) => [group, []]));
     for (;;) {
       const { letters, led_group_ids, groups } = page;
@@ -194,30 +240,41 @@ export class DeadLetters {
       for (const letter of letters) by_group.get(Number(letter.letter_id) % groups)?.push(letter);
       const last = letters.at(-1);
       if (last === undefined || letters.length !== request.limit) return { by_group, groups };
-      page = await this.#ask(store_id, addr, { ...request, after_letter_id: last.letter_id });
+      page = await this.#ask(store_id, addr, { ...request, after_letter_id: last.letter_id }, limit);
     }
   }
 
   /** Repeats a call that fails in a way that may pass, for as long as a failover may take. */
-  async #overFailover<T>(call: () => Promise<T>): Promise<T> {
-    let limit: CallLimit | undefined;
+  async #overFailover<T>(limit: CallLimit, call: () => Promise<T>): Promise<T> {
+    let failover: CallLimit | undefined;
     const backoff = new Backoff(FAILOVER_BACKOFF);
     for (;;) {
       try {
         return await call();
       } catch (error) {
         const may_pass = error instanceof EnqueueError ? error.passing : error instanceof PhxError && error.retryable;
-        if (!may_pass || limit?.over === true) throw error;
+        if (!may_pass || failover?.over === true) throw error;
+        // From the first failure on: a leader that hangs may have taken longer than all of the wait.
+        failover ??= new CallLimit(this.#failover_wait_ms);
+        await limit.pause(Math.min(backoff.next(), failover.left_ms));
+        if (isOver(limit.until_ms)) throw error;
       }
-      // From the first failure on: a leader that hangs may have taken longer than all of the wait.
-      limit ??= new CallLimit(this.#failover_wait_ms);
-      await limit.pause(backoff.next());
     }
   }
 
-  async #ask(store_id: number, addr: Addr, request: Init<DeadLettersRequest>): Promise<DeadLettersResponse> {
+  #timedOut(detail: string): PhxError {
+    const message = `the dead letters were not read within ${this.#timeout_ms} ms${detail}`;
+    return new PhxError('RPC_TIMEOUT', message, { retryable: true });
+  }
+
+  async #ask(
+    store_id: number,
+    addr: Addr,
+    request: Init<DeadLettersRequest>,
+    limit: CallLimit,
+  ): Promise<DeadLettersResponse> {
     const asked = encode('DeadLettersRequest', { topic_id: this.#files.info.topic_id, store_id, ...request });
-    const options = { timeout_ms: TIMEOUT_MS };
+    const options = { timeout_ms: tryMs(limit.until_ms, true) };
     const { result, body } = await this.#client.call(addr, 'store', 'DeadLetters', asked, options);
     if (result === RetCode.OK) return decode('DeadLettersResponse', body);
     throw new PhxError('RPC_RESULT', `${addr.ip}:${addr.port} answered ${result} (${retCodeName(result)})`);
@@ -228,13 +285,6 @@ export class DeadLetters {
     if (store === undefined) throw new PhxError('CONFIG', `the topic has no store ${store_id}`);
     return store;
   }
-}
-
-function topicOf(config: GlobalConfig, topic: string | undefined): TopicFiles {
-  if (topic !== undefined) return config.requireTopic(topic, { file: 'dead letter options', key: 'topic' });
-  const [first, second] = config.topics;
-  if (first === undefined || second !== undefined) throw new PhxError('CONFIG', 'name one of the topics');
-  return first;
 }
 
 function storedLetter(store_id: number, letter: DeadLetter): StoredLetter {

@@ -6,6 +6,7 @@ import { RetCode } from '../protocol/ret_code.js';
 import type { Due } from './add_body.js';
 import type { BufferContent, ContentEncoder, ObjectContent } from './content.js';
 import { EnqueueError } from './enqueue_error.js';
+import type { NamesOf } from './option_check.js';
 import type { Outgoing } from './pending.js';
 
 const UINT64_MAX = 0xffff_ffff_ffff_ffffn;
@@ -46,6 +47,24 @@ export interface ItemFields {
   /** Delivers the item at this time, by the clock of the store, in place of `delay_ms`. A time that is over: now. */
   readonly deliver_at?: Date;
 }
+
+/** The property names of `EnqueueItem`. */
+export const ITEM_FIELDS: NamesOf<EnqueueItem> = {
+  topic: true,
+  topic_id: true,
+  pub_id: true,
+  handle_id: true,
+  uin: true,
+  key: true,
+  consumer_group_ids: true,
+  client_id: true,
+  user_cookies: true,
+  delay_ms: true,
+  deliver_at: true,
+  buffer: true,
+  buffer_type: true,
+  object: true,
+};
 
 /** Checks an item and encodes it as a QItem. Throws EnqueueError, whose message names the field that is wrong. */
 export function outgoing(item: EnqueueItem, topic: TopicConfig, encoder: ContentEncoder, now_ms: number): Outgoing {

@@ -19,7 +19,7 @@ export interface Placement {
   readonly queue_id: number;
   /**
    * The item's place in its queue. 2^64-1 if the queue's configuration says to drop everything, and for an item that is due later:
-   * it gets its place then.
+   * it gets its place then. A store of the C++ original gives all items of a batch the same cursor.
    */
   readonly cursor: bigint;
 }

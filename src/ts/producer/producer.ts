@@ -1,26 +1,34 @@
-import { type GlobalConfig, loadGlobalConfig, type TopicFiles } from '../config/global_config.js';
-import { type ConfigState, ConfigWatch } from '../config/watch.js';
+import type { GlobalConfig, TopicFiles } from '../config/global_config.js';
+import type { ConfigState, ConfigWatch } from '../config/watch.js';
 import type { Compressor } from '../protocol/compression.js';
 import { RetCode } from '../protocol/ret_code.js';
-import { RpcClient } from '../rpc/client.js';
+import { RpcClient, SOCKET_TIMEOUT_MS } from '../rpc/client.js';
 import { MasterClient } from '../rpc/master_client.js';
+import { limitMs, TIMER_MS_MAX } from '../rpc/timers.js';
 import { CallLimit } from './call_limit.js';
+import {
+  CLIENT_OPTIONS,
+  type ClientOptions,
+  connectTimeoutOf,
+  findTopic,
+  loadConfig,
+  watchConfig,
+} from './client_config.js';
 import type { Codec } from './codec.js';
 import { ContentEncoder } from './content.js';
 import { EnqueueError } from './enqueue_error.js';
 import { producer_events } from './events.js';
-import { type EnqueueItem, type ItemFields, outgoing } from './item.js';
+import { type EnqueueItem, ITEM_FIELDS, type ItemFields, outgoing } from './item.js';
+import { NameCheck, type NamesOf, timeoutOption } from './option_check.js';
 import type { Outgoing, Placement, SendResult } from './pending.js';
 import { Sender } from './sender.js';
 import { StoreClient } from './store_client.js';
 
 /** Settings of a producer. */
-export interface ProducerOptions {
-  /** Path of the global configuration file. Paths in it are relative to the working directory. */
-  readonly global_config_path: string;
-  /** Name of the topic that items go to which do not name one. Not needed if there is only one topic. */
+export interface ProducerOptions extends ClientOptions {
+  /** Name of the topic for items that name none. Default: the only topic, which the producer keeps if others are added. */
   readonly topic?: string;
-  /** How long an enqueue may take altogether, in milliseconds. Default 10,000. */
+  /** How long an enqueue may take altogether, in milliseconds; 0 or Infinity: no limit. Default 10,000. */
   readonly timeout_ms?: number;
   /**
    * How long an enqueue waits for a queue to have a master again, in milliseconds; nothing is enqueued meanwhile.
@@ -53,19 +61,10 @@ export interface ProducerOptions {
   readonly pending_items_max?: number;
   /** How many bytes they may have together. Default 256 MiB. */
   readonly pending_bytes_max?: number;
-  /** How long connecting to a store may take, in milliseconds. Default 200. */
-  readonly connect_timeout_ms?: number;
-  /** How long a store may take to answer, in milliseconds. Default 5,000. */
+  /** How long a store may take to answer, in milliseconds; 0 or Infinity: no limit. Default 5,000. */
   readonly socket_timeout_ms?: number;
   /** Connections to one replica; calls beyond that wait for one to be free. Default 128. */
   readonly connections_max?: number;
-  /**
-   * Whether changed configuration files are picked up, within seconds. Default true. Files that cannot be worked with are
-   * refused, with a line to `onWarning`; what was loaded before stays.
-   */
-  readonly watch_config?: boolean;
-  /** Gets one line for each oddity in the configuration. */
-  readonly onWarning?: (line: string) => void;
 }
 
 /** Limits of one call. */
@@ -77,11 +76,27 @@ export interface EnqueueOptions {
   readonly deadline?: Date;
 }
 
+const PRODUCER_OPTIONS: NamesOf<ProducerOptions> = {
+  topic: true,
+  timeout_ms: true,
+  failover_wait_ms: true,
+  retry_unknown: true,
+  idempotent: true,
+  codec: true,
+  compressor: true,
+  compress_bytes_min: true,
+  store_failures_max: true,
+  pending_items_max: true,
+  pending_bytes_max: true,
+  socket_timeout_ms: true,
+  connections_max: true,
+  ...CLIENT_OPTIONS,
+};
+const ENQUEUE_OPTIONS: NamesOf<EnqueueOptions> = { signal: true, timeout_ms: true, deadline: true };
+
 const NO_OPTIONS: EnqueueOptions = {};
 
 const TIMEOUT_MS = 10_000;
-/** The longest that a timer of Node.js can wait, in milliseconds: 24 days. */
-const TIMEOUT_MS_MAX = 2 ** 31 - 1;
 const FAILOVER_WAIT_MS = 5_000;
 const STORE_FAILURES_MAX = 3;
 const PENDING_ITEMS_MAX = 100_000;
@@ -98,6 +113,9 @@ export class Producer {
   #default_topic: TopicFiles | undefined;
   readonly #watch: ConfigWatch | undefined;
   readonly #options: ProducerOptions;
+  readonly #timeout_ms: number;
+  readonly #item_fields: NameCheck;
+  readonly #enqueue_options: NameCheck;
   readonly #client: RpcClient;
   readonly #store_client: StoreClient;
   readonly #encoder: ContentEncoder;
@@ -119,25 +137,22 @@ export class Producer {
   constructor(options: ProducerOptions) {
     this.#options = options;
     this.#encoder = new ContentEncoder(options);
-    const onWarning = options.onWarning ?? (() => undefined);
-    this.#config = loadGlobalConfig(options.global_config_path, { onWarning });
-    this.#default_topic = this.#defaultTopicOf(this.#config);
-    if (options.watch_config !== false) {
-      this.#watch = new ConfigWatch({
-        config: this.#config,
-        accept: (config) => this.#use(config),
-        log: (level, line) => (level === 'info' ? undefined : onWarning(line)),
-      });
-    }
+    const { onWarning, socket_timeout_ms, connections_max } = options;
+    new NameCheck('Producer option', PRODUCER_OPTIONS, onWarning).check(options);
+    this.#item_fields = new NameCheck('item field', ITEM_FIELDS, onWarning);
+    this.#enqueue_options = new NameCheck('enqueue option', ENQUEUE_OPTIONS, onWarning);
+    this.#timeout_ms = timeoutOption('timeout_ms', options.timeout_ms, TIMEOUT_MS, onWarning);
+    this.#config = loadConfig(options);
+    this.#default_topic = findTopic(this.#config, options.topic, undefined, 'producer');
     this.#pending_items_max = options.pending_items_max ?? PENDING_ITEMS_MAX;
     this.#pending_bytes_max = options.pending_bytes_max ?? PENDING_BYTES_MAX;
-    const { connect_timeout_ms, socket_timeout_ms, connections_max } = options;
     this.#client = new RpcClient({
-      ...(connect_timeout_ms === undefined ? {} : { connect_timeout_ms }),
-      ...(socket_timeout_ms === undefined ? {} : { socket_timeout_ms }),
-      ...(connections_max === undefined ? {} : { connections_max }),
+      connect_timeout_ms: connectTimeoutOf(options),
+      socket_timeout_ms: timeoutOption('socket_timeout_ms', socket_timeout_ms, SOCKET_TIMEOUT_MS, onWarning),
+      connections_max,
     });
     this.#store_client = new StoreClient(new MasterClient(this.#client));
+    this.#watch = watchConfig(this.#config, options, (config) => this.#use(config));
   }
 
   /** As the constructor, for callers that want a promise which rejects. */
@@ -161,6 +176,7 @@ export class Producer {
       const now_ms = Date.now();
       const limit = this.#limitOf(options, now_ms);
       try {
+        this.#item_fields.check(item);
         const topic = this.#topicOf(this.#topicIdOf(item));
         const encoded = outgoing(item, topic.topic, this.#encoder, now_ms);
         this.#begin(1, sizeOf(encoded, topic), limit);
@@ -218,15 +234,9 @@ export class Producer {
     await this.#client.close();
   }
 
-  #defaultTopicOf(config: GlobalConfig): TopicFiles | undefined {
-    const { topic } = this.#options;
-    if (topic !== undefined) return config.requireTopic(topic, { file: 'producer options', key: 'topic' });
-    return config.topics.length === 1 ? config.topics[0] : undefined;
-  }
-
   /** Items go where a changed configuration says from now on. Throws PhxError CONFIG, and nothing changes. */
   #use(config: GlobalConfig): void {
-    const default_topic = this.#defaultTopicOf(config);
+    const default_topic = findTopic(config, this.#options.topic, this.#default_topic, 'producer');
     this.#config = config;
     this.#default_topic = default_topic;
     for (const [topic_id, sender] of this.#senders) {
@@ -273,6 +283,7 @@ export class Producer {
   /** Encodes the items of a call and takes them in. Throws EnqueueError if they are not to be sent. */
   #beginAll(items: readonly EnqueueItem[], limit: CallLimit, now_ms: number) {
     try {
+      for (const item of items) this.#item_fields.check(item);
       const topic_ids = new Set(items.map((item) => this.#topicIdOf(item)));
       if (topic_ids.size > 1) throw new EnqueueError(RetCode.ARG, 'the items of one call must be of one topic');
       const [topic_id] = topic_ids;
@@ -319,7 +330,8 @@ export class Producer {
     }
     const is_usual = options === NO_OPTIONS;
     if (is_usual && this.#usual_limit !== null && this.#usual_ms === now_ms) return this.#usual_limit;
-    const limit = new CallLimit(timeoutOf(options, this.#options.timeout_ms), options.signal);
+    this.#enqueue_options.check(options);
+    const limit = new CallLimit(timeoutOf(options, this.#timeout_ms), options.signal);
     if (is_usual) {
       this.#usual_limit = limit;
       this.#usual_ms = now_ms;
@@ -329,11 +341,13 @@ export class Producer {
 }
 
 /** How long a call may take, in milliseconds: what comes first counts. */
-function timeoutOf({ timeout_ms, deadline }: EnqueueOptions, usual_ms = TIMEOUT_MS): number {
-  if (deadline === undefined) return timeout_ms ?? usual_ms;
+function timeoutOf({ timeout_ms, deadline }: EnqueueOptions, usual_ms: number): number {
+  const own_ms = limitMs(Number(timeout_ms ?? (deadline === undefined ? usual_ms : TIMER_MS_MAX)));
+  if (Number.isNaN(own_ms)) throw new EnqueueError(RetCode.ARG, 'timeout_ms is not a number');
+  if (deadline === undefined) return own_ms;
   const left_ms = deadline.getTime() - Date.now();
   if (Number.isNaN(left_ms)) throw new EnqueueError(RetCode.ARG, 'the deadline is not a time');
-  return Math.min(timeout_ms ?? TIMEOUT_MS_MAX, left_ms);
+  return Math.min(own_ms, left_ms, TIMER_MS_MAX);
 }
 
 /** Bytes of an item. Throws EnqueueError SIZE_TOO_LARGE if they are more than a request may hold. */

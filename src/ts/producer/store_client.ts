@@ -13,6 +13,7 @@ import {
   type TakeTokensResponse,
 } from '../protocol/messages.js';
 import { RetCode, TransportResult } from '../protocol/ret_code.js';
+import type { RpcReply } from '../rpc/call.js';
 import { isElsewhere, type MasterClient } from '../rpc/master_client.js';
 import { SpareBuffers } from '../rpc/spare_buffers.js';
 import {
@@ -172,7 +173,7 @@ export class StoreClient {
       this.#masters.forget(routeKey(route), target);
       return this.#add(route, items, { ...options, signal });
     }
-    return resultOf(answer.result, answer.response, route, items, options);
+    return resultOf({ result: answer.result, body: answer.response }, route, items, options);
   }
 
   async #told(route: Route, items: readonly Uint8Array[], work: () => Promise<AddedItems>): Promise<AddedItems> {
@@ -199,10 +200,9 @@ export class StoreClient {
 
   async #add(route: Route, items: readonly Uint8Array[], options: AddOptions): Promise<AddedItems> {
     const { signal } = options;
-    let result: number;
-    let body: Uint8Array;
+    let reply: RpcReply;
     try {
-      ({ result, body } = await this.#masters.call({
+      reply = await this.#masters.call({
         route: routeKey(route),
         candidates: route.addrs,
         service: 'store',
@@ -211,12 +211,12 @@ export class StoreClient {
         encodeFor: (server) => bytesOf(bodyOf(route, items, options, server)),
         redirectOf,
         signal,
-      }));
+      });
     } catch (cause) {
       if (cause instanceof PhxError) throw EnqueueError.ofNoAnswer(cause);
       throw cause;
     }
-    return resultOf(result, body, route, items, options);
+    return resultOf(reply, route, items, options);
   }
 
   /** Puts items of a queue among its dead letters; that is done once for an item and consumer group. Resolves to the return code. */
@@ -344,14 +344,13 @@ function bodyOf(
 
 /** Throws EnqueueError. */
 function resultOf(
-  result: number,
-  body: Uint8Array,
+  { result, body, is_original = false }: RpcReply,
   route: Route,
   items: readonly Uint8Array[],
   { due = null }: AddOptions,
 ): AddedItems {
   if (result !== RetCode.OK) throw EnqueueError.ofAnswer(result, `store ${route.store_id}`);
-  return due === null ? addedOf(body, items.length) : keptOf(body, items.length, route);
+  return due === null ? addedOf(body, items.length, is_original) : keptOf(body, items.length, route);
 }
 
 function answersOf(body: Uint8Array, adds: number): readonly PartAnswer[] {
@@ -383,13 +382,14 @@ function keptOf(body: Uint8Array, items: number, { store_id }: Route): AddedItem
   return { cursors: Array.from({ length: items }, () => CURSOR_UNKNOWN), sequenced };
 }
 
-function addedOf(body: Uint8Array, items: number): AddedItems {
+/** A store of the C++ original gives all items of an Add the same cursor. */
+function addedOf(body: Uint8Array, items: number, is_original: boolean): AddedItems {
   const { cursor_id, cursor_runs, sequenced } = responseOf(body);
   const runs = cursor_runs.length > 0 ? cursor_runs : [{ first_cursor_id: cursor_id, items }];
   if (runs.reduce((sum, run) => sum + run.items, 0) !== items) throw unbelievable(`is not about ${items} items`);
   const cursors: bigint[] = [];
   for (const { first_cursor_id: first, items: run_items } of runs) {
-    const step = first === CURSOR_UNKNOWN ? 0n : 1n;
+    const step = first === CURSOR_UNKNOWN || (is_original && cursor_runs.length === 0) ? 0n : 1n;
     for (let i = 0n; i < run_items; i += 1n) cursors.push(first + i * step);
   }
   return { cursors, sequenced };

@@ -11,13 +11,15 @@ export interface Compressor {
   readonly buffer_type: number;
   readonly compress: (buffer: Uint8Array) => Uint8Array;
   readonly decompress: (buffer: Uint8Array) => Uint8Array;
+  /** The largest content that `decompress` returns, in bytes. A producer refuses larger ones. Default: no limit. */
+  readonly decompressed_bytes_max?: number;
 }
 
 /** How far a ready compressor goes. */
 export interface CompressorOptions {
   /** 1 to 9 of gzip, 1 to 22 of zstd. Default: that of the format. */
   readonly level?: number;
-  /** What would be more when it is decompressed is an error. Default 64 MiB. */
+  /** The largest uncompressed content, in bytes. Producers and consumers need the same value. Default 64 MiB. */
   readonly decompressed_bytes_max?: number;
 }
 
@@ -37,6 +39,7 @@ export function gzip({ level, decompressed_bytes_max }: CompressorOptions = {}):
   const maxOutputLength = decompressed_bytes_max ?? DECOMPRESSED_BYTES_MAX;
   return {
     buffer_type: GZIP_TYPE,
+    decompressed_bytes_max: maxOutputLength,
     compress: (buffer) => zlib.gzipSync(buffer, level === undefined ? {} : { level }),
     decompress: (buffer) => zlib.gunzipSync(buffer, { maxOutputLength }),
   };
@@ -52,6 +55,7 @@ export function zstd({ level, decompressed_bytes_max }: CompressorOptions = {}):
   const options = level === undefined ? {} : { params: { [ZSTD_LEVEL_PARAMETER]: level } };
   return {
     buffer_type: ZSTD_TYPE,
+    decompressed_bytes_max: maxOutputLength,
     compress: (buffer) => compress(buffer, options),
     decompress: (buffer) => decompress(buffer, { maxOutputLength }),
   };

@@ -4,11 +4,14 @@ import { type ErrorCode, PhxError } from '../errors.js';
 import { TransportResult } from '../protocol/ret_code.js';
 import { ByteCollector } from './byte_collector.js';
 import { RESULT_HEADER } from './envelope.js';
+import { startTimer } from './timers.js';
 
 /** What a server answered. */
 export interface RpcReply {
   readonly result: number;
   readonly body: Uint8Array;
+  /** True if the server is one of the C++ original, which sends neither a Date nor a Connection header. */
+  readonly is_original?: boolean;
 }
 
 export interface RpcCallSettings {
@@ -29,17 +32,18 @@ export interface RpcCallSettings {
  */
 export class RpcCall implements Dispatcher.DispatchHandler {
   readonly #settings: RpcCallSettings;
-  readonly #timer: NodeJS.Timeout;
+  readonly #timer: NodeJS.Timeout | undefined;
   readonly #onAbort = (): void => this.#fail('ABORTED', 'was aborted');
   #controller: Dispatcher.DispatchController | null = null;
   #settled = false;
   #result: number = TransportResult.BROKEN;
+  #is_original = false;
   #announced_bytes: number | null = null;
   readonly #body = new ByteCollector();
 
   constructor(settings: RpcCallSettings) {
     this.#settings = settings;
-    this.#timer = setTimeout(() => this.#onTimeout(), settings.timeout_ms);
+    this.#timer = startTimer(() => this.#onTimeout(), settings.timeout_ms);
     settings.signal?.addEventListener('abort', this.#onAbort);
   }
 
@@ -52,6 +56,7 @@ export class RpcCall implements Dispatcher.DispatchHandler {
   onResponseStart(controller: Dispatcher.DispatchController, status: number, headers: IncomingHttpHeaders): void {
     if (status < 200 || this.#settled) return;
     this.#result = resultOf(headers);
+    this.#is_original = headers.connection === undefined && headers.date === undefined;
     const length = headers['content-length'];
     if (length !== undefined) {
       this.#announced_bytes = Number(length);
@@ -91,7 +96,8 @@ export class RpcCall implements Dispatcher.DispatchHandler {
   }
 
   #succeed(): void {
-    if (this.#settle()) this.#settings.resolve({ result: this.#result, body: this.#body.take() });
+    if (!this.#settle()) return;
+    this.#settings.resolve({ result: this.#result, body: this.#body.take(), is_original: this.#is_original });
   }
 
   #fail(code: ErrorCode, what: string, cause?: Error): void {

@@ -1,10 +1,10 @@
 /** Makes calls: connections are kept and shared, every call has a time limit, and its failure says what is certain. */
-import { connect } from 'node:net';
-import type { buildConnector, Dispatcher } from 'undici';
+import type { Dispatcher } from 'undici';
 // undici's index would install a global dispatcher, which breaks the application's own `fetch`.
 import Pool from 'undici/lib/dispatcher/pool.js';
 import { PhxError } from '../errors.js';
 import { RpcCall, type RpcReply } from './call.js';
+import { Connector } from './connector.js';
 import { type RpcService, rpcPath } from './envelope.js';
 
 /** Where a server takes requests. */
@@ -14,12 +14,12 @@ export interface RpcAddress {
 }
 
 export interface RpcClientOptions {
-  /** Default 200. */
-  readonly connect_timeout_ms?: number;
-  /** Limit of a call that names none, from its start to the end of the reply. Default 5000. */
+  /** Infinity: no limit. Default: adaptive, see `Connector`. */
+  readonly connect_timeout_ms?: number | undefined;
+  /** Limit of a call that names none, from its start to the end of the reply. Infinity: none. Default 5000. */
   readonly socket_timeout_ms?: number;
   /** Connections to one address. Default 128; further calls wait for one of them. */
-  readonly connections_max?: number;
+  readonly connections_max?: number | undefined;
   /** Calls to one address under way or waiting. Default 16384; further ones fail at once. */
   readonly calls_max?: number;
   /** Size of a reply's body. Default 128 MiB. */
@@ -31,6 +31,12 @@ export interface RpcCallOptions {
   readonly timeout_ms?: number | undefined;
 }
 
+/** Default of `socket_timeout_ms`. */
+export const SOCKET_TIMEOUT_MS = 5_000;
+const CONNECTIONS_MAX = 128;
+const CALLS_MAX = 16_384;
+const REPLY_BYTES_MAX = 128 * 1024 * 1024;
+
 /** Addresses to which connections are kept at a time; that of the least recently called goes first. */
 const ADDRESSES_MAX = 1_024;
 
@@ -41,25 +47,19 @@ const REST_MS_MAX = 600_000;
 /** Connections and calls of one address. */
 interface Peer {
   readonly pool: Pool;
+  readonly connector: Connector;
   calls: number;
 }
 
 export class RpcClient {
-  readonly #options: Required<RpcClientOptions>;
+  readonly #options: RpcClientOptions;
   /** The least recently called first. */
   readonly #peers = new Map<string, Peer>();
   readonly #closing: Promise<void>[] = [];
   #closed = false;
 
   constructor(options: RpcClientOptions = {}) {
-    this.#options = {
-      connect_timeout_ms: 200,
-      socket_timeout_ms: 5_000,
-      connections_max: 128,
-      calls_max: 16_384,
-      reply_bytes_max: 128 * 1024 * 1024,
-      ...options,
-    };
+    this.#options = options;
   }
 
   /**
@@ -79,7 +79,7 @@ export class RpcClient {
     if (options.signal?.aborted === true)
       return Promise.reject(new PhxError('ABORTED', `a call of ${where} was aborted`));
     const peer = this.#peerOf(address);
-    if (peer.calls >= this.#options.calls_max) {
+    if (peer.calls >= (this.#options.calls_max ?? CALLS_MAX)) {
       const reason = `${peer.calls} calls of ${where} are under way or waiting`;
       return Promise.reject(new PhxError('RPC_CONNECT', reason, { retryable: true }));
     }
@@ -87,8 +87,8 @@ export class RpcClient {
     return new Promise((resolve, reject) => {
       const call = new RpcCall({
         name: `${service}.${method} of ${where}`,
-        timeout_ms: options.timeout_ms ?? this.#options.socket_timeout_ms,
-        reply_bytes_max: this.#options.reply_bytes_max,
+        timeout_ms: options.timeout_ms ?? this.#options.socket_timeout_ms ?? SOCKET_TIMEOUT_MS,
+        reply_bytes_max: this.#options.reply_bytes_max ?? REPLY_BYTES_MAX,
         signal: options.signal,
         resolve,
         reject: (error) =>
@@ -104,7 +104,10 @@ export class RpcClient {
   /** Ends all calls with CLOSED and closes all connections. */
   async close(): Promise<void> {
     this.#closed = true;
-    for (const { pool } of this.#peers.values()) this.#closing.push(pool.destroy());
+    for (const { pool, connector } of this.#peers.values()) {
+      this.#closing.push(pool.destroy());
+      connector.close();
+    }
     this.#peers.clear();
     await Promise.all(this.#closing);
   }
@@ -116,7 +119,7 @@ export class RpcClient {
   #peerOf(address: RpcAddress): Peer {
     const host = address.ip.includes(':') ? `[${address.ip}]` : address.ip;
     const origin = `http://${host}:${address.port}`;
-    const peer = this.#peers.get(origin) ?? { pool: this.#newPool(origin), calls: 0 };
+    const peer = this.#peers.get(origin) ?? this.#newPeer(origin);
     this.#peers.delete(origin);
     this.#peers.set(origin, peer);
     const [oldest] = this.#peers;
@@ -128,35 +131,16 @@ export class RpcClient {
     return peer;
   }
 
-  #newPool(origin: string): Pool {
-    return new Pool(origin, {
-      connections: this.#options.connections_max,
+  #newPeer(origin: string): Peer {
+    const connector = new Connector(this.#options.connect_timeout_ms);
+    const pool = new Pool(origin, {
+      connections: this.#options.connections_max ?? CONNECTIONS_MAX,
       pipelining: 1,
       keepAliveTimeout: REST_MS,
       keepAliveMaxTimeout: REST_MS_MAX,
-      connect: connector(this.#options.connect_timeout_ms),
+      connect: connector.connect,
       allowH2: false,
     });
+    return { pool, connector, calls: 0 };
   }
-}
-
-function connector(connect_timeout_ms: number): buildConnector.connector {
-  return (options, callback) => {
-    const socket = connect({ host: options.hostname, port: Number(options.port), noDelay: true, keepAlive: true });
-    const timer = setTimeout(() => {
-      // Where this process was too busy to hear of it, the connection may be there: events of sockets come behind those of timers.
-      setImmediate(() => {
-        if (socket.connecting) socket.destroy(new Error(`no connection within ${connect_timeout_ms} ms`));
-      });
-    }, connect_timeout_ms);
-    const onError = (error: Error): void => {
-      clearTimeout(timer);
-      callback(error, null);
-    };
-    socket.once('error', onError).once('connect', () => {
-      clearTimeout(timer);
-      socket.off('error', onError);
-      callback(null, socket);
-    });
-  };
 }

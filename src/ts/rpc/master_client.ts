@@ -15,6 +15,9 @@ const REMEMBER_MS = 3_600_000;
 const SHUN_MS = 30_000;
 /** Routes that are remembered; beyond that the oldest is forgotten. */
 const ROUTES_MAX = 100_000;
+/** Bounds of one try of a repeatable call that has a deadline, in milliseconds. */
+const REPEATABLE_TRY_MS_MIN = 1_000;
+const REPEATABLE_TRY_MS_MAX = 10_000;
 
 export interface MasterCall {
   /** Name of the route, the same for all calls that have the same master. */
@@ -34,6 +37,8 @@ export interface MasterCall {
   readonly signal?: AbortSignal | undefined;
   /** How long one try may go without an answer, in milliseconds. */
   readonly timeout_ms?: number;
+  /** When all tries together must have ended, by `performance.now()`; Infinity: never. Replaces `timeout_ms`. */
+  readonly until_ms?: number;
 }
 
 /** The answer, and who gave it. */
@@ -90,7 +95,7 @@ export class MasterClient {
       if (error !== undefined) {
         if (!isUnreached(error)) throw error;
         this.unreached(target);
-        if (!mayTryAgain(call, error) || left === 1) throw error;
+        if (!mayTryAgain(call, error) || left === 1 || isOver(call.until_ms)) throw error;
         next = this.#anyBut(candidates, target);
         continue;
       }
@@ -101,7 +106,7 @@ export class MasterClient {
       }
       // A failure says nothing about who leads.
       if (response.result !== RetCode.SYS) this.forget(route, target);
-      if (left === 1) return response;
+      if (left === 1 || isOver(call.until_ms)) return response;
       next = this.#redirection(call, response) ?? this.#anyBut(candidates, target);
     }
   }
@@ -112,7 +117,10 @@ export class MasterClient {
   }
 
   async #try(call: MasterCall, addr: Addr): Promise<Try> {
-    const options = { signal: call.signal, timeout_ms: call.timeout_ms };
+    const options = {
+      signal: call.signal,
+      timeout_ms: call.until_ms === undefined ? call.timeout_ms : tryMs(call.until_ms, call.idempotent),
+    };
     try {
       const response = await this.#client.call(addr, call.service, call.method, call.encodeFor(addr), options);
       return { response: { addr, ...response } };
@@ -174,6 +182,21 @@ export class MasterClient {
     const [oldest] = this.#masters.keys();
     if (this.#masters.size > ROUTES_MAX && oldest !== undefined) this.#masters.delete(oldest);
   }
+}
+
+/**
+ * The timeout of one try of a call that must end at `until_ms`, in milliseconds. A call that may be repeated spends half of
+ * its remaining time on a try, so that a frozen replica leaves time for the others.
+ */
+export function tryMs(until_ms: number, idempotent: boolean): number {
+  const left_ms = Math.max(1, Math.ceil(until_ms - performance.now()));
+  if (!idempotent) return left_ms;
+  return Math.min(left_ms, Math.max(Math.ceil(left_ms / 2), REPEATABLE_TRY_MS_MIN), REPEATABLE_TRY_MS_MAX);
+}
+
+/** Whether a deadline by `performance.now()` leaves no time for a try. Timers may fire a millisecond early. */
+export function isOver(until_ms: number | undefined): boolean {
+  return until_ms !== undefined && until_ms - performance.now() < 1;
 }
 
 function nameOf({ ip, port }: Addr): string {

@@ -10,5 +10,5 @@ export function limitMs(timeout_ms: number): number {
 
 /** Like `setTimeout`, but a wait above `TIMER_MS_MAX` never ends, and a negative one ends at once. */
 export function startTimer(callback: () => void, wait_ms: number): NodeJS.Timeout | undefined {
-  return wait_ms > TIMER_MS_MAX ? undefined : setTimeout(callback, wait_ms > 0 ? wait_ms : 0);
+  return wait_ms > TIMER_MS_MAX ? undefined : setTimeout(callback, Math.max(wait_ms, 0));
 }

@@ -203,8 +203,15 @@ export class Scheduler {
     const { server, topic, global_config_path } = this.#conf;
     return new Leadership({
       rule: this.#rule,
-      // The address with its port: schedulers may share a machine.
-      openLocks: () => LockClient.open({ global_config_path, topic, client_id: `${server.bind_ip}:${server.port}` }),
+      openLocks: () =>
+        LockClient.open({
+          global_config_path,
+          topic,
+          // The address with its port: schedulers may share a machine.
+          client_id: `${server.bind_ip}:${server.port}`,
+          // The scheduler reads the same files and logs their warnings.
+          onWarning: () => undefined,
+        }),
       onLead: () => {
         this.#balances.begin(this.#now_ms());
         this.#metrics.elected();

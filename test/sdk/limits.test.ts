@@ -1,0 +1,149 @@
+// Time limits, closing and option checks of all clients. The tests count requests instead of measuring time.
+import { setTimeout as delay } from 'node:timers/promises';
+import test, { type ExecutionContext } from 'ava';
+import { LockCalls } from '../../src/ts/lock_client/lock_calls.js';
+import { LockClient, type LockClientOptions } from '../../src/ts/lock_client/lock_client.js';
+import { DeadLetters } from '../../src/ts/producer/dead_letters.js';
+import { Producer } from '../../src/ts/producer/producer.js';
+import { gzip } from '../../src/ts/protocol/compression.js';
+import { RetCode } from '../../src/ts/protocol/ret_code.js';
+import { deploy } from '../support/deployment.js';
+import { OriginalLocks, originalServer } from '../support/original_server.js';
+import { PATIENCE_MS, PATIENT_PRODUCER, until } from '../support/patience.js';
+
+const ITEM = { pub_id: 1, handle_id: 1, buffer: 'x' };
+const LEASE = { lease_ms: 600_000 };
+const NO_LIMITS = [0, Number.POSITIVE_INFINITY, 2 ** 31];
+
+/** Three lock servers with one table. They leave a request unanswered if `servers.freezes` returns true. */
+async function lockSetUp(t: ExecutionContext, options: Partial<LockClientOptions> = {}) {
+  const table = new OriginalLocks();
+  const servers = { freezes: (): boolean => false, unanswered: 0 };
+  const start = () =>
+    originalServer(t, (method, body) => {
+      if (!servers.freezes()) return table.answer(method, body);
+      servers.unanswered += 1;
+      return null;
+    });
+  const lock_addrs = [{ ...(await start()) }, { ...(await start()) }, { ...(await start()) }];
+  const { global_config_path } = await deploy(t, { lock_addrs });
+  const locks = await LockClient.open({ global_config_path, timeout_ms: PATIENCE_MS, ...options });
+  t.teardown(() => locks.close());
+  return { table, servers, locks };
+}
+
+test('the limit of a lock call covers all its tries', async (t) => {
+  for (const call of [(locks: LockClient) => locks.get('k'), (locks: LockClient) => locks.tryAcquire('k', LEASE)]) {
+    const { servers, locks } = await lockSetUp(t, { timeout_ms: 500 });
+    servers.freezes = () => true;
+    t.like(await t.throwsAsync(call(locks)), { retryable: true });
+    t.true(servers.unanswered <= 1, `${servers.unanswered} tries had the whole limit`);
+  }
+});
+
+test('one frozen lock server leaves a read time for the others', async (t) => {
+  const { servers, locks } = await lockSetUp(t, { timeout_ms: 6_000 });
+  servers.freezes = () => servers.unanswered === 0;
+  t.is(await locks.get('k'), null);
+});
+
+test('closing a lock client ends although an acquisition never does', async (t) => {
+  const calls = new LockCalls({ call: () => new Promise(() => undefined) }, { topic_id: 1, lock_id: 1, addrs: [] });
+  const locks = new LockClient(calls, { timeout_ms: 50 });
+  const failed = t.throwsAsync(locks.acquire('k', LEASE), { code: 'CLOSED' });
+  await locks.close();
+  await failed;
+});
+
+test('closing a lock client ends waits and watches, and leaves no lock held', async (t) => {
+  const { table, locks } = await lockSetUp(t);
+  const released = await locks.acquire('released', LEASE);
+  await locks.acquire('held', LEASE);
+  const watch = locks.watch('k', { interval_ms: 2 ** 32 });
+  await watch.next();
+  const ended = [watch.next(), locks.acquire('held', LEASE), locks.acquire('free', LEASE)].map((call) =>
+    t.throwsAsync(call, { code: 'CLOSED' }),
+  );
+  await Promise.all([released.release(), locks.close(), locks.close(), ...ended]);
+  t.deepEqual([...table.records.keys()], []);
+  t.like(await t.throwsAsync(locks.set('k', 'v')), { code: 'CLOSED', outcome_unknown: false });
+});
+
+test('the limit of a dead letter call covers all replicas', async (t) => {
+  const { store, configure, global_config_path } = await deploy(t);
+  let unanswered = 0;
+  const freeze = (): null => {
+    unanswered += 1;
+    return null;
+  };
+  for (const replica of store.addrs.keys()) store.addrs[replica] = await originalServer(t, freeze);
+  configure({});
+  const letters = new DeadLetters({ global_config_path, timeout_ms: 500 });
+  t.teardown(() => letters.close());
+  for (const call of [() => letters.list(1), () => letters.redrive(1, 1n), () => letters.drop(1, 1n)]) {
+    t.like(await t.throwsAsync(call()), { retryable: true });
+  }
+  t.true(unanswered <= 3, `${unanswered} tries in three calls`);
+});
+
+test('timeouts of 0, Infinity and beyond the range of a timer mean no limit', async (t) => {
+  const { store, global_config_path } = await deploy(t);
+  for (const timeout_ms of NO_LIMITS) {
+    const limits = { timeout_ms, socket_timeout_ms: timeout_ms, connect_timeout_ms: timeout_ms };
+    const producer = new Producer({ global_config_path, idempotent: false, ...limits });
+    t.teardown(() => producer.close());
+    for (const options of [undefined, { timeout_ms }]) {
+      store.answers_after = delay(50);
+      await t.notThrowsAsync(producer.enqueue(ITEM, options));
+    }
+    const { locks } = await lockSetUp(t, { timeout_ms, connect_timeout_ms: timeout_ms });
+    await t.notThrowsAsync((await locks.acquire('k', LEASE)).release());
+  }
+});
+
+test('every client warns once of unknown options and fields', async (t) => {
+  const lines: string[] = [];
+  const common = { onWarning: (line: string) => lines.push(line), timeout: 5 };
+  const { global_config_path } = await deploy(t);
+  const producer = new Producer({ global_config_path, ...PATIENT_PRODUCER, ...common });
+  t.teardown(() => producer.close());
+  const late = { delay: 5, ...ITEM };
+  await producer.enqueue(late, { timeout_ms: PATIENCE_MS, ...{ dealine: 1 } });
+  await producer.enqueueAll([late, { ...ITEM, ...{ kye: 'k' } }]);
+  await new DeadLetters({ global_config_path, ...common }).close();
+  const { locks } = await lockSetUp(t, common);
+  await locks.set('k', 'v', { ...LEASE, ...{ lease: 5 } });
+  t.deepEqual(lines, [
+    'unknown Producer option "timeout" is ignored; did you mean "timeout_ms"?',
+    'unknown enqueue option "dealine" is ignored; did you mean "deadline"?',
+    'unknown item field "delay" is ignored; did you mean "delay_ms"?',
+    'unknown item field "kye" is ignored; did you mean "key"?',
+    'unknown DeadLetters option "timeout" is ignored; did you mean "timeout_ms"?',
+    'unknown LockClient option "timeout" is ignored; did you mean "timeout_ms"?',
+    'unknown set option "lease" is ignored; did you mean "lease_ms"?',
+  ]);
+});
+
+test('without onWarning, an unknown option causes a process warning', async (t) => {
+  const { global_config_path } = await deploy(t);
+  const messages: string[] = [];
+  process.on('warning', ({ message }) => messages.push(message));
+  await new Producer({ global_config_path, ...{ retries: 3 } }).close();
+  await until('the warning has come', () => messages.length > 0);
+  t.true(messages.includes('unknown Producer option "retries" is ignored'));
+});
+
+test('a content that consumers could not decompress is refused', async (t) => {
+  const { store, global_config_path } = await deploy(t);
+  const producer = new Producer({ global_config_path, compressor: gzip(), ...PATIENT_PRODUCER });
+  t.teardown(() => producer.close());
+  const item = { ...ITEM, buffer: Buffer.alloc(64 * 2 ** 20 + 1) };
+  await t.throwsAsync(producer.enqueue(item), { code: 'SIZE_TOO_LARGE', message: /decompressed_bytes_max/ });
+  t.is(store.adds.length, 0);
+});
+
+test('a lock key with a lone surrogate is refused', async (t) => {
+  const { locks } = await lockSetUp(t);
+  t.like(await t.throwsAsync(locks.set('a\ud800', 'v')), { ret: RetCode.KEY });
+  await t.notThrowsAsync(locks.set('a\u{1f600}', 'v'));
+});
