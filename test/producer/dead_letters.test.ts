@@ -4,6 +4,7 @@ import { DeadLetters } from '../../src/ts/producer/dead_letters.js';
 import { decode, encode } from '../../src/ts/protocol/messages.js';
 import { RetCode } from '../../src/ts/protocol/ret_code.js';
 import { deploy } from '../support/deployment.js';
+import { originalServer } from '../support/original_server.js';
 import { PATIENCE_MS } from '../support/patience.js';
 
 const GROUPS = 2;
@@ -75,4 +76,25 @@ test('a letter is dropped once its group has a leader again', async (t) => {
     return { result: RetCode.OK, body: [encode('DropDeadLetterResponse', { dropped: true })] };
   };
   t.true(await letters.drop(1, 2n));
+});
+
+test('a redriven item keeps fields that this release does not know', async (t) => {
+  const { store, global_config_path, configure } = await deploy(t);
+  // Field 1999, length-delimited.
+  const extension = Buffer.from([0xfa, 0x7c, 3, 1, 2, 3]);
+  const item = Buffer.concat([encode('QItem', { buffer: Buffer.from('x'), pub_id: 1, count: 2 }), extension]);
+  const letters = [{ letter_id: 1n, pub_id: 1, consumer_group_id: 1, item }];
+  const page = encode('DeadLettersResponse', { letters, groups: 1, led_group_ids: [0] });
+  let added: Uint8Array = new Uint8Array();
+  const addr = await originalServer(t, (method, body) => {
+    if (method === 'Add') added = body;
+    return { result: RetCode.OK, body: method === 'DeadLetters' ? page : new Uint8Array() };
+  });
+  store.addrs.splice(0, store.addrs.length, addr);
+  configure({});
+  const client = new DeadLetters({ global_config_path, failover_wait_ms: PATIENCE_MS });
+  t.teardown(() => client.close());
+  await client.redrive(1, 1n);
+  t.is(decode('AddRequest', added).items[0]?.count, 0);
+  t.true(Buffer.from(added).includes(extension));
 });

@@ -1,6 +1,7 @@
 import type { GlobalConfig, StoreConfig, TopicFiles } from '../config/global_config.js';
 import type { ConfigWatch } from '../config/watch.js';
 import { PhxError } from '../errors.js';
+import { rewriteItem } from '../protocol/item_rewrite.js';
 import {
   type Addr,
   type DeadLetter,
@@ -125,8 +126,9 @@ export class DeadLetters {
   }
 
   /** A letter with its item, or null if there is none. Throws as `list` does. */
-  show(store_id: number, letter_id: bigint): Promise<OpenedLetter | null> {
-    return this.#show(store_id, letter_id, this.#newLimit());
+  async show(store_id: number, letter_id: bigint): Promise<OpenedLetter | null> {
+    const [letter] = await this.#collect(store_id, { letter_id }, this.#newLimit());
+    return letter === undefined ? null : { ...storedLetter(store_id, letter), item: decode('QItem', letter.item) };
   }
 
   /**
@@ -136,19 +138,19 @@ export class DeadLetters {
    */
   async redrive(store_id: number, letter_id: bigint): Promise<Placement | null> {
     const limit = this.#newLimit();
-    const letter = await this.#show(store_id, letter_id, limit);
-    if (letter === null) return null;
+    const [letter] = await this.#collect(store_id, { letter_id }, limit);
+    if (letter === undefined) return null;
     const { item, pub_id, consumer_group_id } = letter;
+    const uin = decode('QItem', item).meta?.uin ?? 0n;
     const now_ms = Date.now();
-    const bytes = encode('QItem', {
-      ...item,
+    const bytes = rewriteItem(item, {
       count: 0,
       consumer_group_ids: 1n << BigInt(consumer_group_id - 1),
       atime: BigInt(Math.floor(now_ms / 1000)),
       atime_ms: now_ms % 1000,
       cursor_id: CURSOR_UNKNOWN,
     });
-    const [result] = await this.#sender.send([{ pub_id, count: 0, uin: item.meta?.uin ?? 0n, bytes }], limit);
+    const [result] = await this.#sender.send([{ pub_id, count: 0, uin, bytes }], limit);
     if (result?.placement === undefined) {
       throw result?.error ?? new EnqueueError(RetCode.UNEXPECTED, 'the item has no result');
     }
@@ -174,11 +176,6 @@ export class DeadLetters {
 
   #newLimit(): CallLimit {
     return new CallLimit(this.#timeout_ms);
-  }
-
-  async #show(store_id: number, letter_id: bigint, limit: CallLimit): Promise<OpenedLetter | null> {
-    const [letter] = await this.#collect(store_id, { letter_id }, limit);
-    return letter === undefined ? null : { ...storedLetter(store_id, letter), item: decode('QItem', letter.item) };
   }
 
   #drop(store_id: number, letter_id: bigint, limit: CallLimit): Promise<boolean> {
