@@ -49,6 +49,7 @@ export interface ReplicaStatus {
   readonly votes: boolean;
   readonly connected_peers: number;
   readonly delayed_items?: number;
+  readonly feature_level?: number;
   readonly log: { readonly engine: string };
   readonly groups: readonly {
     readonly master: number | null;
@@ -61,6 +62,16 @@ export interface ReplicaStatus {
     readonly last_cursor: number | null;
     readonly consumer_groups: readonly { readonly consumer_group: number; readonly replicated: number | null }[];
   }[];
+}
+
+/** The URL of a module with this source text. */
+export function dataUrl(code: string): string {
+  return `data:text/javascript;base64,${Buffer.from(code).toString('base64')}`;
+}
+
+/** Environment that makes a program run this module first. */
+export function preload(code: string): object {
+  return { NODE_OPTIONS: `--import=${dataUrl(code)}` };
 }
 
 function launch(build: string, program: string, args: readonly string[], cwd: string, env: object): ChildProcess {
@@ -76,8 +87,9 @@ export async function runProgram(
   program: string,
   args: readonly string[],
   cwd: string,
+  env: object = {},
 ): Promise<Outcome> {
-  const child = launch(build, program, args, cwd, {});
+  const child = launch(build, program, args, cwd, env);
   const output = { stdout: '', stderr: '' };
   for (const name of ['stdout', 'stderr'] as const) {
     child[name]?.setEncoding('utf8').on('data', (text: string) => {

@@ -5,13 +5,20 @@
  *
  * Without a part it writes all. The other parts run on the folders that `data` wrote.
  */
-import { writeFile } from 'node:fs/promises';
+import { mkdir, writeFile } from 'node:fs/promises';
 import { join, resolve } from 'node:path';
 import { Deployment, FIXTURES, startAll } from './deployment.js';
 import { generateLocks, generateStore } from './generate_data.js';
 import { generatePeerBytes } from './generate_peer_bytes.js';
+import { extractConfigKeys } from './names/config_keys.js';
+import { extractFlags } from './names/flags.js';
+import { declaredNames, protoNames, runtimeNames } from './names/sdk.js';
+import { NAMES_LAYOUT, serverNames } from './names/servers.js';
 import { LAYOUT, readLocks, readStore, restore } from './released_data.js';
 import { loadProto } from './wire.js';
+
+/** How often the `/status` pages are read: enough for the consumer to fetch and to report to the scheduler. */
+const STATUS_SAMPLES = 40;
 
 function save(name: string, value: unknown): Promise<void> {
   return writeFile(join(FIXTURES, name), `${JSON.stringify(value, null, 1)}\n`);
@@ -38,10 +45,30 @@ async function contents(release: string): Promise<void> {
   }
 }
 
+async function names(release: string): Promise<void> {
+  const saveList = (category: string, list: readonly string[]): Promise<void> =>
+    save(`names/${category}.json`, [...new Set(list)].sort());
+  await mkdir(join(FIXTURES, 'names'), { recursive: true });
+  await saveList('exports', await runtimeNames(release));
+  await saveList('types', await declaredNames(release));
+  await saveList('proto', protoNames(release));
+  await save('names/config_keys.json', await extractConfigKeys(release));
+  await save('names/flags.json', await extractFlags(release));
+  const deployment = await Deployment.prepare(NAMES_LAYOUT);
+  try {
+    let samples = 0;
+    const found = await serverNames(deployment, release, () => ++samples === STATUS_SAMPLES);
+    for (const [category, list] of Object.entries(found)) await saveList(category, list);
+  } finally {
+    await deployment.remove();
+  }
+}
+
 const PARTS: Readonly<Record<string, (release: string) => Promise<void>>> = {
   data,
   contents,
   peers: async (release) => save('peer_bytes.json', await generatePeerBytes(release)),
+  names,
 };
 
 const [folder, ...wanted] = process.argv.slice(2);

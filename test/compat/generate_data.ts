@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import protobuf from 'protobufjs';
 import { until } from '../support/patience.js';
 import { pack } from './archive.js';
-import { Deployment, FIXTURES, type Server, startAll, untilAll } from './deployment.js';
+import { Deployment, FIXTURES, preload, type Server, startAll, untilAll } from './deployment.js';
 import { FENCES, fixture, item, LAYOUT, lead, type PHASES, sequencedAdd, topicConfig } from './released_data.js';
 import { callJson, succeed } from './wire.js';
 
@@ -26,8 +26,7 @@ type Phase = (typeof PHASES)[number];
  * only way to get one that is overdue, and one that is pending, on whatever day the tests run.
  */
 function inYear(year: number): object {
-  const code = `const now = Date.now; Date.now = () => now() + ${Date.UTC(year, 0) - Date.now()};`;
-  return { NODE_OPTIONS: `--import=data:text/javascript;base64,${Buffer.from(code).toString('base64')}` };
+  return preload(`const now = Date.now; Date.now = () => now() + ${Date.UTC(year, 0) - Date.now()};`);
 }
 
 function encodeItem(text: string): Uint8Array {

@@ -69,8 +69,12 @@ export function fixture<T>(name: string): T {
 }
 
 /** Puts the released data folders of all three replicas into a deployment. */
-export function restore(deployment: Deployment, kind: 'store' | 'lock'): Promise<void> {
-  return unpack(join(FIXTURES, `${kind}_folders.json.gz`), join(deployment.folder, 'data'));
+export function restore(
+  deployment: Deployment,
+  kind: 'store' | 'lock',
+  folder = join(deployment.folder, 'data'),
+): Promise<void> {
+  return unpack(join(FIXTURES, `${kind}_folders.json.gz`), folder);
 }
 
 /** A QItem of pub 1 with every field that a producer sets. */

@@ -1,0 +1,64 @@
+/** The programs in bin/, their commands and their flags. */
+import { readdirSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { preload, runProgram } from '../deployment.js';
+
+/** No program knows this flag. Parsing fails on it, so a probe never starts a server or changes anything. */
+const UNKNOWN_FLAG = '--no-such-flag';
+
+/** Makes a program print the options that it passes to `parseArgs`, which include those that its usage text leaves out. */
+const PRINT_OPTIONS = `
+import util from 'node:util';
+import { syncBuiltinESMExports } from 'node:module';
+const { parseArgs } = util;
+util.parseArgs = (config) => (console.error('options ' + JSON.stringify(config.options)), parseArgs(config));
+syncBuiltinESMExports();`;
+
+/** By command line, such as `wal_tool dump`: its flags, with a sample value where they take one. */
+export type Flags = Record<string, string[]>;
+
+/** Extracts the commands and flags of a release. */
+export async function extractFlags(release: string): Promise<Flags> {
+  const flags: Flags = {};
+  for (const program of readdirSync(join(release, 'bin')).filter((name) => !name.includes('.'))) {
+    const { stdout } = await runProgram(release, program, ['--help'], tmpdir());
+    const has_commands = program === 'store_tool_main' || program === 'wal_tool';
+    const commands = has_commands
+      ? [...stdout.matchAll(/^ {2}([a-z][a-z-]*) {2,}\S/gm)].map(([, name = '']) => [name])
+      : [[]];
+    // The form of the C++ original, which has flags of its own.
+    if (program === 'store_tool_main') commands.push(['-c', '1']);
+    for (const command of commands) {
+      const { stderr } = await runProgram(
+        release,
+        program,
+        [...command, UNKNOWN_FLAG],
+        tmpdir(),
+        preload(PRINT_OPTIONS),
+      );
+      const printed = stderr.split('\n').findLast((line) => line.startsWith('options ')) ?? '';
+      const options: Record<string, { type: string; short?: string }> = JSON.parse(printed.slice('options '.length));
+      flags[[program, ...command].join(' ')] = Object.entries(options).flatMap(([name, { type, short }]) => {
+        const [long_value, short_value] = type === 'string' ? ['=1', ' 1'] : ['', ''];
+        return [`--${name}${long_value}`, ...(short === undefined ? [] : [`-${short}${short_value}`])];
+      });
+    }
+  }
+  return flags;
+}
+
+/** Null if a build accepts a command with all these flags. Otherwise, the program's complaint. */
+export async function flagComplaint(build: string, line: string, flags: readonly string[]): Promise<string | null> {
+  const [program = '', ...command] = line.split(' ');
+  const run = (given: readonly string[]) =>
+    runProgram(build, program, [...command, ...given.flatMap((flag) => flag.split(' '))], tmpdir());
+  const isHelp = (flag: string): boolean => flag === '--help' || flag === '-h';
+  // The parser reports the first flag that it does not know, and the unknown flag comes last.
+  const probe = await run([...flags.filter((flag) => !isHelp(flag)), UNKNOWN_FLAG]);
+  if (probe.code === 0 || !probe.stderr.includes(UNKNOWN_FLAG)) return probe.stderr.split('\n')[0] ?? '';
+  // The commands of one program share their help flags, so one of them stands for all.
+  if (!flags.some(isHelp) || (command.length > 0 && !['status', 'dump'].includes(command[0] ?? ''))) return null;
+  const help = await run(flags.filter(isHelp));
+  return help.code === 0 && help.stdout.includes(program) ? null : `no help: ${help.stderr}`;
+}
