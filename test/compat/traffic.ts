@@ -1,0 +1,86 @@
+/** Continuous keyed load and held locks from the SDKs of several builds at once. */
+import { setTimeout as delay } from 'node:timers/promises';
+import type { ExecutionContext } from 'ava';
+import { DeliveryLedger } from '../../src/ts/cli/delivery_ledger.js';
+import type * as Sdk from '../../src/ts/index.js';
+import { PATIENCE_MS, PATIENT_PRODUCER, until } from '../support/patience.js';
+import { CURRENT, type Deployment } from './deployment.js';
+import { importEntry } from './names/sdk.js';
+
+const KEYS_PER_BUILD = 8;
+const PAUSE_MS = 100;
+const ECHO_HANDLE_ID = 2;
+/** Shorter than a rolling restart, so a lock survives only if it is renewed throughout. */
+const LOCK_LEASE_MS = 20_000;
+
+/** Producers and lock holders that run until `finish`. The consumers of the deployment report to its ledger. */
+export class Traffic {
+  readonly #t: ExecutionContext;
+  readonly #deployment: Deployment;
+  readonly #ledger = new DeliveryLedger();
+  readonly #failures: string[] = [];
+  readonly #loops: Promise<void>[] = [];
+  readonly #locks: { readonly held: Sdk.HeldLock; readonly client: Sdk.LockClient }[] = [];
+  #stopped = false;
+
+  constructor(t: ExecutionContext, deployment: Deployment) {
+    this.#t = t;
+    this.#deployment = deployment;
+    for (const consumer of deployment.consumers) consumer.onLine = (line) => this.#ledger.consumeLine(line);
+  }
+
+  /** Adds a producer and a lock holder that use the SDK of a build. */
+  async addClients(build: string): Promise<void> {
+    const { Producer, LockClient } = await importEntry<typeof Sdk>(build, 'phxqueue');
+    const { global_config_path } = this.#deployment;
+    const producer = await Producer.open({ global_config_path, socket_timeout_ms: 30_000, ...PATIENT_PRODUCER });
+    const client = await LockClient.open({ global_config_path, timeout_ms: LOCK_LEASE_MS });
+    this.#t.teardown(async () => {
+      this.#stopped = true;
+      await Promise.all([producer.close(), client.close()]);
+    });
+    this.#locks.push({ client, held: await client.acquire(`lock ${this.#locks.length}`, { lease_ms: LOCK_LEASE_MS }) });
+    for (let count = 0; count < KEYS_PER_BUILD; count += 1)
+      this.#loops.push(this.#produce(producer, this.#loops.length + 1));
+  }
+
+  /** Waits until the consumers have handled new items, and as many as were acknowledged before this call. */
+  async flows(after: string): Promise<void> {
+    const target = this.#ledger.balance().acknowledged + 2 * this.#loops.length;
+    await until(
+      `items flow after ${after}`,
+      () => this.#failures.length > 0 || this.#ledger.balance().consumed >= target,
+    );
+    this.#t.deepEqual(this.#failures, [], `no enqueue failed up to ${after}`);
+  }
+
+  /** Stops the load. Asserts that no enqueue failed, no item is lost or out of order, and no lock was lost. */
+  async finish(): Promise<void> {
+    const t = this.#t;
+    this.#stopped = true;
+    await Promise.all(this.#loops);
+    await this.#ledger.settled(PATIENCE_MS);
+    t.log(this.#ledger.balance());
+    t.deepEqual(this.#failures, []);
+    t.like(this.#ledger.balance(), { missing: 0, out_of_order: 0 });
+    for (const { held, client } of this.#locks) {
+      t.true(held.held, `${held.key} is held`);
+      t.is(await client.tryAcquire(held.key, { lease_ms: LOCK_LEASE_MS }), null, `the servers know ${held.key}`);
+    }
+    const { code, stdout } = await this.#deployment.run(CURRENT, 'store_tool_main', 'reconcile');
+    t.is(code, 0, stdout);
+  }
+
+  async #produce(producer: Sdk.Producer, key: number): Promise<void> {
+    try {
+      while (!this.#stopped) {
+        const buffer = DeliveryLedger.payload(key, this.#ledger.acknowledged(key) + 1);
+        await producer.enqueue({ pub_id: 1, handle_id: ECHO_HANDLE_ID, uin: key, buffer });
+        this.#ledger.acknowledge(key);
+        await delay(PAUSE_MS);
+      }
+    } catch (error) {
+      this.#failures.push(`key ${key}: ${error}`);
+    }
+  }
+}
