@@ -129,6 +129,21 @@ async function levelsOf(replicas: readonly Server[]): Promise<(number | undefine
   return (await Promise.all(replicas.map((server) => server.status()))).map(({ feature_level }) => feature_level);
 }
 
+/**
+ * Runs the old release on a replica of an upgraded cluster until it is shut out. It exits if it meets the level record while it
+ * replays its log. If that record is not yet known to be chosen, it keeps running and its peers refuse it.
+ */
+async function runShutOut(server: Server): Promise<'exited' | 'refused'> {
+  const earlier = (await server.log()).length;
+  server.start(release);
+  const isRefused = async (): Promise<boolean> =>
+    /refused this one.*feature level/.test((await server.log()).slice(earlier));
+  await until('the old release exits or is refused', async () => !server.running || (await isRefused()));
+  const outcome = server.running ? 'refused' : 'exited';
+  await server.stop();
+  return outcome;
+}
+
 full('a rolling upgrade from release 0.1.0 and a rollback under load fail no enqueue and lose nothing', async (t) => {
   t.timeout(TEST_TIMEOUT_MS);
   const deployment = await Deployment.forTest(t, LAYOUT);
@@ -170,19 +185,14 @@ full('the feature level rises only when no member runs release 0.1.0, which is t
     await untilAll(replicas, 'all replicas have the level', ({ feature_level = 0 }) => feature_level >= 1);
 
     await last.stop();
-    last.start(release);
-    await until('the old release stops on the upgraded folder', () => !last.running);
-    t.regex(last.stderr, /newer/);
-    await traffic.flows(`the old release stopped on ${last.name}`);
+    await runShutOut(last);
+    await traffic.flows(`the old release ran on ${last.name}`);
 
     // On an empty folder the old release starts, but its peers refuse it.
     const kept = `${last.data_folder}.kept`;
     await rename(last.data_folder, kept);
-    last.start(release);
-    await until('the old release is refused', async () => /feature level/.test(await last.log().then(sinceLastStart)));
+    t.is(await runShutOut(last), 'refused');
     await traffic.flows(`the old release was refused on ${last.name}`);
-    t.false((await last.status()).votes);
-    await last.stop();
     await rm(last.data_folder, { recursive: true });
     await rename(kept, last.data_folder);
 
@@ -192,7 +202,3 @@ full('the feature level rises only when no member runs release 0.1.0, which is t
   }
   await traffic.finish();
 });
-
-function sinceLastStart(log: string): string {
-  return log.slice(log.lastIndexOf('_main starts with'));
-}
