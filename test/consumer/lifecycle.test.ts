@@ -86,15 +86,24 @@ test('workers accept Infinity and 0 as no limit', async (t) => {
 });
 
 test('a consumer keeps its topic when a second topic is added to the files', async (t) => {
-  const { consumer, store, folder, global_config_path } = await start(t, { nproc: 1 });
+  const { consumer, store, lines, folder, global_config_path } = await start(t, { nproc: 1 });
   const config = JSON.parse(readFileSync(global_config_path, 'utf8'));
   const [own] = config.topic_infos;
   const topic = JSON.parse(readFileSync(own.topic_config_path, 'utf8'));
-  const other = { topic_id: 1001, topic_name: 'other', topic_config_path: `${folder}/other.conf` };
+  const other = {
+    topic_id: 1001,
+    topic_name: 'other',
+    topic_config_path: `${folder}/other.conf`,
+    store_config_path: `${folder}/other_stores.conf`,
+  };
+  const addrs = [{ ip: '127.0.0.1', port: 2, paxos_port: 3 }];
+  writeFileSync(other.store_config_path, JSON.stringify({ stores: [{ store_id: 1, addrs, scale: 100 }] }));
   writeFileSync(other.topic_config_path, JSON.stringify({ ...topic, topic: { ...topic.topic, topic_id: 1001 } }));
   const loaded_at_ms = consumer.config_state?.loaded_at_ms;
   writeFileSync(global_config_path, JSON.stringify({ topic_infos: [other, own] }));
-  await until('the files are loaded', () => consumer.config_state?.loaded_at_ms !== loaded_at_ms);
+  const errors = (): string[] => lines.all.filter((line) => line.startsWith('error'));
+  await until('the files are read', () => consumer.config_state?.loaded_at_ms !== loaded_at_ms || errors().length > 0);
+  t.deepEqual(errors(), []);
   store.put(0, [queueItem('a')]);
   await store.until(() => store.acknowledged(0) === 1, 'the item is acknowledged');
   t.true(store.gets.every(({ topic_id }) => topic_id === own.topic_id));
