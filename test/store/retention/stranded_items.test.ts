@@ -1,10 +1,11 @@
 import { join } from 'node:path';
 import test from 'ava';
 import { storeTool } from '../../../src/ts/cli/store_tool.js';
+import { commandsIn } from '../../../src/ts/paxos/restored_groups.js';
 import { encodeAdd, encodeCursors } from '../../../src/ts/store/command.js';
 import { no_history, retain } from '../../../src/ts/store/retention/retention.js';
 import { StrandedItems, UNSUBSCRIBED_HOLD_MS } from '../../../src/ts/store/retention/stranded_items.js';
-import { StoreStateMachine } from '../../../src/ts/store/state_machine.js';
+import { type QueueState, StoreStateMachine } from '../../../src/ts/store/state_machine.js';
 import type { StoreView } from '../../../src/ts/store/store_view.js';
 import { Caller } from '../caller.js';
 import { MemoryLog } from '../memory_log.js';
@@ -26,15 +27,30 @@ function layout(pubs: Record<number, number[]>, on_queue: number[], ignored: num
 class Replica {
   readonly machine = new StoreStateMachine(1);
   readonly log = new MemoryLog(this.machine, 1, test_replicas);
-  readonly queue = this.machine.ensureQueue(QUEUE);
   readonly dropped: string[] = [];
   view: StoreView;
   now_ms = 0;
+  /** How far the clock advances each time it is read. */
+  tick_ms = 0;
   is_full = false;
   stranded = this.restart();
 
   constructor(view: StoreView) {
     this.view = view;
+  }
+
+  get queue(): QueueState {
+    return this.machine.ensureQueue(QUEUE);
+  }
+
+  /** Replaces the state with a checkpoint of `source`. */
+  async installCheckpoint({ machine, log }: Replica): Promise<void> {
+    this.log.value = (group, instance) => log.value(group, instance);
+    this.machine.restore(0, Buffer.concat(machine.snapshot(0)), Buffer.concat(machine.retention(0)));
+    for (let instance = machine.firstNeeded(0); instance <= log.appliedThrough(0); instance += 1) {
+      this.machine.reindex(0, instance, commandsIn(Buffer.from(await log.value(0, instance))));
+    }
+    this.machine.restored(0);
   }
 
   /** Forgets everything that is not replicated. */
@@ -44,7 +60,10 @@ class Replica {
       machine: this.machine,
       view: () => this.view,
       isDiskFull: () => this.is_full,
-      now_ms: () => this.now_ms,
+      now_ms: () => {
+        this.now_ms += this.tick_ms;
+        return this.now_ms;
+      },
       onDropped: (_, group, items, reason) => this.dropped.push(`${items} of group ${group}: ${reason}`),
     });
     return this.stranded;
@@ -194,6 +213,116 @@ test('a removed queue whose former groups are unknown keeps and counts all items
   await replica.add(1, 10);
   await replica.acknowledge(1, 10);
   t.deepEqual(await replica.review(), { kept: 10, stranded: 10 });
+});
+
+for (const [fate, pubs] of [
+  ['still exists', { 1: [1], 2: [2] }],
+  ['is gone', { 1: [1] }],
+] satisfies [string, Record<number, number[]>][]) {
+  test(`a removed queue keeps the items of a second pub that ${fate} after a restart`, async (t) => {
+    const replica = new Replica(layout(pubs, []));
+    await replica.add(1, 10);
+    await replica.add(2, 5);
+    await replica.acknowledge(1, 15);
+    replica.restart();
+    t.deepEqual(await replica.review(), { kept: 15, stranded: 15 });
+  });
+}
+
+/** Pub 1 is gone, and its group 1, which now subscribes to pub 3, has acknowledged four of its ten items. */
+const REMOVED_PUB = { 2: [2], 3: [1] };
+
+async function addBacklogOfRemovedPub(replica: Replica): Promise<void> {
+  await replica.add(1, 10);
+  await replica.acknowledge(1, 4);
+  await replica.acknowledge(2, 10);
+}
+
+for (const [state, is_stale] of [
+  ['an empty', false],
+  ['a stale', true],
+] as const) {
+  for (const [group, pubs] of [
+    ['a live', REMOVED_PUB],
+    ['a removed', { 2: [2] }],
+  ] satisfies [string, Record<number, number[]>][]) {
+    test(`${state} replica that installs a checkpoint keeps the backlog of ${group} group`, async (t) => {
+      const source = new Replica(layout(pubs, [2]));
+      await addBacklogOfRemovedPub(source);
+      const replica = new Replica(source.view);
+      if (is_stale) await replica.add(1, 1);
+      await replica.stranded.review();
+      await replica.installCheckpoint(source);
+      t.is(replica.trim(), 10, 'a trim that comes before the review deletes nothing');
+      t.deepEqual(await replica.review(), { kept: 6, stranded: 6 });
+    });
+  }
+}
+
+test('a checkpoint does not make a replica forget a former group without a cursor', async (t) => {
+  const source = new Replica(layout({ 1: [1, 2] }, [1]));
+  const replica = new Replica(source.view);
+  for (const each of [source, replica]) await each.add(1, 4);
+  await replica.review();
+  replica.view = layout({ 1: [1] }, [1]);
+  await replica.review();
+  await source.add(1, 6);
+  await source.acknowledge(1, 10);
+  await replica.installCheckpoint(source);
+  t.deepEqual(await replica.review(), { kept: 10, stranded: 10 });
+});
+
+test('a replica that catches up from the log keeps the backlog of a live group whose pub is gone', async (t) => {
+  const replica = new Replica(layout(REMOVED_PUB, [2]));
+  await replica.add(1, 1);
+  await replica.review();
+  await addBacklogOfRemovedPub(replica);
+  t.deepEqual(await replica.review(), { kept: 7, stranded: 7 });
+});
+
+/** A restarted replica with 3,000 acknowledged items of pub 1. Pub 2 and its group 2 do not use the queue. */
+async function withUncheckedItems(): Promise<Replica> {
+  const replica = new Replica(layout({ 1: [1], 2: [2] }, [1]));
+  for (let i = 0; i < 3; i += 1) await replica.add(1, 1_000);
+  await replica.acknowledge(1, 3_000);
+  replica.restart();
+  return replica;
+}
+
+test('a group without a cursor is found behind the items of another pub, and trimming follows the search', async (t) => {
+  const replica = await withUncheckedItems();
+  await replica.add(2, 5);
+  await replica.acknowledge(1, 3_005);
+  replica.tick_ms = 1_000;
+  const { kept } = await replica.review();
+  t.true(kept > 5 && kept < 3_005, 'one step checks and trims a part of the queue');
+  replica.tick_ms = 0;
+  t.deepEqual(await replica.review(), { kept, stranded: kept });
+  t.deepEqual(replica.stranded.backlogs(replica.queue), [{ consumer_group: 2, items: kept }]);
+});
+
+test('the search for former groups reads the items once, and later items not at all', async (t) => {
+  const replica = await withUncheckedItems();
+  t.deepEqual(await replica.review(), { kept: 0, stranded: 0 });
+  await replica.add(1, 5);
+  await replica.acknowledge(1, 3_005);
+  replica.log.value = () => t.fail('the log is read');
+  t.deepEqual(await replica.review(), { kept: 0, stranded: 0 });
+});
+
+test('no item is read if every consumer group is configured for the queue', async (t) => {
+  const replica = await withUncheckedItems();
+  replica.view = layout({ 1: [1] }, [1]);
+  replica.log.value = () => t.fail('the log is read');
+  t.deepEqual(await replica.review(), { kept: 0, stranded: 0 });
+});
+
+test('an unreadable item delays trimming for a limited number of reviews', async (t) => {
+  const replica = await withUncheckedItems();
+  replica.log.corrupt.add(1);
+  t.like(await replica.review(), { kept: 3_000 });
+  for (let i = 0; i < 100; i += 1) await replica.review();
+  t.is(replica.trim(), 0);
 });
 
 test('items that cannot be read are not deleted', async (t) => {

@@ -12,7 +12,7 @@
 import { PhxError } from '../../errors.js';
 import type { ReplicatedLog } from '../../paxos/replicated_log.js';
 import type { ItemScan } from '../../protocol/add_request.js';
-import { cursor_none } from '../cursors.js';
+import { consumer_group_max, cursor_none } from '../cursors.js';
 import { readQueue } from '../read_queue.js';
 import { firstReadable } from '../retained_range.js';
 import type { QueueState, StoreStateMachine } from '../state_machine.js';
@@ -22,6 +22,12 @@ import type { StoreView } from '../store_view.js';
 export const UNSUBSCRIBED_HOLD_MS = 24 * 3_600_000;
 /** Items that one step of a scan reads from the index. */
 const SCAN_ITEMS_MAX = 1_024;
+/** After this time, a review takes only one step per queue in the search for former groups. */
+const SEARCH_MS_MAX = 250;
+/** Failed reads that end the search in a queue, so that a damaged item cannot block trimming for good. */
+const SEARCH_FAILURES_MAX = 60;
+/** Every possible consumer group id. */
+const ALL_GROUPS: readonly number[] = Array.from({ length: consumer_group_max }, (_, i) => i + 1);
 
 type View = Pick<StoreView, 'groupsOf' | 'groupsOfPub' | 'isSubscribed' | 'isIgnored'>;
 
@@ -59,9 +65,15 @@ interface FormerGroup {
 }
 
 interface QueueWatch {
+  /** Installing a checkpoint replaces this object. */
+  readonly queue: QueueState;
   /** The configuration of the last review. */
   view: View | null;
-  is_oldest_checked: boolean;
+  /** The search for former groups has read the items up to this cursor. Infinity once it is over. */
+  searched_through: number;
+  /** The newest item when the search began. Later items arrive under a configuration that this process has seen. */
+  search_end: number | null;
+  search_failures: number;
   /** False if the queue may have had groups that `former` lacks. */
   knows_all_groups: boolean;
   readonly former: Map<number, FormerGroup>;
@@ -71,16 +83,11 @@ interface QueueWatch {
 export class StrandedItems {
   readonly #options: StrandedItemsOptions;
   readonly #watches = new Map<number, QueueWatch>();
-  /** The `queue:group` pairs that had a cursor at the start, and so may have left while the store was down. */
-  readonly #initial_readers = new Set<string>();
   #review: Promise<void> | null = null;
   #stopped = false;
 
   constructor(options: StrandedItemsOptions) {
     this.#options = options;
-    for (const { queue_id, cursors } of options.machine.queues()) {
-      cursors.forEachReplicated((consumer_group) => this.#initial_readers.add(`${queue_id}:${consumer_group}`));
-    }
   }
 
   /** Catches up with the configuration and the queues. Call it every second; concurrent calls share one run. */
@@ -97,15 +104,16 @@ export class StrandedItems {
   }
 
   /** The highest cursor that retention may trim without deleting a stranded item. Nothing is trimmed ahead of the review. */
-  trimLimit({ queue_id }: QueueState): number {
+  trimLimit(queue: QueueState): number {
+    const { queue_id } = queue;
     const view = this.#options.view();
     const watch = this.#watches.get(queue_id);
-    if (watch?.view !== view || !watch.is_oldest_checked) return cursor_none;
+    if (watch?.queue !== queue || watch.view !== view) return cursor_none;
     if (view.groupsOf(queue_id).length === 0 && !knowsReaders(watch)) return cursor_none;
     const limits = [...watch.former.values()].map((former) =>
       itemsOf(former) > 0 ? former.cursor : former.scanned_through,
     );
-    return Math.min(...limits);
+    return Math.min(watch.searched_through, ...limits);
   }
 
   /** The stranded items of a queue by consumer group, as far as the groups are known. */
@@ -125,27 +133,44 @@ export class StrandedItems {
   }
 
   async #reviewAll(): Promise<void> {
+    const search_deadline_ms = this.#options.now_ms() + SEARCH_MS_MAX;
     for (const queue of [...this.#options.machine.queues()]) {
       if (this.#stopped) return;
-      let watch = this.#watches.get(queue.queue_id);
-      if (watch === undefined) {
-        watch = { view: null, is_oldest_checked: false, knows_all_groups: false, former: new Map() };
-        this.#watches.set(queue.queue_id, watch);
-      }
       const view = this.#options.view();
+      const known = this.#watches.get(queue.queue_id);
+      const watch = known?.queue === queue ? known : this.#watch(queue, view, known);
       if (watch.view !== view) this.#reconfigure(queue, watch, view);
-      if (!watch.is_oldest_checked && queue.index.items > 0) await this.#checkOldest(queue, watch, view);
       for (const [consumer_group, { replicated_prev }] of queue.cursors.entries()) {
         if (replicated_prev === cursor_none) continue;
-        // A client may read for a group that was never configured. Nothing is kept for such a group.
-        const is_initial = this.#initial_readers.delete(`${queue.queue_id}:${consumer_group}`);
-        if (is_initial || watch.former.has(consumer_group)) this.#track(queue, watch, view, consumer_group);
+        // A replica that catches up learns old cursors late. A reader whose group no pub lists holds nothing.
+        if (view.isSubscribed(consumer_group) || watch.former.has(consumer_group)) {
+          this.#track(queue, watch, view, consumer_group);
+        }
       }
+      await this.#search(queue, watch, view, search_deadline_ms);
       for (const [consumer_group, former] of watch.former) {
         await this.#count(queue, view, consumer_group, former);
         if (view.groupsOf(queue.queue_id).length > 0) this.#expire(queue, watch, consumer_group, former);
       }
     }
+  }
+
+  /** Starts to watch a queue that is new to this process, or whose state a checkpoint has replaced. */
+  #watch(queue: QueueState, view: View, replaced: QueueWatch | undefined): QueueWatch {
+    const watch: QueueWatch = {
+      queue,
+      view: replaced?.view ?? null,
+      searched_through: cursor_none,
+      search_end: null,
+      search_failures: 0,
+      knows_all_groups: false,
+      former: new Map(),
+    };
+    this.#watches.set(queue.queue_id, watch);
+    // Any group with a cursor may have left while this replica was away.
+    queue.cursors.forEachReplicated((consumer_group) => this.#track(queue, watch, view, consumer_group));
+    for (const consumer_group of replaced?.former.keys() ?? []) this.#track(queue, watch, view, consumer_group);
+    return watch;
   }
 
   #reconfigure(queue: QueueState, watch: QueueWatch, view: View): void {
@@ -174,16 +199,27 @@ export class StrandedItems {
     }
   }
 
-  /** Finds the groups that left before this process started and have no cursor here: their backlog begins at the oldest item. */
-  async #checkOldest(queue: QueueState, watch: QueueWatch, view: View): Promise<void> {
-    let pub_id = 0;
-    await this.#scan(queue, cursor_none, 1, (item) => {
-      pub_id = item.pub_id;
-    });
-    const groups = view.groupsOfPub(pub_id);
-    for (const consumer_group of groups ?? []) this.#track(queue, watch, view, consumer_group);
-    if (groups !== undefined) watch.knows_all_groups = true;
-    watch.is_oldest_checked = true;
+  /** Finds former groups that have no cursor in the queue, from the pubs of its items. Resumes at the next review. */
+  async #search(queue: QueueState, watch: QueueWatch, view: View, deadline_ms: number): Promise<void> {
+    if (watch.searched_through === Number.POSITIVE_INFINITY || queue.index.items === 0) return;
+    watch.search_end ??= queue.index.lastCursor;
+    const configured = view.groupsOf(queue.queue_id);
+    const candidates = ALL_GROUPS.filter(
+      (group) => view.isSubscribed(group) && !view.isIgnored(group) && !configured.includes(group),
+    );
+    while (candidates.some((group) => !watch.former.has(group)) && watch.search_failures < SEARCH_FAILURES_MAX) {
+      const from = watch.searched_through;
+      const pub_ids = new Set<number>();
+      const through = await this.#scan(queue, from, SCAN_ITEMS_MAX, (item) => pub_ids.add(item.pub_id));
+      for (const pub_id of pub_ids) {
+        for (const consumer_group of view.groupsOfPub(pub_id) ?? []) this.#track(queue, watch, view, consumer_group);
+      }
+      if (through >= watch.search_end) break;
+      watch.searched_through = through;
+      if (through === from) watch.search_failures += 1;
+      if (through === from || this.#stopped || this.#options.now_ms() >= deadline_ms) return;
+    }
+    watch.searched_through = Number.POSITIVE_INFINITY;
   }
 
   #track(queue: QueueState, watch: QueueWatch, view: View, consumer_group: number): void {
