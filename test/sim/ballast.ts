@@ -3,12 +3,13 @@
  * segments sparse and dead, and whatever was reported durable must be there after every start.
  */
 import { PhxError } from '../../src/ts/errors.js';
+import { STATE_SLOTS } from '../../src/ts/paxos/records.js';
 import { type LogEngine, type LogRecord, RecordKind } from '../../src/ts/wal/engine.js';
 import type { World } from './world.js';
 
 const GROUP = 2 ** 30;
 /** State records that are written over now and then: some of them live in old segments. */
-const SLOTS = 24;
+const SLOTS = STATE_SLOTS;
 const SLOTS_PER_APPEND = 3;
 const ENTRY_BYTES_MAX = 8_000;
 /** Entries that are kept at least, and at most before the rest is truncated. */
@@ -52,7 +53,7 @@ export class Ballast {
   /** Looks whether all is there. Rejects with LOG_CORRUPT if some of it is damaged. */
   async check(): Promise<void> {
     const { durable, truncated_before } = this.#ledger;
-    const damaged = this.#log.recovery.corrupt.some(({ group }) => group === null || group === GROUP);
+    const damaged = this.#log.recovery.corrupt.some(({ group }) => group === null);
     if (damaged) throw new PhxError('LOG_CORRUPT', 'what the log reports as damaged may have been ballast');
     for (const slot of this.#ledger.states.keys()) this.#checkState(slot);
     for (const [number, bytes] of durable) {

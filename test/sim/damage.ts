@@ -1,33 +1,97 @@
-/** Damage of a log at rest: one bit of what was durable, where the log promises to notice. */
-import { segmentName } from '../../src/ts/wal/format.js';
+/** Damage to the durable part of a simulated log, where the log promises to notice it. */
+import { RecordKind } from '../../src/ts/wal/engine.js';
+import { recordBytes, SEGMENT_HEADER_BYTES, segmentName, segmentSeed } from '../../src/ts/wal/format.js';
 import { MARKS_NAME, readMarks } from '../../src/ts/wal/marks.js';
-import type { SimDisk } from '../wal/sim_disk.js';
+import { type ScannedRecord, scanSegment } from '../../src/ts/wal/segment_scan.js';
+import { type Inode, SECTOR_BYTES, type SimDisk } from '../wal/sim_disk.js';
 import type { Random } from './random.js';
 
 /** Only the marks tell damage of the last batch from an unfinished write. */
 const AT_END = 0.7;
 const END_BYTES = 300;
 
-/**
- * Flips a bit in a segment before the position up to which the marks call the log durable. Damage behind it cannot be told from
- * an unfinished write, and no log promises to notice it. Returns what was done, or null if there is nothing to damage.
- */
+/** A segment, and the offset up to which the durable marks call it durable. Damage behind that looks like an unfinished write. */
+interface DurableSegment {
+  readonly segment: number;
+  readonly inode: Inode;
+  readonly end: number;
+}
+
+/** An intact, durable record. */
+export interface Target extends ScannedRecord {
+  readonly in: DurableSegment;
+  /** No later intact record has its key. */
+  readonly is_latest: boolean;
+}
+
+/** Flips two bits of a byte, which no checksum corrects. Returns what was done, or null if there is nothing to damage. */
 export function damage(disk: SimDisk, identity: Uint8Array, random: Random): string | null {
-  const marks = disk.find(MARKS_NAME)?.bytes();
-  if (marks === undefined) return null;
-  const { record } = readMarks(marks, identity);
-  if (record === null) return null;
+  const segments = durableSegments(disk, identity);
+  const newest = segments.at(-1);
+  if (newest === undefined) return null;
+  const at_end = random.chance(AT_END);
+  const { segment, inode, end } = at_end ? newest : random.pick(segments);
+  const at = random.integer(at_end ? Math.max(0, end - END_BYTES) : 0, end - 1);
+  xor(inode, at, 0b11 << random.integer(0, 6));
+  return `two bits at byte ${at} of segment ${segment}`;
+}
+
+/** The intact records of a log, oldest first. A record whose repair is not durable yet is not among them. */
+export function targetsOf(disk: SimDisk, identity: Uint8Array): Target[] {
+  const found: Omit<Target, 'is_latest'>[] = [];
+  for (const each of durableSegments(disk, identity)) {
+    const { segment, inode, end } = each;
+    scanSegment(inode.bytes(), segment, segmentSeed(identity, segment), end, (record) => {
+      const record_end = record.offset + recordBytes(record.body_bytes);
+      const is_pending = inode.pending.some(
+        ({ position, bytes }) => position < record_end && record.offset < position + bytes.length,
+      );
+      if (!record.damaged && record_end <= end && !is_pending) found.push({ in: each, ...record });
+    });
+  }
+  const latest = new Map(found.map((record) => [keyOf(record), record]));
+  return found.map((record) => ({ is_latest: latest.get(keyOf(record)) === record, ...record }));
+}
+
+/** Kind, group and instance of a record. */
+export function keyOf({ kind, group, instance }: ScannedRecord): string {
+  return `${kind === RecordKind.entry ? 'entry' : 'state'} ${instance} of group ${group}`;
+}
+
+/** Flips one bit among the first `bytes` of a record, and returns what was done. */
+export function flipBit(target: Target, bytes: number, random: Random): string {
+  const at = random.integer(0, bytes - 1);
+  xor(target.in.inode, target.offset + at, 1 << random.integer(0, 7));
+  return `byte ${at} of ${keyOf(target)} at offset ${target.offset} of segment ${target.in.segment}`;
+}
+
+/** Zeroes the durable part of the sector in which a record begins, and returns that range. */
+export function eraseSector({ offset, in: { inode, end } }: Target): { readonly from: number; readonly to: number } {
+  const from = Math.max(SEGMENT_HEADER_BYTES, offset - (offset % SECTOR_BYTES));
+  const to = Math.min(end, from + SECTOR_BYTES);
+  rot(inode, Buffer.alloc(to - from), from);
+  return { from, to };
+}
+
+function durableSegments(disk: SimDisk, identity: Uint8Array): DurableSegment[] {
+  const marks = disk.find(MARKS_NAME)?.durable;
+  const record = marks === undefined ? null : readMarks(marks, identity).record;
+  if (record === null) return [];
   const { durable } = record;
-  const segments = record.segments.filter((id) => id <= durable.segment && disk.find(segmentName(id)) !== null);
-  if (segments.length === 0) return null;
-  const atEnd = random.chance(AT_END);
-  const segment = atEnd ? durable.segment : random.pick(segments);
-  const inode = disk.find(segmentName(segment));
-  if (inode === null) return null;
-  const end = segment === durable.segment ? durable.offset : inode.size;
-  const at = random.integer(atEnd ? Math.max(0, end - END_BYTES) : 0, end - 1);
-  const [byte] = inode.bytes().subarray(at);
-  inode.write(Buffer.from([(byte ?? 0) ^ (1 << random.integer(0, 7))]), at);
-  inode.settle(new Set(inode.pending));
-  return `a bit at byte ${at} of segment ${segment}`;
+  return record.segments.flatMap((segment) => {
+    const inode = segment <= durable.segment ? disk.find(segmentName(segment)) : null;
+    return inode === null ? [] : [{ segment, inode, end: segment === durable.segment ? durable.offset : inode.size }];
+  });
+}
+
+function xor(inode: Inode, at: number, mask: number): void {
+  const byte = Buffer.alloc(1);
+  inode.read(byte, at);
+  rot(inode, Buffer.of(byte.readUInt8() ^ mask), at);
+}
+
+/** Changes the cached and the durable bytes, and leaves pending writes pending. */
+function rot(inode: Inode, bytes: Buffer, at: number): void {
+  inode.write(bytes, at);
+  inode.settle(new Set(inode.pending.slice(-1)));
 }

@@ -3,6 +3,7 @@
 import type { CheckpointOptions } from '../../src/ts/paxos/checkpointer.js';
 import { type CoreOptions, DEFAULT_CORE_OPTIONS } from '../../src/ts/paxos/core/types.js';
 import type { NodeLimits } from '../../src/ts/paxos/node_options.js';
+import type { ScrubOptions } from '../../src/ts/wal/scrubber.js';
 import type { Random } from './random.js';
 
 /** Times are means in milliseconds; infinite for what never happens. The others are probabilities. */
@@ -45,6 +46,10 @@ export interface Faults {
   readonly full_disk_mean_ms: number;
   /** Damage of durable data, found at the start after a crash. */
   readonly damage: number;
+  /** One bit flips in each of two logs or of all, whether their replicas run or not (rot.ts). */
+  readonly bit_flip_mean_ms: number;
+  /** A sector of a running replica's log is erased. */
+  readonly erased_sector_mean_ms: number;
   /** Of a minority of the replicas at a time: the folder is lost, or one of before an earlier start is put in its place. */
   readonly wipe: number;
   readonly old_copy: number;
@@ -72,6 +77,7 @@ export interface Plan {
   readonly limits: NodeLimits;
   readonly checkpoints: CheckpointOptions;
   readonly segment_bytes: number;
+  readonly scrub: ScrubOptions;
   readonly faults: Faults;
   readonly load: Load;
 }
@@ -80,6 +86,7 @@ const NEVER = Number.POSITIVE_INFINITY;
 
 export function drawPlan(random: Random): Plan {
   const lease_ms = random.pick([300, 300, 1_000]);
+  const faults = drawFaults(random);
   return {
     replicas: random.pick([3, 3, 3, 5]),
     groups: random.pick([1, 1, 2]),
@@ -109,9 +116,17 @@ export function drawPlan(random: Random): Plan {
       held_bytes_max: random.pick([10_000, 1_000_000]),
     },
     segment_bytes: random.pick([64, 64, 128, 256]) * 1_024,
-    faults: drawFaults(random),
+    scrub: drawScrub(random, faults),
+    faults,
     load: drawLoad(random),
   };
+}
+
+/** Scrubbing takes much of a run's time, so it is off where no log is damaged. */
+function drawScrub(random: Random, { damage, bit_flip_mean_ms, erased_sector_mean_ms }: Faults): ScrubOptions {
+  const is_needed = damage > 0 || Math.min(bit_flip_mean_ms, erased_sector_mean_ms) < NEVER;
+  const bytes_per_s = is_needed ? random.pick([1, 8]) * 1024 * 1024 : 0;
+  return { bytes_per_s, pause_ms_min: 1_000, pause_ms_max: random.pick([1_000, 4_000]) };
 }
 
 function drawLoad(random: Random): Load {
@@ -162,6 +177,8 @@ function drawFaults(random: Random): Faults {
     sync_error: random.chance(0.25) ? random.between(0, 0.001) : 0,
     full_disk_mean_ms: mean(5_000, 30_000),
     damage: random.chance(0.25) ? 0.25 : 0,
+    bit_flip_mean_ms: mean(2_000, 15_000),
+    erased_sector_mean_ms: random.chance(0.3) ? random.between(1_000, 8_000) : NEVER,
     wipe: random.chance(0.25) ? 0.1 : 0,
     old_copy: random.chance(0.25) ? 0.5 : 0,
     members_mean_ms: NEVER,
@@ -202,6 +219,8 @@ export function faultless(latencyBetween: Faults['latencyBetween'], sync_mean_ms
     sync_error: 0,
     full_disk_mean_ms: NEVER,
     damage: 0,
+    bit_flip_mean_ms: NEVER,
+    erased_sector_mean_ms: NEVER,
     wipe: 0,
     old_copy: 0,
     members_mean_ms: NEVER,

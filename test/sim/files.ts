@@ -1,6 +1,7 @@
 /** The files of a simulated disk as one process sees them: each call takes simulated time, fails at times, or never returns. */
 import { basename } from 'node:path';
 import type { FolderLock, LogFile, LogFiles } from '../../src/ts/wal/files.js';
+import type { RepairFiles } from '../../src/ts/wal/repair_files.js';
 import type { Inode, SimDisk } from '../wal/sim_disk.js';
 import type { Timeline } from './timeline.js';
 
@@ -25,7 +26,7 @@ export interface FilesHost {
 /** Reads and writes less than asked before an error. */
 const BYTES_BEFORE_ERROR = 700;
 
-export class TimedFiles implements LogFiles {
+export class TimedFiles implements LogFiles, RepairFiles {
   readonly #disk: SimDisk;
   readonly #host: FilesHost;
   #killed = false;
@@ -51,12 +52,7 @@ export class TimedFiles implements LogFiles {
   }
 
   open(path: string): Promise<LogFile> {
-    const name = basename(path);
-    return this.#call('open', () => {
-      const inode = this.#disk.find(name);
-      if (inode === null) throw failed('ENOENT', 'open');
-      return this.#fileOf(inode);
-    });
+    return this.#call('open', () => this.#fileOf(this.#inodeOf(path, 'open')));
   }
 
   create(path: string): Promise<LogFile> {
@@ -76,6 +72,30 @@ export class TimedFiles implements LogFiles {
     if (this.#killed) return never();
     const succeed = this.#disk.beginSyncFolder();
     return this.#call('syncFolder', succeed);
+  }
+
+  async size(path: string): Promise<number> {
+    return this.#inodeOf(path, 'open').size;
+  }
+
+  read(path: string, target: Uint8Array, position: number): Promise<number> {
+    return this.#call('read', () => this.#inodeOf(path, 'read').read(target, position));
+  }
+
+  /** Its sync never fails. Linux would report that failure to the engine's descriptor too, and the disk model cannot. */
+  async overwrite(path: string, bytes: Uint8Array, position: number): Promise<void> {
+    if (this.#killed) return never();
+    const inode = this.#inodeOf(path, 'write');
+    await this.#write(inode, Buffer.from(bytes), position);
+    this.#host.called('sync', '', '');
+    if (this.#killed) return never();
+    await this.#returns('sync', null, this.#disk.beginSync(inode).succeed);
+  }
+
+  #inodeOf(path: string, call: Call): Inode {
+    const inode = this.#disk.find(basename(path));
+    if (inode === null) throw failed('ENOENT', call);
+    return inode;
   }
 
   #fileOf(inode: Inode): LogFile {

@@ -23,6 +23,7 @@ const PUT_BACK = 0.5;
 interface Copy {
   readonly disk: SimDisk;
   readonly ballast: BallastLedger;
+  readonly damaged: boolean;
   /** What it said then, once it is known: no more is in it. */
   told: Report | null;
 }
@@ -40,12 +41,16 @@ export class Machine {
   set_aside = false;
   /** Bytes of its log were damaged. */
   damaged = false;
+  /** A bit has flipped in one of its logs. A read may fail for that, but a start may not. */
+  has_flipped = false;
   /** How its replica forgot what it had said; null if it did not, or is a member worth as much as any again. */
   impaired: string | null = null;
   /** An operator takes its place away, or has not given it back yet. */
   dismissed = false;
   /** What was damaged was fetched from others since. */
   #repaired = true;
+  /** The scrubber of its process has seen all damage once it has completed so many passes. Null: it has, and left none. */
+  #passes_due: number | null = null;
   /** Its replica has voted. */
   voted = false;
   #votes = false;
@@ -108,6 +113,41 @@ export class Machine {
     return this.damaged && !this.#repaired;
   }
 
+  /** Whether the scrubber has repaired all damage. */
+  get is_scrubbed(): boolean {
+    return this.#passes_due === null;
+  }
+
+  /** A bit of its log has flipped. */
+  onFlipped(): void {
+    this.has_flipped = true;
+    this.#awaitScrub();
+  }
+
+  /** A sector of its log was erased. */
+  onErased(): void {
+    this.damaged = true;
+    this.#repaired = false;
+    this.#awaitScrub();
+  }
+
+  /** The pass that is under way may have left the damage behind. */
+  #awaitScrub(): void {
+    this.#passes_due = (this.process?.scrubbed?.passes ?? 0) + 2;
+  }
+
+  #watchScrub(): void {
+    const { process } = this;
+    const scrubbed = process?.scrubbed ?? null;
+    if (process === null || scrubbed === null || this.#passes_due === null) return;
+    if (scrubbed.passes < this.#passes_due || scrubbed.unrepaired > 0) return;
+    this.#passes_due = null;
+    // From now on a start must not find damage.
+    this.damaged = false;
+    this.#world.trace(`${this.id} is scrubbed`);
+    process.checkVotes().catch((error: unknown) => this.#world.report(error));
+  }
+
   /** A peer lost its memory. */
   forgottenBy(id: number): void {
     this.#remembered.delete(id);
@@ -118,6 +158,7 @@ export class Machine {
     if (!this.#acted) return;
     this.#acted = false;
     this.process?.watchRoles();
+    this.#watchScrub();
     this.#watchVote();
   }
 
@@ -137,7 +178,7 @@ export class Machine {
       }
     }
     this.#votes = votes;
-    if (this.process?.ready !== true) return;
+    if (this.process?.ready !== true || (this.damaged && !this.is_scrubbed)) return;
     this.#repaired = true;
     if (this.impaired === null) return;
     world.trace(`${this.id} is whole again`);
@@ -169,6 +210,7 @@ export class Machine {
     if (this.#at_rest) this.#ageDisk();
     this.#at_rest = false;
     this.#remembered.clear();
+    if (this.damaged || this.has_flipped) this.#passes_due = 1;
     const replica = new Replica(this.#world, this);
     this.process = replica;
     this.#votes = false;
@@ -308,13 +350,14 @@ export class Machine {
 
   /** The folder as it is; `told` is what it said last, if it says nothing more. */
   #copyOf(told: Report | null): Copy {
-    return { disk: new SimDisk(this.disk.visible()), ballast: this.ballast.copy(), told };
+    return { disk: new SimDisk(this.disk.visible()), ballast: this.ballast.copy(), damaged: this.damaged, told };
   }
 
-  #putBack({ disk, ballast, told }: Copy): void {
+  #putBack({ disk, ballast, damaged, told }: Copy): void {
     this.#copy = null;
     const replaced = told !== null && told.birth !== this.#told?.birth;
     this.#replaceDisk(disk, ballast, replaced ? 'a replaced disk is put back' : 'a disk is put back');
+    this.damaged = damaged;
     this.#forget(told);
   }
 

@@ -265,4 +265,61 @@ export const MUTANTS: readonly Mutant[] = [
     name: 'a segment is removed though something lives in it',
     changes: [{ file: 'wal/contents.js', from: 'return live_records === 0 &&', to: 'return live_records <= 1 &&' }],
   },
+  {
+    name: 'headers are corrected only after the engine has opened the log',
+    changes: [
+      {
+        file: 'wal/log_repair.js',
+        from: 'await this.#locked(() => this.#correctHeaders());',
+        to: 'await (await openEngine()).close();\n        await this.#locked(() => this.#correctHeaders());',
+      },
+    ],
+  },
+  {
+    name: 'a body that no single bit explains counts as corrected',
+    changes: [
+      {
+        file: 'wal/log_repair.js',
+        from: 'if (corrected === null)\n            return false;',
+        to: 'if (corrected === null)\n            return true;',
+      },
+    ],
+  },
+  {
+    name: 'a hole is covered while entries in it are needed',
+    changes: [{ file: 'wal/scrubber.js', from: '!(await source.replaceEntries(this.#throttle))', to: 'false' }],
+  },
+  {
+    name: 'a hole is covered while state records in it are needed',
+    changes: [
+      { file: 'wal/scrubber.js', from: 'if (!(await source.rewriteStates()))\n            return holes;', to: '' },
+    ],
+  },
+  {
+    name: 'a state record is copied while a newer one is on its way to the disk',
+    changes: [
+      { file: 'paxos/record_replacer.js', from: 'log.stats().appended_states !== appended_states', to: 'false' },
+      { file: 'paxos/record_replacer.js', from: '!(await this.#append([]))', to: 'false' },
+    ],
+  },
+  {
+    name: 'a fetched entry replaces a vote as if it had only been learned',
+    changes: [
+      {
+        file: 'paxos/record_replacer.js',
+        from: 'chosen_through: instance - 1',
+        to: 'chosen_through: instance + MARK_LEARNED',
+      },
+    ],
+  },
+  {
+    name: 'the scrubber takes the end of the log for a hole',
+    changes: [
+      {
+        file: 'wal/log_repair.js',
+        from: 'durable_end: durableEnd(segment, ids, record)',
+        to: 'durable_end: Number.POSITIVE_INFINITY',
+      },
+    ],
+  },
 ];

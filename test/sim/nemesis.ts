@@ -1,5 +1,6 @@
 /** Brings about the faults of the plan: at random times, and aimed at leaders. */
 import type { Machine } from './machine.js';
+import { eraseSectorOfOne, flipBits } from './rot.js';
 import type { World } from './world.js';
 
 const POWER_CUT_OF_ALL = 0.1;
@@ -35,6 +36,8 @@ export class Nemesis {
     });
     this.#repeat(faults.slow_disk_mean_ms, () => this.#slowDisk());
     this.#repeat(faults.full_disk_mean_ms, () => this.#fullDisk());
+    this.#repeat(faults.bit_flip_mean_ms, () => flipBits(this.#world));
+    this.#repeat(faults.erased_sector_mean_ms, () => eraseSectorOfOne(this.#world));
   }
 
   /** An acknowledgement has just been given: the worst moment for all to crash. */

@@ -4,15 +4,19 @@ import { appendDurably, CheckpointStore } from '../../src/ts/paxos/checkpoint_st
 import type { PeerMessage } from '../../src/ts/paxos/codec.js';
 import { NO_BALLOT } from '../../src/ts/paxos/core/ballot.js';
 import { noopValue, originOf } from '../../src/ts/paxos/core/value.js';
+import { policyAtStart } from '../../src/ts/paxos/damaged_entries.js';
 import { logIdentity } from '../../src/ts/paxos/identity.js';
 import { PaxosNode } from '../../src/ts/paxos/node.js';
 import { recordsAfterDamage } from '../../src/ts/paxos/node_records.js';
+import { entryOf, MARK_LEARNED, type StoredEntry } from '../../src/ts/paxos/records.js';
 import type { Command, StateMachine } from '../../src/ts/paxos/replicated_log.js';
 import type { Report } from '../../src/ts/paxos/report.js';
 import type { Runtime } from '../../src/ts/paxos/runtime.js';
 import { StoreStateMachine } from '../../src/ts/store/state_machine.js';
 import type { LogEngine } from '../../src/ts/wal/engine.js';
+import { LogRepair } from '../../src/ts/wal/log_repair.js';
 import { openPortable } from '../../src/ts/wal/portable.js';
+import type { ScrubStats } from '../../src/ts/wal/scrubber.js';
 import { trimAll } from '../store/trim_all.js';
 import { Ballast } from './ballast.js';
 import { Violation } from './checker.js';
@@ -30,6 +34,14 @@ const LAST_WORDS_MEAN_MS = 20;
 const CRASH_WHILE_FETCHING = 0.8;
 /** Of the clean stops, those that hand the leadership over first. */
 const HANDS_OVER = 0.7;
+/** Rare paths, by the line that a repair logs. */
+const REPAIRS: readonly (readonly [RegExp, string])[] = [
+  [/corrected the header/, 'a header is corrected'],
+  [/corrected the record/, 'a body is corrected'],
+  [/with a peer's copy/, 'a running replica fetches a damaged entry'],
+  [/replaced the damaged checkpoint/, 'a damaged checkpoint is replaced'],
+  [/covered \d+ unreadable bytes/, 'a hole is covered'],
+];
 
 export class Replica implements Endpoint, FilesHost, StateMachine {
   readonly id: number;
@@ -50,6 +62,8 @@ export class Replica implements Endpoint, FilesHost, StateMachine {
   #stopping = false;
   #ballast: Ballast | null = null;
   #rewritten_bytes = 0;
+  /** Applied votes whose records were erased. */
+  #erased_votes: { readonly group: number; readonly vote: StoredEntry }[] = [];
 
   constructor(world: World, machine: Machine) {
     this.#world = world;
@@ -86,9 +100,37 @@ export class Replica implements Endpoint, FilesHost, StateMachine {
     return this.votes && this.node?.obstacle === '';
   }
 
-  /** What it reads may be damaged. */
-  get damaged(): boolean {
-    return this.#machine.damaged;
+  /** What its scrubber has done, null until it runs. */
+  get scrubbed(): ScrubStats | null {
+    return this.node?.background_repair?.stats ?? null;
+  }
+
+  /** Whether damage to its log explains the error of a read. */
+  mayMeet(error: unknown): boolean {
+    const { damaged, has_flipped } = this.#machine;
+    return (damaged || has_flipped) && error instanceof PhxError && error.code === 'LOG_CORRUPT';
+  }
+
+  /** The record of this entry was erased. If it was a vote, the repaired log has to hold a vote that is as good. */
+  expectVote(group: number, vote: StoredEntry): void {
+    const is_vote = vote.chosen_through < vote.instance + MARK_LEARNED;
+    if (is_vote && vote.instance <= this.appliedThrough(group)) this.#erased_votes.push({ group, vote });
+  }
+
+  /** Checks the votes of `expectVote`, except those that a checkpoint covers. */
+  async checkVotes(): Promise<void> {
+    for (const { group, vote } of this.#erased_votes.splice(0)) {
+      const { instance } = vote;
+      // The record may be damaged again, or the log closed.
+      const body = await this.log?.read(group, instance).catch(() => undefined);
+      if (body === undefined || !this.alive || instance <= (this.node?.status(group).checkpoint ?? 0)) continue;
+      const now = body === null ? null : entryOf(instance, body);
+      if (now === null || now.chosen_through >= instance + MARK_LEARNED || now.ballot < vote.ballot) {
+        this.#world.violation(
+          `a repair of replica ${this.id} forgot its vote for instance ${instance} of group ${group}`,
+        );
+      }
+    }
   }
 
   isMaster(group: number): boolean {
@@ -108,14 +150,19 @@ export class Replica implements Endpoint, FilesHost, StateMachine {
     const { plan } = this.#world;
     const { identity } = this.#machine;
     try {
-      const log = await openPortable(
-        { folder: 'log', identity: logIdentity(identity), segment_bytes: plan.segment_bytes },
-        {
-          files: this.#files,
-          clock_ms: () => this.timeline.now_ms,
-          later: (delay_ms, run) => this.#later(delay_ms, run),
-        },
-      );
+      const say = (line: string): void => this.#repaired(line);
+      const logger = { info: say, warn: say, error: say };
+      const repair = new LogRepair({ folder: 'log', identity: logIdentity(identity), logger, files: this.#files });
+      const openEngine = (): Promise<LogEngine> =>
+        openPortable(
+          { folder: 'log', identity: logIdentity(identity), segment_bytes: plan.segment_bytes },
+          {
+            files: this.#files,
+            clock_ms: () => this.timeline.now_ms,
+            later: (delay_ms, run) => this.#later(delay_ms, run),
+          },
+        );
+      const log = await repair.open(openEngine, policyAtStart(plan.groups));
       this.log = log;
       if (this.#machine.set_aside && log.groups().length === 0) await this.#beginAfterDamage(log);
       const ballast = new Ballast(this.#world, this.#machine.ballast, log, (error) => this.#fail(error));
@@ -126,6 +173,8 @@ export class Replica implements Endpoint, FilesHost, StateMachine {
         replicas: this.#machine.replicas,
         listen_host: '',
         log,
+        repair,
+        scrub: plan.scrub,
         stateMachine: this,
         core: plan.core,
         checkpoints: plan.checkpoints,
@@ -364,6 +413,11 @@ export class Replica implements Endpoint, FilesHost, StateMachine {
     if (groups > 0) this.#world.sometimes('the leadership is handed over');
   }
 
+  #repaired(line: string): void {
+    this.#world.trace(`${this.id} says: ${line}`);
+    for (const [pattern, path] of REPAIRS) if (pattern.test(line)) this.#world.sometimes(path);
+  }
+
   #informed(line: string): void {
     this.#world.trace(`${this.id} says: ${line}`);
     if (/which are damaged/.test(line)) {
@@ -427,7 +481,7 @@ export class Replica implements Endpoint, FilesHost, StateMachine {
     if (this.#machine.damaged && code === 'LOG_CORRUPT') {
       this.#world.sometimes('a damaged log is noticed');
       this.#machine.setLogAside();
-    } else if (this.#excused && code.startsWith('LOG_')) {
+    } else if (this.#excused && code.startsWith('LOG_') && code !== 'LOG_CORRUPT') {
       this.#world.sometimes('a start fails');
       this.#machine.end(false);
     } else {
@@ -438,7 +492,7 @@ export class Replica implements Endpoint, FilesHost, StateMachine {
   /** The node says that it cannot go on. */
   #fail(error: Error): void {
     if (!this.alive || this.#stopping) return;
-    if (error instanceof Violation || !this.#excused || !(error instanceof PhxError)) {
+    if (error instanceof Violation || !(this.#excused || this.mayMeet(error)) || !(error instanceof PhxError)) {
       this.#world.report(error instanceof Violation ? error : new Error(`replica ${this.id} fails`, { cause: error }));
       return;
     }

@@ -125,6 +125,7 @@ export class Simulation {
     const healed = world.checkers.map(({ acknowledged }) => acknowledged);
     const converged = (): boolean => {
       const replicas = this.#replicas();
+      if (!world.machines.every(({ is_scrubbed }) => is_scrubbed)) return false;
       if (replicas.length < world.machines.length || !replicas.every(({ awake, ready }) => awake && ready))
         return false;
       return world.checkers.every((checker, group) => {
@@ -196,5 +197,5 @@ function describe(replica: Replica | null, world: World): string {
   const groups = world.checkers.map((_, group) => {
     return `${replica.node?.status(group).role} applied ${replica.appliedThrough(group)}`;
   });
-  return [...groups, replica.node?.obstacle].join(', ');
+  return [...groups, replica.node?.obstacle, `${replica.scrubbed?.unrepaired} unrepaired`].join(', ');
 }

@@ -85,7 +85,8 @@ export class Workload {
   #items(): Uint8Array[] {
     const { random, plan } = this.#world;
     return Array.from({ length: random.pick([1, 1, 3]) }, () => {
-      return Buffer.alloc(random.integer(1, plan.load.item_bytes_max / 3), random.integer(0, 255));
+      // A large entry with a sector of 0x00 or 0xff is not corrected by its checksum: the sector might have been erased.
+      return Buffer.alloc(random.integer(1, plan.load.item_bytes_max / 3), random.integer(1, 254));
     });
   }
 
@@ -151,7 +152,7 @@ export class Workload {
     } catch (error) {
       if (!replica.alive || (error instanceof PhxError && error.code === 'LOG_CLOSED')) return;
       const truncated = instance < (replica.node?.status(group).first_retained ?? 0);
-      if (!replica.damaged && !truncated) world.report(error);
+      if (!replica.mayMeet(error) && !truncated) world.report(error);
     }
   }
 }
