@@ -67,7 +67,7 @@ for (const engine of engines) {
     t.like(entryOf(2, (await log.read(0, 2)) ?? Buffer.alloc(0)), { ballot: PROMISED, chosen_through: 1 });
   });
 
-  test(`${engine}: rewriting the states does not undo a promise that is on its way to the disk`, async (t) => {
+  test(`${engine}: rewriting the states does not undo a promise that is in flight`, async (t) => {
     const { log, replacer } = await replacerOf(t, engine);
     const rewritten = replacer.rewriteStates();
     await append(log, recordOf(0, { type: 'promise', ballot: NEWER }));

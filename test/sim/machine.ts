@@ -131,7 +131,7 @@ export class Machine {
     this.#awaitScrub();
   }
 
-  /** The pass that is under way may have left the damage behind. */
+  /** The current pass may have left the damage behind. */
   #awaitScrub(): void {
     this.#passes_due = (this.process?.scrubbed?.passes ?? 0) + 2;
   }

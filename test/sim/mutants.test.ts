@@ -6,7 +6,7 @@ testMutants('every mutant applies to the program as it is', MUTANTS, {
   folder: 'test/sim',
   parts: [
     ...['src/ts/paxos', 'src/ts/wal', 'src/ts/store', 'src/ts/protocol', 'src/ts/errors.js', 'src/ts/event_channel.js'],
-    ...['src/ts/socket_reader.js', 'src/ts/work_budget.js'],
+    ...['src/ts/disk.js', 'src/ts/socket_reader.js', 'src/ts/work_budget.js'],
     ...['test/wal', 'test/store/trim_all.js', 'test/store/index_entries.js'],
   ],
   seeds_max: 200,

@@ -296,7 +296,7 @@ export const MUTANTS: readonly Mutant[] = [
     ],
   },
   {
-    name: 'a state record is copied while a newer one is on its way to the disk',
+    name: 'a state record is copied while a newer one is in flight',
     changes: [
       { file: 'paxos/record_replacer.js', from: 'log.stats().appended_states !== appended_states', to: 'false' },
       { file: 'paxos/record_replacer.js', from: '!(await this.#append([]))', to: 'false' },

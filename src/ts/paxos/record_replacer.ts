@@ -19,7 +19,7 @@ import type { RestoredGroups } from './restored_groups.js';
 const REPLACEMENTS_MAX = 64;
 /** Entries are verified in portions of this size. */
 const VERIFY_BYTES = 1024 * 1024;
-/** Attempts to find a moment at which no state record is on its way to the disk. */
+/** Attempts to find a moment at which no state record is in flight. */
 const STATE_ATTEMPTS_MAX = 20;
 
 export interface RecordReplacerOptions {
@@ -96,7 +96,7 @@ export class RecordReplacer implements RecordSource {
   async rewriteStates(): Promise<boolean> {
     const { log, repair } = this.#options;
     for (let attempt = 0; attempt < STATE_ATTEMPTS_MAX; attempt += 1) {
-      // The log returns durable states only. A copy must not follow a newer promise that is still on its way to the disk.
+      // The log returns durable states only. A copy must not follow a newer promise that is still in flight.
       const { appended_states } = log.stats();
       if (!(await this.#append([]))) return false;
       if (log.stats().appended_states !== appended_states) continue;

@@ -62,7 +62,7 @@ export interface SegmentToCheck {
   readonly size_bytes: number;
   /** All records before this offset were durable. Infinite for a sealed segment. */
   readonly durable_end: number;
-  /** 'all' checks every durable byte. 'headers' skips the bodies of entries and states, and goes on past `durable_end`. */
+  /** 'all' checks every durable byte. 'headers' skips the bodies of entries and states, and continues past `durable_end`. */
   readonly scope: 'all' | 'headers';
   /** Fills `target` and returns the bytes read, fewer only at the end of the file. */
   readonly read: (target: Uint8Array, position: number) => Promise<number>;
