@@ -310,9 +310,9 @@ export class StoreService {
     );
   }
 
-  /** Others have what is damaged here, and serve it if they lead; at its next start this replica fetches it from them. */
+  /** Another replica can serve the group while this one repairs its log. */
   #unreadable({ queue_id, group }: QueueState, error: PhxError): void {
-    const hint = error.code === 'LOG_CORRUPT' ? '; restart this store to have it repaired by the others' : '';
+    const hint = error.code === 'LOG_CORRUPT' ? '; the repair of the log has begun' : '';
     const what = `queue ${queue_id} (group ${group}) cannot be read: ${error.code}: ${error.message}${hint}`;
     this.#options.logger.error(what);
     if (error.code === 'LOG_CORRUPT') this.#replication?.leave(group);
