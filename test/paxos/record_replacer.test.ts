@@ -4,7 +4,7 @@ import { DEFAULT_CHECKPOINT_OPTIONS } from '../../src/ts/paxos/checkpointer.js';
 import { ballotFrom } from '../../src/ts/paxos/core/ballot.js';
 import { DEFAULT_CORE_OPTIONS } from '../../src/ts/paxos/core/types.js';
 import { noopValue } from '../../src/ts/paxos/core/value.js';
-import { RecordReplacer } from '../../src/ts/paxos/record_replacer.js';
+import { RecordReplacer, type RecordReplacerOptions } from '../../src/ts/paxos/record_replacer.js';
 import { entryOf, promisedIn, recordOf } from '../../src/ts/paxos/records.js';
 import { RestoredGroups } from '../../src/ts/paxos/restored_groups.js';
 import { PROCESS_RUNTIME } from '../../src/ts/paxos/runtime.js';
@@ -21,6 +21,7 @@ const VALUE = noopValue(OLD);
 async function replacerOf(
   t: ExecutionContext,
   engine: EngineName,
+  changes: Partial<RecordReplacerOptions> = {},
 ): Promise<{ log: LogEngine; replacer: RecordReplacer }> {
   const folder = folderInMemory(t);
   const log = await open(t, engine, folder);
@@ -54,6 +55,8 @@ async function replacerOf(
     },
     checkpoint: () => restored.checkpointer.run(),
     after: PROCESS_RUNTIME.after,
+    isConnected: () => true,
+    ...changes,
   });
   return { log, replacer };
 }
@@ -76,3 +79,14 @@ for (const engine of engines) {
     t.is(log.stats().appended_states, 3);
   });
 }
+
+test('an entry that no peer supplies is unavailable only if all peers are connected', async (t) => {
+  const silent: Partial<RecordReplacerOptions> = {
+    send: () => undefined,
+    after: (_delay_ms, run) => PROCESS_RUNTIME.after(0, run),
+  };
+  const all = await replacerOf(t, 'portable', silent);
+  t.is(await all.replacer.replaceEntry(0, 2), 'unavailable');
+  const some = await replacerOf(t, 'portable', { isConnected: (place) => place !== 3, ...silent });
+  t.is(await some.replacer.replaceEntry(0, 2), 'postponed');
+});

@@ -205,13 +205,52 @@ test('a repair that cannot be written stops the process', async (t) => {
 test('a segment that cannot be read is reported, and the others are scrubbed', async (t) => {
   class UnreadableDisk extends NodeRepairFiles {
     override async read(path: string, target: Uint8Array, position: number, direct: boolean): Promise<number> {
-      if (path.endsWith(segmentName(1))) throw Object.assign(new Error('EIO'), { code: 'EIO' });
+      if (path.endsWith(segmentName(1))) throw Object.assign(new Error('EACCES'), { code: 'EACCES' });
       return super.read(path, target, position, direct);
     }
   }
   const scene = await Scene.make(t, 'portable', new UnreadableDisk());
   scene.flip(2, offsetOf(2));
   await scene.pass();
-  t.deepEqual(scene.errors, ['log scrub: cannot check segment 1: EIO']);
+  t.deepEqual(scene.errors, ['log scrub: cannot check segment 1: EACCES']);
   t.deepEqual([scene.scrubber.stats.unrepaired, scene.repair.repairs.checksum], [1, 1]);
+});
+
+/** Refuses to read the second block of the first segment, which holds all of its records. */
+class BadBlockDisk extends NodeRepairFiles {
+  readonly written: number[] = [];
+
+  constructor(readonly is_cached: boolean) {
+    super();
+  }
+
+  override async read(path: string, target: Uint8Array, position: number, direct: boolean): Promise<number> {
+    const is_hit = path.endsWith(segmentName(1)) && position + target.length > SEGMENT_HEADER_BYTES;
+    if (is_hit && (direct || !this.is_cached)) throw Object.assign(new Error('EIO'), { code: 'EIO' });
+    return super.read(path, target, position, direct);
+  }
+
+  override overwrite(path: string, bytes: Uint8Array, position: number): Promise<void> {
+    this.written.push(position);
+    return super.overwrite(path, bytes, position);
+  }
+}
+
+test('a block that the disk refuses to read is written again from the page cache', async (t) => {
+  const disk = new BadBlockDisk(true);
+  const scene = await Scene.make(t, 'portable', disk);
+  await scene.pass();
+  t.deepEqual(disk.written, [SEGMENT_HEADER_BYTES]);
+  t.deepEqual([scene.repair.repairs.page_cache, scene.scrubber.stats.unrepaired], [1, 0]);
+  await assertIntact(t, scene);
+});
+
+test('an unreadable block is reported and never covered, and the rest of its segment is repaired', async (t) => {
+  const disk = new BadBlockDisk(false);
+  const scene = await Scene.make(t, 'portable', disk);
+  scene.flip(1, 30);
+  await scene.pass();
+  t.deepEqual(disk.written, [0]);
+  t.regex(scene.errors.join(), /the damage at byte 4096 of segment 1 is not repaired yet/);
+  await assertIntact(t, scene);
 });

@@ -28,6 +28,8 @@ export interface RecordReplacerOptions {
   readonly restored: RestoredGroups;
   /** This replica's number in the configuration. */
   readonly place: number;
+  /** Whether the replica with this number in the configuration is connected. */
+  readonly isConnected: (place: number) => boolean;
   readonly send: (to: number, group: number, message: Message) => void;
   /** Writes the checkpoints that are due. */
   readonly checkpoint: () => Promise<unknown>;
@@ -118,7 +120,7 @@ export class RecordReplacer implements RecordSource {
     const fetched = await this.#fetch(group, instance);
     if (!log.has(group, instance)) return 'readable';
     if (!this.#isApplied(group, instance)) return 'postponed';
-    if (fetched === null) return 'unavailable';
+    if (typeof fetched === 'string') return fetched;
     if (!(await this.#append([this.#recordFor(group, fetched)]))) return 'postponed';
     repair.report('peer', `replaced the damaged instance ${instance} of group ${group} with a peer's copy`);
     return 'replaced';
@@ -144,14 +146,16 @@ export class RecordReplacer implements RecordSource {
     return recordOf(group, { type: 'entry', instance, ballot: highest, chosen_through: instance - 1, value });
   }
 
-  /** Asks the other members in turn, for PEER_WAIT_MS at most. */
-  async #fetch(group: number, instance: number): Promise<AcceptedEntry | null> {
-    const { restored, place, send, after } = this.#options;
+  /** Asks the other members in turn, for PEER_WAIT_MS at most. A member that is not connected may still have a copy. */
+  async #fetch(group: number, instance: number): Promise<AcceptedEntry | 'postponed' | 'unavailable'> {
+    const { restored, place, isConnected, send, after } = this.#options;
     const key = keyOf(group, instance);
+    let were_all_connected = true;
     for (let attempt = 0; attempt < PEER_WAIT_MS / BACKFILL_RETRY_MS && !this.#closed; attempt += 1) {
       const peers = restored.membersToAsk(group).filter((id) => placeOf(id) !== place);
       const peer = peers[attempt % peers.length];
-      if (peer === undefined) return null;
+      if (peer === undefined) break;
+      were_all_connected &&= peers.every((id) => isConnected(placeOf(id)));
       const entry = await new Promise<AcceptedEntry | null>((resolve) => {
         const answer = (answered: AcceptedEntry | null): void => {
           cancel();
@@ -164,7 +168,7 @@ export class RecordReplacer implements RecordSource {
       });
       if (entry !== null) return entry;
     }
-    return null;
+    return were_all_connected && !this.#closed ? 'unavailable' : 'postponed';
   }
 
   /** The state machine holds all that the checkpoint held, so a new checkpoint replaces the damaged one. */

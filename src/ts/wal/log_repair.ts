@@ -25,6 +25,10 @@ import { durableEnd, listSegments } from './segment_list.js';
 
 /** Bytes from the group field of a record header to its checksum. */
 const GROUP_TO_CHECKSUM_BYTES = 32;
+/** A read that the disk refuses is repeated in blocks of this size. */
+const BLOCK_BYTES = 4096;
+/** Stands in for the bytes of an unreadable block. Zeros could pass for padding or for the content of an item. */
+const UNREADABLE_BYTE = 0xa5;
 
 /** Where the correct bytes of a repair came from. */
 export type RepairSource = 'checksum' | 'page_cache' | 'memory' | 'peer';
@@ -48,6 +52,8 @@ export interface CheckOptions {
   readonly direct?: boolean;
   /** Awaited after each read, to limit the rate. */
   readonly onRead?: (bytes: number) => Promise<void>;
+  /** If given, a block that the disk refuses to read is reported here and counts as damaged. Otherwise EIO is thrown. */
+  readonly onUnreadable?: (block: Span) => void;
 }
 
 export interface LogRepairOptions {
@@ -107,10 +113,13 @@ export class LogRepair {
     { segment, durable_end }: ListedSegment,
     options: CheckOptions,
   ): AsyncGenerator<Damage, void, undefined> {
-    const { scope, direct = false, onRead } = options;
+    const { scope, direct = false, onRead, onUnreadable } = options;
     const path = this.#pathOf(segment);
     const read = async (target: Uint8Array, position: number): Promise<number> => {
-      const bytes = await this.#files.read(path, target, position, direct);
+      const bytes = await this.#files.read(path, target, position, direct).catch((error: unknown) => {
+        if (onUnreadable === undefined || !hasCode(error, 'EIO')) throw error;
+        return this.#readBlocks(path, target, position, direct, onUnreadable);
+      });
       await onRead?.(bytes);
       return bytes;
     };
@@ -142,9 +151,11 @@ export class LogRepair {
     return true;
   }
 
-  /** Writes the cached bytes of a range to the disk again. */
+  /** Writes the cached bytes of a range to the disk again, if all of them can be read. */
   async writeBack(segment: number, { offset, end }: Span): Promise<void> {
-    await this.#overwrite(segment, await this.#read(segment, offset, end - offset), offset);
+    const bytes = await this.#read(segment, offset, end - offset);
+    if (bytes.length === 0) return;
+    await this.#overwrite(segment, bytes, offset);
     this.report('page_cache', `rewrote ${end - offset} bytes ${placeText({ segment, offset })} from the page cache`);
   }
 
@@ -211,9 +222,37 @@ export class LogRepair {
     }
   }
 
+  /** Returns no bytes if the disk refuses to read some of them. */
   async #read(segment: number, offset: number, length: number): Promise<Buffer> {
     const bytes = Buffer.alloc(length);
-    return bytes.subarray(0, await this.#files.read(this.#pathOf(segment), bytes, offset, false));
+    try {
+      return bytes.subarray(0, await this.#files.read(this.#pathOf(segment), bytes, offset, false));
+    } catch (error) {
+      if (!hasCode(error, 'EIO')) throw error;
+      return Buffer.alloc(0);
+    }
+  }
+
+  async #readBlocks(
+    path: string,
+    target: Uint8Array,
+    position: number,
+    direct: boolean,
+    onUnreadable: (block: Span) => void,
+  ): Promise<number> {
+    let filled = 0;
+    while (filled < target.length) {
+      const offset = position + filled;
+      const block = target.subarray(filled, filled + BLOCK_BYTES - (offset % BLOCK_BYTES));
+      const bytes = await this.#files.read(path, block, offset, direct).catch((error: unknown) => {
+        if (!hasCode(error, 'EIO')) throw error;
+        onUnreadable({ offset, end: offset + block.length });
+        return block.fill(UNREADABLE_BYTE).length;
+      });
+      filled += bytes;
+      if (bytes < block.length) break;
+    }
+    return filled;
   }
 
   async #overwrite(segment: number, bytes: Uint8Array, offset: number): Promise<void> {

@@ -3,7 +3,7 @@ import { AssertionError, PhxError } from '../errors.js';
 import { RecordKind } from './engine.js';
 import { type ListedSegment, type LogRepair, placeText, reasonOf } from './log_repair.js';
 import { hasCode } from './repair_files.js';
-import type { Damage, DamagedBody, Hole } from './segment_check.js';
+import type { Damage, DamagedBody, Hole, Span } from './segment_check.js';
 
 /** Damaged places of one segment that one pass deals with. The next pass finds the others. */
 const DAMAGE_PER_SEGMENT_MAX = 1024;
@@ -25,7 +25,7 @@ export const DEFAULT_SCRUB_OPTIONS: ScrubOptions = {
 
 /**
  * The result of replacing an entry. `readable`: its current version is intact or truncated. `postponed`: it cannot be replaced
- * yet. `unavailable`: no intact copy could be had.
+ * yet. `unavailable`: all peers were reachable, and none supplied a copy.
  */
 export type Replacement = 'readable' | 'replaced' | 'postponed' | 'unavailable';
 
@@ -207,20 +207,32 @@ export class Scrubber {
     if (!(await source.replaceEntries(this.#throttle))) return holes;
     if (!(await source.rewriteStates())) return holes;
     // A hole that has grown meanwhile may hold a record that was still readable above.
-    const now = await this.#find(listed, false);
+    const unreadable: Span[] = [];
+    const now = await this.#find(listed, false, (block) => void unreadable.push(block));
     const left: Hole[] = [];
     for (const hole of holes) {
       const same = now.find(({ offset, end }) => offset === hole.offset && end === hole.end);
-      if (same?.type === 'hole' && same.next_link !== null) await repair.fill(listed.segment, same);
+      // A block that fails only at times may hold live records that were readable above.
+      const is_readable = unreadable.every(({ offset, end }) => end <= hole.offset || offset >= hole.end);
+      if (is_readable && same?.type === 'hole' && same.next_link !== null) await repair.fill(listed.segment, same);
       else left.push(hole);
     }
     return left;
   }
 
-  async #find(listed: ListedSegment, direct: boolean): Promise<Damage[]> {
+  async #find(
+    listed: ListedSegment,
+    direct: boolean,
+    onUnreadable: (block: Span) => void = () => undefined,
+  ): Promise<Damage[]> {
     const replaced = this.#replaced.get(listed.segment);
     const found: Damage[] = [];
-    for await (const damage of this.#options.repair.check(listed, { scope: 'all', direct, onRead: this.#throttle })) {
+    for await (const damage of this.#options.repair.check(listed, {
+      scope: 'all',
+      direct,
+      onRead: this.#throttle,
+      onUnreadable,
+    })) {
       if (damage.type !== 'body' || !replaced?.has(damage.offset)) found.push(damage);
       if (found.length === DAMAGE_PER_SEGMENT_MAX) break;
     }
