@@ -337,6 +337,7 @@ export class PaxosNode implements ReplicatedLog {
       scrub,
       restored: this.#restored,
       place: this.self,
+      isConnected: (place) => this.#enrolment.isConnected(place),
       send: (to, group, message) => this.#answer(to, group, message),
       checkpoint: () => this.checkpoint(),
       after: (delay_ms, run) => this.#runtime.after(delay_ms, run),
