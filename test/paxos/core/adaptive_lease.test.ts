@@ -199,3 +199,11 @@ test('a follower does not lower the length on disk while a longer one is being w
   t.is(probe.group.grantLeft(probe.now_ms), 2_415);
   t.deepEqual(probe.written.slice(1), [{ type: 'longest_grant', lease_ms: 2_400 }]);
 });
+
+test('a lease that is released while its longer length is being written is not granted again', (t) => {
+  const probe = follower(300);
+  probe.receive(3, heartbeatFor(3_000));
+  probe.receive(3, { type: 'release', ballot: ballotFrom(ballotOf(1, 3)) });
+  probe.sync();
+  t.is(probe.group.grantLeft(probe.now_ms), 0);
+});

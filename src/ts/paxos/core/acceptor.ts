@@ -216,6 +216,11 @@ export function endGrant(state: GroupState, ballot: Ballot): void {
   state.election_at_ms = state.now_ms + state.extended(state.config.options.election_timeout_ms) + state.jitter();
 }
 
+/** Whether the leader of `ballot` has released this replica's grant. Granting it again would block its successor. */
+export function wasReleased({ grant }: GroupState, ballot: Ballot): boolean {
+  return grant.ballot === ballot && grant.until_ms === Number.NEGATIVE_INFINITY;
+}
+
 /** Whoever led or stood for election under a lower ballot becomes a follower. */
 function submit(state: GroupState, ballot: Ballot): void {
   if (ballot > state.highest_seen) state.highest_seen = ballot;

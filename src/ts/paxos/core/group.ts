@@ -13,6 +13,7 @@ import {
   onPreVote,
   onPromised,
   onVoting,
+  wasReleased,
 } from './acceptor.js';
 import type { Ballot } from './ballot.js';
 import { onDiverged } from './divergence.js';
@@ -319,7 +320,7 @@ function complete(state: GroupState, completion: Exclude<Completion, { type: 'ac
       break;
     case 'longest_grant':
       state.longest_grant_ms = Math.max(state.longest_grant_ms, completion.lease_ms);
-      grantLease(state, completion.request);
+      if (!wasReleased(state, completion.request.ballot)) grantLease(state, completion.request);
       break;
   }
 }
