@@ -1,6 +1,7 @@
 import { rmSync } from 'node:fs';
 import test from 'ava';
 import { encodeLevelRecord, LeveledStateMachine } from '../../src/ts/paxos/features/levels.js';
+import { FeatureUpgrade } from '../../src/ts/paxos/features/upgrade.js';
 import { until } from '../support/patience.js';
 import { all, type Cluster, cluster, Recorder, votes } from './node_cluster.js';
 
@@ -75,6 +76,27 @@ test('a new cluster reaches its initial level although it was stopped right afte
   await three.start(...all);
   await until('every group has a level', () => levelsOf(three).every((level) => level === 1));
   t.is(three.at(1).node.featureLevel(1), 1);
+});
+
+test('a new cluster waits with its initial level while an older replica is connected', async (t) => {
+  const connected = new Map([[2, 0]]);
+  const proposed: number[] = [];
+  const upgrade = new FeatureUpgrade({
+    log: {
+      self: 1,
+      mastership: () => ({ role: 'master' }),
+      propose: async (group) => ({ instance: proposed.push(group), result: null }),
+    },
+    machine: { level_max: 1, levels: [0] },
+    peers: { connected },
+    configurations: () => [],
+    logger: { info: () => undefined, warn: () => undefined },
+  });
+  await upgrade.initialize(1);
+  t.deepEqual(proposed, []);
+  connected.set(2, 1);
+  await upgrade.initialize(1);
+  t.deepEqual(proposed, [0]);
 });
 
 test('the level rises only on request, and only when every member is connected and supports it', async (t) => {

@@ -59,7 +59,8 @@ export class FeatureUpgrade {
    * periodically, so that the next master finishes the work after a crash.
    */
   async initialize(level: number): Promise<void> {
-    if (this.#is_initializing) return;
+    // An initial member may have been rolled back since the bootstrap.
+    if (this.#is_initializing || Math.min(...this.#options.peers.connected.values()) < level) return;
     this.#is_initializing = true;
     try {
       await this.#propose(Math.min(level, this.level_max));
