@@ -3,6 +3,7 @@ import test from 'ava';
 import { Consumer } from '../../src/ts/consumer/consumer.js';
 import type { ConsumedItem, Handler } from '../../src/ts/consumer/handler.js';
 import { PhxError } from '../../src/ts/errors.js';
+import { RetCode } from '../../src/ts/protocol/ret_code.js';
 import { gate, prepare, textOf, WITH_RETRIES } from '../support/consumers.js';
 import { CONSUMER_PORT, deploy, quickQueue } from '../support/deployment.js';
 import { CURSOR_NONE } from '../support/fake_store.js';
@@ -155,6 +156,23 @@ test('an item whose chain is at its end, or that nobody handles, is kept in the 
   t.is(consumer.figures.counts.dead_letters, 3);
   t.true(lines.some((line) => line.includes('no handler for handle_id 77')));
   t.is(store.adds.length, 0);
+});
+
+test('a failed item becomes a dead letter if its group does not read the retry queue', async (t) => {
+  const { consumer, store } = await prepare(t, async () => 'ERROR', {
+    queue_infos: [quickQueue(1, '0'), quickQueue(2, '1', { count: 2 })],
+    pubs: [
+      { pub_id: 1, queue_info_ids: [1], consumer_group_ids: [1] },
+      { pub_id: 2, queue_info_ids: [1, 2], consumer_group_ids: [2] },
+    ],
+    consumer_groups: [1, 2].map((consumer_group_id) => ({ consumer_group_id, use_dynamic_scale: 0, skip_lock: 1 })),
+  });
+  store.addFate = ({ items }) =>
+    items[0]?.consumer_group_ids === 1n ? { result: RetCode.RANGE_CONSUMER_GROUP } : null;
+  store.put(0, [queueItem('a', 8n, { pub_id: 2, consumer_group_ids: 1n })]);
+  consumer.start();
+  await store.until(() => store.acknowledged(0) === 1, 'the item is acknowledged');
+  t.is(consumer.figures.counts.dead_letters, 1);
 });
 
 test('an item too large for its retry queue goes to the dead letters, the others are retried', async (t) => {

@@ -1,7 +1,7 @@
 // Goal: an item does not wait because of the one before it where they come now and then; where they keep coming they gather. A stop
 // waits for handlers, and for nothing else.
 // Method: a loop whose clock the Gets move, and whose rests and grace would take half an hour.
-import { setImmediate as nextTurn } from 'node:timers/promises';
+import { setTimeout as delay, setImmediate as nextTurn } from 'node:timers/promises';
 import test, { type ExecutionContext } from 'ava';
 import { loadGlobalConfig } from '../../src/ts/config/global_config.js';
 import { consumer_events } from '../../src/ts/consumer/events.js';
@@ -21,17 +21,19 @@ interface Course {
   readonly rest_ms: number;
   /** Handlers are done when the loop stops; else at once. */
   readonly slow?: boolean;
+  /** A stop finishes the handlers only after this. */
+  readonly draining?: () => Promise<unknown>;
   /** The last Get is answered right after handlers are done, and has passed over items for others up to this cursor. */
   readonly passes_over?: bigint;
 }
 
-async function serve(t: ExecutionContext, { wait_ms, items, rest_ms, slow = false, passes_over }: Course) {
+async function serve(t: ExecutionContext, { wait_ms, items, rest_ms, slow = false, draining, passes_over }: Course) {
   const { global_config_path } = await deploy(t, {
     queue_infos: [quickQueue(1, '0', { sleep_us_on_get_size_too_small: 1_000 * rest_ms })],
   });
   const config = loadGlobalConfig(global_config_path, { onWarning: () => undefined });
   const { topic } = config.requireTopic('test', { file: 'test', key: 'topic' });
-  const seen = { gets: 0, acknowledged: 0n, next: 0n };
+  const seen = { gets: 0, acknowledged: 0n, next: 0n, heartbeats: 0 };
   const at_work: (() => void)[] = [];
   const drained = gate();
   let now_ms = 0;
@@ -61,6 +63,7 @@ async function serve(t: ExecutionContext, { wait_ms, items, rest_ms, slow = fals
         return { ret: 0, response: { items: [item], ...cursors, redirect_addr: undefined }, waited: true };
       },
       get: async ({ prev_cursor_id, next_cursor_id }) => {
+        seen.heartbeats += 1;
         seen.acknowledged = prev_cursor_id ?? 0n;
         seen.next = next_cursor_id ?? 0n;
         return { ret: -1, response: undefined };
@@ -75,6 +78,7 @@ async function serve(t: ExecutionContext, { wait_ms, items, rest_ms, slow = fals
         },
         startOver: () => undefined,
         stop: async () => {
+          if (draining !== undefined) await draining();
           for (const finish of at_work) finish();
           drained.open();
         },
@@ -121,3 +125,19 @@ test.serial('the last acknowledgement knows where the store stands, also if a Ge
   await loop.stop(LONG_MS);
   t.deepEqual([seen.acknowledged, seen.next], [9n, 9n]);
 });
+
+test.serial(
+  'a stop sends a heartbeat before the regular interval, so that no standby takes over meanwhile',
+  async (t) => {
+    let heartbeats = 0;
+    // Timers fire in the order of their deadlines, and this one lies before the regular heartbeat's.
+    const draining = async (): Promise<void> => {
+      await delay(1_900);
+      heartbeats = seen.heartbeats;
+    };
+    const { loop, last, seen } = await serve(t, { wait_ms: LONG_MS, items: 1, rest_ms: 0, draining });
+    await last;
+    await loop.stop(LONG_MS);
+    t.true(heartbeats > 0);
+  },
+);

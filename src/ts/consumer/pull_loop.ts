@@ -24,6 +24,11 @@ const BEFORE_ALL = -1n;
  * where the store stands, and its last acknowledgement would not count.
  */
 const LAST_GET_MS = 500;
+/**
+ * A stop aborts waiting Gets, which can close the connection that this queue used last. The store would then give the queue to a
+ * standby while handlers still run, so the first heartbeat comes early.
+ */
+const FIRST_DRAIN_HEARTBEAT_MS = 20;
 
 /** How long the last acknowledgement of a loop that stops may take, in milliseconds. */
 const LAST_ACK_MS = 2_000;
@@ -158,8 +163,8 @@ export class PullLoop implements ServedQueue {
   async #pollUntil(drained: Promise<void>): Promise<void> {
     const over = new AbortController();
     void drained.then(() => over.abort());
-    for (;;) {
-      await pause(HEARTBEAT_MS, over.signal);
+    for (let wait_ms = FIRST_DRAIN_HEARTBEAT_MS; ; wait_ms = HEARTBEAT_MS) {
+      await pause(wait_ms, over.signal);
       if (over.signal.aborted) return;
       await this.#heartbeat(over.signal);
     }
@@ -194,8 +199,10 @@ export class PullLoop implements ServedQueue {
   /** None while suspects run: a Get that waits for items would delay their announcements. */
   get #room(): number {
     const { first } = this.#window;
-    if (first !== null && this.#ports.session.isolation.isSearching(first)) return 0;
-    return this.#window.roomBehind(placeOf(this.#next_cursor_id));
+    const fetched = placeOf(this.#next_cursor_id);
+    // A new master may have gone back before the suspects. They cannot be acknowledged until they are fetched again.
+    if (first !== null && first <= fetched && this.#ports.session.isolation.isSearching(first)) return 0;
+    return this.#window.roomBehind(fetched);
   }
 
   get #activity(): Activity {

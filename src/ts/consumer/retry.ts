@@ -7,6 +7,7 @@ import type { Outgoing } from '../producer/pending.js';
 import { CURSOR_DROPPED, type Sender } from '../producer/sender.js';
 import { encodeFetchedItem } from '../protocol/item_rewrite.js';
 import type { QItem } from '../protocol/messages.js';
+import { RetCode } from '../protocol/ret_code.js';
 import { type AssignedQueue, type Log, queueKey } from './assigned_queue.js';
 import type { DeliveredItem } from './consumed_item.js';
 import type { DeadLetter } from './dead_letter_file.js';
@@ -65,10 +66,10 @@ export class Retry {
       const error = errors.get(item);
       if (error === undefined) continue;
       // Refused along with others: what is wrong with one of them must not cost the rest.
-      const alone = this.#isFinal(error, item) && error.code !== 'CONFIG' && items.length > 1;
+      const alone = this.#isFinal(error, item, queue) && error.code !== 'CONFIG' && items.length > 1;
       const own = alone ? (await this.#send([item], queue, signal)).get(item) : error;
       if (own === undefined) continue;
-      const is_final = this.#isFinal(own, item);
+      const is_final = this.#isFinal(own, item, queue);
       if (is_final) dead.push([item, own]);
       else left.push(item);
       // Items of its key must not get ahead of one that is left.
@@ -165,8 +166,10 @@ export class Retry {
   }
 
   /** Whether trying again is in vain. An item that is then kept in a file can still be enqueued by hand. */
-  #isFinal(error: EnqueueError, { pub_id, count }: QItem): boolean {
+  #isFinal(error: EnqueueError, { pub_id, count }: QItem, { consumer_group_id }: AssignedQueue): boolean {
     if (error.outcome_unknown || error.retryable || error.passing) return false;
+    if (error.ret === RetCode.RANGE_CONSUMER_GROUP)
+      return !readsQueue(this.#files(), consumer_group_id, pub_id, count + 1);
     // Where there is a next queue by this configuration, the store has still to get it.
     if (error.code === 'CONFIG') return !hasQueue(this.#files(), pub_id, count + 1);
     return error.code !== 'ABORTED' && error.code !== 'CLOSED';
@@ -183,4 +186,11 @@ function hasQueue({ topic, stores }: TopicFiles, pub_id: number, count: number):
   const queue_info = topic.queueInfoByCount(pub_id, count);
   const is_served = stores.some((store) => store.scale > 0 && servesPub(store, pub_id));
   return queue_info !== undefined && topic.queuesOf(queue_info.queue_info_id).length > 0 && is_served;
+}
+
+/** Whether a consumer group reads the queues for the delivery `count` of a pub's item. */
+function readsQueue({ topic }: TopicFiles, consumer_group_id: number, pub_id: number, count: number): boolean {
+  const queue_info = topic.queueInfoByCount(pub_id, count);
+  const queues = queue_info === undefined ? [] : topic.queuesOf(queue_info.queue_info_id);
+  return queues.some((queue_id) => topic.groupsOfQueue(queue_id).includes(consumer_group_id));
 }
