@@ -1,5 +1,6 @@
 import test, { type ExecutionContext } from 'ava';
 import { storedKey } from '../../src/ts/lock/raw_fields.js';
+import { LockClient } from '../../src/ts/lock_client/lock_client.js';
 import { decode, encode } from '../../src/ts/protocol/messages.js';
 import { RetCode } from '../../src/ts/protocol/ret_code.js';
 import { RpcClient } from '../../src/ts/rpc/client.js';
@@ -8,6 +9,7 @@ import { LOCK_ID, LockCluster, TOPIC_ID } from './lock_fixture.js';
 
 const HEAD = { topic_id: TOPIC_ID, lock_id: LOCK_ID };
 const LEASE_MS = 600_000n;
+const escapes = () => true;
 
 /** Replaces each "~" of an encoded request by `byte`, as our encoder writes only UTF-8. */
 function withByte(request: Uint8Array, byte: number): Uint8Array {
@@ -70,7 +72,29 @@ test('client ids that are not UTF-8 stay distinct', async (t) => {
 });
 
 test('text keys are stored as they are, and no text equals an escaped key', (t) => {
-  for (const key of ['1000-1-1-0', 'größe', '\ufffd', '\ufeffkey', '\uffff']) t.is(storedKey(Buffer.from(key)), key);
-  const escaped = storedKey(Buffer.from([0xff]));
-  t.not(storedKey(Buffer.from(escaped)), escaped);
+  for (const key of ['1000-1-1-0', 'größe', '\ufffd', '\ufeffkey', '\uffff'])
+    t.is(storedKey(Buffer.from(key), escapes), key);
+  const escaped = storedKey(Buffer.from([0xff]), escapes);
+  t.not(storedKey(Buffer.from(escaped), escapes), escaped);
+});
+
+test('at feature level 0 a key that is not UTF-8 is stored as release 0.1.0 stores it', (t) => {
+  t.is(
+    storedKey(Buffer.from([0xff, 0x01]), () => false),
+    '\ufffd\x01',
+  );
+});
+
+test('a key with a lone surrogate finds the record that release 0.1.0 stored for it', async (t) => {
+  const { cluster } = await setUp(t);
+  const locks = await LockClient.open({ global_config_path: cluster.global_config_path, timeout_ms: 60_000 });
+  t.teardown(() => locks.close());
+  const long = 'a'.repeat(60);
+  for (const [key, stored] of [
+    ['a\ud800', 'a\ufffd\ufffd\ufffd'],
+    [`${long}\ud800`, `${long}\ufffd`],
+  ] as const) {
+    await locks.set(stored, 'old');
+    t.is(Buffer.from((await locks.get(key))?.value ?? []).toString(), 'old');
+  }
 });

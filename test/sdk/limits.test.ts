@@ -6,7 +6,6 @@ import { LockClient, type LockClientOptions } from '../../src/ts/lock_client/loc
 import { DeadLetters } from '../../src/ts/producer/dead_letters.js';
 import { Producer } from '../../src/ts/producer/producer.js';
 import { gzip } from '../../src/ts/protocol/compression.js';
-import { RetCode } from '../../src/ts/protocol/ret_code.js';
 import { deploy } from '../support/deployment.js';
 import { OriginalLocks, originalServer } from '../support/original_server.js';
 import { PATIENCE_MS, PATIENT_PRODUCER, until } from '../support/patience.js';
@@ -92,7 +91,7 @@ test('timeouts of 0, Infinity and beyond the range of a timer mean no limit', as
     const limits = { timeout_ms, socket_timeout_ms: timeout_ms, connect_timeout_ms: timeout_ms };
     const producer = new Producer({ global_config_path, idempotent: false, ...limits });
     t.teardown(() => producer.close());
-    for (const options of [undefined, { timeout_ms }]) {
+    for (const options of timeout_ms === 0 ? [undefined] : [undefined, { timeout_ms }]) {
       store.answers_after = delay(50);
       await t.notThrowsAsync(producer.enqueue(ITEM, options));
     }
@@ -142,8 +141,13 @@ test('a content that consumers could not decompress is refused', async (t) => {
   t.is(store.adds.length, 0);
 });
 
-test('a lock key with a lone surrogate is refused', async (t) => {
-  const { locks } = await lockSetUp(t);
-  t.like(await t.throwsAsync(locks.set('a\ud800', 'v')), { ret: RetCode.KEY });
-  await t.notThrowsAsync(locks.set('a\u{1f600}', 'v'));
+test('an enqueue whose own timeout is 0 has no time left, and sends nothing', async (t) => {
+  const { store, global_config_path } = await deploy(t);
+  const producer = new Producer({ global_config_path });
+  t.teardown(() => producer.close());
+  t.like(await t.throwsAsync(producer.enqueue(ITEM, { timeout_ms: 0 })), {
+    code: 'RPC_TIMEOUT',
+    outcome_unknown: false,
+  });
+  t.is(store.adds.length, 0);
 });

@@ -83,3 +83,18 @@ test('open clients keep their topic when another one is added', async (t) => {
   t.is(await locks.get('k'), null);
   t.deepEqual(await letters.list(1), []);
 });
+
+test('an open LockClient keeps its lock servers when a lock with a lower id is added', async (t) => {
+  const [kept, added] = [new OriginalLocks(), new OriginalLocks()];
+  const first = { lock_id: 2, addrs: [await originalServer(t, kept.answer)] };
+  const second = { lock_id: 1, addrs: [await originalServer(t, added.answer)] };
+  const deployment = await deploy(t);
+  const list = (...locks: object[]) =>
+    writeFileSync(join(deployment.folder, 'etc', 'lock.conf'), JSON.stringify({ locks }));
+  list(first);
+  const locks = await LockClient.open({ global_config_path: deployment.global_config_path, timeout_ms: PATIENCE_MS });
+  t.teardown(() => locks.close());
+  await reloaded(deployment, 1, () => list(second, first));
+  await locks.set('k', 'v');
+  t.deepEqual([kept.records.size, added.records.size], [1, 0]);
+});

@@ -39,10 +39,14 @@ function find(message: Uint8Array, [field, ...rest]: readonly number[]): Uint8Ar
 /**
  * The string under which a key is stored. UTF-8 is stored as it is. Other bytes are escaped, because every release
  * decodes the keys in commands and checkpoints as UTF-8.
+ *
+ * Release 0.1.0 stores such a key as `text`, with replacement characters. While a replica of that release may lead, `mayEscape`
+ * returns false, so that all replicas agree on the record.
  */
-export function storedKey(key: Buffer): string {
+export function storedKey(key: Buffer, mayEscape: (text: string) => boolean): string {
   const text = key.toString();
-  return isUtf8(key) && !text.startsWith(ESCAPE) ? text : ESCAPE + key.toString('base64');
+  if (isUtf8(key) && !text.startsWith(ESCAPE)) return text;
+  return mayEscape(text) ? ESCAPE + key.toString('base64') : text;
 }
 
 /** The length of a stored key on the wire, in bytes. */

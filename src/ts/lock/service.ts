@@ -20,6 +20,7 @@ import {
 } from './keys.js';
 import type { WriteResult } from './lock_table.js';
 import { CLIENT_ID, READ_KEY, rawField, recordResponse, storedKey, WRITE_KEY } from './raw_fields.js';
+import { groupOfKey } from './state_machine.js';
 
 const WRITES = {
   [CommandKind.set]: 'set',
@@ -63,6 +64,12 @@ export class LockService {
   readonly #options: LockServiceOptions;
   readonly #refusals: SeldomLog<string>;
   #replication: Replication | null = null;
+  /** The level of the group that holds the unescaped key decides, so two masters never serve the two spellings at once. */
+  readonly #mayEscape = (text: string): boolean => {
+    const log = this.#replication?.log;
+    if (log === undefined) return false;
+    return Math.max(log.initial_level ?? 0, log.featureLevel(groupOfKey(text, log.groups))) >= 1;
+  };
 
   constructor(options: LockServiceOptions) {
     this.#options = options;
@@ -95,17 +102,17 @@ export class LockService {
   async #getString(body: Uint8Array): Promise<RpcAnswer> {
     const request = decode('GetStringRequest', body);
     const key = rawField(body, READ_KEY);
-    return readReply(key, await this.#read(request, storedKey(key)));
+    return readReply(key, await this.#read(request, storedKey(key, this.#mayEscape)));
   }
 
   async #getLockInfo(body: Uint8Array): Promise<RpcAnswer> {
     const request = decode('GetLockInfoRequest', body);
-    return readReply(null, await this.#read(request, storedKey(rawField(body, READ_KEY))));
+    return readReply(null, await this.#read(request, storedKey(rawField(body, READ_KEY), this.#mayEscape)));
   }
 
   #setString(body: Uint8Array): Promise<RpcAnswer> {
     const request = decode('SetStringRequest', body);
-    const key = storedKey(rawField(body, WRITE_KEY));
+    const key = storedKey(rawField(body, WRITE_KEY), this.#mayEscape);
     const { version = 0n, value = new Uint8Array(0), lease_time_ms = 0n } = request.string_info ?? {};
     const lease_ms = fromWire(lease_time_ms);
     return this.#write(request, { kind: CommandKind.set, key, value, lease_ms, ...conditionOf(version, request) });
@@ -113,14 +120,14 @@ export class LockService {
 
   #deleteString(body: Uint8Array): Promise<RpcAnswer> {
     const request = decode('DeleteStringRequest', body);
-    const key = storedKey(rawField(body, WRITE_KEY));
+    const key = storedKey(rawField(body, WRITE_KEY), this.#mayEscape);
     const { version = 0n } = request.string_key_info ?? {};
     return this.#write(request, { kind: CommandKind.delete, key, ...conditionOf(version, request) });
   }
 
   #acquireLock(body: Uint8Array): Promise<RpcAnswer> {
     const request = decode('AcquireLockRequest', body);
-    const key = storedKey(rawField(body, WRITE_KEY));
+    const key = storedKey(rawField(body, WRITE_KEY), this.#mayEscape);
     const { version = 0n, lease_time_ms = 0n } = request.lock_info ?? {};
     const put = { key, value: rawField(body, CLIENT_ID), lease_ms: fromWire(lease_time_ms) };
     return this.#write(request, { kind: CommandKind.acquire, ...put, ...conditionOf(version, request) });

@@ -54,7 +54,6 @@ interface Call {
   readonly results: readonly number[];
 }
 
-/** UTF-8 cannot encode these, so keys that differ only in them would collide. */
 const LONE_SURROGATE = /\p{Surrogate}/u;
 const MISSING = [RetCode.KEY_NOT_EXIST];
 const REFUSED = [RetCode.VERSION_NOT_EQUAL, RetCode.ACQUIRE_LOCK_FAIL];
@@ -81,7 +80,8 @@ export class LockCalls {
 
   /** Null if the key is not there. */
   async getString(key: string, limits: CallLimits): Promise<StringInfo | null> {
-    const encodeFor = (target: Addr): Uint8Array => encode('GetStringRequest', { key, ...this.#head(target) });
+    const encodeFor = (target: Addr): Uint8Array =>
+      encode('GetStringRequest', { key: wireKey(key), ...this.#head(target) });
     const call = { method: 'GetString', key, idempotent: true, encodeFor, results: MISSING };
     const { result, body } = await this.#call(call, limits);
     return result === RetCode.OK ? (decode('GetStringResponse', body).string_info ?? null) : null;
@@ -89,13 +89,15 @@ export class LockCalls {
 
   /** Null if the key is not there. */
   async getLockInfo(lock_key: string, limits: CallLimits): Promise<LockInfo | null> {
-    const encodeFor = (target: Addr): Uint8Array => encode('GetLockInfoRequest', { lock_key, ...this.#head(target) });
+    const encodeFor = (target: Addr): Uint8Array =>
+      encode('GetLockInfoRequest', { lock_key: wireKey(lock_key), ...this.#head(target) });
     const call = { method: 'GetLockInfo', key: lock_key, idempotent: true, encodeFor, results: MISSING };
     const { result, body } = await this.#call(call, limits);
     return result === RetCode.OK ? (decode('GetLockInfoResponse', body).lock_info ?? null) : null;
   }
 
-  async setString(string_info: StringInfo, limits: CallLimits): Promise<Written> {
+  async setString(info: StringInfo, limits: CallLimits): Promise<Written> {
+    const string_info = { ...info, key: wireKey(info.key) };
     const encodeFor = (target: Addr): Uint8Array =>
       encode('SetStringRequest', { string_info, exact: true, ...this.#head(target) });
     const { key, version: expected, value } = string_info;
@@ -104,11 +106,16 @@ export class LockCalls {
 
   async deleteString(key: string, version: bigint, limits: CallLimits): Promise<Written> {
     const encodeFor = (target: Addr): Uint8Array =>
-      encode('DeleteStringRequest', { string_key_info: { key, version }, exact: true, ...this.#head(target) });
+      encode('DeleteStringRequest', {
+        string_key_info: { key: wireKey(key), version },
+        exact: true,
+        ...this.#head(target),
+      });
     return this.#write({ method: 'DeleteString', key, encodeFor, expected: version, value: null }, limits);
   }
 
-  async acquireLock(lock_info: LockInfo, limits: CallLimits): Promise<Written> {
+  async acquireLock(info: LockInfo, limits: CallLimits): Promise<Written> {
+    const lock_info = { ...info, lock_key: wireKey(info.lock_key) };
     const encodeFor = (target: Addr): Uint8Array =>
       encode('AcquireLockRequest', { lock_info, exact: true, ...this.#head(target) });
     const { lock_key: key, version: expected, client_id, lease_time_ms } = lock_info;
@@ -158,9 +165,6 @@ export class LockCalls {
   }
 
   async #call(call: Call, { signal, timeout_ms }: CallLimits): Promise<RpcReply> {
-    if (LONE_SURROGATE.test(call.key)) {
-      throw new LockError(RetCode.KEY, `the key ${JSON.stringify(call.key)} is not well-formed Unicode`);
-    }
     const until_ms = performance.now() + timeout_ms;
     const backoff = new Backoff(FAILOVER_BACKOFF);
     for (;;) {
@@ -216,4 +220,9 @@ function redirectOf(body: Uint8Array): Addr | null {
     if (cause instanceof PhxError) return null;
     throw cause;
   }
+}
+
+/** UTF-8 cannot encode a lone surrogate. Such a key is sent with the replacement characters that release 0.1.0 stored for it. */
+function wireKey(key: string): string {
+  return LONE_SURROGATE.test(key) ? decode('GetStringRequest', encode('GetStringRequest', { key })).key : key;
 }

@@ -141,7 +141,8 @@ export class LockClient {
     const calls = new LockCalls(new MasterClient(client), route);
     const watch = watchConfig(config, options, (changed) => {
       const changed_files = requireTopic(changed, options.topic, files, 'lock client');
-      calls.use(lockRoute(changed_files, options.lock_id));
+      // Other lock servers know nothing of the held locks, so the client keeps the id that it opened with.
+      calls.use(lockRoute(changed_files, route.lock_id));
       files = changed_files;
     });
     return new LockClient(calls, options, () => {

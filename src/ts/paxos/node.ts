@@ -240,6 +240,10 @@ export class PaxosNode implements ReplicatedLog {
     return applied;
   }
 
+  get initial_level(): number {
+    return this.#enrolment.initial_level;
+  }
+
   featureLevel(group: number): number {
     return this.#machine.levelOf(group);
   }

@@ -77,6 +77,8 @@ export interface ReplicatedLog {
   readonly self: number;
   readonly replicas: readonly Replica[];
   readonly groups: number;
+  /** On an initial member: the feature level that the groups of the new cluster reach by themselves, shortly after bootstrap. */
+  readonly initial_level?: number;
 
   /** Mastership at this very moment. Call it before a read, and again after computing the answer. */
   mastership(group: number): Mastership;

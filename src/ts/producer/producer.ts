@@ -342,7 +342,9 @@ export class Producer {
 
 /** How long a call may take, in milliseconds: what comes first counts. */
 function timeoutOf({ timeout_ms, deadline }: EnqueueOptions, usual_ms: number): number {
-  const own_ms = limitMs(Number(timeout_ms ?? (deadline === undefined ? usual_ms : TIMER_MS_MAX)));
+  // A caller may pass the rest of a time budget, so here 0 means that no time is left.
+  const own_ms =
+    timeout_ms === 0 ? 0 : limitMs(Number(timeout_ms ?? (deadline === undefined ? usual_ms : TIMER_MS_MAX)));
   if (Number.isNaN(own_ms)) throw new EnqueueError(RetCode.ARG, 'timeout_ms is not a number');
   if (deadline === undefined) return own_ms;
   const left_ms = deadline.getTime() - Date.now();
