@@ -120,7 +120,6 @@ export class PullLoop implements ServedQueue {
     const stuck = this.#stuck_cursor_id;
     const is_blocked = stuck !== null && stuck === this.#window.first && !delivery.saturated;
     return {
-      ...this.queue,
       acknowledged: cursor(this.#acknowledged_cursor_id),
       fetched: cursor(this.#next_cursor_id),
       in_flight: this.#window.items,
@@ -128,6 +127,7 @@ export class PullLoop implements ServedQueue {
       standby: session.standby,
       error: session.error,
       blocked_by: is_blocked ? Number(stuck) : null,
+      ...this.queue,
     };
   }
 
