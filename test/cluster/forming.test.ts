@@ -28,7 +28,7 @@ test.serial('a new store serves nothing until all replicas are there, and then e
   cluster.stores[1]?.start();
   cluster.consumers[0]?.start();
   for (const store of [0, 1]) {
-    t.true(await cluster.storeLogged(store, 'this replica does not vote: it waits to hear from replica 3'));
+    t.true(await cluster.storeLogged(store, 'does not serve yet: it waits to hear from replica 3'));
     t.is(await answerOf(cluster, store), NO_MASTER);
     t.true(await says(cluster, store, /^it waits to hear from replica 3 .* all 3 replicas have been up together/));
   }
@@ -78,7 +78,7 @@ test.serial('with two of three disks wiped nothing is served, and each says why'
   cluster.stores[1]?.start();
   cluster.stores[2]?.start();
   for (const store of [1, 2]) {
-    t.true(await cluster.storeLogged(store, 'this replica does not vote: it waits to hear from replica 1'));
+    t.true(await cluster.storeLogged(store, 'does not serve yet: it waits to hear from replica 1'));
     // That line may be of its first start, when replica 1 came last.
     t.true(await says(cluster, store, /^it waits to hear from replica 1/));
     t.is(await answerOf(cluster, store), NO_MASTER);
