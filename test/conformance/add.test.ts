@@ -180,7 +180,8 @@ test.serial('the bytes of an item come out as they went in, unknown fields too, 
   const { body: got } = await store.call('Get', store.getBody(queue));
   t.true(got.includes(Buffer.from('e05d2a', 'hex')));
   const [delivered] = decode('GetResponse', got).items;
-  t.deepEqual(delivered, { ...decode('QItem', item), cursor_id: cursor });
+  t.deepEqual(delivered, { ...decode('QItem', item), cursor_id: cursor, original: delivered?.original });
+  t.true(Buffer.from(delivered?.original ?? []).includes(Buffer.from('e05d2a', 'hex')));
 });
 
 test.serial('one connection takes many requests, in pieces of any size', async (t) => {

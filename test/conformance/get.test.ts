@@ -230,19 +230,25 @@ test.serial('random reads behind next, or behind what is acknowledged, and moves
 
 test.serial('a cursor below what is retained jumps to it, and that is counted', async (t) => {
   const queue = store.freshQueue();
+  const drain = async (): Promise<void> => {
+    for (const consumer_group_id of [1, 2, 3]) {
+      const all = await store.get(queue, { consumer_group_id });
+      await store.get(queue, { consumer_group_id, ...behind(all), limit: 0 });
+    }
+    await until(
+      'the items are forgotten',
+      async () => (await store.metric(`phxqueue_store_queue_items{queue="${queue}"}`)) === 0,
+    );
+  };
+  // Retention must know the queue first: it treats any cursor that it finds at that moment as a former group's.
+  await store.add(queue, 'first');
+  await drain();
   await store.add(queue, 'a', 'b', 'c');
   // A group that the configuration does not know is not waited for.
   const stranger = { consumer_group_id: 40 };
   const got = await store.get(queue, { ...stranger, limit: 1 });
   await store.get(queue, { ...stranger, ...behind(got), limit: 0 });
-  for (const consumer_group_id of [1, 2, 3]) {
-    const all = await store.get(queue, { consumer_group_id });
-    await store.get(queue, { consumer_group_id, ...behind(all), limit: 0 });
-  }
-  await until(
-    'the items are forgotten',
-    async () => (await store.metric(`phxqueue_store_queue_items{queue="${queue}"}`)) === 0,
-  );
+  await drain();
   const jumps = (await store.metric('phxqueue_store_cursor_jumps_total')) ?? 0;
   await store.add(queue, 'd');
   t.deepEqual(texts(await store.get(queue, stranger)), ['d']);
