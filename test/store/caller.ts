@@ -96,6 +96,9 @@ function delivered(answer: GetResponse): [bigint, string][] {
 
 /** Adds more than is worth a checkpoint, and acknowledges all but the last item; its cursor. */
 export async function consumed(caller: Caller): Promise<bigint> {
+  // The feature level record is never needed again. In a very short log, dropping it would justify a checkpoint before the
+  // acknowledgement, and too little would follow for another one.
+  for (let i = 0; i < 24; i += 1) await caller.add(0, ['small']);
   const megabyte = 'x'.repeat(1024 * 1024);
   for (let i = 0; i < 10; i += 1) await caller.add(0, [`${i} ${megabyte}`]);
   const last = await caller.add(0, ['kept']);

@@ -1,7 +1,7 @@
 // Goal: whichever system call of a real process is the last, or fails, all that was reported durable is there for both engines.
 // Method: strace kills the appender at the N-th call of a kind or lets that call fail; the next one goes on in the same folder.
 // The ordinary run takes a few N, PHXQUEUE_TEST_FULL=1 all from 1 to 100.
-import { cpSync, existsSync, readdirSync } from 'node:fs';
+import { cpSync, existsSync } from 'node:fs';
 import { join } from 'node:path';
 import test, { type ExecutionContext } from 'ava';
 import { APPENDER_GROUPS, APPENDER_KEPT, appenderBody } from './appender_records.js';
@@ -97,12 +97,11 @@ class Series {
 const run = lack === null ? test.serial : test.serial.skip;
 
 for (const engine of engines) {
-  run(`${engine}: a lock that cannot be opened to all leaves nothing behind`, async (t) => {
+  run(`${engine}: the log works although the chmod of its lock fails`, async (t) => {
     const series = new Series(t, engine);
     const { reached, code } = await series.run({ syscalls: ['chmod', 'fchmodat'], what: 'error=EPERM', when: 1 });
     t.true(reached);
-    t.not(code, 0);
-    t.deepEqual(readdirSync(series.folder), []);
+    t.is(code, 0);
   });
 
   for (const { syscalls, errors } of KINDS.filter(({ only = engine }) => only === engine)) {
