@@ -6,7 +6,7 @@ import { constants, tmpdir } from 'node:os';
 import { join } from 'node:path';
 import test, { type ExecutionContext } from 'ava';
 import { type DeadLetter, DeadLetterFile } from '../src/ts/consumer/dead_letter_file.js';
-import { claimFolder } from '../src/ts/paxos/identity.js';
+import { claimFolder } from '../src/ts/paxos/bootstrap/identity.js';
 import { isLackOfSpace } from '../src/ts/wal/files.js';
 import { nativeAvailable } from '../src/ts/wal/open.js';
 

@@ -91,7 +91,11 @@ test('imports point downward only', (t) => {
 });
 
 /** Step machines outside of the core. */
-const PURE: readonly string[] = ['paxos/formation.ts', 'paxos/peer_memory.ts', 'paxos/report.ts'];
+const PURE: readonly string[] = [
+  'paxos/bootstrap/machine.ts',
+  'paxos/bootstrap/peer_memory.ts',
+  'paxos/bootstrap/node_report.ts',
+];
 
 test('the protocol core has no packages, clock, randomness or promises', (t) => {
   const core = sources().filter(({ path }) => folderOf(path) === 'paxos/core' || PURE.includes(path));

@@ -5,7 +5,7 @@ import { once } from 'node:events';
 import test from 'ava';
 import { ballotFrom } from '../../src/ts/paxos/core/ballot.js';
 import { batchValue, noopValue } from '../../src/ts/paxos/core/value.js';
-import { recordOf } from '../../src/ts/paxos/records.js';
+import { recordOf } from '../../src/ts/paxos/storage/records.js';
 import { encodeAdd, encodeCursors } from '../../src/ts/store/command.js';
 import { addBody, testItem } from '../store/requests.js';
 import { entry, state } from '../wal/fixture.js';

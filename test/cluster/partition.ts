@@ -53,7 +53,7 @@ export class Partition {
   }
 }
 
-/** The caller's introduction begins with its number, counted from 1 (src/ts/paxos/handshake.ts). */
+/** The caller's introduction begins with its number, counted from 1 (src/ts/paxos/transport/handshake.ts). */
 function callerOf(bytes: Buffer): number | null {
   const [, replica] = /"from":(\d+)/.exec(bytes.toString('latin1')) ?? [];
   return replica === undefined ? null : Number(replica) - 1;

@@ -1,8 +1,8 @@
 /** Replicas of this checkout and of release 0.1.0 understand each other's bytes. */
 import test from 'ava';
-import { decodeMessages, encodeMessage } from '../../src/ts/paxos/codec.js';
-import { FrameReader, frameHead } from '../../src/ts/paxos/frames.js';
-import { AnswerReader, HelloReader, statusIn } from '../../src/ts/paxos/handshake.js';
+import { decodeMessages, encodeMessage } from '../../src/ts/paxos/transport/codec.js';
+import { FrameReader, frameHead } from '../../src/ts/paxos/transport/frames.js';
+import { AnswerReader, HelloReader, statusIn } from '../../src/ts/paxos/transport/handshake.js';
 import { CURRENT } from './deployment.js';
 import { type PeerBytes, plain } from './generate_peer_bytes.js';
 import { FRAME_HEAD_BYTES, HELLO_HEAD_BYTES, shakeHands } from './handshake.js';

@@ -6,11 +6,11 @@ import test from 'ava';
 import { freePorts } from '../../src/ts/cli/free_ports.js';
 import { CommandKind, encodeCommand } from '../../src/ts/lock/command.js';
 import { LockStateMachine } from '../../src/ts/lock/state_machine.js';
+import { logIdentity } from '../../src/ts/paxos/bootstrap/identity.js';
 import { DEFAULT_CORE_OPTIONS } from '../../src/ts/paxos/core/types.js';
-import { logIdentity } from '../../src/ts/paxos/identity.js';
 import { PaxosNode } from '../../src/ts/paxos/node.js';
 import { openLog } from '../../src/ts/wal/open.js';
-import { HOST } from '../paxos/sockets.js';
+import { HOST } from '../paxos/transport/sockets.js';
 import { until } from '../support/patience.js';
 
 const KEYS = 30;

@@ -6,7 +6,7 @@ import type { ExecutionContext } from 'ava';
 import { freePorts } from '../../src/ts/cli/free_ports.js';
 import { loadLockConf } from '../../src/ts/config/server_conf.js';
 import { type LockServer, startLockServer } from '../../src/ts/lock/lock_server.js';
-import { HOST } from '../paxos/sockets.js';
+import { HOST } from '../paxos/transport/sockets.js';
 import { PATIENCE_MS } from '../support/patience.js';
 
 export const TOPIC_ID = 1000;

@@ -3,10 +3,10 @@ import { connect } from 'node:net';
 import test from 'ava';
 import { PhxError } from '../../src/ts/errors.js';
 import { DEFAULT_CORE_OPTIONS } from '../../src/ts/paxos/core/types.js';
-import { helloBytes } from '../../src/ts/paxos/handshake.js';
+import { helloBytes } from '../../src/ts/paxos/transport/handshake.js';
 import { until, untilFound } from '../support/patience.js';
 import { all, cluster, POISON } from './node_cluster.js';
-import { HOST, reportOf } from './sockets.js';
+import { HOST, reportOf } from './transport/sockets.js';
 
 /** For tests that keep to one master: a busy machine must neither cost it its lease, nor make it give way. */
 const PATIENT_CORE = { ...DEFAULT_CORE_OPTIONS, lease_ms: 10_000, lease_margin_ms: 500, fetch_timeout_ms: 2_000 };

@@ -5,8 +5,8 @@ import { join } from 'node:path';
 import type { ExecutionContext } from 'ava';
 import { freePorts } from '../../src/ts/cli/free_ports.js';
 import { PhxError } from '../../src/ts/errors.js';
+import { type Identity, logIdentity } from '../../src/ts/paxos/bootstrap/identity.js';
 import { DEFAULT_CORE_OPTIONS } from '../../src/ts/paxos/core/types.js';
-import { type Identity, logIdentity } from '../../src/ts/paxos/identity.js';
 import { PaxosNode } from '../../src/ts/paxos/node.js';
 import { DEFAULT_LIMITS } from '../../src/ts/paxos/node_options.js';
 import type { Command, Replica, StateMachine } from '../../src/ts/paxos/replicated_log.js';
@@ -14,7 +14,7 @@ import { PROCESS_RUNTIME } from '../../src/ts/paxos/runtime.js';
 import type { LogEngine } from '../../src/ts/wal/engine.js';
 import { openLog } from '../../src/ts/wal/open.js';
 import { until, untilFound } from '../support/patience.js';
-import { HOST } from './sockets.js';
+import { HOST } from './transport/sockets.js';
 
 /** The command at which a recorder fails. */
 export const POISON = Buffer.from('poison');

@@ -3,9 +3,9 @@ import { join } from 'node:path';
 import test, { type ExecutionContext } from 'ava';
 import { loadGlobalConfig } from '../../src/ts/config/global_config.js';
 import { LockConfiguration } from '../../src/ts/lock/configuration.js';
-import { PLACES_MAX } from '../../src/ts/paxos/places.js';
+import { PLACES_MAX } from '../../src/ts/paxos/core/member_ids.js';
 import { LOCK_ID, LockCluster } from '../lock/lock_fixture.js';
-import { HOST } from '../paxos/sockets.js';
+import { HOST } from '../paxos/transport/sockets.js';
 
 /** The configuration of the last of so many replicas, and what changes the list of them. */
 async function configure(t: ExecutionContext, replicas: number, onChange: () => void) {

@@ -11,7 +11,7 @@ import { scheduler_events } from '../../src/ts/scheduler/events.js';
 import { type Scheduler, startScheduler } from '../../src/ts/scheduler/scheduler_server.js';
 import { capturedExchanges } from '../fixtures/wire.js';
 import { LockCluster, TOPIC_ID } from '../lock/lock_fixture.js';
-import { HOST } from '../paxos/sockets.js';
+import { HOST } from '../paxos/transport/sockets.js';
 import { RawConnection, type RawReply, request } from '../support/raw_connection.js';
 
 /** A lease so long that nothing in a test can wait for its end. */

@@ -3,7 +3,7 @@
  * segments sparse and dead, and whatever was reported durable must be there after every start.
  */
 import { PhxError } from '../../src/ts/errors.js';
-import { STATE_SLOTS } from '../../src/ts/paxos/records.js';
+import { STATE_SLOTS } from '../../src/ts/paxos/storage/records.js';
 import { type LogEngine, type LogRecord, RecordKind } from '../../src/ts/wal/engine.js';
 import type { World } from './world.js';
 

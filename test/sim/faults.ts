@@ -1,6 +1,6 @@
 /** What can go wrong in one run, and how often: all drawn from the seed. A kind of fault is absent from about half of the runs. */
 
-import type { CheckpointOptions } from '../../src/ts/paxos/checkpointer.js';
+import type { CheckpointOptions } from '../../src/ts/paxos/checkpoint/checkpointer.js';
 import { type CoreOptions, DEFAULT_CORE_OPTIONS } from '../../src/ts/paxos/core/types.js';
 import type { NodeLimits } from '../../src/ts/paxos/node_options.js';
 import type { ScrubOptions } from '../../src/ts/wal/scrubber.js';

@@ -3,10 +3,11 @@
  * welcomed; the other end takes nothing else in. Dialling again, statuses and silence as in the transport over TCP, with
  * control and data on one connection.
  */
-import { encodeMessage, type GroupMessage, type PeerMessage } from '../../src/ts/paxos/codec.js';
-import type { Admission } from '../../src/ts/paxos/incoming.js';
-import type { Birth, Report } from '../../src/ts/paxos/report.js';
-import type { Connections, TransportOptions, TransportStats } from '../../src/ts/paxos/transport.js';
+
+import type { Birth, Report } from '../../src/ts/paxos/bootstrap/node_report.js';
+import { encodeMessage, type GroupMessage, type PeerMessage } from '../../src/ts/paxos/transport/codec.js';
+import type { Admission } from '../../src/ts/paxos/transport/incoming.js';
+import type { Connections, TransportOptions, TransportStats } from '../../src/ts/paxos/transport/transport.js';
 import type { Direction, Endpoint, Parcel, SimNetwork } from './network.js';
 import type { Timeline } from './timeline.js';
 

@@ -1,7 +1,7 @@
 /** A machine: clocks, a disk, and at most one process of its replica, which may be paused, asleep or dead. */
-import { type Identity, logIdentity } from '../../src/ts/paxos/identity.js';
+import { type Identity, logIdentity } from '../../src/ts/paxos/bootstrap/identity.js';
+import type { Report } from '../../src/ts/paxos/bootstrap/node_report.js';
 import type { Replica as Address } from '../../src/ts/paxos/replicated_log.js';
-import type { Report } from '../../src/ts/paxos/report.js';
 import { SimDisk } from '../wal/sim_disk.js';
 import { BallastLedger } from './ballast.js';
 import { damage } from './damage.js';

@@ -11,7 +11,7 @@ export const MUTANTS: readonly Mutant[] = [
     name: 'what was handed to the log counts as durable',
     changes: [
       {
-        file: 'paxos/log_writer.js',
+        file: 'paxos/storage/log_writer.js',
         from: 'this.#portions.shift();',
         to: `this.#portions.shift();
             for (const [group, append] of portion.appends) this.#onDurable(group, append);`,
@@ -20,17 +20,19 @@ export const MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a restart forgets what was accepted',
-    changes: [{ file: 'paxos/records.js', from: 'entries: [...above.values()]', to: 'entries: []' }],
+    changes: [{ file: 'paxos/storage/records.js', from: 'entries: [...above.values()]', to: 'entries: []' }],
   },
   {
     name: 'a restart forgets the promise, and which ballots were used',
-    changes: [{ file: 'paxos/records.js', from: 'promised: promisedIn(log, group)', to: 'promised: NO_BALLOT' }],
+    changes: [
+      { file: 'paxos/storage/records.js', from: 'promised: promisedIn(log, group)', to: 'promised: NO_BALLOT' },
+    ],
   },
   {
     name: 'values that a restart keeps are applied though nobody knows that they were chosen',
     changes: [
       {
-        file: 'paxos/records.js',
+        file: 'paxos/storage/records.js',
         from: 'chosen_through = Math.max(chosen_through, claimOf(entry));',
         to: 'chosen_through = Math.max(chosen_through, instance);',
       },
@@ -38,13 +40,13 @@ export const MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'the machine may sleep without notice',
-    changes: [{ file: 'paxos/clock_watch.js', from: 'jump_ms <= this.#tolerance_ms', to: 'true' }],
+    changes: [{ file: 'paxos/driver/clock_watch.js', from: 'jump_ms <= this.#tolerance_ms', to: 'true' }],
   },
   {
     name: 'the cache takes one group for another',
     changes: [
       {
-        file: 'paxos/value_cache.js',
+        file: 'paxos/storage/value_cache.js',
         from: 'this.#groups.get(group)?.get(instance)',
         to: 'this.#groups.get(0)?.get(instance)',
       },
@@ -54,7 +56,7 @@ export const MUTANTS: readonly Mutant[] = [
     name: 'a replica votes before others found that its folder is not an older copy',
     changes: [
       {
-        file: 'paxos/formation.js',
+        file: 'paxos/bootstrap/machine.js',
         from: 'if (this.#witnesses().length < this.#quorum - 1)\n            return;\n        this.#voting = true;',
         to: 'this.#voting = true;',
       },
@@ -64,7 +66,7 @@ export const MUTANTS: readonly Mutant[] = [
     name: 'an older copy of a folder is not found out',
     changes: [
       {
-        file: 'paxos/peer_memory.js',
+        file: 'paxos/bootstrap/peer_memory.js',
         from: 'return start <= known.start || position < known.position;',
         to: 'return false;',
       },
@@ -74,7 +76,7 @@ export const MUTANTS: readonly Mutant[] = [
     name: 'a replica on an empty folder takes itself for the founder that it was',
     changes: [
       {
-        file: 'paxos/formation.js',
+        file: 'paxos/bootstrap/machine.js',
         from: 'const member = founders[place - 1] === this.#own.birth ? place : null;',
         to: 'const member = place;',
       },
@@ -84,7 +86,7 @@ export const MUTANTS: readonly Mutant[] = [
     name: 'a replica that joins votes under the id of its predecessor',
     changes: [
       {
-        file: 'paxos/formation.js',
+        file: 'paxos/bootstrap/machine.js',
         from: `const ids = this.#named.ids.filter((id) => id !== null);
         if (ids.length === 0 || ids.length < this.#named.ids.length)
             return;`,
@@ -92,9 +94,9 @@ export const MUTANTS: readonly Mutant[] = [
         if (ids.length === 0)
             return;`,
       },
-      { file: 'paxos/peer_memory.js', from: 'peer.member >= member', to: 'false' },
+      { file: 'paxos/bootstrap/peer_memory.js', from: 'peer.member >= member', to: 'false' },
       {
-        file: 'paxos/senders.js',
+        file: 'paxos/driver/sender_check.js',
         from: 'member.birth === birth || (member.birth === UNNAMED_BIRTH && founder) ? from : null',
         to: 'from',
       },
@@ -104,7 +106,7 @@ export const MUTANTS: readonly Mutant[] = [
     name: 'a replica that joins votes before all groups name it',
     changes: [
       {
-        file: 'paxos/formation.js',
+        file: 'paxos/bootstrap/machine.js',
         from: 'ids.length === 0 || ids.length < this.#named.ids.length',
         to: 'ids.length === 0',
       },
@@ -112,17 +114,17 @@ export const MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a folder that was replaced is not found out',
-    changes: [{ file: 'paxos/peer_memory.js', from: 'peer.member >= member', to: 'false' }],
+    changes: [{ file: 'paxos/bootstrap/peer_memory.js', from: 'peer.member >= member', to: 'false' }],
   },
   {
     name: 'a checkpoint forgets the checksum chain',
-    changes: [{ file: 'paxos/records.js', from: 'chain: checkpoint?.record.chain ?? 0 }', to: 'chain: 0 }' }],
+    changes: [{ file: 'paxos/storage/records.js', from: 'chain: checkpoint?.record.chain ?? 0 }', to: 'chain: 0 }' }],
   },
   {
     name: 'the log is truncated to its checkpoint, though items before it are needed',
     changes: [
       {
-        file: 'paxos/checkpoint_store.js',
+        file: 'paxos/checkpoint/store.js',
         from: 'Math.min(record.first_retained, this.#kept.get(group) ?? record.first_retained)',
         to: 'record.instance + 1',
       },
@@ -132,7 +134,7 @@ export const MUTANTS: readonly Mutant[] = [
     name: 'the log is truncated above what its checkpoint holds',
     changes: [
       {
-        file: 'paxos/checkpoint_store.js',
+        file: 'paxos/checkpoint/store.js',
         from: 'Math.min(record.first_retained, this.#kept.get(group) ?? record.first_retained)',
         to: 'Math.max(record.first_retained, record.instance + 10)',
       },
@@ -142,7 +144,7 @@ export const MUTANTS: readonly Mutant[] = [
     name: 'a checkpoint counts, and the log is truncated, before it is durable',
     changes: [
       {
-        file: 'paxos/checkpoint_store.js',
+        file: 'paxos/checkpoint/store.js',
         from: 'await appendDurably(this.#log, [{ kind: RecordKind.state, group, instance: SLOT_CHECKPOINT, body }]);',
         to: `void appendDurably(this.#log, [{ kind: RecordKind.state, group, instance: SLOT_CHECKPOINT, body }]).catch(() => {});`,
       },
@@ -152,7 +154,7 @@ export const MUTANTS: readonly Mutant[] = [
     name: 'a group serves though entries are missing that its checkpoint needs',
     changes: [
       {
-        file: 'paxos/restored_groups.js',
+        file: 'paxos/driver/recovery.js',
         from: 'if (gap !== null)\n                restored.standing_still.set(group, gap);',
         to: '',
       },
@@ -162,7 +164,7 @@ export const MUTANTS: readonly Mutant[] = [
     name: 'an entry that was only learned says that all before it is chosen',
     changes: [
       {
-        file: 'paxos/records.js',
+        file: 'paxos/storage/records.js',
         from: 'return saysChosen(entry) ? 0 : entry.chosen_through;',
         to: 'return entry.chosen_through;',
       },
@@ -172,7 +174,7 @@ export const MUTANTS: readonly Mutant[] = [
     name: 'the core goes on below the checkpoint that it was brought',
     changes: [
       {
-        file: 'paxos/snapshots.js',
+        file: 'paxos/state_transfer/coordinator.js',
         from: "return { inputs: [{ type: 'snapshot_installed', snapshot }] };",
         to: 'return { inputs: [] };',
       },
@@ -298,15 +300,15 @@ export const MUTANTS: readonly Mutant[] = [
   {
     name: 'a state record is copied while a newer one is in flight',
     changes: [
-      { file: 'paxos/record_replacer.js', from: 'log.stats().appended_states !== appended_states', to: 'false' },
-      { file: 'paxos/record_replacer.js', from: '!(await this.#append([]))', to: 'false' },
+      { file: 'paxos/repair/record_replacer.js', from: 'log.stats().appended_states !== appended_states', to: 'false' },
+      { file: 'paxos/repair/record_replacer.js', from: '!(await this.#append([]))', to: 'false' },
     ],
   },
   {
     name: 'a fetched entry replaces a vote as if it had only been learned',
     changes: [
       {
-        file: 'paxos/record_replacer.js',
+        file: 'paxos/repair/record_replacer.js',
         from: 'chosen_through: instance - 1',
         to: 'chosen_through: instance + MARK_LEARNED',
       },

@@ -3,9 +3,10 @@
  * and links may be blocked in one direction or clogged for a while. The words by which connections come about and are kept
  * (introductions.ts) stay in order, and a lost one is repeated and late, as over TCP.
  */
-import { decodeMessages, type PeerMessage } from '../../src/ts/paxos/codec.js';
-import type { Report } from '../../src/ts/paxos/report.js';
-import type { Connections, TransportOptions } from '../../src/ts/paxos/transport.js';
+
+import type { Report } from '../../src/ts/paxos/bootstrap/node_report.js';
+import { decodeMessages, type PeerMessage } from '../../src/ts/paxos/transport/codec.js';
+import type { Connections, TransportOptions } from '../../src/ts/paxos/transport/transport.js';
 import type { Faults } from './faults.js';
 import { type Call, Party } from './introductions.js';
 import type { Random } from './random.js';

@@ -3,7 +3,7 @@
  * all replicas again and again, until every group is as wanted. It goes on while everything heals.
  */
 import { PhxError } from '../../src/ts/errors.js';
-import type { Wanted } from '../../src/ts/paxos/placement.js';
+import type { Wanted } from '../../src/ts/paxos/membership/reconfigure.js';
 import type { Machine } from './machine.js';
 import type { World } from './world.js';
 

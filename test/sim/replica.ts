@@ -1,17 +1,17 @@
 /** One process of a replica: the production log, node and state machine on the machine's clock, disk and network. */
 import { PhxError } from '../../src/ts/errors.js';
-import { appendDurably, CheckpointStore } from '../../src/ts/paxos/checkpoint_store.js';
-import type { PeerMessage } from '../../src/ts/paxos/codec.js';
+import { logIdentity } from '../../src/ts/paxos/bootstrap/identity.js';
+import { recordsAfterDamage } from '../../src/ts/paxos/bootstrap/node_records.js';
+import type { Report } from '../../src/ts/paxos/bootstrap/node_report.js';
+import { appendDurably, CheckpointStore } from '../../src/ts/paxos/checkpoint/store.js';
 import { NO_BALLOT } from '../../src/ts/paxos/core/ballot.js';
 import { noopValue, originOf } from '../../src/ts/paxos/core/value.js';
-import { policyAtStart } from '../../src/ts/paxos/damaged_entries.js';
-import { logIdentity } from '../../src/ts/paxos/identity.js';
 import { PaxosNode } from '../../src/ts/paxos/node.js';
-import { recordsAfterDamage } from '../../src/ts/paxos/node_records.js';
-import { entryOf, MARK_LEARNED, type StoredEntry } from '../../src/ts/paxos/records.js';
+import { policyAtStart } from '../../src/ts/paxos/repair/entry_repair.js';
 import type { Command, StateMachine } from '../../src/ts/paxos/replicated_log.js';
-import type { Report } from '../../src/ts/paxos/report.js';
 import type { Runtime } from '../../src/ts/paxos/runtime.js';
+import { entryOf, MARK_LEARNED, type StoredEntry } from '../../src/ts/paxos/storage/records.js';
+import type { PeerMessage } from '../../src/ts/paxos/transport/codec.js';
 import { StoreStateMachine } from '../../src/ts/store/state_machine.js';
 import type { LogEngine } from '../../src/ts/wal/engine.js';
 import { LogRepair } from '../../src/ts/wal/log_repair.js';

@@ -1,8 +1,9 @@
 /** Faults that replicas must repair by themselves: flipped bits in any number of logs, and erased sectors in a running minority. */
-import { shadowGroupOf } from '../../src/ts/paxos/checkpoint.js';
-import { logIdentity } from '../../src/ts/paxos/identity.js';
-import { NODE_GROUP } from '../../src/ts/paxos/node_records.js';
-import { entryOf } from '../../src/ts/paxos/records.js';
+
+import { logIdentity } from '../../src/ts/paxos/bootstrap/identity.js';
+import { NODE_GROUP } from '../../src/ts/paxos/bootstrap/node_records.js';
+import { shadowGroupOf } from '../../src/ts/paxos/checkpoint/format.js';
+import { entryOf } from '../../src/ts/paxos/storage/records.js';
 import { RecordKind } from '../../src/ts/wal/engine.js';
 import { RECORD_HEADER_BYTES, recordBytes } from '../../src/ts/wal/format.js';
 import { eraseSector, flipBit, keyOf, type Target, targetsOf } from './damage.js';

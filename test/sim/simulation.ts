@@ -3,7 +3,7 @@
  * phases: first faults whose rates are drawn from the seed, then everything heals and must converge. Nothing depends on
  * anything but the seed.
  */
-import { entryOf } from '../../src/ts/paxos/records.js';
+import { entryOf } from '../../src/ts/paxos/storage/records.js';
 import { Violation } from './checker.js';
 import type { Plan } from './faults.js';
 import { Machine } from './machine.js';

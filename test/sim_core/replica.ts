@@ -1,6 +1,6 @@
 /** A simulated replica: a core, its disk and its clock. */
 import type { Group } from '../../src/ts/paxos/core/group.js';
-import type { Member } from '../../src/ts/paxos/core/roster.js';
+import type { Member } from '../../src/ts/paxos/core/members_codec.js';
 import type { SimDisk } from './disk.js';
 
 export class Replica {

@@ -1,9 +1,9 @@
 /** Damage to a store's log that the log is certain to notice, and that no checksum can correct. */
 import { open, readdir, readFile, rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import { shadowGroupOf } from '../../src/ts/paxos/checkpoint.js';
-import { type Identity, logIdentity } from '../../src/ts/paxos/identity.js';
-import { NODE_GROUP } from '../../src/ts/paxos/node_records.js';
+import { type Identity, logIdentity } from '../../src/ts/paxos/bootstrap/identity.js';
+import { NODE_GROUP } from '../../src/ts/paxos/bootstrap/node_records.js';
+import { shadowGroupOf } from '../../src/ts/paxos/checkpoint/format.js';
 import { RecordKind } from '../../src/ts/wal/engine.js';
 import {
   RECORD_HEADER_BYTES,

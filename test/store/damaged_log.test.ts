@@ -2,9 +2,9 @@
 import { readdir, rename, rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import test, { type ExecutionContext } from 'ava';
-import type { Identity } from '../../src/ts/paxos/identity.js';
-import { logIdentity } from '../../src/ts/paxos/identity.js';
-import { NODE_GROUP } from '../../src/ts/paxos/node_records.js';
+import type { Identity } from '../../src/ts/paxos/bootstrap/identity.js';
+import { logIdentity } from '../../src/ts/paxos/bootstrap/identity.js';
+import { NODE_GROUP } from '../../src/ts/paxos/bootstrap/node_records.js';
 import { RecordKind } from '../../src/ts/wal/engine.js';
 import { openPortable } from '../../src/ts/wal/portable.js';
 import { append } from '../wal/fixture.js';

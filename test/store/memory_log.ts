@@ -1,8 +1,8 @@
 import { PhxError } from '../../src/ts/errors.js';
 import { ballotFrom } from '../../src/ts/paxos/core/ballot.js';
 import { batchValue } from '../../src/ts/paxos/core/value.js';
+import { commandsIn } from '../../src/ts/paxos/driver/recovery.js';
 import type { Applied, Mastership, Replica, ReplicatedLog, StateMachine } from '../../src/ts/paxos/replicated_log.js';
-import { commandsIn } from '../../src/ts/paxos/restored_groups.js';
 
 interface Waiting {
   readonly bytes: Buffer;

@@ -2,8 +2,8 @@
 import { readdir, readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import test, { type ExecutionContext } from 'ava';
-import { SLOT_CHECKPOINT, shadowGroupOf } from '../../src/ts/paxos/checkpoint.js';
-import { NODE_GROUP } from '../../src/ts/paxos/node_records.js';
+import { NODE_GROUP } from '../../src/ts/paxos/bootstrap/node_records.js';
+import { SLOT_CHECKPOINT, shadowGroupOf } from '../../src/ts/paxos/checkpoint/format.js';
 import { RecordKind } from '../../src/ts/wal/engine.js';
 import { RECORD_HEADER_BYTES } from '../../src/ts/wal/format.js';
 import type { ScannedRecord } from '../../src/ts/wal/segment_scan.js';

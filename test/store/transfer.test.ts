@@ -1,23 +1,23 @@
 // A group of a store on its way to a replica that knows nothing of it: checkpoint, transfer, entries, restored machine.
 import test from 'ava';
-import { Backfill } from '../../src/ts/paxos/backfill.js';
-import { CheckpointStore } from '../../src/ts/paxos/checkpoint_store.js';
-import { Checkpointer } from '../../src/ts/paxos/checkpointer.js';
-import { decodeConfigurations } from '../../src/ts/paxos/configurations.js';
+import { Checkpointer } from '../../src/ts/paxos/checkpoint/checkpointer.js';
+import { decodeConfigurations } from '../../src/ts/paxos/checkpoint/members_format.js';
+import { CheckpointStore } from '../../src/ts/paxos/checkpoint/store.js';
 import { ballotFrom } from '../../src/ts/paxos/core/ballot.js';
 import { batchValue, commandsOf } from '../../src/ts/paxos/core/value.js';
-import { entryOf, type RestoredGroup, recordOf, restoreGroup } from '../../src/ts/paxos/records.js';
 import type { Command } from '../../src/ts/paxos/replicated_log.js';
+import { Backfill } from '../../src/ts/paxos/state_transfer/backfill.js';
 import {
   decodeSnapshotMessage,
   encodeSnapshotMessage,
   type SnapshotMessage,
-} from '../../src/ts/paxos/snapshot_messages.js';
-import { SnapshotReceiver, SnapshotSender } from '../../src/ts/paxos/snapshot_transfer.js';
+} from '../../src/ts/paxos/state_transfer/messages.js';
+import { SnapshotReceiver, SnapshotSender } from '../../src/ts/paxos/state_transfer/transfer.js';
+import { entryOf, type RestoredGroup, recordOf, restoreGroup } from '../../src/ts/paxos/storage/records.js';
 import { encodeAdd, encodeCursors } from '../../src/ts/store/command.js';
 import { StoreStateMachine } from '../../src/ts/store/state_machine.js';
 import type { LogEngine } from '../../src/ts/wal/engine.js';
-import { BEGINNING, FOUNDERS } from '../paxos/beginning.js';
+import { BEGINNING, FOUNDERS } from '../paxos/bootstrap/beginning.js';
 import { SHORT_POLL_MS, until } from '../support/patience.js';
 import { append, folderInMemory, open } from '../wal/fixture.js';
 import { entriesAfter } from './index_entries.js';

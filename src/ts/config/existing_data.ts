@@ -13,7 +13,7 @@ export interface FolderOwner {
   readonly replica: number;
 }
 
-/** Written by `claimFolder` in paxos/identity.ts before any other file of a data folder. */
+/** Written by `claimFolder` in paxos/bootstrap/identity.ts before any other file of a data folder. */
 const IDENTITY_FILE = 'identity.json';
 const identity = message({ cluster: rawText(), replica: int32(), groups: int32() });
 

@@ -1,6 +1,6 @@
 /** How the topic's `lock_*` keys steer the replication, and the limits of the lock service. */
 import type { Topic } from '../config/schema.js';
-import { type CheckpointOptions, DEFAULT_CHECKPOINT_OPTIONS } from '../paxos/checkpointer.js';
+import { type CheckpointOptions, DEFAULT_CHECKPOINT_OPTIONS } from '../paxos/checkpoint/checkpointer.js';
 import type { CoreOptions } from '../paxos/core/types.js';
 import { optionsFor } from '../replica/core_options.js';
 

@@ -2,7 +2,7 @@
 import { type GlobalConfig, loadGlobalConfig, type TopicFiles } from '../config/global_config.js';
 import { ownLock } from '../config/own_address.js';
 import type { LockConf } from '../config/server_conf.js';
-import type { Identity } from '../paxos/identity.js';
+import type { Identity } from '../paxos/bootstrap/identity.js';
 import type { Replica } from '../paxos/replicated_log.js';
 import { replicasOf } from '../replica/configuration.js';
 

@@ -2,14 +2,14 @@
 import type { LogEngine } from '../wal/engine.js';
 import type { LogRepair } from '../wal/log_repair.js';
 import type { ScrubOptions } from '../wal/scrubber.js';
-import type { CheckpointOptions } from './checkpointer.js';
+import type { Identity } from './bootstrap/identity.js';
+import type { CheckpointOptions } from './checkpoint/checkpointer.js';
 import type { CoreOptions } from './core/types.js';
-import type { Identity } from './identity.js';
-import { PORTION_BYTES_MAX } from './log_writer.js';
 import type { Replica, StateMachine } from './replicated_log.js';
 import type { Runtime } from './runtime.js';
-import { PART_BYTES } from './snapshot_messages.js';
-import type { TransportLogger } from './transport.js';
+import { PART_BYTES } from './state_transfer/messages.js';
+import { PORTION_BYTES_MAX } from './storage/log_writer.js';
+import type { TransportLogger } from './transport/transport.js';
 
 /** Sizes in bytes. */
 export interface NodeLimits {

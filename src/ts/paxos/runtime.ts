@@ -1,7 +1,7 @@
 /** What a node takes from outside of itself: time, chance and connections. The simulator puts its own in their place. */
 import { randomBytes } from 'node:crypto';
 import { performance } from 'node:perf_hooks';
-import { type Connections, Transport, type TransportOptions } from './transport.js';
+import { type Connections, Transport, type TransportOptions } from './transport/transport.js';
 
 export interface Runtime {
   /** Does not run while the machine sleeps. */

@@ -3,7 +3,7 @@ import type { GlobalConfig, TopicFiles } from '../config/global_config.js';
 import type { Topic } from '../config/schema.js';
 import { type ConfigState, ConfigWatch } from '../config/watch.js';
 import { PhxError } from '../errors.js';
-import { checkPlaces } from '../paxos/places.js';
+import { checkPlaces } from '../paxos/core/member_ids.js';
 import type { Replica } from '../paxos/replicated_log.js';
 import type { ServerAddress } from './mastership.js';
 

@@ -4,9 +4,9 @@ import { plainLine } from '../config/ini.js';
 import { withUsableAdmin } from '../config/optional_admin.js';
 import { problemLine } from '../config/report.js';
 import type { ReplicaConf } from '../config/server_conf.js';
-import { AnswerReader, helloBytes } from '../paxos/handshake.js';
-import type { Identity } from '../paxos/identity.js';
+import type { Identity } from '../paxos/bootstrap/identity.js';
 import type { Replica } from '../paxos/replicated_log.js';
+import { AnswerReader, helloBytes } from '../paxos/transport/handshake.js';
 
 /** How long a peer may take to answer, in milliseconds. */
 const PROBE_TIMEOUT_MS = 5_000;

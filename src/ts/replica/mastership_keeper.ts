@@ -5,8 +5,9 @@
  *
  * A replica whose disk is full hands all its groups to replicas with space, and is handed none.
  */
-import type { Exchange } from '../paxos/exchange.js';
-import type { HandOvers } from '../paxos/hand_over.js';
+
+import type { HandOvers } from '../paxos/driver/leader_transfers.js';
+import type { Exchange } from '../paxos/driver/router.js';
 import type { ReplicatedLog } from '../paxos/replicated_log.js';
 import type { MastershipRules } from './homes.js';
 import { groupList } from './master_watch.js';

@@ -1,7 +1,7 @@
 import { join } from 'node:path';
 import type { ReplicaConf } from '../config/server_conf.js';
-import { policyAtStart } from '../paxos/damaged_entries.js';
-import { type Identity, logIdentity } from '../paxos/identity.js';
+import { type Identity, logIdentity } from '../paxos/bootstrap/identity.js';
+import { policyAtStart } from '../paxos/repair/entry_repair.js';
 import type { LogEngine } from '../wal/engine.js';
 import { LogRepair } from '../wal/log_repair.js';
 import { openLog } from '../wal/open.js';

@@ -1,7 +1,7 @@
 /** The RPC method `Upgrade` of stores and lock servers. The request and the response are JSON in a StringValue. */
 import { PhxError } from '../errors.js';
+import { isCount } from '../paxos/bootstrap/node_report.js';
 import type { PaxosNode } from '../paxos/node.js';
-import { isCount } from '../paxos/report.js';
 import { decode, encode } from '../protocol/messages.js';
 import { RetCode } from '../protocol/ret_code.js';
 import type { RpcAnswer } from '../rpc/server.js';

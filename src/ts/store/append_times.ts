@@ -1,7 +1,7 @@
 /** When items were appended, by the clock of the store that proposed them: the value that holds an item says it. */
 import { assert } from '../errors.js';
+import { commandsIn } from '../paxos/driver/recovery.js';
 import type { Command } from '../paxos/replicated_log.js';
-import { commandsIn } from '../paxos/restored_groups.js';
 import { CommandKind, decodeCommand } from './command.js';
 
 /** Looks items up in ascending order of their places, value by value; each value is taken apart once. */

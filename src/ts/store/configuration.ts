@@ -2,7 +2,7 @@
 import type { GlobalConfig, TopicFiles } from '../config/global_config.js';
 import type { StoreConfig, Topic } from '../config/schema.js';
 import type { ConfigState } from '../config/watch.js';
-import type { CheckpointOptions } from '../paxos/checkpointer.js';
+import type { CheckpointOptions } from '../paxos/checkpoint/checkpointer.js';
 import type { Replica } from '../paxos/replicated_log.js';
 import { type ListedSets, ReplicaConfiguration } from '../replica/configuration.js';
 import { type MastershipRules, type MastershipSettings, mastershipRules } from '../replica/homes.js';

@@ -1,8 +1,8 @@
 /** The RPC method Members: says who takes part in the Paxos groups, and changes it for operators. */
 import { PhxError } from '../errors.js';
+import { placeOf } from '../paxos/core/member_ids.js';
+import type { Outcome, Wanted } from '../paxos/membership/reconfigure.js';
 import type { PaxosNode } from '../paxos/node.js';
-import type { Outcome, Wanted } from '../paxos/placement.js';
-import { placeOf } from '../paxos/places.js';
 import { decode, encode, type Init, type MembersResponse } from '../protocol/messages.js';
 import { RetCode } from '../protocol/ret_code.js';
 import type { RpcAnswer } from '../rpc/server.js';

@@ -1,5 +1,5 @@
 /** RPC methods for operators: how a replica stands, and letting others lead. `store_tool_main` calls them. */
-import type { HandOvers } from '../paxos/hand_over.js';
+import type { HandOvers } from '../paxos/driver/leader_transfers.js';
 import type { ReplicatedLog } from '../paxos/replicated_log.js';
 import { decode, encode, type HandOverRequest } from '../protocol/messages.js';
 import { RetCode } from '../protocol/ret_code.js';

@@ -1,6 +1,6 @@
 /** How the topic's `store_paxos_*` keys steer the replication; docs/differences.md says what became of each of them. */
 import { ITEMS_BYTES_MAX, type Topic } from '../config/schema.js';
-import { type CheckpointOptions, DEFAULT_CHECKPOINT_OPTIONS } from '../paxos/checkpointer.js';
+import { type CheckpointOptions, DEFAULT_CHECKPOINT_OPTIONS } from '../paxos/checkpoint/checkpointer.js';
 import type { CoreOptions } from '../paxos/core/types.js';
 import { optionsFor } from '../replica/core_options.js';
 

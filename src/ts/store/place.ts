@@ -3,7 +3,7 @@ import { type GlobalConfig, loadGlobalConfig, type TopicFiles } from '../config/
 import { findStore, ownStore } from '../config/own_address.js';
 import { configError } from '../config/report.js';
 import type { StoreConf } from '../config/server_conf.js';
-import type { Identity } from '../paxos/identity.js';
+import type { Identity } from '../paxos/bootstrap/identity.js';
 import type { Replica } from '../paxos/replicated_log.js';
 import { replicasOf } from '../replica/configuration.js';
 

@@ -1,5 +1,5 @@
 import type { Replica } from '../paxos/replicated_log.js';
-import type { TransportStats } from '../paxos/transport.js';
+import type { TransportStats } from '../paxos/transport/transport.js';
 import type { StoreView } from './store_view.js';
 
 /** The label of replicas that have none. */

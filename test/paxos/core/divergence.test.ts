@@ -1,7 +1,7 @@
 import { crc32 } from 'node:zlib';
 import test from 'ava';
 import { ballotFrom } from '../../../src/ts/paxos/core/ballot.js';
-import { Chain } from '../../../src/ts/paxos/core/chain.js';
+import { Chain } from '../../../src/ts/paxos/core/value_chain.js';
 import { acceptAt, ballotOf, emptyOf, heartbeatAt, Probe } from './probe.js';
 
 /** A leader of `members` that has applied instance 1. */

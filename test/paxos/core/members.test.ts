@@ -2,7 +2,7 @@ import test from 'ava';
 import fc from 'fast-check';
 import { NO_BALLOT } from '../../../src/ts/paxos/core/ballot.js';
 import { MEMBERS_DELAY, Members } from '../../../src/ts/paxos/core/members.js';
-import type { Member } from '../../../src/ts/paxos/core/roster.js';
+import type { Member } from '../../../src/ts/paxos/core/members_codec.js';
 import { commandsOf, isAcceptable, membersValue, rosterOf } from '../../../src/ts/paxos/core/value.js';
 import { founded, memberOf, valueAt } from './probe.js';
 

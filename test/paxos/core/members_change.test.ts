@@ -1,7 +1,7 @@
 import test from 'ava';
 import { ballotFrom, NO_BALLOT } from '../../../src/ts/paxos/core/ballot.js';
 import { MEMBERS_DELAY } from '../../../src/ts/paxos/core/members.js';
-import type { Member } from '../../../src/ts/paxos/core/roster.js';
+import type { Member } from '../../../src/ts/paxos/core/members_codec.js';
 import type { CoreOptions, MembersChange, Message } from '../../../src/ts/paxos/core/types.js';
 import { rosterOf } from '../../../src/ts/paxos/core/value.js';
 import { acceptAt, ballotOf, emptyOf, founded, heartbeatAt, memberOf, Probe } from './probe.js';

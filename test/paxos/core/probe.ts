@@ -3,7 +3,7 @@ import { crc32 } from 'node:zlib';
 import { ballotFrom, NO_BALLOT } from '../../../src/ts/paxos/core/ballot.js';
 import { Group } from '../../../src/ts/paxos/core/group.js';
 import { type Configuration, foundedBy } from '../../../src/ts/paxos/core/members.js';
-import type { Member } from '../../../src/ts/paxos/core/roster.js';
+import type { Member } from '../../../src/ts/paxos/core/members_codec.js';
 import type { GroupConfig, Restored } from '../../../src/ts/paxos/core/state.js';
 import {
   type AcceptedEntry,

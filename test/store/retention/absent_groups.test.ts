@@ -1,6 +1,6 @@
 import test from 'ava';
 import { PhxError } from '../../../src/ts/errors.js';
-import { commandsIn } from '../../../src/ts/paxos/restored_groups.js';
+import { commandsIn } from '../../../src/ts/paxos/driver/recovery.js';
 import { encodeAdd, encodeCursors } from '../../../src/ts/store/command.js';
 import { Replayer } from '../../../src/ts/store/replay/replayer.js';
 import { AbsentGroups } from '../../../src/ts/store/retention/absent_groups.js';

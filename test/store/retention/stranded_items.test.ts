@@ -1,7 +1,7 @@
 import { join } from 'node:path';
 import test from 'ava';
 import { storeTool } from '../../../src/ts/cli/store_tool.js';
-import { commandsIn } from '../../../src/ts/paxos/restored_groups.js';
+import { commandsIn } from '../../../src/ts/paxos/driver/recovery.js';
 import { encodeAdd, encodeCursors } from '../../../src/ts/store/command.js';
 import { no_history, retain } from '../../../src/ts/store/retention/retention.js';
 import { StrandedItems, UNSUBSCRIBED_HOLD_MS } from '../../../src/ts/store/retention/stranded_items.js';

@@ -1,10 +1,10 @@
 /** What a store wrote into the body of a record, as plain values. Never fails: says what it does not know. */
 import { PhxError } from '../../errors.js';
 import { type Ballot, replicaOf, roundOf } from '../../paxos/core/ballot.js';
+import { placeOf } from '../../paxos/core/member_ids.js';
 import { commandsOf, isAcceptable, originOf, rosterOf } from '../../paxos/core/value.js';
 import { decodeLevelRecord } from '../../paxos/features/levels.js';
-import { placeOf } from '../../paxos/places.js';
-import { entryOf, stateOf } from '../../paxos/records.js';
+import { entryOf, stateOf } from '../../paxos/storage/records.js';
 import { scanAddRequest, scanItem } from '../../protocol/add_request.js';
 import { CommandKind, commandDefect, decodeCommand } from '../../store/command.js';
 

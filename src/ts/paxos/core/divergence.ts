@@ -3,8 +3,8 @@
  * compares the checksum chains of all with its own. Whoever differs from a majority stops (LOG_DIVERGED).
  */
 import { PhxError } from '../../errors.js';
-import type { Link } from './chain.js';
 import type { GroupState, Leader } from './state.js';
+import type { Link } from './value_chain.js';
 
 /** What a leader knows of a peer's chain. */
 export interface Comparison {

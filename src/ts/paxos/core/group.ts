@@ -31,7 +31,7 @@ import {
 import { fetchGap, onFetch, onLearn, onLearnedDurable } from './learner.js';
 import type { Configuration } from './members.js';
 import { heedMembers, isRemoved, isSettled, onChangeMembers, onRemoved } from './members_change.js';
-import { quietUntil } from './quiet.js';
+import { quietUntil } from './quiescence.js';
 import { onSnapshotInstalled } from './snapshot.js';
 import { onStall } from './stall.js';
 import { type Completion, type GroupConfig, GroupState, type Restored } from './state.js';

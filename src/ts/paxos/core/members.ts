@@ -4,7 +4,7 @@
  * what was chosen MEMBERS_DELAY below it, knows whose acceptances count there.
  */
 import { assert } from '../../errors.js';
-import type { Member, Roster } from './roster.js';
+import type { Member, Roster } from './members_codec.js';
 
 /** A constant of the protocol: replicas that differ in it would count different votes. */
 export const MEMBERS_DELAY = 64;

@@ -4,7 +4,7 @@ import { stepDown } from './acceptor.js';
 import { REPLICA_ID_MAX } from './ballot.js';
 import { startPrepare } from './election.js';
 import type { Configuration } from './members.js';
-import { isSound, type Member, type Roster } from './roster.js';
+import { isSound, type Member, type Roster } from './members_codec.js';
 import type { GroupState, Leader } from './state.js';
 import { bestSuccessor } from './transfer.js';
 import type { MembersChange, PendingProposal, Refusal } from './types.js';

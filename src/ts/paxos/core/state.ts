@@ -1,7 +1,6 @@
 /** The state of one Paxos group on one replica, and the few operations that all roles share. */
 import { assert } from '../../errors.js';
 import { type Ballot, NO_BALLOT } from './ballot.js';
-import { Chain, type Checksum } from './chain.js';
 import type { Comparison } from './divergence.js';
 import { AdaptiveLease, type RequestedLengths, usableMs } from './lease_length.js';
 import { type Configuration, MEMBERS_DELAY, Members } from './members.js';
@@ -17,6 +16,7 @@ import type {
   Proposal,
   Refusal,
 } from './types.js';
+import { Chain, type Checksum } from './value_chain.js';
 
 /** Failed elections make the time for the next one 16 times as long at most. */
 const ELECTION_DOUBLINGS_MAX = 4;

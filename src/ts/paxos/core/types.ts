@@ -4,7 +4,7 @@
  */
 import type { Ballot } from './ballot.js';
 import type { Configuration } from './members.js';
-import type { Member } from './roster.js';
+import type { Member } from './members_codec.js';
 
 /** An accepted value as it travels and as a restart hands it back. */
 export interface AcceptedEntry {

@@ -13,7 +13,7 @@
  */
 import { assert, PhxError } from '../../errors.js';
 import { type Ballot, ballotFrom } from './ballot.js';
-import { type Roster, readRoster, rosterBytes } from './roster.js';
+import { type Roster, readRoster, rosterBytes } from './members_codec.js';
 
 const KIND_NOOP = 0;
 const KIND_BATCH = 1;

@@ -1,7 +1,8 @@
 /** Adds feature levels to the handshake between replicas. */
-import type { Admission } from '../incoming.js';
-import type { Report } from '../report.js';
-import type { Introductions } from '../transport.js';
+
+import type { Report } from '../bootstrap/node_report.js';
+import type { Admission } from '../transport/incoming.js';
+import type { Introductions } from '../transport/transport.js';
 import type { LeveledStateMachine } from './levels.js';
 
 /**

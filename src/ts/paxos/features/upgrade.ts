@@ -1,9 +1,9 @@
 /** Raises the feature level of the Paxos groups that this replica leads. */
 import { PhxError } from '../../errors.js';
+import { placeOf } from '../core/member_ids.js';
 import type { Configuration } from '../core/members.js';
-import { placeOf } from '../places.js';
 import type { ReplicatedLog } from '../replicated_log.js';
-import type { TransportLogger } from '../transport.js';
+import type { TransportLogger } from '../transport/transport.js';
 import { encodeLevelRecord, type LeveledStateMachine } from './levels.js';
 import type { PeerLevels } from './peer_levels.js';
 

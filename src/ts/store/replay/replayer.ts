@@ -5,8 +5,8 @@
 import { createHash } from 'node:crypto';
 import type { ReplayInfo } from '../../config/schema.js';
 import { PhxError } from '../../errors.js';
+import { commandsIn } from '../../paxos/driver/recovery.js';
 import type { ReplicatedLog } from '../../paxos/replicated_log.js';
-import { commandsIn } from '../../paxos/restored_groups.js';
 import { CommandKind, decodeCommand } from '../command.js';
 import { cursor_none, cursorFromWire } from '../cursors.js';
 import type { QueueState, StoreStateMachine } from '../state_machine.js';

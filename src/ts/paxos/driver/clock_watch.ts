@@ -1,0 +1,47 @@
+/** Notices that the machine slept: a wall clock runs on meanwhile, the monotonic one does not. */
+import type { Runtime } from '../runtime.js';
+import type { TransportLogger } from '../transport/transport.js';
+
+type Clocks = Pick<Runtime, 'monotonic_ms' | 'wall_ms'>;
+
+/** A reading of both clocks that took longer than this was interrupted. */
+const READING_MAX_MS = 1;
+const READINGS_MAX = 8;
+
+/** Detects jumps of the wall clock relative to the monotonic clock. */
+export class ClockWatch {
+  readonly #clocks: Clocks;
+  readonly #tolerance_ms: number;
+  readonly #logger: TransportLogger;
+  #offset_ms: number;
+
+  constructor(clocks: Clocks, tolerance_ms: number, logger: TransportLogger) {
+    this.#clocks = clocks;
+    this.#tolerance_ms = tolerance_ms;
+    this.#logger = logger;
+    this.#offset_ms = readOffset(clocks);
+  }
+
+  /** Whether the clocks have run apart since the last look, by more than the tolerance. */
+  jumped(): boolean {
+    const offset_ms = readOffset(this.#clocks);
+    const jump_ms = Math.abs(offset_ms - this.#offset_ms);
+    this.#offset_ms = offset_ms;
+    if (jump_ms <= this.#tolerance_ms) return false;
+    this.#logger.warn(`the wall clock jumped by ${Math.round(jump_ms)} ms; leases are renewed before they are used`);
+    return true;
+  }
+}
+
+/**
+ * The wall clock minus the monotonic clock. A process that is descheduled between the two reads would see a jump, so an
+ * interrupted reading is repeated. If all are interrupted the last one counts: a false jump only costs a renewal.
+ */
+function readOffset(clocks: Clocks): number {
+  for (let readings = 1; ; readings += 1) {
+    const before_ms = clocks.monotonic_ms();
+    const wall_ms = clocks.wall_ms();
+    const after_ms = clocks.monotonic_ms();
+    if (after_ms - before_ms <= READING_MAX_MS || readings === READINGS_MAX) return wall_ms - after_ms;
+  }
+}

@@ -1,0 +1,30 @@
+/** What a group makes known to people: who leads after it, and whom it does not agree with. */
+
+import { placeOf } from '../core/member_ids.js';
+import type { Effect } from '../core/types.js';
+import type { TransportLogger } from '../transport/transport.js';
+
+type News = Effect & { readonly type: 'transferred' | 'gave_way' | 'differs' };
+
+/** Writes it to the log. */
+export function tell(logger: TransportLogger, group: number, news: News): void {
+  switch (news.type) {
+    case 'transferred':
+      logger.info(`group ${group}: handed the leadership over to replica ${placeOf(news.to)}`);
+      break;
+    case 'gave_way': {
+      const why =
+        news.missing === 0
+          ? 'the disk here takes nothing of what the others choose'
+          : `${news.missing} chosen values that replica ${placeOf(news.to)} holds are missing here; they are still being fetched`;
+      logger.warn(`group ${group}: gave the leadership up: ${why}`);
+      break;
+    }
+    case 'differs':
+      logger.warn(
+        `group ${group}: replica ${placeOf(news.peer)} has applied other values than this one, at or before instance ` +
+          `${news.instance}; who is right shows once a majority of the replicas runs and agrees`,
+      );
+      break;
+  }
+}

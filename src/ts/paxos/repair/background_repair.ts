@@ -1,0 +1,49 @@
+/** Connects the scrubber of a log to the node that can replace its records. */
+import { PhxError } from '../../errors.js';
+import { DEFAULT_SCRUB_OPTIONS, Scrubber, type ScrubOptions, type ScrubStats } from '../../wal/scrubber.js';
+import type { PeerMessage } from '../transport/codec.js';
+import { RecordReplacer, type RecordReplacerOptions } from './record_replacer.js';
+
+export interface BackgroundRepairOptions extends RecordReplacerOptions {
+  readonly scrub?: ScrubOptions | undefined;
+  /** The replica has to stop. */
+  readonly onFailure: (error: unknown) => void;
+}
+
+/** Finds and repairs damage in the log of a running node, from its construction until `close`. */
+export class BackgroundRepair {
+  readonly #replacer: RecordReplacer;
+  readonly #scrubber: Scrubber;
+  readonly #onFailure: (error: unknown) => void;
+
+  constructor(options: BackgroundRepairOptions) {
+    const { repair, scrub: limits = DEFAULT_SCRUB_OPTIONS, after, onFailure } = options;
+    this.#replacer = new RecordReplacer(options);
+    this.#scrubber = new Scrubber({ repair, source: this.#replacer, limits, after, onFailure });
+    this.#onFailure = onFailure;
+    this.#scrubber.start();
+  }
+
+  get stats(): ScrubStats {
+    return this.#scrubber.stats;
+  }
+
+  /** Takes a message of a peer, which may answer a fetch for a damaged entry. */
+  receive(group: number, message: PeerMessage): void {
+    if (message.type === 'learn') this.#replacer.onLearn(group, message.entries);
+  }
+
+  /** A read has met a damaged entry. The entry is replaced at once, since a pass over a large log takes hours. */
+  onDamaged(group: number, instance: number): void {
+    this.#scrubber.urge();
+    this.#replacer.replaceEntry(group, instance).catch((error: unknown) => {
+      // The log reports its own failure to the node's writer. After other operating errors the scrubber tries again.
+      if (!(error instanceof PhxError)) this.#onFailure(error);
+    });
+  }
+
+  close(): void {
+    this.#scrubber.close();
+    this.#replacer.close();
+  }
+}

@@ -1,0 +1,215 @@
+/**
+ * Replaces damaged records of a running replica by appending intact ones: applied entries from a peer, state records and
+ * checkpoints from memory. The replica keeps voting meanwhile, because its memory still holds all promises and votes.
+ */
+import { PhxError } from '../../errors.js';
+import { type LogEngine, type LogRecord, RecordKind } from '../../wal/engine.js';
+import type { LogRepair } from '../../wal/log_repair.js';
+import type { RecordSource, Replacement } from '../../wal/scrubber.js';
+import { shadowGroupOf } from '../checkpoint/format.js';
+import { appendDurably } from '../checkpoint/store.js';
+import { placeOf } from '../core/member_ids.js';
+import type { AcceptedEntry, Message } from '../core/types.js';
+import type { RestoredGroups } from '../driver/recovery.js';
+import { BACKFILL_RETRY_MS } from '../state_transfer/backfill.js';
+import { MARK_LEARNED, promisedIn, recordOf, STATE_SLOTS } from '../storage/records.js';
+import { isUnreadable, PEER_WAIT_MS } from './entry_repair.js';
+
+/** Entries that are being replaced at once. */
+const REPLACEMENTS_MAX = 64;
+/** Entries are verified in portions of this size. */
+const VERIFY_BYTES = 1024 * 1024;
+/** Attempts to find a moment at which no state record is in flight. */
+const STATE_ATTEMPTS_MAX = 20;
+
+export interface RecordReplacerOptions {
+  readonly log: LogEngine;
+  readonly repair: LogRepair;
+  readonly restored: RestoredGroups;
+  /** This replica's number in the configuration. */
+  readonly place: number;
+  /** Whether the replica with this number in the configuration is connected. */
+  readonly isConnected: (place: number) => boolean;
+  readonly send: (to: number, group: number, message: Message) => void;
+  /** Writes the checkpoints that are due. */
+  readonly checkpoint: () => Promise<unknown>;
+  readonly after: (delay_ms: number, run: () => void) => () => void;
+}
+
+/** Gives the scrubber intact versions of damaged records. */
+export class RecordReplacer implements RecordSource {
+  readonly #options: RecordReplacerOptions;
+  /** Both by `keyOf`. */
+  readonly #replacements = new Map<string, Promise<Replacement>>();
+  readonly #fetches = new Map<string, (entry: AcceptedEntry | null) => void>();
+  #closed = false;
+
+  constructor(options: RecordReplacerOptions) {
+    this.#options = options;
+  }
+
+  /** Takes the chosen entries that a peer has sent. */
+  onLearn(group: number, entries: readonly AcceptedEntry[]): void {
+    if (this.#fetches.size === 0) return;
+    for (const entry of entries) this.#fetches.get(keyOf(group, entry.instance))?.(entry);
+  }
+
+  /** Nothing is fetched or appended any more. */
+  close(): void {
+    this.#closed = true;
+    for (const answer of this.#fetches.values()) answer(null);
+  }
+
+  replaceEntry(group: number, instance: number): Promise<Replacement> {
+    const key = keyOf(group, instance);
+    const running = this.#replacements.get(key);
+    if (running !== undefined) return running;
+    if (this.#replacements.size >= REPLACEMENTS_MAX) return Promise.resolve('postponed');
+    const replacement = this.#replace(group, instance).finally(() => this.#replacements.delete(key));
+    this.#replacements.set(key, replacement);
+    return replacement;
+  }
+
+  async replaceEntries(onRead: (bytes: number) => Promise<void>): Promise<boolean> {
+    const { log } = this.#options;
+    for (const group of log.groups()) {
+      const { first, last } = log.bounds(group) ?? { first: 1, last: 0 };
+      let bytes_max = VERIFY_BYTES;
+      for (let next = first; next <= last; ) {
+        const entries = await log.readRange(group, next, last, bytes_max).catch(nullIfDamaged);
+        if (entries !== null) {
+          next = (entries.at(-1)?.instance ?? last) + 1;
+          await onRead(entries.reduce((sum, { body }) => sum + body.length, 0));
+        } else if (bytes_max > 0) {
+          // Single entries from here on, to find the damaged one.
+          bytes_max = 0;
+        } else {
+          while (next < last && !log.has(group, next)) next += 1;
+          const result = await this.replaceEntry(group, next);
+          if (result === 'postponed' || result === 'unavailable') return false;
+          next += 1;
+          bytes_max = VERIFY_BYTES;
+        }
+      }
+    }
+    return true;
+  }
+
+  async rewriteStates(): Promise<boolean> {
+    const { log, repair } = this.#options;
+    for (let attempt = 0; attempt < STATE_ATTEMPTS_MAX; attempt += 1) {
+      // The log returns durable states only. A copy must not follow a newer promise that is still in flight.
+      const { appended_states } = log.stats();
+      if (!(await this.#append([]))) return false;
+      if (log.stats().appended_states !== appended_states) continue;
+      const appends = log.groups().map((group) => this.#append(statesOf(log, group)));
+      if ((await Promise.all(appends)).includes(false)) return false;
+      repair.report('memory', 'wrote all promises and other state records again');
+      return true;
+    }
+    return false;
+  }
+
+  async #replace(group: number, instance: number): Promise<Replacement> {
+    const { log, restored, repair } = this.#options;
+    if (!(await isUnreadable(log, group, instance))) return 'readable';
+    const owner = group - shadowGroupOf(0);
+    if (owner >= 0 && owner < restored.groups.length) return this.#replaceCheckpoint(owner, instance);
+    if (group >= restored.groups.length) return 'unavailable';
+    if (!this.#isApplied(group, instance)) return 'postponed';
+    const fetched = await this.#fetch(group, instance);
+    if (!log.has(group, instance)) return 'readable';
+    if (!this.#isApplied(group, instance)) return 'postponed';
+    if (typeof fetched === 'string') return fetched;
+    if (!(await this.#append([this.#recordFor(group, fetched)]))) return 'postponed';
+    repair.report('peer', `replaced the damaged instance ${instance} of group ${group} with a peer's copy`);
+    return 'replaced';
+  }
+
+  /** An applied instance is chosen, and the core never writes it again. */
+  #isApplied(group: number, instance: number): boolean {
+    const { restored } = this.#options;
+    return !restored.standing_still.has(group) && instance <= restored.at(group).applied_through;
+  }
+
+  /**
+   * After a restart the replica may not know that the instance is chosen, and must then report its vote. So the new record is
+   * a vote for the chosen value, with a ballot that is at least that of the lost vote. Below a checkpoint no vote is reported.
+   */
+  #recordFor(group: number, { instance, ballot, value }: AcceptedEntry): LogRecord {
+    const { log, restored } = this.#options;
+    if (instance <= (restored.checkpoints.record(group)?.instance ?? 0)) {
+      return recordOf(group, { type: 'entry', instance, ballot, chosen_through: instance + MARK_LEARNED, value });
+    }
+    const promised = promisedIn(log, group);
+    const highest = promised > ballot ? promised : ballot;
+    return recordOf(group, { type: 'entry', instance, ballot: highest, chosen_through: instance - 1, value });
+  }
+
+  /** Asks the other members in turn, for PEER_WAIT_MS at most. A member that is not connected may still have a copy. */
+  async #fetch(group: number, instance: number): Promise<AcceptedEntry | 'postponed' | 'unavailable'> {
+    const { restored, place, isConnected, send, after } = this.#options;
+    const key = keyOf(group, instance);
+    let were_all_connected = true;
+    for (let attempt = 0; attempt < PEER_WAIT_MS / BACKFILL_RETRY_MS && !this.#closed; attempt += 1) {
+      const peers = restored.membersToAsk(group).filter((id) => placeOf(id) !== place);
+      const peer = peers[attempt % peers.length];
+      if (peer === undefined) break;
+      were_all_connected &&= peers.every((id) => isConnected(placeOf(id)));
+      const entry = await new Promise<AcceptedEntry | null>((resolve) => {
+        const answer = (answered: AcceptedEntry | null): void => {
+          cancel();
+          this.#fetches.delete(key);
+          resolve(answered);
+        };
+        const cancel = after(BACKFILL_RETRY_MS, () => answer(null));
+        this.#fetches.set(key, answer);
+        send(peer, group, { type: 'fetch', from: instance, through: instance });
+      });
+      if (entry !== null) return entry;
+    }
+    return were_all_connected && !this.#closed ? 'unavailable' : 'postponed';
+  }
+
+  /** The state machine holds all that the checkpoint held, so a new checkpoint replaces the damaged one. */
+  async #replaceCheckpoint(group: number, chunk: number): Promise<Replacement> {
+    const { restored, checkpoint, repair } = this.#options;
+    const isReplaced = (): boolean => chunk < (restored.checkpoints.record(group)?.first_chunk ?? 0);
+    if (isReplaced()) return 'readable';
+    restored.checkpointer.force(group);
+    await checkpoint();
+    if (!isReplaced()) return 'postponed';
+    repair.report('memory', `replaced the damaged checkpoint of group ${group} with a new one`);
+    return 'replaced';
+  }
+
+  /** Appends in this very turn. Resolves to false if the log has no room now, or the node is closed. */
+  async #append(records: readonly LogRecord[]): Promise<boolean> {
+    if (this.#closed) return false;
+    try {
+      await appendDurably(this.#options.log, records);
+      return true;
+    } catch (error) {
+      if (error instanceof PhxError && error.retryable) return false;
+      throw error;
+    }
+  }
+}
+
+function statesOf(log: LogEngine, group: number): LogRecord[] {
+  const records: LogRecord[] = [];
+  for (let slot = 0; slot < STATE_SLOTS; slot += 1) {
+    const body = log.state(group, slot);
+    if (body !== null) records.push({ kind: RecordKind.state, group, instance: slot, body: [body] });
+  }
+  return records;
+}
+
+function keyOf(group: number, instance: number): string {
+  return `${group} ${instance}`;
+}
+
+function nullIfDamaged(error: unknown): null {
+  if (error instanceof PhxError && error.code === 'LOG_CORRUPT') return null;
+  throw error;
+}

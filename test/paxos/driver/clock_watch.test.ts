@@ -1,0 +1,55 @@
+import test from 'ava';
+import { ClockWatch } from '../../../src/ts/paxos/driver/clock_watch.js';
+
+/** Two clocks. The process is descheduled before each of the next reads for the times in `pauses_ms`. */
+class Clocks {
+  pauses_ms: number[] = [];
+  wall_offset_ms = 1e12;
+  #now_ms = 0;
+
+  monotonic_ms(): number {
+    this.#now_ms += this.pauses_ms.shift() ?? 0;
+    return this.#now_ms;
+  }
+
+  wall_ms(): number {
+    return this.monotonic_ms() + this.wall_offset_ms;
+  }
+}
+
+function watchOf(clocks: Clocks): ClockWatch {
+  return new ClockWatch(clocks, 15, { info: () => undefined, warn: () => undefined });
+}
+
+const PAUSES_MS = [[200], [0, 200], [0, 0, 200], [0, 200, 200, 0, 200]];
+
+test('being descheduled between the reads of the two clocks is not a jump', (t) => {
+  for (const pauses_ms of PAUSES_MS) {
+    const clocks = new Clocks();
+    clocks.pauses_ms = [...pauses_ms];
+    const watch = watchOf(clocks);
+    t.false(watch.jumped());
+    clocks.pauses_ms = [...pauses_ms];
+    t.deepEqual([watch.jumped(), watch.jumped()], [false, false]);
+  }
+});
+
+test('a real jump is reported once, even if the process is descheduled for just as long', (t) => {
+  for (const jump_ms of [200, -200]) {
+    for (const pauses_ms of PAUSES_MS) {
+      const clocks = new Clocks();
+      const watch = watchOf(clocks);
+      clocks.wall_offset_ms += jump_ms;
+      clocks.pauses_ms = [...pauses_ms];
+      t.deepEqual([watch.jumped(), watch.jumped()], [true, false]);
+    }
+  }
+});
+
+test('a check ends even if every reading is interrupted', (t) => {
+  const clocks = new Clocks();
+  const watch = watchOf(clocks);
+  clocks.pauses_ms = new Array<number>(1_000).fill(100);
+  t.true(watch.jumped());
+  t.true(clocks.pauses_ms.length > 900);
+});

@@ -1,0 +1,44 @@
+import test from 'ava';
+import { NO_BALLOT } from '../../../src/ts/paxos/core/ballot.js';
+import { HandOvers, type LedGroup } from '../../../src/ts/paxos/driver/leader_transfers.js';
+
+/** A group that this replica leads and whose hand-overs never come about. */
+const stuck: LedGroup = {
+  self: 1,
+  role: 'leader',
+  leader: 1,
+  highest_ballot: NO_BALLOT,
+  configurations: [],
+  applied_through: 0,
+  lease_ms: 300,
+  answers: () => true,
+  appliedAt: () => 0,
+};
+
+test('handing over ends even if nothing becomes of any try, as when the other replicas stop too', async (t) => {
+  const due: (() => void)[] = [];
+  let asked = 0;
+  const hand_overs = new HandOvers({
+    groups: [stuck],
+    core: { candidate_lag_max: 0 },
+    runtime: {
+      after: (_delay_ms, run) => {
+        due.push(run);
+        return () => undefined;
+      },
+    },
+    isConnected: () => true,
+    ask: () => {
+      asked += 1;
+      return true;
+    },
+  });
+  const ended: number[] = [];
+  void hand_overs.all().then((groups) => ended.push(groups));
+  for (let turns = 0; turns < 10; turns += 1) {
+    for (const run of due.splice(0)) run();
+    await new Promise(setImmediate);
+  }
+  t.deepEqual(ended, [0]);
+  t.is(asked, 3);
+});

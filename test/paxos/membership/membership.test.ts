@@ -1,0 +1,227 @@
+/** A store that grows and shrinks, over real sockets and files. One test at a time: they wait for many syncs. */
+import { rmSync } from 'node:fs';
+import test from 'ava';
+import type { Wanted } from '../../../src/ts/paxos/membership/reconfigure.js';
+import { until } from '../../support/patience.js';
+import { type Cluster, cluster, votes } from '../node_cluster.js';
+
+const GROUPS = 4;
+
+/** Asks each replica that runs once: whether all groups are as wanted, and what keeps them from it. */
+async function ask(store: Cluster, place: number, wanted: Wanted): Promise<{ done: boolean; why: string }> {
+  const done = new Set<number>();
+  const why = new Set<string>();
+  for (const { node } of store.running.values()) {
+    for (const [group, outcome] of await node.membership.bring(place, wanted)) {
+      if (outcome.type === 'done') done.add(group);
+      if (outcome.type === 'waits' || outcome.type === 'refused') why.add(outcome.why);
+    }
+  }
+  return { done: done.size === store.groups, why: [...why].join('; ') };
+}
+
+/** Asks until all groups are as wanted. */
+async function bring(store: Cluster, place: number, wanted: Wanted): Promise<void> {
+  await until('the change is done', async () => (await ask(store, place, wanted)).done);
+}
+
+/** Asks until it hears such an obstacle. */
+async function obstacle(store: Cluster, place: number, wanted: Wanted, expected: RegExp): Promise<void> {
+  await until('the reason is the expected one', async () => expected.test((await ask(store, place, wanted)).why));
+}
+
+/** Waits until whoever leads knows that a replica does not answer. */
+async function missed(store: Cluster, place: number): Promise<void> {
+  for (const group of Array(store.groups).keys()) {
+    await until('it counts as gone', () => {
+      const successors = [...store.running.values()].flatMap(({ node }) => node.hand_overs.successors(group));
+      return successors.some((successor) => successor.place === place && !successor.is_fit);
+    });
+  }
+}
+
+/** Places by group that have a member, those of voters before those of learners. */
+function membersAt(store: Cluster, replica: number): string[] {
+  return store.at(replica).node.membership.newest.map(({ members }) => {
+    const of = (role: string): string[] =>
+      members.flatMap(({ id, role: its }) => (its === role ? [String(((id - 1) % 16) + 1)] : [])).sort();
+    return `${of('voter').join('')}/${of('learner').join('')}`;
+  });
+}
+
+async function allHave(store: Cluster, members: string, replicas = [...store.running.keys()]): Promise<void> {
+  for (const replica of replicas) {
+    await until('all groups have these members', () => membersAt(store, replica).every((found) => found === members));
+  }
+}
+
+/** Starts the replicas anew, one after the other, with this many in their configuration. */
+async function reconfigure(store: Cluster, configured: number, ...replicas: number[]): Promise<void> {
+  store.configured = configured;
+  for (const replica of replicas) {
+    await store.stop(replica);
+    await store.propose(`without ${replica}`);
+    await store.start(replica);
+    await votes(store, replica);
+  }
+}
+
+async function threeOfFive(t: Parameters<typeof cluster>[0]): Promise<Cluster> {
+  const store = await cluster(t, 5);
+  store.groups = GROUPS;
+  store.configured = 3;
+  await store.start(1, 2, 3);
+  await store.propose('first');
+  await reconfigure(store, 5, 1, 2, 3);
+  return store;
+}
+
+test.serial('a store grows from three to five and shrinks again, and nobody votes unasked', async (t) => {
+  const store = await threeOfFive(t);
+  await store.start(4, 5);
+  await until('it has no vote', () => store.at(4).node.obstacle.includes('has no vote'));
+  await until('two are joining', () => store.at(1).node.membership.joining_places.length === 2);
+  t.regex(
+    store.at(1).node.membership.mismatch,
+    /replica 4 is in the configuration, and no member of any group; replica 5/,
+  );
+  await store.propose('unasked');
+  t.deepEqual(new Set(membersAt(store, 1)), new Set(['123/']));
+
+  await bring(store, 5, 'learner');
+  await allHave(store, '123/5', [1, 2, 3, 5]);
+  t.false(store.at(5).node.votes);
+  for (const place of [4, 5]) {
+    await bring(store, place, 'voter');
+    await votes(store, place);
+  }
+  await allHave(store, '12345/');
+  t.is(store.at(4).node.membership.mismatch, '');
+
+  await store.stop(1, 2);
+  await store.propose('the other three');
+  await store.start(1, 2);
+  await votes(store, 1);
+  await votes(store, 2);
+
+  for (const place of [5, 4]) {
+    await bring(store, place, 'none');
+    await until('it has no vote', () => !store.at(place).node.votes);
+  }
+  await store.stop(4, 5);
+  await reconfigure(store, 3, 1, 2, 3);
+  await allHave(store, '123/');
+  t.is(store.at(1).node.membership.mismatch, '');
+  await store.stop(1);
+  await store.propose('two of three');
+  const applied = store.at(2).recorder.applied;
+  await until('all is applied', () => store.at(3).recorder.applied.length === applied.length);
+  t.deepEqual(store.at(3).recorder.applied, applied);
+  t.is(applied.at(-1), 'two of three');
+});
+
+test.serial('disks are lost after a store has grown, and before: who joins knows who founded it', async (t) => {
+  const store = await threeOfFive(t);
+  for (const place of [4, 5]) {
+    await store.start(place);
+    await bring(store, place, 'voter');
+    await votes(store, place);
+  }
+  for (const lost of [1, 4, 2, 3, 5]) {
+    await store.stop(lost);
+    rmSync(store.folderOf(lost), { recursive: true });
+    await store.start(lost);
+    await votes(store, lost);
+  }
+  await allHave(store, '12345/');
+  await store.stop(3, 4);
+  await store.propose('last');
+  for (const replica of [1, 5]) {
+    await until('the last is applied', () => store.at(replica).recorder.applied.at(-1) === 'last');
+  }
+  t.deepEqual(store.at(5).recorder.applied, store.at(1).recorder.applied);
+});
+
+test.serial('no change that could leave a group without a majority is begun', async (t) => {
+  const store = await threeOfFive(t);
+  await store.start(4);
+  await bring(store, 4, 'learner');
+  await store.stop(3);
+  await missed(store, 3);
+  await obstacle(store, 4, 'voter', /only 2 of 3 voters answer/);
+  await obstacle(store, 2, 'none', /of 3 voters answer/);
+  await store.propose('still served');
+  await store.start(3);
+  await votes(store, 3);
+  await bring(store, 4, 'voter');
+  await obstacle(store, 4, 'learner', /replica 4 votes: remove it/);
+  // One that is down may go.
+  await store.stop(2);
+  await bring(store, 2, 'none');
+  await allHave(store, '134/');
+  await store.propose('without it');
+  await store.start(2);
+  await until('it has no vote', () => !store.at(2).node.votes);
+  await bring(store, 2, 'voter');
+  await votes(store, 2);
+  await allHave(store, '1234/');
+  const { applied } = store.at(1).recorder;
+  await until('all is applied', () => store.at(2).recorder.applied.length === applied.length);
+  t.deepEqual(store.at(2).recorder.applied, applied);
+});
+
+test.serial('a member that the configuration loses leads no more, votes on, and is reported', async (t) => {
+  const store = await cluster(t);
+  await store.start(1, 2, 3);
+  await store.propose('first');
+  const lost = await store.master();
+  const rest = store.replicas.filter(({ id }) => id !== lost);
+  for (const { node } of store.running.values()) node.membership.configure(rest);
+  const others = rest.map(({ id }) => id);
+  const leads = (replica: number): boolean => store.at(replica).node.mastership(0).role === 'master';
+  await until('another one leads', () => others.some(leads));
+  t.regex(store.at(lost).node.membership.mismatch, /^this replica is not in the configuration, so it does not lead/);
+  const [one = 0, other = 0] = others;
+  t.is(store.at(one).node.membership.mismatch, `replica ${lost} is a member of groups, and not in the configuration`);
+  // Its vote still counts: without it these two would be one of three. And whoever is alone with it leads.
+  await store.stop(other);
+  await store.propose('second');
+  t.true(leads(one));
+  await store.start(other);
+  await votes(store, other);
+  for (const { node } of store.running.values()) node.membership.configure(store.replicas);
+  t.is(store.at(lost).node.membership.mismatch, '');
+  await store.stop(one);
+  await store.propose('third');
+});
+
+test.serial('a replica that comes back elsewhere is found there by those that are told where', async (t) => {
+  const store = await cluster(t, 4);
+  store.configured = 3;
+  await store.start(1, 2, 3);
+  await store.propose('first');
+  await store.stop(3);
+  rmSync(store.folderOf(3), { recursive: true });
+  const elsewhere = store.replicas[3]?.paxos_port ?? 0;
+  store.replicas = store.replicas.map((replica) =>
+    replica.id === 3 ? { ...replica, paxos_port: elsewhere } : replica,
+  );
+  for (const replica of [1, 2]) store.at(replica).node.membership.configure(store.replicas.slice(0, 3));
+  await store.start(3);
+  await votes(store, 3);
+  await store.stop(1);
+  await store.propose('second');
+  await until('both are applied', () => store.at(3).recorder.applied.length === 2);
+  t.deepEqual(store.at(3).recorder.applied, ['first', 'second']);
+});
+
+test.serial('a voter may die as soon as another one was added: that one learns it without a leader', async (t) => {
+  const store = await threeOfFive(t);
+  await store.start(4);
+  await bring(store, 4, 'voter');
+  const leader = await store.master();
+  await store.stop(leader);
+  await store.propose('with the new one');
+  await until('the last is applied', () => store.at(4).recorder.applied.at(-1) === 'with the new one');
+  t.true(store.at(4).node.votes);
+});

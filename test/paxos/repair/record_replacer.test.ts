@@ -1,0 +1,92 @@
+import test, { type ExecutionContext } from 'ava';
+import { PhxError } from '../../../src/ts/errors.js';
+import { DEFAULT_CHECKPOINT_OPTIONS } from '../../../src/ts/paxos/checkpoint/checkpointer.js';
+import { ballotFrom } from '../../../src/ts/paxos/core/ballot.js';
+import { DEFAULT_CORE_OPTIONS } from '../../../src/ts/paxos/core/types.js';
+import { noopValue } from '../../../src/ts/paxos/core/value.js';
+import { RestoredGroups } from '../../../src/ts/paxos/driver/recovery.js';
+import { RecordReplacer, type RecordReplacerOptions } from '../../../src/ts/paxos/repair/record_replacer.js';
+import { PROCESS_RUNTIME } from '../../../src/ts/paxos/runtime.js';
+import { entryOf, promisedIn, recordOf } from '../../../src/ts/paxos/storage/records.js';
+import { StoreStateMachine } from '../../../src/ts/store/state_machine.js';
+import type { LogEngine } from '../../../src/ts/wal/engine.js';
+import { LogRepair } from '../../../src/ts/wal/log_repair.js';
+import { append, type EngineName, engines, folderInMemory, identity, open } from '../../wal/fixture.js';
+import { FOUNDERS } from '../bootstrap/beginning.js';
+
+const [OLD, PROMISED, NEWER] = [ballotFrom(257), ballotFrom(513), ballotFrom(769)];
+const VALUE = noopValue(OLD);
+
+/** Instances 1 and 2 are applied, and 3 is only accepted. The replacer can read none of them. Peers hold them under an old ballot. */
+async function replacerOf(
+  t: ExecutionContext,
+  engine: EngineName,
+  changes: Partial<RecordReplacerOptions> = {},
+): Promise<{ log: LogEngine; replacer: RecordReplacer }> {
+  const folder = folderInMemory(t);
+  const log = await open(t, engine, folder);
+  const entries = [1, 2, 3].map((instance) =>
+    recordOf(0, { type: 'entry', instance, ballot: PROMISED, chosen_through: instance - 1, value: VALUE }),
+  );
+  await append(log, recordOf(0, { type: 'promise', ballot: PROMISED }), ...entries);
+  const restored = await RestoredGroups.read({
+    log,
+    groups: 1,
+    founders: FOUNDERS,
+    stateMachine: new StoreStateMachine(1),
+    core: DEFAULT_CORE_OPTIONS,
+    checkpoints: DEFAULT_CHECKPOINT_OPTIONS,
+    runtime: PROCESS_RUNTIME,
+  });
+  const damaged = new Proxy(log, {
+    get: (target, name) => {
+      if (name === 'read') return () => Promise.reject(new PhxError('LOG_CORRUPT', 'damaged'));
+      const member: unknown = Reflect.get(target, name);
+      return typeof member === 'function' ? member.bind(target) : member;
+    },
+  });
+  const replacer: RecordReplacer = new RecordReplacer({
+    log: damaged,
+    repair: new LogRepair({ folder, identity, logger: { info: t.log, warn: t.log, error: t.log } }),
+    restored,
+    place: 1,
+    send: (_to, group, message) => {
+      if (message.type === 'fetch') replacer.onLearn(group, [{ instance: message.from, ballot: OLD, value: VALUE }]);
+    },
+    checkpoint: () => restored.checkpointer.run(),
+    after: PROCESS_RUNTIME.after,
+    isConnected: () => true,
+    ...changes,
+  });
+  return { log, replacer };
+}
+
+for (const engine of engines) {
+  test(`${engine}: a peer's copy replaces only an applied entry, and stays a vote with the promised ballot`, async (t) => {
+    const { log, replacer } = await replacerOf(t, engine);
+    t.is(await replacer.replaceEntry(0, 3), 'postponed');
+    t.is(await replacer.replaceEntry(0, 2), 'replaced');
+    t.is(log.stats().appended_records, 5);
+    t.like(entryOf(2, (await log.read(0, 2)) ?? Buffer.alloc(0)), { ballot: PROMISED, chosen_through: 1 });
+  });
+
+  test(`${engine}: rewriting the states does not undo a promise that is in flight`, async (t) => {
+    const { log, replacer } = await replacerOf(t, engine);
+    const rewritten = replacer.rewriteStates();
+    await append(log, recordOf(0, { type: 'promise', ballot: NEWER }));
+    t.true(await rewritten);
+    t.is(promisedIn(log, 0), NEWER);
+    t.is(log.stats().appended_states, 3);
+  });
+}
+
+test('an entry that no peer supplies is unavailable only if all peers are connected', async (t) => {
+  const silent: Partial<RecordReplacerOptions> = {
+    send: () => undefined,
+    after: (_delay_ms, run) => PROCESS_RUNTIME.after(0, run),
+  };
+  const all = await replacerOf(t, 'portable', silent);
+  t.is(await all.replacer.replaceEntry(0, 2), 'unavailable');
+  const some = await replacerOf(t, 'portable', { isConnected: (place) => place !== 3, ...silent });
+  t.is(await some.replacer.replaceEntry(0, 2), 'postponed');
+});

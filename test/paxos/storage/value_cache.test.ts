@@ -1,0 +1,78 @@
+import test from 'ava';
+import { VALUE_OVERHEAD_BYTES, ValueCache } from '../../../src/ts/paxos/storage/value_cache.js';
+
+const VALUE_BYTES = 100;
+/** What one value of the tests takes. */
+const TAKEN_BYTES = VALUE_BYTES + VALUE_OVERHEAD_BYTES;
+
+function value(): Uint8Array {
+  return new Uint8Array(VALUE_BYTES);
+}
+
+test('the oldest values leave when the bytes are used up', (t) => {
+  const cache = new ValueCache(3.5 * TAKEN_BYTES);
+  for (let instance = 1; instance <= 5; instance += 1) cache.put(instance % 2, instance, value());
+  t.is(cache.bytes, 3 * TAKEN_BYTES);
+  t.is(cache.get(1, 1), null);
+  t.is(cache.get(0, 2), null);
+  t.is(cache.get(1, 3)?.length, VALUE_BYTES);
+  t.is(cache.get(1, 5)?.length, VALUE_BYTES);
+  t.is(cache.get(0, 5), null, 'groups do not mix');
+});
+
+test('a value larger than the whole cache is not kept', (t) => {
+  const cache = new ValueCache(VALUE_BYTES);
+  cache.put(0, 1, value());
+  t.is(cache.bytes, 0);
+  t.is(cache.get(0, 1), null);
+});
+
+test('tiny values count for what they really take', (t) => {
+  const cache = new ValueCache(10 * VALUE_OVERHEAD_BYTES);
+  for (let instance = 1; instance <= 100; instance += 1) cache.put(0, instance, new Uint8Array(1));
+  t.is(cache.get(0, 91), null);
+  t.is(cache.get(0, 100)?.length, 1);
+});
+
+test('many values pass through without leaving anything behind', (t) => {
+  const cache = new ValueCache(10 * TAKEN_BYTES);
+  for (let instance = 1; instance <= 10_000; instance += 1) cache.put(0, instance, value());
+  t.is(cache.bytes, 10 * TAKEN_BYTES);
+  t.is(cache.get(0, 9_991)?.length, VALUE_BYTES);
+  t.is(cache.get(0, 9_990), null);
+});
+
+const CACHE_BYTES = 1024 * 1024;
+
+/** Puts 3,000 values into a cache. Returns how many stay, and the size of the buffers that they keep alive. */
+function fill(valueAt: (instance: number) => Uint8Array): { kept: number; pinned_bytes: number } {
+  const cache = new ValueCache(CACHE_BYTES);
+  const instances = Array.from({ length: 3_000 }, (_, index) => index);
+  for (const instance of instances) cache.put(0, instance, valueAt(instance));
+  const kept = instances.flatMap((instance) => cache.get(0, instance) ?? []);
+  const buffers = [...new Set(kept.map(({ buffer }) => buffer))];
+  return { kept: kept.length, pinned_bytes: buffers.reduce((sum, { byteLength }) => sum + byteLength, 0) };
+}
+
+test('small values do not keep their pool slabs alive', (t) => {
+  const { kept, pinned_bytes } = fill(() => new Uint8Array(new ArrayBuffer(64 * 1024), 8, VALUE_BYTES));
+  t.is(kept, Math.floor(CACHE_BYTES / TAKEN_BYTES));
+  t.is(pinned_bytes, kept * VALUE_BYTES);
+});
+
+test('a copied value has the bytes of the original', (t) => {
+  const cache = new ValueCache(CACHE_BYTES);
+  const slab = Uint8Array.from({ length: 8192 }, (_, index) => index);
+  cache.put(0, 1, slab.subarray(5, 8));
+  t.deepEqual(cache.get(0, 1), Uint8Array.of(5, 6, 7));
+});
+
+test('large values are not copied, and the frame that they share counts once', (t) => {
+  let frame = new ArrayBuffer(0);
+  const { kept, pinned_bytes } = fill((instance) => {
+    if (instance % 2 === 0) frame = new ArrayBuffer(200_000);
+    return new Uint8Array(frame, (instance % 2) * 40_000, 40_000);
+  });
+  t.is(kept, 10);
+  t.is(pinned_bytes, 1_000_000);
+});
