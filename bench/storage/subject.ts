@@ -1,6 +1,6 @@
 /** A log under measurement, in the process that this is done in. */
 import { assert } from '../../src/ts/errors.js';
-import type { AddChecker } from '../../src/ts/store/add_check.js';
+import type { AddChecker } from '../../src/ts/store/add/add_check.js';
 import { type LogEngine, type LogStats, RecordKind } from '../../src/ts/wal/engine.js';
 import { recordBytes } from '../../src/ts/wal/format.js';
 import { openLog } from '../../src/ts/wal/open.js';

@@ -2,7 +2,7 @@ import test, { type ExecutionContext } from 'ava';
 import { EnqueueError } from '../../src/ts/producer/enqueue_error.js';
 import { type EnqueueOptions, Producer, type ProducerOptions } from '../../src/ts/producer/producer.js';
 import { AHEAD_MAX } from '../../src/ts/producer/sequences.js';
-import { GroupSequences, sequence_limits } from '../../src/ts/store/sequences/group_sequences.js';
+import { GroupSequences, sequence_limits } from '../../src/ts/store/dedup/state.js';
 import { deploy, quickQueue } from '../support/deployment.js';
 import type { FakeStore } from '../support/fake_store.js';
 import { PATIENCE_MS, PATIENT_PRODUCER } from '../support/patience.js';

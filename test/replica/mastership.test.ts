@@ -3,7 +3,7 @@ import { loadGlobalConfig } from '../../src/ts/config/global_config.js';
 import { findStore } from '../../src/ts/config/own_address.js';
 import { type MastershipRules, mastershipRules } from '../../src/ts/replica/homes.js';
 import { MastershipKeeper } from '../../src/ts/replica/mastership_keeper.js';
-import { mastershipSettings } from '../../src/ts/store/configuration.js';
+import { mastershipSettings } from '../../src/ts/store/config/configuration.js';
 import { temporaryFolder, topicFile, topicFiles, writeFiles } from '../config/files.js';
 
 interface Configured {

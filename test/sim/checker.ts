@@ -1,7 +1,7 @@
 /** What must hold in every run. A violation throws with the simulated time; the runner adds the seed. */
 import { NO_BALLOT } from '../../src/ts/paxos/core/ballot.js';
 import { commandsOf, originOf } from '../../src/ts/paxos/core/value.js';
-import { CommandKind, decodeCommand } from '../../src/ts/store/command.js';
+import { CommandKind, decodeCommand } from '../../src/ts/store/state/command.js';
 
 export class Violation extends Error {
   constructor(now_ms: number, what: string) {

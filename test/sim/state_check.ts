@@ -1,6 +1,6 @@
 /** What must hold of the state machines: cursors that are never given twice, and equal states of all replicas. */
 import { createHash } from 'node:crypto';
-import type { AddResult, StoreStateMachine } from '../../src/ts/store/state_machine.js';
+import type { AddResult, StoreStateMachine } from '../../src/ts/store/state/state_machine.js';
 import { entriesAfter } from '../store/index_entries.js';
 import { Violation } from './checker.js';
 

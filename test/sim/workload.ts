@@ -1,7 +1,7 @@
 /** Clients of the simulated store: they add items, acknowledge what they know of, and read values. */
 import { PhxError } from '../../src/ts/errors.js';
-import { encodeAdd, encodeCursors } from '../../src/ts/store/command.js';
-import type { AddResult } from '../../src/ts/store/state_machine.js';
+import { encodeAdd, encodeCursors } from '../../src/ts/store/state/command.js';
+import type { AddResult } from '../../src/ts/store/state/state_machine.js';
 import type { Nemesis } from './nemesis.js';
 import type { Replica } from './replica.js';
 import type { World } from './world.js';

@@ -6,7 +6,7 @@ import { paxos_events } from '../../src/ts/paxos/events.js';
 import { RetCode } from '../../src/ts/protocol/ret_code.js';
 import { rpc_events } from '../../src/ts/rpc/events.js';
 import { store_events } from '../../src/ts/store/events.js';
-import { chain_start } from '../../src/ts/store/reconciliation/chain.js';
+import { chain_start } from '../../src/ts/store/queue/digest.js';
 import { Findings } from '../../src/ts/store/reconciliation/findings.js';
 import { STAYING_MASTERS } from '../cluster/fixture.js';
 import { Caller, consumed } from './caller.js';

@@ -1,5 +1,5 @@
-import type { IndexEntry, QueueIndex } from '../../src/ts/store/queue_index.js';
-import { ReadWindow } from '../../src/ts/store/read_window.js';
+import type { IndexEntry, QueueIndex } from '../../src/ts/store/queue/queue_index.js';
+import { ReadWindow } from '../../src/ts/store/queue/read_window.js';
 
 /** Up to `items_max` entries with a cursor above `cursor`, until their items reach `bytes_max`, read in windows as Gets do. */
 export function entriesAfter(

@@ -1,7 +1,7 @@
 import { encode, type Init, type QItem } from '../../src/ts/protocol/messages.js';
-import { checkAddPortably } from '../../src/ts/store/add_check.js';
-import { ProposeGate } from '../../src/ts/store/propose_gate.js';
-import type { StoreView } from '../../src/ts/store/store_view.js';
+import { checkAddPortably } from '../../src/ts/store/add/add_check.js';
+import { ProposeGate } from '../../src/ts/store/add/propose_gate.js';
+import type { StoreView } from '../../src/ts/store/config/store_view.js';
 
 export const TOPIC_ID = 1000;
 export const STORE_ID = 1;

@@ -14,8 +14,8 @@ import {
 } from '../../src/ts/paxos/state_transfer/messages.js';
 import { SnapshotReceiver, SnapshotSender } from '../../src/ts/paxos/state_transfer/transfer.js';
 import { entryOf, type RestoredGroup, recordOf, restoreGroup } from '../../src/ts/paxos/storage/records.js';
-import { encodeAdd, encodeCursors } from '../../src/ts/store/command.js';
-import { StoreStateMachine } from '../../src/ts/store/state_machine.js';
+import { encodeAdd, encodeCursors } from '../../src/ts/store/state/command.js';
+import { StoreStateMachine } from '../../src/ts/store/state/state_machine.js';
 import type { LogEngine } from '../../src/ts/wal/engine.js';
 import { BEGINNING, FOUNDERS } from '../paxos/bootstrap/beginning.js';
 import { SHORT_POLL_MS, until } from '../support/patience.js';

@@ -1,5 +1,5 @@
 import { no_history, retain } from '../../src/ts/store/retention/retention.js';
-import type { StoreStateMachine } from '../../src/ts/store/state_machine.js';
+import type { StoreStateMachine } from '../../src/ts/store/state/state_machine.js';
 
 /** Lets go of everything that all of `groupsOf` acknowledged, at once. */
 export function trimAll(machine: StoreStateMachine, groupsOf: (queue_id: number) => readonly number[]): void {

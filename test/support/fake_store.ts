@@ -10,7 +10,7 @@ import {
 } from '../../src/ts/protocol/messages.js';
 import { RetCode } from '../../src/ts/protocol/ret_code.js';
 import { type RpcAnswer, RpcServer } from '../../src/ts/rpc/server.js';
-import { addMany } from '../../src/ts/store/add_many.js';
+import { addMany } from '../../src/ts/store/add/add_many.js';
 import { PATIENCE_MS } from './patience.js';
 
 export const CURSOR_NONE = 0xffff_ffff_ffff_ffffn;

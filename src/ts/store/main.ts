@@ -2,7 +2,7 @@
 import { loadStoreConf } from '../config/server_conf.js';
 import { runServer } from '../ops/lifecycle.js';
 import { confirmConf } from '../replica/confirm_conf.js';
-import { findPlace } from './place.js';
+import { findPlace } from './config/identity.js';
 import { startStore } from './store.js';
 
 export { type Store, type StoreOptions, startStore } from './store.js';

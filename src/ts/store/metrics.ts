@@ -3,15 +3,15 @@ import type { Registry } from 'prom-client';
 import { mirrorAsCounter } from '../ops/metrics.js';
 import type { PaxosNode } from '../paxos/node.js';
 import { ReplicaMetrics } from '../replica/metrics.js';
-import { backlogs } from './backlogs.js';
-import type { CursorSync } from './cursor_sync.js';
+import type { StoreView } from './config/store_view.js';
+import { backlogs } from './get/backlogs.js';
+import type { CursorSync } from './get/cursor_sync.js';
+import type { WaitingGets } from './get/long_polls.js';
 import { observeReconciliation } from './reconciliation/metrics.js';
 import type { Reconciler } from './reconciliation/reconciler.js';
 import type { StrandedItems } from './retention/stranded_items.js';
 import { sentBySite } from './site_traffic.js';
-import type { StoreStateMachine } from './state_machine.js';
-import type { StoreView } from './store_view.js';
-import type { WaitingGets } from './waiting_gets.js';
+import type { StoreStateMachine } from './state/state_machine.js';
 
 /** The parts of a running store that are asked when the metrics are read. */
 export interface MeasuredParts {

@@ -1,6 +1,6 @@
 import type { Replica } from '../paxos/replicated_log.js';
 import type { TransportStats } from '../paxos/transport/transport.js';
-import type { StoreView } from './store_view.js';
+import type { StoreView } from './config/store_view.js';
 
 /** The label of replicas that have none. */
 const NO_SITE = 'none';

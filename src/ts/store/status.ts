@@ -1,9 +1,10 @@
 /** What a store does now, for people and their scripts: the page `/status`, and the tool. */
-import type { CursorSync } from './cursor_sync.js';
-import { cursor_none } from './cursors.js';
+
+import type { StoreView } from './config/store_view.js';
+import type { CursorSync } from './get/cursor_sync.js';
+import { cursor_none } from './queue/cursors.js';
 import type { StrandedItems } from './retention/stranded_items.js';
-import type { QueueState, StoreStateMachine } from './state_machine.js';
-import type { StoreView } from './store_view.js';
+import type { QueueState, StoreStateMachine } from './state/state_machine.js';
 
 type Stranded = Pick<StrandedItems, 'backlogs' | 'count'>;
 

@@ -5,16 +5,16 @@ import type { Condition } from '../ops/admin.js';
 import { configMetrics } from '../ops/config_metrics.js';
 import { type ProcessOptions, ReplicaServer, type Running } from '../replica/replica_server.js';
 import { configStatus } from '../replica/status.js';
-import { StoreConfiguration } from './configuration.js';
-import { StoreMembers } from './members.js';
+import { StoreMembers } from './admin/members.js';
+import { OperatorService } from './admin/operator_service.js';
+import { StoreConfiguration } from './config/configuration.js';
+import { findPlace, type ReplicaPlace } from './config/identity.js';
+import { addBodyBytesMax, coreOptions } from './config/paxos_options.js';
 import { StoreMetrics } from './metrics.js';
-import { OperatorService } from './operator_service.js';
-import { addBodyBytesMax, coreOptions } from './paxos_options.js';
-import { findPlace, type ReplicaPlace } from './place.js';
 import { RetentionWatch } from './retention/retention_watch.js';
 import { StoreService } from './service.js';
 import { StoreServing } from './serving.js';
-import { StoreStateMachine } from './state_machine.js';
+import { StoreStateMachine } from './state/state_machine.js';
 
 /** What a store needs from the process around it. */
 export interface StoreOptions extends ProcessOptions {

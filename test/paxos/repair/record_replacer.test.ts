@@ -8,7 +8,7 @@ import { RestoredGroups } from '../../../src/ts/paxos/driver/recovery.js';
 import { RecordReplacer, type RecordReplacerOptions } from '../../../src/ts/paxos/repair/record_replacer.js';
 import { PROCESS_RUNTIME } from '../../../src/ts/paxos/runtime.js';
 import { entryOf, promisedIn, recordOf } from '../../../src/ts/paxos/storage/records.js';
-import { StoreStateMachine } from '../../../src/ts/store/state_machine.js';
+import { StoreStateMachine } from '../../../src/ts/store/state/state_machine.js';
 import type { LogEngine } from '../../../src/ts/wal/engine.js';
 import { LogRepair } from '../../../src/ts/wal/log_repair.js';
 import { append, type EngineName, engines, folderInMemory, identity, open } from '../../wal/fixture.js';

@@ -1,9 +1,9 @@
 /** Items that become due at the same time. */
 import test from 'ava';
 import { encode } from '../../../src/ts/protocol/messages.js';
-import { encodeDelay } from '../../../src/ts/store/delayed/delay_command.js';
+import { encodeDelay } from '../../../src/ts/store/delayed/command.js';
 import { Releaser } from '../../../src/ts/store/delayed/releaser.js';
-import { StoreStateMachine } from '../../../src/ts/store/state_machine.js';
+import { StoreStateMachine } from '../../../src/ts/store/state/state_machine.js';
 import { until } from '../../support/patience.js';
 import { MemoryLog } from '../memory_log.js';
 import { test_replicas, testItem, testView } from '../requests.js';

@@ -1,7 +1,7 @@
 /** Goal: no false alarm, whatever clients and masters do; and an alarm for whatever is wrong. */
 import test from 'ava';
 import fc from 'fast-check';
-import { Chain, type ChainPoint } from '../../../src/ts/store/reconciliation/chain.js';
+import { Chain, type ChainPoint } from '../../../src/ts/store/queue/digest.js';
 import { GroupLedger, type InSide, type Walk } from '../../../src/ts/store/reconciliation/group_ledger.js';
 import { WalkedItems } from '../../../src/ts/store/reconciliation/walked_items.js';
 

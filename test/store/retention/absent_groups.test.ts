@@ -1,12 +1,12 @@
 import test from 'ava';
 import { PhxError } from '../../../src/ts/errors.js';
 import { commandsIn } from '../../../src/ts/paxos/driver/recovery.js';
-import { encodeAdd, encodeCursors } from '../../../src/ts/store/command.js';
 import { Replayer } from '../../../src/ts/store/replay/replayer.js';
 import { AbsentGroups } from '../../../src/ts/store/retention/absent_groups.js';
 import { no_history, type RetentionParts, retain } from '../../../src/ts/store/retention/retention.js';
-import { decodeSnapshot } from '../../../src/ts/store/snapshot.js';
-import { StoreStateMachine } from '../../../src/ts/store/state_machine.js';
+import { encodeAdd, encodeCursors } from '../../../src/ts/store/state/command.js';
+import { decodeSnapshot } from '../../../src/ts/store/state/snapshot.js';
+import { StoreStateMachine } from '../../../src/ts/store/state/state_machine.js';
 import { Caller } from '../caller.js';
 import { MemoryLog } from '../memory_log.js';
 import { addBody, NO_CURSOR, test_replicas, testItem } from '../requests.js';

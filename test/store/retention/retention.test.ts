@@ -1,8 +1,8 @@
 import test from 'ava';
-import { encodeAdd, encodeCursors } from '../../../src/ts/store/command.js';
 import { no_history, type RetentionLimits, retain } from '../../../src/ts/store/retention/retention.js';
 import { Timeline } from '../../../src/ts/store/retention/timeline.js';
-import { StoreStateMachine } from '../../../src/ts/store/state_machine.js';
+import { encodeAdd, encodeCursors } from '../../../src/ts/store/state/command.js';
+import { StoreStateMachine } from '../../../src/ts/store/state/state_machine.js';
 import { addBody, testItem } from '../requests.js';
 
 const QUEUE = 4;

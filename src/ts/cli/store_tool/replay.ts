@@ -1,7 +1,7 @@
 /** `replay`: has items delivered again, by the replicas that lead their queues, and tells how far that has come. */
 import type { Addr } from '../../protocol/messages.js';
 import type { RpcClient } from '../../rpc/client.js';
-import type { ReplayAnswer } from '../../store/replay/replay_call.js';
+import type { ReplayAnswer } from '../../store/replay/service.js';
 import { askAllJson, coverageLine } from './ask_json.js';
 import { numberOption } from './numbers.js';
 import { parsedArguments, Target, TEXT_TARGET_USAGE, target_options } from './target.js';

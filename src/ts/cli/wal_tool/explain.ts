@@ -6,7 +6,7 @@ import { commandsOf, isAcceptable, originOf, rosterOf } from '../../paxos/core/v
 import { decodeLevelRecord } from '../../paxos/features/levels.js';
 import { entryOf, stateOf } from '../../paxos/storage/records.js';
 import { scanAddRequest, scanItem } from '../../protocol/add_request.js';
-import { CommandKind, commandDefect, decodeCommand } from '../../store/command.js';
+import { CommandKind, commandDefect, decodeCommand } from '../../store/state/command.js';
 
 /** Explains the body of an entry or state record; a part that is not what a store writes becomes `{ unknown: why }`. */
 export function explain(kind: string, instance: number, body: Uint8Array): unknown {

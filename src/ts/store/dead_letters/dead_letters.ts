@@ -1,7 +1,7 @@
 /** The dead letters of all Paxos groups of a store. A letter's id in the store is number · NGroup + group: ids of a group ascend. */
 import { assert } from '../../errors.js';
-import { GroupLetters } from './group_letters.js';
-import { BURY_KIND, type BuryCommand, type DropCommand } from './letter_command.js';
+import { BURY_KIND, type BuryCommand, type DropCommand } from './command.js';
+import { GroupLetters } from './state.js';
 
 /** See the head of this file. */
 export class DeadLetters {

@@ -1,8 +1,8 @@
 /** The items of all Paxos groups of a store that are kept aside until they are due. */
 import { assert } from '../../errors.js';
-import type { GroupSequences } from '../sequences/group_sequences.js';
-import type { DelayCommand, ItemToDelay } from './delay_command.js';
-import { GroupDelayed } from './group_delayed.js';
+import type { GroupSequences } from '../dedup/state.js';
+import type { DelayCommand, ItemToDelay } from './command.js';
+import { GroupDelayed } from './state.js';
 
 /** Stands in the sequences for the cursor that an item does not have yet. No item gets that far. */
 export const cursor_delayed = Number.MAX_SAFE_INTEGER;

@@ -8,10 +8,10 @@ import type { ReplicatedLog } from '../../paxos/replicated_log.js';
 import { itemPrefix } from '../../protocol/item_prefix.js';
 import { encode } from '../../protocol/messages.js';
 import { SeldomLog, type WarnLogger } from '../../rpc/seldom_log.js';
-import { encodeRelease } from '../command.js';
-import type { StoreStateMachine } from '../state_machine.js';
-import type { StoreView } from '../store_view.js';
-import type { DelayedItem } from './group_delayed.js';
+import type { StoreView } from '../config/store_view.js';
+import { encodeRelease } from '../state/command.js';
+import type { StoreStateMachine } from '../state/state_machine.js';
+import type { DelayedItem } from './state.js';
 
 /** Most items of one ADD. */
 const release_items_max = 1_000;

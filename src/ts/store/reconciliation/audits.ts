@@ -3,9 +3,9 @@
  * everywhere, whatever the replicas knew of the items before. What a comparison finds changes nothing of the replicated state.
  */
 import { assert } from '../../errors.js';
-import type { QueueState } from '../state_machine.js';
-import type { AuditCommand, AuditEntry } from './audit_command.js';
-import { type ChainPoint, sameChain } from './chain.js';
+import { type ChainPoint, sameChain } from '../queue/digest.js';
+import type { QueueState } from '../state/state_machine.js';
+import type { AuditCommand, AuditEntry } from './command.js';
 
 /** This replica and the proposer of an AUDIT differ in what was added to a queue. */
 export interface Divergence {

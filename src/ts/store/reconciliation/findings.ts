@@ -1,6 +1,6 @@
 /** What reconciliation found on this replica since its start: each once, the first ones in full. */
 import { store_events } from '../events.js';
-import { type ChainPoint, digestOf } from './chain.js';
+import { type ChainPoint, digestOf } from '../queue/digest.js';
 
 /** Findings that are kept in full; further ones are counted. */
 const findings_max = 1_000;

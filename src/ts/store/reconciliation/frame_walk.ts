@@ -5,9 +5,9 @@
 import { PhxError } from '../../errors.js';
 import { ItemTag } from '../../protocol/item_tags.js';
 import { WireReader } from '../../protocol/wire_reader.js';
-import { copyBytes } from '../copy_bytes.js';
-import { CurrentValue, type ReadWindow, type Values } from '../read_window.js';
-import { itemChecksum, viewOf } from './item_checksum.js';
+import { copyBytes } from '../queue/copy_bytes.js';
+import { itemChecksum, viewOf } from '../queue/item_checksum.js';
+import { CurrentValue, type ReadWindow, type Values } from '../queue/read_window.js';
 import type { WalkedItems } from './walked_items.js';
 
 const item_tag = 0x0a;

@@ -5,8 +5,8 @@
  * Its chain begins where the in side's stood at some cursor (an epoch) and goes on with the items of the replies. As long as
  * nothing was lost, doubled, reordered or changed between the log and the consumers, it equals the in side at every cursor.
  */
-import { cursor_none } from '../cursors.js';
-import { Chain, type ChainPoint, chain_start, sameChain } from './chain.js';
+import { cursor_none } from '../queue/cursors.js';
+import { Chain, type ChainPoint, chain_start, sameChain } from '../queue/digest.js';
 import { WalkedItems } from './walked_items.js';
 
 /** Items that were handed out and not acknowledged are followed up to so many; then a new epoch begins (1.7 MB). */

@@ -1,5 +1,5 @@
 import type { HandledReport } from '../../protocol/messages.js';
-import { cursorFromWire } from '../cursors.js';
+import { cursorFromWire } from '../queue/cursors.js';
 import type { HandledCounts } from './group_ledger.js';
 
 /** The report of a Get; null if its sender gives none. */

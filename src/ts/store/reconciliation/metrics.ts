@@ -1,5 +1,5 @@
 import { Counter, Gauge, type Registry } from 'prom-client';
-import type { StoreStateMachine } from '../state_machine.js';
+import type { StoreStateMachine } from '../state/state_machine.js';
 import type { FindingKind } from './findings.js';
 import type { Reconciler } from './reconciler.js';
 import { totalsOf } from './report.js';

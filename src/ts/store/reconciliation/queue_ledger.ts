@@ -1,6 +1,7 @@
 /** The in side of one queue, computed from the bytes of the Adds as they are applied, and the out sides of its consumer groups. */
-import type { QueueIndex } from '../queue_index.js';
-import { Chain, type ChainPoint, chain_start } from './chain.js';
+
+import { Chain, type ChainPoint, chain_start } from '../queue/digest.js';
+import type { QueueIndex } from '../queue/queue_index.js';
 import { GroupLedger, type InSide, type Mark } from './group_ledger.js';
 import type { LedgerSnapshot } from './section.js';
 

@@ -6,10 +6,10 @@
 import { setTimeout as delay } from 'node:timers/promises';
 import { PhxError } from '../../errors.js';
 import type { ReplicatedLog } from '../../paxos/replicated_log.js';
-import type { CursorPair } from '../cursors.js';
-import type { ReadResult } from '../read_queue.js';
-import type { QueueState, StoreStateMachine } from '../state_machine.js';
-import { audit_entries_max, encodeAudit } from './audit_command.js';
+import type { ReadResult } from '../get/read_queue.js';
+import type { CursorPair } from '../queue/cursors.js';
+import type { QueueState, StoreStateMachine } from '../state/state_machine.js';
+import { audit_entries_max, encodeAudit } from './command.js';
 import { Findings } from './findings.js';
 import type { GroupLedger, HandledCounts, Mark } from './group_ledger.js';
 

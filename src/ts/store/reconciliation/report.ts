@@ -1,7 +1,7 @@
 /** What the method `Reconcile` of the store service answers with, as JSON in a StringValue. */
 import type { ReplicatedLog } from '../../paxos/replicated_log.js';
-import type { QueueState, StoreStateMachine } from '../state_machine.js';
-import { digestOf } from './chain.js';
+import { digestOf } from '../queue/digest.js';
+import type { QueueState, StoreStateMachine } from '../state/state_machine.js';
 import { describeFinding, type FindingKind } from './findings.js';
 import type { Tallies } from './group_ledger.js';
 import type { Reconciler } from './reconciler.js';

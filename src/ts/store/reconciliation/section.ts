@@ -9,9 +9,10 @@
  *
  * Before the first AUDIT of a group there is neither.
  */
-import { SectionReader, SectionWriter } from '../snapshot_bytes.js';
-import type { QueueState } from '../state_machine.js';
-import { type ChainPoint, chain_start } from './chain.js';
+
+import { type ChainPoint, chain_start } from '../queue/digest.js';
+import { SectionReader, SectionWriter } from '../queue/sections.js';
+import type { QueueState } from '../state/state_machine.js';
 import type { Mark } from './group_ledger.js';
 import { decodeMark, encodeMark, mark_bytes } from './mark_bytes.js';
 

@@ -1,4 +1,4 @@
-import type { Chain } from './chain.js';
+import type { Chain } from '../queue/digest.js';
 
 /** Room for up to so many items is not given back. */
 const ROOM_KEPT = 64;

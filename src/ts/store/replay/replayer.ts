@@ -7,11 +7,11 @@ import type { ReplayInfo } from '../../config/schema.js';
 import { PhxError } from '../../errors.js';
 import { commandsIn } from '../../paxos/driver/recovery.js';
 import type { ReplicatedLog } from '../../paxos/replicated_log.js';
-import { CommandKind, decodeCommand } from '../command.js';
-import { cursor_none, cursorFromWire } from '../cursors.js';
-import type { QueueState, StoreStateMachine } from '../state_machine.js';
-import { encodeReplay, type ReplayEntry, replay_entries_max } from './replay_command.js';
-import type { ReplayRecord } from './replays.js';
+import { cursor_none, cursorFromWire } from '../queue/cursors.js';
+import { CommandKind, decodeCommand } from '../state/command.js';
+import type { QueueState, StoreStateMachine } from '../state/state_machine.js';
+import { encodeReplay, type ReplayEntry, replay_entries_max } from './command.js';
+import type { ReplayRecord } from './state.js';
 
 /** How often the configuration is looked at for entries that are not done. */
 const interval_ms = 1_000;

@@ -9,9 +9,9 @@
  */
 import { PhxError } from '../../errors.js';
 import type { ReplicatedLog } from '../../paxos/replicated_log.js';
-import { cursor_none } from '../cursors.js';
-import { chain_start } from '../reconciliation/chain.js';
-import { encodeReplay, type ReplayEntry, replay_entries_max } from '../replay/replay_command.js';
+import { cursor_none } from '../queue/cursors.js';
+import { chain_start } from '../queue/digest.js';
+import { encodeReplay, type ReplayEntry, replay_entries_max } from '../replay/command.js';
 import { expirableThrough, isUnconsumed, type RetentionParts } from './retention.js';
 
 /** A new master waits this long for polls before it expires anything, or `store_unconsumed_hold_s` if that is shorter. */

@@ -5,8 +5,8 @@
  *
  * Only replicated acknowledgements count, so a replica that becomes master still has everything that it may have to hand out again.
  */
-import { cursor_none } from '../cursors.js';
-import type { QueueState, StoreStateMachine } from '../state_machine.js';
+import { cursor_none } from '../queue/cursors.js';
+import type { QueueState, StoreStateMachine } from '../state/state_machine.js';
 import type { StrandedItems } from './stranded_items.js';
 
 /** How much history is kept. */

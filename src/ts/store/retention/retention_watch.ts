@@ -2,7 +2,7 @@
 import { Counter, Gauge, type Registry } from 'prom-client';
 import type { Topic } from '../../config/schema.js';
 import { mirrorAsCounter } from '../../ops/metrics.js';
-import type { StoreStateMachine } from '../state_machine.js';
+import type { StoreStateMachine } from '../state/state_machine.js';
 import { type RetentionLimits, type RetentionParts, type RetentionResult, retain } from './retention.js';
 import type { StrandedItems } from './stranded_items.js';
 

@@ -12,11 +12,11 @@
 import { PhxError } from '../../errors.js';
 import type { ReplicatedLog } from '../../paxos/replicated_log.js';
 import type { ItemScan } from '../../protocol/add_request.js';
-import { consumer_group_max, cursor_none } from '../cursors.js';
-import { readQueue } from '../read_queue.js';
-import { firstReadable } from '../retained_range.js';
-import type { QueueState, StoreStateMachine } from '../state_machine.js';
-import type { StoreView } from '../store_view.js';
+import type { StoreView } from '../config/store_view.js';
+import { readQueue } from '../get/read_queue.js';
+import { firstReadable } from '../get/retained_range.js';
+import { consumer_group_max, cursor_none } from '../queue/cursors.js';
+import type { QueueState, StoreStateMachine } from '../state/state_machine.js';
 
 /** How long the backlog of a group that left a pub is kept: long enough to undo a mistake, without filling the disk for good. */
 export const UNSUBSCRIBED_HOLD_MS = 24 * 3_600_000;

@@ -1,0 +1,123 @@
+/** Add: checks a request, replicates its bytes as they are, and answers with the cursor of its first item. */
+import { assert, PhxError } from '../../errors.js';
+import type { ReplicatedLog } from '../../paxos/replicated_log.js';
+import { ItemScan, scanAddRequest } from '../../protocol/add_request.js';
+import { scanAddSequences } from '../../protocol/add_sequences.js';
+import { RetCode } from '../../protocol/ret_code.js';
+import { proposalRefusal } from '../../replica/mastership.js';
+import { type GroupMask, overlaps, type StoreView } from '../config/store_view.js';
+import { checkDestination, checkMaster, type Refusal, refusal } from '../rpc/admission.js';
+import { encodeAdd } from '../state/command.js';
+import { type AddResult, groupOfQueue } from '../state/state_machine.js';
+import type { AddCheck, AddChecker } from './add_check.js';
+import type { ProposeGate } from './propose_gate.js';
+
+/** What `addItems` needs. */
+export interface AddDependencies {
+  readonly view: StoreView;
+  readonly log: ReplicatedLog;
+  readonly checkAdd: AddChecker;
+  /** False while disks of a Paxos group are full: what is left of them serves acknowledgements and retention, so that items can leave. */
+  readonly hasSpace: (group: number) => boolean;
+  /** Whether retries of this size still fit while `hasSpace` is false; see retry_reserve.ts. */
+  readonly admitRetry: (group: number, bytes: number) => boolean;
+  readonly gate: ProposeGate;
+  /** Wall clock. */
+  readonly now_ms: () => number;
+}
+
+/** An Add that was done. */
+export interface Added {
+  readonly code: typeof RetCode.OK;
+  /** Null where the request had no items. */
+  readonly first_cursor: number | null;
+  /** The cursor of each item, where some were there already (state_machine.ts). */
+  readonly cursors: readonly number[] | null;
+  readonly queue_id: number;
+  /** That were added. */
+  readonly items: number;
+  readonly item_bytes: number;
+  /** That were there already. */
+  readonly repeated_items: number;
+  /** Whether the items had sequences. */
+  readonly sequenced: boolean;
+}
+
+const nothing_added = {
+  ...{ code: RetCode.OK, first_cursor: null, cursors: null, sequenced: false },
+  ...{ items: 0, item_bytes: 0, repeated_items: 0 },
+} as const;
+
+/**
+ * Adds the items of a request. `body` must not change until this resolves to `Added`; where it is refused or fails, never. Rejects with
+ * PhxError PROTOBUF_PARSE if it is no Add request or holds a malformed item; nothing was proposed then.
+ */
+export async function addItems(body: Uint8Array, dependencies: AddDependencies): Promise<Added | Refusal> {
+  const { view, log, checkAdd, hasSpace, admitRetry, gate, now_ms } = dependencies;
+  const check = checkAdd(body, view.topic_id);
+  const { queue_id, items } = check;
+  if (items === 0) return { ...nothing_added, queue_id };
+  // A malformed item has to be found before a Get meets it.
+  if (check.malformed_at !== null) throw new PhxError('PROTOBUF_PARSE', `malformed item at byte ${check.malformed_at}`);
+  const refused = checkDestination(view, check) ?? checkItems(view, check) ?? checkRecipients(view, check, body);
+  if (refused !== null) return refused;
+  const group = groupOfQueue(queue_id, log.groups);
+  const elsewhere = checkMaster(view, log, group);
+  if (elsewhere !== null) return elsewhere;
+  if (gate.isStuck(group, view.propose_wait_threshold_ms)) return refusal(RetCode.PROPOSE_FAST_REJECT);
+  if (!hasSpace(group) && !(everyItem(body, isRetry) && admitRetry(group, body.length))) {
+    return refusal(RetCode.PROPOSE_FAST_REJECT);
+  }
+  const sequenced = scanAddSequences(body) !== null;
+  const under_way = gate.begin(group);
+  try {
+    const { result } = await log.propose(group, encodeAdd(now_ms(), body, sequenced));
+    assert(isAddResult(result), 'an ADD is applied as it was proposed');
+    assert(result.items === items || (sequenced && result.items < items), 'only items with sequences are left out');
+    const { first_cursor, cursors, item_bytes, items: added } = result;
+    const repeated_items = items - added;
+    return { code: RetCode.OK, first_cursor, cursors, queue_id, items: added, item_bytes, repeated_items, sequenced };
+  } catch (error) {
+    if (!(error instanceof PhxError)) throw error;
+    return proposalRefusal(error, () => checkMaster(view, log, group));
+  } finally {
+    gate.end(group, under_way);
+  }
+}
+
+function checkItems(view: StoreView, check: AddCheck): Refusal | null {
+  const { items, item_bytes, strangers } = check;
+  if (items > view.items_max || item_bytes > view.items_byte_size_limit) return refusal(RetCode.SIZE_TOO_LARGE);
+  return strangers === 0 ? null : refusal(RetCode.RANGE_TOPIC);
+}
+
+/** Refuses an item that no consumer group of the queue would receive. */
+function checkRecipients(view: StoreView, check: AddCheck, body: Uint8Array): Refusal | null {
+  const recipients = view.recipientsOf(check.queue_id);
+  if (overlaps(recipients, check.common_groups_low, check.common_groups_high)) return null;
+  return allAddressedTo(recipients, body) ? null : refusal(RetCode.RANGE_CONSUMER_GROUP);
+}
+
+function allAddressedTo(recipients: GroupMask, body: Uint8Array): boolean {
+  return everyItem(body, (item) => overlaps(recipients, item.groups_low, item.groups_high));
+}
+
+/** The consumers of this project and those of the C++ original both count an item's failed deliveries in `count`. */
+function isRetry(item: ItemScan): boolean {
+  return item.count > 0;
+}
+
+/** Scans the items of an Add again, for the rare cases that `AddCheck` cannot decide. */
+function everyItem(body: Uint8Array, holds: (item: ItemScan) => boolean): boolean {
+  const { items } = scanAddRequest(body);
+  const item = new ItemScan();
+  for (let i = 0; i < items.length; i += 1) {
+    item.read(body, items.startOf(i), items.endOf(i));
+    if (!holds(item)) return false;
+  }
+  return true;
+}
+
+function isAddResult(result: unknown): result is AddResult {
+  return typeof result === 'object' && result !== null && 'first_cursor' in result && 'items' in result;
+}

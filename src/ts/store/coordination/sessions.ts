@@ -1,0 +1,139 @@
+/**
+ * Consumer sessions: the master of a queue serves each consumer group through one process at a time, and counts the processes
+ * that died with items in flight. The state is in memory only. A new master rebuilds it from the state that each Get reports.
+ */
+import { type Crash, type GetRequest, SessionState } from '../../protocol/messages.js';
+import type { RpcCaller } from '../../rpc/connection.js';
+import { consumer_group_max, cursorFromWire, type GroupCursor } from '../queue/cursors.js';
+
+/** A process that sends no Get for this long loses its session, in milliseconds. Consumers poll at least every 3 s. */
+export const SESSION_TIMEOUT_MS = 10_000;
+/** How long a standby waits once the holder seems gone, in milliseconds. A live holder reconnects sooner. */
+export const RECONNECT_GRACE_MS = 250;
+/** How long a new master keeps a standby waiting for the process that served under the old master, in milliseconds. */
+export const FAILOVER_GRACE_MS = 5_000;
+/** Crashes that are remembered for one queue and consumer group; the oldest one is dropped first. */
+export const CRASHES_MAX = 32;
+
+type SessionKey = Pick<GetRequest, 'queue_id' | 'consumer_group_id'>;
+
+/** The fields of a Get that sessions depend on. */
+export type SessionRequest = SessionKey &
+  Pick<GetRequest, 'process_id' | 'session_state' | 'isolated_cursor_id' | 'fence_token' | 'taken_over_by'>;
+
+interface Holder {
+  /** The holder's latest Get, with its connection and arrival time. */
+  readonly request: SessionRequest;
+  readonly connection: Pick<RpcCaller, 'gone'>;
+  readonly seen_ms: number;
+}
+
+interface Session {
+  /** Null before the first Get, and after an orderly stop. */
+  holder: Holder | null;
+  /** Another master may have granted the session since this replica did. */
+  in_doubt: boolean;
+  /** When a standby first found the holder gone or in doubt. */
+  contested_ms: number | null;
+  crashes: readonly (Crash & { readonly process_id: bigint })[];
+}
+
+/** Decides which process serves a queue for a consumer group. Holds at most one session per queue and consumer group. */
+export class Sessions {
+  readonly #sessions = new Map<number, Session>();
+
+  /** Grants or renews the session for the process that sent `request`. Returns false if that process must stand by. */
+  admit(request: SessionRequest, connection: Pick<RpcCaller, 'gone'>, cursor: GroupCursor, now_ms: number): boolean {
+    const session = this.#sessionOf(request);
+    const { holder, crashes } = session;
+    if (crashes.length > 0) {
+      // A process that sends a Get has only stalled, so its crash is withdrawn.
+      session.crashes = crashes.filter(
+        ({ cursor_id, process_id }) => cursor_id > cursor.prev && process_id !== request.process_id,
+      );
+    }
+    if (holder?.request.process_id !== request.process_id) {
+      if (!mayTake(request, session, now_ms)) return false;
+      // A process that served under another master has already replaced the holder there.
+      const is_failover = session.in_doubt && request.session_state === SessionState.SERVING;
+      if (holder !== null && isGone(holder, now_ms) && !is_failover) recordCrash(session, holder.request, cursor);
+    }
+    session.in_doubt = false;
+    session.holder = { request, connection, seen_ms: now_ms };
+    session.contested_ms = null;
+    return true;
+  }
+
+  /** Whether no other process has taken the session since `request` was admitted. */
+  holds(request: SessionRequest): boolean {
+    const { holder } = this.#sessionOf(request);
+    return holder === null || holder.request.process_id === request.process_id;
+  }
+
+  /** Ends the session of a process that stops in order, so that the next process starts at once and no crash is counted. */
+  release(request: SessionRequest): void {
+    if (this.holds(request)) this.#sessionOf(request).holder = null;
+  }
+
+  /** Notes that this replica does not lead a queue, so that another master may choose another process. */
+  doubt(key: SessionKey): void {
+    const session = this.#sessions.get(keyOf(key));
+    if (session === undefined) return;
+    session.in_doubt = true;
+    session.contested_ms = null;
+  }
+
+  /** The crashes that concern unacknowledged items, oldest first. */
+  crashesOf(key: SessionKey): readonly Crash[] {
+    return this.#sessionOf(key).crashes;
+  }
+
+  #sessionOf(key: SessionKey): Session {
+    let session = this.#sessions.get(keyOf(key));
+    if (session === undefined) {
+      session = { holder: null, in_doubt: true, contested_ms: null, crashes: [] };
+      this.#sessions.set(keyOf(key), session);
+    }
+    return session;
+  }
+}
+
+function keyOf({ queue_id, consumer_group_id }: SessionKey): number {
+  return queue_id * (consumer_group_max + 1) + consumer_group_id;
+}
+
+function isGone({ connection, seen_ms }: Holder, now_ms: number): boolean {
+  return connection.gone || now_ms - seen_ms >= SESSION_TIMEOUT_MS;
+}
+
+/** Whether a process other than the holder gets the session now. */
+function mayTake(request: SessionRequest, session: Session, now_ms: number): boolean {
+  const { holder, in_doubt } = session;
+  const state = request.session_state;
+  if (holder !== null && state !== SessionState.LEAVING && preempts(request, holder.request)) return true;
+  if (in_doubt) {
+    if (state === SessionState.STANDBY) return contestedMs(session, now_ms) >= FAILOVER_GRACE_MS;
+    return state !== SessionState.JOINING || holder === null || isGone(holder, now_ms);
+  }
+  if (holder === null) return true;
+  if (state === SessionState.LEAVING || !isGone(holder, now_ms)) return false;
+  return contestedMs(session, now_ms) >= RECONNECT_GRACE_MS;
+}
+
+function contestedMs(session: Session, now_ms: number): number {
+  session.contested_ms ??= now_ms;
+  return now_ms - session.contested_ms;
+}
+
+/** Locks and takeovers have already chosen the consumer when its Get arrives here. */
+function preempts(request: SessionRequest, holder: SessionRequest): boolean {
+  return request.fence_token > holder.fence_token || request.taken_over_by !== holder.taken_over_by;
+}
+
+function recordCrash(session: Session, { process_id, isolated_cursor_id }: SessionRequest, cursor: GroupCursor): void {
+  if (cursor.next <= cursor.prev) return;
+  const running = cursorFromWire(isolated_cursor_id);
+  const isolated = running > cursor.prev && running <= cursor.next;
+  const crash = { cursor_id: BigInt(isolated ? running : cursor.next), isolated, process_id };
+  session.crashes = [...session.crashes, crash].slice(-CRASHES_MAX);
+}

@@ -1,0 +1,120 @@
+/** The Add of items that are to be delivered later: checks them, and has them kept aside by a majority. */
+import { assert, PhxError } from '../../errors.js';
+import type { ReplicatedLog } from '../../paxos/replicated_log.js';
+import { ItemScan } from '../../protocol/add_request.js';
+import { type AddRequest, decode, encode, type DelayedItem as SentItem } from '../../protocol/messages.js';
+import { RetCode } from '../../protocol/ret_code.js';
+import { proposalRefusal } from '../../replica/mastership.js';
+import type { ProposeGate } from '../add/propose_gate.js';
+import { overlaps, type StoreView } from '../config/store_view.js';
+import { checkDestination, checkMaster, type Refusal, refusal } from '../rpc/admission.js';
+import { groupOfQueue, type StoreStateMachine } from '../state/state_machine.js';
+import { encodeDelay, type ItemToDelay } from './command.js';
+import type { DelayResult } from './delayed.js';
+import { delayedBytes } from './state.js';
+
+/** How far ahead an item may be due: a year and a day. */
+export const delay_ms_max = 366 * 24 * 3_600_000;
+
+/** What `delayItems` needs. */
+export interface DelayDependencies {
+  readonly view: StoreView;
+  readonly log: ReplicatedLog;
+  readonly machine: StoreStateMachine;
+  /** False while the disk is full. */
+  readonly hasSpace: (group: number) => boolean;
+  readonly gate: ProposeGate;
+  /** Wall clock. */
+  readonly now_ms: () => number;
+}
+
+/** An Add of delayed items that was done. */
+export interface DelayedAdd extends DelayResult {
+  readonly code: typeof RetCode.OK;
+  readonly sequenced: boolean;
+}
+
+/**
+ * Keeps the delayed items of an Add aside; null if it has none. Rejects with PhxError PROTOBUF_PARSE for a malformed item; nothing
+ * was proposed then.
+ */
+export async function delayItems(
+  body: Uint8Array,
+  dependencies: DelayDependencies,
+): Promise<DelayedAdd | Refusal | null> {
+  const { view, log, machine, hasSpace, gate, now_ms } = dependencies;
+  const request = decode('AddRequest', body);
+  const { queue_id, delayed_items, producer_id, settled_below } = request;
+  if (delayed_items.length === 0) return null;
+  const time_ms = now_ms();
+  const items = delayed_items.map((each) => itemToDelay(each, time_ms));
+  const refused = checkDestination(view, request) ?? checkItems(view, queue_id, items, time_ms);
+  if (refused !== null) return refused;
+  const group = groupOfQueue(queue_id, log.groups);
+  const elsewhere = checkMaster(view, log, group);
+  if (elsewhere !== null) return elsewhere;
+  if (!hasSpace(group) || gate.isStuck(group, view.propose_wait_threshold_ms))
+    return refusal(RetCode.PROPOSE_FAST_REJECT);
+  const { delayed } = machine;
+  const memory_bytes = items.reduce((sum, { item }) => sum + delayedBytes(item), 0);
+  // Others leave as they become due: it is worth trying again.
+  if (delayed.bytes + delayed.proposed_bytes + memory_bytes > view.delayed_bytes_max) {
+    return refusal(RetCode.PROPOSE_FAST_REJECT);
+  }
+  const producer = isSequenced(request) ? producer_id.toString(16).padStart(16, '0') : null;
+  const command = encodeDelay({ time_ms, queue_id, producer, settled_below: safe(settled_below), items });
+  delayed.proposed_bytes += memory_bytes;
+  const under_way = gate.begin(group);
+  try {
+    const { result } = await log.propose(group, command);
+    assert(isDelayResult(result), 'a DELAY is applied as it was proposed');
+    return { code: RetCode.OK, ...result, sequenced: producer !== null };
+  } catch (error) {
+    if (!(error instanceof PhxError)) throw error;
+    return proposalRefusal(error, () => checkMaster(view, log, group));
+  } finally {
+    gate.end(group, under_way);
+    delayed.proposed_bytes -= memory_bytes;
+  }
+}
+
+/** Body of the answer. */
+export function delayReply({ known_items, sequenced }: DelayedAdd): Uint8Array[] {
+  return [
+    encode('AddResponse', { redirect_addr: {}, delayed_items: known_items, ...(sequenced ? { sequenced } : {}) }),
+  ];
+}
+
+function itemToDelay({ item, deliver_at_ms, delay_ms, sequence }: SentItem, now_ms: number): ItemToDelay {
+  const due_ms = deliver_at_ms === 0n ? now_ms + safe(delay_ms) : safe(deliver_at_ms);
+  return { due_ms: safe(BigInt(due_ms)), sequence: safe(sequence), item };
+}
+
+/** Throws PROTOBUF_PARSE for an item that cannot be read: it has to be found before a Get meets it. */
+function checkItems(view: StoreView, queue_id: number, items: readonly ItemToDelay[], now_ms: number): Refusal | null {
+  const recipients = view.recipientsOf(queue_id);
+  const scan = new ItemScan();
+  let bytes = 0;
+  for (const { item, due_ms } of items) {
+    scan.read(item, 0, item.length);
+    if (scan.topic_id !== view.topic_id) return refusal(RetCode.RANGE_TOPIC);
+    if (!overlaps(recipients, scan.groups_low, scan.groups_high)) return refusal(RetCode.RANGE_CONSUMER_GROUP);
+    if (due_ms > now_ms + delay_ms_max) return refusal(RetCode.ARG);
+    bytes += item.length;
+  }
+  const is_much = items.length > view.items_max || bytes > view.items_byte_size_limit;
+  return is_much ? refusal(RetCode.SIZE_TOO_LARGE) : null;
+}
+
+function isSequenced({ producer_id, delayed_items }: AddRequest): boolean {
+  return producer_id !== 0n && delayed_items.some(({ sequence }) => sequence !== 0n);
+}
+
+function safe(value: bigint): number {
+  if (value > BigInt(Number.MAX_SAFE_INTEGER)) throw new PhxError('PROTOBUF_PARSE', 'a number is above 2^53');
+  return Number(value);
+}
+
+function isDelayResult(result: unknown): result is DelayResult {
+  return typeof result === 'object' && result !== null && 'known_items' in result && 'kept_items' in result;
+}

@@ -1,0 +1,47 @@
+/**
+ * Only who has the lock of a queue gets its items, and acknowledges them: a Get carries the version of the lock as its token. A higher
+ * one than the store knows is replicated before the Get is answered; from then on a former holder of the lock, which may have slept, is
+ * refused. Consumers of the C++ original send neither a token nor a process id, even when they hold the lock, so such a Get
+ * is never fenced.
+ */
+import { PhxError } from '../../errors.js';
+import type { ReplicatedLog } from '../../paxos/replicated_log.js';
+import type { GetRequest } from '../../protocol/messages.js';
+import { RetCode } from '../../protocol/ret_code.js';
+import { proposalRefusal, type Refusal, refusal } from '../../replica/mastership.js';
+import { groupOfQueue, type StoreStateMachine } from '../state/state_machine.js';
+import { encodeFence } from './command.js';
+
+type FencedRequest = Pick<GetRequest, 'queue_id' | 'consumer_group_id' | 'fence_token' | 'process_id'>;
+
+/** Whether a Get comes from who has the lock, or from a former holder. Returns null if it may be served. */
+export function checkFence(request: FencedRequest, machine: StoreStateMachine, groups: number): Refusal | null {
+  const { queue_id, consumer_group_id, fence_token, process_id } = request;
+  if (fence_token === 0n && process_id === 0n) return null;
+  const known = machine.fences.of(groupOfQueue(queue_id, groups)).tokenOf(queue_id, consumer_group_id);
+  return Number(fence_token) >= known ? null : refusal(RetCode.ACQUIRE_LOCK_FAIL);
+}
+
+/** Registers the token of a Get where it is new. Resolves to null once the Get may be served. */
+export async function passFence(
+  request: FencedRequest,
+  log: ReplicatedLog,
+  machine: StoreStateMachine,
+  whoLeads: () => Refusal | null,
+): Promise<Refusal | null> {
+  const { queue_id, consumer_group_id: consumer_group, fence_token } = request;
+  if (fence_token > BigInt(Number.MAX_SAFE_INTEGER)) return refusal(RetCode.ARG);
+  const refused = checkFence(request, machine, log.groups);
+  if (refused !== null) return refused;
+  const group = groupOfQueue(queue_id, log.groups);
+  const token = Number(fence_token);
+  // Proposing token 0 would remove the fence.
+  if (token === 0 || token === machine.fences.of(group).tokenOf(queue_id, consumer_group)) return null;
+  try {
+    await log.propose(group, encodeFence([{ queue_id, consumer_group, token }]));
+  } catch (error) {
+    if (!(error instanceof PhxError)) throw error;
+    return proposalRefusal(error, whoLeads);
+  }
+  return checkFence(request, machine, log.groups);
+}

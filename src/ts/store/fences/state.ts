@@ -1,0 +1,83 @@
+/**
+ * Which token a consumer group needs in a queue: replicated state of each Paxos group. In a checkpoint it is the section "fences":
+ *
+ *   fences u32 | fences x (queue i32, consumer group u32, token u64), by ascending queue and consumer group
+ */
+import { assert } from '../../errors.js';
+import { SectionReader, SectionWriter } from '../queue/sections.js';
+import type { Fence, FenceCommand } from './command.js';
+
+const fence_bytes = 16;
+
+/** The fences of one Paxos group. */
+export class GroupFences {
+  readonly #fences = new Map<string, Fence>();
+
+  /** The highest token that came for a consumer group in a queue, 0 if none did. */
+  tokenOf(queue_id: number, consumer_group: number): number {
+    return this.#fences.get(keyOf(queue_id, consumer_group))?.token ?? 0;
+  }
+
+  /** Raises a token, or forgets it. */
+  set(fence: Fence): void {
+    const { queue_id, consumer_group, token } = fence;
+    const key = keyOf(queue_id, consumer_group);
+    if (token === 0) this.#fences.delete(key);
+    else if (token > this.tokenOf(queue_id, consumer_group)) this.#fences.set(key, fence);
+  }
+
+  /** By ascending queue and consumer group. */
+  list(): Fence[] {
+    const order = (one: Fence, other: Fence): number =>
+      one.queue_id === other.queue_id ? one.consumer_group - other.consumer_group : one.queue_id - other.queue_id;
+    return [...this.#fences.values()].sort(order);
+  }
+
+  encode(): Uint8Array {
+    const fences = this.list();
+    if (fences.length === 0) return new Uint8Array(0);
+    const writer = new SectionWriter(4 + fences.length * fence_bytes);
+    writer.counted();
+    for (const { queue_id, consumer_group, token } of fences) writer.i32(queue_id).u32(consumer_group).u64(token);
+    return writer.finish(fences.length);
+  }
+
+  /** Throws LOG_CORRUPT. */
+  static decode(section: Uint8Array | undefined): GroupFences {
+    const fences = new GroupFences();
+    if (section === undefined) return fences;
+    const reader = new SectionReader(section, 'snapshot');
+    for (let left = reader.u32(); left > 0; left -= 1) {
+      fences.set({ queue_id: reader.i32(), consumer_group: reader.u32(), token: reader.u64() });
+    }
+    reader.end();
+    return fences;
+  }
+}
+
+/** Those of all Paxos groups of a store. */
+export class Fences {
+  readonly #groups: GroupFences[];
+
+  constructor(groups: number) {
+    this.#groups = Array.from({ length: groups }, () => new GroupFences());
+  }
+
+  of(group: number): GroupFences {
+    const fences = this.#groups[group];
+    assert(fences !== undefined, 'the group exists');
+    return fences;
+  }
+
+  restore(group: number, fences: GroupFences): void {
+    this.#groups[group] = fences;
+  }
+
+  apply(group: number, { fences }: FenceCommand): void {
+    for (const fence of fences) this.of(group).set(fence);
+  }
+}
+
+function keyOf(queue_id: number, consumer_group: number): string {
+  return `${queue_id}:${consumer_group}`;
+}

@@ -1,0 +1,311 @@
+/**
+ * The index of one queue: for each retained item where its bytes are in the log, and their checksum. It lies in chunks that keep
+ * cursor and instance relative to their first entry; items are appended at the tail and trimmed at the head. An entry takes 20 bytes
+ * in the newest chunk, and in the others as few as their values need, mostly 11 to 16.
+ * Each chunk knows the chain of all items before it (`reconciliation/chain.ts`), as it was given from outside: so whether the
+ * entries of a chunk are complete can be told from the chunk alone.
+ */
+import { assert } from '../../errors.js';
+import { Chain, type ChainPoint, chain_start, chainWith, sameChain } from './digest.js';
+import { type Columns, enlarged, narrowed, no_columns, release } from './index_columns.js';
+import { ENTRIES_MAX, type ReadWindow } from './read_window.js';
+
+const entries_per_chunk_min = 32;
+const entries_per_chunk_max = 8192;
+const delta_max = 0xffff_ffff;
+
+/** Where one item is. */
+export interface IndexEntry {
+  readonly cursor: number;
+  readonly instance: number;
+  /** Of the item's bytes in the value of the instance. */
+  readonly offset: number;
+  readonly item_bytes: number;
+}
+
+/** Entries of a chunk do not add up to what was added. */
+export interface IndexDefect {
+  readonly from_cursor: number;
+  readonly through_cursor: number;
+  readonly expected: ChainPoint;
+  readonly found: ChainPoint;
+}
+
+interface Chunk {
+  /** All items before the first entry that was not trimmed. */
+  readonly chain: Chain;
+  readonly cursor_base: number;
+  readonly instance_base: number;
+  columns: Columns;
+  /** Entries before this one were trimmed. */
+  head: number;
+  /** Entries written, trimmed ones included. */
+  count: number;
+}
+
+/** See the head of this file. Cursors must increase strictly, instances must not decrease. */
+export class QueueIndex {
+  readonly #chunks: Chunk[] = [];
+  #items = 0;
+  #last_cursor: number;
+  #trimmed_through = 0;
+  #chain_known_from: number;
+  #chain_begins = false;
+
+  /** `trimmed_through` is the cursor of the newest item that was there and was trimmed; 0: there was none. */
+  constructor(trimmed_through = 0) {
+    this.#last_cursor = trimmed_through;
+    this.#chain_known_from = trimmed_through;
+  }
+
+  /** The chain of the items up to a cursor is known for cursors from here on. */
+  get chainKnownFrom(): number {
+    return this.#chain_known_from;
+  }
+
+  /** Number of chunks, for `chunkDefect`. */
+  get chunks(): number {
+    return this.#chunks.length;
+  }
+
+  /** Retained items. */
+  get items(): number {
+    return this.#items;
+  }
+
+  /** Cursor of the newest item ever appended, 0 if none; trimming does not change it. */
+  get lastCursor(): number {
+    return this.#last_cursor;
+  }
+
+  /** The oldest retained item, or null where there is none. */
+  get first(): IndexEntry | null {
+    const chunk = this.#chunks[0];
+    return chunk === undefined ? null : entryAt(chunk, chunk.head);
+  }
+
+  /** Cursor of the oldest retained item, or null where there is none. */
+  get firstCursor(): number | null {
+    return this.first?.cursor ?? null;
+  }
+
+  /** Cursor of the newest item that was trimmed since the index was made, 0 if none. */
+  get trimmedThrough(): number {
+    return this.#trimmed_through;
+  }
+
+  /** Bytes of memory that the entries take. */
+  get memoryBytes(): number {
+    let bytes = 0;
+    for (const { columns } of this.#chunks) bytes += columns.cursors.buffer.byteLength;
+    return bytes;
+  }
+
+  /** Appends an entry at the tail; `before` is the chain of all items before it. */
+  append(
+    cursor: number,
+    instance: number,
+    offset: number,
+    item_bytes: number,
+    checksum = 0,
+    before: ChainPoint = chain_start,
+  ): void {
+    assert(cursor > this.#last_cursor && Number.isSafeInteger(cursor), 'cursors of a queue increase strictly');
+    const chunk = this.#tailFor(cursor, instance, before);
+    const { columns, count } = chunk;
+    columns.cursors[count] = cursor - chunk.cursor_base;
+    columns.instances[count] = instance - chunk.instance_base;
+    columns.offsets[count] = offset;
+    columns.lengths[count] = item_bytes;
+    columns.checksums[count] = checksum;
+    chunk.count += 1;
+    this.#items += 1;
+    this.#last_cursor = cursor;
+  }
+
+  /** The oldest retained entry with a cursor above `cursor`, or null where there is none. */
+  after(cursor: number): IndexEntry | null {
+    const chunk = this.#chunks[this.#chunkAfter(cursor)];
+    return chunk === undefined ? null : entryAt(chunk, entryAfter(chunk, cursor));
+  }
+
+  /**
+   * Puts the entries with a cursor above `cursor` into the window, until it is full, or their items reach `bytes_max`, or there are
+   * `items_max` (at least one entry).
+   */
+  readInto(window: ReadWindow, cursor: number, items_max: number, bytes_max: number): void {
+    window.clear();
+    const entries_max = Math.min(items_max, ENTRIES_MAX);
+    let chunk_number = this.#chunkAfter(cursor);
+    let chunk = this.#chunks[chunk_number];
+    let at = chunk === undefined ? 0 : entryAfter(chunk, cursor);
+    while (chunk !== undefined && window.length < entries_max && window.item_bytes < bytes_max) {
+      if (at === chunk.count) {
+        chunk_number += 1;
+        chunk = this.#chunks[chunk_number];
+        at = chunk?.head ?? 0;
+        continue;
+      }
+      const { offsets, lengths } = chunk.columns;
+      window.add(cursorAt(chunk, at), instanceAt(chunk, at), offsets[at] ?? 0, lengths[at] ?? 0);
+      at += 1;
+    }
+  }
+
+  /** Number of retained items with a cursor above `cursor`: the lag of a consumer group that stands there. */
+  countAfter(cursor: number): number {
+    const first = this.#chunkAfter(cursor);
+    let items = 0;
+    for (let i = first; i < this.#chunks.length; i++) {
+      const chunk = this.#chunks[i];
+      if (chunk !== undefined) items += chunk.count - (i === first ? entryAfter(chunk, cursor) : chunk.head);
+    }
+    return items;
+  }
+
+  /** The chain begins anew behind the newest item. */
+  beginChain(): void {
+    this.#chain_known_from = this.#last_cursor;
+    this.#chain_begins = true;
+  }
+
+  /** The chain of all items up to `cursor`, which is at least `chainKnownFrom`; `appended` is that of all items. */
+  chainAt(cursor: number, appended: ChainPoint): ChainPoint {
+    const chunk = this.#chunks[this.#chunkAfter(cursor)];
+    return chunk === undefined ? pointOf(appended) : chainOf(chunk, entryAfter(chunk, cursor));
+  }
+
+  /** Whether the entries of a chunk are those that were added; `appended` is the chain of all items. */
+  chunkDefect(chunk_number: number, appended: ChainPoint): IndexDefect | null {
+    const chunk = this.#chunks[chunk_number];
+    if (chunk === undefined || chunk.count === chunk.head) return null;
+    const through_cursor = cursorAt(chunk, chunk.count - 1);
+    // Begun before the chain was.
+    if (through_cursor <= this.#chain_known_from) return null;
+    const expected = this.#chunks[chunk_number + 1]?.chain ?? appended;
+    const found = chainOf(chunk, chunk.count);
+    if (sameChain(found, expected)) return null;
+    const from_cursor = cursorAt(chunk, chunk.head) - 1;
+    return { from_cursor, through_cursor, expected: pointOf(expected), found };
+  }
+
+  /** Cursor of the newest retained entry of an instance below this one, 0 if there is none. */
+  lastCursorBefore(instance: number): number {
+    const chunk = this.#chunks.findLast((each) => instanceAt(each, each.head) < instance);
+    return chunk === undefined ? 0 : cursorAt(chunk, entryOfInstance(chunk, instance) - 1);
+  }
+
+  /** Drops the entries with a cursor up to and including `cursor`, but keeps the newest `kept_min`. Returns how many. */
+  trim(cursor: number, kept_min: number): number {
+    let left = Math.min(this.#items - kept_min, this.#items - this.countAfter(cursor));
+    if (left <= 0) return 0;
+    const dropped = left;
+    let whole_chunks = 0;
+    for (const chunk of this.#chunks) {
+      if (left === 0) break;
+      const live = chunk.count - chunk.head;
+      const gone = cursorAt(chunk, chunk.head + Math.min(live, left) - 1);
+      this.#trimmed_through = gone;
+      this.#chain_known_from = Math.max(this.#chain_known_from, gone);
+      if (live > left) {
+        chunk.chain.set(chainOf(chunk, chunk.head + left));
+        chunk.head += left;
+        break;
+      }
+      left -= live;
+      whole_chunks += 1;
+    }
+    for (const { columns } of this.#chunks.splice(0, whole_chunks)) release(columns);
+    this.#items -= dropped;
+    return dropped;
+  }
+
+  /** Number of the first chunk that holds an entry with a cursor above `cursor`. */
+  #chunkAfter(cursor: number): number {
+    let low = 0;
+    let high = this.#chunks.length;
+    while (low < high) {
+      const middle = (low + high) >>> 1;
+      const chunk = this.#chunks[middle];
+      if (chunk !== undefined && cursorAt(chunk, chunk.count - 1) <= cursor) low = middle + 1;
+      else high = middle;
+    }
+    return low;
+  }
+
+  #tailFor(cursor: number, instance: number, before: ChainPoint): Chunk {
+    const tail = this.#chunks.at(-1);
+    if (tail !== undefined && !this.#chain_begins && fits(tail, cursor, instance)) {
+      const room = tail.columns.cursors.length;
+      if (tail.count < room) return tail;
+      if (tail.count < entries_per_chunk_max) {
+        tail.columns = enlarged(tail.columns, 2 * room);
+        return tail;
+      }
+    }
+    // The wide columns pass from one newest chunk to the next: they are too old for V8's small collections to give them back.
+    const columns = tail?.columns ?? enlarged(no_columns, entries_per_chunk_min);
+    if (tail !== undefined) tail.columns = narrowed(columns, tail.count);
+    const chain = new Chain(before);
+    const chunk = { cursor_base: cursor, instance_base: instance, columns, head: 0, count: 0, chain };
+    this.#chain_begins = false;
+    this.#chunks.push(chunk);
+    return chunk;
+  }
+}
+
+function fits(chunk: Chunk, cursor: number, instance: number): boolean {
+  assert(instance >= chunk.instance_base, 'instances of a queue do not decrease');
+  return cursor - chunk.cursor_base <= delta_max && instance - chunk.instance_base <= delta_max;
+}
+
+function cursorAt(chunk: Chunk, at: number): number {
+  return chunk.cursor_base + (chunk.columns.cursors[at] ?? 0);
+}
+
+function instanceAt(chunk: Chunk, at: number): number {
+  return chunk.instance_base + (chunk.columns.instances[at] ?? 0);
+}
+
+/** Number of the first live entry of an instance that is not below this one. */
+function entryOfInstance(chunk: Chunk, instance: number): number {
+  let low = chunk.head;
+  let high = chunk.count;
+  while (low < high) {
+    const middle = (low + high) >>> 1;
+    if (instanceAt(chunk, middle) < instance) low = middle + 1;
+    else high = middle;
+  }
+  return low;
+}
+
+function entryAt(chunk: Chunk, at: number): IndexEntry {
+  return {
+    cursor: cursorAt(chunk, at),
+    instance: instanceAt(chunk, at),
+    offset: chunk.columns.offsets[at] ?? 0,
+    item_bytes: chunk.columns.lengths[at] ?? 0,
+  };
+}
+
+/** Number of the first live entry of `chunk` with a cursor above `cursor`. */
+function entryAfter(chunk: Chunk, cursor: number): number {
+  let low = chunk.head;
+  let high = chunk.count;
+  while (low < high) {
+    const middle = (low + high) >>> 1;
+    if (cursorAt(chunk, middle) <= cursor) low = middle + 1;
+    else high = middle;
+  }
+  return low;
+}
+
+/** The chain of all items before entry number `end` of a chunk. */
+function chainOf({ chain, cursor_base, columns, head }: Chunk, end: number): ChainPoint {
+  const cursors = columns.cursors.subarray(head, end);
+  return chainWith(chain, { cursor_base, cursors, checksums: columns.checksums.subarray(head, end) });
+}
+
+function pointOf({ items, a, b }: ChainPoint): ChainPoint {
+  return { items, a, b };
+}

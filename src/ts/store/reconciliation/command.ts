@@ -1,0 +1,65 @@
+/**
+ * AUDIT: all replicas remember, at this very instance, the chains of the queues that changed since the last one, and compare what
+ * they remembered then with what the proposer did. All integers are little-endian.
+ *
+ *   kind 3 | version 1 | about u64 | count u32 | count x (queue_id i32, items u64, digest 2 x i32)
+ *
+ * `about` is the instance of the AUDIT at which the proposer remembered these chains, 0 if there was none.
+ */
+import { assert } from '../../errors.js';
+import type { ChainPoint } from '../queue/digest.js';
+
+export const AUDIT_KIND = 3;
+const AUDIT_VERSION = 1;
+const header_bytes = 14;
+const entry_bytes = 20;
+
+/** Most queues in one AUDIT (320 KiB); the others come with the next one. */
+export const audit_entries_max = 16_384;
+
+/** The chain of a queue. */
+export interface AuditEntry extends ChainPoint {
+  readonly queue_id: number;
+}
+
+export interface AuditCommand {
+  readonly kind: typeof AUDIT_KIND;
+  readonly about: number;
+  readonly entries: readonly AuditEntry[];
+}
+
+/** AUDIT as the parts of a proposal. */
+export function encodeAudit(about: number, entries: readonly AuditEntry[]): Uint8Array[] {
+  assert(entries.length <= audit_entries_max, 'an AUDIT command is bounded');
+  const bytes = Buffer.alloc(header_bytes + entries.length * entry_bytes);
+  bytes.writeUInt8(AUDIT_KIND, 0);
+  bytes.writeUInt8(AUDIT_VERSION, 1);
+  bytes.writeBigUInt64LE(BigInt(about), 2);
+  bytes.writeUInt32LE(entries.length, 10);
+  for (const [i, { queue_id, items, a, b }] of entries.entries()) {
+    const at = header_bytes + i * entry_bytes;
+    bytes.writeInt32LE(queue_id, at);
+    bytes.writeBigUInt64LE(BigInt(items), at + 4);
+    bytes.writeInt32LE(a, at + 12);
+    bytes.writeInt32LE(b, at + 16);
+  }
+  return [bytes];
+}
+
+/** Why an AUDIT of a known version cannot be read, or null if it can. */
+export function auditDefect(view: Buffer): string | null {
+  if (view.length < header_bytes) return 'an AUDIT command has a count';
+  const bytes_expected = header_bytes + view.readUInt32LE(10) * entry_bytes;
+  return view.length === bytes_expected ? null : 'an AUDIT command has its length';
+}
+
+/** Reads an AUDIT without a defect. */
+export function decodeAudit(view: Buffer): AuditCommand {
+  const entries: AuditEntry[] = [];
+  for (let at = header_bytes; at < view.length; at += entry_bytes) {
+    const queue_id = view.readInt32LE(at);
+    const items = Number(view.readBigUInt64LE(at + 4));
+    entries.push({ queue_id, items, a: view.readInt32LE(at + 12), b: view.readInt32LE(at + 16) });
+  }
+  return { kind: AUDIT_KIND, about: Number(view.readBigUInt64LE(2)), entries };
+}

@@ -1,0 +1,138 @@
+/**
+ * Which replays were done: replicated state of each Paxos group. In a checkpoint it is the section "replays":
+ *
+ *   records u32 | identities u32 | identities x (bytes u32, ASCII) |
+ *   records x (queue i32, consumer group u32, target u64, through u64), by ascending queue and consumer group
+ *
+ * and, of those that left out items, the section "replay_gaps":
+ *
+ *   records u32 | records x (queue i32, consumer group u32, items u64), in the same order
+ */
+import { assert } from '../../errors.js';
+import { cursor_none } from '../queue/cursors.js';
+import { SectionReader, SectionWriter } from '../queue/sections.js';
+import type { ReplayEntry } from './command.js';
+
+const record_bytes = 24;
+const gap_bytes = 16;
+
+/** The newest replay of a queue for a consumer group. */
+export type ReplayRecord = Pick<ReplayEntry, 'queue_id' | 'consumer_group' | 'target' | 'through'>;
+
+/** The replays of one Paxos group. */
+export class GroupReplays {
+  /** Completed entries of `replay_infos`, and the poll records of retention/absent_groups.ts, in log order. */
+  readonly identities = new Set<string>();
+  readonly #records = new Map<string, ReplayRecord>();
+  /** Items that did not come again, by the key of their record. */
+  readonly #left_out = new Map<string, number>();
+
+  record({ queue_id, consumer_group, target, through }: ReplayRecord): void {
+    const key = keyOf(queue_id, consumer_group);
+    this.#records.set(key, { queue_id, consumer_group, target, through });
+    this.#left_out.delete(key);
+  }
+
+  /** Whether a queue was ever replayed for a consumer group. */
+  has(queue_id: number, consumer_group: number): boolean {
+    return this.#records.has(keyOf(queue_id, consumer_group));
+  }
+
+  /** The cursor up to which the items of an absent consumer group have expired (retention/absent_groups.ts); 0 if none have. */
+  expiredThrough(queue_id: number, consumer_group: number): number {
+    const record = this.#records.get(keyOf(queue_id, consumer_group));
+    return record?.through === cursor_none ? record.target : cursor_none;
+  }
+
+  /** A consumer group went past items behind `cursor` that its master did not have any more. */
+  leaveOut(queue_id: number, consumer_group: number, cursor: number, items: number): void {
+    const key = keyOf(queue_id, consumer_group);
+    const through = this.#records.get(key)?.through ?? cursor_none;
+    if (cursor < through) this.#left_out.set(key, this.leftOut(queue_id, consumer_group) + items);
+  }
+
+  /** Items that the newest replay of a queue for a consumer group left out. */
+  leftOut(queue_id: number, consumer_group: number): number {
+    return this.#left_out.get(keyOf(queue_id, consumer_group)) ?? 0;
+  }
+
+  records(): ReplayRecord[] {
+    const order = (one: ReplayRecord, other: ReplayRecord): number =>
+      one.queue_id === other.queue_id ? one.consumer_group - other.consumer_group : one.queue_id - other.queue_id;
+    return [...this.#records.values()].sort(order);
+  }
+
+  encode(): Uint8Array {
+    const records = this.records();
+    if (records.length === 0 && this.identities.size === 0) return new Uint8Array(0);
+    const writer = new SectionWriter(8 + records.length * record_bytes);
+    writer.counted().u32(this.identities.size);
+    for (const identity of this.identities) {
+      writer.reserve(4 + identity.length);
+      writer.u32(identity.length).raw(Buffer.from(identity, 'ascii'));
+    }
+    writer.reserve(records.length * record_bytes);
+    for (const { queue_id, consumer_group, target, through } of records) {
+      writer.i32(queue_id).u32(consumer_group).u64(target).u64(through);
+    }
+    return writer.finish(records.length);
+  }
+
+  encodeGaps(): Uint8Array {
+    const gaps = this.records().filter(({ queue_id, consumer_group }) => this.leftOut(queue_id, consumer_group) > 0);
+    if (gaps.length === 0) return new Uint8Array(0);
+    const writer = new SectionWriter(4 + gaps.length * gap_bytes).counted();
+    for (const { queue_id, consumer_group } of gaps) {
+      writer.i32(queue_id).u32(consumer_group).u64(this.leftOut(queue_id, consumer_group));
+    }
+    return writer.finish(gaps.length);
+  }
+
+  /** Throws LOG_CORRUPT. */
+  static decode(section: Uint8Array | undefined, gaps: Uint8Array | undefined): GroupReplays {
+    const replays = new GroupReplays();
+    if (section === undefined) return replays;
+    const reader = new SectionReader(section, 'snapshot');
+    const records = reader.u32();
+    for (let left = reader.u32(); left > 0; left -= 1) {
+      replays.identities.add(Buffer.from(reader.bytes(reader.u32())).toString('ascii'));
+    }
+    for (let i = 0; i < records; i += 1) {
+      const place = { queue_id: reader.i32(), consumer_group: reader.u32() };
+      replays.record({ ...place, target: reader.u64(), through: reader.u64() });
+    }
+    reader.end();
+    if (gaps !== undefined) replays.#decodeGaps(new SectionReader(gaps, 'snapshot'));
+    return replays;
+  }
+
+  #decodeGaps(reader: SectionReader): void {
+    for (let left = reader.u32(); left > 0; left -= 1) {
+      this.#left_out.set(keyOf(reader.i32(), reader.u32()), reader.u64());
+    }
+    reader.end();
+  }
+}
+
+function keyOf(queue_id: number, consumer_group: number): string {
+  return `${queue_id}:${consumer_group}`;
+}
+
+/** Those of all Paxos groups of a store. */
+export class Replays {
+  readonly #groups: GroupReplays[];
+
+  constructor(groups: number) {
+    this.#groups = Array.from({ length: groups }, () => new GroupReplays());
+  }
+
+  of(group: number): GroupReplays {
+    const replays = this.#groups[group];
+    assert(replays !== undefined, 'the group exists');
+    return replays;
+  }
+
+  restore(group: number, replays: GroupReplays): void {
+    this.#groups[group] = replays;
+  }
+}

@@ -1,0 +1,261 @@
+/**
+ * The commands that the stores replicate, as bytes. All integers are little-endian.
+ *
+ *   every command  kind u8 | version u8 | ...
+ *   ADD            kind 1 | version 1 | timestamp_ms u64 | the body of the Add request as it came over HTTP
+ *                         | version 2 | the same; the sequences of its items count (sequences/group_sequences.ts)
+ *                         | version 3 | timestamp_ms u64 | count u32 | count x number u64 | an Add request with as many items, which
+ *                                       were kept aside under these numbers until they were due (delayed/group_delayed.ts)
+ *   CURSORS        kind 2 | version 1 | count u32 | count x (queue_id i32, consumer_group u8, prev u64)
+ *                         | version 2 | count u32 | count x (the same, and a mark of 92 bytes: reconciliation/mark_bytes.ts)
+ *   AUDIT          kind 3 | version 1 | about u64 | count u32 | count x (queue_id i32, items u64, digest 2 x i32)
+ *   BURY, DROP     kind 5, 6 | version 1 | ... (dead_letters/letter_command.ts)
+ *   REPLAY         kind 4 | version 1 | ... (replay/replay_command.ts)
+ *   FENCE          kind 8 | version 1 | ... (fences/fence_command.ts)
+ *   DELAY          kind 7 | version 1 | ... (delayed/delay_command.ts)
+ *
+ * A replica that does not know a kind or version stops: to skip a command would make it differ from the others.
+ */
+import { assert } from '../../errors.js';
+import {
+  BURY_KIND,
+  type BuryCommand,
+  buryDefect,
+  DROP_KIND,
+  type DropCommand,
+  decodeBury,
+  decodeDrop,
+  dropDefect,
+} from '../dead_letters/command.js';
+import { DELAY_KIND, type DelayCommand, decodeDelay, delayDefect } from '../delayed/command.js';
+import { decodeFence, FENCE_KIND, type FenceCommand, fenceDefect } from '../fences/command.js';
+import { AUDIT_KIND, type AuditCommand, auditDefect, decodeAudit } from '../reconciliation/command.js';
+import type { Mark } from '../reconciliation/group_ledger.js';
+import { decodeMark, encodeMark, mark_bytes } from '../reconciliation/mark_bytes.js';
+import { decodeReplay, REPLAY_KIND, type ReplayCommand, replayDefect } from '../replay/command.js';
+
+/** Kinds of commands. A number is never used again for something else. */
+export const CommandKind = {
+  add: 1,
+  cursors: 2,
+  audit: AUDIT_KIND,
+  replay: REPLAY_KIND,
+  bury: BURY_KIND,
+  drop: DROP_KIND,
+  fence: FENCE_KIND,
+  delay: DELAY_KIND,
+} as const;
+const command_version = 1;
+const sequenced_add_version = 2;
+const release_add_version = 3;
+const marked_cursors_version = 2;
+const add_header_bytes = 10;
+const release_header_bytes = 14;
+const release_number_bytes = 8;
+const cursors_header_bytes = 6;
+const cursor_update_bytes = 13;
+
+/** Most updates in one CURSORS command (at most 420 KiB). */
+export const cursor_updates_max = 4096;
+
+/** The items of one Add request. */
+export interface AddCommand {
+  readonly kind: typeof CommandKind.add;
+  /** Wall clock of the proposer. */
+  readonly timestamp_ms: number;
+  /** View of the Add request's bytes. */
+  readonly body: Uint8Array;
+  /** Where `body` starts in the command. */
+  readonly body_offset: number;
+  /** Whether items that are there already are left out, by their sequences. */
+  readonly sequenced: boolean;
+  /** Of items that were kept aside, the number of each: those that are not there any more are left out. */
+  readonly released: readonly number[] | null;
+}
+
+/** A consumer group acknowledged all items of a queue up to `prev`. */
+export interface CursorUpdate {
+  readonly queue_id: number;
+  readonly consumer_group: number;
+  readonly prev: number;
+  /** What was handed out up to an acknowledged cursor, where that is followed. */
+  readonly mark?: Mark;
+}
+
+/** Acknowledgements of some queues of a Paxos group. */
+export interface CursorsCommand {
+  readonly kind: typeof CommandKind.cursors;
+  readonly updates: readonly CursorUpdate[];
+}
+
+/** Any command. */
+export type StoreCommand =
+  | AddCommand
+  | CursorsCommand
+  | AuditCommand
+  | ReplayCommand
+  | BuryCommand
+  | DropCommand
+  | FenceCommand
+  | DelayCommand;
+
+/** ADD as the parts of a proposal; the body is not copied. A sequenced one has sequences that can be read. */
+export function encodeAdd(timestamp_ms: number, body: Uint8Array, sequenced = false): Uint8Array[] {
+  const header = Buffer.allocUnsafe(add_header_bytes);
+  header.writeUInt8(CommandKind.add, 0);
+  header.writeUInt8(sequenced ? sequenced_add_version : command_version, 1);
+  // There is one for each Add: in halves, which cost no bigint.
+  header.writeUInt32LE(timestamp_ms % 2 ** 32, 2);
+  header.writeUInt32LE(Math.floor(timestamp_ms / 2 ** 32), 6);
+  return [header, body];
+}
+
+/** ADD of items that were kept aside, as the parts of a proposal; `body` has an item for each of the numbers. */
+export function encodeRelease(timestamp_ms: number, numbers: readonly number[], body: Uint8Array): Uint8Array[] {
+  const header = Buffer.alloc(release_header_bytes + numbers.length * release_number_bytes);
+  header.writeUInt8(CommandKind.add, 0);
+  header.writeUInt8(release_add_version, 1);
+  header.writeBigUInt64LE(BigInt(timestamp_ms), 2);
+  header.writeUInt32LE(numbers.length, add_header_bytes);
+  for (const [i, number] of numbers.entries()) {
+    header.writeBigUInt64LE(BigInt(number), release_header_bytes + i * release_number_bytes);
+  }
+  return [header, body];
+}
+
+/** CURSORS as the parts of a proposal; takes at most `cursor_updates_max` updates. Either all have a mark, or none counts. */
+export function encodeCursors(updates: readonly CursorUpdate[]): Uint8Array[] {
+  assert(updates.length <= cursor_updates_max, 'a CURSORS command is bounded');
+  const marked = updates.length > 0 && updates.every(({ mark }) => mark !== undefined);
+  const update_bytes = cursor_update_bytes + (marked ? mark_bytes : 0);
+  const bytes = Buffer.alloc(cursors_header_bytes + updates.length * update_bytes);
+  bytes.writeUInt8(CommandKind.cursors, 0);
+  bytes.writeUInt8(marked ? marked_cursors_version : command_version, 1);
+  bytes.writeUInt32LE(updates.length, 2);
+  let at = cursors_header_bytes;
+  for (const update of updates) {
+    bytes.writeInt32LE(update.queue_id, at);
+    bytes.writeUInt8(update.consumer_group, at + 4);
+    bytes.writeBigUInt64LE(BigInt(update.prev), at + 5);
+    if (marked && update.mark !== undefined) encodeMark(update.mark, bytes, at + cursor_update_bytes);
+    at += update_bytes;
+  }
+  return [bytes];
+}
+
+/** Reads a command. An unknown or damaged one fails an assertion, which stops the process. */
+export function decodeCommand(bytes: Uint8Array): StoreCommand {
+  const defect = commandDefect(bytes);
+  assert(defect === null, defect ?? 'a command is sound');
+  const view = viewOf(bytes);
+  switch (view.readUInt8(0)) {
+    case CommandKind.add:
+      return decodeAdd(view);
+    case CommandKind.audit:
+      return decodeAudit(view);
+    case CommandKind.replay:
+      return decodeReplay(view);
+    case CommandKind.bury:
+      return decodeBury(view);
+    case CommandKind.drop:
+      return decodeDrop(view);
+    case CommandKind.fence:
+      return decodeFence(view);
+    case CommandKind.delay:
+      return decodeDelay(view);
+    default:
+      return decodeCursors(view);
+  }
+}
+
+/** Why a command cannot be read, or null if it can. */
+export function commandDefect(bytes: Uint8Array): string | null {
+  const view = viewOf(bytes);
+  if (view.length < 2) return 'a command has a kind and a version';
+  const kind = view.readUInt8(0);
+  const version = view.readUInt8(1);
+  switch (kind) {
+    case CommandKind.add:
+      if (version === release_add_version) return releaseDefect(view);
+      if (version !== command_version && version !== sequenced_add_version) break;
+      return view.length > add_header_bytes ? null : 'an ADD command has a body';
+    case CommandKind.cursors:
+      if (version !== command_version && version !== marked_cursors_version) break;
+      return cursorsDefect(view, version);
+    case CommandKind.audit:
+      if (version !== command_version) break;
+      return auditDefect(view);
+    case CommandKind.replay:
+      if (version !== command_version) break;
+      return replayDefect(view);
+    case CommandKind.bury:
+      if (version !== command_version) break;
+      return buryDefect(view);
+    case CommandKind.drop:
+      if (version !== command_version) break;
+      return dropDefect(view);
+    case CommandKind.fence:
+      if (version !== command_version) break;
+      return fenceDefect(view);
+    case CommandKind.delay:
+      if (version !== command_version) break;
+      return delayDefect(view);
+  }
+  return `command of kind ${kind} version ${version} is unknown here: a newer program wrote it`;
+}
+
+function releaseDefect(view: Buffer): string | null {
+  if (view.length < release_header_bytes) return 'an ADD command of items that were kept aside has a count';
+  const body_offset = release_header_bytes + view.readUInt32LE(add_header_bytes) * release_number_bytes;
+  return view.length > body_offset ? null : 'an ADD command has a body';
+}
+
+function cursorsDefect(view: Buffer, version: number): string | null {
+  if (view.length < cursors_header_bytes) return 'a CURSORS command has a count';
+  const bytes_expected = cursors_header_bytes + view.readUInt32LE(2) * updateBytes(version);
+  return view.length === bytes_expected ? null : 'a CURSORS command has its length';
+}
+
+function updateBytes(version: number): number {
+  return version === marked_cursors_version ? cursor_update_bytes + mark_bytes : cursor_update_bytes;
+}
+
+function viewOf(bytes: Uint8Array): Buffer {
+  return Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength);
+}
+
+function decodeAdd(view: Buffer): AddCommand {
+  const version = view.readUInt8(1);
+  const released = version === release_add_version ? numbersIn(view) : null;
+  const body_offset =
+    released === null ? add_header_bytes : release_header_bytes + released.length * release_number_bytes;
+  return {
+    kind: CommandKind.add,
+    timestamp_ms: view.readUInt32LE(2) + view.readUInt32LE(6) * 2 ** 32,
+    body: view.subarray(body_offset),
+    body_offset,
+    sequenced: version === sequenced_add_version,
+    released,
+  };
+}
+
+function numbersIn(view: Buffer): number[] {
+  return Array.from({ length: view.readUInt32LE(add_header_bytes) }, (_, i) =>
+    Number(view.readBigUInt64LE(release_header_bytes + i * release_number_bytes)),
+  );
+}
+
+function decodeCursors(view: Buffer): CursorsCommand {
+  const updates: CursorUpdate[] = [];
+  const version = view.readUInt8(1);
+  for (let at = cursors_header_bytes; at < view.length; at += updateBytes(version)) {
+    const update = {
+      queue_id: view.readInt32LE(at),
+      consumer_group: view.readUInt8(at + 4),
+      prev: Number(view.readBigUInt64LE(at + 5)),
+    };
+    const marked = version === marked_cursors_version;
+    updates.push(marked ? { mark: decodeMark(view, at + cursor_update_bytes), ...update } : update);
+  }
+  return { kind: CommandKind.cursors, updates };
+}

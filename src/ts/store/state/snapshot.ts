@@ -1,0 +1,241 @@
+/**
+ * What a checkpoint holds of a Paxos group's queues, as bytes. Both parts consist of sections (`snapshot_bytes.ts`); all
+ * integers are little-endian.
+ *
+ *   snapshot   section "queues": queues u32 | cursor of the group's newest item u64 | the queues, by ascending id
+ *   queue      id i32 | consumer groups u32 | items and bytes ever added, cursor of the newest item: 3 x u64 |
+ *              consumer groups x (consumer group u32, replicated cursor u64), by ascending consumer group
+ *
+ *   retention  section "items": queues u32 | the first item: cursor u64, instance u64, offset in its value u32 |
+ *              queues x (id i32, cursor of the oldest item u64), by ascending id
+ *
+ * The snapshot is the replicated state and nothing else. The retention is what this replica keeps of it: queues without
+ * items are not in it, and without any the first item is zero.
+ */
+
+import { GroupLetters } from '../dead_letters/state.js';
+import { LeftOut } from '../dedup/duplicates.js';
+import { GroupSequences } from '../dedup/state.js';
+import { GroupDelayed } from '../delayed/state.js';
+import { GroupFences } from '../fences/state.js';
+import { consumer_group_max, cursor_none, type QueueCursors } from '../queue/cursors.js';
+import type { ChainPoint } from '../queue/digest.js';
+import type { IndexEntry } from '../queue/queue_index.js';
+import { decodeSections, encodeSections, SectionReader, SectionWriter } from '../queue/sections.js';
+import {
+  decodeChains,
+  decodeReconciliation,
+  encodeChains,
+  encodeReconciliation,
+  type ReconciliationSnapshot,
+} from '../reconciliation/section.js';
+import { GroupReplays } from '../replay/state.js';
+import type { QueueState } from './state_machine.js';
+
+/** Sections of a snapshot and of a retention; the first of each is all that version 1 had. */
+const snapshot_sections = [
+  'queues',
+  'reconciliation',
+  'replays',
+  'replay_gaps',
+  'sequences',
+  'dead_letters',
+  'delayed',
+  'fences',
+] as const;
+const retention_sections = ['items', 'chains', 'left_out'] as const;
+const queues_header_bytes = 12;
+const queue_bytes = 32;
+const cursor_bytes = 12;
+const items_header_bytes = 24;
+const retained_queue_bytes = 12;
+
+/** One queue of a snapshot. */
+export interface QueueSnapshot {
+  readonly queue_id: number;
+  readonly added_items: number;
+  readonly added_bytes: number;
+  readonly last_cursor: number;
+  /** Consumer groups with the cursors that the log carries. */
+  readonly cursors: readonly (readonly [number, number])[];
+}
+
+/** The replicated state of a Paxos group. */
+export interface GroupSnapshot {
+  readonly reconciliation: ReconciliationSnapshot;
+  readonly replays: GroupReplays;
+  readonly sequences: GroupSequences;
+  readonly letters: GroupLetters;
+  readonly fences: GroupFences;
+  readonly delayed: GroupDelayed;
+  readonly last_cursor: number;
+  readonly queues: readonly QueueSnapshot[];
+}
+
+/** What a replica keeps of a Paxos group. */
+export interface GroupRetention {
+  /** The item with the lowest cursor, or null if nothing is kept. */
+  readonly first: Pick<IndexEntry, 'cursor' | 'instance' | 'offset'> | null;
+  /** Per queue with items the cursor of its oldest one. */
+  readonly first_cursors: ReadonlyMap<number, number>;
+  /** Per queue with items the chain of all items before them, where it is known. */
+  readonly chains: ReadonlyMap<number, ChainPoint>;
+  /** Items of the log, from `first` on, that were not added. */
+  readonly left_out: LeftOut;
+}
+
+/**
+ * The replicated state of the queues of one Paxos group; `last_cursor` is that of the group's newest item. Nothing else runs
+ * meanwhile, so no memory is taken for a queue or a cursor.
+ */
+export function encodeSnapshot(
+  queues: readonly QueueState[],
+  last_cursor: number,
+  last_audit: number,
+  replays: GroupReplays,
+  sequences: GroupSequences,
+  letters: GroupLetters,
+  fences: GroupFences,
+  delayed: GroupDelayed,
+): Uint8Array {
+  const sorted = byId(queues);
+  return encodeSections(
+    new Map([
+      ['queues', encodeQueues(sorted, last_cursor)],
+      ['reconciliation', encodeReconciliation(sorted, last_audit)],
+      ['replays', replays.encode()],
+      ['replay_gaps', replays.encodeGaps()],
+      ['sequences', sequences.encode()],
+      ['dead_letters', letters.encode()],
+      ['fences', fences.encode()],
+      ['delayed', delayed.encode()],
+    ]),
+  );
+}
+
+function encodeQueues(queues: readonly QueueState[], last_cursor: number): Uint8Array {
+  const writer = new SectionWriter(queues_header_bytes + queues.length * (queue_bytes + cursor_bytes));
+  writer.counted().u64(last_cursor);
+  let written = 0;
+  const cursors = new SortedCursors();
+  for (const { queue_id, index, cursors: replicated, added_items, added_bytes } of queues) {
+    cursors.take(replicated);
+    // One that no command changed may or may not be there.
+    if (added_items === 0 && cursors.count === 0) continue;
+    written += 1;
+    writer.reserve(queue_bytes + cursors.count * cursor_bytes);
+    writer.i32(queue_id).u32(cursors.count).u64(added_items).u64(added_bytes).u64(index.lastCursor);
+    for (let i = 0; i < cursors.count; i++) writer.u32(cursors.groupAt(i)).u64(cursors.prevAt(i));
+  }
+  return writer.finish(written);
+}
+
+/** Reads a snapshot. Throws LOG_CORRUPT. */
+export function decodeSnapshot(bytes: Uint8Array): GroupSnapshot {
+  const sections = decodeSections(bytes, 'snapshot', 'queues', snapshot_sections);
+  const reader = new SectionReader(sections.get('queues') ?? new Uint8Array(0), 'snapshot');
+  const count = reader.u32();
+  const last_cursor = reader.u64();
+  const queues: QueueSnapshot[] = [];
+  for (let i = 0; i < count; i++) {
+    const queue_id = reader.i32();
+    const consumer_groups = reader.u32();
+    const counters = { added_items: reader.u64(), added_bytes: reader.u64(), last_cursor: reader.u64() };
+    const cursors: [number, number][] = [];
+    for (let j = 0; j < consumer_groups; j++) cursors.push([reader.u32(), reader.u64()]);
+    queues.push({ queue_id, ...counters, cursors });
+  }
+  reader.end();
+  const reconciliation = decodeReconciliation(sections.get('reconciliation'));
+  const replays = GroupReplays.decode(sections.get('replays'), sections.get('replay_gaps'));
+  const sequences = GroupSequences.decode(sections.get('sequences'));
+  const letters = GroupLetters.decode(sections.get('dead_letters'));
+  const fences = GroupFences.decode(sections.get('fences'));
+  const delayed = GroupDelayed.decode(sections.get('delayed'));
+  return { last_cursor, queues, reconciliation, replays, sequences, letters, delayed, fences };
+}
+
+/** What the queues of one Paxos group keep. */
+export function encodeRetention(queues: readonly QueueState[], last_audit: number, left_out: LeftOut): Uint8Array {
+  const sorted = byId(queues);
+  return encodeSections(
+    new Map([
+      ['items', encodeItems(sorted)],
+      ['chains', encodeChains(sorted, last_audit)],
+      ['left_out', left_out.encode()],
+    ]),
+  );
+}
+
+function encodeItems(queues: readonly QueueState[]): Uint8Array {
+  const writer = new SectionWriter(items_header_bytes + queues.length * retained_queue_bytes);
+  const { cursor, instance, offset } = firstItem(queues) ?? { cursor: 0, instance: 0, offset: 0 };
+  writer.counted().u64(cursor).u64(instance).u32(offset);
+  let written = 0;
+  for (const { queue_id, index } of queues) {
+    const { firstCursor } = index;
+    if (firstCursor === null) continue;
+    written += 1;
+    writer.i32(queue_id).u64(firstCursor);
+  }
+  return writer.finish(written);
+}
+
+/** Reads a retention. Throws LOG_CORRUPT. */
+export function decodeRetention(bytes: Uint8Array): GroupRetention {
+  const sections = decodeSections(bytes, 'retention', 'items', retention_sections);
+  const reader = new SectionReader(sections.get('items') ?? new Uint8Array(0), 'retention');
+  const count = reader.u32();
+  const first = { cursor: reader.u64(), instance: reader.u64(), offset: reader.u32() };
+  const first_cursors = new Map<number, number>();
+  for (let i = 0; i < count; i++) first_cursors.set(reader.i32(), reader.u64());
+  reader.end();
+  const chains = decodeChains(sections.get('chains'));
+  const left_out = LeftOut.decode(sections.get('left_out'));
+  return { first: first.cursor === cursor_none ? null : first, first_cursors, chains, left_out };
+}
+
+/** The retained item with the lowest cursor, or null. */
+export function firstItem(queues: readonly QueueState[]): IndexEntry | null {
+  let lowest: IndexEntry | null = null;
+  for (const { index } of queues) {
+    const { first } = index;
+    if (first !== null && (lowest === null || first.cursor < lowest.cursor)) lowest = first;
+  }
+  return lowest;
+}
+
+function byId(queues: readonly QueueState[]): readonly QueueState[] {
+  return queues.toSorted((a, b) => a.queue_id - b.queue_id);
+}
+
+/** The replicated cursors of one queue after the other, by ascending consumer group. */
+class SortedCursors {
+  count = 0;
+  readonly #groups = new Uint32Array(consumer_group_max);
+  readonly #prevs = new Float64Array(consumer_group_max);
+
+  take(cursors: QueueCursors): void {
+    this.count = 0;
+    cursors.forEachReplicated((consumer_group, prev) => this.#insert(consumer_group, prev));
+  }
+
+  groupAt(i: number): number {
+    return this.#groups[i] ?? 0;
+  }
+
+  prevAt(i: number): number {
+    return this.#prevs[i] ?? 0;
+  }
+
+  #insert(consumer_group: number, prev: number): void {
+    let at = this.count;
+    for (; at > 0 && this.groupAt(at - 1) > consumer_group; at--) {
+      this.#groups[at] = this.groupAt(at - 1);
+      this.#prevs[at] = this.prevAt(at - 1);
+    }
+    this.#groups[at] = consumer_group;
+    this.#prevs[at] = prev;
+    this.count += 1;
+  }
+}

@@ -1,0 +1,71 @@
+import test from 'ava';
+import { encodeBury, encodeDrop, reason_bytes_max } from '../../../src/ts/store/dead_letters/command.js';
+import { DeadLetters } from '../../../src/ts/store/dead_letters/dead_letters.js';
+import { GroupLetters } from '../../../src/ts/store/dead_letters/state.js';
+import { CommandKind, decodeCommand } from '../../../src/ts/store/state/command.js';
+
+function buried(cursor: number, changes = {}) {
+  const item = Buffer.from(`item ${cursor}`);
+  return { queue_id: 3, cursor, consumer_group: 64, pub_id: 2, attempts: 5, reason: 'wéiß nicht', item, ...changes };
+}
+
+test('BURY and DROP come back as they went in, and nothing else is read', (t) => {
+  const letters = [buried(1), buried(2 ** 52, { reason: '', item: Buffer.alloc(0) })];
+  const bury = Buffer.concat(encodeBury(1_700_000_000_123, letters));
+  t.deepEqual(decodeCommand(bury), { kind: CommandKind.bury, time_ms: 1_700_000_000_123, letters });
+  const drop = Buffer.concat(encodeDrop([1, 2 ** 50]));
+  t.deepEqual(decodeCommand(drop), { kind: CommandKind.drop, letter_ids: [1, 2 ** 50] });
+  for (const bytes of [bury, drop]) {
+    for (let length = 0; length < bytes.length; length += 1) {
+      t.throws(() => decodeCommand(bytes.subarray(0, length)), { name: 'AssertionError' });
+    }
+    t.throws(() => decodeCommand(Buffer.concat([bytes, Buffer.alloc(1)])), { name: 'AssertionError' });
+  }
+});
+
+test('a reason that is too long is cut at a character', (t) => {
+  const command = decodeCommand(Buffer.concat(encodeBury(1, [buried(1, { reason: `x${'é'.repeat(1_000)}` })])));
+  if (command.kind !== CommandKind.bury) return t.fail('not a BURY');
+  const [{ reason } = { reason: '' }] = command.letters;
+  t.is(reason, `x${'é'.repeat((reason_bytes_max - 2) / 2)}`);
+});
+
+test('an item is there once for each consumer group, until it is dropped', (t) => {
+  const letters = new GroupLetters();
+  t.is(letters.bury(buried(1), 10), 1);
+  t.is(letters.bury(buried(1, { consumer_group: 1 }), 20), 2);
+  t.is(letters.bury(buried(1, { reason: 'again' }), 30), 1);
+  t.like(letters.get(1), { reason: 'wéiß nicht', time_ms: 10 });
+  t.is(letters.count, 2);
+  t.true(letters.drop(1));
+  t.false(letters.drop(1));
+  t.is(letters.bury(buried(1), 40), 3);
+  letters.drop(2);
+  letters.drop(3);
+  t.is(letters.bytes, 0);
+});
+
+test('a checkpoint holds all letters, and the numbers that were given', (t) => {
+  const letters = new GroupLetters();
+  for (const cursor of [7, 8, 9]) letters.bury(buried(cursor), cursor);
+  letters.drop(2);
+  letters.drop(3);
+  const bytes = letters.encode();
+  const restored = GroupLetters.decode(bytes);
+  t.deepEqual(restored.encode(), bytes);
+  t.is(restored.bytes, letters.bytes);
+  t.deepEqual(
+    [...restored.all()].map(({ cursor, number }) => [cursor, number]),
+    [[7, 1]],
+  );
+  t.is(restored.bury(buried(7), 1), 1);
+  t.is(restored.bury(buried(9), 1), 4);
+  for (let length = 1; length < bytes.length; length += 1) {
+    t.throws(() => GroupLetters.decode(bytes.subarray(0, length)), { code: 'LOG_CORRUPT' });
+  }
+});
+
+test('ids of a store tell the Paxos group', (t) => {
+  const all = new DeadLetters(4);
+  t.deepEqual(all.placeOf(all.idOf(3, 17)), { group: 3, number: 17 });
+});

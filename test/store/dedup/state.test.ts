@@ -1,0 +1,145 @@
+import test from 'ava';
+import fc from 'fast-check';
+import type { SequenceRun } from '../../../src/ts/protocol/add_sequences.js';
+import { GroupSequences, sequence_limits } from '../../../src/ts/store/dedup/state.js';
+
+/** As a producer puts them: as few runs as there can be. */
+function runsOf(sequences: readonly number[]): SequenceRun[] {
+  const runs: SequenceRun[] = [];
+  for (const sequence of sequences) {
+    const last = runs.at(-1);
+    const follows = last !== undefined && sequence === (last.first === 0 ? 0 : last.first + last.items);
+    if (follows) runs[runs.length - 1] = { first: last.first, items: last.items + 1 };
+    else runs.push({ first: sequence, items: 1 });
+  }
+  return runs;
+}
+
+/** Takes items, which get the cursors from 1 on. */
+class Taker {
+  last_cursor = 0;
+  readonly group: GroupSequences;
+
+  constructor(group = new GroupSequences()) {
+    this.group = group;
+  }
+
+  take(
+    sequences: readonly number[],
+    { producer = 'a', settled_below = 0, queue_id = 1, at_ms = 1_000 } = {},
+  ): number[] {
+    const id = producer.padStart(16, '0');
+    const taken = this.group.take(
+      queue_id,
+      { producer: id, settled_below, runs: runsOf(sequences) },
+      at_ms,
+      (_, items) => {
+        this.last_cursor += items;
+        return this.last_cursor + 1 - items;
+      },
+    );
+    return taken.flatMap(({ items, cursor }) => Array.from({ length: items }, (_, i) => cursor + i));
+  }
+}
+
+test('an item that comes again gets the cursor of the first one', (t) => {
+  const taker = new Taker();
+  t.deepEqual(taker.take([1, 2]), [1, 2]);
+  t.deepEqual(taker.take([2, 3, 0, 1, 0]), [2, 3, 4, 1, 5], 'items without a sequence are always new');
+  t.deepEqual(taker.take([1], { producer: 'b' }), [6], 'another producer');
+  t.deepEqual(taker.take([1], { queue_id: 3 }), [7], 'another queue');
+});
+
+test('what is settled is forgotten, and a straggler is not taken', (t) => {
+  const taker = new Taker();
+  taker.take([1, 2, 3]);
+  t.is(taker.group.open, 3);
+  t.deepEqual(taker.take([4], { settled_below: 3 }), [4]);
+  t.is(taker.group.open, 2);
+  t.deepEqual(taker.take([1, 3], { settled_below: 1 }), [0, 3], 'its own settled_below is older');
+});
+
+test('memory is bounded, and nothing is taken twice because of one bound', (t) => {
+  const limits = { producers_max: 3, open_max: 4, open_total_max: 10, idle_ms_max: 1_000 };
+  const taker = new Taker(new GroupSequences(limits));
+  taker.take([1, 2, 3, 4, 5, 6]);
+  t.is(taker.group.open, 4);
+  t.deepEqual(taker.take([2, 3]), [0, 3], 'the lowest are settled');
+  for (const producer of ['b', 'c', 'd']) taker.take([1], { producer });
+  t.is(taker.group.producers, 3, 'the one that was not heard for longest is forgotten');
+  t.is(taker.group.open, 3);
+  for (const producer of ['b', 'c', 'd']) taker.take([2, 3, 4], { producer });
+  t.true(taker.group.open <= 10);
+  t.is(taker.group.producers, 2);
+  taker.take([1], { producer: 'e', at_ms: 2_001 });
+  t.is(taker.group.producers, 1, 'the others were idle for too long');
+  taker.take([2], { producer: 'e', at_ms: 5 });
+  t.deepEqual(taker.take([1], { producer: 'e', at_ms: 5 }), [taker.last_cursor - 1], 'time does not go back');
+});
+
+interface Send {
+  readonly producer: string;
+  readonly sequences: readonly number[];
+  readonly settled_below: number;
+  readonly after_ms: number;
+}
+
+const send: fc.Arbitrary<Send> = fc.record({
+  producer: fc.constantFrom('a', 'b', 'c'),
+  sequences: fc.oneof(
+    fc.array(fc.nat(12), { minLength: 1, maxLength: 4 }),
+    fc.tuple(fc.integer({ min: 1, max: 12 }), fc.integer({ min: 2, max: 6 })).map(([first, items]) => {
+      return Array.from({ length: items }, (_, i) => first + i);
+    }),
+  ),
+  settled_below: fc.nat(8),
+  after_ms: fc.nat(100),
+});
+
+test('each sequence is taken once, whatever is sent in whatever order; and a checkpoint changes nothing', (t) => {
+  let repeated = 0;
+  fc.assert(
+    fc.property(fc.array(send, { maxLength: 40 }), fc.nat(40), (sends, checkpoint_at) => {
+      const taker = new Taker();
+      let other = new Taker();
+      const first = new Map<string, number>();
+      let now_ms = 1;
+      for (const [n, { producer, sequences, settled_below, after_ms }] of sends.entries()) {
+        now_ms += after_ms;
+        if (n === checkpoint_at) {
+          const restored = new Taker(GroupSequences.decode(other.group.encode()));
+          restored.last_cursor = other.last_cursor;
+          other = restored;
+        }
+        const before = taker.last_cursor;
+        const cursors = taker.take(sequences, { producer, settled_below, at_ms: now_ms });
+        t.deepEqual(other.take(sequences, { producer, settled_below, at_ms: now_ms }), cursors);
+        for (const [position, sequence] of sequences.entries()) {
+          const cursor = cursors[position] ?? 0;
+          const known = first.get(`${producer}${sequence}`);
+          if (sequence === 0) t.true(cursor > before);
+          else if (known !== undefined) {
+            t.true(cursor === known || cursor === 0);
+            repeated += 1;
+          } else if (cursor > 0) first.set(`${producer}${sequence}`, cursor);
+        }
+      }
+      t.deepEqual(other.group.encode(), taker.group.encode());
+    }),
+    { numRuns: 300 },
+  );
+  t.true(repeated > 100, `${repeated} items came again`);
+});
+
+test('a checkpoint that is cut short is refused', (t) => {
+  const taker = new Taker();
+  taker.take([1, 2]);
+  taker.take([5], { producer: 'b' });
+  const bytes = taker.group.encode();
+  t.is(bytes.length, 12 + 2 * 32 + 3 * 16);
+  for (let length = 1; length < bytes.length; length += 1) {
+    t.throws(() => GroupSequences.decode(bytes.subarray(0, length)), { code: 'LOG_CORRUPT' });
+  }
+  t.is(GroupSequences.decode(undefined).encode().length, 0);
+  t.true(sequence_limits.open_max <= sequence_limits.open_total_max);
+});

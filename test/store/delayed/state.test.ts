@@ -1,0 +1,126 @@
+import test from 'ava';
+import fc from 'fast-check';
+import { encode } from '../../../src/ts/protocol/messages.js';
+import { decodeDelay, encodeDelay } from '../../../src/ts/store/delayed/command.js';
+import { DueHeap } from '../../../src/ts/store/delayed/due_heap.js';
+import { GroupDelayed } from '../../../src/ts/store/delayed/state.js';
+import { CommandKind, decodeCommand, encodeRelease } from '../../../src/ts/store/state/command.js';
+import { StoreStateMachine } from '../../../src/ts/store/state/state_machine.js';
+import { leftOf } from '../../support/collector.js';
+import { addBody, testItem } from '../requests.js';
+
+function qitem(text: string): Uint8Array {
+  return encode('QItem', testItem(text));
+}
+
+test('the heap gives back what was put in, the earliest first, and of one moment in the order of the numbers', (t) => {
+  fc.assert(
+    fc.property(fc.array(fc.nat(9)), (times) => {
+      const heap = new DueHeap();
+      for (const [number, due_ms] of times.entries()) heap.push({ number, due_ms });
+      const popped = times.map(() => heap.pop());
+      const sorted = [...times.entries()].sort(([a, one], [b, other]) => one - other || a - b);
+      t.deepEqual(
+        popped,
+        sorted.map(([number, due_ms]) => ({ number, due_ms })),
+      );
+      t.is(heap.pop(), undefined);
+    }),
+  );
+});
+
+test('what is due comes once, within limits, and again when it is given back', (t) => {
+  const group = new GroupDelayed();
+  for (const due_ms of [30, 10, 20, 10, 40]) group.keep(1, due_ms, Buffer.alloc(100));
+  const numbers = (now_ms: number, items_max = 10, bytes_max = 1_000): number[] =>
+    group.due(now_ms, items_max, bytes_max).map(({ number }) => number);
+  t.deepEqual(numbers(9), []);
+  t.is(group.next_due_ms, 10);
+  t.deepEqual(numbers(30, 10, 250), [2, 4]);
+  t.deepEqual(numbers(30, 1), [3]);
+  const due = group.due(30, 10, 1);
+  t.deepEqual(
+    due.map(({ number }) => number),
+    [1],
+    'one at least',
+  );
+  t.is(group.next_due_ms, 40);
+  t.true(group.take(1));
+  t.false(group.take(1));
+  group.giveBack(due);
+  t.is(group.next_due_ms, 40, 'what was taken out does not come back');
+  group.giveBack([{ number: 3, queue_id: 1, due_ms: 20, item: Buffer.alloc(100) }]);
+  t.deepEqual(numbers(100), [3, 5]);
+  for (const number of [2, 3, 4, 5]) t.true(group.take(number));
+  t.deepEqual([group.count, group.bytes, group.next_due_ms], [0, 0, Number.POSITIVE_INFINITY]);
+});
+
+test('a DELAY, and an ADD of what it kept aside, come back as they went in, and not if they are cut', (t) => {
+  const items = [
+    { due_ms: 2 ** 50, sequence: 7, item: Buffer.from('one') },
+    { due_ms: 0, sequence: 0, item: Buffer.alloc(0) },
+  ];
+  const delay = { time_ms: 2 ** 41, queue_id: 1999, producer: '0123456789abcdef', settled_below: 3, items };
+  const bytes = Buffer.concat(encodeDelay(delay));
+  t.deepEqual(decodeCommand(bytes), { kind: CommandKind.delay, ...delay });
+  t.is(decodeDelay(Buffer.concat(encodeDelay({ ...delay, producer: null }))).producer, null);
+  const body = Buffer.from('08e807', 'hex');
+  const release = Buffer.concat(encodeRelease(1, [2, 2 ** 52], body));
+  t.is(release[1], 3);
+  t.like(decodeCommand(release), { kind: CommandKind.add, timestamp_ms: 1, sequenced: false, body_offset: 30 });
+  t.like(decodeCommand(release), { released: [2, 2 ** 52] });
+  for (let length = 0; length < bytes.length; length += 1) {
+    t.throws(() => decodeCommand(bytes.subarray(0, length)), { name: 'AssertionError' });
+  }
+  for (let length = 0; length <= 30; length += 1) {
+    t.throws(() => decodeCommand(release.subarray(0, length)), { name: 'AssertionError' });
+  }
+});
+
+test('an item is appended once, however often that is proposed', (t) => {
+  const machine = new StoreStateMachine(2);
+  let instance = 0;
+  const apply = (parts: readonly Uint8Array[]): readonly unknown[] => {
+    instance += 1;
+    return machine.apply(1, instance, [{ bytes: Buffer.concat(parts), offset: 20 }]);
+  };
+  const items = ['a', 'b'].map((text, i) => ({ due_ms: 10 + i, sequence: 0, item: qitem(text) }));
+  const kept = apply(encodeDelay({ time_ms: 1, queue_id: 3, producer: null, settled_below: 0, items }));
+  t.like(kept[0], { kept_items: 2, known_items: 2 });
+  t.is(machine.lastCursor(1), 0);
+  t.is(machine.ensureQueue(3).index.items, 0);
+  const [first, second] = ['a', 'b'].map((text) => testItem(text));
+  if (first === undefined || second === undefined) return t.fail('there are two items');
+  t.like(apply(encodeRelease(2, [1], addBody(3, [first])))[0], { items: 1, first_cursor: 1 });
+  // Another master did not know yet.
+  t.like(apply(encodeRelease(2, [1, 2], addBody(3, [first, second])))[0], { items: 1 });
+  t.like(apply(encodeRelease(2, [1, 2], addBody(3, [first, second])))[0], { items: 0 });
+  t.deepEqual([machine.lastCursor(1), machine.delayed.of(1).count], [2, 0]);
+  t.is(machine.ensureQueue(3).ledger.appended.items, 2);
+});
+
+test('an item with a sequence is kept aside once, and not any more once it is settled', (t) => {
+  const machine = new StoreStateMachine(1);
+  let instance = 0;
+  const delay = (sequences: readonly number[], settled_below = 0): unknown => {
+    instance += 1;
+    const items = sequences.map((sequence) => ({ due_ms: 5, sequence, item: qitem(String(sequence)) }));
+    const command = encodeDelay({ time_ms: 1, queue_id: 3, producer: '00000000000000ff', settled_below, items });
+    return machine.apply(0, instance, [{ bytes: Buffer.concat(command), offset: 20 }])[0];
+  };
+  t.like(delay([1, 2]), { kept_items: 2, known_items: 2 });
+  t.like(delay([2, 3]), { kept_items: 1, known_items: 2 });
+  t.true(machine.delayed.of(0).take(2), 'it is appended');
+  t.like(delay([2], 3), { kept_items: 0, known_items: 1 });
+  t.like(delay([1, 4]), { kept_items: 1, known_items: 1 }, '1 is settled');
+  t.is(machine.delayed.of(0).count, 3);
+});
+
+test('what was taken out takes no memory any more, also where nobody asks what is due', async (t) => {
+  const group = new GroupDelayed();
+  for (let due_ms = 1; due_ms <= 20; due_ms += 1) group.keep(1, due_ms, Buffer.alloc(100));
+  const items = [...group.all()].map((item) => new WeakRef(item));
+  // The first one stays, and what is due behind it is taken out.
+  for (let number = 2; number <= 20; number += 1) group.take(number);
+  t.is(await leftOf(items, 1), 1);
+});

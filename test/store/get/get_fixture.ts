@@ -1,0 +1,138 @@
+import type { PhxError } from '../../../src/ts/errors.js';
+import { decode, encode, type GetRequest, type Init, type QItem } from '../../../src/ts/protocol/messages.js';
+import type { RpcCaller } from '../../../src/ts/rpc/connection.js';
+import { addItems } from '../../../src/ts/store/add/add.js';
+import type { StoreView } from '../../../src/ts/store/config/store_view.js';
+import { Sessions } from '../../../src/ts/store/coordination/sessions.js';
+import { Takeovers } from '../../../src/ts/store/coordination/takeovers.js';
+import { type GetDependencies, type Got, getItems } from '../../../src/ts/store/get/get.js';
+import { WaitingGets } from '../../../src/ts/store/get/long_polls.js';
+import { ownRoom, type ReplyRoom } from '../../../src/ts/store/get/reply_budget.js';
+import { no_mark } from '../../../src/ts/store/reconciliation/group_ledger.js';
+import { StoreStateMachine } from '../../../src/ts/store/state/state_machine.js';
+import { MemoryLog } from '../memory_log.js';
+import {
+  addBody,
+  NO_CURSOR,
+  STORE_ID,
+  TOPIC_ID,
+  test_add_settings,
+  test_replicas,
+  testItem,
+  testView,
+} from '../requests.js';
+
+/** A client that can go away. */
+export class TestCaller {
+  readonly #callbacks = new Set<() => void>();
+
+  gone = false;
+
+  onGone(callback: () => void): () => void {
+    this.#callbacks.add(callback);
+    return () => this.#callbacks.delete(callback);
+  }
+
+  leave(): void {
+    this.gone = true;
+    for (const callback of this.#callbacks) callback();
+  }
+
+  get listened_to(): number {
+    return this.#callbacks.size;
+  }
+}
+
+/** Adds and Gets of queue 0 by consumer group 1, with a log in memory. */
+export class GetFixture {
+  readonly machine = new StoreStateMachine(1);
+  readonly log = new MemoryLog(this.machine, 1, test_replicas);
+  readonly acknowledged: string[] = [];
+  readonly unreadable: string[] = [];
+  /** Where the Gets began whose items are followed. */
+  readonly followed: number[] = [];
+  readonly waiting_gets: WaitingGets;
+  readonly caller = new TestCaller();
+  readonly takeovers = new Takeovers();
+  readonly sessions = new Sessions();
+  readonly jumps: [number, number, number][] = [];
+  view: StoreView = testView();
+  now_ms: () => number = () => 0;
+  /** Wall clock of the store, later than the atime of all test items. */
+  wall_ms = 2_000_000_000_000;
+
+  constructor({ waits_max = 2 } = {}) {
+    this.waiting_gets = new WaitingGets({
+      leads: () => this.log.mastership().role === 'master',
+      waits_max,
+      wait_max_ms: 60_000,
+    });
+    this.machine.onAppended = (queue_id) => this.waiting_gets.appended(queue_id);
+  }
+
+  add(...items: (string | Init<QItem>)[]): Promise<void> {
+    return this.addTo(0, ...items);
+  }
+
+  async addTo(queue_id: number, ...items: (string | Init<QItem>)[]): Promise<void> {
+    const body = addBody(
+      queue_id,
+      items.map((item) => (typeof item === 'string' ? testItem(item) : item)),
+    );
+    await addItems(body, { view: this.view, log: this.log, ...test_add_settings, now_ms: () => this.wall_ms });
+  }
+
+  body(changes: Init<GetRequest> = {}): Uint8Array {
+    return encode('GetRequest', {
+      topic_id: TOPIC_ID,
+      store_id: STORE_ID,
+      queue_id: 0,
+      limit: 100,
+      consumer_group_id: 1,
+      prev_cursor_id: NO_CURSOR,
+      next_cursor_id: NO_CURSOR,
+      ...changes,
+    });
+  }
+
+  get(changes: Init<GetRequest> = {}): ReturnType<typeof getItems> {
+    return this.serve(this.body(changes));
+  }
+
+  serve(
+    request: Uint8Array,
+    caller: RpcCaller = this.caller,
+    room: ReplyRoom = ownRoom(this.view.items_byte_size_limit),
+  ): ReturnType<typeof getItems> {
+    const dependencies: GetDependencies = {
+      view: this.view,
+      log: this.log,
+      machine: this.machine,
+      waiting_gets: this.waiting_gets,
+      takeovers: this.takeovers,
+      sessions: this.sessions,
+      wall_ms: () => this.wall_ms,
+      caller,
+      room,
+      now_ms: () => this.now_ms(),
+      onAcknowledged: (group, queue_id, consumer_group) =>
+        this.acknowledged.push(`${group} ${queue_id} ${consumer_group}`),
+      onJumped: (_queue, consumer_group, from, to) => this.jumps.push([consumer_group, from, to]),
+      onHandedOut: (_queue, _consumer_group, start) => this.followed.push(start.next),
+      markOf: () => no_mark,
+      onUnreadable: (_queue, error: PhxError) => this.unreadable.push(error.code),
+    };
+    return getItems(decode('GetRequest', request), dependencies);
+  }
+
+  async got(changes: Init<GetRequest> = {}): Promise<Got> {
+    const answer = await this.get(changes);
+    if (!('items' in answer)) throw new Error(`refused with ${answer.code}`);
+    return answer;
+  }
+}
+
+export function texts({ frames }: Pick<Got, 'frames'>): string[] {
+  const { items } = decode('GetResponse', Buffer.concat(frames));
+  return items.map(({ buffer }) => Buffer.from(buffer).toString());
+}

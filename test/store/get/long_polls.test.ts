@@ -1,0 +1,193 @@
+import { setImmediate as turn } from 'node:timers/promises';
+import test from 'ava';
+import { PhxError } from '../../../src/ts/errors.js';
+import { RetCode } from '../../../src/ts/protocol/ret_code.js';
+import { waitLimits } from '../../../src/ts/store/get/long_polls.js';
+import { NO_CURSOR, testItem } from '../requests.js';
+import { GetFixture, TestCaller, texts } from './get_fixture.js';
+
+/** Longer than any test. */
+const WAIT_MS = 50_000;
+
+async function untilWaiting({ waiting_gets }: GetFixture, waiting = 1): Promise<void> {
+  while (waiting_gets.waiting !== waiting) await turn();
+}
+
+test('a Get that finds nothing is answered when something is appended', async (t) => {
+  const fixture = new GetFixture();
+  const answer = fixture.got({ wait_ms: WAIT_MS });
+  await untilWaiting(fixture);
+  await fixture.add('a', 'b');
+  const got = await answer;
+  t.deepEqual(texts(got), ['a', 'b']);
+  t.is(fixture.waiting_gets.waiting, 0);
+  t.is(fixture.caller.listened_to, 0, 'nothing is left behind at the connection');
+});
+
+test('a Get that finds something does not wait, nor does one that only acknowledges', async (t) => {
+  const fixture = new GetFixture();
+  await fixture.add('a');
+  t.deepEqual(texts(await fixture.got({ wait_ms: WAIT_MS })), ['a']);
+  t.deepEqual(texts(await fixture.got({ wait_ms: WAIT_MS, limit: 0, prev_cursor_id: 1n, next_cursor_id: 1n })), []);
+});
+
+test('a Get acknowledges before it waits', async (t) => {
+  const fixture = new GetFixture();
+  await fixture.add('a');
+  await fixture.got();
+  const answer = fixture.got({ wait_ms: WAIT_MS, prev_cursor_id: 1n, next_cursor_id: 1n });
+  await untilWaiting(fixture);
+  t.is(fixture.machine.queue(0)?.cursors.of(1).prev, 1);
+  t.deepEqual(fixture.acknowledged, ['0 0 1']);
+  fixture.waiting_gets.close();
+  t.deepEqual((await answer).cursors, { prev: 1, next: 1 });
+});
+
+test('items for others do not end a wait, but are passed over', async (t) => {
+  const fixture = new GetFixture();
+  const answer = fixture.got({ wait_ms: WAIT_MS });
+  await untilWaiting(fixture);
+  await fixture.add(testItem('other', { consumer_group_ids: 2n }));
+  await turn();
+  await untilWaiting(fixture);
+  await fixture.add('mine');
+  const got = await answer;
+  t.deepEqual(texts(got), ['mine']);
+  t.is(got.skipped_items, 1);
+});
+
+test('items of other queues wake nobody', async (t) => {
+  const fixture = new GetFixture();
+  const answer = fixture.got({ wait_ms: WAIT_MS });
+  await untilWaiting(fixture);
+  fixture.waiting_gets.appended(7);
+  t.is(fixture.waiting_gets.waiting, 1);
+  fixture.waiting_gets.close();
+  t.is((await answer).items, 0);
+});
+
+test('a wait ends when its time is over, when the client goes away, and when all is closed', async (t) => {
+  const fixture = new GetFixture();
+  fixture.now_ms = () => performance.now();
+  t.is((await fixture.got({ wait_ms: 20 })).items, 0);
+  const caller = new TestCaller();
+  const left = fixture.serve(fixture.body({ wait_ms: WAIT_MS }), caller);
+  await untilWaiting(fixture);
+  caller.leave();
+  t.like(await left, { items: 0 });
+  const closed = fixture.got({ wait_ms: WAIT_MS });
+  await untilWaiting(fixture);
+  fixture.waiting_gets.close();
+  t.is((await closed).items, 0);
+  t.is((await fixture.got({ wait_ms: WAIT_MS })).items, 0, 'nobody waits any more');
+});
+
+test('a wait ends with where to go when mastership is lost', async (t) => {
+  const fixture = new GetFixture();
+  let now_ms = 0;
+  fixture.now_ms = () => now_ms;
+  const answer = fixture.get({ wait_ms: WAIT_MS });
+  await untilWaiting(fixture);
+  now_ms = 70;
+  fixture.log.role = () => ({ role: 'follower', master: 3 });
+  t.like(await answer, { code: RetCode.NOT_MASTER, redirect: { port: 5300 }, waited_ms: 70 });
+});
+
+test('there is a limit on those who wait: a further one is answered at once', async (t) => {
+  const fixture = new GetFixture();
+  const waiting = [fixture.got({ wait_ms: WAIT_MS }), fixture.got({ wait_ms: WAIT_MS, consumer_group_id: 2 })];
+  await untilWaiting(fixture, 2);
+  t.is((await fixture.got({ wait_ms: WAIT_MS, consumer_group_id: 3 })).items, 0);
+  fixture.waiting_gets.close();
+  await Promise.all(waiting);
+});
+
+test('an item that becomes due ends a wait, without anything being appended', async (t) => {
+  const fixture = new GetFixture();
+  let now_ms = 0;
+  fixture.now_ms = () => now_ms;
+  await fixture.add(testItem('later', { atime: 100n, atime_ms: 30 }));
+  const answer = fixture.got({ wait_ms: WAIT_MS, atime: 99n, atime_ms: 980 });
+  await untilWaiting(fixture);
+  now_ms = 50;
+  const got = await answer;
+  t.deepEqual(texts(got), ['later']);
+  t.is(got.waited_ms, 50);
+});
+
+test('two Gets of one group: the one that waited does not hand out what the other got', async (t) => {
+  const fixture = new GetFixture();
+  await fixture.add('a');
+  await fixture.got();
+  const waits = fixture.got({ wait_ms: WAIT_MS, prev_cursor_id: 1n, next_cursor_id: 1n });
+  await untilWaiting(fixture);
+  const queue = fixture.machine.ensureQueue(0);
+  queue.cursors.commit(1, { prev: 1, next: 2 });
+  await fixture.add('b');
+  t.is((await waits).items, 0);
+  t.deepEqual(queue.cursors.of(1), { prev: 1, next: 2, replicated_prev: 0 });
+});
+
+test('a queue of which everything was forgotten keeps nobody busy', async (t) => {
+  const fixture = new GetFixture();
+  await fixture.add('a');
+  fixture.machine.queue(0)?.index.trim(1, 0);
+  const answer = fixture.got({ wait_ms: WAIT_MS, prev_cursor_id: NO_CURSOR, next_cursor_id: NO_CURSOR });
+  await untilWaiting(fixture);
+  await fixture.add('b');
+  t.deepEqual(texts(await answer), ['b']);
+});
+
+test('durable: the answer comes once the acknowledgement is replicated', async (t) => {
+  const fixture = new GetFixture();
+  await fixture.add('a', 'b');
+  await fixture.got({ limit: 1 });
+  const { proposals } = fixture.log;
+  const got = await fixture.got({ durable: true, prev_cursor_id: 1n, next_cursor_id: 1n });
+  t.deepEqual(texts(got), ['b']);
+  t.is(fixture.log.proposals, proposals + 1);
+  t.is(fixture.machine.queue(0)?.cursors.of(1).replicated_prev, 1);
+  await fixture.got({ durable: true, prev_cursor_id: 1n, next_cursor_id: 2n });
+  t.is(fixture.log.proposals, proposals + 1, 'what is replicated already is not proposed again');
+});
+
+test('durable: an acknowledgement that cannot be replicated is an error', async (t) => {
+  const fixture = new GetFixture();
+  await fixture.add('a');
+  await fixture.got();
+  const asked = { durable: true, prev_cursor_id: 1n, next_cursor_id: 1n };
+  for (const [code, result] of [
+    ['PROPOSE_TIMEOUT', RetCode.PROPOSE_TIMEOUT],
+    ['PROPOSE_FAST_REJECT', RetCode.PROPOSE_FAST_REJECT],
+    ['CLOSED', RetCode.PROPOSE],
+  ] as const) {
+    fixture.log.failure = new PhxError(code, 'as the test wants it');
+    t.like(await fixture.get(asked), { code: result, redirect: null });
+  }
+  fixture.log.failure = null;
+  await fixture.got(asked);
+  t.is(fixture.machine.queue(0)?.cursors.of(1).replicated_prev, 1);
+});
+
+test('waits fit into what a server can bear', (t) => {
+  t.deepEqual(waitLimits(20_480, 120_000), { waits_max: 10_000, wait_max_ms: 30_000 });
+  t.deepEqual(waitLimits(100, 10_000), { waits_max: 50, wait_max_ms: 5_000 });
+  t.deepEqual(waitLimits(1, 1), { waits_max: 0, wait_max_ms: 0 });
+});
+
+test('where no Get may wait, all are answered at once', async (t) => {
+  const fixture = new GetFixture({ waits_max: 0 });
+  t.is((await fixture.got({ wait_ms: WAIT_MS })).items, 0);
+});
+
+test('an item of a client whose clock is ahead ends a wait when the store has had it for long enough', async (t) => {
+  const fixture = new GetFixture();
+  let now_ms = 0;
+  fixture.now_ms = () => now_ms;
+  fixture.wall_ms = 100_030;
+  await fixture.add(testItem('ahead', { atime: 9_999n, atime_ms: 0 }));
+  const answer = fixture.got({ wait_ms: WAIT_MS, atime: 99n, atime_ms: 980 });
+  await untilWaiting(fixture);
+  now_ms = 50;
+  t.deepEqual(texts(await answer), ['ahead']);
+});

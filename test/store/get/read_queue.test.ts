@@ -1,0 +1,168 @@
+import { setImmediate as nextTurn } from 'node:timers/promises';
+import test from 'ava';
+import fc from 'fast-check';
+import { decode, encode } from '../../../src/ts/protocol/messages.js';
+import { type ReadRequest, type ReadResult, readQueue } from '../../../src/ts/store/get/read_queue.js';
+import { QueueIndex } from '../../../src/ts/store/queue/queue_index.js';
+import { CallbackWork } from '../../support/callback_work.js';
+import { testItem } from '../requests.js';
+
+/** A queue whose n-th value holds `sizes[n]` items; the cursor of each is in its buffer. */
+function queueOf(
+  sizes: readonly number[],
+  buffer_bytes_min = 0,
+): {
+  index: QueueIndex;
+  value: (instance: number) => Uint8Array;
+  items: number;
+} {
+  const index = new QueueIndex();
+  const values: Uint8Array[] = [];
+  let cursor = 0;
+  for (const [instance, size] of sizes.entries()) {
+    let offset = 3;
+    const parts: Uint8Array[] = [new Uint8Array(offset)];
+    for (let i = 0; i < size; i += 1) {
+      cursor += 1;
+      const item = encode(
+        'QItem',
+        testItem(`item ${cursor}`.padEnd(buffer_bytes_min), { consumer_group_ids: BigInt(cursor % 3) }),
+      );
+      index.append(cursor, instance, offset, item.length);
+      parts.push(item);
+      offset += item.length;
+    }
+    values.push(Buffer.concat(parts));
+  }
+  return { index, items: cursor, value: (instance) => values[instance] ?? new Uint8Array(0) };
+}
+
+function cursorsIn({ frames }: ReadResult): number[] {
+  return decode('GetResponse', Buffer.concat(frames)).items.map(({ cursor_id }) => Number(cursor_id));
+}
+
+function request(changes: Partial<ReadRequest> & Pick<ReadRequest, 'value'>): ReadRequest {
+  return {
+    start: { prev: 0, next: 0 },
+    items_max: 1_000_000,
+    bytes_max: 1_000_000_000,
+    youngest: null,
+    wants: () => true,
+    expired: () => false,
+    is_followed: true,
+    ...changes,
+  };
+}
+
+test('reading in pieces gives every wanted item once, in order, within the limits', async (t) => {
+  const sizes = fc.array(fc.nat(40), { maxLength: 60 });
+  await fc.assert(
+    fc.asyncProperty(sizes, fc.integer({ min: 1, max: 50 }), fc.boolean(), async (queue_sizes, items_max, slow) => {
+      const { index, value, items } = queueOf(queue_sizes);
+      const cursors: number[] = [];
+      let next = 0;
+      for (;;) {
+        const read = await readQueue(
+          index,
+          request({
+            start: { prev: 0, next },
+            items_max,
+            wants: (item) => item.consumer_group_ids !== 0n,
+            value: slow ? async (instance) => value(instance) : value,
+          }),
+        );
+        t.true(read.items <= items_max);
+        cursors.push(...cursorsIn(read));
+        if (read.end.next === next) break;
+        next = read.end.next;
+      }
+      const wanted = Array.from({ length: items }, (_, i) => i + 1).filter((cursor) => cursor % 3 !== 0);
+      t.deepEqual(cursors, wanted);
+    }),
+    { numRuns: 50 },
+  );
+});
+
+test('a value is read once, however many of its items are handed out', async (t) => {
+  const { index, value } = queueOf([1_000, 300]);
+  const reads: number[] = [];
+  const read = await readQueue(
+    index,
+    request({
+      value: async (instance) => {
+        reads.push(instance);
+        return value(instance);
+      },
+    }),
+  );
+  t.is(read.items, 1_300);
+  t.is(cursorsIn(read).length, 1_300);
+  t.deepEqual(reads, [0, 1]);
+});
+
+test('what is acknowledged is not handed out, even where next is behind', async (t) => {
+  const { index, value } = queueOf([5]);
+  const read = await readQueue(index, request({ value, start: { prev: 3, next: 1 } }));
+  t.deepEqual(cursorsIn(read), [4, 5]);
+});
+
+test('items of many large values are read, a few values at a time', async (t) => {
+  const { index, value } = queueOf(new Array<number>(40).fill(1));
+  let [under_way, most] = [0, 0];
+  const slow = async (instance: number): Promise<Uint8Array> => {
+    under_way += 1;
+    most = Math.max(most, under_way);
+    await nextTurn();
+    under_way -= 1;
+    return value(instance);
+  };
+  const read = await readQueue(index, request({ value: slow }));
+  t.deepEqual(
+    cursorsIn(read),
+    Array.from({ length: 40 }, (_, i) => i + 1),
+  );
+  t.is(most, 16);
+});
+
+test('Gets that read at the same time do not disturb each other', async (t) => {
+  const { index, value } = queueOf([5, 700, 3, 900, 1, 2]);
+  const slow = async (instance: number): Promise<Uint8Array> => {
+    await nextTurn();
+    return value(instance);
+  };
+  const starts = Array.from({ length: 30 }, (_, i) => 50 * i);
+  const reads = starts.map((next) => readQueue(index, request({ value: slow, start: { prev: 0, next } })));
+  for (const [i, read] of (await Promise.all(reads)).entries()) {
+    const first = (starts[i] ?? 0) + 1;
+    t.deepEqual(
+      cursorsIn(read),
+      Array.from({ length: 1_612 - first }, (_, at) => first + at),
+    );
+  }
+});
+
+/** The most items that one callback looks at, while so many Gets read all of a queue at the same time. */
+async function mostInOneCallback({ index, value, items }: ReturnType<typeof queueOf>, gets: number): Promise<number> {
+  const work = new CallbackWork();
+  const wants = (): boolean => {
+    work.add(1);
+    return false;
+  };
+  const reads = await Promise.all(Array.from({ length: gets }, () => readQueue(index, request({ value, wants }))));
+  return reads.every(({ skipped_items }) => skipped_items === items) ? work.most : Number.NaN;
+}
+
+test.serial('a callback looks at 1,024 items at most, however many Gets there are', async (t) => {
+  t.is(await mostInOneCallback(queueOf(new Array<number>(200).fill(64)), 1), 1_024);
+  t.is(await mostInOneCallback(queueOf([1_000]), 10), 1_000);
+});
+
+test.serial('a callback looks at fewer items if they are large', async (t) => {
+  t.is(await mostInOneCallback(queueOf([40], 64 * 1_024), 2), 8);
+});
+
+test('a failed read rejects', async (t) => {
+  const { index } = queueOf([1]);
+  const value = (): Promise<Uint8Array> => Promise.reject(new Error('disk'));
+  await t.throwsAsync(readQueue(index, request({ value })), { message: 'disk' });
+});

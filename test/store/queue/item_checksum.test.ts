@@ -1,0 +1,73 @@
+import test from 'ava';
+import fc from 'fast-check';
+import { encode } from '../../../src/ts/protocol/messages.js';
+import { Chain } from '../../../src/ts/store/queue/digest.js';
+import { itemChecksum, viewOf } from '../../../src/ts/store/queue/item_checksum.js';
+import { walkFrame } from '../../../src/ts/store/reconciliation/frame_walk.js';
+import { WalkedItems } from '../../../src/ts/store/reconciliation/walked_items.js';
+import { frameItems } from '../../../src/ts/store/rpc/reply.js';
+import { testItem } from '../requests.js';
+import { windowOf } from './item_window.js';
+
+const checksumOf = (bytes: Uint8Array): number => itemChecksum(viewOf(bytes), 0, bytes.length);
+
+test('a flipped bit always shows, at every place and length', (t) => {
+  fc.assert(
+    fc.property(fc.uint8Array({ minLength: 1, maxLength: 70 }), fc.nat(), fc.nat(7), (bytes, place, bit) => {
+      const flipped = new Uint8Array(bytes);
+      const at = place % bytes.length;
+      flipped[at] = (bytes[at] ?? 0) ^ (1 << bit);
+      t.not(checksumOf(flipped), checksumOf(bytes));
+    }),
+    { numRuns: 5_000 },
+  );
+});
+
+test('it depends on the bytes alone, not on where they lie', (t) => {
+  fc.assert(
+    fc.property(fc.uint8Array({ maxLength: 70 }), fc.nat(20), (bytes, before) => {
+      const inside = Buffer.concat([Buffer.alloc(before, 1), bytes, Buffer.alloc(3, 2)]).subarray(1);
+      const start = Math.max(0, before - 1);
+      if (before > 0) t.is(itemChecksum(viewOf(inside), start, start + bytes.length), checksumOf(bytes));
+    }),
+  );
+  t.is(checksumOf(Buffer.from('phxqueue')), 954_522_917, 'all releases agree');
+});
+
+test('a reply with items of any size is read back', (t) => {
+  const sizes = [70_000, 10, 200_000, 65_536];
+  const stored = sizes.map((size, i) => ({ cursor: i + 1, bytes: encode('QItem', testItem('x'.repeat(size))) }));
+  const { window, values } = windowOf(stored);
+  const [walked, chain, expected] = [new WalkedItems(), new Chain(), new Chain()];
+  walkFrame(window, values, frameItems(window, values), walked);
+  t.is(walked.takeInto(chain, Number.POSITIVE_INFINITY), sizes.length);
+  for (const { cursor, bytes } of stored) expected.add(cursor, checksumOf(bytes));
+  t.deepEqual(chain.point(), expected.point());
+});
+
+test('a reply is read back as the items that were added, and any flipped bit of it shows', (t) => {
+  const { cursor_id: _, ...without_cursor } = testItem('some text');
+  const stored = [
+    { cursor: 300, bytes: encode('QItem', { ...without_cursor, cursor_id: 5n }), is_wanted: true },
+    { cursor: 301, bytes: encode('QItem', testItem('held back')), is_wanted: false },
+    { cursor: 302, bytes: encode('QItem', without_cursor), is_wanted: true },
+    { cursor: 305, bytes: encode('QItem', testItem('held back, too')), is_wanted: false },
+  ];
+  const { window, values } = windowOf(stored);
+  const frame = frameItems(window, values);
+  const read = (): unknown => {
+    const [walked, chain] = [new WalkedItems(), new Chain()];
+    walkFrame(window, values, frame, walked);
+    return { delivered: walked.takeInto(chain, Number.POSITIVE_INFINITY), ...chain.point() };
+  };
+  const expected = new Chain();
+  for (const { cursor, bytes } of stored) expected.add(cursor, checksumOf(bytes));
+  t.deepEqual(read(), { delivered: 2, ...expected.point() });
+  for (let at = 0; at < frame.length; at += 1) {
+    for (let bit = 0; bit < 8; bit += 1) {
+      frame[at] = (frame[at] ?? 0) ^ (1 << bit);
+      t.notDeepEqual(read(), { delivered: 2, ...expected.point() }, `bit ${bit} of byte ${at}`);
+      frame[at] = (frame[at] ?? 0) ^ (1 << bit);
+    }
+  }
+});

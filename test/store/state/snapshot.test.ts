@@ -1,0 +1,483 @@
+import { readFileSync } from 'node:fs';
+import test from 'ava';
+import fc from 'fast-check';
+import type { Command } from '../../../src/ts/paxos/replicated_log.js';
+import { encode } from '../../../src/ts/protocol/messages.js';
+import { encodeBury, encodeDrop } from '../../../src/ts/store/dead_letters/command.js';
+import { GroupLetters } from '../../../src/ts/store/dead_letters/state.js';
+import { GroupSequences } from '../../../src/ts/store/dedup/state.js';
+import { encodeDelay } from '../../../src/ts/store/delayed/command.js';
+import { GroupDelayed } from '../../../src/ts/store/delayed/state.js';
+import { encodeFence } from '../../../src/ts/store/fences/command.js';
+import { GroupFences } from '../../../src/ts/store/fences/state.js';
+import { cursor_none } from '../../../src/ts/store/queue/cursors.js';
+import type { QueueIndex } from '../../../src/ts/store/queue/queue_index.js';
+import { decodeSections, encodeSections } from '../../../src/ts/store/queue/sections.js';
+import { encodeAudit } from '../../../src/ts/store/reconciliation/command.js';
+import { no_mark } from '../../../src/ts/store/reconciliation/group_ledger.js';
+import type { QueueLedger } from '../../../src/ts/store/reconciliation/queue_ledger.js';
+import { encodeReplay } from '../../../src/ts/store/replay/command.js';
+import { GroupReplays } from '../../../src/ts/store/replay/state.js';
+import { encodeAdd, encodeCursors, encodeRelease } from '../../../src/ts/store/state/command.js';
+import { decodeRetention, decodeSnapshot } from '../../../src/ts/store/state/snapshot.js';
+import { StoreStateMachine } from '../../../src/ts/store/state/state_machine.js';
+import { entriesAfter } from '../index_entries.js';
+import { addBody, STORE_ID, TOPIC_ID, testItem } from '../requests.js';
+import { trimAll } from '../trim_all.js';
+
+const GROUPS = 2;
+const GROUP = 1;
+/** Those of the group. */
+const QUEUES = [1, 3, 5, 7];
+const CONSUMER_GROUPS = [1, 2, 64];
+/** Those that are configured for all queues but the last, which has none. */
+const CONFIGURED = [1, 2];
+/** Bytes that stand before the commands in a value. */
+const VALUE_HEAD_BYTES = 20;
+
+/** What happens, in order; cursors are shares of the items that there are then. */
+type Step =
+  | { readonly type: 'add'; readonly queue: number; readonly items: number }
+  | { readonly type: 'audit' }
+  | { readonly type: 'bury'; readonly queue: number; readonly cursor: number }
+  | { readonly type: 'drop'; readonly letter: number }
+  | { readonly type: 'delay'; readonly queue: number; readonly due: readonly number[] }
+  | { readonly type: 'release'; readonly queue: number; readonly numbers: readonly number[] }
+  | {
+      readonly type: 'sequenced add';
+      readonly queue: number;
+      readonly producer: bigint;
+      readonly first: number;
+      readonly items: number;
+      readonly settled_below: number;
+    }
+  | { readonly type: 'replay'; readonly queue: number; readonly identity: string; readonly share: number }
+  | {
+      readonly type: 'acknowledge';
+      readonly queues: readonly number[];
+      readonly consumer_groups: readonly number[];
+      readonly share: number;
+    };
+
+const queue = fc.constantFrom(...QUEUES);
+const command_step: fc.Arbitrary<Step> = fc.oneof(
+  fc.record({ type: fc.constant('add' as const), queue, items: fc.nat(4) }),
+  fc.record({ type: fc.constant('audit' as const) }),
+  fc.record({ type: fc.constant('bury' as const), queue, cursor: fc.integer({ min: 1, max: 3 }) }),
+  fc.record({ type: fc.constant('drop' as const), letter: fc.integer({ min: 1, max: 4 }) }),
+  fc.record({
+    type: fc.constant('delay' as const),
+    queue,
+    due: fc.array(fc.integer({ min: 1, max: 5 }), { minLength: 1, maxLength: 3 }),
+  }),
+  fc.record({
+    type: fc.constant('release' as const),
+    queue,
+    numbers: fc.uniqueArray(fc.integer({ min: 1, max: 6 }), { minLength: 1, maxLength: 3 }),
+  }),
+  fc.record({
+    type: fc.constant('sequenced add' as const),
+    queue,
+    producer: fc.constantFrom(1n, 2n),
+    first: fc.integer({ min: 1, max: 6 }),
+    items: fc.integer({ min: 1, max: 3 }),
+    settled_below: fc.nat(4),
+  }),
+  fc.record({
+    type: fc.constant('replay' as const),
+    queue,
+    identity: fc.constantFrom('', 'one', 'two'),
+    share: fc.constantFrom(0, 0.5),
+  }),
+  fc.record({
+    type: fc.constant('acknowledge' as const),
+    queues: fc.constantFrom([1], [3], [1, 3, 5], QUEUES),
+    consumer_groups: fc.constantFrom(CONFIGURED, CONFIGURED, [1], [64]),
+    share: fc.nat(100).map((percent) => percent / 100),
+  }),
+);
+/** Each an instance with some commands, or a trim. */
+const history = fc.array(
+  fc.oneof({ weight: 3, arbitrary: fc.array(command_step, { maxLength: 4 }) }, fc.constant('trim' as const)),
+  { maxLength: 30 },
+);
+type History = typeof history extends fc.Arbitrary<infer T> ? T : never;
+
+/** The commands of an instance, laid out in its value one after the other. */
+function commandsOf(steps: readonly Step[], last_cursor: number): Command[] {
+  const commands: Command[] = [];
+  let offset = VALUE_HEAD_BYTES;
+  let items = last_cursor;
+  for (const step of steps) {
+    const bytes = Buffer.concat(encodedStep(step, items));
+    if (step.type === 'add') items += step.items;
+    commands.push({ bytes, offset });
+    offset += bytes.length;
+  }
+  return commands;
+}
+
+function encodedStep(step: Step, items: number): Uint8Array[] {
+  switch (step.type) {
+    case 'add':
+      return addOf(step.queue, step.items);
+    case 'sequenced add':
+      return sequencedAdd(step);
+    case 'bury': {
+      const letter = { queue_id: step.queue, cursor: step.cursor, consumer_group: 1, pub_id: 1, attempts: 2 };
+      return encodeBury(items, [{ ...letter, reason: 'no', item: Buffer.from('item') }]);
+    }
+    case 'drop':
+      return encodeDrop([step.letter]);
+    case 'delay': {
+      const delayed = step.due.map((due_ms) => ({ due_ms, sequence: 0, item: Buffer.from(`due ${due_ms}`) }));
+      return encodeDelay({ time_ms: 1, queue_id: step.queue, producer: null, settled_below: 0, items: delayed });
+    }
+    case 'release': {
+      const released = step.numbers.map((number) => testItem(`item ${number}`));
+      return encodeRelease(1, step.numbers, addBody(step.queue, released));
+    }
+    case 'audit':
+      return encodeAudit(0, []);
+    case 'replay': {
+      const target = Math.floor(step.share * items);
+      const point = { items: target, a: 5, b: -5 };
+      const entry = { queue_id: step.queue, consumer_group: 1, target, through: items, epoch: 2 + (items % 3), point };
+      return encodeReplay(step.identity, [entry]);
+    }
+    case 'acknowledge':
+      return acknowledgement(step, items);
+  }
+}
+
+function addOf(queue_id: number, items: number): Uint8Array[] {
+  return encodeAdd(
+    1,
+    addBody(
+      queue_id,
+      Array.from({ length: items }, (_, i) => testItem('x'.repeat(i))),
+    ),
+  );
+}
+
+function sequencedAdd({ queue, producer, first, items, settled_below }: Step & { type: 'sequenced add' }) {
+  const body = encode('AddRequest', {
+    ...{ topic_id: TOPIC_ID, store_id: STORE_ID, queue_id: queue },
+    items: Array.from({ length: items }, (_, i) => testItem('y'.repeat(first + i))),
+    producer_id: producer,
+    sequence_runs: [{ first: BigInt(first), items }],
+    settled_below: BigInt(settled_below),
+  });
+  return encodeAdd(1, body, true);
+}
+
+function acknowledgement(step: Step & { type: 'acknowledge' }, items: number): Uint8Array[] {
+  const prev = Math.floor(step.share * items);
+  const { queues, consumer_groups } = step;
+  // What a master would say that it handed out; here any numbers will do.
+  const tallies = { ...no_mark.tallies, delivered: prev, unaccounted: prev };
+  const mark = { epoch: 1 + (prev % 2), cursor: prev, items: prev, a: -prev, b: 7, tallies };
+  return encodeCursors(
+    queues.flatMap((queue_id) => consumer_groups.map((consumer_group) => ({ queue_id, consumer_group, prev, mark }))),
+  );
+}
+
+function trim(machine: StoreStateMachine): void {
+  trimAll(machine, (queue_id) => (queue_id === 7 ? [] : CONFIGURED));
+}
+
+/** Everything that can be asked about the group. */
+function answersOf(machine: StoreStateMachine): unknown {
+  return {
+    last_cursor: machine.lastCursor(GROUP),
+    first_needed: machine.firstNeeded(GROUP),
+    letters: [...machine.dead_letters.of(GROUP).all()],
+    delayed: [...machine.delayed.of(GROUP).all()].map((each) => ({ ...each, item: Buffer.from(each.item).toString() })),
+    next_due_ms: machine.delayed.of(GROUP).next_due_ms,
+    queues: QUEUES.map((queue_id) => {
+      const { group, index, cursors, ledger, added_items, added_bytes } = machine.ensureQueue(queue_id);
+      const { items, lastCursor, first, firstCursor } = index;
+      const entries = entriesAfter(index);
+      const lag = index.countAfter(machine.lastCursor(GROUP) / 2);
+      const stands = CONSUMER_GROUPS.map((consumer_group) => cursors.of(consumer_group));
+      const counts = { group, items, lastCursor, first, firstCursor, entries, lag, stands, added_items, added_bytes };
+      return { ...counts, ...chainsOf(ledger, index, machine.lastCursor(GROUP)) };
+    }),
+  };
+}
+
+/** The chain at each cursor where it is known, and whether the index agrees with it. */
+function chainsOf(ledger: QueueLedger, index: QueueIndex, last_cursor: number): object {
+  if (!Number.isFinite(ledger.known_from)) return { chains: null };
+  const cursors = Array.from({ length: last_cursor + 1 }, (_, cursor) => cursor);
+  const chains = cursors
+    .filter((cursor) => cursor >= (index.firstCursor ?? index.lastCursor))
+    .map((cursor) => ledger.chainAt(cursor));
+  const defects = Array.from({ length: index.chunks }, (_, chunk) => index.chunkDefect(chunk, ledger.appended));
+  return { chains, defect: defects.find((defect) => defect !== null) ?? null };
+}
+
+function snapshotOf(machine: StoreStateMachine): string {
+  return Buffer.concat(machine.snapshot(GROUP)).toString('hex');
+}
+
+function retentionOf(machine: StoreStateMachine): Buffer {
+  return Buffer.concat(machine.retention(GROUP));
+}
+
+/** A machine, and the instances that it applied. */
+class Run {
+  readonly machine = new StoreStateMachine(GROUPS);
+  readonly instances: Command[][] = [];
+
+  play(steps: History, trims: boolean): void {
+    for (const step of steps) {
+      if (step !== 'trim') this.apply(commandsOf(step, this.machine.lastCursor(GROUP)));
+      else if (trims) trim(this.machine);
+    }
+  }
+
+  apply(commands: Command[]): void {
+    this.instances.push(commands);
+    this.machine.apply(GROUP, this.instances.length, commands);
+  }
+}
+
+/** A machine that starts from what `run` would put into a checkpoint now. */
+function restored({ machine, instances }: Run): Run {
+  const run = new Run();
+  run.instances.push(...instances);
+  run.machine.restore(GROUP, Buffer.concat(machine.snapshot(GROUP)), retentionOf(machine));
+  for (let instance = machine.firstNeeded(GROUP); instance <= instances.length; instance += 1) {
+    run.machine.reindex(GROUP, instance, instances[instance - 1] ?? []);
+  }
+  run.machine.restored(GROUP);
+  return run;
+}
+
+test('a machine restored from a snapshot answers as the one that applied everything', (t) => {
+  let partly_trimmed = 0;
+  let audited = 0;
+  let left_out = 0;
+  let waiting = 0;
+  fc.assert(
+    fc.property(history, history, (before, after) => {
+      const whole = new Run();
+      whole.play(before, true);
+      if (whole.machine.delayed.of(GROUP).count > 0) waiting += 1;
+      const { first } = decodeRetention(retentionOf(whole.machine));
+      if (first !== null && first.cursor > 1) partly_trimmed += 1;
+      if (sectionsOf(retentionOf(whole.machine)).has('left_out')) left_out += 1;
+      const second = restored(whole);
+      t.deepEqual(answersOf(second.machine), answersOf(whole.machine));
+      for (const { index, ledger } of second.machine.queues()) {
+        if (!Number.isFinite(ledger.known_from)) continue;
+        for (let i = 0; i < index.chunks; i += 1) t.is(index.chunkDefect(i, ledger.appended), null);
+        if (index.items > 0) audited += 1;
+      }
+      for (const run of [whole, second]) run.play(after, true);
+      t.deepEqual(answersOf(second.machine), answersOf(whole.machine));
+      t.is(snapshotOf(second.machine), snapshotOf(whole.machine));
+      t.deepEqual(retentionOf(second.machine), retentionOf(whole.machine));
+    }),
+    { numRuns: 1_500 },
+  );
+  t.true(waiting > 10, `${waiting} histories with items that wait until they are due`);
+  t.true(left_out > 10, `${left_out} histories with items that came again`);
+  t.true(audited > 10, `${audited} queues whose chains had begun`);
+  t.true(partly_trimmed > 10, `${partly_trimmed} histories with items trimmed and items kept`);
+});
+
+test('a snapshot does not depend on what a replica trimmed, nor on queues that were only asked for', (t) => {
+  fc.assert(
+    fc.property(history, (steps) => {
+      const [one, other] = [new Run(), new Run()];
+      for (const queue_id of [7, 5]) other.machine.ensureQueue(queue_id);
+      one.play(steps, true);
+      other.play(steps, false);
+      // A master knows of acknowledgements that the log does not carry yet.
+      other.machine.ensureQueue(3).cursors.commit(9, { prev: 1, next: 2 });
+      t.is(snapshotOf(other.machine), snapshotOf(one.machine));
+    }),
+    { numRuns: 100 },
+  );
+});
+
+test('instances before the first one needed may be indexed again, too, without a difference', (t) => {
+  fc.assert(
+    fc.property(history, (steps) => {
+      const whole = new Run();
+      whole.play(steps, true);
+      const machine = new StoreStateMachine(GROUPS);
+      machine.restore(GROUP, Buffer.concat(whole.machine.snapshot(GROUP)), retentionOf(whole.machine));
+      for (const [i, commands] of whole.instances.entries()) machine.reindex(GROUP, i + 1, commands);
+      machine.restored(GROUP);
+      t.deepEqual(answersOf(machine), answersOf(whole.machine));
+    }),
+    { numRuns: 100 },
+  );
+});
+
+test('restoring replaces what there was of the group at once in the end, and nothing of another', (t) => {
+  const run = new Run();
+  run.apply(commandsOf([{ type: 'add', queue: 1, items: 3 }], 0));
+  const target = new Run();
+  target.apply(commandsOf([{ type: 'add', queue: 3, items: 2 }], 0));
+  target.machine.apply(0, 1, [{ bytes: Buffer.concat(addOf(2, 1)), offset: 0 }]);
+  const { machine } = target;
+  const before = answersOf(machine);
+  // The first attempt ends half-way: instances are missing.
+  for (let attempt = 0; attempt < 2; attempt += 1) {
+    machine.restore(GROUP, Buffer.concat(run.machine.snapshot(GROUP)), retentionOf(run.machine));
+    machine.reindex(GROUP, 1, run.instances[0] ?? []);
+    t.deepEqual(answersOf(machine), before);
+  }
+  machine.restored(GROUP);
+  t.is(machine.queue(3), undefined);
+  t.deepEqual(answersOf(machine), answersOf(run.machine));
+  t.is(machine.queue(2)?.index.items, 1);
+});
+
+test('a group of which the log gave back too little is not served', (t) => {
+  const run = new Run();
+  for (let i = 0; i < 3; i += 1) run.apply(commandsOf([{ type: 'add', queue: 1, items: 2 }], 2 * i));
+  const machine = new StoreStateMachine(GROUPS);
+  machine.restore(GROUP, Buffer.concat(run.machine.snapshot(GROUP)), retentionOf(run.machine));
+  machine.reindex(GROUP, 1, run.instances[0] ?? []);
+  t.throws(() => machine.restored(GROUP), { code: 'LOG_CORRUPT' });
+});
+
+test('without items nothing is needed', (t) => {
+  const machine = new StoreStateMachine(GROUPS);
+  t.is(machine.firstNeeded(GROUP), Number.POSITIVE_INFINITY);
+  t.is(decodeRetention(Buffer.concat(machine.retention(GROUP))).first, null);
+  t.deepEqual(decodeSnapshot(Buffer.concat(machine.snapshot(GROUP))), {
+    last_cursor: cursor_none,
+    queues: [],
+    reconciliation: { last_audit: 0, queues: new Map() },
+    replays: new GroupReplays(),
+    sequences: new GroupSequences(),
+    letters: new GroupLetters(),
+    delayed: new GroupDelayed(),
+    fences: new GroupFences(),
+  });
+});
+
+test('the tokens of locks are in a checkpoint', (t) => {
+  const machine = new StoreStateMachine(GROUPS);
+  const fences = [{ queue_id: GROUP, consumer_group: 2, token: 2 ** 40 }];
+  machine.apply(GROUP, 1, [{ bytes: Buffer.concat(encodeFence(fences)), offset: 0 }]);
+  const [snapshot] = machine.snapshot(GROUP);
+  const [retention] = machine.retention(GROUP);
+  const restored = new StoreStateMachine(GROUPS);
+  restored.restore(GROUP, snapshot ?? Buffer.alloc(0), retention ?? Buffer.alloc(0));
+  restored.restored(GROUP);
+  t.deepEqual(restored.fences.of(GROUP).list(), fences);
+});
+
+test('how much replays left out is in a checkpoint, until the next replay', (t) => {
+  const replays = new GroupReplays();
+  const record = { queue_id: GROUP, consumer_group: 1, target: 1, through: 9 };
+  replays.record(record);
+  replays.record({ ...record, consumer_group: 2 });
+  replays.leaveOut(GROUP, 1, 8, 2);
+  replays.leaveOut(GROUP, 1, 9, 4);
+  const restored = GroupReplays.decode(replays.encode(), replays.encodeGaps());
+  t.deepEqual([restored.leftOut(GROUP, 1), restored.leftOut(GROUP, 2)], [2, 0]);
+  restored.record(record);
+  t.is(restored.encodeGaps().length, 0);
+});
+
+test('a snapshot has this layout', (t) => {
+  const run = new Run();
+  run.apply([{ bytes: Buffer.concat(addOf(7, 2)), offset: 100 }]);
+  run.apply([{ bytes: Buffer.concat(addOf(1, 1)), offset: 24 }]);
+  for (const [consumer_group, prev] of [
+    [64, 1],
+    [2, 3],
+  ] as const) {
+    run.apply([{ bytes: Buffer.concat(encodeCursors([{ queue_id: 1, consumer_group, prev }])), offset: 24 }]);
+  }
+  const whole = Buffer.concat(run.machine.snapshot(GROUP));
+  t.deepEqual([whole.readUInt16LE(0), whole.readUInt16LE(2)], [2, 0], 'the version');
+  const snapshot = sectionOf(whole, 'queues');
+  t.deepEqual([snapshot.readUInt32LE(0), snapshot.readBigUInt64LE(4)], [2, 3n]);
+  t.deepEqual([snapshot.readInt32LE(12), snapshot.readUInt32LE(16)], [1, 2], 'queue 1 with two consumer groups');
+  t.deepEqual([snapshot.readBigUInt64LE(20), snapshot.readBigUInt64LE(36)], [1n, 3n]);
+  t.deepEqual([snapshot.readUInt32LE(44), snapshot.readBigUInt64LE(48)], [2, 3n]);
+  t.deepEqual([snapshot.readUInt32LE(56), snapshot.readBigUInt64LE(60)], [64, 1n]);
+  t.deepEqual([snapshot.readInt32LE(68), snapshot.readUInt32LE(72), snapshot.length], [7, 0, 100]);
+  const retention = sectionOf(Buffer.concat(run.machine.retention(GROUP)), 'items');
+  t.is(retention.readUInt32LE(0), 2);
+  t.deepEqual([retention.readBigUInt64LE(4), retention.readBigUInt64LE(12)], [1n, 1n], 'item 1 of instance 1');
+  t.deepEqual([retention.readInt32LE(24), retention.readBigUInt64LE(28)], [1, 3n]);
+  t.deepEqual([retention.readInt32LE(36), retention.readBigUInt64LE(40), retention.length], [7, 1n, 48]);
+});
+
+function sectionsOf(retention: Uint8Array): ReadonlyMap<string, Uint8Array> {
+  return decodeSections(retention, 'retention', 'items', ['items', 'chains', 'left_out']);
+}
+
+/** The content of a section, found by hand. */
+function sectionOf(bytes: Buffer, name: string): Buffer {
+  let at = 8;
+  for (let left = bytes.readUInt32LE(4); left > 0; left -= 1) {
+    const name_end = at + 1 + bytes.readUInt8(at);
+    const content = name_end + 4;
+    const end = content + bytes.readUInt32LE(name_end);
+    if (bytes.toString('ascii', at + 1, name_end) === name) return bytes.subarray(content, end);
+    at = end;
+  }
+  throw new Error(`there is no section ${name}`);
+}
+
+test('a checkpoint of version 1 is read as it was meant', (t) => {
+  const path = new URL('../../../test/fixtures/checkpoint_v1.json', import.meta.url);
+  const { snapshot, retention, instances } = JSON.parse(readFileSync(path, 'utf8'));
+  const commands = instances.map((values: string[]) => {
+    let offset = VALUE_HEAD_BYTES;
+    return values.map((hex) => {
+      const bytes = Buffer.from(hex, 'hex');
+      offset += bytes.length;
+      return { bytes, offset: offset - bytes.length };
+    });
+  });
+  const whole = new Run();
+  for (const instance of commands) whole.apply(instance);
+  whole.machine.queue(7)?.index.trim(1, 0);
+  const machine = new StoreStateMachine(GROUPS);
+  machine.restore(GROUP, Buffer.from(snapshot, 'hex'), Buffer.from(retention, 'hex'));
+  for (const [i, instance] of commands.entries()) machine.reindex(GROUP, i + 1, instance);
+  machine.restored(GROUP);
+  t.is(machine.lastCursor(GROUP), 6);
+  t.deepEqual(answersOf(machine), answersOf(whole.machine));
+});
+
+test('a section that this release does not know is not dropped', (t) => {
+  const sections = new Map([
+    ['queues', Buffer.alloc(12)],
+    ['later', Buffer.from('more')],
+    ['empty', Buffer.alloc(0)],
+  ]);
+  const bytes = encodeSections(sections);
+  t.throws(() => decodeSnapshot(bytes), { code: 'LOG_FORMAT', message: /"later"/ });
+  const known = decodeSections(bytes, 'snapshot', 'queues', ['queues', 'later', 'empty']);
+  t.deepEqual([...known.keys()], ['later', 'queues'], 'in the order of their names, and none without content');
+  t.deepEqual(encodeSections(known), bytes);
+});
+
+test('cut, longer or unknown bytes are refused', (t) => {
+  const run = new Run();
+  run.apply(commandsOf([{ type: 'add', queue: 1, items: 3 }], 0));
+  for (const [bytes, decode] of [
+    [Buffer.concat(run.machine.snapshot(GROUP)), decodeSnapshot],
+    [retentionOf(run.machine), decodeRetention],
+  ] as const) {
+    for (let length = 0; length < bytes.length; length += 1) {
+      t.throws(() => decode(bytes.subarray(0, length)), { code: 'LOG_CORRUPT' });
+    }
+    t.throws(() => decode(Buffer.concat([bytes, Buffer.alloc(1)])), { code: 'LOG_CORRUPT' });
+    bytes.writeUInt16LE(3, 0);
+    t.throws(() => decode(bytes), { code: 'LOG_FORMAT', message: /version 3/ });
+  }
+});
