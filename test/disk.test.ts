@@ -5,7 +5,7 @@ import { type FileHandle, open } from 'node:fs/promises';
 import { constants, tmpdir } from 'node:os';
 import { join } from 'node:path';
 import test, { type ExecutionContext } from 'ava';
-import { type DeadLetter, DeadLetterFile } from '../src/ts/consumer/dead_letter_file.js';
+import { type DeadLetter, DeadLetterFile } from '../src/ts/consumer/retry/dead_letter_file.js';
 import { claimFolder } from '../src/ts/paxos/bootstrap/identity.js';
 import { isLackOfSpace } from '../src/ts/wal/files.js';
 import { nativeAvailable } from '../src/ts/wal/open.js';

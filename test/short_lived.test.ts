@@ -3,9 +3,9 @@
  * weighs all buffers of its process.
  */
 import test from 'ava';
-import { consumedItem } from '../src/ts/consumer/consumed_item.js';
-import { SingleContext } from '../src/ts/consumer/contexts.js';
-import { HandlerRun } from '../src/ts/consumer/handler_run.js';
+import { consumedItem } from '../src/ts/consumer/dispatch/consumed_item.js';
+import { SingleContext } from '../src/ts/consumer/dispatch/contexts.js';
+import { HandlerRun } from '../src/ts/consumer/dispatch/handler_run.js';
 import { RpcClient } from '../src/ts/rpc/client.js';
 import { RpcServer } from '../src/ts/rpc/server.js';
 import { buffersFallBelow, collect } from './support/collector.js';

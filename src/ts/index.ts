@@ -4,7 +4,7 @@ export type { ConfigState } from './config/watch.js';
 export { config_events } from './config/watch.js';
 export type { AssignedQueue, Log, LogLevel, QueueProgress } from './consumer/assigned_queue.js';
 export { Consumer, type ConsumerOptions } from './consumer/consumer.js';
-export type { OnError } from './consumer/delivery.js';
+export type { OnError } from './consumer/dispatch/delivery.js';
 export { type ConsumerEvents, consumer_events, type EventItem } from './consumer/events.js';
 export type {
   BatchContext,
@@ -17,7 +17,7 @@ export type {
   Handlers,
 } from './consumer/handler.js';
 export { handlerOf } from './consumer/handler_of.js';
-export type { Counts, QueueLag, TallyReport } from './consumer/tally.js';
+export type { Counts, QueueLag, TallyReport } from './consumer/stats.js';
 export { type ErrorCode, PhxError } from './errors.js';
 export { EventChannel } from './event_channel.js';
 export { lock_events } from './lock/events.js';

@@ -5,7 +5,7 @@
 import test from 'ava';
 import type { LocalCluster } from '../../src/ts/cli/local_cluster.js';
 import { loadGlobalConfig } from '../../src/ts/config/global_config.js';
-import { assignQueues } from '../../src/ts/consumer/assignment.js';
+import { assignQueues } from '../../src/ts/consumer/assignment/assignment.js';
 import { until } from '../support/patience.js';
 import { assertBalanced, deploy, SETTLE_WITHIN_MS } from './fixture.js';
 

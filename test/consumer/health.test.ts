@@ -2,8 +2,8 @@
 import { readFileSync } from 'node:fs';
 import test from 'ava';
 import type { QueueProgress } from '../../src/ts/consumer/assigned_queue.js';
-import { QueueWatch, REPEAT_MS, WARN_AFTER_MS } from '../../src/ts/consumer/queue_watch.js';
-import { QueueSession, UNSERVED_MS } from '../../src/ts/consumer/session.js';
+import { QueueWatch, REPEAT_MS, WARN_AFTER_MS } from '../../src/ts/consumer/fetch/queue_watch.js';
+import { QueueSession, UNSERVED_MS } from '../../src/ts/consumer/fetch/session.js';
 import { RetCode } from '../../src/ts/protocol/ret_code.js';
 import { gate, prepare, textOf } from '../support/consumers.js';
 import { quickQueue } from '../support/deployment.js';

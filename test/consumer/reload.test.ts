@@ -1,10 +1,10 @@
 import { join } from 'node:path';
 import test, { type ExecutionContext } from 'ava';
 import { queueKey } from '../../src/ts/consumer/assigned_queue.js';
-import { respreadQueues, spreadQueues } from '../../src/ts/consumer/assignment.js';
+import { respreadQueues, spreadQueues } from '../../src/ts/consumer/assignment/assignment.js';
 import { Consumer, type ConsumerOptions } from '../../src/ts/consumer/consumer.js';
 import type { Handler } from '../../src/ts/consumer/handler.js';
-import { consumerStatus } from '../../src/ts/consumer/status.js';
+import { consumerStatus } from '../../src/ts/consumer/server/status.js';
 import { CONSUMER_PORT, type Deployment, deploy, quickQueue } from '../support/deployment.js';
 import { queueItem } from '../support/items.js';
 import { until } from '../support/patience.js';

@@ -2,7 +2,7 @@ import { readFileSync } from 'node:fs';
 import test, { type ExecutionContext } from 'ava';
 import { Registry } from 'prom-client';
 import { Consumer } from '../../src/ts/consumer/consumer.js';
-import { consumerMetrics } from '../../src/ts/consumer/metrics.js';
+import { consumerMetrics } from '../../src/ts/consumer/server/metrics.js';
 import { configMetrics } from '../../src/ts/ops/config_metrics.js';
 import { producerMetrics } from '../../src/ts/producer/metrics.js';
 import { SchedulerMetrics } from '../../src/ts/scheduler/metrics.js';

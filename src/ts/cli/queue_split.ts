@@ -1,7 +1,7 @@
 /** Checks of `config_check_main` on how the hash ring splits the queues among the consumers. */
 import type { ConsumerConfig, TopicFiles } from '../config/global_config.js';
 import { problemLine } from '../config/report.js';
-import { assignQueues, groupsServed } from '../consumer/assignment.js';
+import { assignQueues, groupsServed } from '../consumer/assignment/assignment.js';
 
 /** Largest sum of the consumers' scales for which the ring is computed; each unit is one point. */
 const RING_POINTS_MAX = 1_000_000;

@@ -10,17 +10,17 @@ import { NameCheck, type NamesOf } from '../producer/option_check.js';
 import type { Compressor } from '../protocol/compression.js';
 import { RpcClient } from '../rpc/client.js';
 import { type AssignedQueue, type Log, type QueueProgress, queueKey } from './assigned_queue.js';
-import { assignQueues, groupsServed, respreadQueues, spreadQueues, type WeightOf } from './assignment.js';
-import type { OnError } from './delivery.js';
+import { assignQueues, groupsServed, respreadQueues, spreadQueues, type WeightOf } from './assignment/assignment.js';
+import { busyPercent, ScheduledWeights } from './assignment/scheduled_weights.js';
+import { Takeover } from './assignment/takeover.js';
+import type { OnError } from './dispatch/delivery.js';
+import { HANDLERS_CONCURRENT_MAX } from './dispatch/lanes.js';
 import { consumer_events } from './events.js';
+import { describeStall, QueueWatch } from './fetch/queue_watch.js';
 import type { BatchHandlers, Handlers } from './handler.js';
-import { HANDLERS_CONCURRENT_MAX } from './lanes.js';
-import { QueueServer, type ServingSettings } from './queue_server.js';
-import { describeStall, QueueWatch } from './queue_watch.js';
-import { busyPercent, ScheduledWeights } from './scheduled_weights.js';
-import { Takeover } from './takeover.js';
-import { Tally, type TallyReport } from './tally.js';
-import { WorkerPool } from './worker_pool.js';
+import { QueueServer, type ServingSettings } from './runtime.js';
+import { Tally, type TallyReport } from './stats.js';
+import { WorkerPool } from './workers/worker_pool.js';
 
 /** Settings of a consumer. Either `handlers` or `handler_modules` is needed. */
 export interface ConsumerOptions {
@@ -308,7 +308,7 @@ export class Consumer {
     this.#shares = spreadQueues(this.#queues, this.#options.nproc ?? 1);
     const pool = new WorkerPool(
       {
-        entry: new URL('./worker.js', import.meta.url),
+        entry: new URL('./workers/worker.js', import.meta.url),
         settings: {
           global_config_path: this.#options.global_config_path,
           topic_name: this.#files.info.topic_name,

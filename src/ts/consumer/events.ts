@@ -5,7 +5,7 @@
  */
 import { EventChannel } from '../event_channel.js';
 import type { AssignedQueue } from './assigned_queue.js';
-import { attemptOf, type DeliveredItem } from './consumed_item.js';
+import { attemptOf, type DeliveredItem } from './dispatch/consumed_item.js';
 import type { HandlerResult } from './handler.js';
 
 /** An item in an event. */

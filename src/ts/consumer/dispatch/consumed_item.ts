@@ -1,0 +1,42 @@
+import type { Cookies, FetchedItem, QItem } from '../../protocol/messages.js';
+import type { ConsumedItem } from '../handler.js';
+
+/** A fetched item, with what the consumer has learned about its deliveries. */
+export interface DeliveredItem extends FetchedItem {
+  /** Earlier deliveries from this queue that ended with the process. They are not part of `count`. */
+  crashes?: number;
+  /** Why the last delivery failed. */
+  failure?: string;
+}
+
+/** The number of an item's present delivery, from 1. */
+export function attemptOf({ count, crashes = 0 }: DeliveredItem): number {
+  return count + crashes + 1;
+}
+
+/** An item of the wire as a handler gets it. */
+export function consumedItem(item: QItem): ConsumedItem {
+  const { meta } = item;
+  return {
+    topic_id: meta?.topic_id ?? 0,
+    handle_id: meta?.handle_id ?? 0,
+    pub_id: item.pub_id,
+    uin: meta?.uin ?? 0n,
+    buffer: item.buffer,
+    buffer_type: item.buffer_type,
+    user_cookies: cookiesOf(meta?.user_cookies),
+    client_id: meta?.client_id ?? '',
+    count: item.count,
+    cursor_id: item.cursor_id,
+    enqueued_at_ms: atimeMs(meta ?? item),
+  };
+}
+
+function cookiesOf(cookies: Cookies | undefined): Record<string, Uint8Array> {
+  return cookies === undefined ? {} : Object.fromEntries(cookies.cookies.map(({ key, val }) => [key, val]));
+}
+
+/** The time of an item or a meta, in milliseconds since 1970. */
+export function atimeMs({ atime, atime_ms }: Pick<QItem, 'atime' | 'atime_ms'>): number {
+  return Number(atime) * 1000 + atime_ms;
+}

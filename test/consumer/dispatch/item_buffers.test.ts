@@ -1,0 +1,84 @@
+import test from 'ava';
+import type { BatchHandler, Handler } from '../../../src/ts/consumer/handler.js';
+import { handlerOf } from '../../../src/ts/consumer/handler_of.js';
+import { json } from '../../../src/ts/producer/codec.js';
+import { gzip, identity } from '../../../src/ts/protocol/compression.js';
+import { prepare, textOf, WITH_RETRIES } from '../../support/consumers.js';
+import { queueItem } from '../../support/items.js';
+
+const packed = (text: string) => ({ ...queueItem(''), buffer: gzip().compress(Buffer.from(text)), buffer_type: 1001 });
+
+test('a handler gets what was compressed as it was before, and what retries carry is compressed again', async (t) => {
+  const seen: [string, number, number][] = [];
+  const handler: Handler = async (item, context) => {
+    seen.push([textOf(item), item.buffer_type, context.attempt]);
+    context.updateBuffer(Buffer.from('again'));
+    return context.attempt === 1 ? 'ERROR' : 'OK';
+  };
+  const { consumer, store } = await prepare(t, handler, WITH_RETRIES);
+  store.put(0, [packed('first')]);
+  consumer.start();
+  await store.until(() => store.acknowledged(1) === 1, 'the retry is handled');
+  t.deepEqual(seen, [
+    ['first', 0, 1],
+    ['again', 0, 2],
+  ]);
+  const [retry] = store.items(1);
+  t.is(retry?.buffer_type, 1001);
+  t.is(Buffer.from(gzip().decompress(retry?.buffer ?? Buffer.alloc(0))).toString(), 'again');
+});
+
+test('an item that cannot be decompressed fails, and those beside it in a batch do not', async (t) => {
+  const batches: string[][] = [];
+  const batch: BatchHandler = async (items) => {
+    batches.push(items.map(textOf));
+    return items.map(() => 'OK' as const);
+  };
+  const options = { handlers: {}, batch_handlers: { 1: batch } };
+  const { consumer, store, lines } = await prepare(t, async () => 'OK', WITH_RETRIES, options);
+  store.put(0, [packed('a'), { ...packed('b'), buffer: Buffer.from('no gzip') }, packed('c')]);
+  consumer.start();
+  await store.until(() => store.acknowledged(0) === 3 && store.items(1).length > 0, 'all are done with');
+  t.deepEqual(batches.flat(), ['a', 'c']);
+  t.true(lines.some((line) => line.includes('its buffer cannot be decompressed')));
+  t.is(Buffer.from(store.items(1)[0]?.buffer ?? []).toString(), 'no gzip');
+});
+
+test('a buffer of a type that nobody knows comes as it is, one of the application as it was', async (t) => {
+  const seen: [string, number][] = [];
+  const reversed = (buffer: Uint8Array): Uint8Array => Uint8Array.from(buffer).reverse();
+  const compressors = [{ ...identity, buffer_type: 7, decompress: reversed, compress: reversed }];
+  const handler: Handler = async (item) => {
+    seen.push([textOf(item), item.buffer_type]);
+    return 'OK';
+  };
+  const { consumer, store } = await prepare(t, handler, {}, { compressors });
+  store.put(
+    0,
+    [7, 8].map((buffer_type) => ({ ...queueItem('abc', 3n), buffer_type })),
+  );
+  consumer.start();
+  await store.until(() => store.acknowledged(0) === 2, 'both are handled');
+  t.deepEqual(seen, [
+    ['cba', 0],
+    ['abc', 8],
+  ]);
+});
+
+test('a handler of objects gets objects, and cookies; what is none fails', async (t) => {
+  const isAmount = (value: unknown): value is { readonly amount: number } =>
+    typeof value === 'object' && value !== null && 'amount' in value && typeof value.amount === 'number';
+  const seen: unknown[] = [];
+  const handler = handlerOf(json(isAmount), async ({ amount }, { user_cookies }) => {
+    seen.push(amount, Buffer.from(user_cookies['trace'] ?? []).toString());
+    return 'OK';
+  });
+  const { consumer, store } = await prepare(t, handler, WITH_RETRIES);
+  const good = queueItem('{"amount":3}', 1n);
+  const cookies = [{ key: 'trace', val: Buffer.from('abc') }];
+  const meta = good.meta === undefined ? undefined : { ...good.meta, user_cookies: { cookies } };
+  store.put(0, [{ ...good, meta }, queueItem('{"amount":"3"}', 2n)]);
+  consumer.start();
+  await store.until(() => store.acknowledged(0) === 2 && store.items(1).length > 0, 'both are done with');
+  t.deepEqual(seen, [3, 'abc']);
+});

@@ -1,0 +1,136 @@
+/** An item that kills the consumer's process becomes a dead letter, and no other item does. */
+import { spawn } from 'node:child_process';
+import { once } from 'node:events';
+import { fileURLToPath } from 'node:url';
+import test from 'ava';
+import { HandlerGate } from '../../../src/ts/consumer/dispatch/handler_gate.js';
+import { Isolation } from '../../../src/ts/consumer/dispatch/isolation.js';
+import { QueueSession } from '../../../src/ts/consumer/fetch/session.js';
+import type { Crash } from '../../../src/ts/protocol/messages.js';
+import { gate } from '../../support/consumers.js';
+import { queueItem } from '../../support/items.js';
+import { until } from '../../support/patience.js';
+import { realStores } from '../real_stores.js';
+
+const APP = fileURLToPath(new URL('../programs/crashing_app.js', import.meta.url));
+const STARTS_MAX = 10;
+const NEVER = new AbortController().signal;
+
+test.serial('under a supervisor, an item that kills the process becomes the only dead letter', async (t) => {
+  const { identity, letters, enqueue } = await realStores(t, { queues: 3 });
+  const healthy = Array.from({ length: 20 }, (_, n) => `healthy${n}`);
+  await enqueue(...healthy.slice(0, 10), 'poison', ...healthy.slice(10));
+  let output = '';
+  const isOver = async (): Promise<boolean> =>
+    healthy.every((text) => output.includes(`end ${text}\n`)) && (await letters.list(1)).length > 0;
+  for (let starts = 0; starts < STARTS_MAX && !(await isOver()); starts += 1) {
+    const app = spawn(process.execPath, [APP, JSON.stringify(identity)], { stdio: ['ignore', 'pipe', 'ignore'] });
+    t.teardown(() => void app.kill('SIGKILL'));
+    app.stdout.on('data', (data) => {
+      output += data;
+    });
+    const closed = once(app, 'close');
+    await until('the application has died or finished', async () => app.signalCode !== null || (await isOver()), 100);
+    app.kill('SIGTERM');
+    await closed;
+  }
+  t.true(await isOver());
+  const [letter, ...others] = await letters.list(1);
+  t.deepEqual(others, []);
+  t.is(Buffer.from((await letters.show(1, letter?.letter_id ?? 0n))?.item.buffer ?? []).toString(), 'poison');
+  t.regex(letter?.reason ?? '', /the consumer process died in 4 deliveries/);
+  t.is(letter?.attempts, 4);
+  t.deepEqual(output.match(/(?<=begin poison )\d+/g), ['1', '2', '3', '4']);
+});
+
+test.serial('orderly stops that cut a handler off count no attempt', async (t) => {
+  const { letters, enqueue, startConsumer } = await realStores(t);
+  await enqueue('slow');
+  const attempts: number[] = [];
+  for (let deploy = 0; deploy < 6; deploy += 1) {
+    const started = gate();
+    const { consumer } = startConsumer({
+      grace_ms: 0,
+      handlers: {
+        1: (_item, { attempt }) => {
+          attempts.push(attempt);
+          started.open();
+          return new Promise(() => undefined);
+        },
+      },
+    });
+    await started.opened;
+    await consumer.stop();
+  }
+  t.deepEqual(attempts, [1, 1, 1, 1, 1, 1]);
+  t.deepEqual(await letters.list(1), []);
+});
+
+function crashes(through: number, isolated = 0) {
+  return [
+    ...Array.from({ length: through }, () => ({ cursor_id: 9n, isolated: false })),
+    ...Array.from({ length: isolated }, () => ({ cursor_id: 5n, isolated: true })),
+  ];
+}
+
+test('one crash isolates nothing, and one crash alone does not make an item poison', (t) => {
+  const isolation = new Isolation(async () => true, new HandlerGate());
+  isolation.begin(crashes(1));
+  t.false(isolation.isSuspect(5n));
+  isolation.begin(crashes(8, 1));
+  t.deepEqual([isolation.isSuspect(9n), isolation.isSuspect(10n), isolation.isPoison(5n)], [true, false, false]);
+  isolation.begin(crashes(2, 2));
+  t.deepEqual([isolation.isPoison(5n), isolation.isPoison(4n)], [true, false]);
+});
+
+test("a worker continues from its predecessor's history when a new master knows no crashes", (t) => {
+  let saved: readonly Crash[] = [{ cursor_id: 4n, isolated: false }, ...crashes(2, 1)];
+  const session = new QueueSession(1n);
+  session.backup = {
+    take: () => saved,
+    save: (history) => {
+      saved = history;
+    },
+  };
+  const items = [5n, 9n].map((cursor_id) => queueItem('a', 1n, { cursor_id }));
+  const response = { items, prev_cursor_id: 4n, next_cursor_id: 9n, redirect_addr: undefined };
+  session.endGet({ ret: 0, response: { session: { standby: false, lag_ms: 0n, crashes: [] }, ...response } }, false);
+  t.is(session.isolation.crashesOf(5n), 3);
+  t.deepEqual(saved, [...crashes(2, 1), ...crashes(1)]);
+});
+
+test('a suspect starts after the handlers of other queues have ended and the store knows of it', async (t) => {
+  const shared = new HandlerGate();
+  const announced: bigint[] = [];
+  const suspects = new Isolation(async (cursor_id) => announced.push(cursor_id) > 0, shared);
+  const other = new Isolation(async () => true, shared);
+  suspects.begin(crashes(2));
+  t.true(other.tryEnter(1n));
+  const turn = suspects.enter(5n, NEVER);
+  await new Promise((resolve) => setImmediate(resolve));
+  t.deepEqual(announced, []);
+  other.leaveShared();
+  t.is(await turn, 'isolated');
+  t.false(other.tryEnter(2n));
+  await suspects.leaveIsolated();
+  t.deepEqual(announced, [5n, 0n]);
+  t.true(other.tryEnter(2n));
+});
+
+test('isolation ends when its time is over, and in all queues when the poison item is found', (t) => {
+  const shared = new HandlerGate();
+  let now_ms = 0;
+  const [short, long] = [2, 3].map((count) => {
+    const isolation = new Isolation(
+      async () => true,
+      shared,
+      () => now_ms,
+    );
+    isolation.begin(crashes(count));
+    return isolation;
+  });
+  now_ms = 10_000;
+  t.deepEqual([short?.isSuspect(5n), long?.isSuspect(5n)], [false, true]);
+  short?.foundPoison();
+  t.false(long?.isSuspect(5n));
+});

@@ -1,0 +1,57 @@
+import test from 'ava';
+import { gate, prepare } from '../../support/consumers.js';
+import { quickQueue } from '../../support/deployment.js';
+import { queueItem } from '../../support/items.js';
+
+const LIMITED = {
+  queue_infos: [quickQueue(1, '0'), quickQueue(2, '5-6')],
+  pubs: [{ pub_id: 1, queue_info_ids: [1, 2], consumer_group_ids: [1] }],
+  freq_infos: [{ pub_id: 1, consumer_group_id: 1, handle_id: 1, queue_info_id: 1, limit_per_min: 60_000 }],
+};
+
+test('each item needs a token of the master of the first queue, those of other handlers and queues need none', async (t) => {
+  const { consumer, store } = await prepare(t, async () => 'OK', LIMITED, {
+    handlers: { 1: async () => 'OK', 2: async () => 'OK' },
+  });
+  const other = queueItem('other');
+  if (other.meta !== undefined) other.meta.handle_id = 2;
+  store.tokens = (wanted) => Math.min(wanted, 2);
+  store.put(0, [queueItem('a'), queueItem('b'), queueItem('c'), other]);
+  store.put(5, [queueItem('d')]);
+  consumer.start();
+  await store.until(() => store.acknowledged(0) === 4 && store.acknowledged(5) === 1, 'all are acknowledged');
+  t.like(store.tokens_asked[0], { queue_id: 0, consumer_group_id: 1, pub_id: 1, queue_info_id: 1, handle_id: 1 });
+  t.is(store.tokens_granted, 3);
+});
+
+test('without a token no handler runs, and a stop does not wait for one', async (t) => {
+  const asked = gate();
+  let handled = 0;
+  const { consumer, store } = await prepare(
+    t,
+    async () => {
+      handled += 1;
+      return 'OK';
+    },
+    LIMITED,
+    { grace_ms: 60_000 },
+  );
+  store.tokens = () => {
+    asked.open();
+    return 0;
+  };
+  store.put(0, [queueItem('a')]);
+  consumer.start();
+  await asked.opened;
+  await consumer.stop();
+  t.is(handled, 0);
+  t.is(store.acknowledged(0), 0);
+});
+
+test('a store that does not know tokens is said so once, and the limit is divided', async (t) => {
+  const { consumer, store, lines } = await prepare(t, async () => 'OK', LIMITED);
+  store.put(0, [queueItem('a'), queueItem('b')]);
+  consumer.start();
+  await store.until(() => store.acknowledged(0) === 2, 'both are acknowledged');
+  t.is(lines.filter((line) => line.includes('does not hand out tokens')).length, 1);
+});

@@ -1,0 +1,186 @@
+import { setMaxListeners } from 'node:events';
+import test, { type ExecutionContext } from 'ava';
+import { type TokenAnswer, TokenSource } from '../../../src/ts/consumer/rate_limit/token_source.js';
+import { TokenBucket } from '../../../src/ts/rpc/token_bucket.js';
+import { VirtualTime } from '../../support/virtual_time.js';
+
+const MINUTE_MS = 60_000;
+const LIMIT_PER_MIN = 600;
+const PROCESSES = 6;
+/** Items that a busy process has at hand. */
+const AT_HAND = 50;
+
+/** Several processes under one limit, in virtual time; the store is a bucket that answers after a round trip. */
+class Cluster {
+  readonly time = new VirtualTime();
+  readonly handled_at_ms: number[] = [];
+  readonly handled: number[] = [];
+  #bucket = new TokenBucket(LIMIT_PER_MIN, 0);
+  answer: 'tokens' | 'no answer' | 'unknown' = 'tokens';
+  #seed = 1;
+
+  /** A new master: what the old one knew is gone. */
+  failOver(): void {
+    this.#bucket = new TokenBucket(LIMIT_PER_MIN, this.time.now_ms);
+  }
+
+  source(share = 1 / PROCESSES): TokenSource {
+    return new TokenSource({
+      limit_per_min: LIMIT_PER_MIN,
+      share,
+      ask: async (wanted): Promise<TokenAnswer> => {
+        await this.time.pause(1);
+        if (this.answer !== 'tokens') return this.answer;
+        return this.#bucket.take(wanted, LIMIT_PER_MIN, this.time.now_ms);
+      },
+      random: () => {
+        this.#seed = (this.#seed * 48_271) % 2_147_483_647;
+        return this.#seed / 2_147_483_647;
+      },
+      now_ms: () => this.time.now_ms,
+      pause: (wait_ms) => this.time.pause(wait_ms),
+    });
+  }
+
+  /** A process with more items than it may handle, until `signal` fires. */
+  busy(process: number, signal: AbortSignal, share?: number): void {
+    const source = this.source(share);
+    setMaxListeners(0, signal);
+    for (let n = 0; n < AT_HAND; n += 1) void this.#handle(process, source, signal, 0);
+  }
+
+  /** A process that gets an item every `gap_ms`. */
+  idle(process: number, gap_ms: number, signal: AbortSignal): void {
+    void this.#handle(process, this.source(), signal, gap_ms);
+  }
+
+  async #handle(process: number, source: TokenSource, signal: AbortSignal, gap_ms: number): Promise<void> {
+    while (await source.take(1, signal)) {
+      this.handled_at_ms.push(this.time.now_ms);
+      this.handled[process] = (this.handled[process] ?? 0) + 1;
+      if (gap_ms > 0) await this.time.pause(gap_ms);
+    }
+  }
+
+  /** Items of the minute that begins then. */
+  minuteFrom(start_ms: number): number {
+    return this.handled_at_ms.filter((at_ms) => at_ms > start_ms && at_ms <= start_ms + MINUTE_MS).length;
+  }
+}
+
+/** Every minute, wherever it begins, keeps to the limit within 5 %. */
+function assertExact(t: ExecutionContext, cluster: Cluster, end_ms: number): void {
+  const minutes: number[] = [];
+  for (let start_ms = 1_000; start_ms + MINUTE_MS <= end_ms; start_ms += 1_000) {
+    minutes.push(cluster.minuteFrom(start_ms));
+  }
+  const [least, most] = [Math.min(...minutes), Math.max(...minutes)];
+  t.log(
+    `limit ${LIMIT_PER_MIN}/min; ${minutes.length} minutes: ${least} to ${most}; each: ${cluster.handled.join(' ')}`,
+  );
+  t.true(least >= LIMIT_PER_MIN * 0.95);
+  t.true(most <= LIMIT_PER_MIN * 1.05);
+}
+
+const END_MS = 3 * MINUTE_MS;
+
+test('even load: all minutes are exact, and each process has its part', async (t) => {
+  const cluster = new Cluster();
+  const { signal } = new AbortController();
+  for (let process = 0; process < PROCESSES; process += 1) cluster.busy(process, signal);
+  await cluster.time.runUntil(END_MS);
+  assertExact(t, cluster, END_MS);
+  t.true(Math.min(...cluster.handled) > Math.max(...cluster.handled) / 2);
+});
+
+test('skewed load: one process uses what the others leave', async (t) => {
+  const cluster = new Cluster();
+  const { signal } = new AbortController();
+  cluster.busy(0, signal);
+  for (let process = 1; process < PROCESSES; process += 1) cluster.idle(process, 1_500, signal);
+  await cluster.time.runUntil(END_MS);
+  assertExact(t, cluster, END_MS);
+});
+
+test('a consumer that dies leaves its part to the others, one that comes gets some', async (t) => {
+  const cluster = new Cluster();
+  const [dies, stays] = [new AbortController(), new AbortController()];
+  for (let process = 0; process < PROCESSES; process += 1) {
+    cluster.busy(process, process < 2 ? dies.signal : stays.signal);
+  }
+  await cluster.time.runUntil(END_MS / 3);
+  dies.abort();
+  await cluster.time.runUntil((END_MS * 2) / 3);
+  cluster.busy(PROCESSES, stays.signal);
+  await cluster.time.runUntil(END_MS);
+  assertExact(t, cluster, END_MS);
+  t.true((cluster.handled[PROCESSES] ?? 0) > 50);
+});
+
+test('a new master never hands out too much', async (t) => {
+  const cluster = new Cluster();
+  const { signal } = new AbortController();
+  for (let process = 0; process < PROCESSES; process += 1) cluster.busy(process, signal);
+  for (let end_ms = 5_000; end_ms <= END_MS; end_ms += 5_000) {
+    await cluster.time.runUntil(end_ms);
+    cluster.failOver();
+  }
+  assertExact(t, cluster, END_MS);
+});
+
+test('a store that does not know tokens: the limit is divided as in the original', async (t) => {
+  const cluster = new Cluster();
+  cluster.answer = 'unknown';
+  const { signal } = new AbortController();
+  for (let process = 0; process < PROCESSES; process += 1) cluster.busy(process, signal);
+  await cluster.time.runUntil(END_MS);
+  assertExact(t, cluster, END_MS);
+});
+
+test('a store that is away for long is replaced by the fixed share, and asked again', async (t) => {
+  const cluster = new Cluster();
+  const { signal } = new AbortController();
+  cluster.busy(0, signal);
+  await cluster.time.runUntil(MINUTE_MS);
+  cluster.answer = 'no answer';
+  await cluster.time.runUntil(MINUTE_MS + 4_000);
+  t.is(cluster.minuteFrom(MINUTE_MS + 1_000), 0);
+  await cluster.time.runUntil(3 * MINUTE_MS);
+  t.true(Math.abs(cluster.minuteFrom(2 * MINUTE_MS) - LIMIT_PER_MIN / PROCESSES) <= 5);
+  cluster.answer = 'tokens';
+  await cluster.time.runUntil(4 * MINUTE_MS + 2_000);
+  t.true(cluster.minuteFrom(3 * MINUTE_MS + 2_000) >= LIMIT_PER_MIN * 0.95);
+});
+
+test('low limits: not more than an item too many, none lost', async (t) => {
+  const time = new VirtualTime();
+  const bucket = new TokenBucket(6, 0);
+  let handled = 0;
+  const source = new TokenSource({
+    limit_per_min: 6,
+    share: 1,
+    ask: async (wanted) => bucket.take(wanted, 6, time.now_ms),
+    now_ms: () => time.now_ms,
+    pause: (wait_ms) => time.pause(wait_ms),
+  });
+  const { signal } = new AbortController();
+  void (async () => {
+    while (await source.take(1, signal)) handled += 1;
+  })();
+  await time.runUntil(10 * MINUTE_MS);
+  t.true(handled >= 58 && handled <= 60, `${handled}`);
+});
+
+test('who stops waiting gets nothing, and holds nobody up', async (t) => {
+  const cluster = new Cluster();
+  const source = cluster.source();
+  const stop = new AbortController();
+  const { signal } = new AbortController();
+  const first = source.take(1_000, stop.signal);
+  const second = source.take(1, signal);
+  stop.abort();
+  t.false(await first);
+  await cluster.time.runUntil(1_000);
+  t.true(await second);
+  t.false(await source.take(1, stop.signal));
+});
