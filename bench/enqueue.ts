@@ -4,9 +4,9 @@
  * calls are under way in one producer. `load 0.5`: it gets them at this share of the highest rate before, whatever became of earlier ones.
  */
 import type { LocalCluster } from '../src/ts/cli/local_cluster.js';
-import { EnqueueError } from '../src/ts/producer/enqueue_error.js';
-import type { SendResult } from '../src/ts/producer/pending.js';
 import { Producer } from '../src/ts/producer/producer.js';
+import type { SendResult } from '../src/ts/producer/send/pending.js';
+import { EnqueueError } from '../src/ts/store_client/enqueue_error.js';
 import { BareCallers } from './common/bare_callers.js';
 import { type CallFigures, closedCalls, type MeasuredCalls, openCalls } from './common/calls.js';
 import type { Engine, Options } from './common/options.js';

@@ -6,8 +6,8 @@
 import { LockCalls } from '../src/ts/lock_client/lock_calls.js';
 import { LockError } from '../src/ts/lock_client/lock_error.js';
 import { RetCode } from '../src/ts/protocol/ret_code.js';
-import { RpcClient } from '../src/ts/rpc/client.js';
-import { MasterClient } from '../src/ts/rpc/master_client.js';
+import { RpcClient } from '../src/ts/rpc/client/client.js';
+import { MasterClient } from '../src/ts/rpc/client/master_client.js';
 import { closedCalls } from './common/calls.js';
 import type { Engine, Options } from './common/options.js';
 import { TOPIC_ID } from './common/queues.js';

@@ -7,7 +7,7 @@ import { once } from 'node:events';
 import { connect, type Socket } from 'node:net';
 import { fileURLToPath } from 'node:url';
 import { parseArgs } from 'node:util';
-import { RpcServer } from '../src/ts/rpc/server.js';
+import { RpcServer } from '../src/ts/rpc/server/server.js';
 import { fixed, printTable } from './storage/report.js';
 
 const USAGE = `usage: npm run bench -- requests [--connections N,...] [--pipelined N,...] [--seconds S]

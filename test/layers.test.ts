@@ -9,7 +9,9 @@ const COMMON: readonly string[] = ['disk.js', 'errors.js', 'event_channel.js', '
 
 /** Which folders a folder may import from, besides itself and COMMON. */
 const ALLOWED: Readonly<Record<string, readonly string[]>> = {
+  common: [],
   protocol: [],
+  store_client: ['protocol', 'config', 'rpc', 'producer'],
   config: ['protocol'],
   wal: [],
   'paxos/core': [],
@@ -21,9 +23,10 @@ const ALLOWED: Readonly<Record<string, readonly string[]>> = {
   lock: ['protocol', 'config', 'wal', 'paxos/core', 'paxos', 'rpc', 'ops', 'replica'],
   lock_client: ['protocol', 'config', 'rpc', 'producer'],
   scheduler: ['protocol', 'config', 'rpc', 'ops', 'producer', 'lock_client'],
-  producer: ['protocol', 'config', 'rpc'],
-  consumer: ['protocol', 'config', 'rpc', 'producer', 'ops', 'lock_client'],
+  producer: ['store_client', 'protocol', 'config', 'rpc'],
+  consumer: ['store_client', 'protocol', 'config', 'rpc', 'producer', 'ops', 'lock_client'],
   cli: [
+    'store_client',
     'protocol',
     'config',
     'wal',
@@ -83,7 +86,11 @@ test('imports point downward only', (t) => {
     for (const name of imports.filter((candidate) => candidate.startsWith('.'))) {
       const target = relative(SOURCE, resolve(SOURCE, dirname(path), name));
       const targetFolder = folderOf(target);
-      const fine = COMMON.includes(target) || targetFolder === folder || allowed?.includes(targetFolder) === true;
+      const fine =
+        COMMON.includes(target) ||
+        targetFolder === 'common' ||
+        targetFolder === folder ||
+        allowed?.includes(targetFolder) === true;
       if (!fine) wrong.push(`${path} imports ${target}`);
     }
   }

@@ -2,8 +2,8 @@
 import { join } from 'node:path';
 import type { LocalCluster } from '../../src/ts/cli/local_cluster.js';
 import { Consumer } from '../../src/ts/consumer/consumer.js';
-import { EnqueueError } from '../../src/ts/producer/enqueue_error.js';
 import { Producer } from '../../src/ts/producer/producer.js';
+import { EnqueueError } from '../../src/ts/store_client/enqueue_error.js';
 import { TOPIC_ID } from './queues.js';
 import type { Shape } from './servers.js';
 

@@ -2,11 +2,11 @@
 import { setTimeout as delay } from 'node:timers/promises';
 import type { LocalCluster } from '../../src/ts/cli/local_cluster.js';
 import { assert } from '../../src/ts/errors.js';
-import { EnqueueError } from '../../src/ts/producer/enqueue_error.js';
-import { type Route, StoreClient } from '../../src/ts/producer/store_client.js';
 import { encode, type GetResponse } from '../../src/ts/protocol/messages.js';
-import { RpcClient } from '../../src/ts/rpc/client.js';
-import { MasterClient } from '../../src/ts/rpc/master_client.js';
+import { RpcClient } from '../../src/ts/rpc/client/client.js';
+import { MasterClient } from '../../src/ts/rpc/client/master_client.js';
+import { EnqueueError } from '../../src/ts/store_client/enqueue_error.js';
+import { type Route, StoreClient } from '../../src/ts/store_client/store_client.js';
 
 export const TOPIC_ID = 1000;
 export const NO_CURSOR = 2n ** 64n - 1n;

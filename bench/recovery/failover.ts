@@ -1,13 +1,13 @@
 /** The leading store is killed, or asked to stop, again and again, under a load of Adds. */
 import { setTimeout as delay } from 'node:timers/promises';
 import type { LocalCluster } from '../../src/ts/cli/local_cluster.js';
-import { EnqueueError } from '../../src/ts/producer/enqueue_error.js';
 import { Producer } from '../../src/ts/producer/producer.js';
-import { type Route, StoreClient } from '../../src/ts/producer/store_client.js';
 import { encode } from '../../src/ts/protocol/messages.js';
 import { RetCode } from '../../src/ts/protocol/ret_code.js';
-import { RpcClient } from '../../src/ts/rpc/client.js';
-import { MasterClient } from '../../src/ts/rpc/master_client.js';
+import { RpcClient } from '../../src/ts/rpc/client/client.js';
+import { MasterClient } from '../../src/ts/rpc/client/master_client.js';
+import { EnqueueError } from '../../src/ts/store_client/enqueue_error.js';
+import { type Route, StoreClient } from '../../src/ts/store_client/store_client.js';
 import { latenciesOf } from '../common/latencies.js';
 import type { Engine, Options } from '../common/options.js';
 import { NO_CURSOR, TOPIC_ID } from '../common/queues.js';

@@ -1,7 +1,8 @@
 /** Add bodies as the producer encodes them. */
-import { addBody, bytesOf } from '../../src/ts/producer/add_body.js';
+
 import { itemHash } from '../../src/ts/protocol/hash.js';
 import { encode } from '../../src/ts/protocol/messages.js';
+import { addBody, bytesOf } from '../../src/ts/store_client/add_body.js';
 
 export const TOPIC_ID = 1000;
 const ALL_GROUPS = 0xffff_ffff_ffff_ffffn;

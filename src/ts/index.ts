@@ -1,5 +1,6 @@
 /** What applications use: put items into queues, take them out, and lock what only one may do. */
 
+export { EventChannel } from './common/event_channel.js';
 export type { ConfigState } from './config/watch.js';
 export { config_events } from './config/watch.js';
 export type { AssignedQueue, Log, LogLevel, QueueProgress } from './consumer/assigned_queue.js';
@@ -19,7 +20,6 @@ export type {
 export { handlerOf } from './consumer/handler_of.js';
 export type { Counts, QueueLag, TallyReport } from './consumer/stats.js';
 export { type ErrorCode, PhxError } from './errors.js';
-export { EventChannel } from './event_channel.js';
 export { lock_events } from './lock/events.js';
 export type { HeldLock } from './lock_client/held_lock.js';
 export {
@@ -31,22 +31,22 @@ export {
 } from './lock_client/lock_client.js';
 export { LockError } from './lock_client/lock_error.js';
 export { paxos_events } from './paxos/events.js';
-export { type Codec, json } from './producer/codec.js';
 export type { BufferContent, ObjectContent } from './producer/content.js';
+export { type ProducerEvents, producer_events } from './producer/events.js';
+export type { EnqueueItem, ItemFields } from './producer/item.js';
+export { type EnqueueOptions, Producer, type ProducerOptions } from './producer/producer.js';
+export type { Placement, SendResult } from './producer/send/pending.js';
+export { type Compressor, type CompressorOptions, gzip, hasZstd, identity, zstd } from './protocol/compression.js';
+export { type Codec, json } from './protocol/content_codec.js';
+export { RetCode, retCodeName } from './protocol/ret_code.js';
+export { rpc_events } from './rpc/events.js';
+export { scheduler_events } from './scheduler/events.js';
+export { store_events } from './store/events.js';
 export {
   DeadLetters,
   type DeadLettersOptions,
   type LetterFilter,
   type OpenedLetter,
   type StoredLetter,
-} from './producer/dead_letters.js';
-export { EnqueueError } from './producer/enqueue_error.js';
-export { type ProducerEvents, producer_events } from './producer/events.js';
-export type { EnqueueItem, ItemFields } from './producer/item.js';
-export type { Placement, SendResult } from './producer/pending.js';
-export { type EnqueueOptions, Producer, type ProducerOptions } from './producer/producer.js';
-export { type Compressor, type CompressorOptions, gzip, hasZstd, identity, zstd } from './protocol/compression.js';
-export { RetCode, retCodeName } from './protocol/ret_code.js';
-export { rpc_events } from './rpc/events.js';
-export { scheduler_events } from './scheduler/events.js';
-export { store_events } from './store/events.js';
+} from './store_client/dead_letter_client.js';
+export { EnqueueError } from './store_client/enqueue_error.js';

@@ -5,7 +5,7 @@ import test, { type ExecutionContext } from 'ava';
 import { newestGroups, type Said, viewOf } from '../../src/ts/cli/store_tool/members_view.js';
 import { storeTool } from '../../src/ts/cli/store_tool.js';
 import type { GroupMembers, MembersResponse } from '../../src/ts/protocol/messages.js';
-import { RpcServer } from '../../src/ts/rpc/server.js';
+import { RpcServer } from '../../src/ts/rpc/server/server.js';
 
 const HOST = '127.0.0.1';
 

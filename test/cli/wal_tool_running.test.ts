@@ -8,7 +8,7 @@ import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import test from 'ava';
 import { LogFolder } from '../../src/ts/cli/wal_tool/log_folder.js';
-import { RpcClient } from '../../src/ts/rpc/client.js';
+import { RpcClient } from '../../src/ts/rpc/client/client.js';
 import type { LogFile } from '../../src/ts/wal/files.js';
 import { isLockName } from '../../src/ts/wal/folder_lock.js';
 import { openToRead } from '../../src/ts/wal/node_files.js';

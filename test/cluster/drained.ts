@@ -1,7 +1,7 @@
 import { loadGlobalConfig } from '../../src/ts/config/global_config.js';
-import { StoreClient } from '../../src/ts/producer/store_client.js';
-import { RpcClient } from '../../src/ts/rpc/client.js';
-import { MasterClient } from '../../src/ts/rpc/master_client.js';
+import { RpcClient } from '../../src/ts/rpc/client/client.js';
+import { MasterClient } from '../../src/ts/rpc/client/master_client.js';
+import { StoreClient } from '../../src/ts/store_client/store_client.js';
 import { PATIENCE_MS } from '../support/patience.js';
 
 const NO_CURSOR = 0xffff_ffff_ffff_ffffn;

@@ -8,7 +8,7 @@ import { type GlobalConfig, loadGlobalConfig } from '../../src/ts/config/global_
 import { Producer } from '../../src/ts/producer/producer.js';
 import { decode, encode } from '../../src/ts/protocol/messages.js';
 import { RetCode } from '../../src/ts/protocol/ret_code.js';
-import { RpcClient } from '../../src/ts/rpc/client.js';
+import { RpcClient } from '../../src/ts/rpc/client/client.js';
 import { PATIENT_PRODUCER, until } from '../support/patience.js';
 import { prepare, says } from './fixture.js';
 

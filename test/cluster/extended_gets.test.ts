@@ -3,7 +3,7 @@ import test, { type ExecutionContext } from 'ava';
 import type { LocalCluster } from '../../src/ts/cli/local_cluster.js';
 import { decode, encode, type GetRequest, type GetResponse, type Init } from '../../src/ts/protocol/messages.js';
 import { RetCode } from '../../src/ts/protocol/ret_code.js';
-import { RpcClient } from '../../src/ts/rpc/client.js';
+import { RpcClient } from '../../src/ts/rpc/client/client.js';
 import { NO_CURSOR, STORE_ID, TOPIC_ID } from '../store/requests.js';
 import { deploy, PATIENT_STORES, STAYING_MASTERS, says } from './fixture.js';
 

@@ -2,7 +2,7 @@
 import { cp, rm } from 'node:fs/promises';
 import test from 'ava';
 import type { LocalCluster } from '../../src/ts/cli/local_cluster.js';
-import { RpcClient } from '../../src/ts/rpc/client.js';
+import { RpcClient } from '../../src/ts/rpc/client/client.js';
 import { assertBalanced, deploy, prepare, says } from './fixture.js';
 
 const GET_BODY = Buffer.from([0x08, 0xe8, 0x07, 0x10, 0x01, 0x18, 0x00, 0x28, 0x0a, 0x38, 0x01]);

@@ -1,7 +1,7 @@
 import test from 'ava';
 import { reconcile } from '../../src/ts/cli/store_tool/reconcile.js';
 import { loadGlobalConfig } from '../../src/ts/config/global_config.js';
-import { RpcClient } from '../../src/ts/rpc/client.js';
+import { RpcClient } from '../../src/ts/rpc/client/client.js';
 import { assertBalanced, deploy, SETTLE_WITHIN_MS } from './fixture.js';
 
 const ITEMS = 3_000;

@@ -1,5 +1,5 @@
 import test from 'ava';
-import { RpcClient } from '../../src/ts/rpc/client.js';
+import { RpcClient } from '../../src/ts/rpc/client/client.js';
 import { deploy, says } from './fixture.js';
 
 test.serial('one store of three says so and serves nothing; with a second one it serves again', async (t) => {

@@ -1,7 +1,7 @@
 import test from 'ava';
 import { encode } from '../../src/ts/protocol/messages.js';
 import { RetCode } from '../../src/ts/protocol/ret_code.js';
-import { RpcClient } from '../../src/ts/rpc/client.js';
+import { RpcClient } from '../../src/ts/rpc/client/client.js';
 import { NO_CURSOR, STORE_ID, TOPIC_ID } from '../store/requests.js';
 import { deploy, SETTLE_WITHIN_MS } from './fixture.js';
 import { assertReconciled } from './reconciled.js';

@@ -4,7 +4,7 @@ import type { ExecutionContext } from 'ava';
 import { TOPIC_QUEUES } from '../../src/ts/cli/local_cluster.js';
 import { askReport, reconcile } from '../../src/ts/cli/store_tool/reconcile.js';
 import type { Addr } from '../../src/ts/protocol/messages.js';
-import { RpcClient } from '../../src/ts/rpc/client.js';
+import { RpcClient } from '../../src/ts/rpc/client/client.js';
 import type { ReconciliationReport, ReportedQueue } from '../../src/ts/store/reconciliation/report.js';
 import { assertBalanced, type Deployment, SETTLE_WITHIN_MS } from './fixture.js';
 

@@ -3,8 +3,8 @@ import { storedKey } from '../../src/ts/lock/raw_fields.js';
 import { LockClient } from '../../src/ts/lock_client/lock_client.js';
 import { decode, encode } from '../../src/ts/protocol/messages.js';
 import { RetCode } from '../../src/ts/protocol/ret_code.js';
-import { RpcClient } from '../../src/ts/rpc/client.js';
-import { MasterClient } from '../../src/ts/rpc/master_client.js';
+import { RpcClient } from '../../src/ts/rpc/client/client.js';
+import { MasterClient } from '../../src/ts/rpc/client/master_client.js';
 import { LOCK_ID, LockCluster, TOPIC_ID } from './lock_fixture.js';
 
 const HEAD = { topic_id: TOPIC_ID, lock_id: LOCK_ID };

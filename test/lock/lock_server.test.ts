@@ -6,7 +6,7 @@ import { PhxError } from '../../src/ts/errors.js';
 import { lock_events } from '../../src/ts/lock/events.js';
 import { decode, encode } from '../../src/ts/protocol/messages.js';
 import { RetCode } from '../../src/ts/protocol/ret_code.js';
-import { RpcClient } from '../../src/ts/rpc/client.js';
+import { RpcClient } from '../../src/ts/rpc/client/client.js';
 import { LOCK_ID, LockCluster, TOPIC_ID } from './lock_fixture.js';
 
 const FORCE = 2n ** 64n - 1n;

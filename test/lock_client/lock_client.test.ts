@@ -6,8 +6,8 @@ import { LockCalls } from '../../src/ts/lock_client/lock_calls.js';
 import { LockClient, type StoredValue } from '../../src/ts/lock_client/lock_client.js';
 import { LockError } from '../../src/ts/lock_client/lock_error.js';
 import { RetCode } from '../../src/ts/protocol/ret_code.js';
-import { RpcClient } from '../../src/ts/rpc/client.js';
-import { type MasterCall, MasterClient, type MasterResponse } from '../../src/ts/rpc/master_client.js';
+import { RpcClient } from '../../src/ts/rpc/client/client.js';
+import { type MasterCall, MasterClient, type MasterResponse } from '../../src/ts/rpc/client/master_client.js';
 import { LOCK_ID, LockCluster, TOPIC_ID } from '../lock/lock_fixture.js';
 
 const LONG_MS = 60_000;

@@ -1,11 +1,11 @@
 import { gunzipSync } from 'node:zlib';
 import test, { type ExecutionContext } from 'ava';
-import { json } from '../../src/ts/producer/codec.js';
-import { EnqueueError } from '../../src/ts/producer/enqueue_error.js';
 import type { EnqueueItem } from '../../src/ts/producer/item.js';
 import { Producer, type ProducerOptions } from '../../src/ts/producer/producer.js';
 import { gzip, identity } from '../../src/ts/protocol/compression.js';
+import { json } from '../../src/ts/protocol/content_codec.js';
 import { itemHash } from '../../src/ts/protocol/hash.js';
+import { EnqueueError } from '../../src/ts/store_client/enqueue_error.js';
 import { deploy } from '../support/deployment.js';
 
 const head = { pub_id: 1, handle_id: 2, uin: 5n };

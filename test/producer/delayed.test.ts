@@ -1,7 +1,7 @@
 import test, { type ExecutionContext } from 'ava';
-import { EnqueueError } from '../../src/ts/producer/enqueue_error.js';
 import { Producer, type ProducerOptions } from '../../src/ts/producer/producer.js';
 import { decode } from '../../src/ts/protocol/messages.js';
+import { EnqueueError } from '../../src/ts/store_client/enqueue_error.js';
 import { deploy } from '../support/deployment.js';
 import { CURSOR_NONE } from '../support/fake_store.js';
 

@@ -1,10 +1,10 @@
 import test from 'ava';
 import { Registry } from 'prom-client';
-import { EnqueueError } from '../../src/ts/producer/enqueue_error.js';
 import { type ProducerEvents, producer_events } from '../../src/ts/producer/events.js';
 import { producerMetrics } from '../../src/ts/producer/metrics.js';
 import { Producer } from '../../src/ts/producer/producer.js';
 import { RetCode } from '../../src/ts/protocol/ret_code.js';
+import { EnqueueError } from '../../src/ts/store_client/enqueue_error.js';
 import { deploy, quickQueue } from '../support/deployment.js';
 
 function item(pub_id: number, buffer = 'abc') {

@@ -2,9 +2,9 @@ import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import test, { type ExecutionContext } from 'ava';
 import { PhxError } from '../../src/ts/errors.js';
-import { EnqueueError } from '../../src/ts/producer/enqueue_error.js';
 import { Producer, type ProducerOptions } from '../../src/ts/producer/producer.js';
 import { itemHash, murmurHash64A } from '../../src/ts/protocol/hash.js';
+import { EnqueueError } from '../../src/ts/store_client/enqueue_error.js';
 import { type Deployment, type DeploymentOptions, deploy, quickQueue } from '../support/deployment.js';
 import { CURSOR_NONE } from '../support/fake_store.js';
 

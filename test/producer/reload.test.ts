@@ -1,8 +1,8 @@
 import { setTimeout as delay } from 'node:timers/promises';
 import test from 'ava';
-import { EnqueueError } from '../../src/ts/producer/enqueue_error.js';
 import { Producer } from '../../src/ts/producer/producer.js';
 import { RetCode } from '../../src/ts/protocol/ret_code.js';
+import { EnqueueError } from '../../src/ts/store_client/enqueue_error.js';
 import { deploy, quickQueue } from '../support/deployment.js';
 import { PATIENCE_MS, until } from '../support/patience.js';
 

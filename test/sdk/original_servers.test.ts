@@ -1,10 +1,10 @@
 import test, { type ExecutionContext } from 'ava';
 import { LockClient } from '../../src/ts/lock_client/lock_client.js';
-import { StoreClient } from '../../src/ts/producer/store_client.js';
 import { encode } from '../../src/ts/protocol/messages.js';
 import { RetCode } from '../../src/ts/protocol/ret_code.js';
-import { RpcClient } from '../../src/ts/rpc/client.js';
-import { MasterClient } from '../../src/ts/rpc/master_client.js';
+import { RpcClient } from '../../src/ts/rpc/client/client.js';
+import { MasterClient } from '../../src/ts/rpc/client/master_client.js';
+import { StoreClient } from '../../src/ts/store_client/store_client.js';
 import { deploy, TOPIC_ID } from '../support/deployment.js';
 import { type Answer, OriginalLocks, originalServer } from '../support/original_server.js';
 import { PATIENCE_MS } from '../support/patience.js';

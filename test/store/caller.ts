@@ -9,7 +9,7 @@ import {
   type Init,
 } from '../../src/ts/protocol/messages.js';
 import { RetCode } from '../../src/ts/protocol/ret_code.js';
-import { RpcClient } from '../../src/ts/rpc/client.js';
+import { RpcClient } from '../../src/ts/rpc/client/client.js';
 import { addBody, NO_CURSOR, STORE_ID, TOPIC_ID, testItem } from './requests.js';
 import type { StoreCluster } from './store_fixture.js';
 

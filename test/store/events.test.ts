@@ -1,7 +1,7 @@
 // Goal: whoever listens hears what a store does.
 // Method: replicas in this process; what brings each event about is done until it was heard.
 import test, { type ExecutionContext } from 'ava';
-import type { EventChannel } from '../../src/ts/event_channel.js';
+import type { EventChannel } from '../../src/ts/common/event_channel.js';
 import { paxos_events } from '../../src/ts/paxos/events.js';
 import { RetCode } from '../../src/ts/protocol/ret_code.js';
 import { rpc_events } from '../../src/ts/rpc/events.js';

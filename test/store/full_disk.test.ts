@@ -1,6 +1,6 @@
 import test, { type ExecutionContext } from 'ava';
 import { RetCode } from '../../src/ts/protocol/ret_code.js';
-import { RpcClient } from '../../src/ts/rpc/client.js';
+import { RpcClient } from '../../src/ts/rpc/client/client.js';
 import { openLog } from '../../src/ts/wal/open.js';
 import { Caller } from './caller.js';
 import { FailingLog } from './failing_log.js';

@@ -9,7 +9,7 @@ import {
   type TakeTokensRequest,
 } from '../../src/ts/protocol/messages.js';
 import { RetCode } from '../../src/ts/protocol/ret_code.js';
-import { type RpcAnswer, RpcServer } from '../../src/ts/rpc/server.js';
+import { type RpcAnswer, RpcServer } from '../../src/ts/rpc/server/server.js';
 import { addMany } from '../../src/ts/store/add/add_many.js';
 import { PATIENCE_MS } from './patience.js';
 

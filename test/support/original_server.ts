@@ -6,7 +6,7 @@ import { buffer } from 'node:stream/consumers';
 import type { ExecutionContext } from 'ava';
 import { type Addr, decode, encode, type StringInfo } from '../../src/ts/protocol/messages.js';
 import { RetCode } from '../../src/ts/protocol/ret_code.js';
-import type { RpcReply } from '../../src/ts/rpc/call.js';
+import type { RpcReply } from '../../src/ts/rpc/client/call.js';
 
 const ANY_VERSION = 2n ** 64n - 1n;
 

@@ -4,8 +4,8 @@ import { loadClientConf } from '../config/client_conf.js';
 import { PhxError } from '../errors.js';
 import { type Addr, decode, encode, type MessageName } from '../protocol/messages.js';
 import { RetCode, retCodeName } from '../protocol/ret_code.js';
-import { RpcClient } from '../rpc/client.js';
-import { MasterClient } from '../rpc/master_client.js';
+import { RpcClient } from '../rpc/client/client.js';
+import { MasterClient } from '../rpc/client/master_client.js';
 import { describeUpgrade, type UpgradeOptions, upgrade } from './upgrade.js';
 
 const ALL_ONES = '18446744073709551615';

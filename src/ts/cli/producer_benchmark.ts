@@ -1,11 +1,11 @@
 /** The program producer_benchmark_main: enqueues at a given rate and reports how that went. */
 import { setMaxListeners } from 'node:events';
 import { parseArgs } from 'node:util';
+import { pause } from '../common/backoff.js';
 import { PhxError } from '../errors.js';
-import { pause } from '../producer/backoff.js';
-import { EnqueueError } from '../producer/enqueue_error.js';
 import { Producer } from '../producer/producer.js';
 import { RetCode } from '../protocol/ret_code.js';
+import { EnqueueError } from '../store_client/enqueue_error.js';
 import { GLOBAL_CONFIG_PATH } from './defaults.js';
 import { LatencyReport } from './latency_report.js';
 

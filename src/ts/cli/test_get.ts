@@ -2,10 +2,10 @@
 import { parseArgs } from 'node:util';
 import { loadGlobalConfig, type TopicFiles } from '../config/global_config.js';
 import { PhxError } from '../errors.js';
-import { StoreClient } from '../producer/store_client.js';
 import { RetCode, retCodeName } from '../protocol/ret_code.js';
-import { RpcClient } from '../rpc/client.js';
-import { MasterClient } from '../rpc/master_client.js';
+import { RpcClient } from '../rpc/client/client.js';
+import { MasterClient } from '../rpc/client/master_client.js';
+import { StoreClient } from '../store_client/store_client.js';
 import { GLOBAL_CONFIG_PATH } from './defaults.js';
 
 const USAGE = `test_get_main: fetches from one queue again and again, and prints what comes

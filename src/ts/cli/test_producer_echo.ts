@@ -2,9 +2,9 @@
 import { randomInt } from 'node:crypto';
 import { parseArgs } from 'node:util';
 import { PhxError } from '../errors.js';
-import { EnqueueError } from '../producer/enqueue_error.js';
 import { Producer } from '../producer/producer.js';
 import { retCodeName } from '../protocol/ret_code.js';
+import { EnqueueError } from '../store_client/enqueue_error.js';
 import { GLOBAL_CONFIG_PATH } from './defaults.js';
 
 const USAGE = `test_producer_echo_main: enqueues ten random characters; a consumer prints them

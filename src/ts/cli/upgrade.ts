@@ -4,7 +4,7 @@ import { PhxError } from '../errors.js';
 import { type Addr, decode, encode } from '../protocol/messages.js';
 import { RetCode, retCodeName, TransportResult } from '../protocol/ret_code.js';
 import type { ClusterId, UpgradeRequest, UpgradeResponse } from '../replica/upgrade_method.js';
-import type { RpcClient } from '../rpc/client.js';
+import type { RpcClient } from '../rpc/client/client.js';
 
 const CALL_TIMEOUT_MS = 10_000;
 /** How long the tool keeps trying while a group has no master, or a replica has not applied the new level. */

@@ -4,8 +4,8 @@
  */
 import { type FSWatcher, statSync, watch } from 'node:fs';
 import { dirname, resolve } from 'node:path';
+import { EventChannel } from '../common/event_channel.js';
 import { PhxError } from '../errors.js';
-import { EventChannel } from '../event_channel.js';
 import { type GlobalConfig, loadGlobalConfig } from './global_config.js';
 
 /** How often the files are looked at, in milliseconds; the operating system tells of most changes sooner. */

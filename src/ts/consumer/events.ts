@@ -3,7 +3,7 @@
  * outside. They are those of the process in which it happens: with workers, what concerns queues and handlers is heard
  * there (subscribe in a handler's module), what concerns workers in their parent.
  */
-import { EventChannel } from '../event_channel.js';
+import { EventChannel } from '../common/event_channel.js';
 import type { AssignedQueue } from './assigned_queue.js';
 import { attemptOf, type DeliveredItem } from './dispatch/consumed_item.js';
 import type { HandlerResult } from './handler.js';

@@ -1,4 +1,4 @@
-import type { Codec } from '../producer/codec.js';
+import type { Codec } from '../protocol/content_codec.js';
 import type { ConsumedItem, Handler, HandlerContext, HandlerResult } from './handler.js';
 
 /** A handler of objects: an item that the codec cannot read counts as ERROR. */

@@ -1,5 +1,5 @@
 /** What a lock server does with its keys, as it happens: channels of node:diagnostics_channel. */
-import { EventChannel } from '../event_channel.js';
+import { EventChannel } from '../common/event_channel.js';
 
 export const lock_events = {
   /** A write of a key is about to be answered; `version`: that it has now, 0 if it is gone or was not written. */

@@ -1,12 +1,12 @@
 /** The methods of the lock's RPC service: bodies in, replies out, and what is counted and logged on the way. */
 import { performance } from 'node:perf_hooks';
+import { SeldomLog, type WarnLogger } from '../common/throttled_logger.js';
 import { PhxError } from '../errors.js';
 import { decode, encode } from '../protocol/messages.js';
 import { RetCode, retCodeName, TransportResult } from '../protocol/ret_code.js';
 import { type Refusal, refusal } from '../replica/mastership.js';
 import type { ReplicaMetrics } from '../replica/metrics.js';
-import { SeldomLog, type WarnLogger } from '../rpc/seldom_log.js';
-import type { RpcAnswer } from '../rpc/server.js';
+import type { RpcAnswer } from '../rpc/server/server.js';
 import { CommandKind, type Condition, fromWire } from './command.js';
 import { lock_events } from './events.js';
 import {

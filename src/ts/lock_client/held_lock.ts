@@ -1,7 +1,7 @@
 /** A lock that this process holds: renewed until it is released or lost. */
-import { pause } from '../producer/backoff.js';
+import { pause } from '../common/backoff.js';
 import { RetCode } from '../protocol/ret_code.js';
-import { isOver } from '../rpc/master_client.js';
+import { isOver } from '../rpc/client/master_client.js';
 import type { LockCalls } from './lock_calls.js';
 import { LockError } from './lock_error.js';
 

@@ -1,10 +1,11 @@
 /** The methods of the lock servers, at whoever leads the key. */
+
+import { Backoff, type BackoffLimits, pause } from '../common/backoff.js';
 import { PhxError } from '../errors.js';
-import { Backoff, type BackoffLimits, pause } from '../producer/backoff.js';
 import { type Addr, decode, encode, type LockInfo, type StringInfo } from '../protocol/messages.js';
 import { RetCode } from '../protocol/ret_code.js';
-import type { RpcReply } from '../rpc/call.js';
-import { isOver, type MasterClient } from '../rpc/master_client.js';
+import type { RpcReply } from '../rpc/client/call.js';
+import { isOver, type MasterClient } from '../rpc/client/master_client.js';
 import { LockError } from './lock_error.js';
 
 /** Waits between two rounds of tries while a key has no master. */

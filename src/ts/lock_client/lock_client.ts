@@ -1,9 +1,9 @@
 import { randomUUID } from 'node:crypto';
 import { setMaxListeners } from 'node:events';
 import { hostname } from 'node:os';
-import type { TopicFiles } from '../config/global_config.js';
-import { configError } from '../config/report.js';
-import { Backoff, pause } from '../producer/backoff.js';
+import { Backoff, pause } from '../common/backoff.js';
+import { NameCheck, type NamesOf, timeoutOption } from '../common/option_check.js';
+import { startTimer, TIMER_MS_MAX } from '../common/timers.js';
 import {
   CLIENT_OPTIONS,
   type ClientOptions,
@@ -11,12 +11,12 @@ import {
   loadConfig,
   requireTopic,
   watchConfig,
-} from '../producer/client_config.js';
-import { NameCheck, type NamesOf, timeoutOption } from '../producer/option_check.js';
+} from '../config/client_config.js';
+import type { TopicFiles } from '../config/global_config.js';
+import { configError } from '../config/report.js';
 import { RetCode } from '../protocol/ret_code.js';
-import { RpcClient } from '../rpc/client.js';
-import { MasterClient } from '../rpc/master_client.js';
-import { startTimer, TIMER_MS_MAX } from '../rpc/timers.js';
+import { RpcClient } from '../rpc/client/client.js';
+import { MasterClient } from '../rpc/client/master_client.js';
 import { HeldLock } from './held_lock.js';
 import {
   ANY_VERSION,

@@ -1,6 +1,6 @@
 import type { ErrorCode, PhxError } from '../errors.js';
 import { RetCode, retCodeName, TransportResult } from '../protocol/ret_code.js';
-import { CallError, type CallErrorOptions, noAnswer, SERVICE_CODES } from '../rpc/call_error.js';
+import { CallError, type CallErrorOptions, noAnswer, SERVICE_CODES } from '../rpc/client/call_error.js';
 
 const CODES: ReadonlyMap<number, ErrorCode> = new Map<number, ErrorCode>([
   ...SERVICE_CODES,

@@ -1,6 +1,7 @@
 /** What a replica's log and its proposals do, as it happens: channels of node:diagnostics_channel, one set a process. */
+
+import { EventChannel } from '../common/event_channel.js';
 import type { ErrorCode } from '../errors.js';
-import { EventChannel } from '../event_channel.js';
 import type { Mastership } from './replicated_log.js';
 
 /** What each event carries, by its name. */

@@ -1,8 +1,8 @@
 /** The content of an item as it travels: an object through a codec, then compressed if that makes it smaller. */
 import { type Compressor, identity } from '../protocol/compression.js';
+import { type Codec, json } from '../protocol/content_codec.js';
 import { RetCode } from '../protocol/ret_code.js';
-import { type Codec, json } from './codec.js';
-import { EnqueueError } from './enqueue_error.js';
+import { EnqueueError } from '../store_client/enqueue_error.js';
 
 const INT32_MAX = 2 ** 31 - 1;
 /** Smaller ones hardly get smaller. */

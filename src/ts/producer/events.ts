@@ -2,7 +2,7 @@
  * What a producer does, as it happens: channels of node:diagnostics_channel, so that metrics and traces attach from
  * outside. docs/guide.md lists them.
  */
-import { EventChannel } from '../event_channel.js';
+import { EventChannel } from '../common/event_channel.js';
 import type { EnqueueItem } from './item.js';
 
 /** A request to a store. */

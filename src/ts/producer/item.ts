@@ -1,13 +1,13 @@
+import type { NamesOf } from '../common/option_check.js';
 import type { TopicConfig } from '../config/topic.js';
 import { itemHash, murmurHash64A } from '../protocol/hash.js';
 import { writeItem } from '../protocol/item_writer.js';
 import { encode } from '../protocol/messages.js';
 import { RetCode } from '../protocol/ret_code.js';
-import type { Due } from './add_body.js';
+import type { Due } from '../store_client/add_body.js';
+import { EnqueueError } from '../store_client/enqueue_error.js';
 import type { BufferContent, ContentEncoder, ObjectContent } from './content.js';
-import { EnqueueError } from './enqueue_error.js';
-import type { NamesOf } from './option_check.js';
-import type { Outgoing } from './pending.js';
+import type { Outgoing } from './send/pending.js';
 
 const UINT64_MAX = 0xffff_ffff_ffff_ffffn;
 const INT32_MIN = -(2 ** 31);

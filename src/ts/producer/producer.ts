@@ -1,11 +1,5 @@
-import type { GlobalConfig, TopicFiles } from '../config/global_config.js';
-import type { ConfigState, ConfigWatch } from '../config/watch.js';
-import type { Compressor } from '../protocol/compression.js';
-import { RetCode } from '../protocol/ret_code.js';
-import { RpcClient, SOCKET_TIMEOUT_MS } from '../rpc/client.js';
-import { MasterClient } from '../rpc/master_client.js';
-import { limitMs, TIMER_MS_MAX } from '../rpc/timers.js';
-import { CallLimit } from './call_limit.js';
+import { NameCheck, type NamesOf, timeoutOption } from '../common/option_check.js';
+import { limitMs, TIMER_MS_MAX } from '../common/timers.js';
 import {
   CLIENT_OPTIONS,
   type ClientOptions,
@@ -13,16 +7,22 @@ import {
   findTopic,
   loadConfig,
   watchConfig,
-} from './client_config.js';
-import type { Codec } from './codec.js';
+} from '../config/client_config.js';
+import type { GlobalConfig, TopicFiles } from '../config/global_config.js';
+import type { ConfigState, ConfigWatch } from '../config/watch.js';
+import type { Compressor } from '../protocol/compression.js';
+import type { Codec } from '../protocol/content_codec.js';
+import { RetCode } from '../protocol/ret_code.js';
+import { RpcClient, SOCKET_TIMEOUT_MS } from '../rpc/client/client.js';
+import { MasterClient } from '../rpc/client/master_client.js';
+import { EnqueueError } from '../store_client/enqueue_error.js';
+import { StoreClient } from '../store_client/store_client.js';
 import { ContentEncoder } from './content.js';
-import { EnqueueError } from './enqueue_error.js';
 import { producer_events } from './events.js';
 import { type EnqueueItem, ITEM_FIELDS, type ItemFields, outgoing } from './item.js';
-import { NameCheck, type NamesOf, timeoutOption } from './option_check.js';
-import type { Outgoing, Placement, SendResult } from './pending.js';
-import { Sender } from './sender.js';
-import { StoreClient } from './store_client.js';
+import { CallLimit } from './send/call_deadline.js';
+import type { Outgoing, Placement, SendResult } from './send/pending.js';
+import { Sender } from './send/sender.js';
 
 /** Settings of a producer. */
 export interface ProducerOptions extends ClientOptions {

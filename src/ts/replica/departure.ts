@@ -1,6 +1,6 @@
 /** How a replica that is asked to stop goes: others lead first, and clients are told where to go until they stay away. */
 import type { HandOvers } from '../paxos/driver/leader_transfers.js';
-import type { RpcServer } from '../rpc/server.js';
+import type { RpcServer } from '../rpc/server/server.js';
 
 /** Clients are sent to the new masters until none came for so long; then the connections that they do not use are closed. */
 const REDIRECTING_MS = 250;

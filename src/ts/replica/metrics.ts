@@ -6,7 +6,7 @@ import { Observations } from '../ops/observations.js';
 import { paxos_events } from '../paxos/events.js';
 import type { PaxosNode } from '../paxos/node.js';
 import { retCodeName } from '../protocol/ret_code.js';
-import type { RpcServer } from '../rpc/server.js';
+import type { RpcServer } from '../rpc/server/server.js';
 import type { LogEngine } from '../wal/engine.js';
 import type { HandOverReason } from './mastership_keeper.js';
 

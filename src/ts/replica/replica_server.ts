@@ -15,7 +15,7 @@ import { FEATURE_LEVEL_MAX } from '../paxos/features/levels.js';
 import { PaxosNode } from '../paxos/node.js';
 import type { Replica, StateMachine } from '../paxos/replicated_log.js';
 import type { RpcService } from '../rpc/envelope.js';
-import { type RpcMethod, RpcServer } from '../rpc/server.js';
+import { type RpcMethod, RpcServer } from '../rpc/server/server.js';
 import type { LogEngine } from '../wal/engine.js';
 import type { LogRepair } from '../wal/log_repair.js';
 import type { openLog } from '../wal/open.js';

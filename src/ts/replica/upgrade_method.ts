@@ -4,7 +4,7 @@ import { isCount } from '../paxos/bootstrap/node_report.js';
 import type { PaxosNode } from '../paxos/node.js';
 import { decode, encode } from '../protocol/messages.js';
 import { RetCode } from '../protocol/ret_code.js';
-import type { RpcAnswer } from '../rpc/server.js';
+import type { RpcAnswer } from '../rpc/server/server.js';
 
 /** Identifies the replicas of one store or one lock. */
 export interface ClusterId {

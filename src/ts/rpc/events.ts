@@ -1,5 +1,5 @@
 /** What an RPC server does, as it happens: a channel of node:diagnostics_channel. */
-import { EventChannel } from '../event_channel.js';
+import { EventChannel } from '../common/event_channel.js';
 
 export const rpc_events = {
   /** A request was answered: `path` names service and method. The time holds what a Get waited for items. */

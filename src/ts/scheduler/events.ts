@@ -1,5 +1,5 @@
 /** What a scheduler does, as it happens: channels of node:diagnostics_channel. */
-import { EventChannel } from '../event_channel.js';
+import { EventChannel } from '../common/event_channel.js';
 import type { Round } from './balance.js';
 
 export const scheduler_events = {

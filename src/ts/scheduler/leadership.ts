@@ -1,8 +1,9 @@
 /** Which of a topic's schedulers leads: the one that the configuration names, or the one that holds the lock. */
+
+import { pause } from '../common/backoff.js';
 import { PhxError } from '../errors.js';
 import type { HeldLock } from '../lock_client/held_lock.js';
 import type { LockClient } from '../lock_client/lock_client.js';
-import { pause } from '../producer/backoff.js';
 
 /** Wait after a try that no lock server answered, in milliseconds. */
 const RETRY_MS = 1_000;

@@ -8,7 +8,7 @@ import { ConfigWatch } from '../config/watch.js';
 import { LockClient } from '../lock_client/lock_client.js';
 import { AdminServer, type Condition } from '../ops/admin.js';
 import { configMetrics } from '../ops/config_metrics.js';
-import { RpcServer } from '../rpc/server.js';
+import { RpcServer } from '../rpc/server/server.js';
 import { scheduler_events } from './events.js';
 import { type LeaderRule, Leadership } from './leadership.js';
 import { SchedulerMetrics } from './metrics.js';

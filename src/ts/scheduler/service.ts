@@ -1,9 +1,10 @@
 /** The method of the scheduler's RPC service: a consumer tells its load and hears what everybody weighs. */
+
+import { SeldomLog, type WarnLogger } from '../common/throttled_logger.js';
 import { PhxError } from '../errors.js';
 import { decode, encode } from '../protocol/messages.js';
 import { RetCode, retCodeName, TransportResult } from '../protocol/ret_code.js';
-import { SeldomLog, type WarnLogger } from '../rpc/seldom_log.js';
-import type { RpcAnswer } from '../rpc/server.js';
+import type { RpcAnswer } from '../rpc/server/server.js';
 import type { Balance } from './balance.js';
 
 /** A consumer and a scheduler whose files differ. */

@@ -1,5 +1,5 @@
 /** What a store does with its queues, as it happens: channels of node:diagnostics_channel. Cursors are those of the queue. */
-import { EventChannel } from '../event_channel.js';
+import { EventChannel } from '../common/event_channel.js';
 import type { Finding } from './reconciliation/findings.js';
 
 interface GroupQueue {

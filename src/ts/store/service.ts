@@ -1,13 +1,13 @@
 /** The methods of the store's RPC service: bodies in, replies out, and what is counted and logged on the way. */
 import { performance } from 'node:perf_hooks';
+import { SeldomLog, type WarnLogger } from '../common/throttled_logger.js';
 import { PhxError } from '../errors.js';
 import type { ReplicatedLog } from '../paxos/replicated_log.js';
 import { scanAddRequest } from '../protocol/add_request.js';
 import { decode, encode, type GetRequest } from '../protocol/messages.js';
 import { RetCode, retCodeName, TransportResult } from '../protocol/ret_code.js';
-import type { RpcCaller } from '../rpc/connection.js';
-import { SeldomLog, type WarnLogger } from '../rpc/seldom_log.js';
-import type { RpcAnswer } from '../rpc/server.js';
+import type { RpcCaller } from '../rpc/server/connection.js';
+import type { RpcAnswer } from '../rpc/server/server.js';
 import { addItems } from './add/add.js';
 import type { AddChecker } from './add/add_check.js';
 import { addMany } from './add/add_many.js';

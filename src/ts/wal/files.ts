@@ -1,4 +1,4 @@
-import { isDiskFull, systemCode } from '../disk.js';
+import { isDiskFull, systemCode } from '../common/disk.js';
 
 /**
  * The file operations that the portable engine stands on. A simulator puts its own disk here; `node_files.ts` is the

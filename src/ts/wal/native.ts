@@ -1,6 +1,7 @@
 /** The log engine of the Rust addon. It keeps queue, index and files; here remain the callbacks. */
+
+import { WorkBudget } from '../common/work_budget.js';
 import { PhxError } from '../errors.js';
-import { WorkBudget } from '../work_budget.js';
 import { type AppendDone, PENDING_BYTES_MAX } from './append_queue.js';
 import {
   type InstanceBounds,

@@ -11,8 +11,8 @@ import { MachineLoad } from '../../../src/ts/consumer/assignment/machine_load.js
 import { PhxError } from '../../../src/ts/errors.js';
 import { encode } from '../../../src/ts/protocol/messages.js';
 import { RetCode } from '../../../src/ts/protocol/ret_code.js';
-import { RpcClient } from '../../../src/ts/rpc/client.js';
-import { MasterClient, type MasterResponse } from '../../../src/ts/rpc/master_client.js';
+import { RpcClient } from '../../../src/ts/rpc/client/client.js';
+import { MasterClient, type MasterResponse } from '../../../src/ts/rpc/client/master_client.js';
 import { Scheduler } from '../../../src/ts/scheduler/scheduler_server.js';
 import { temporaryFolder, writeFiles } from '../../config/files.js';
 

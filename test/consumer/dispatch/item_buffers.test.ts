@@ -1,8 +1,8 @@
 import test from 'ava';
 import type { BatchHandler, Handler } from '../../../src/ts/consumer/handler.js';
 import { handlerOf } from '../../../src/ts/consumer/handler_of.js';
-import { json } from '../../../src/ts/producer/codec.js';
 import { gzip, identity } from '../../../src/ts/protocol/compression.js';
+import { json } from '../../../src/ts/protocol/content_codec.js';
 import { prepare, textOf, WITH_RETRIES } from '../../support/consumers.js';
 import { queueItem } from '../../support/items.js';
 

@@ -1,7 +1,7 @@
 import test from 'ava';
 import { type Activity, GET_WAIT_MS, LongPoll } from '../../../src/ts/consumer/fetch/long_poll.js';
-import type { GetOutcome, OneGet } from '../../../src/ts/producer/store_client.js';
 import type { GetResponse } from '../../../src/ts/protocol/messages.js';
+import type { GetOutcome, OneGet } from '../../../src/ts/store_client/store_client.js';
 import { queueItem } from '../../support/items.js';
 
 const master = { ip: '127.0.0.1', port: 5100, paxos_port: 5101 };

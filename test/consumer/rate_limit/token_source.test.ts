@@ -1,7 +1,7 @@
 import { setMaxListeners } from 'node:events';
 import test, { type ExecutionContext } from 'ava';
+import { TokenBucket } from '../../../src/ts/common/token_bucket.js';
 import { type TokenAnswer, TokenSource } from '../../../src/ts/consumer/rate_limit/token_source.js';
-import { TokenBucket } from '../../../src/ts/rpc/token_bucket.js';
 import { VirtualTime } from '../../support/virtual_time.js';
 
 const MINUTE_MS = 60_000;

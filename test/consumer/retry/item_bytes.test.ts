@@ -1,10 +1,10 @@
 /** An item keeps the fields that this release does not know through retries, dead letters and redrives. */
 import test from 'ava';
 import { loadGlobalConfig } from '../../../src/ts/config/global_config.js';
-import { StoreClient } from '../../../src/ts/producer/store_client.js';
 import { decode, encode } from '../../../src/ts/protocol/messages.js';
-import { RpcClient } from '../../../src/ts/rpc/client.js';
-import { MasterClient } from '../../../src/ts/rpc/master_client.js';
+import { RpcClient } from '../../../src/ts/rpc/client/client.js';
+import { MasterClient } from '../../../src/ts/rpc/client/master_client.js';
+import { StoreClient } from '../../../src/ts/store_client/store_client.js';
 import { queueItem } from '../../support/items.js';
 import { until } from '../../support/patience.js';
 import { realStores } from '../real_stores.js';

@@ -2,7 +2,7 @@ import test from 'ava';
 import { PhxError } from '../../../src/ts/errors.js';
 import { encode } from '../../../src/ts/protocol/messages.js';
 import { RetCode } from '../../../src/ts/protocol/ret_code.js';
-import type { RpcAnswer } from '../../../src/ts/rpc/server.js';
+import type { RpcAnswer } from '../../../src/ts/rpc/server/server.js';
 import { addMany } from '../../../src/ts/store/add/add_many.js';
 
 /** Answers a request of two Adds, the first of which is done. */

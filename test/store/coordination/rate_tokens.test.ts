@@ -1,5 +1,5 @@
 import test from 'ava';
-import { TokenBucket } from '../../../src/ts/rpc/token_bucket.js';
+import { TokenBucket } from '../../../src/ts/common/token_bucket.js';
 import { TokenBuckets } from '../../../src/ts/store/coordination/rate_tokens.js';
 
 test('a bucket begins empty, fills evenly, and gathers a second at most', (t) => {

@@ -6,7 +6,7 @@ import { join } from 'node:path';
 import test, { type ExecutionContext } from 'ava';
 import { reconcile } from '../../../src/ts/cli/store_tool/reconcile.js';
 import { Producer } from '../../../src/ts/producer/producer.js';
-import { RpcClient } from '../../../src/ts/rpc/client.js';
+import { RpcClient } from '../../../src/ts/rpc/client/client.js';
 import { Caller } from '../caller.js';
 import { NO_CURSOR } from '../requests.js';
 import { StoreCluster } from '../store_fixture.js';

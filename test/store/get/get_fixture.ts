@@ -1,6 +1,6 @@
 import type { PhxError } from '../../../src/ts/errors.js';
 import { decode, encode, type GetRequest, type Init, type QItem } from '../../../src/ts/protocol/messages.js';
-import type { RpcCaller } from '../../../src/ts/rpc/connection.js';
+import type { RpcCaller } from '../../../src/ts/rpc/server/connection.js';
 import { addItems } from '../../../src/ts/store/add/add.js';
 import type { StoreView } from '../../../src/ts/store/config/store_view.js';
 import { Sessions } from '../../../src/ts/store/coordination/sessions.js';

@@ -3,7 +3,7 @@ import test, { type ExecutionContext } from 'ava';
 import { GETS_MAX } from '../../../src/ts/protocol/get_many.js';
 import { decode, encode, type GetRequest, type Init } from '../../../src/ts/protocol/messages.js';
 import { RetCode } from '../../../src/ts/protocol/ret_code.js';
-import type { RpcAnswer } from '../../../src/ts/rpc/server.js';
+import type { RpcAnswer } from '../../../src/ts/rpc/server/server.js';
 import { type GetOne, getMany } from '../../../src/ts/store/get/get_many.js';
 import { getReply } from '../../../src/ts/store/rpc/reply.js';
 import { testItem } from '../requests.js';

@@ -6,7 +6,7 @@ import test, { type ExecutionContext } from 'ava';
 import { reconcile } from '../../../src/ts/cli/store_tool/reconcile.js';
 import { PaxosNode } from '../../../src/ts/paxos/node.js';
 import { decode, encode } from '../../../src/ts/protocol/messages.js';
-import { RpcClient } from '../../../src/ts/rpc/client.js';
+import { RpcClient } from '../../../src/ts/rpc/client/client.js';
 import { QueueIndex } from '../../../src/ts/store/queue/queue_index.js';
 import type { ReadWindow } from '../../../src/ts/store/queue/read_window.js';
 import type { ReconciliationReport } from '../../../src/ts/store/reconciliation/report.js';

@@ -4,7 +4,7 @@ import test, { type ExecutionContext } from 'ava';
 import { askJson } from '../../../src/ts/cli/store_tool/ask_json.js';
 import { reconcile } from '../../../src/ts/cli/store_tool/reconcile.js';
 import { type ReplayOptions, replay } from '../../../src/ts/cli/store_tool/replay.js';
-import { RpcClient } from '../../../src/ts/rpc/client.js';
+import { RpcClient } from '../../../src/ts/rpc/client/client.js';
 import type { ReconciliationReport } from '../../../src/ts/store/reconciliation/report.js';
 import type { QueueDepth } from '../../../src/ts/store/status.js';
 import { STAYING_MASTERS } from '../../cluster/fixture.js';

@@ -2,7 +2,7 @@
 import test from 'ava';
 import { decode, encode, type Init, type QItem } from '../../../src/ts/protocol/messages.js';
 import { RetCode } from '../../../src/ts/protocol/ret_code.js';
-import { RpcClient } from '../../../src/ts/rpc/client.js';
+import { RpcClient } from '../../../src/ts/rpc/client/client.js';
 import { ALL_GROUPS, addBody, STORE_ID, TOPIC_ID, testItem } from '../requests.js';
 import { StoreCluster } from '../store_fixture.js';
 

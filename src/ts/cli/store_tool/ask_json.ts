@@ -2,7 +2,7 @@
 import { PhxError } from '../../errors.js';
 import { type Addr, decode, encode } from '../../protocol/messages.js';
 import { RetCode } from '../../protocol/ret_code.js';
-import type { RpcClient } from '../../rpc/client.js';
+import type { RpcClient } from '../../rpc/client/client.js';
 import { refusalText, watchedCall } from './watched_call.js';
 
 const TIMEOUT_MS = 5_000;

@@ -2,7 +2,7 @@
 import { loadClientConf } from '../../config/client_conf.js';
 import { PhxError } from '../../errors.js';
 import { decode, encode } from '../../protocol/messages.js';
-import { RpcClient } from '../../rpc/client.js';
+import { RpcClient } from '../../rpc/client/client.js';
 import { parsedArguments } from './target.js';
 import { STATUS, type ToolOutput, UsageError } from './tool.js';
 

@@ -1,6 +1,6 @@
 /** `reconcile`: asks every replica of a store whether what went in came out, and says what does not agree. */
 import type { Addr } from '../../protocol/messages.js';
-import type { RpcClient } from '../../rpc/client.js';
+import type { RpcClient } from '../../rpc/client/client.js';
 import type { ReconciliationReport, ReportedQueue } from '../../store/reconciliation/report.js';
 import { askJson } from './ask_json.js';
 import { numberOption } from './numbers.js';

@@ -1,6 +1,6 @@
 /** `replay`: has items delivered again, by the replicas that lead their queues, and tells how far that has come. */
 import type { Addr } from '../../protocol/messages.js';
-import type { RpcClient } from '../../rpc/client.js';
+import type { RpcClient } from '../../rpc/client/client.js';
 import type { ReplayAnswer } from '../../store/replay/service.js';
 import { askAllJson, coverageLine } from './ask_json.js';
 import { numberOption } from './numbers.js';

@@ -3,7 +3,7 @@ import { type ParseArgsConfig, parseArgs } from 'node:util';
 import { loadGlobalConfig, type StoreConfig, type TopicFiles } from '../../config/global_config.js';
 import { PhxError } from '../../errors.js';
 import type { Addr } from '../../protocol/messages.js';
-import { RpcClient } from '../../rpc/client.js';
+import { RpcClient } from '../../rpc/client/client.js';
 import { GLOBAL_CONFIG_PATH } from '../defaults.js';
 import { type ToolOutput, UsageError } from './tool.js';
 import { refusalText, watchedCall } from './watched_call.js';

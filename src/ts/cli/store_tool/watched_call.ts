@@ -3,7 +3,7 @@ import { setTimeout as delay } from 'node:timers/promises';
 import { PhxError } from '../../errors.js';
 import { type Addr, encode } from '../../protocol/messages.js';
 import { RetCode, retCodeName } from '../../protocol/ret_code.js';
-import type { RpcClient } from '../../rpc/client.js';
+import type { RpcClient } from '../../rpc/client/client.js';
 
 /** Pause between two probes of a replica while a call is in flight. */
 const PROBE_INTERVAL_MS = 1_000;

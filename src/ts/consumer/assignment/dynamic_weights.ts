@@ -2,12 +2,13 @@
  * The weights of a topic's consumers as its scheduler tells them. Asked for again and again, with this consumer's load. If no
  * scheduler answers, the last ones are kept; after a long time, and before the first answer, the configured ones count.
  */
+
+import { pause } from '../../common/backoff.js';
 import type { TopicFiles } from '../../config/global_config.js';
 import { PhxError } from '../../errors.js';
-import { pause } from '../../producer/backoff.js';
 import { type AddrScale, decode, encode } from '../../protocol/messages.js';
 import { RetCode, retCodeName } from '../../protocol/ret_code.js';
-import type { MasterClient } from '../../rpc/master_client.js';
+import type { MasterClient } from '../../rpc/client/master_client.js';
 
 /** Weights of a scheduler that does not answer any more count so long, in milliseconds. */
 const KEEP_MS = 600_000;

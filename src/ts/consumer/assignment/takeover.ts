@@ -3,13 +3,14 @@
  * ones that are. Only for groups whose queues are divided by the configured weights: where there are locks or schedulers, these see to it.
  * A store of the C++ original does not know the question; its queues wait for their consumer.
  */
+
+import { pause } from '../../common/backoff.js';
 import type { TopicFiles } from '../../config/global_config.js';
 import { findConsumer } from '../../config/own_address.js';
 import { PhxError } from '../../errors.js';
-import { pause } from '../../producer/backoff.js';
 import { decode, encode, type GroupQueue, type TakeOverResponse } from '../../protocol/messages.js';
 import { RetCode, TransportResult } from '../../protocol/ret_code.js';
-import type { RpcAddress, RpcClient } from '../../rpc/client.js';
+import type { RpcAddress, RpcClient } from '../../rpc/client/client.js';
 import { type AssignedQueue, queueKey } from '../assigned_queue.js';
 import { groupsServed, hasScheduler, needsLocks } from './assignment.js';
 import type { ConsumerAddress } from './dynamic_weights.js';

@@ -1,8 +1,8 @@
 import { setMaxListeners } from 'node:events';
+import { Backoff, type BackoffLimits, pause } from '../../common/backoff.js';
+import { startTimer } from '../../common/timers.js';
 import type { TopicConfig } from '../../config/topic.js';
-import { Backoff, type BackoffLimits, pause } from '../../producer/backoff.js';
 import type { QItem } from '../../protocol/messages.js';
-import { startTimer } from '../../rpc/timers.js';
 import { type AssignedQueue, type Log, queueKey } from '../assigned_queue.js';
 import type { Outcome } from '../fetch/handling_counts.js';
 import { type HandOver, RetryLine } from '../retry/retry_queue.js';

@@ -1,6 +1,6 @@
 import { setMaxListeners } from 'node:events';
+import { startTimer } from '../../common/timers.js';
 import { PhxError } from '../../errors.js';
-import { startTimer } from '../../rpc/timers.js';
 import type { HandlerLimits } from '../handler.js';
 
 /** How a run of a handler came out. */

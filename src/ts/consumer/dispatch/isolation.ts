@@ -3,7 +3,7 @@
  * processes died. Items that were in flight in several crashes are suspects. They run one at a time, and the store learns of each
  * run before it begins, so that the next crash points at one item.
  */
-import { pause } from '../../producer/backoff.js';
+import { pause } from '../../common/backoff.js';
 import type { Crash } from '../../protocol/messages.js';
 import { HANDLER_GATE, type HandlerGate } from './handler_gate.js';
 

@@ -2,10 +2,11 @@
  * A queue that is served only while this consumer holds its lock, so that no group has two consumers on one queue. The token of the lock
  * goes with each Get: who lost the lock without noticing, because its process slept, is refused by the store.
  */
+
+import { pause } from '../../common/backoff.js';
 import type { HeldLock } from '../../lock_client/held_lock.js';
 import type { AcquireOptions } from '../../lock_client/lock_client.js';
 import { LockError } from '../../lock_client/lock_error.js';
-import { pause } from '../../producer/backoff.js';
 import { type AssignedQueue, type Log, type QueueProgress, queueKey, type ServedQueue } from '../assigned_queue.js';
 import { consumer_events } from '../events.js';
 

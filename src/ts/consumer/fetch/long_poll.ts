@@ -3,9 +3,10 @@
  * A store that does not know this (one of the original), or has no room for a further one that waits, answers at once; then
  * the consumer pauses as it is configured.
  */
-import { type GetOutcome, type OneGet, routeKey, type StoreClient } from '../../producer/store_client.js';
+
 import type { Addr } from '../../protocol/messages.js';
 import { RetCode } from '../../protocol/ret_code.js';
+import { type GetOutcome, type OneGet, routeKey, type StoreClient } from '../../store_client/store_client.js';
 
 /** How long a Get waits for items, in milliseconds; well within the time that a call may take. */
 export const GET_WAIT_MS = 2_000;

@@ -1,9 +1,9 @@
 import { setImmediate as nextTurn } from 'node:timers/promises';
+import { pause } from '../../common/backoff.js';
 import type { TopicConfig } from '../../config/topic.js';
-import { pause } from '../../producer/backoff.js';
-import type { GetOutcome } from '../../producer/store_client.js';
 import { type GetRequest, type GetResponse, type Init, SessionState } from '../../protocol/messages.js';
 import { RetCode } from '../../protocol/ret_code.js';
+import type { GetOutcome } from '../../store_client/store_client.js';
 import { type AssignedQueue, type Log, type QueueProgress, queueKey, type ServedQueue } from '../assigned_queue.js';
 import { atimeMs, type DeliveredItem } from '../dispatch/consumed_item.js';
 import type { Delivery } from '../dispatch/delivery.js';

@@ -1,7 +1,8 @@
 /** The consumer's side of a session with the master of a queue (docs/wire-format.md, "Sessions"). */
-import type { GetOutcome } from '../../producer/store_client.js';
+
 import { type Crash, type GetRequest, type GetResponse, SessionState } from '../../protocol/messages.js';
 import { RetCode, retCodeName, TransportResult } from '../../protocol/ret_code.js';
+import type { GetOutcome } from '../../store_client/store_client.js';
 import { Isolation } from '../dispatch/isolation.js';
 
 /** A queue counts as not served when no Get has succeeded for this long, in milliseconds. A Get waits for up to 3 s. */

@@ -1,5 +1,5 @@
-import { pause } from '../../producer/backoff.js';
-import { TokenBucket, type Tokens } from '../../rpc/token_bucket.js';
+import { pause } from '../../common/backoff.js';
+import { TokenBucket, type Tokens } from '../../common/token_bucket.js';
 
 /** Bounds of the waits between two questions while tokens are short, in milliseconds. */
 const WAIT_MIN_MS = 20;

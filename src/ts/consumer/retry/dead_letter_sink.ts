@@ -4,10 +4,10 @@
  */
 import type { StoreConfig, TopicFiles } from '../../config/global_config.js';
 import { PhxError } from '../../errors.js';
-import type { StoreClient } from '../../producer/store_client.js';
 import { encodeFetchedItem } from '../../protocol/item_rewrite.js';
 import type { FetchedItem } from '../../protocol/messages.js';
 import { RetCode, retCodeName } from '../../protocol/ret_code.js';
+import type { StoreClient } from '../../store_client/store_client.js';
 import type { DeadLetter, DeadLetterFile } from './dead_letter_file.js';
 
 const TIMEOUT_MS = 10_000;

@@ -1,13 +1,13 @@
 import type { TopicFiles } from '../../config/global_config.js';
 import { servesPub } from '../../config/serves_pub.js';
 import { PhxError } from '../../errors.js';
-import { CallLimit } from '../../producer/call_limit.js';
-import type { EnqueueError } from '../../producer/enqueue_error.js';
-import type { Outgoing } from '../../producer/pending.js';
-import { CURSOR_DROPPED, type Sender } from '../../producer/sender.js';
+import { CallLimit } from '../../producer/send/call_deadline.js';
+import type { Outgoing } from '../../producer/send/pending.js';
+import { CURSOR_DROPPED, type Sender } from '../../producer/send/sender.js';
 import { encodeFetchedItem } from '../../protocol/item_rewrite.js';
 import type { QItem } from '../../protocol/messages.js';
 import { RetCode } from '../../protocol/ret_code.js';
+import type { EnqueueError } from '../../store_client/enqueue_error.js';
 import { type AssignedQueue, type Log, queueKey } from '../assigned_queue.js';
 import type { DeliveredItem } from '../dispatch/consumed_item.js';
 import { consumer_events, eventItem } from '../events.js';

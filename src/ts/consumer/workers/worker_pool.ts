@@ -1,6 +1,6 @@
 import { type ChildProcess, fork } from 'node:child_process';
-import { Backoff, type BackoffLimits } from '../../producer/backoff.js';
-import { startTimer } from '../../rpc/timers.js';
+import { Backoff, type BackoffLimits } from '../../common/backoff.js';
+import { startTimer } from '../../common/timers.js';
 import type { AssignedQueue, Log, QueueProgress } from '../assigned_queue.js';
 import { consumer_events } from '../events.js';
 import { STOP_MARGIN_MS } from '../runtime.js';

@@ -5,7 +5,7 @@
 import { createHash } from 'node:crypto';
 import { mkdir, open, readFile, rename } from 'node:fs/promises';
 import { join } from 'node:path';
-import { syncFolder, syncFolderAndAncestors } from '../../disk.js';
+import { syncFolder, syncFolderAndAncestors } from '../../common/disk.js';
 import { PhxError } from '../../errors.js';
 
 export interface Identity {

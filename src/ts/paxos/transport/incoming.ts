@@ -1,7 +1,7 @@
 /** The connections that peers dial: who calls is checked and remembered, then it is let in and its frames are taken in. */
 import type { Socket } from 'node:net';
+import { readSocket } from '../../common/socket_reader.js';
 import { PhxError } from '../../errors.js';
-import { readSocket } from '../../socket_reader.js';
 import type { Birth, Report } from '../bootstrap/node_report.js';
 import { decodeMessages, type GroupMessage } from './codec.js';
 import { FrameReader } from './frames.js';

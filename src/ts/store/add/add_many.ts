@@ -2,7 +2,7 @@
 import { ADDS_MAX } from '../../protocol/add_many.js';
 import { decode, encode } from '../../protocol/messages.js';
 import { RetCode } from '../../protocol/ret_code.js';
-import type { RpcAnswer } from '../../rpc/server.js';
+import type { RpcAnswer } from '../../rpc/server/server.js';
 import { answerOf } from '../rpc/part_answer.js';
 
 /**

@@ -5,7 +5,7 @@ import type { Outcome, Wanted } from '../../paxos/membership/reconfigure.js';
 import type { PaxosNode } from '../../paxos/node.js';
 import { decode, encode, type Init, type MembersResponse } from '../../protocol/messages.js';
 import { RetCode } from '../../protocol/ret_code.js';
-import type { RpcAnswer } from '../../rpc/server.js';
+import type { RpcAnswer } from '../../rpc/server/server.js';
 import type { StoreView } from '../config/store_view.js';
 
 /** Places of `MembersRequest.wanted`. */

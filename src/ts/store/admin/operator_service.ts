@@ -4,7 +4,7 @@ import type { ReplicatedLog } from '../../paxos/replicated_log.js';
 import { decode, encode, type HandOverRequest } from '../../protocol/messages.js';
 import { RetCode } from '../../protocol/ret_code.js';
 import { groupList } from '../../replica/master_watch.js';
-import type { RpcAnswer } from '../../rpc/server.js';
+import type { RpcAnswer } from '../../rpc/server/server.js';
 import type { StoreView } from '../config/store_view.js';
 
 export interface OperatorServiceOptions {

@@ -2,10 +2,11 @@
  * Rate limits: the master of a queue hands out tokens to all consumers that handle items under a limit. Buckets live in
  * memory; a new master begins with empty ones.
  */
+
+import { TokenBucket, type Tokens } from '../../common/token_bucket.js';
 import type { ReplicatedLog } from '../../paxos/replicated_log.js';
 import type { TakeTokensRequest } from '../../protocol/messages.js';
 import { RetCode } from '../../protocol/ret_code.js';
-import { TokenBucket, type Tokens } from '../../rpc/token_bucket.js';
 import type { StoreView } from '../config/store_view.js';
 import { checkDestination, checkMaster, type Refusal, refusal } from '../rpc/admission.js';
 import { groupOfQueue } from '../state/state_machine.js';

@@ -3,7 +3,7 @@
  * that died with items in flight. The state is in memory only. A new master rebuilds it from the state that each Get reports.
  */
 import { type Crash, type GetRequest, SessionState } from '../../protocol/messages.js';
-import type { RpcCaller } from '../../rpc/connection.js';
+import type { RpcCaller } from '../../rpc/server/connection.js';
 import { consumer_group_max, cursorFromWire, type GroupCursor } from '../queue/cursors.js';
 
 /** A process that sends no Get for this long loses its session, in milliseconds. Consumers poll at least every 3 s. */

@@ -5,7 +5,7 @@ import { scanItem } from '../../protocol/add_request.js';
 import { type DeadLetter, decode, encode } from '../../protocol/messages.js';
 import { RetCode } from '../../protocol/ret_code.js';
 import { proposalRefusal } from '../../replica/mastership.js';
-import type { RpcAnswer } from '../../rpc/server.js';
+import type { RpcAnswer } from '../../rpc/server/server.js';
 import type { StoreView } from '../config/store_view.js';
 import { consumer_group_max } from '../queue/cursors.js';
 import { checkDestination, checkMaster, type Refusal, refusal } from '../rpc/admission.js';

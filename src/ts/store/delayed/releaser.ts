@@ -3,11 +3,11 @@
  * takes out; one of which nobody knows whether it was chosen is proposed again, and does nothing the second time.
  */
 import { setTimeout as delay } from 'node:timers/promises';
+import { SeldomLog, type WarnLogger } from '../../common/throttled_logger.js';
 import { PhxError } from '../../errors.js';
 import type { ReplicatedLog } from '../../paxos/replicated_log.js';
 import { itemPrefix } from '../../protocol/item_prefix.js';
 import { encode } from '../../protocol/messages.js';
-import { SeldomLog, type WarnLogger } from '../../rpc/seldom_log.js';
 import type { StoreView } from '../config/store_view.js';
 import { encodeRelease } from '../state/command.js';
 import type { StoreStateMachine } from '../state/state_machine.js';

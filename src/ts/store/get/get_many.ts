@@ -5,8 +5,8 @@
 import { GETS_MAX } from '../../protocol/get_many.js';
 import { decode, encode } from '../../protocol/messages.js';
 import { RetCode } from '../../protocol/ret_code.js';
-import type { RpcCaller } from '../../rpc/connection.js';
-import type { RpcAnswer } from '../../rpc/server.js';
+import type { RpcCaller } from '../../rpc/server/connection.js';
+import type { RpcAnswer } from '../../rpc/server/server.js';
 import { answerOf } from '../rpc/part_answer.js';
 import type { GetCaller } from './get.js';
 import { type ReplyRoom, SharedRoom } from './reply_budget.js';

@@ -2,7 +2,7 @@
  * Gets that found nothing and wait for items, because their clients asked for that. While they wait nothing is done for them:
  * each is an entry here and a timer; one more timer looks after the mastership of all of them.
  */
-import type { RpcCaller } from '../../rpc/connection.js';
+import type { RpcCaller } from '../../rpc/server/connection.js';
 
 /** Longest wait of one Get; the connection's own timeout may allow less. */
 const GET_WAIT_MAX_MS = 30_000;

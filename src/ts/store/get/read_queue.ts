@@ -2,9 +2,10 @@
  * The part of a Get that reads: walks the index of a queue, looks into the stored bytes as far as the filters need, and copies the
  * items to hand out into the reply. Nothing is made for each item: a busy store would collect garbage most of the time.
  */
+
+import { WorkBudget } from '../../common/work_budget.js';
 import { assert } from '../../errors.js';
 import { type ItemFields, ItemScan } from '../../protocol/add_request.js';
-import { WorkBudget } from '../../work_budget.js';
 import type { CursorPair } from '../queue/cursors.js';
 import type { QueueIndex } from '../queue/queue_index.js';
 import { ENTRIES_MAX, ReadWindow, type Values, valueAt } from '../queue/read_window.js';

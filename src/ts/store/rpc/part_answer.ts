@@ -1,7 +1,7 @@
 import { PhxError } from '../../errors.js';
 import type { PartAnswer } from '../../protocol/messages.js';
 import { RetCode, TransportResult } from '../../protocol/ret_code.js';
-import type { RpcAnswer } from '../../rpc/server.js';
+import type { RpcAnswer } from '../../rpc/server/server.js';
 
 /** What fails one of them leaves the others alone. */
 export async function answerOf(answered: Promise<RpcAnswer>): Promise<PartAnswer> {

@@ -1,0 +1,81 @@
+/** The configuration files as the SDK's clients use them: the choice of a topic, and reloading. */
+
+import { emitWarning, type NamesOf, timeoutOption } from '../common/option_check.js';
+import { PhxError } from '../errors.js';
+import { CONNECT_TIMEOUT_MS } from '../rpc/client/connector.js';
+import { type GlobalConfig, loadGlobalConfig, type TopicFiles } from './global_config.js';
+import { ConfigWatch } from './watch.js';
+
+/** Options that every client has. */
+export interface ClientOptions {
+  /** Path of the global configuration file. Paths in it are relative to the working directory. */
+  readonly global_config_path: string;
+  /**
+   * Whether the client picks up changed configuration files, within seconds. Default true. It refuses invalid files with a
+   * line to `onWarning`, and keeps the previous configuration.
+   */
+  readonly watch_config?: boolean;
+  /**
+   * How long connecting to a server may take, in milliseconds; 0 or Infinity: no limit. By default the limit starts at 200
+   * and adapts to the round-trip time of each server.
+   */
+  readonly connect_timeout_ms?: number;
+  /** Receives warnings about the configuration files and the options. Default: `process.emitWarning`. */
+  readonly onWarning?: (line: string) => void;
+}
+
+/** The property names of `ClientOptions`. */
+export const CLIENT_OPTIONS: NamesOf<ClientOptions> = {
+  global_config_path: true,
+  watch_config: true,
+  connect_timeout_ms: true,
+  onWarning: true,
+};
+
+/** Loads the configuration files. Throws PhxError CONFIG. */
+export function loadConfig({ global_config_path, onWarning = emitWarning }: ClientOptions): GlobalConfig {
+  return loadGlobalConfig(global_config_path, { onWarning });
+}
+
+/**
+ * Chooses a client's topic: the one that `name` names, else the client's `current` one, else the only one. Returns undefined
+ * if there are several to choose from. Throws PhxError CONFIG for an unknown name.
+ */
+export function findTopic(
+  config: GlobalConfig,
+  name: string | undefined,
+  current: TopicFiles | undefined,
+  client: string,
+): TopicFiles | undefined {
+  if (name !== undefined) return config.requireTopic(name, { file: `${client} options`, key: 'topic' });
+  const kept = current === undefined ? undefined : config.topicById(current.info.topic_id);
+  return kept ?? (config.topics.length === 1 ? config.topics[0] : undefined);
+}
+
+/** Like `findTopic`, but throws PhxError CONFIG if there are several topics to choose from. */
+export function requireTopic(
+  config: GlobalConfig,
+  name: string | undefined,
+  current: TopicFiles | undefined,
+  client: string,
+): TopicFiles {
+  const topic = findTopic(config, name, current, client);
+  if (topic !== undefined) return topic;
+  throw new PhxError('CONFIG', `${config.file} has several topics: name one of them in the ${client} option "topic"`);
+}
+
+/** Calls `accept` with each changed configuration, unless the options turn that off. `accept` throws PhxError to refuse one. */
+export function watchConfig(
+  config: GlobalConfig,
+  { watch_config, onWarning = emitWarning }: ClientOptions,
+  accept: (config: GlobalConfig) => void,
+): ConfigWatch | undefined {
+  if (watch_config === false) return undefined;
+  return new ConfigWatch({ config, accept, log: (level, line) => (level === 'info' ? undefined : onWarning(line)) });
+}
+
+/** Reads the option `connect_timeout_ms`. Undefined selects the adaptive timeout. */
+export function connectTimeoutOf({ connect_timeout_ms, onWarning }: ClientOptions): number | undefined {
+  if (connect_timeout_ms === undefined) return undefined;
+  return timeoutOption('connect_timeout_ms', connect_timeout_ms, CONNECT_TIMEOUT_MS, onWarning);
+}

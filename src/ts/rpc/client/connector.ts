@@ -1,0 +1,75 @@
+import { connect, type Socket } from 'node:net';
+import type { buildConnector } from 'undici';
+import { startTimer } from '../../common/timers.js';
+
+/** Lower bound and first value of the adaptive connect timeout, in milliseconds. */
+export const CONNECT_TIMEOUT_MS = 200;
+/** Upper bound of the adaptive connect timeout, and the lifetime of a probe, in milliseconds. */
+const ADAPTIVE_MS_MAX = 5_000;
+
+/**
+ * Opens the connections to one address, within a fixed or an adaptive timeout.
+ *
+ * The adaptive timeout is twice the duration of the last successful connect. A connect that times out fails its call but
+ * continues as a probe, to measure that duration. So a dead host costs 200 ms, and a distant one is reached by the next try.
+ */
+export class Connector {
+  readonly #is_adaptive: boolean;
+  #timeout_ms: number;
+  readonly #connecting = new Set<Socket>();
+  #probe: Socket | null = null;
+
+  /** `timeout_ms`: a fixed timeout, Infinity for none, or undefined for the adaptive one. */
+  constructor(timeout_ms: number | undefined) {
+    this.#is_adaptive = timeout_ms === undefined;
+    this.#timeout_ms = timeout_ms ?? CONNECT_TIMEOUT_MS;
+  }
+
+  /** The `connect` option of an undici pool. */
+  readonly connect: buildConnector.connector = (options, callback) => {
+    const began_ms = performance.now();
+    const timeout_ms = this.#timeout_ms;
+    const socket = connect({ host: options.hostname, port: Number(options.port), noDelay: true, keepAlive: true });
+    this.#connecting.add(socket);
+    /** Returns false if the callback has its result already. */
+    const settle = (): boolean => {
+      clearTimeout(timer);
+      return this.#connecting.delete(socket);
+    };
+    const onError = (error: Error): void => {
+      if (settle()) callback(error, null);
+    };
+    const onTimeout = (): void => {
+      if (!this.#connecting.has(socket)) return;
+      this.#abandon(socket);
+      onError(new Error(`no connection within ${timeout_ms} ms`));
+    };
+    // Socket events come after timers: a busy process must first see whether the connection is there.
+    const timer = startTimer(() => setImmediate(onTimeout), timeout_ms);
+    socket.on('error', onError).once('connect', () => {
+      this.#measured(performance.now() - began_ms);
+      if (settle()) callback(null, socket.off('error', onError));
+      else socket.destroy();
+    });
+  };
+
+  /** Destroys the sockets that are still connecting; undici does not know them yet. */
+  close(): void {
+    for (const socket of this.#connecting) socket.destroy(new Error('the client was closed'));
+    this.#probe?.destroy();
+  }
+
+  #measured(connect_ms: number): void {
+    if (this.#is_adaptive) this.#timeout_ms = Math.min(Math.max(2 * connect_ms, CONNECT_TIMEOUT_MS), ADAPTIVE_MS_MAX);
+  }
+
+  /** Keeps a socket that timed out as the probe, or destroys it. */
+  #abandon(socket: Socket): void {
+    if (!this.#is_adaptive || this.#probe?.destroyed === false) {
+      socket.destroy();
+      return;
+    }
+    this.#probe = socket.unref();
+    setTimeout(() => socket.destroy(), ADAPTIVE_MS_MAX).unref();
+  }
+}

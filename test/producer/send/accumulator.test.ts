@@ -1,0 +1,275 @@
+import { getEventListeners } from 'node:events';
+import test, { type ExecutionContext } from 'ava';
+import { Producer } from '../../../src/ts/producer/producer.js';
+import { RetCode } from '../../../src/ts/protocol/ret_code.js';
+import { EnqueueError } from '../../../src/ts/store_client/enqueue_error.js';
+import { type DeploymentOptions, deploy, quickQueue } from '../../support/deployment.js';
+import { PATIENCE_MS, PATIENT_PRODUCER } from '../../support/patience.js';
+
+const limits = { ...PATIENT_PRODUCER, socket_timeout_ms: PATIENCE_MS };
+
+/** A store of ten queues; the producer has seen its master, and whether it takes several Adds at a time. */
+async function start(t: ExecutionContext, takes_many: boolean, deployment: DeploymentOptions = {}) {
+  const { store, global_config_path } = await deploy(t, { queue_infos: [quickQueue(1, '0-9')], ...deployment });
+  store.takes_many = takes_many;
+  store.sequencing = true;
+  const producer = new Producer({ global_config_path, ...limits });
+  t.teardown(() => producer.close());
+  const all = (): string[] => Array.from({ length: 10 }, (_, queue_id) => store.texts(queue_id)).flat();
+  // The first items find the master of each queue, the next ones ask what it knows.
+  await producer.enqueueAll(Array.from({ length: 100 }, (_, n) => item('first', n)));
+  await producer.enqueueAll(Array.from({ length: 100 }, (_, n) => item('second', n)));
+  // That it has heard the answer shows only in what it sends.
+  const deadline_ms = performance.now() + PATIENCE_MS;
+  while (takes_many && !store.many.some((adds) => adds > 0)) {
+    if (performance.now() > deadline_ms) throw new Error('no Adds share a request');
+    await producer.enqueueAll(Array.from({ length: 100 }, (_, n) => item('further', n)));
+  }
+  store.many.length = 0;
+  store.adds.length = 0;
+  return { store, producer, all };
+}
+
+function item(buffer: string, n = 0) {
+  return { pub_id: 1, handle_id: 1, uin: BigInt(n + 1), buffer };
+}
+
+/** Holds the answers of a store back until it is called. */
+function hold(store: { answers_after: Promise<unknown> }): () => void {
+  let go = (): void => undefined;
+  store.answers_after = new Promise<void>((resolve) => {
+    go = resolve;
+  });
+  return () => go();
+}
+
+for (const takes_many of [false, true]) {
+  const by = takes_many ? 'a store that takes many Adds at once' : 'a store of the original';
+
+  test(`what comes while a request is under way gathers, and leaves together, to ${by}`, async (t) => {
+    const { store, producer, all } = await start(t, takes_many);
+    const before = all().length;
+    const go = hold(store);
+    const enqueued: Promise<{ queue_id: number; cursor: bigint }>[] = [];
+    const enqueue = (round: number): void => {
+      for (let n = 0; n < 100; n += 1) enqueued.push(producer.enqueue(item(`${round}/${n}`, n)));
+    };
+    const seen = store.adds.length;
+    enqueue(0);
+    await store.until(() => store.adds.length === seen + 10, 'ten queues get an Add');
+    for (let round = 1; round < 5; round += 1) enqueue(round);
+    go();
+    const placements = await Promise.all(enqueued);
+    t.is(all().length, before + 500);
+    t.is(store.adds.length, seen + 20, 'the other rounds share Adds');
+    for (const [n, { queue_id, cursor }] of placements.entries()) {
+      const at = store.items(queue_id).find(({ cursor_id }) => cursor_id === cursor);
+      t.is(Buffer.from(at?.buffer ?? []).toString(), `${Math.floor(n / 100)}/${n % 100}`);
+    }
+    t.deepEqual(store.many, takes_many ? [10, 10] : []);
+  });
+
+  test(`an Add of many calls has ${takes_many ? 'more than' : 'at most'} batch_limit items, to ${by}`, async (t) => {
+    const { store, producer } = await start(t, takes_many);
+    const go = hold(store);
+    const first = producer.enqueue(item('first'));
+    await store.until(() => store.adds.length === 1, 'the first request');
+    const enqueued = Array.from({ length: 250 }, (_, n) => producer.enqueue(item(`${n}`)));
+    go();
+    await Promise.all([first, ...enqueued]);
+    t.is(store.adds.length, takes_many ? 2 : 4);
+    const { queue_id } = await first;
+    const texts = store.texts(queue_id).slice(-enqueued.length);
+    t.deepEqual(
+      texts.sort((one, other) => Number(one) - Number(other)),
+      enqueued.map((_, n) => `${n}`),
+    );
+  });
+}
+
+test('lone items without a key gather in one queue until an Add is full, and then in another one', async (t) => {
+  const { store, producer } = await start(t, true);
+  const go = hold(store);
+  const first = producer.enqueue(item('first'));
+  await store.until(() => store.adds.length === 1, 'the first request');
+  const enqueued = Array.from({ length: 150 }, (_, n) => producer.enqueue({ ...item(`${n}`), uin: 0n }));
+  go();
+  await first;
+  const queues = (await Promise.all(enqueued)).map(({ queue_id }) => queue_id);
+  t.is(new Set(queues.slice(0, 100)).size, 1, 'batch_limit is 100');
+  t.is(new Set(queues.slice(100)).size, 1, 'the next one may be the same, by chance');
+});
+
+test('they go on in runs of batch_limit when an Add waits for each queue', async (t) => {
+  const { store, producer } = await start(t, true);
+  const enqueued = Array.from({ length: 2_900 }, (_, n) => producer.enqueue({ ...item(`${n}`), uin: 0n }));
+  const queues = (await Promise.all(enqueued)).map(({ queue_id }) => queue_id);
+  t.true(queues.every((queue_id, n) => n % 100 === 0 || queue_id === queues[n - 1]));
+  t.true(new Set(queues).size > 2);
+  t.true(store.adds.length < 29, 'runs for one queue share an Add');
+});
+
+test('items with a key in the same queue do not change the length of a run', async (t) => {
+  const { producer } = await start(t, true);
+  const keyless = Array.from({ length: 1_000 }, (_, n) => {
+    const keyed = producer.enqueue(item('keyed', n));
+    return producer.enqueue({ ...item(`${n}`), uin: 0n }).finally(() => keyed);
+  });
+  const queues = (await Promise.all(keyless)).map(({ queue_id }) => queue_id);
+  t.true(queues.every((queue_id, n) => n % 100 === 0 || queue_id === queues[n - 1]));
+  t.true(new Set(queues).size > 1);
+});
+
+test('an Add that is full by its bytes ends the gathering, too', async (t) => {
+  const { store, producer } = await start(t, true, { topic: { items_byte_size_limit: 10_000 } });
+  const go = hold(store);
+  const first = producer.enqueue(item('first'));
+  await store.until(() => store.adds.length === 1, 'the first request');
+  const large = { ...item('x'.repeat(4_000)), uin: 0n };
+  const enqueued = Array.from({ length: 80 }, () => producer.enqueue(large));
+  go();
+  await first;
+  const queues = new Set((await Promise.all(enqueued)).map(({ queue_id }) => queue_id));
+  t.true(queues.size > 2, `${queues.size} queues`);
+});
+
+test('lone items without a key, one after the other, go to all queues', async (t) => {
+  const { producer } = await start(t, true);
+  const queues = new Set<number>();
+  for (let n = 0; n < 200 && queues.size < 10; n += 1) {
+    queues.add((await producer.enqueue({ ...item(`${n}`), uin: 0n })).queue_id);
+  }
+  t.is(queues.size, 10);
+});
+
+test('what fills a request does not wait for the answer to the one before it', async (t) => {
+  const { store, producer } = await start(t, true);
+  const go = hold(store);
+  const enqueued = [producer.enqueue(item('first'))];
+  await store.until(() => store.adds.length === 1, 'the first request');
+  for (let n = 0; n < 3_000; n += 1) enqueued.push(producer.enqueue(item(`${n}`, n)));
+  await store.until(() => store.many.length === 1, 'the second request');
+  go();
+  await Promise.all(enqueued);
+  t.is(store.many.length, 1);
+});
+
+test('requests that get no answer keep nobody else from his', async (t) => {
+  const { store, producer } = await start(t, true);
+  store.addFate = ({ items }) => (Buffer.from(items[0]?.buffer ?? []).toString() === 'stuck' ? 'silence' : null);
+  const aborted = new AbortController();
+  const stuck: Promise<unknown>[] = [];
+  for (let n = 0; n < 4; n += 1) {
+    stuck.push(producer.enqueue(item('stuck', n), { signal: aborted.signal }));
+    await store.until(() => store.adds.length === 2 * n + 1, 'it arrives');
+    t.truthy(await producer.enqueue(item(`${n}`, n)));
+  }
+  aborted.abort();
+  const outcomes = await Promise.allSettled(stuck);
+  t.true(outcomes.every(({ status }) => status === 'rejected'));
+});
+
+test('a call that goes to many queues listens once to the signal of its caller', async (t) => {
+  const { store, producer } = await start(t, true);
+  const go = hold(store);
+  const { signal } = new AbortController();
+  const items = Array.from({ length: 100 }, (_, n) => item(`${n}`, n));
+  const enqueued = producer.enqueueAll(items, { signal });
+  await store.until(() => store.adds.length > 0, 'the request');
+  t.is(getEventListeners(signal, 'abort').length, 1);
+  go();
+  await enqueued;
+  t.is(getEventListeners(signal, 'abort').length, 0);
+});
+
+test('a lone item leaves by itself, at once', async (t) => {
+  const { store, producer } = await start(t, true);
+  await producer.enqueue(item('a'));
+  t.is(store.adds.length, 1);
+  t.deepEqual(store.many, []);
+});
+
+test('when the master has changed, each Add of a request finds the new one', async (t) => {
+  const { store, producer, all } = await start(t, true);
+  const before = all().length;
+  store.master = 2;
+  const results = await producer.enqueueAll(Array.from({ length: 100 }, (_, n) => item(`${n}`, n)));
+  t.true(results.every(({ placement }) => placement !== undefined));
+  t.is(all().length, before + 100);
+});
+
+test('a server that knows the method no longer gets its items one Add after the other, each once', async (t) => {
+  const { store, producer, all } = await start(t, true);
+  const before = all().length;
+  store.takes_many = false;
+  const results = await producer.enqueueAll(Array.from({ length: 100 }, (_, n) => item(`${n}`, n)));
+  t.true(results.every(({ placement }) => placement !== undefined));
+  t.is(all().length, before + 100);
+});
+
+test('who gives up while his item waits takes it with him; the others go on', async (t) => {
+  const { store, producer, all } = await start(t, true);
+  const go = hold(store);
+  const under_way = [producer.enqueue(item('a'))];
+  await store.until(() => store.adds.length === 1, 'the first request');
+  under_way.push(producer.enqueue(item('b')));
+  const [waits, left] = [new AbortController(), new AbortController()];
+  const aborted = producer.enqueue(item('c'), { signal: waits.signal });
+  under_way.push(producer.enqueue(item('d')));
+  waits.abort();
+  t.like(await t.throwsAsync(aborted, { instanceOf: EnqueueError }), { code: 'ABORTED', outcome_unknown: false });
+  go();
+  await Promise.all(under_way);
+  const texts = all().filter((text) => text.length === 1);
+  t.deepEqual(texts.sort(), ['a', 'b', 'd']);
+  const go_on = hold(store);
+  const seen = store.adds.length;
+  const gone = producer.enqueue(item('e'), { signal: left.signal });
+  await store.until(() => store.adds.length > seen, 'it has left');
+  left.abort();
+  t.like(await t.throwsAsync(gone, { instanceOf: EnqueueError }), { code: 'ABORTED', outcome_unknown: true });
+  go_on();
+});
+
+test('where the configuration says so, an Add waits until it is half full, or flushed', async (t) => {
+  const topic = { producer_batch_delay_time_ms: PATIENCE_MS, batch_limit: 10 };
+  const { store, global_config_path } = await deploy(t, { topic });
+  const producer = new Producer({ global_config_path, ...limits });
+  t.teardown(() => producer.close());
+  const half = Promise.all([...'abcde'].map((text) => producer.enqueue(item(text))));
+  await half;
+  t.deepEqual(store.texts(0), [...'abcde']);
+  const lone = producer.enqueue(item('f'));
+  await new Promise((resolve) => setImmediate(resolve));
+  t.deepEqual(store.texts(0), [...'abcde']);
+  await producer.flush();
+  await lone;
+  t.deepEqual(store.texts(0), [...'abcdef']);
+});
+
+test('what a store finds wrong with the item of one caller costs no other one his', async (t) => {
+  const { store, producer } = await start(t, true);
+  store.addFate = ({ items }) => {
+    return items.some(({ buffer }) => Buffer.from(buffer).toString() === 'wrong') ? { result: RetCode.ARG } : null;
+  };
+  const outcomes = await Promise.allSettled(['a', 'wrong', 'b'].map((text) => producer.enqueue(item(text))));
+  t.deepEqual(
+    outcomes.map(({ status }) => status),
+    ['fulfilled', 'rejected', 'fulfilled'],
+  );
+});
+
+test('what certainly was not taken has a new number when it is sent again', async (t) => {
+  const { store, producer } = await start(t, false);
+  store.addFate = () => {
+    store.addFate = () => null;
+    return { result: RetCode.NO_MASTER };
+  };
+  store.master = null;
+  const enqueued = producer.enqueue(item('a'));
+  await store.until(() => store.adds.length >= 3, 'tries without a master');
+  store.master = 0;
+  await enqueued;
+  const numbers = store.adds.map(({ request }) => request.sequence_runs[0]?.first);
+  t.not(numbers.at(-1), numbers[0]);
+});

@@ -1,0 +1,115 @@
+import test, { type ExecutionContext } from 'ava';
+import { Producer, type ProducerOptions } from '../../../src/ts/producer/producer.js';
+import { EnqueueError } from '../../../src/ts/store_client/enqueue_error.js';
+import { deploy, quickQueue } from '../../support/deployment.js';
+
+/** Two stores that serve everything, ten queues, and retries that go elsewhere if they may. */
+async function start(t: ExecutionContext, options: Partial<ProducerOptions> = {}) {
+  const deployed = await deploy(t, {
+    stores: 2,
+    topic: { producer_nretry_raw_add: 2, producer_retry_switch_store: 1, producer_retry_switch_queue: 1 },
+    queue_infos: [quickQueue(1, '0-9')],
+  });
+  for (const store of deployed.stores) store.sequencing = true;
+  const { global_config_path } = deployed;
+  const producer = new Producer({ global_config_path, connect_timeout_ms: 5_000, ...options });
+  t.teardown(() => producer.close());
+  const all = (): string[] =>
+    deployed.stores.flatMap((store) => Array.from({ length: 10 }, (_, queue_id) => store.texts(queue_id)).flat());
+  return { ...deployed, producer, all };
+}
+
+function item(text: string, uin = 5n) {
+  return { pub_id: 1, handle_id: 2, uin, buffer: text };
+}
+
+test('an item that was taken without an answer is sent again to its queue, and is there once', async (t) => {
+  const { producer, stores, all } = await start(t);
+  const first = await producer.enqueue(item('first'));
+  const store = stores.find(({ store_id }) => store_id === first.store_id);
+  if (store === undefined) return t.fail('it went to no store');
+  const seen = store.adds.length;
+  store.addFate = () => (store.adds.length > seen + 2 ? null : { result: -10318, taken: true });
+  const again = await Promise.all([producer.enqueue(item('a')), producer.enqueue(item('b'))]);
+  for (const { store_id, queue_id } of again) t.deepEqual([store_id, queue_id], [first.store_id, first.queue_id]);
+  t.deepEqual(all().sort(), ['a', 'b', 'first']);
+  t.is(new Set([first, ...again].map(({ cursor }) => cursor)).size, 3);
+  t.is(stores.flatMap(({ adds }) => adds).filter(({ request }) => request.producer_id === 0n).length, 0);
+});
+
+test('whoever bears an item twice does not wait for a store that hangs', async (t) => {
+  const { producer, stores } = await start(t, { retry_unknown: true });
+  const first = await producer.enqueue(item('first'));
+  const store = stores.find(({ store_id }) => store_id === first.store_id);
+  if (store === undefined) return t.fail('it went to no store');
+  store.addFate = () => ({ result: -10318 });
+  const seen = store.adds.length;
+  t.not((await producer.enqueue(item('a'))).store_id, first.store_id);
+  const [one, again, ...others] = store.adds.slice(seen).map(({ request }) => request.sequence_runs);
+  t.deepEqual(others, [], 'it was sent there twice');
+  t.deepEqual(again, one, 'with the same number');
+});
+
+test('after an unknown outcome it stays, even when the queue then has no master for a while', async (t) => {
+  const { producer, stores, all } = await start(t);
+  const first = await producer.enqueue(item('first'));
+  const store = stores.find(({ store_id }) => store_id === first.store_id);
+  if (store === undefined) return t.fail('it went to no store');
+  store.addFate = () => {
+    store.addFate = () => null;
+    store.master = null;
+    return { result: -10318, taken: true };
+  };
+  const seen = store.adds.length;
+  const enqueued = producer.enqueueAll([item('a'), item('b')]);
+  await store.until(() => store.adds.length > seen + 6, 'tries without a master');
+  store.master = 1;
+  const results = await enqueued;
+  t.deepEqual(
+    results.map(({ placement }) => placement?.cursor),
+    [first.cursor + 1n, first.cursor + 2n],
+  );
+  t.deepEqual(all(), ['first', 'a', 'b']);
+});
+
+test('when nothing was taken it may go elsewhere, with a number of that queue', async (t) => {
+  const { producer, stores, all } = await start(t);
+  const first = await producer.enqueue(item('first'));
+  const store = stores.find(({ store_id }) => store_id === first.store_id);
+  if (store === undefined) return t.fail('it went to no store');
+  store.addFate = () => ({ result: -10319 });
+  const second = await producer.enqueue(item('a'));
+  t.not(second.store_id, first.store_id);
+  t.deepEqual(all().sort(), ['a', 'first']);
+});
+
+test('a store that does not look at the numbers gets an item of unknown fate once', async (t) => {
+  const { producer, stores, all } = await start(t);
+  for (const store of stores) {
+    store.sequencing = false;
+    store.addFate = () => ({ result: -10318, taken: true });
+  }
+  const error = await t.throwsAsync(producer.enqueue(item('a')), { instanceOf: EnqueueError });
+  t.like(error, { outcome_unknown: true, ret: -10318 });
+  t.deepEqual(all(), ['a']);
+});
+
+test('numbers of calls that have ended are settled, those of calls that run are not', async (t) => {
+  const { producer, stores } = await start(t, { timeout_ms: 60_000 });
+  const first = await producer.enqueue(item('first'));
+  const store = stores.find(({ store_id }) => store_id === first.store_id);
+  if (store === undefined) return t.fail('it went to no store');
+  const requestOf = (text: string) =>
+    store.adds.find(({ request }) => Buffer.from(request.items[0]?.buffer ?? []).toString() === text)?.request;
+  store.addFate = () => 'silence';
+  const aborted = new AbortController();
+  const held = producer.enqueue(item('held'), { signal: aborted.signal });
+  await store.until(() => requestOf('held') !== undefined, 'the held item arrives');
+  store.addFate = () => null;
+  await producer.enqueue(item('second'));
+  t.like(requestOf('second'), { settled_below: 2n, sequence_runs: [{ first: 3n, items: 1 }] });
+  aborted.abort();
+  await t.throwsAsync(held, { instanceOf: EnqueueError });
+  await producer.enqueue(item('third'));
+  t.like(requestOf('third'), { settled_below: 4n, sequence_runs: [{ first: 4n, items: 1 }] });
+});

@@ -1,0 +1,142 @@
+import test, { type ExecutionContext } from 'ava';
+import { type EnqueueOptions, Producer, type ProducerOptions } from '../../../src/ts/producer/producer.js';
+import { AHEAD_MAX } from '../../../src/ts/producer/send/sequences.js';
+import { GroupSequences, sequence_limits } from '../../../src/ts/store/dedup/state.js';
+import { EnqueueError } from '../../../src/ts/store_client/enqueue_error.js';
+import { deploy, quickQueue } from '../../support/deployment.js';
+import type { FakeStore } from '../../support/fake_store.js';
+import { PATIENCE_MS, PATIENT_PRODUCER } from '../../support/patience.js';
+
+/** More than a store remembers of a producer in a queue. */
+const MANY = sequence_limits.open_max + 2_000;
+
+/** A store with a queue for each of two pubs; the producer knows that it looks at the numbers. */
+async function start(t: ExecutionContext, options: Partial<ProducerOptions> = {}) {
+  const { store, global_config_path } = await deploy(t, {
+    queue_infos: [quickQueue(1, '0'), quickQueue(2, '1')],
+    pubs: [1, 2].map((id) => ({ pub_id: id, queue_info_ids: [id], consumer_group_ids: [1] })),
+  });
+  store.sequencing = true;
+  store.takes_many = true;
+  const limits = { ...PATIENT_PRODUCER, socket_timeout_ms: PATIENCE_MS };
+  const producer = new Producer({ global_config_path, ...limits, ...options });
+  t.teardown(() => producer.close());
+  for (const pub_id of [1, 2]) await producer.enqueue(item('first', pub_id));
+  return { store, producer };
+}
+
+function item(buffer: string, pub_id = 1) {
+  return { pub_id, handle_id: 1, uin: 1n, buffer };
+}
+
+/** Enqueues an item whose requests hang, or only the first of them; it has arrived when this resolves. */
+async function hang(store: FakeStore, producer: Producer, options: EnqueueOptions = {}, times = 1_000) {
+  let left = times;
+  store.addFate = ({ items }) => {
+    if (left === 0 || !items.some(({ buffer }) => Buffer.from(buffer).toString() === 'held')) return null;
+    left -= 1;
+    return 'silence';
+  };
+  const held = producer.enqueue(item('held'), options).then(
+    () => 'enqueued',
+    ({ code }: EnqueueError) => code,
+  );
+  await store.until(() => left < times, 'the item arrives');
+  return { held };
+}
+
+/** So many newer items, enqueued at once; the first of them are there when this resolves. */
+async function overtake(producer: Producer, pub_id = 1) {
+  const newer = Array.from({ length: MANY }, (_, n) => producer.enqueue(item(`${n}`, pub_id)));
+  await Promise.all(newer.slice(0, AHEAD_MAX - 1));
+  return newer;
+}
+
+/** What a store that forgets says of the items of a queue, in the order in which they came: how many it cannot tell anything of. */
+function forgotten({ adds }: FakeStore, queue_id = 0): number {
+  const sequences = new GroupSequences();
+  let cursor = 0;
+  return adds
+    .filter(({ request }) => request.queue_id === queue_id)
+    .flatMap(({ request }) => {
+      const runs = request.sequence_runs.map(({ first, items }) => ({ first: Number(first), items }));
+      return sequences.take(
+        queue_id,
+        { producer: 'p', settled_below: Number(request.settled_below), runs },
+        1,
+        (_, items) => {
+          cursor += items;
+          return cursor + 1 - items;
+        },
+      );
+    })
+    .reduce((count, taken) => count + (taken.cursor === 0 ? taken.items : 0), 0);
+}
+
+test('an item whose request hung is sent again before its number is forgotten, whatever came behind it', async (t) => {
+  const { store, producer } = await start(t, { socket_timeout_ms: 3_000 });
+  const { held } = await hang(store, producer, {}, 1);
+  const newer = await overtake(producer);
+  t.is(await held, 'enqueued');
+  await Promise.all(newer);
+  t.is(store.texts(0).length, MANY + 2);
+  t.is(forgotten(store), 0);
+});
+
+test('who waits for an item goes on when its caller gives it up', async (t) => {
+  const { store, producer } = await start(t);
+  const aborted = new AbortController();
+  const { held } = await hang(store, producer, { signal: aborted.signal });
+  const newer = await overtake(producer);
+  t.true(store.texts(0).length < MANY);
+  aborted.abort();
+  t.is(await held, 'ABORTED');
+  await Promise.all(newer);
+  t.is(store.texts(0).length, MANY + 1);
+});
+
+test('who waits for an item goes on when its time is over, and closing the producer waits for all', async (t) => {
+  const { store, producer } = await start(t);
+  const { held } = await hang(store, producer, { timeout_ms: 3_000 });
+  const newer = await overtake(producer);
+  const closed = producer.close();
+  t.is(await held, 'RPC_TIMEOUT');
+  await closed;
+  t.is(producer.pending_items, 0);
+  await Promise.all(newer);
+  t.is(store.texts(0).length, MANY + 1);
+});
+
+test('who waits in vain ends in time, and nobody waits for him', async (t) => {
+  const { store, producer } = await start(t);
+  const aborted = new AbortController();
+  const { held } = await hang(store, producer, { signal: aborted.signal });
+  const newer = await overtake(producer);
+  const late = producer.enqueue(item('late'), { timeout_ms: 10 });
+  const error = await t.throwsAsync(late, { instanceOf: EnqueueError, code: 'RPC_TIMEOUT' });
+  t.false(error?.outcome_unknown);
+  aborted.abort();
+  t.is(await held, 'ABORTED');
+  await Promise.all(newer);
+  t.false(store.texts(0).includes('late'));
+});
+
+test('an item that hangs keeps those for other queues from nothing', async (t) => {
+  const { store, producer } = await start(t);
+  const aborted = new AbortController();
+  const { held } = await hang(store, producer, { signal: aborted.signal });
+  const newer = await overtake(producer);
+  await Promise.all(await overtake(producer, 2));
+  t.is(store.texts(1).length, MANY + 1);
+  t.true(store.texts(0).length < MANY);
+  aborted.abort();
+  t.is(await held, 'ABORTED');
+  await Promise.all(newer);
+});
+
+test('a call with more items than a store remembers waits for nothing of its own', async (t) => {
+  const { store, producer } = await start(t);
+  const results = await producer.enqueueAll(Array.from({ length: MANY }, (_, n) => item(`${n}`)));
+  t.true(results.every(({ placement }) => placement !== undefined));
+  t.is(forgotten(store), 0);
+});

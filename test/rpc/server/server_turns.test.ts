@@ -1,0 +1,52 @@
+/** What a server reads, and when it stops reading, while there is more than one turn of the event loop may take. */
+import test from 'ava';
+import { encode } from '../../../src/ts/protocol/messages.js';
+import { RetCode } from '../../../src/ts/protocol/ret_code.js';
+import { RpcServer } from '../../../src/ts/rpc/server/server.js';
+import { RawConnection, request } from '../../support/raw_connection.js';
+
+const REQUESTS = 300;
+
+test('with no time at all in a turn, all requests of all connections are answered, in their order', async (t) => {
+  const server = await RpcServer.listen({
+    host: '127.0.0.1',
+    port: 0,
+    service: 'store',
+    methods: { Get: async (body) => ({ result: RetCode.OK, body: [body] }) },
+    logger: { warn: () => undefined },
+    limits: { turn_ms_max: 0, requests_per_connection_max: REQUESTS },
+  });
+  t.teardown(() => server.close(0));
+  const connections = await Promise.all([1, 2, 3, 4].map(() => RawConnection.open(server.port)));
+  await Promise.all(
+    connections.map(async (connection, client) => {
+      const values = Array.from({ length: REQUESTS }, (_, i) => `${client}/${i}/${'x'.repeat(i * 3)}`);
+      const bodies = values.map((value) => encode('StringValue', { value }));
+      connection.send(Buffer.concat(bodies.map((body) => request('store/Get', body))));
+      for (const body of bodies) t.deepEqual((await connection.reply()).body, Buffer.from(body));
+      connection.close();
+    }),
+  );
+  t.is(server.stats().requests, 4 * REQUESTS);
+  t.is(server.stats().overloads, 0);
+});
+
+test('a request whose client goes away while it waits for its turn is forgotten', async (t) => {
+  const server = await RpcServer.listen({
+    host: '127.0.0.1',
+    port: 0,
+    service: 'store',
+    methods: {},
+    logger: { warn: () => undefined },
+    limits: { turn_ms_max: 0 },
+  });
+  const flood = await RawConnection.open(server.port);
+  const half = 'POST /phxqueue_phxrpc/store/PHXEcho HTTP/1.0\r\nContent-Length: 2000\r\n\r\nhalf';
+  flood.send(Buffer.concat([request('store/PHXEcho', ''), request('store/PHXEcho', ''), Buffer.from(half)]));
+  await flood.reply();
+  flood.close();
+  // It waits for every request that it has begun.
+  await server.close(60_000);
+  t.is(server.stats().requests_in_work, 0);
+  t.is(server.stats().buffered_bytes, 0);
+});

@@ -1,0 +1,48 @@
+import test from 'ava';
+import { TurnLimit } from '../../../src/ts/rpc/server/turn_limit.js';
+
+/** Each work takes 4 ms of a turn that may take 10. */
+function fixture(): { limit: TurnLimit<number>; events: string[]; turn: () => void } {
+  const events: string[] = [];
+  const turns: (() => void)[] = [];
+  let now_ms = 0;
+  const limit = new TurnLimit<number>({
+    turn_ms_max: 10,
+    begin: (work) => {
+      now_ms += 4;
+      events.push(`begin ${work}`);
+    },
+    pause: (work) => events.push(`pause ${work}`),
+    resume: () => events.push('resume'),
+    nextTurn: (callback) => turns.push(callback),
+    now_ms: () => now_ms,
+  });
+  const turn = (): void => {
+    events.push('turn');
+    for (const callback of turns.splice(0)) callback();
+  };
+  return { limit, events, turn };
+}
+
+test('what fits into a turn begins at once', (t) => {
+  const { limit, events, turn } = fixture();
+  for (const work of [1, 2, 3]) limit.take(work);
+  turn();
+  limit.take(4);
+  t.deepEqual(events, ['begin 1', 'begin 2', 'begin 3', 'turn', 'begin 4']);
+});
+
+test('the rest waits for the next turns, in order, and reading goes on once all has begun', (t) => {
+  const { limit, events, turn } = fixture();
+  for (const work of [1, 2, 3, 4, 5, 6, 7]) limit.take(work);
+  t.deepEqual(events.splice(0), ['begin 1', 'begin 2', 'begin 3', 'pause 4', 'pause 5', 'pause 6', 'pause 7']);
+  turn();
+  t.deepEqual(events.splice(0), ['turn', 'begin 4', 'begin 5', 'begin 6']);
+  limit.take(8);
+  t.deepEqual(events.splice(0), ['pause 8'], 'nobody overtakes');
+  turn();
+  t.deepEqual(events.splice(0), ['turn', 'begin 7', 'begin 8', 'resume']);
+  turn();
+  limit.take(9);
+  t.deepEqual(events.splice(0), ['turn', 'begin 9']);
+});

@@ -1,0 +1,100 @@
+// Goal: each letter is found once while Paxos groups move. Method: replicas that lead other groups with each answer.
+import test, { type ExecutionContext } from 'ava';
+import { decode, encode } from '../../src/ts/protocol/messages.js';
+import { RetCode } from '../../src/ts/protocol/ret_code.js';
+import { DeadLetters } from '../../src/ts/store_client/dead_letter_client.js';
+import { deploy } from '../support/deployment.js';
+import { originalServer } from '../support/original_server.js';
+import { PATIENCE_MS } from '../support/patience.js';
+
+const GROUPS = 2;
+
+/** A store with so many letters, whose n-th answer is of a replica that leads `led[n]`; later ones lead nothing. */
+async function setUp(t: ExecutionContext, count: number, led: number[][], failover_wait_ms = PATIENCE_MS) {
+  const { store, global_config_path } = await deploy(t);
+  const ids = Array.from({ length: count }, (_, n) => BigInt(GROUPS + n));
+  store.operatorAnswer = (_, body) => {
+    const { letter_id, after_letter_id, limit } = decode('DeadLettersRequest', body);
+    const led_group_ids = led.shift() ?? [];
+    const letters = ids
+      .filter((id) => led_group_ids.includes(Number(id) % GROUPS))
+      .filter((id) => (letter_id === 0n ? id > after_letter_id : id === letter_id))
+      .slice(0, limit || count)
+      .map((id) => ({ letter_id: id }));
+    const page = { letters, groups: GROUPS, groups_led: led_group_ids.length, led_group_ids };
+    return { result: RetCode.OK, body: [encode('DeadLettersResponse', page)] };
+  };
+  const letters = new DeadLetters({ global_config_path, failover_wait_ms });
+  t.teardown(() => letters.close());
+  const listed = async (): Promise<bigint[]> =>
+    (await letters.list(1)).map(({ letter_id }) => letter_id).sort((one, other) => Number(one - other));
+  return { store, letters, ids, listed };
+}
+
+test('a letter is shown once its group has a leader again', async (t) => {
+  const { letters } = await setUp(t, 4, [[0], [], [], [0], [1]]);
+  t.like(await letters.show(1, 3n), { letter_id: 3n });
+});
+
+test('a group that two replicas answer for is listed once, and does not stand in for another', async (t) => {
+  const { ids, listed } = await setUp(t, 4, [[0], [0], [], [1]]);
+  t.deepEqual(await listed(), ids);
+});
+
+test('a group that leaves or comes between two pages is listed whole', async (t) => {
+  for (const led of [
+    [[0, 1], [0], [1], [1]],
+    [[0], [0, 1], [1], [1]],
+  ]) {
+    const { ids, listed } = await setUp(t, 2_200, led);
+    t.deepEqual(await listed(), ids);
+  }
+});
+
+test('a group that stays without a leader is an error', async (t) => {
+  const { listed } = await setUp(t, 4, [[0], [0]], 50);
+  await t.throwsAsync(listed, { code: 'RPC_RESULT', message: '1 of 2 Paxos groups have no leader that answers' });
+});
+
+test('the wait begins when a round has failed, however long that took', async (t) => {
+  const { ids, listed } = await setUp(t, 4, [[], [], [], [0, 1]], 0);
+  t.deepEqual(await listed(), ids);
+});
+
+test('closing ends the wait', async (t) => {
+  const { letters, listed } = await setUp(t, 4, [], 3_000);
+  await Promise.all([t.throwsAsync(listed, { code: 'CLOSED' }), letters.close()]);
+});
+
+test('a letter is dropped once its group has a leader again', async (t) => {
+  const { store, letters } = await setUp(t, 0, []);
+  let refusals = 2 * store.addrs.length;
+  store.operatorAnswer = () => {
+    refusals -= 1;
+    if (refusals >= 0)
+      return { result: refusals < store.addrs.length ? RetCode.SVR_BLOCK : RetCode.NO_MASTER, body: [] };
+    return { result: RetCode.OK, body: [encode('DropDeadLetterResponse', { dropped: true })] };
+  };
+  t.true(await letters.drop(1, 2n));
+});
+
+test('a redriven item keeps fields that this release does not know', async (t) => {
+  const { store, global_config_path, configure } = await deploy(t);
+  // Field 1999, length-delimited.
+  const extension = Buffer.from([0xfa, 0x7c, 3, 1, 2, 3]);
+  const item = Buffer.concat([encode('QItem', { buffer: Buffer.from('x'), pub_id: 1, count: 2 }), extension]);
+  const letters = [{ letter_id: 1n, pub_id: 1, consumer_group_id: 1, item }];
+  const page = encode('DeadLettersResponse', { letters, groups: 1, led_group_ids: [0] });
+  let added: Uint8Array = new Uint8Array();
+  const addr = await originalServer(t, (method, body) => {
+    if (method === 'Add') added = body;
+    return { result: RetCode.OK, body: method === 'DeadLetters' ? page : new Uint8Array() };
+  });
+  store.addrs.splice(0, store.addrs.length, addr);
+  configure({});
+  const client = new DeadLetters({ global_config_path, failover_wait_ms: PATIENCE_MS });
+  t.teardown(() => client.close());
+  await client.redrive(1, 1n);
+  t.is(decode('AddRequest', added).items[0]?.count, 0);
+  t.true(Buffer.from(added).includes(extension));
+});
