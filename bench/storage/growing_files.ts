@@ -4,7 +4,7 @@
  * is the baseline that shows what the layout of the log brings.
  */
 import type { FolderLock, LogFile, LogFiles } from '../../src/ts/wal/files.js';
-import { SEGMENT_HEADER_BYTES } from '../../src/ts/wal/format.js';
+import { SEGMENT_HEADER_BYTES } from '../../src/ts/wal/format/format.js';
 import { NodeFiles } from '../../src/ts/wal/node_files.js';
 
 export class GrowingFiles implements LogFiles {

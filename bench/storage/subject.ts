@@ -2,7 +2,7 @@
 import { assert } from '../../src/ts/errors.js';
 import type { AddChecker } from '../../src/ts/store/add/add_check.js';
 import { type LogEngine, type LogStats, RecordKind } from '../../src/ts/wal/engine.js';
-import { recordBytes } from '../../src/ts/wal/format.js';
+import { recordBytes } from '../../src/ts/wal/format/format.js';
 import { openLog } from '../../src/ts/wal/open.js';
 import { openPortable } from '../../src/ts/wal/portable.js';
 import { makeAddBodies, TOPIC_ID } from './add_bodies.js';

@@ -4,7 +4,7 @@ import { copyFileSync, mkdirSync, readFileSync, renameSync, rmSync, truncateSync
 import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import test, { type ExecutionContext } from 'ava';
-import { MARKS_BYTES, MARKS_NAME } from '../../src/ts/wal/marks.js';
+import { MARKS_BYTES, MARKS_NAME } from '../../src/ts/wal/format/marks.js';
 import { crc32cBitwise } from '../wal/checksum.js';
 import { entry, filesOf, identity, open, putFiles, state, temporaryFolder } from '../wal/fixture.js';
 import {

@@ -5,7 +5,12 @@ import test, { type ExecutionContext } from 'ava';
 import { checkConfig } from '../../src/ts/config/check.js';
 import { loadClientConf } from '../../src/ts/config/client_conf.js';
 import { loadGlobalConfig } from '../../src/ts/config/global_config.js';
-import { loadConsumerConf, loadLockConf, loadSchedulerConf, loadStoreConf } from '../../src/ts/config/server_conf.js';
+import {
+  loadConsumerConf,
+  loadLockConf,
+  loadSchedulerConf,
+  loadStoreConf,
+} from '../../src/ts/config/server/server_conf.js';
 import { temporaryFolder, writeFiles } from './files.js';
 
 const STORE = 'etc/store_server.0.conf';

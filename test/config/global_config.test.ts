@@ -1,7 +1,7 @@
 import { join } from 'node:path';
 import test, { type ExecutionContext } from 'ava';
 import { type GlobalConfig, loadGlobalConfig, type TopicFiles } from '../../src/ts/config/global_config.js';
-import { ownConsumer, ownStore } from '../../src/ts/config/own_address.js';
+import { ownConsumer, ownStore } from '../../src/ts/config/server/own_address.js';
 import { PhxError } from '../../src/ts/errors.js';
 import { temporaryFolder, topicFile, topicFiles, writeFiles } from './files.js';
 

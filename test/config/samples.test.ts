@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import test from 'ava';
 import { configCheck } from '../../src/ts/cli/config_check.js';
 import { loadGlobalConfig } from '../../src/ts/config/global_config.js';
-import { loadConsumerConf } from '../../src/ts/config/server_conf.js';
+import { loadConsumerConf } from '../../src/ts/config/server/server_conf.js';
 import { assignQueues } from '../../src/ts/consumer/assignment/assignment.js';
 
 for (const folder of ['etc', 'etc/full', 'etc/rich']) {

@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import test, { type ExecutionContext } from 'ava';
 import { Registry } from 'prom-client';
 import { freePorts } from '../../src/ts/cli/free_ports.js';
-import { loadSchedulerConf } from '../../src/ts/config/server_conf.js';
+import { loadSchedulerConf } from '../../src/ts/config/server/server_conf.js';
 import { decode, encode } from '../../src/ts/protocol/messages.js';
 import { RetCode } from '../../src/ts/protocol/ret_code.js';
 import { scheduler_events } from '../../src/ts/scheduler/events.js';

@@ -1,8 +1,8 @@
 /** Damage to the durable part of a simulated log, where the log promises to notice it. */
 import { RecordKind } from '../../src/ts/wal/engine.js';
-import { recordBytes, SEGMENT_HEADER_BYTES, segmentName, segmentSeed } from '../../src/ts/wal/format.js';
-import { MARKS_NAME, readMarks } from '../../src/ts/wal/marks.js';
-import { type ScannedRecord, scanSegment } from '../../src/ts/wal/segment_scan.js';
+import { recordBytes, SEGMENT_HEADER_BYTES, segmentName, segmentSeed } from '../../src/ts/wal/format/format.js';
+import { MARKS_NAME, readMarks } from '../../src/ts/wal/format/marks.js';
+import { type ScannedRecord, scanSegment } from '../../src/ts/wal/format/segment_scan.js';
 import { type Inode, SECTOR_BYTES, type SimDisk } from '../wal/sim_disk.js';
 import type { Random } from './random.js';
 

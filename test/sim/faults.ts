@@ -3,7 +3,7 @@
 import type { CheckpointOptions } from '../../src/ts/paxos/checkpoint/checkpointer.js';
 import { type CoreOptions, DEFAULT_CORE_OPTIONS } from '../../src/ts/paxos/core/types.js';
 import type { NodeLimits } from '../../src/ts/paxos/node_options.js';
-import type { ScrubOptions } from '../../src/ts/wal/scrubber.js';
+import type { ScrubOptions } from '../../src/ts/wal/repair/scrubber.js';
 import type { Random } from './random.js';
 
 /** Times are means in milliseconds; infinite for what never happens. The others are probabilities. */

@@ -1,7 +1,7 @@
 /** The files of a simulated disk as one process sees them: each call takes simulated time, fails at times, or never returns. */
 import { basename } from 'node:path';
 import type { FolderLock, LogFile, LogFiles } from '../../src/ts/wal/files.js';
-import type { RepairFiles } from '../../src/ts/wal/repair_files.js';
+import type { RepairFiles } from '../../src/ts/wal/repair/repair_files.js';
 import type { Inode, SimDisk } from '../wal/sim_disk.js';
 import type { Timeline } from './timeline.js';
 

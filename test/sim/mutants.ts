@@ -202,7 +202,7 @@ export const MUTANTS: readonly Mutant[] = [
     name: 'what recovery read is not made durable',
     changes: [
       {
-        file: 'wal/portable_recovery.js',
+        file: 'wal/portable/recovery.js',
         from: 'await file.writable.write([unsure], scan.end - unsure.length);\n            await file.writable.sync();',
         to: ';',
       },
@@ -212,7 +212,7 @@ export const MUTANTS: readonly Mutant[] = [
     name: 'recovery syncs what it read without writing it again',
     changes: [
       {
-        file: 'wal/portable_recovery.js',
+        file: 'wal/portable/recovery.js',
         from: 'await file.writable.write([unsure], scan.end - unsure.length);',
         to: ';',
       },
@@ -222,7 +222,7 @@ export const MUTANTS: readonly Mutant[] = [
     name: 'the marks are ignored',
     changes: [
       {
-        file: 'wal/portable_recovery.js',
+        file: 'wal/portable/recovery.js',
         from: 'const durable_end = durableEnd(id, ids, found?.record ?? null);',
         to: 'const durable_end = id === ids.at(-1) ? 0 : Number.POSITIVE_INFINITY;',
       },
@@ -230,17 +230,19 @@ export const MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'damage in the midst of a segment is taken for its end',
-    changes: [{ file: 'wal/segment_scan.js', from: 'if (!wasDurable(at)) {', to: 'if (true) {' }],
+    changes: [{ file: 'wal/format/segment_scan.js', from: 'if (!wasDurable(at)) {', to: 'if (true) {' }],
   },
   {
     name: 'bodies are not verified',
-    changes: [{ file: 'wal/segment_scan.js', from: "'link' : bodyFault(bytes, at, header)", to: "'link' : null" }],
+    changes: [
+      { file: 'wal/format/segment_scan.js', from: "'link' : bodyFault(bytes, at, header)", to: "'link' : null" },
+    ],
   },
   {
     name: 'segments are removed before the marks say so',
     changes: [
       {
-        file: 'wal/keeper.js',
+        file: 'wal/portable/maintenance.js',
         from: 'await marks.write(record);\n        this.marked = record.durable;\n        spares.expect();\n        for',
         to: 'spares.expect();\n        for',
       },
@@ -250,7 +252,7 @@ export const MUTANTS: readonly Mutant[] = [
     name: 'the name of a new segment is not synced',
     changes: [
       {
-        file: 'wal/spare_segments.js',
+        file: 'wal/portable/spare_segments.js',
         from: 'join(folder, segmentName(id)));\n        await this.files.syncFolder(folder);',
         to: 'join(folder, segmentName(id)));',
       },
@@ -260,18 +262,20 @@ export const MUTANTS: readonly Mutant[] = [
     name: 'a copy takes the place of its successor',
     changes: [
       { file: 'wal/portable.js', from: 'if (copied_from !== 0 &&', to: 'if (false &&' },
-      { file: 'wal/keeper.js', from: 'living.filter((record) => !waiting.has(record))', to: 'living' },
+      { file: 'wal/portable/maintenance.js', from: 'living.filter((record) => !waiting.has(record))', to: 'living' },
     ],
   },
   {
     name: 'a segment is removed though something lives in it',
-    changes: [{ file: 'wal/contents.js', from: 'return live_records === 0 &&', to: 'return live_records <= 1 &&' }],
+    changes: [
+      { file: 'wal/portable/contents.js', from: 'return live_records === 0 &&', to: 'return live_records <= 1 &&' },
+    ],
   },
   {
     name: 'headers are corrected only after the engine has opened the log',
     changes: [
       {
-        file: 'wal/log_repair.js',
+        file: 'wal/repair/log_repair.js',
         from: 'await this.#locked(() => this.#correctHeaders());',
         to: 'await (await openEngine()).close();\n        await this.#locked(() => this.#correctHeaders());',
       },
@@ -281,7 +285,7 @@ export const MUTANTS: readonly Mutant[] = [
     name: 'a body that no single bit explains counts as corrected',
     changes: [
       {
-        file: 'wal/log_repair.js',
+        file: 'wal/repair/log_repair.js',
         from: 'if (corrected === null)\n            return false;',
         to: 'if (corrected === null)\n            return true;',
       },
@@ -289,12 +293,16 @@ export const MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a hole is covered while entries in it are needed',
-    changes: [{ file: 'wal/scrubber.js', from: '!(await source.replaceEntries(this.#throttle))', to: 'false' }],
+    changes: [{ file: 'wal/repair/scrubber.js', from: '!(await source.replaceEntries(this.#throttle))', to: 'false' }],
   },
   {
     name: 'a hole is covered while state records in it are needed',
     changes: [
-      { file: 'wal/scrubber.js', from: 'if (!(await source.rewriteStates()))\n            return holes;', to: '' },
+      {
+        file: 'wal/repair/scrubber.js',
+        from: 'if (!(await source.rewriteStates()))\n            return holes;',
+        to: '',
+      },
     ],
   },
   {
@@ -318,7 +326,7 @@ export const MUTANTS: readonly Mutant[] = [
     name: 'the scrubber takes the end of the log for a hole',
     changes: [
       {
-        file: 'wal/log_repair.js',
+        file: 'wal/repair/log_repair.js',
         from: 'durable_end: durableEnd(segment, ids, record)',
         to: 'durable_end: Number.POSITIVE_INFINITY',
       },

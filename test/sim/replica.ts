@@ -14,9 +14,9 @@ import { entryOf, MARK_LEARNED, type StoredEntry } from '../../src/ts/paxos/stor
 import type { PeerMessage } from '../../src/ts/paxos/transport/codec.js';
 import { StoreStateMachine } from '../../src/ts/store/state/state_machine.js';
 import type { LogEngine } from '../../src/ts/wal/engine.js';
-import { LogRepair } from '../../src/ts/wal/log_repair.js';
 import { openPortable } from '../../src/ts/wal/portable.js';
-import type { ScrubStats } from '../../src/ts/wal/scrubber.js';
+import { LogRepair } from '../../src/ts/wal/repair/log_repair.js';
+import type { ScrubStats } from '../../src/ts/wal/repair/scrubber.js';
 import { trimAll } from '../store/trim_all.js';
 import { Ballast } from './ballast.js';
 import { Violation } from './checker.js';

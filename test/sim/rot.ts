@@ -5,7 +5,7 @@ import { NODE_GROUP } from '../../src/ts/paxos/bootstrap/node_records.js';
 import { shadowGroupOf } from '../../src/ts/paxos/checkpoint/format.js';
 import { entryOf } from '../../src/ts/paxos/storage/records.js';
 import { RecordKind } from '../../src/ts/wal/engine.js';
-import { RECORD_HEADER_BYTES, recordBytes } from '../../src/ts/wal/format.js';
+import { RECORD_HEADER_BYTES, recordBytes } from '../../src/ts/wal/format/format.js';
 import { eraseSector, flipBit, keyOf, type Target, targetsOf } from './damage.js';
 import type { Machine } from './machine.js';
 import type { World } from './world.js';

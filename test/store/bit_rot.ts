@@ -11,9 +11,9 @@ import {
   segmentName,
   segmentOfName,
   segmentSeed,
-} from '../../src/ts/wal/format.js';
-import { MARKS_NAME } from '../../src/ts/wal/marks.js';
-import { type ScannedRecord, scanSegment } from '../../src/ts/wal/segment_scan.js';
+} from '../../src/ts/wal/format/format.js';
+import { MARKS_NAME } from '../../src/ts/wal/format/marks.js';
+import { type ScannedRecord, scanSegment } from '../../src/ts/wal/format/segment_scan.js';
 
 export const ROTS = [
   'an entry',

@@ -4,7 +4,7 @@
  */
 import { basename } from 'node:path';
 import type { LogFile, LogFiles } from '../../src/ts/wal/files.js';
-import { MARKS_NAME } from '../../src/ts/wal/marks.js';
+import { MARKS_NAME } from '../../src/ts/wal/format/marks.js';
 
 /** Changes of calls; what is not named works. */
 interface Changes {

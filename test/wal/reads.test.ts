@@ -3,7 +3,7 @@
 import { join } from 'node:path';
 import test, { type ExecutionContext } from 'ava';
 import type { LogEngine } from '../../src/ts/wal/engine.js';
-import { recordBytes } from '../../src/ts/wal/format.js';
+import { recordBytes } from '../../src/ts/wal/format/format.js';
 import { openPortable } from '../../src/ts/wal/portable.js';
 import { FailingFiles } from './failing_files.js';
 import { append, engines, entry, folderInMemory, identity, open, temporaryFolder } from './fixture.js';

@@ -2,8 +2,8 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import test from 'ava';
-import { LogContents } from '../../src/ts/wal/contents.js';
 import { RecordKind } from '../../src/ts/wal/engine.js';
+import { LogContents } from '../../src/ts/wal/portable/contents.js';
 import { openPortable } from '../../src/ts/wal/portable.js';
 
 test('the portable engine keeps a state record in memory of its own, not in a pool slab', async (t) => {

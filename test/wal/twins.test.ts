@@ -7,9 +7,9 @@ import { join } from 'node:path';
 import test from 'ava';
 import fc from 'fast-check';
 import type { LogEngine, LogRecord } from '../../src/ts/wal/engine.js';
-import { segmentOfName, segmentSeed } from '../../src/ts/wal/format.js';
-import { MARKS_NAME, readMarks } from '../../src/ts/wal/marks.js';
-import { scanSegment } from '../../src/ts/wal/segment_scan.js';
+import { segmentOfName, segmentSeed } from '../../src/ts/wal/format/format.js';
+import { MARKS_NAME, readMarks } from '../../src/ts/wal/format/marks.js';
+import { scanSegment } from '../../src/ts/wal/format/segment_scan.js';
 import {
   append,
   type EngineName,

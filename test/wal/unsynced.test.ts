@@ -3,7 +3,7 @@
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import test from 'ava';
-import { MARKS_NAME, type MarksRecord, readMarks } from '../../src/ts/wal/marks.js';
+import { MARKS_NAME, type MarksRecord, readMarks } from '../../src/ts/wal/format/marks.js';
 import { openPortable } from '../../src/ts/wal/portable.js';
 import { untilFound } from '../support/patience.js';
 import { append, engines, entriesOf, entry, folderInMemory, identity, open, state, text } from './fixture.js';

@@ -1,5 +1,5 @@
 /** Checks of the option objects that applications pass to the clients. Mistakes cause warnings, not errors. */
-import { nearestName } from '../config/nearest.js';
+import { nearestName } from '../config/syntax/nearest.js';
 import { limitMs } from './timers.js';
 
 /** Unknown names that one `NameCheck` reports; it ignores further ones. */

@@ -2,12 +2,8 @@
 import { resolve } from 'node:path';
 import { PhxError } from '../errors.js';
 import { loadClientConf } from './client_conf.js';
-import { folderIdentity } from './existing_data.js';
 import { camelCase, type Field } from './fields.js';
 import { readGlobalConfig, type TopicFiles } from './global_config.js';
-import { parseIni } from './ini_syntax.js';
-import { parseJson } from './json_file.js';
-import { folderOwner, ownConsumer, ownLock, ownScheduler, ownStore } from './own_address.js';
 import { SILENT_REPORTER, StrictReporter } from './report.js';
 import {
   type ConsumerConfig,
@@ -17,8 +13,12 @@ import {
   store_config,
   topic_config,
 } from './schema.js';
-import { loadConsumerConf, loadLockConf, loadSchedulerConf, loadStoreConf } from './server_conf.js';
-import { readTextFile } from './text_file.js';
+import { folderIdentity } from './server/existing_data.js';
+import { folderOwner, ownConsumer, ownLock, ownScheduler, ownStore } from './server/own_address.js';
+import { loadConsumerConf, loadLockConf, loadSchedulerConf, loadStoreConf } from './server/server_conf.js';
+import { parseIni } from './syntax/ini_syntax.js';
+import { parseJson } from './syntax/json_file.js';
+import { readTextFile } from './syntax/text_file.js';
 import { TopicConfig } from './topic.js';
 
 /** What a check found. Configuration is fine if there are no errors. */

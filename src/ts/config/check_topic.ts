@@ -1,8 +1,8 @@
 /** What the files of a topic must fulfil together, beyond each value by itself. */
 import type { TopicFiles } from './global_config.js';
 import { isNoIp, namedScheduler } from './named_scheduler.js';
-import { isScheduler } from './own_address.js';
 import type { Place, Reporter } from './report.js';
+import { isScheduler } from './server/own_address.js';
 import { servesPub } from './serves_pub.js';
 
 /** Queue ids that a C++ store takes. */

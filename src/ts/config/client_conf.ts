@@ -1,9 +1,9 @@
 /** The .conf file of tools that call servers by a list of addresses instead of by the global configuration. */
 import { duration, type Field, host, int32, message, port, required, text } from './fields.js';
-import { IniFile } from './ini.js';
-import { parseIni } from './ini_syntax.js';
 import { type LoadOptions, reporterOf, SILENT_REPORTER } from './report.js';
-import { readTextFile } from './text_file.js';
+import { IniFile } from './syntax/ini.js';
+import { parseIni } from './syntax/ini_syntax.js';
+import { readTextFile } from './syntax/text_file.js';
 
 /** Servers that a tool may call, and how long it waits for them. */
 export interface ClientConf {

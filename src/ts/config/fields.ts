@@ -3,10 +3,10 @@
  * to the reporter; if that does not throw, reading goes on with the default.
  */
 import { isIPv4 } from 'node:net';
-import { nearestName } from './nearest.js';
-import { PERCENT_UNITS, sizeUnits, timeUnits, type Units, wholeNumberOf } from './quantity.js';
 import type { Place, Reporter } from './report.js';
-import { isGarbled, NOT_UTF8 } from './text_file.js';
+import { nearestName } from './syntax/nearest.js';
+import { PERCENT_UNITS, sizeUnits, timeUnits, type Units, wholeNumberOf } from './syntax/quantity.js';
+import { isGarbled, NOT_UTF8 } from './syntax/text_file.js';
 
 /** Where a value stands, and who hears about problems with it. */
 export interface Context extends Place {

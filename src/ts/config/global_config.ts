@@ -1,8 +1,6 @@
 /** The global configuration file and the five files that it names for each topic, loaded and checked together. */
 import { checkSharedEndpoints, checkTopic } from './check_topic.js';
 import type { Field } from './fields.js';
-import { parseJson } from './json_file.js';
-import { nearestName } from './nearest.js';
 import { configError, type LoadOptions, type Place, type Reporter, reporterOf } from './report.js';
 import {
   type ConsumerConfig,
@@ -17,7 +15,9 @@ import {
   type TopicInfo,
   topic_config,
 } from './schema.js';
-import { readTextFile } from './text_file.js';
+import { parseJson } from './syntax/json_file.js';
+import { nearestName } from './syntax/nearest.js';
+import { readTextFile } from './syntax/text_file.js';
 import { firstById, TopicConfig } from './topic.js';
 
 export type { LoadOptions } from './report.js';

@@ -4,7 +4,7 @@ import { resolve } from 'node:path';
 import { pathToFileURL } from 'node:url';
 import { NameCheck, type NamesOf } from '../common/option_check.js';
 import { type ConsumerConfig, type GlobalConfig, loadGlobalConfig, type TopicFiles } from '../config/global_config.js';
-import { findConsumer, ownConsumer } from '../config/own_address.js';
+import { findConsumer, ownConsumer } from '../config/server/own_address.js';
 import { type ConfigState, ConfigWatch } from '../config/watch.js';
 import { PhxError } from '../errors.js';
 import type { Compressor } from '../protocol/compression.js';

@@ -3,8 +3,8 @@ import type { LockConfig, Topic } from '../config/schema.js';
 import type { ConfigState } from '../config/watch.js';
 import type { Replica } from '../paxos/replicated_log.js';
 import { type ListedSets, ReplicaConfiguration, type ReplicaConfigurationOptions } from '../replica/configuration.js';
-import { type MastershipRules, mastershipRules } from '../replica/homes.js';
-import type { AddressBook, ServerAddress } from '../replica/mastership.js';
+import type { AddressBook, ServerAddress } from '../replica/leadership/mastership.js';
+import { type MastershipRules, mastershipRules } from '../replica/leadership/preferred_leader.js';
 
 const locks: ListedSets<LockConfig> = {
   noun: 'lock',

@@ -2,7 +2,13 @@
 import { assert, PhxError } from '../errors.js';
 import type { ReplicatedLog } from '../paxos/replicated_log.js';
 import { RetCode } from '../protocol/ret_code.js';
-import { type AddressBook, checkMaster, proposalRefusal, type Refusal, refusal } from '../replica/mastership.js';
+import {
+  type AddressBook,
+  checkMaster,
+  proposalRefusal,
+  type Refusal,
+  refusal,
+} from '../replica/leadership/mastership.js';
 import {
   CommandKind,
   type DeleteCommand,

@@ -2,7 +2,7 @@
 import { randomInt } from 'node:crypto';
 import { performance } from 'node:perf_hooks';
 import { Registry } from 'prom-client';
-import type { LockConf } from '../config/server_conf.js';
+import type { LockConf } from '../config/server/server_conf.js';
 import type { Condition } from '../ops/admin.js';
 import { configMetrics } from '../ops/config_metrics.js';
 import type { PaxosNode } from '../paxos/node.js';
@@ -13,9 +13,9 @@ import { CHECKPOINT_MS, CheckpointPace } from './checkpoint_pace.js';
 import { LockCleaner } from './cleaner.js';
 import { LockConfiguration } from './configuration.js';
 import { lock_events } from './events.js';
+import { findPlace, type LockPlace } from './identity.js';
 import { LockMetrics } from './metrics.js';
 import { BODY_BYTES_MAX, checkpointOptions, coreOptions } from './options.js';
-import { findPlace, type LockPlace } from './place.js';
 import { LockService } from './service.js';
 import { LockStateMachine } from './state_machine.js';
 

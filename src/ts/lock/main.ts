@@ -1,9 +1,9 @@
 /** lock_main: a replica of a lock as a server process. */
-import { loadLockConf } from '../config/server_conf.js';
+import { loadLockConf } from '../config/server/server_conf.js';
 import { runServer } from '../ops/lifecycle.js';
 import { confirmConf } from '../replica/confirm_conf.js';
+import { findPlace } from './identity.js';
 import { startLockServer } from './lock_server.js';
-import { findPlace } from './place.js';
 
 export { LockServer, type LockServerOptions, startLockServer } from './lock_server.js';
 

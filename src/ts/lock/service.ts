@@ -4,7 +4,7 @@ import { SeldomLog, type WarnLogger } from '../common/throttled_logger.js';
 import { PhxError } from '../errors.js';
 import { decode, encode } from '../protocol/messages.js';
 import { RetCode, retCodeName, TransportResult } from '../protocol/ret_code.js';
-import { type Refusal, refusal } from '../replica/mastership.js';
+import { type Refusal, refusal } from '../replica/leadership/mastership.js';
 import type { ReplicaMetrics } from '../replica/metrics.js';
 import type { RpcAnswer } from '../rpc/server/server.js';
 import { CommandKind, type Condition, fromWire } from './command.js';

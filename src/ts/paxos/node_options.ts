@@ -1,7 +1,7 @@
 /** What a node is made of, and its limits. */
 import type { LogEngine } from '../wal/engine.js';
-import type { LogRepair } from '../wal/log_repair.js';
-import type { ScrubOptions } from '../wal/scrubber.js';
+import type { LogRepair } from '../wal/repair/log_repair.js';
+import type { ScrubOptions } from '../wal/repair/scrubber.js';
 import type { Identity } from './bootstrap/identity.js';
 import type { CheckpointOptions } from './checkpoint/checkpointer.js';
 import type { CoreOptions } from './core/types.js';

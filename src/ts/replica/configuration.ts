@@ -5,7 +5,7 @@ import { type ConfigState, ConfigWatch } from '../config/watch.js';
 import { PhxError } from '../errors.js';
 import { checkPlaces } from '../paxos/core/member_ids.js';
 import type { Replica } from '../paxos/replicated_log.js';
-import type { ServerAddress } from './mastership.js';
+import type { ServerAddress } from './leadership/mastership.js';
 
 type Own = { readonly ip: string; readonly port: number };
 

@@ -1,9 +1,9 @@
 /** Settles the settings of a replica that earlier releases read differently and that only the network can decide. */
 import { connect } from 'node:net';
-import { plainLine } from '../config/ini.js';
-import { withUsableAdmin } from '../config/optional_admin.js';
 import { problemLine } from '../config/report.js';
-import type { ReplicaConf } from '../config/server_conf.js';
+import { withUsableAdmin } from '../config/server/optional_admin.js';
+import type { ReplicaConf } from '../config/server/server_conf.js';
+import { plainLine } from '../config/syntax/ini.js';
 import type { Identity } from '../paxos/bootstrap/identity.js';
 import type { Replica } from '../paxos/replicated_log.js';
 import { AnswerReader, helloBytes } from '../paxos/transport/handshake.js';

@@ -8,7 +8,7 @@ import type { PaxosNode } from '../paxos/node.js';
 import { retCodeName } from '../protocol/ret_code.js';
 import type { RpcServer } from '../rpc/server/server.js';
 import type { LogEngine } from '../wal/engine.js';
-import type { HandOverReason } from './mastership_keeper.js';
+import type { HandOverReason } from './leadership/balancer.js';
 
 const latency_buckets_s = [0.0005, 0.001, 0.002, 0.005, 0.01, 0.02, 0.05, 0.1, 0.2, 0.5, 1, 2, 5];
 

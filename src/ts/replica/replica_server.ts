@@ -4,7 +4,7 @@
  */
 import { resolve } from 'node:path';
 import { performance } from 'node:perf_hooks';
-import type { ReplicaConf } from '../config/server_conf.js';
+import type { ReplicaConf } from '../config/server/server_conf.js';
 import { PhxError } from '../errors.js';
 import { AdminServer, type Condition } from '../ops/admin.js';
 import { claimFolder, type Identity } from '../paxos/bootstrap/identity.js';
@@ -17,21 +17,21 @@ import type { Replica, StateMachine } from '../paxos/replicated_log.js';
 import type { RpcService } from '../rpc/envelope.js';
 import { type RpcMethod, RpcServer } from '../rpc/server/server.js';
 import type { LogEngine } from '../wal/engine.js';
-import type { LogRepair } from '../wal/log_repair.js';
 import type { openLog } from '../wal/open.js';
-import { makeDataFolder } from './data_folder.js';
-import { type DepartureParts, depart, leadNothing } from './departure.js';
-import { DistanceWatch } from './distance_watch.js';
-import type { MastershipRules } from './homes.js';
-import { isDamage, LogHome } from './log_home.js';
-import { groupList, MasterWatch } from './master_watch.js';
-import { MastershipKeeper } from './mastership_keeper.js';
+import type { LogRepair } from '../wal/repair/log_repair.js';
+import { MastershipKeeper } from './leadership/balancer.js';
+import { DistanceWatch } from './leadership/distance_watch.js';
+import { groupList, MasterWatch } from './leadership/master_watch.js';
+import { mastersView, NoMasterLog } from './leadership/no_master.js';
+import type { MastershipRules } from './leadership/preferred_leader.js';
+import { type DepartureParts, depart, leadNothing } from './leadership/shutdown.js';
 import type { ReplicaMetrics } from './metrics.js';
-import { mastersView, NoMasterLog } from './no_master.js';
-import { openReplicaLog, replicaLogRepair } from './open_log.js';
-import { observeRepair } from './repair_metrics.js';
 import { replicaStatus } from './status.js';
 import { answerUpgrade, type ClusterId } from './upgrade_method.js';
+import { makeDataFolder } from './wal/data_folder.js';
+import { isDamage, LogHome } from './wal/log_directory.js';
+import { openReplicaLog, replicaLogRepair } from './wal/open_log.js';
+import { observeRepair } from './wal/repair_metrics.js';
 
 /** How often it looks who leads, who is better placed to, how far the others are, and whether the disk has room. */
 const LOOK_MS = 1_000;

@@ -1,6 +1,6 @@
 /** scheduler_main: tells the consumers what each of them weighs. */
-import { withUsableAdmin } from '../config/optional_admin.js';
-import { loadSchedulerConf } from '../config/server_conf.js';
+import { withUsableAdmin } from '../config/server/optional_admin.js';
+import { loadSchedulerConf } from '../config/server/server_conf.js';
 import { runServer } from '../ops/lifecycle.js';
 import { startScheduler } from './scheduler_server.js';
 

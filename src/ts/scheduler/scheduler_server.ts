@@ -2,17 +2,17 @@
 import { isDeepStrictEqual } from 'node:util';
 import type { Registry } from 'prom-client';
 import { type GlobalConfig, loadGlobalConfig } from '../config/global_config.js';
-import { isScheduler } from '../config/own_address.js';
-import type { SchedulerConf } from '../config/server_conf.js';
+import { isScheduler } from '../config/server/own_address.js';
+import type { SchedulerConf } from '../config/server/server_conf.js';
 import { ConfigWatch } from '../config/watch.js';
 import { LockClient } from '../lock_client/lock_client.js';
 import { AdminServer, type Condition } from '../ops/admin.js';
 import { configMetrics } from '../ops/config_metrics.js';
 import { RpcServer } from '../rpc/server/server.js';
 import { scheduler_events } from './events.js';
+import { leaderRule } from './identity.js';
 import { type LeaderRule, Leadership } from './leadership.js';
 import { SchedulerMetrics } from './metrics.js';
-import { leaderRule } from './place.js';
 import { SchedulerService } from './service.js';
 import { TopicBalances } from './topics.js';
 

@@ -1,5 +1,5 @@
 /** store_main: a replica of a store as a server process. */
-import { loadStoreConf } from '../config/server_conf.js';
+import { loadStoreConf } from '../config/server/server_conf.js';
 import { runServer } from '../ops/lifecycle.js';
 import { confirmConf } from '../replica/confirm_conf.js';
 import { findPlace } from './config/identity.js';

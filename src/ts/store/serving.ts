@@ -4,7 +4,7 @@
  */
 import { performance } from 'node:perf_hooks';
 import { getHeapStatistics } from 'node:v8';
-import type { ServerSettings } from '../config/server_conf.js';
+import type { ServerSettings } from '../config/server/server_conf.js';
 import { HeapKeeper } from '../ops/periodic_gc.js';
 import { repeat } from '../ops/repeat.js';
 import type { ReplicaLogger, Running, Serving } from '../replica/replica_server.js';

@@ -1,6 +1,6 @@
 /** A replica of a store: the service on its state machine, as a replica runs. */
 import { Registry } from 'prom-client';
-import type { StoreConf } from '../config/server_conf.js';
+import type { StoreConf } from '../config/server/server_conf.js';
 import type { Condition } from '../ops/admin.js';
 import { configMetrics } from '../ops/config_metrics.js';
 import { type ProcessOptions, ReplicaServer, type Running } from '../replica/replica_server.js';

@@ -2,7 +2,6 @@
 
 import { WorkBudget } from '../common/work_budget.js';
 import { PhxError } from '../errors.js';
-import { type AppendDone, PENDING_BYTES_MAX } from './append_queue.js';
 import {
   type InstanceBounds,
   type LogEngine,
@@ -13,7 +12,13 @@ import {
   RecordKind,
   type RecoveryReport,
 } from './engine.js';
-import { checkKey, RECORD_HEADER_BYTES, recordBytes, SEGMENT_BYTES_DEFAULT, SEGMENT_HEADER_BYTES } from './format.js';
+import {
+  checkKey,
+  RECORD_HEADER_BYTES,
+  recordBytes,
+  SEGMENT_BYTES_DEFAULT,
+  SEGMENT_HEADER_BYTES,
+} from './format/format.js';
 import { GatheredAppends } from './native_appends.js';
 import {
   fromNativeError,
@@ -23,8 +28,9 @@ import {
   type NativeLog,
 } from './native_binding.js';
 import { PendingAppends } from './native_pending.js';
+import { type AppendDone, PENDING_BYTES_MAX } from './portable/append_queue.js';
+import { RETIRED_MIN } from './portable/spare_segments.js';
 import { checkOptions } from './portable.js';
-import { RETIRED_MIN } from './spare_segments.js';
 
 /**
  * Opens the log of a folder with the native engine.

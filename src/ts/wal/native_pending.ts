@@ -1,7 +1,7 @@
 /** What the native engine waits for: appends that are not durable yet, and answers to `settled`. */
 import { assert, PhxError } from '../errors.js';
-import type { AppendDone } from './append_queue.js';
 import { fromNativeError } from './native_binding.js';
+import type { AppendDone } from './portable/append_queue.js';
 
 interface Pending {
   readonly done: AppendDone;

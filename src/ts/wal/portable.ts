@@ -4,8 +4,6 @@
  */
 import { join } from 'node:path';
 import { AssertionError, assert, PhxError } from '../errors.js';
-import { type AppendDone, AppendQueue, type Batch, type RecordKeys } from './append_queue.js';
-import type { LogContents } from './contents.js';
 import {
   type InstanceBounds,
   type LogEngine,
@@ -16,7 +14,6 @@ import {
   RecordKind,
   type RecoveryReport,
 } from './engine.js';
-import { EntryReader } from './entry_reader.js';
 import type { FolderLock, LogFiles } from './files.js';
 import {
   blockBytes,
@@ -29,13 +26,16 @@ import {
   SEGMENT_BYTES_MAX,
   SEGMENT_BYTES_MIN,
   segmentName,
-} from './format.js';
-import { Keeper, type KeptLog, type Later } from './keeper.js';
-import type { LogPosition, Marks } from './marks.js';
+} from './format/format.js';
+import type { LogPosition, Marks } from './format/marks.js';
 import { NodeFiles } from './node_files.js';
-import { type RecoveredLog, recoverLog } from './portable_recovery.js';
-import type { OpenFiles } from './segment_file.js';
-import { RETIRED_MIN, type SpareSegments } from './spare_segments.js';
+import { type AppendDone, AppendQueue, type Batch, type RecordKeys } from './portable/append_queue.js';
+import type { LogContents } from './portable/contents.js';
+import { EntryReader } from './portable/entry_reader.js';
+import { Keeper, type KeptLog, type Later } from './portable/maintenance.js';
+import { type RecoveredLog, recoverLog } from './portable/recovery.js';
+import type { OpenFiles } from './portable/segment_file.js';
+import { RETIRED_MIN, type SpareSegments } from './portable/spare_segments.js';
 
 const BLOCK_BYTES = 4096;
 

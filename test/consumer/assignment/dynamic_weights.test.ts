@@ -4,7 +4,7 @@ import { Registry } from 'prom-client';
 import { freePorts } from '../../../src/ts/cli/free_ports.js';
 import type { TopicFiles } from '../../../src/ts/config/global_config.js';
 import { loadGlobalConfig } from '../../../src/ts/config/global_config.js';
-import { loadSchedulerConf } from '../../../src/ts/config/server_conf.js';
+import { loadSchedulerConf } from '../../../src/ts/config/server/server_conf.js';
 import { assignQueues } from '../../../src/ts/consumer/assignment/assignment.js';
 import { DynamicWeights } from '../../../src/ts/consumer/assignment/dynamic_weights.js';
 import { MachineLoad } from '../../../src/ts/consumer/assignment/machine_load.js';

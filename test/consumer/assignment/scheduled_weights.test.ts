@@ -3,7 +3,7 @@ import { join } from 'node:path';
 import test from 'ava';
 import { Registry } from 'prom-client';
 import { freePorts } from '../../../src/ts/cli/free_ports.js';
-import { loadSchedulerConf } from '../../../src/ts/config/server_conf.js';
+import { loadSchedulerConf } from '../../../src/ts/config/server/server_conf.js';
 import { busyPercent } from '../../../src/ts/consumer/assignment/scheduled_weights.js';
 import { Consumer } from '../../../src/ts/consumer/consumer.js';
 import { startScheduler } from '../../../src/ts/scheduler/scheduler_server.js';

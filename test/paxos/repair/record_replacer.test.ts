@@ -10,7 +10,7 @@ import { PROCESS_RUNTIME } from '../../../src/ts/paxos/runtime.js';
 import { entryOf, promisedIn, recordOf } from '../../../src/ts/paxos/storage/records.js';
 import { StoreStateMachine } from '../../../src/ts/store/state/state_machine.js';
 import type { LogEngine } from '../../../src/ts/wal/engine.js';
-import { LogRepair } from '../../../src/ts/wal/log_repair.js';
+import { LogRepair } from '../../../src/ts/wal/repair/log_repair.js';
 import { append, type EngineName, engines, folderInMemory, identity, open } from '../../wal/fixture.js';
 import { FOUNDERS } from '../bootstrap/beginning.js';
 

@@ -1,6 +1,6 @@
 /** `store_tool_main hand-over`: lets other replicas lead. */
 import { decode, encode } from '../../protocol/messages.js';
-import { groupList } from '../../replica/master_watch.js';
+import { groupList } from '../../replica/leadership/master_watch.js';
 import { numberOption } from './numbers.js';
 import { parsedArguments, type Reply, TARGET_USAGE, Target, target_options } from './target.js';
 import { STATUS, type ToolFunction, UsageError } from './tool.js';

@@ -8,8 +8,8 @@ import {
   RECORD_HEADER_BYTES,
   type RecordHeader,
   SEGMENT_HEADER_BYTES,
-} from '../../wal/format.js';
-import { type FaultyPlace, headersOf } from '../../wal/segment_scan.js';
+} from '../../wal/format/format.js';
+import { type FaultyPlace, headersOf } from '../../wal/format/segment_scan.js';
 import type { BodyForm, DumpOptions } from './arguments.js';
 import { explain } from './explain.js';
 import type { FoundSegment, LogFolder } from './log_folder.js';

@@ -1,7 +1,7 @@
 /** `wal_tool inspect`: what the folder holds. */
 
 import { isLockName } from '../../wal/folder_lock.js';
-import { retiredSegmentName, segmentName, segmentOfRetiredName, segmentOfSpareName } from '../../wal/format.js';
+import { retiredSegmentName, segmentName, segmentOfRetiredName, segmentOfSpareName } from '../../wal/format/format.js';
 import { type GroupFinding, LiveIndex } from './live_index.js';
 import { type FoundMarksFile, type LogFolder, otherNames } from './log_folder.js';
 import type { Output } from './output.js';

@@ -1,9 +1,9 @@
 /** Which records are the latest of their key, as opening would have it: 12 bytes of memory an entry. */
 import { RecordKind } from '../../wal/engine.js';
-import { EntryIndex, type InstanceRun } from '../../wal/entry_index.js';
-import { recordBytes } from '../../wal/format.js';
-import type { ScannedRecord } from '../../wal/segment_scan.js';
-import { StateTable } from '../../wal/state_table.js';
+import { recordBytes } from '../../wal/format/format.js';
+import type { ScannedRecord } from '../../wal/format/segment_scan.js';
+import { EntryIndex, type InstanceRun } from '../../wal/portable/entry_index.js';
+import { StateTable } from '../../wal/portable/state_table.js';
 
 /** Holes of a group that are named one by one. */
 const HOLES_MAX = 100;

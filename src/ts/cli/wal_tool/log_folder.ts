@@ -1,7 +1,7 @@
 /** A log's folder as a reader sees it. Takes no lock: the files of a running store move while they are read. */
 import { readdir, stat } from 'node:fs/promises';
 import { join } from 'node:path';
-import { LOG_FOLDER } from '../../replica/log_folder.js';
+import { LOG_FOLDER } from '../../replica/wal/log_folder.js';
 import { findHolder, isLockName } from '../../wal/folder_lock.js';
 import {
   readSegmentHeader,
@@ -13,7 +13,7 @@ import {
   segmentOfRetiredName,
   segmentOfSpareName,
   segmentSeed,
-} from '../../wal/format.js';
+} from '../../wal/format/format.js';
 import {
   crashExplains,
   MARKS_BYTES,
@@ -22,10 +22,10 @@ import {
   readSlots,
   slotIsBlank,
   UNFINISHED_MARKS_NAME,
-} from '../../wal/marks.js';
+} from '../../wal/format/marks.js';
+import { durableEnd, listSegments, type SegmentList } from '../../wal/format/segment_list.js';
+import { type ScannedRecord, type SegmentScan, scanSegment } from '../../wal/format/segment_scan.js';
 import { openToRead } from '../../wal/node_files.js';
-import { durableEnd, listSegments, type SegmentList } from '../../wal/segment_list.js';
-import { type ScannedRecord, type SegmentScan, scanSegment } from '../../wal/segment_scan.js';
 import { UsageError } from './arguments.js';
 
 /** Looks at a folder whose segments are being removed, before what is missing counts as missing. */

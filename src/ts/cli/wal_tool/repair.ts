@@ -1,9 +1,9 @@
 /** `wal_tool repair`: wipes a torn tail, as opening the log does. */
 import { join } from 'node:path';
 import { lockFolder } from '../../wal/folder_lock.js';
-import { segmentName } from '../../wal/format.js';
+import { segmentName } from '../../wal/format/format.js';
 import { NodeFiles } from '../../wal/node_files.js';
-import { wipe } from '../../wal/portable_recovery.js';
+import { wipe } from '../../wal/portable/recovery.js';
 import { UsageError } from './arguments.js';
 import { LogFolder } from './log_folder.js';
 import type { Output } from './output.js';

@@ -1,5 +1,5 @@
 /** Tells damage that a later record of the same key has made good from damage that is still there. */
-import type { ScannedRecord } from '../../wal/segment_scan.js';
+import type { ScannedRecord } from '../../wal/format/segment_scan.js';
 import type { Problem } from './survey.js';
 
 export class Repairs {

@@ -1,7 +1,7 @@
 /** What a reading of the whole log finds: its segments, and what is wrong. */
-import { FORMAT_VERSION, segmentName, segmentOfSpareName } from '../../wal/format.js';
-import { UNFINISHED_MARKS_NAME } from '../../wal/marks.js';
-import type { Fault, FaultyPlace, ScannedRecord } from '../../wal/segment_scan.js';
+import { FORMAT_VERSION, segmentName, segmentOfSpareName } from '../../wal/format/format.js';
+import { UNFINISHED_MARKS_NAME } from '../../wal/format/marks.js';
+import type { Fault, FaultyPlace, ScannedRecord } from '../../wal/format/segment_scan.js';
 import { type FoundSegment, heldNote, type LogFolder } from './log_folder.js';
 import type { Progress } from './progress.js';
 

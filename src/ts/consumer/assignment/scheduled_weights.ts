@@ -1,5 +1,5 @@
 /** Dynamic weights as a consumer uses them: asked for only where one of its groups wants them, over connections of their own. */
-import { findConsumer } from '../../config/own_address.js';
+import { findConsumer } from '../../config/server/own_address.js';
 import { RpcClient } from '../../rpc/client/client.js';
 import { MasterClient } from '../../rpc/client/master_client.js';
 import { type AssignedQueue, type QueueProgress, queueKey } from '../assigned_queue.js';

@@ -6,7 +6,7 @@
 
 import { pause } from '../../common/backoff.js';
 import type { TopicFiles } from '../../config/global_config.js';
-import { findConsumer } from '../../config/own_address.js';
+import { findConsumer } from '../../config/server/own_address.js';
 import { PhxError } from '../../errors.js';
 import { decode, encode, type GroupQueue, type TakeOverResponse } from '../../protocol/messages.js';
 import { RetCode, TransportResult } from '../../protocol/ret_code.js';

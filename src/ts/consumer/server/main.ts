@@ -1,5 +1,5 @@
 /** The program consumer_main: serves its queues with the handlers that its file names, or those of the samples. */
-import { type ConsumerConf, loadConsumerConf } from '../../config/server_conf.js';
+import { type ConsumerConf, loadConsumerConf } from '../../config/server/server_conf.js';
 import { AdminServer } from '../../ops/admin.js';
 import { type RunningServer, runServer, type ServerContext } from '../../ops/lifecycle.js';
 import { Consumer } from '../consumer.js';

@@ -1,5 +1,5 @@
 /** What a consumer does now, for people and their scripts: the page `/status`. */
-import type { ConsumerConf } from '../../config/server_conf.js';
+import type { ConsumerConf } from '../../config/server/server_conf.js';
 import { queueKey } from '../assigned_queue.js';
 import type { Consumer } from '../consumer.js';
 

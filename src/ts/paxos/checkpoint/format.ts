@@ -5,7 +5,7 @@
  */
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { assert, PhxError } from '../../errors.js';
-import { crc32 } from '../../wal/checksum.js';
+import { crc32 } from '../../wal/format/checksum.js';
 
 /** Slot of the state record that makes a checkpoint valid. */
 export const SLOT_CHECKPOINT = 2;

@@ -1,8 +1,8 @@
 /** The groups of a node as its log holds them, with the state machine brought to where they stand. */
 import { assert } from '../../errors.js';
-import { crc32 } from '../../wal/checksum.js';
 import type { LogEngine } from '../../wal/engine.js';
-import type { LogRepair } from '../../wal/log_repair.js';
+import { crc32 } from '../../wal/format/checksum.js';
+import type { LogRepair } from '../../wal/repair/log_repair.js';
 import { Checkpointer, type CheckpointOptions } from '../checkpoint/checkpointer.js';
 import { CheckpointStore } from '../checkpoint/store.js';
 import { NO_BALLOT } from '../core/ballot.js';

@@ -1,6 +1,6 @@
 /** Connects the scrubber of a log to the node that can replace its records. */
 import { PhxError } from '../../errors.js';
-import { DEFAULT_SCRUB_OPTIONS, Scrubber, type ScrubOptions, type ScrubStats } from '../../wal/scrubber.js';
+import { DEFAULT_SCRUB_OPTIONS, Scrubber, type ScrubOptions, type ScrubStats } from '../../wal/repair/scrubber.js';
 import type { PeerMessage } from '../transport/codec.js';
 import { RecordReplacer, type RecordReplacerOptions } from './record_replacer.js';
 

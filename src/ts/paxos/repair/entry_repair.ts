@@ -5,9 +5,9 @@
  * LOG_CORRUPT.
  */
 import { PhxError } from '../../errors.js';
-import type { CorrectionPolicy } from '../../wal/body_correction.js';
 import type { CorruptRecord, LogEngine } from '../../wal/engine.js';
-import type { LogRepair } from '../../wal/log_repair.js';
+import type { CorrectionPolicy } from '../../wal/repair/body_correction.js';
+import type { LogRepair } from '../../wal/repair/log_repair.js';
 import type { CheckpointStore } from '../checkpoint/store.js';
 import { rosterOf } from '../core/value.js';
 import { claimOf, entriesFrom, type Gap, STATE_SLOTS } from '../storage/records.js';

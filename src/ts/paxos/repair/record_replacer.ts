@@ -4,8 +4,8 @@
  */
 import { PhxError } from '../../errors.js';
 import { type LogEngine, type LogRecord, RecordKind } from '../../wal/engine.js';
-import type { LogRepair } from '../../wal/log_repair.js';
-import type { RecordSource, Replacement } from '../../wal/scrubber.js';
+import type { LogRepair } from '../../wal/repair/log_repair.js';
+import type { RecordSource, Replacement } from '../../wal/repair/scrubber.js';
 import { shadowGroupOf } from '../checkpoint/format.js';
 import { appendDurably } from '../checkpoint/store.js';
 import { placeOf } from '../core/member_ids.js';

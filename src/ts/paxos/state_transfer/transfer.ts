@@ -5,7 +5,7 @@
  */
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { PhxError } from '../../errors.js';
-import { crc32 } from '../../wal/checksum.js';
+import { crc32 } from '../../wal/format/checksum.js';
 import {
   type CheckpointHead,
   type CheckpointPayload,

@@ -4,7 +4,7 @@
  */
 import { PhxError } from '../../errors.js';
 import type { LogEngine, LogRecord } from '../../wal/engine.js';
-import { recordBytes } from '../../wal/format.js';
+import { recordBytes } from '../../wal/format/format.js';
 import { paxos_events } from '../events.js';
 
 /** A portion is closed when its records take this much; a larger record makes one of its own. */

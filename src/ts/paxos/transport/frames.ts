@@ -3,7 +3,7 @@
  * each chunk to its place in the payload, so that a large frame is copied once.
  */
 import { assert, PhxError } from '../../errors.js';
-import { crc32 } from '../../wal/checksum.js';
+import { crc32 } from '../../wal/format/checksum.js';
 
 /** Length and checksum. */
 export const FRAME_HEAD_BYTES = 8;

@@ -4,7 +4,7 @@ import type { ReplicatedLog } from '../../paxos/replicated_log.js';
 import { ItemScan, scanAddRequest } from '../../protocol/add_request.js';
 import { scanAddSequences } from '../../protocol/add_sequences.js';
 import { RetCode } from '../../protocol/ret_code.js';
-import { proposalRefusal } from '../../replica/mastership.js';
+import { proposalRefusal } from '../../replica/leadership/mastership.js';
 import { type GroupMask, overlaps, type StoreView } from '../config/store_view.js';
 import { checkDestination, checkMaster, type Refusal, refusal } from '../rpc/admission.js';
 import { encodeAdd } from '../state/command.js';

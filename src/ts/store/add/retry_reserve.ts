@@ -6,7 +6,7 @@
  * left for acknowledgements and checkpoints.
  */
 import type { LogEngine } from '../../wal/engine.js';
-import { SEGMENT_BYTES_DEFAULT } from '../../wal/format.js';
+import { SEGMENT_BYTES_DEFAULT } from '../../wal/format/format.js';
 
 /** Retries and dead letters are accepted until the log has grown by this much on a full disk. */
 export const RETRY_RESERVE_BYTES = SEGMENT_BYTES_DEFAULT / 2;

@@ -3,7 +3,7 @@ import type { HandOvers } from '../../paxos/driver/leader_transfers.js';
 import type { ReplicatedLog } from '../../paxos/replicated_log.js';
 import { decode, encode, type HandOverRequest } from '../../protocol/messages.js';
 import { RetCode } from '../../protocol/ret_code.js';
-import { groupList } from '../../replica/master_watch.js';
+import { groupList } from '../../replica/leadership/master_watch.js';
 import type { RpcAnswer } from '../../rpc/server/server.js';
 import type { StoreView } from '../config/store_view.js';
 

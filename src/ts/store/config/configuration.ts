@@ -5,7 +5,11 @@ import type { ConfigState } from '../../config/watch.js';
 import type { CheckpointOptions } from '../../paxos/checkpoint/checkpointer.js';
 import type { Replica } from '../../paxos/replicated_log.js';
 import { type ListedSets, ReplicaConfiguration } from '../../replica/configuration.js';
-import { type MastershipRules, type MastershipSettings, mastershipRules } from '../../replica/homes.js';
+import {
+  type MastershipRules,
+  type MastershipSettings,
+  mastershipRules,
+} from '../../replica/leadership/preferred_leader.js';
 import { ConfiguredView } from './configured_view.js';
 import { checkpointOptions } from './paxos_options.js';
 import type { StoreView } from './store_view.js';

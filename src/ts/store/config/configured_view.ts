@@ -1,6 +1,6 @@
 import type { TopicFiles } from '../../config/global_config.js';
-import { findStore } from '../../config/own_address.js';
 import type { QueueInfo, ReplayInfo, StoreConfig } from '../../config/schema.js';
+import { findStore } from '../../config/server/own_address.js';
 import { servesPub } from '../../config/serves_pub.js';
 import type { Replica } from '../../paxos/replicated_log.js';
 import type { ItemFields } from '../../protocol/add_request.js';

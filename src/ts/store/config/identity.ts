@@ -1,8 +1,8 @@
 /** Which replica of which store a server is, by its own file and the global configuration. */
 import { type GlobalConfig, loadGlobalConfig, type TopicFiles } from '../../config/global_config.js';
-import { findStore, ownStore } from '../../config/own_address.js';
 import { configError } from '../../config/report.js';
-import type { StoreConf } from '../../config/server_conf.js';
+import { findStore, ownStore } from '../../config/server/own_address.js';
+import type { StoreConf } from '../../config/server/server_conf.js';
 import type { Identity } from '../../paxos/bootstrap/identity.js';
 import type { Replica } from '../../paxos/replicated_log.js';
 import { replicasOf } from '../../replica/configuration.js';

@@ -2,7 +2,7 @@
 import type { ReplayInfo } from '../../config/schema.js';
 import type { Replica } from '../../paxos/replicated_log.js';
 import type { ItemFields } from '../../protocol/add_request.js';
-import type { ServerAddress } from '../../replica/mastership.js';
+import type { ServerAddress } from '../../replica/leadership/mastership.js';
 
 /** Address of a store. */
 export type StoreAddress = ServerAddress;

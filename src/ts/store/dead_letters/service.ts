@@ -4,7 +4,7 @@ import type { ReplicatedLog } from '../../paxos/replicated_log.js';
 import { scanItem } from '../../protocol/add_request.js';
 import { type DeadLetter, decode, encode } from '../../protocol/messages.js';
 import { RetCode } from '../../protocol/ret_code.js';
-import { proposalRefusal } from '../../replica/mastership.js';
+import { proposalRefusal } from '../../replica/leadership/mastership.js';
 import type { RpcAnswer } from '../../rpc/server/server.js';
 import type { StoreView } from '../config/store_view.js';
 import { consumer_group_max } from '../queue/cursors.js';

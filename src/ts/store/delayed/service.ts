@@ -4,7 +4,7 @@ import type { ReplicatedLog } from '../../paxos/replicated_log.js';
 import { ItemScan } from '../../protocol/add_request.js';
 import { type AddRequest, decode, encode, type DelayedItem as SentItem } from '../../protocol/messages.js';
 import { RetCode } from '../../protocol/ret_code.js';
-import { proposalRefusal } from '../../replica/mastership.js';
+import { proposalRefusal } from '../../replica/leadership/mastership.js';
 import type { ProposeGate } from '../add/propose_gate.js';
 import { overlaps, type StoreView } from '../config/store_view.js';
 import { checkDestination, checkMaster, type Refusal, refusal } from '../rpc/admission.js';

@@ -8,7 +8,7 @@ import { PhxError } from '../../errors.js';
 import type { ReplicatedLog } from '../../paxos/replicated_log.js';
 import type { GetRequest } from '../../protocol/messages.js';
 import { RetCode } from '../../protocol/ret_code.js';
-import { proposalRefusal, type Refusal, refusal } from '../../replica/mastership.js';
+import { proposalRefusal, type Refusal, refusal } from '../../replica/leadership/mastership.js';
 import { groupOfQueue, type StoreStateMachine } from '../state/state_machine.js';
 import { encodeFence } from './command.js';
 

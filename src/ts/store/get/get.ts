@@ -7,7 +7,7 @@ import { PhxError } from '../../errors.js';
 import type { ReplicatedLog } from '../../paxos/replicated_log.js';
 import { type GetRequest, type Init, type Session, SessionState } from '../../protocol/messages.js';
 import { RetCode } from '../../protocol/ret_code.js';
-import { proposalRefusal } from '../../replica/mastership.js';
+import { proposalRefusal } from '../../replica/leadership/mastership.js';
 import type { RpcCaller } from '../../rpc/server/connection.js';
 import type { StoreView } from '../config/store_view.js';
 import type { Sessions } from '../coordination/sessions.js';

@@ -1,9 +1,9 @@
 /** The checks that an Add and a Get have in common: is the request for this store, and does this store lead the queue? */
 import { RetCode } from '../../protocol/ret_code.js';
-import { type Refusal, refusal } from '../../replica/mastership.js';
+import { type Refusal, refusal } from '../../replica/leadership/mastership.js';
 import type { StoreView } from '../config/store_view.js';
 
-export { checkMaster, type Refusal, refusal } from '../../replica/mastership.js';
+export { checkMaster, type Refusal, refusal } from '../../replica/leadership/mastership.js';
 
 /** The part of a request that says where it belongs. */
 export interface Destination {

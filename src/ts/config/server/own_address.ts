@@ -1,0 +1,139 @@
+/** Finds a server in the configuration by its own address. */
+
+import type { TopicFiles } from '../global_config.js';
+import { configError, type Place } from '../report.js';
+import type { ConsumerConfig, LockConfig, StoreConfig } from '../schema.js';
+import type { FolderOwner } from './existing_data.js';
+
+/** Where a server takes requests, and where it hears other replicas. */
+interface OwnAddress {
+  readonly ip: string;
+  readonly port: number;
+  readonly paxos_port: number;
+}
+
+/** Replicas that belong together. */
+interface ReplicaSet {
+  readonly addrs: readonly OwnAddress[];
+}
+
+/** The store that a replica belongs to, and its place among the store's addresses. */
+export interface OwnStore {
+  readonly store: StoreConfig;
+  readonly index: number;
+}
+
+/** The lock servers that a replica belongs to, and its place among them. */
+export interface OwnLock {
+  readonly lock: LockConfig;
+  readonly index: number;
+}
+
+/** The store that has a replica at `ip`:`port`, null if there is none. */
+export function findStore(files: TopicFiles, ip: string, port: number): OwnStore | null {
+  const found = find(files.stores, ip, port);
+  return found === null ? null : { store: found.set, index: found.index };
+}
+
+/**
+ * The store of the replica that the file at `conf_path` describes. Throws PhxError CONFIG if the topic's store file does
+ * not list its address, or lists it with another Paxos port.
+ */
+export function ownStore(files: TopicFiles, own: OwnAddress, conf_path: string): OwnStore {
+  const listed_in = files.info.store_config_path;
+  const { set, index } = requireListed(files.stores, own, { conf_path, section: 'Store', listed_in });
+  return { store: set, index };
+}
+
+/** As `ownStore`, for a lock server. */
+export function ownLock(files: TopicFiles, own: OwnAddress, conf_path: string): OwnLock {
+  const listed_in = files.info.lock_config_path;
+  const { set, index } = requireListed(files.locks, own, { conf_path, section: 'Lock', listed_in });
+  return { lock: set, index };
+}
+
+/** The identity that the replica at `ip`:`port` records in its data folder; null if the files do not list it. */
+export function folderOwner(
+  files: TopicFiles,
+  service: 'store' | 'lock',
+  ip: string,
+  port: number,
+): FolderOwner | null {
+  const found = find<StoreConfig | LockConfig>(service === 'store' ? files.stores : files.locks, ip, port);
+  if (found === null) return null;
+  const id = 'store_id' in found.set ? found.set.store_id : found.set.lock_id;
+  return { cluster: `${files.info.topic_name}/${service}/${id}`, replica: found.index + 1 };
+}
+
+function find<Set extends ReplicaSet>(sets: readonly Set[], ip: string, port: number) {
+  for (const set of sets) {
+    const index = set.addrs.findIndex((addr) => addr.ip === ip && addr.port === port);
+    if (index >= 0) return { set, index };
+  }
+  return null;
+}
+
+function requireListed<Set extends ReplicaSet>(
+  sets: readonly Set[],
+  own: OwnAddress,
+  files: { readonly conf_path: string; readonly section: string; readonly listed_in: string },
+) {
+  const { conf_path, section, listed_in } = files;
+  const found = find(sets, own.ip, own.port);
+  if (found === null) {
+    const endpoints = sets.flatMap(({ addrs }) => addrs.map(({ ip, port }) => `${ip}:${port}`));
+    const place = { file: conf_path, key: 'Server.BindIP, Server.Port' };
+    throw notListed(place, `${own.ip}:${own.port}`, listed_in, endpoints);
+  }
+  const paxos_port = found.set.addrs[found.index]?.paxos_port;
+  if (paxos_port !== own.paxos_port) {
+    const place = { file: conf_path, key: `${section}.PaxosPort` };
+    throw configError(place, `is ${own.paxos_port}, but ${listed_in} says ${paxos_port}`, 'make the two equal');
+  }
+  return found;
+}
+
+/** Whether the topic has a scheduler at this address. */
+export function isScheduler({ scheduler }: TopicFiles, { ip, port }: Pick<OwnAddress, 'ip' | 'port'>): boolean {
+  return find([scheduler], ip, port) !== null;
+}
+
+/** The place of a scheduler among the topic's. Throws PhxError CONFIG if the topic's scheduler file does not list it. */
+export function ownScheduler(
+  files: TopicFiles,
+  own: { readonly ip: string; readonly port: number },
+  conf_path: string,
+): number {
+  const found = find([files.scheduler], own.ip, own.port);
+  if (found !== null) return found.index;
+  const endpoints = files.scheduler.addrs.map(({ ip, port }) => `${ip}:${port}`);
+  const place = { file: conf_path, key: 'Server.BindIP, Server.Port' };
+  throw notListed(place, `${own.ip}:${own.port}`, files.info.scheduler_config_path, endpoints);
+}
+
+/** The consumer with this identity, null if there is none. */
+export function findConsumer(
+  files: TopicFiles,
+  own: { readonly ip: string; readonly port: number },
+): ConsumerConfig | null {
+  return files.consumers.find(({ addr }) => addr.ip === own.ip && addr.port === own.port) ?? null;
+}
+
+/** The consumer with this identity. Throws PhxError CONFIG if the topic's consumer file does not list it. */
+export function ownConsumer(
+  files: TopicFiles,
+  own: { readonly ip: string; readonly port: number },
+  conf_path: string,
+): ConsumerConfig {
+  const found = findConsumer(files, own);
+  if (found !== null) return found;
+  const endpoints = files.consumers.map(({ addr }) => `${addr.ip}:${addr.port}`);
+  const place = { file: conf_path, key: 'consumer.ip, consumer.port' };
+  throw notListed(place, `${own.ip}:${own.port}`, files.info.consumer_config_path, endpoints);
+}
+
+function notListed(place: Place, own: string, listed_in: string, endpoints: readonly string[]) {
+  const listed = endpoints.length === 0 ? 'nobody' : endpoints.slice(0, 10).join(', ');
+  const where = listed_in === '' ? 'the configuration' : listed_in;
+  return configError(place, `${own} is not in ${where}, which lists ${listed}`, 'correct one of the two files');
+}

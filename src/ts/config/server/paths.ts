@@ -1,0 +1,104 @@
+/** The paths in a server's own file: expansion of `~` and variables, and the fallback to a path that is already in use. */
+import { accessSync, constants, existsSync, statSync } from 'node:fs';
+import { homedir } from 'node:os';
+import { dirname, join, resolve } from 'node:path';
+import type { Context } from '../fields.js';
+import { isGarbled, NOT_UTF8 } from '../syntax/text_file.js';
+
+/** A path of a configuration file. */
+export interface PathSetting extends Context {
+  readonly written: string;
+  /** The text that earlier releases took for the path. */
+  readonly previous: string;
+  /** Folder that relative paths start from. */
+  readonly base: string;
+}
+
+/** An expanded path, or the reason why the text cannot be used as a path. */
+export type Expansion =
+  | { readonly path: string }
+  | { readonly path: null; readonly what: string; readonly fix: string };
+
+const VARIABLE = /\$(?:\$|\{[^}]*\}?|[A-Za-z_]\w*)/g;
+
+/** Expands a leading `~`, `$NAME`, `${NAME}` and `$$`, which stands for a dollar sign. */
+export function expandPath({ written, file, key, report }: PathSetting): Expansion {
+  const refuse = (what: string, fix: string): Expansion => ({ path: null, what: `"${written}" ${what}`, fix });
+  if (isGarbled(written)) return refuse(NOT_UTF8, 'save the file as UTF-8');
+  if (written === '') return refuse('is empty', 'give a path');
+  if (/^["'“„‘]|["”]$/.test(written)) return refuse('has a stray quote', 'put the whole path in one pair of quotes');
+  const variables = written.match(VARIABLE) ?? [];
+  const unset = variables.find((variable) => substitute(variable) === '');
+  if (unset !== undefined) {
+    return refuse(`uses ${unset}, which is not set in the environment`, 'set it, or write $$ for a dollar sign');
+  }
+  if (variables.length > 0) report.cppProblem?.({ file, key }, 'uses a variable', 'write the path out');
+  if (/\\|%\w+%|^~[^/]/.test(written)) {
+    const fix = `separate folders with /, and write variables as \${NAME} and the home folder as ~/`;
+    report.oversight({ file, key }, `"${written}" is taken literally`, fix);
+  }
+  return { path: expandHome(written.replaceAll(VARIABLE, substitute)) };
+}
+
+/** Replaces a leading `~` with the home folder. */
+export function expandHome(path: string): string {
+  return path === '~' || path.startsWith('~/') ? join(homedir(), path.slice(1)) : path;
+}
+
+/** Chooses the log folder: the one that is written, unless only the one that earlier releases used can work. */
+export function chooseLogFolder(setting: PathSetting): string {
+  const { report, base } = setting;
+  const previous = expandHome(setting.previous);
+  if (setting.written === '') return '';
+  const expansion = expandPath(setting);
+  if (expansion.path === previous) return previous;
+  const fallback = `so the log goes to "${previous}", as in earlier releases`;
+  if (expansion.path === null) {
+    report.oversight(setting, `${expansion.what}, ${fallback}`, expansion.fix);
+    return previous;
+  }
+  const { path } = expansion;
+  if (!canWriteTo(resolve(base, path))) {
+    report.oversight(setting, `"${path}" cannot be written to, ${fallback}`, 'name a writable folder');
+    return previous;
+  }
+  if (existsSync(resolve(base, previous))) {
+    const what = `the log and the pid file go to "${path}", but earlier releases put them into "${previous}"`;
+    report.warning(setting, what, 'update any script that looks for them there');
+  }
+  return path;
+}
+
+/** Chooses the global configuration file. The file that earlier releases read wins: another could move keys. */
+export function chooseGlobalFile(setting: PathSetting): string {
+  const { report, base, written, previous } = setting;
+  if (written === '') return '';
+  const expansion = expandPath(setting);
+  if (expansion.path === previous) return previous;
+  if (isFile(resolve(base, previous))) {
+    const what = `"${previous}" is used instead of "${written}", because earlier releases read that file`;
+    report.oversight(setting, what, 'write only the path that is meant, or rename the file');
+    return previous;
+  }
+  if (expansion.path === null) report.error(setting, expansion.what, expansion.fix);
+  return expansion.path ?? '';
+}
+
+function substitute(variable: string): string {
+  return variable === '$$' ? '$' : (process.env[variable.replace(/^\$\{(.*)\}$|^\$/, '$1')] ?? '');
+}
+
+function isFile(path: string): boolean {
+  return existsSync(path) && statSync(path).isFile();
+}
+
+/** Whether a folder is writable or can be created. */
+function canWriteTo(folder: string): boolean {
+  if (!existsSync(folder)) return folder !== dirname(folder) && canWriteTo(dirname(folder));
+  try {
+    accessSync(folder, constants.W_OK | constants.X_OK);
+    return statSync(folder).isDirectory();
+  } catch {
+    return false;
+  }
+}

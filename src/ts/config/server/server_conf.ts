@@ -1,0 +1,437 @@
+/**
+ * The files that servers are started with (`-c`): INI for store, lock and scheduler, JSON for the consumer. All loaders
+ * throw PhxError CONFIG with one line that says file, key, what is wrong and what to do.
+ */
+import { resolve } from 'node:path';
+import {
+  choice,
+  duration,
+  type Field,
+  flag,
+  host,
+  int32,
+  ipv4,
+  list,
+  message,
+  name,
+  namedNumber,
+  optional,
+  port,
+  rawText,
+  required,
+  type ShapeValue,
+  size,
+  text,
+} from '../fields.js';
+import { type GlobalConfig, readGlobalConfig } from '../global_config.js';
+import { type LoadOptions, type Place, type Reporter, reporterOf, SILENT_REPORTER } from '../report.js';
+import { IniFile, plainLine } from '../syntax/ini.js';
+import { parseJson } from '../syntax/json_file.js';
+import { readTextFile } from '../syntax/text_file.js';
+import { firstById } from '../topic.js';
+import { chooseDataFolder, type FolderOwner, folderIdentity } from './existing_data.js';
+import { folderOwner } from './own_address.js';
+import { chooseGlobalFile, chooseLogFolder, type PathSetting } from './paths.js';
+
+/** Where and how a server takes requests. */
+export interface ServerSettings {
+  /** Identity: the address by which the other configuration files know this server. */
+  readonly bind_ip: string;
+  readonly port: number;
+  /** The address to listen on, for requests as well as for the other replicas: `bind_ip` unless said otherwise. */
+  readonly listen_ip: string;
+  readonly package_name: string;
+  readonly connections_max: number;
+  /** Requests that may be in work or wait at a time. */
+  readonly requests_max: number;
+  /** How long a connection may stay idle or a request may take to arrive. */
+  readonly socket_timeout_ms: number;
+}
+
+export interface LogSettings {
+  readonly dir: string;
+  /** 0 info, 1 warning, 2 error, 3 fatal. */
+  readonly level: number;
+  /** JSON lines in place of readable ones. */
+  readonly json: boolean;
+  readonly file_bytes_max: number;
+  readonly files_max: number;
+}
+
+/** Where the admin port listens; port 0: any free one. */
+export interface AdminSettings {
+  readonly ip: string;
+  readonly port: number;
+  /** Earlier releases skipped the section, so the server starts without the admin port if it cannot listen there. */
+  readonly optional?: boolean;
+}
+
+export type EngineChoice = 'auto' | 'native' | 'portable';
+
+/** The file of a replica: of a store, or of a lock server. */
+export interface ReplicaConf {
+  readonly file: string;
+  readonly server: ServerSettings;
+  readonly log: LogSettings;
+  /** Null: no admin port. */
+  readonly admin: AdminSettings | null;
+  readonly topic: string;
+  readonly data_dir: string;
+  readonly global_config_path: string;
+  readonly paxos_port: number;
+  /** Paxos groups. Belongs to the data folder and to all replicas: it can never change. */
+  readonly groups: number;
+  /** The number of groups that earlier releases read from the same file, if it differs and the data folder is empty. */
+  readonly previous_groups?: number;
+  readonly engine: EngineChoice;
+  /** A damaged log is set aside, and the replica joins anew; else it refuses to start. */
+  readonly set_aside_damage: boolean;
+  /** Gives durability up: nothing is synced. For experiments only. */
+  readonly unsafe_no_sync: boolean;
+}
+
+/** A store's file. */
+export type StoreConf = ReplicaConf;
+
+/** A lock server's file. */
+export type LockConf = ReplicaConf;
+
+/** A scheduler's file. */
+export interface SchedulerConf {
+  readonly file: string;
+  readonly server: ServerSettings;
+  readonly log: LogSettings;
+  readonly admin: AdminSettings | null;
+  readonly topic: string;
+  readonly global_config_path: string;
+}
+
+/** A consumer server's file. */
+export interface ConsumerConf {
+  readonly file: string;
+  /** Identity only: nothing listens there. */
+  readonly ip: string;
+  readonly port: number;
+  readonly topic: string;
+  /** Worker processes: `nproc` of the file, limited by `workers_max`. */
+  readonly nproc: number;
+  /** `nproc` of the file: a consumer of the C++ original serves at most so many queues. */
+  readonly cpp_nproc: number;
+  readonly lock_path_base: string;
+  readonly shm_key_base: number;
+  readonly global_config_path: string;
+  /** Paths of handler modules by handle_id; empty: the handlers of the samples. */
+  readonly handler_modules: Readonly<Record<number, string>>;
+  /** How many handlers of one queue run at the same time. */
+  readonly handlers_concurrent_max: number;
+  /** Whether the later items of a key go on when one fails, or wait for it. */
+  readonly on_error: 'retry' | 'hold';
+  readonly log: LogSettings;
+  readonly admin: AdminSettings | null;
+}
+
+const loopback = '127.0.0.1';
+const log_bytes_default = 64 * 1024 * 1024;
+const log_files_default = 10;
+const log_level = namedNumber(0, [['info', 'debug', 'trace'], ['warning', 'warn'], ['error'], ['fatal']]);
+const log_bytes_max = size('bytes', log_bytes_default, { min: 4096 });
+const log_files_max = int32(log_files_default, { min: 1, max: 10_000 });
+
+// The keys with a default of their own in the original: LogDir ~/log, LogLevel 3 (errors only), SocketTimeoutMS 30000.
+// A server that says nothing about logs is to be seen working, and a connection that is closed while a C++ producer
+// uses it makes that one send an Add twice.
+const common_sections = {
+  Server: message({
+    BindIP: required(ipv4(), 'add the address under which the other files list this server'),
+    Port: required(port(), 'add the port under which the other files list this server'),
+    ListenIP: host(),
+    PackageName: text(),
+    MaxThreads: int32(20),
+    IOThreadCount: int32(3),
+    WorkerUThreadCount: int32(0),
+    WorkerUThreadStackSize: size('bytes', 65_536),
+    MaxConnections: int32(800_000, { min: 1 }),
+    MaxQueueLength: int32(20_480, { min: 1 }),
+    FastRejectThresholdMS: duration('ms', 20),
+    FastRejectAdjustRate: int32(5),
+  }),
+  ServerTimeout: message({ SocketTimeoutMS: duration('ms', 120_000, { min: 1 }) }),
+  Log: message({
+    LogDir: rawText('log'),
+    LogLevel: log_level,
+    Json: flag(0),
+    MaxFileBytes: log_bytes_max,
+    MaxFiles: log_files_max,
+  }),
+  Admin: optional(message({ IP: ipv4(loopback), Port: required(port({ min: 0 }), 'add it, 0 takes any free port') })),
+};
+
+const common_keys = {
+  Topic: name('name a topic of the global configuration file'),
+  PhxQueueGlobalConfigPath: name('add the path of the global configuration file', rawText()),
+};
+const replica_keys = {
+  ...common_keys,
+  DataDirPath: name('add the folder for this server’s data', rawText()),
+  PaxosPort: required(port(), 'add the port for the other replicas'),
+  Engine: choice(['auto', 'native', 'portable'], 'auto'),
+  SetAsideDamage: flag(1),
+  UnsafeNoSync: flag(0),
+};
+const groups = int32(100, { min: 1, max: 10_000 });
+
+const store_conf = message({
+  ...common_sections,
+  Store: message({ ...replica_keys, NPaxosIOThread: int32(3), NGroup: groups }),
+});
+const lock_conf = message({
+  ...common_sections,
+  Lock: message({ ...replica_keys, NrPaxosIOThread: int32(3), NrGroup: groups }),
+});
+const scheduler_conf = message({ ...common_sections, Scheduler: message(common_keys) });
+
+const consumer_conf = message({
+  consumer: message({
+    ip: required(ipv4(), 'add the address under which the consumers’ file lists this one'),
+    port: required(port(), 'add the port under which the consumers’ file lists this one'),
+    topic: name('name a topic of the global configuration file'),
+    // An absent one is 0 in the original: a consumer that consumes nothing.
+    nproc: optional(int32(1, { min: 1, max: 1000 })),
+    // A C++ consumer needs one process per queue and ignores this key, so both kinds can share a file.
+    workers_max: int32(1000, { min: 1, max: 1000 }),
+    proc_pid_path: text(),
+    lock_path_base: text(),
+    phxqueue_global_config_path: name('add the path of the global configuration file', rawText()),
+    shm_key_base: int32(14_335),
+    handlers: list(
+      message({
+        handle_id: required(int32(0, { min: -0x8000_0000 })),
+        module: name('add the path of the module that exports the handler'),
+      }),
+    ),
+    handlers_concurrent_max: int32(100, { min: 1 }),
+    on_error: choice(['retry', 'hold'], 'retry'),
+  }),
+  log: message({
+    path: rawText('log'),
+    level: log_level,
+    json: flag(0),
+    max_file_bytes: log_bytes_max,
+    max_files: log_files_max,
+  }),
+  admin: optional(message({ ip: ipv4(loopback), port: required(port({ min: 0 }), 'add it, 0 takes any free port') })),
+});
+
+/** Reads a store's file. */
+export function loadStoreConf(path: string, options: LoadOptions = {}): StoreConf {
+  const file = new ServerFile(path, store_conf, 'Store', options);
+  file.requireForCpp('Store.NPaxosIOThread');
+  return file.replica(file.values.Store, 'Store.NGroup', file.values.Store.NGroup);
+}
+
+/** Reads a lock server's file. */
+export function loadLockConf(path: string, options: LoadOptions = {}): LockConf {
+  const file = new ServerFile(path, lock_conf, 'Lock', options);
+  file.requireForCpp('Lock.NrGroup');
+  return file.replica(file.values.Lock, 'Lock.NrGroup', file.values.Lock.NrGroup);
+}
+
+/** Reads a scheduler's file. */
+export function loadSchedulerConf(path: string, options: LoadOptions = {}): SchedulerConf {
+  const file = new ServerFile(path, scheduler_conf, 'Scheduler', options);
+  return file.scheduler(file.values.Scheduler);
+}
+
+/** Reads a consumer server's file. */
+export function loadConsumerConf(path: string, options: LoadOptions = {}): ConsumerConf {
+  const report = reporterOf(options);
+  const content = readTextFile(path, options.base, report);
+  const raw = content === null ? undefined : parseJson(content, path, report);
+  const pathSetting = (key: string, written: string): PathSetting => {
+    return { file: path, key, report, base: options.base ?? '.', written, previous: written };
+  };
+  const { consumer, log, admin } = consumer_conf.read(raw, { file: path, key: '', report });
+  return {
+    file: path,
+    ip: consumer.ip,
+    port: consumer.port,
+    topic: consumer.topic,
+    nproc: Math.min(consumer.nproc ?? 1, consumer.workers_max),
+    cpp_nproc: consumer.nproc ?? 0,
+    lock_path_base: consumer.lock_path_base,
+    shm_key_base: consumer.shm_key_base,
+    handler_modules: modulesOf(consumer.handlers, { file: path, key: 'consumer.handlers' }, report),
+    handlers_concurrent_max: consumer.handlers_concurrent_max,
+    on_error: consumer.on_error,
+    global_config_path: chooseGlobalFile(
+      pathSetting('consumer.phxqueue_global_config_path', consumer.phxqueue_global_config_path),
+    ),
+    log: {
+      dir: chooseLogFolder(pathSetting('log.path', log.path)),
+      level: log.level,
+      json: log.json === 1,
+      file_bytes_max: log.max_file_bytes,
+      files_max: log.max_files,
+    },
+    admin,
+  };
+}
+
+function modulesOf(
+  handlers: readonly { readonly handle_id: number; readonly module: string }[],
+  place: Place,
+  report: Reporter,
+): Readonly<Record<number, string>> {
+  const by_id = firstById(handlers, ({ handle_id }) => handle_id, place, report);
+  return Object.fromEntries([...by_id].map(([handle_id, { module }]) => [handle_id, module]));
+}
+
+type CommonSections = ShapeValue<typeof common_sections>;
+
+/**
+ * The .conf file of a server. Where earlier releases read a key differently, this class decides which reading counts:
+ * an upgrade must not move the data, change the address, or give up durability.
+ */
+class ServerFile<T extends CommonSections> {
+  readonly values: T;
+  readonly #path: string;
+  readonly #section: 'Store' | 'Lock' | 'Scheduler';
+  readonly #base: string;
+  readonly #report: Reporter;
+  readonly #ini: IniFile<T>;
+
+  constructor(path: string, schema: Field<T>, section: 'Store' | 'Lock' | 'Scheduler', options: LoadOptions) {
+    this.#path = path;
+    this.#section = section;
+    this.#base = options.base ?? '.';
+    this.#report = reporterOf(options);
+    this.#ini = new IniFile(readTextFile(path, options.base, this.#report) ?? '', path, schema, this.#report);
+    this.values = this.#ini.values;
+    this.requireForCpp('Server.PackageName');
+    // The key has no effect, so another reading of it needs no warning.
+    this.#ini.takeChange('Server.PackageName');
+  }
+
+  /** Reports the absence of a key that only the C++ original requires. */
+  requireForCpp(key: string): void {
+    if (!this.#ini.has(key)) this.#report.cppProblem?.({ file: this.#path, key }, 'missing', 'add it');
+  }
+
+  scheduler(keys: ShapeValue<typeof common_keys>): SchedulerConf {
+    const conf = this.#common(keys);
+    this.#ini.reportChanges();
+    return conf;
+  }
+
+  replica(keys: ShapeValue<typeof replica_keys>, groups_key: string, groups: number): ReplicaConf {
+    const common = this.#common(keys);
+    const owner = (): FolderOwner | null => {
+      const files = this.#global(common.global_config_path).topicByName(common.topic);
+      const service = this.#section === 'Store' ? 'store' : 'lock';
+      return files === undefined ? null : folderOwner(files, service, common.server.bind_ip, common.server.port);
+    };
+    const folder = this.#pathSetting(`${this.#section}.DataDirPath`, keys.DataDirPath);
+    const data_dir = keys.DataDirPath === '' ? '' : chooseDataFolder(folder, owner);
+    const needs_addon = keys.Engine === 'native' && this.#holdBack('Engine', 'could stop the server from starting');
+    const no_sync = keys.UnsafeNoSync === 1 && !this.#holdBack('UnsafeNoSync', 'would give up durability');
+    const conf: ReplicaConf = {
+      data_dir,
+      paxos_port: keys.PaxosPort,
+      engine: needs_addon ? 'auto' : keys.Engine,
+      set_aside_damage: keys.SetAsideDamage === 1,
+      unsafe_no_sync: no_sync,
+      ...this.#groups(groups_key, groups, data_dir),
+      ...common,
+    };
+    this.#ini.reportChanges();
+    return conf;
+  }
+
+  #common(keys: ShapeValue<typeof common_keys>): SchedulerConf {
+    const { Server, ServerTimeout, Log } = this.values;
+    const global_key = `${this.#section}.PhxQueueGlobalConfigPath`;
+    const global_config_path = chooseGlobalFile(this.#pathSetting(global_key, keys.PhxQueueGlobalConfigPath));
+    const listens_elsewhere =
+      ![Server.BindIP, ''].includes(Server.ListenIP) &&
+      !this.#holdBack('ListenIP', 'would change the address that the server listens on', 'Server');
+    return {
+      file: this.#path,
+      topic: this.#topic(keys.Topic, global_config_path),
+      global_config_path,
+      server: {
+        bind_ip: Server.BindIP,
+        port: Server.Port,
+        listen_ip: listens_elsewhere ? Server.ListenIP : Server.BindIP,
+        package_name: Server.PackageName,
+        connections_max: Server.MaxConnections,
+        requests_max: Server.MaxQueueLength,
+        socket_timeout_ms: ServerTimeout.SocketTimeoutMS,
+      },
+      log: {
+        dir: chooseLogFolder(this.#pathSetting('Log.LogDir', Log.LogDir)),
+        level: Log.LogLevel,
+        json: Log.Json === 1,
+        file_bytes_max: Log.MaxFileBytes,
+        files_max: Log.MaxFiles,
+      },
+      admin: this.#admin(),
+    };
+  }
+
+  #admin(): AdminSettings | null {
+    const { Admin } = this.values;
+    if (Admin === null) return null;
+    const admin = { ip: Admin.IP, port: Admin.Port };
+    if (!this.#ini.wasSkipped('Admin.Port')) {
+      const moves = this.#holdBack('IP', 'would change the address of the admin port', 'Admin');
+      return moves ? { ip: loopback, port: Admin.Port } : admin;
+    }
+    return this.#ini.worked_before ? { optional: true, ...admin } : admin;
+  }
+
+  /** The first word of the value stays the topic if it names one: another topic has other queues. */
+  #topic(written: string, global_config_path: string): string {
+    const change = this.#ini.takeChange(`${this.#section}.Topic`);
+    const previous = change?.previous_text;
+    if (change === undefined || previous === undefined) return written;
+    if (this.#global(global_config_path).topicByName(previous) === undefined) return written;
+    const what = `topic "${previous}" is used instead of "${written}", as in earlier releases`;
+    this.#report.oversight(change.place, what, 'start a comment with #, or put the name in quotes');
+    return previous;
+  }
+
+  /** The number of Paxos groups can never change, so the number in the data folder decides between two readings. */
+  #groups(key: string, written: number, data_dir: string): Pick<ReplicaConf, 'groups' | 'previous_groups'> {
+    const change = this.#ini.takeChange(key);
+    if (change === undefined) return { groups: written };
+    const previous = Number(change.previous);
+    const recorded = folderIdentity(resolve(this.#base, data_dir))?.groups;
+    if (recorded !== previous) {
+      this.#ini.reportChange(change);
+      return recorded === undefined ? { groups: written, previous_groups: previous } : { groups: written };
+    }
+    const what = `${written} is not used: earlier releases skipped this line, and the data folder has ${previous} Paxos groups`;
+    this.#report.oversight(change.place, what, `write ${plainLine(key, previous)}`);
+    return { groups: previous };
+  }
+
+  /** Returns true, with a report, if earlier releases ran with this file but skipped the line that sets the key. */
+  #holdBack(name: string, risk: string, section: string = this.#section): boolean {
+    const key = `${section}.${name}`;
+    const change = this.#ini.worked_before && this.#ini.wasSkipped(key) ? this.#ini.takeChange(key) : undefined;
+    if (change === undefined) return false;
+    const what = `${JSON.stringify(change.value)} is not used: earlier releases skipped this line, and it ${risk}`;
+    this.#report.oversight(change.place, what, `to use it, write ${plainLine(key, change.value)}`);
+    return true;
+  }
+
+  #pathSetting(key: string, written: string): PathSetting {
+    const previous = String(this.#ini.takeChange(key)?.previous ?? written);
+    return { file: this.#path, key, report: this.#report, base: this.#base, written, previous };
+  }
+
+  /** The global configuration as far as it can be read; the server reports its problems when it loads it. */
+  #global(path: string): GlobalConfig {
+    return readGlobalConfig(path, { base: this.#base }, SILENT_REPORTER);
+  }
+}

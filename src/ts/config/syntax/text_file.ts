@@ -1,0 +1,73 @@
+/** Reads the text of a configuration file, in the encodings that editors save. */
+import { readFileSync, statSync } from 'node:fs';
+import { resolve } from 'node:path';
+import type { Place, Reporter } from '../report.js';
+
+/** Longest configuration file that is read, in bytes. */
+export const CONFIG_FILE_BYTES_MAX = 16 * 1024 * 1024;
+
+/** The problem with a value for which `isGarbled` is true. */
+export const NOT_UTF8 =
+  'has bytes that are not UTF-8 (the file is probably in Windows-1252 or another legacy encoding)';
+
+/** Whether a decoded value held bytes that are not UTF-8. The decoder replaces each of them with U+FFFD. */
+export function isGarbled(value: string): boolean {
+  return value.includes('\uFFFD');
+}
+
+/**
+ * Reads a file in UTF-8 or UTF-16. Returns null if that failed and the reporter did not throw. `named_at` is the key
+ * that names the file.
+ */
+export function readTextFile(
+  file: string,
+  base: string | undefined,
+  report: Reporter,
+  named_at?: Place,
+): string | null {
+  const bytes = readBytes(file, base, report, named_at);
+  return bytes === null ? null : decode(bytes, { file, key: '' }, report);
+}
+
+function readBytes(file: string, base: string | undefined, report: Reporter, named_at?: Place): Buffer | null {
+  const path = resolve(base ?? '.', file);
+  let size: number;
+  try {
+    size = statSync(path).size;
+    if (size <= CONFIG_FILE_BYTES_MAX) return readFileSync(path);
+  } catch (cause) {
+    const reason = cause instanceof Error && 'code' in cause ? String(cause.code) : String(cause);
+    if (reason === 'ENOENT') reportMissing(file, path, report, named_at);
+    else report.error({ file, key: '' }, `cannot be read (${reason})`, 'make it a readable file');
+    return null;
+  }
+  report.error({ file, key: '' }, `is ${size} bytes long`, `${CONFIG_FILE_BYTES_MAX} are allowed`);
+  return null;
+}
+
+function reportMissing(file: string, path: string, report: Reporter, named_at: Place | undefined): void {
+  if (named_at === undefined) report.error({ file, key: '' }, 'no such file', `create ${path} or give another path`);
+  else if (isGarbled(file)) report.error(named_at, `${JSON.stringify(file)} ${NOT_UTF8}`, 'save the file as UTF-8');
+  else {
+    const fix = `create ${path} or correct the path`;
+    report.error(named_at, `names ${JSON.stringify(file)}, but there is no such file`, fix);
+  }
+}
+
+function decode(bytes: Buffer, place: Place, report: Reporter): string | null {
+  const head = bytes.toString('hex', 0, 4);
+  if (/^(?:fffe0000|0000feff)$/.test(head)) {
+    report.error(place, 'is in UTF-32', 'save it as UTF-8');
+    return null;
+  }
+  // Without a byte order mark, UTF-16 shows by the zero bytes of its first two characters, which are ASCII.
+  const is_little_endian = /^(?:fffe|(?:(?!00)..00){2})/.test(head);
+  if (!is_little_endian && !/^(?:feff|(?:00(?!00)..){2})/.test(head)) {
+    if (head.startsWith('efbbbf')) report.cppProblem?.(place, 'starts with a byte order mark', 'save it without one');
+    return bytes.toString('utf8');
+  }
+  report.cppProblem?.(place, 'is in UTF-16', 'save it as UTF-8');
+  // A stray last byte, such as a newline that a shell appended, is not part of a character.
+  const units = bytes.subarray(0, bytes.length - (bytes.length % 2));
+  return (is_little_endian ? units : units.swap16()).toString('utf16le');
+}

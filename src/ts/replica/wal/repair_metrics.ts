@@ -1,0 +1,27 @@
+/** The metrics of scrubbing and repairing a replica's log. */
+import { assert } from '../../errors.js';
+import type { PaxosNode } from '../../paxos/node.js';
+import type { LogRepair } from '../../wal/repair/log_repair.js';
+import type { ReplicaMetrics } from '../metrics.js';
+
+/** Registers the metrics of scrubbing and repair. */
+export function observeRepair(metrics: ReplicaMetrics, repair: LogRepair, { background_repair }: PaxosNode): void {
+  assert(background_repair !== null, 'the node of a server repairs its log');
+  metrics.counter(
+    'phxqueue_log_repairs_total',
+    'Repairs of the log, by the source of the correct bytes',
+    ['source'],
+    (set) => {
+      for (const [source, count] of Object.entries(repair.repairs)) set(count, source);
+    },
+  );
+  metrics.counter('phxqueue_log_scrub_passes_total', 'Completed passes of the scrubber over the log', [], (set) =>
+    set(background_repair.stats.passes),
+  );
+  metrics.counter('phxqueue_log_scrub_bytes_total', 'Bytes that the scrubber has read', [], (set) =>
+    set(background_repair.stats.read_bytes),
+  );
+  metrics.gauge('phxqueue_log_unrepaired_damage', 'Damaged places that the scrubber could not repair yet', [], (set) =>
+    set(background_repair.stats.unrepaired),
+  );
+}

@@ -1,0 +1,61 @@
+/** Decides whether the checksum of a damaged record body identifies the bytes that were written. */
+
+import { crc32c } from '../format/crc32c.js';
+import { EngineKind, RECORD_HEADER_BYTES, type RecordHeader } from '../format/format.js';
+import { findFlippedBit } from './bit_flip.js';
+
+/** In a body of this size, wider damage resembles a single flipped bit in one of 131,072 cases. */
+export const SMALL_BODY_BYTES_MAX = 4096;
+const SECTOR_BYTES = 512;
+
+/**
+ * Which bodies may be corrected. The chance that wider damage resembles one flipped bit grows with the body, to 0.2 % per MiB.
+ *
+ * - `small`: bodies up to SMALL_BODY_BYTES_MAX in which no sector looks erased. Others are better replaced by an intact copy.
+ * - `last_resort`: no copy is available. All small bodies, and large ones in which no sector looks erased.
+ * - `verified_later`: any size, because the reader of the body verifies a second, independent checksum.
+ */
+export type CorrectionPolicy = 'small' | 'last_resort' | 'verified_later';
+
+/** Returns the record as it was written, or null. `record` lies at `offset` of its segment and has the intact `header`. */
+export function correctRecord(
+  record: Buffer,
+  offset: number,
+  header: RecordHeader,
+  policy: CorrectionPolicy,
+): Buffer | null {
+  const { kind, body_bytes, body_crc } = header;
+  const body_end = RECORD_HEADER_BYTES + body_bytes;
+  // Padding is always zero, and so is the body of a filler.
+  const corrected = Buffer.from(record).fill(0, kind === EngineKind.mark ? RECORD_HEADER_BYTES : body_end);
+  const syndrome = crc32c(corrected, RECORD_HEADER_BYTES, body_end) ^ body_crc;
+  if (syndrome === 0) return corrected;
+  const is_small = body_bytes <= SMALL_BODY_BYTES_MAX;
+  if (!is_small && policy === 'small') return null;
+  const bit = findFlippedBit(syndrome, body_bytes);
+  // The body's checksum lies in the intact header, so the flipped bit cannot be there.
+  if (bit === null || bit.at >= body_bytes) return null;
+  const at = RECORD_HEADER_BYTES + bit.at;
+  corrected.writeUInt8(corrected.readUInt8(at) ^ bit.mask, at);
+  if (policy === 'verified_later' || (is_small && policy === 'last_resort')) return corrected;
+  return mayBeErased(corrected.subarray(0, body_end), offset, at) ? null : corrected;
+}
+
+/**
+ * Whether an erased sector, the most common wide damage, could be the real cause. An item may hold blank sectors of its own.
+ * If the corrected bit was the only exception in such a sector, the correction is no coincidence.
+ */
+function mayBeErased(record: Buffer, offset: number, corrected_at: number): boolean {
+  let has_blank = false;
+  for (let at = SECTOR_BYTES - (offset % SECTOR_BYTES); at < record.length; at += SECTOR_BYTES) {
+    const sector = record.subarray(at, at + SECTOR_BYTES);
+    if (sector.length < SECTOR_BYTES || !isBlank(sector)) continue;
+    if (corrected_at >= at && corrected_at < at + SECTOR_BYTES) return false;
+    has_blank = true;
+  }
+  return has_blank;
+}
+
+function isBlank(sector: Buffer): boolean {
+  return sector.every((byte) => byte === 0) || sector.every((byte) => byte === 0xff);
+}

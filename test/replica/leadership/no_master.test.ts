@@ -1,0 +1,44 @@
+import test from 'ava';
+import { type NoMaster, NoMasterLog } from '../../../src/ts/replica/leadership/no_master.js';
+
+const ALONE: NoMaster = {
+  groups: [0],
+  replicas: 3,
+  voters: 3,
+  connected_peers: 0,
+  obstacle: '',
+  is_new: false,
+  until_then: 'nothing is served',
+};
+
+/** The lines of a replica that reports the same state every 5 s for `seconds`. */
+function logged(change: Partial<NoMaster>, seconds = 0): string[] {
+  const lines: string[] = [];
+  const at = (level: string) => (line: string) => void lines.push(`${level} ${line}`);
+  const log = new NoMasterLog({ info: at('INFO'), warn: at('WARN'), error: at('ERROR') });
+  for (let second = 0; second <= seconds; second += 5) log.report({ ...ALONE, ...change }, second * 1_000);
+  return lines;
+}
+
+test('a lost majority is an error every time', (t) => {
+  const line =
+    'ERROR MASTERSTAT: ERR: Propose err. paxos_ret 404: no master for group 0: fewer than a majority of the replicas ' +
+    'can be reached (1 of 3, 2 are needed): start the others or look at the network; until then nothing is served';
+  t.deepEqual(logged({}, 5), [line, line]);
+});
+
+test('a new replica says once why it waits, and warns every minute', (t) => {
+  const line = 'this replica is new and does not serve yet: it waits; until then nothing is served';
+  t.deepEqual(logged({ is_new: true, obstacle: 'it waits' }, 125), [`INFO ${line}`, `WARN ${line}`, `WARN ${line}`]);
+});
+
+test('a replica without a vote that knows all masters does not report them as missing', (t) => {
+  t.deepEqual(logged({ groups: [] }, 10), []);
+  t.deepEqual(logged({ groups: [], obstacle: 'it catches up' }, 10), [
+    'INFO this replica follows the masters but does not vote yet: it catches up',
+  ]);
+});
+
+test('learners do not raise the majority', (t) => {
+  t.regex(logged({ replicas: 5 }).join(), /\(1 of 5, 2 are needed\)/);
+});

@@ -1,0 +1,18 @@
+import { crc32 as zlibCrc32 } from 'node:zlib';
+import test from 'ava';
+import fc from 'fast-check';
+import { crc32 } from '../../../src/ts/wal/format/checksum.js';
+import { nativeAvailable } from '../../../src/ts/wal/open.js';
+
+test('the checksum is that of zlib, whoever computes it, also where it is continued', (t) => {
+  const { available, reason } = nativeAvailable();
+  t.log(available ? 'with the addon' : `without the addon: ${reason}`);
+  const bytes = fc.uint8Array({ maxLength: 5_000, size: 'max' });
+  fc.assert(
+    fc.property(bytes, bytes, (one, other) => {
+      const expected = zlibCrc32(Buffer.concat([one, other]));
+      t.is(crc32(other, crc32(one)), expected);
+      t.is(crc32(Buffer.concat([one, other])), expected);
+    }),
+  );
+});
