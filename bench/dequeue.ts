@@ -6,7 +6,7 @@
 import { mkdir, readdir, readFile } from 'node:fs/promises';
 import { availableParallelism } from 'node:os';
 import { join } from 'node:path';
-import type { LocalCluster } from '../src/ts/cli/local_cluster.js';
+import type { LocalCluster } from '../harness/local_cluster.js';
 import { Consumer, type ConsumerOptions } from '../src/ts/consumer/consumer.js';
 import { COUNTS_FOLDER, type HandlerCounts } from './common/counting_handler.js';
 import { latenciesOf } from './common/latencies.js';

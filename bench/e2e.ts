@@ -3,7 +3,7 @@
  * this one. `window`: so many calls are between the two. `500/s`: items come at this rate, whatever became of earlier ones.
  * `load 0.5`: the same at this share of what the windows reached.
  */
-import type { LocalCluster } from '../src/ts/cli/local_cluster.js';
+import type { LocalCluster } from '../harness/local_cluster.js';
 import { type CallFigures, closedCalls, type MeasuredCalls, openCalls } from './common/calls.js';
 import { LatencyHistogram } from './common/latencies.js';
 import type { Options } from './common/options.js';

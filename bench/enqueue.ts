@@ -3,7 +3,7 @@
  * this one. `single`: each caller has one plain Add under way on a connection of its own, as clients without batches do. `window`: so many
  * calls are under way in one producer. `load 0.5`: it gets them at this share of the highest rate before, whatever became of earlier ones.
  */
-import type { LocalCluster } from '../src/ts/cli/local_cluster.js';
+import type { LocalCluster } from '../harness/local_cluster.js';
 import { Producer } from '../src/ts/producer/producer.js';
 import type { SendResult } from '../src/ts/producer/send/pending.js';
 import { EnqueueError } from '../src/ts/store_client/enqueue_error.js';

@@ -4,7 +4,7 @@
  * `written`: once the log uses its segments again.
  */
 import { setTimeout } from 'node:timers/promises';
-import type { LocalCluster } from '../src/ts/cli/local_cluster.js';
+import type { LocalCluster } from '../harness/local_cluster.js';
 import type { Engine, Options } from './common/options.js';
 import { Queues } from './common/queues.js';
 import { Reader } from './common/reader.js';

@@ -3,7 +3,7 @@
  * to the same 3 stores, so that whatever else the machine does meets both; told is the median of the rounds.
  */
 import { parseArgs } from 'node:util';
-import type { LocalCluster } from '../src/ts/cli/local_cluster.js';
+import type { LocalCluster } from '../harness/local_cluster.js';
 import { Producer } from '../src/ts/producer/producer.js';
 import { type CallFigures, closedCalls } from './common/calls.js';
 import { watchedStores, withCluster } from './common/servers.js';

@@ -4,7 +4,7 @@
  */
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
-import type { LocalCluster } from '../src/ts/cli/local_cluster.js';
+import type { LocalCluster } from '../harness/local_cluster.js';
 import { Consumer } from '../src/ts/consumer/consumer.js';
 import type { Engine, Options } from './common/options.js';
 import { runSubject } from './common/report.js';

@@ -7,7 +7,7 @@ import { writeFile } from 'node:fs/promises';
 import type { Socket } from 'node:net';
 import { setTimeout as delay } from 'node:timers/promises';
 import { parseArgs } from 'node:util';
-import { LocalCluster } from '../src/ts/cli/local_cluster.js';
+import { LocalCluster } from '../harness/local_cluster.js';
 import { Producer } from '../src/ts/producer/producer.js';
 import { withCleanup, withFolder } from './common/cleanup.js';
 import { relayPeers } from './common/relays.js';

@@ -5,7 +5,7 @@
 import { readdir, stat } from 'node:fs/promises';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
-import type { LocalCluster } from '../src/ts/cli/local_cluster.js';
+import type { LocalCluster } from '../harness/local_cluster.js';
 import { closedCalls, paced } from './common/calls.js';
 import type { Options } from './common/options.js';
 import { PIPELINE_SHAPE, Pipeline } from './common/pipeline.js';

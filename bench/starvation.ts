@@ -5,7 +5,7 @@
 import { resolve } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { fileURLToPath, pathToFileURL } from 'node:url';
-import type { LocalCluster } from '../src/ts/cli/local_cluster.js';
+import type { LocalCluster } from '../harness/local_cluster.js';
 import { withCleanup, withFolder } from './common/cleanup.js';
 import { latenciesOf } from './common/latencies.js';
 import type { Engine, Options } from './common/options.js';
@@ -65,7 +65,7 @@ async function measure(options: Options): Promise<Row[]> {
 
 async function load(name: string, root: string): Promise<Checkout> {
   const url = (file: string): string => pathToFileURL(resolve(root, 'dist/src/ts', file)).href;
-  const { LocalCluster: Cluster } = await import(url('cli/local_cluster.js'));
+  const { LocalCluster: Cluster } = await import(url('harness/local_cluster.js'));
   return { name, Cluster, sdk: await import(url('index.js')) };
 }
 

@@ -6,5 +6,5 @@ import { install } from './install.mjs';
 process.chdir(fileURLToPath(new URL('..', import.meta.url)));
 install(process.cwd());
 await build();
-const { main } = await import('../dist/src/ts/cli/demo.js');
+const { main } = await import('../dist/demo/demo.js');
 await main(process.argv.slice(2));

@@ -4,7 +4,7 @@
  */
 import { once } from 'node:events';
 import { connect, type Socket } from 'node:net';
-import type { LocalCluster } from '../../src/ts/cli/local_cluster.js';
+import type { LocalCluster } from '../../harness/local_cluster.js';
 import { encode } from '../../src/ts/protocol/messages.js';
 import { RESULT_HEADER_WRITTEN, rpcPath } from '../../src/ts/rpc/envelope.js';
 import { addBody, bytesOf } from '../../src/ts/store_client/add_body.js';

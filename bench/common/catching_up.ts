@@ -1,5 +1,5 @@
 /** How far a replica is behind the master. */
-import type { LocalCluster } from '../../src/ts/cli/local_cluster.js';
+import type { LocalCluster } from '../../harness/local_cluster.js';
 import { until } from './until.js';
 
 /** Waits until the store has applied, in one group after the other, what the master had a moment before. */

@@ -1,6 +1,6 @@
 /** Producer and consumer in this process: each item is followed until its handler is called. */
 import { join } from 'node:path';
-import type { LocalCluster } from '../../src/ts/cli/local_cluster.js';
+import type { LocalCluster } from '../../harness/local_cluster.js';
 import { Consumer } from '../../src/ts/consumer/consumer.js';
 import { Producer } from '../../src/ts/producer/producer.js';
 import { EnqueueError } from '../../src/ts/store_client/enqueue_error.js';

@@ -5,7 +5,7 @@
 import { readdir, readFile } from 'node:fs/promises';
 import { Session } from 'node:inspector/promises';
 import { join } from 'node:path';
-import type { LocalCluster } from '../../src/ts/cli/local_cluster.js';
+import type { LocalCluster } from '../../harness/local_cluster.js';
 import { fixed, printHeading, printTable } from '../storage/report.js';
 import { withFolder } from './cleanup.js';
 import { type Shape, withCluster } from './servers.js';

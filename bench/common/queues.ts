@@ -1,6 +1,6 @@
 /** The queues of the first store, as producers and consumers without the rest of the client use them. */
 import { setTimeout as delay } from 'node:timers/promises';
-import type { LocalCluster } from '../../src/ts/cli/local_cluster.js';
+import type { LocalCluster } from '../../harness/local_cluster.js';
 import { assert } from '../../src/ts/errors.js';
 import { encode, type GetResponse } from '../../src/ts/protocol/messages.js';
 import { RpcClient } from '../../src/ts/rpc/client/client.js';

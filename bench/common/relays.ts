@@ -5,7 +5,7 @@
 import { readFile, writeFile } from 'node:fs/promises';
 import { connect, createServer, type Server, type Socket } from 'node:net';
 import { join } from 'node:path';
-import type { LocalCluster } from '../../src/ts/cli/local_cluster.js';
+import type { LocalCluster } from '../../harness/local_cluster.js';
 
 /** Passes on what the two say to each other; `replica` is the one that is called, counted from 0. */
 export type Relay = (caller: Socket, callee: Socket, replica: number) => void;

@@ -1,5 +1,5 @@
 /** A deployment of a benchmark: on loopback, in a folder for temporary files that is gone afterwards. */
-import { LocalCluster, type LocalClusterOptions } from '../../src/ts/cli/local_cluster.js';
+import { LocalCluster, type LocalClusterOptions } from '../../harness/local_cluster.js';
 import { withCleanup, withFolder } from './cleanup.js';
 import { WATCH_TURNS } from './turns.js';
 import type { WatchedServer } from './usage.js';

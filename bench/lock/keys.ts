@@ -1,7 +1,7 @@
 /** Lock servers that are filled with keys: what these take, and how they go. */
 import { readFile } from 'node:fs/promises';
 import { setTimeout as delay } from 'node:timers/promises';
-import type { LocalCluster } from '../../src/ts/cli/local_cluster.js';
+import type { LocalCluster } from '../../harness/local_cluster.js';
 import type { LockCalls } from '../../src/ts/lock_client/lock_calls.js';
 import { LockError } from '../../src/ts/lock_client/lock_error.js';
 import { NO_COST, NO_LATENCIES, type Row } from '../common/row.js';

@@ -1,6 +1,6 @@
 /** The leading store is killed, or asked to stop, again and again, under a load of Adds. */
 import { setTimeout as delay } from 'node:timers/promises';
-import type { LocalCluster } from '../../src/ts/cli/local_cluster.js';
+import type { LocalCluster } from '../../harness/local_cluster.js';
 import { Producer } from '../../src/ts/producer/producer.js';
 import { encode } from '../../src/ts/protocol/messages.js';
 import { RetCode } from '../../src/ts/protocol/ret_code.js';

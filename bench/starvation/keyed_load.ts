@@ -1,7 +1,7 @@
 /** Keyed enqueues, a consumer and writes to the lock servers, all with default settings. */
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
-import type { LocalCluster } from '../../src/ts/cli/local_cluster.js';
+import type { LocalCluster } from '../../harness/local_cluster.js';
 import type * as phxqueue from '../../src/ts/index.js';
 import { TOPIC_ID } from '../common/queues.js';
 

@@ -1,6 +1,6 @@
 /** Counts the master changes of a cluster from the outside, in the same way for every release. */
 import { setTimeout as delay } from 'node:timers/promises';
-import type { LocalCluster } from '../../src/ts/cli/local_cluster.js';
+import type { LocalCluster } from '../../harness/local_cluster.js';
 import { ballotFrom, replicaOf, roundOf } from '../../src/ts/paxos/core/ballot.js';
 
 const SAMPLE_MS = 250;

@@ -3,7 +3,7 @@ import { mkdtempSync, readdirSync, readFileSync, rmSync, symlinkSync, writeFileS
 import { tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
 import test from 'ava';
-import { NODE_ARGS } from '../../src/ts/cli/local_cluster.js';
+import { NODE_ARGS } from '../../harness/local_cluster.js';
 
 test('no shebang needs more than BusyBox offers', (t) => {
   const launchers = readdirSync('bin').flatMap((name) => (name.includes('.') ? [] : `bin/${name}`));

@@ -17,7 +17,7 @@ import {
   runToEnd,
   SEGMENT_HEADER_BYTES,
   walTool,
-} from './wal_tool_fixture.js';
+} from './wal_tool/fixture.js';
 
 const FIRST = '0000000001.seg';
 const SECOND = '0000000002.seg';

@@ -3,7 +3,7 @@
  * Adds are under way. Method: masters are killed until a store says that items came again that it had; then every queue is read.
  */
 import test from 'ava';
-import type { LocalCluster } from '../../src/ts/cli/local_cluster.js';
+import type { LocalCluster } from '../../harness/local_cluster.js';
 import { type GlobalConfig, loadGlobalConfig } from '../../src/ts/config/global_config.js';
 import { Producer } from '../../src/ts/producer/producer.js';
 import { decode, encode } from '../../src/ts/protocol/messages.js';

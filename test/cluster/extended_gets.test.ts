@@ -1,6 +1,6 @@
 /** What Gets ask for by extension fields, on three replicas that are killed. */
 import test, { type ExecutionContext } from 'ava';
-import type { LocalCluster } from '../../src/ts/cli/local_cluster.js';
+import type { LocalCluster } from '../../harness/local_cluster.js';
 import { decode, encode, type GetRequest, type GetResponse, type Init } from '../../src/ts/protocol/messages.js';
 import { RetCode } from '../../src/ts/protocol/ret_code.js';
 import { RpcClient } from '../../src/ts/rpc/client/client.js';

@@ -3,9 +3,9 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import type { ExecutionContext } from 'ava';
-import { DeliveryLedger } from '../../src/ts/cli/delivery_ledger.js';
-import { KeyedLoad } from '../../src/ts/cli/keyed_load.js';
-import { LocalCluster, type LocalClusterOptions } from '../../src/ts/cli/local_cluster.js';
+import { DeliveryLedger } from '../../harness/delivery_ledger.js';
+import { KeyedLoad } from '../../harness/keyed_load.js';
+import { LocalCluster, type LocalClusterOptions } from '../../harness/local_cluster.js';
 import { Producer } from '../../src/ts/producer/producer.js';
 import { PATIENCE_MS, PATIENT_PRODUCER } from '../support/patience.js';
 

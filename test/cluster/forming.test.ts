@@ -1,7 +1,7 @@
 /** New stores, wiped disks and old folders, with real processes. */
 import { cp, rm } from 'node:fs/promises';
 import test from 'ava';
-import type { LocalCluster } from '../../src/ts/cli/local_cluster.js';
+import type { LocalCluster } from '../../harness/local_cluster.js';
 import { RpcClient } from '../../src/ts/rpc/client/client.js';
 import { assertBalanced, deploy, prepare, says } from './fixture.js';
 

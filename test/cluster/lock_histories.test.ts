@@ -8,7 +8,7 @@ import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import test, { type ExecutionContext } from 'ava';
 import { relayPeers } from '../../bench/common/relays.js';
-import { LocalCluster } from '../../src/ts/cli/local_cluster.js';
+import { LocalCluster } from '../../harness/local_cluster.js';
 import { loadGlobalConfig } from '../../src/ts/config/global_config.js';
 import { LockCalls } from '../../src/ts/lock_client/lock_calls.js';
 import { RpcClient } from '../../src/ts/rpc/client/client.js';

@@ -2,7 +2,7 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import test from 'ava';
-import { LocalCluster } from '../../src/ts/cli/local_cluster.js';
+import { LocalCluster } from '../../harness/local_cluster.js';
 import { until } from '../support/patience.js';
 
 test('the line about a lost majority counts replicas that were configured after the start', async (t) => {

@@ -1,7 +1,7 @@
 /** What the stores themselves say at the end of a fault test: that what went in came out, on every replica. */
 import { setTimeout as delay } from 'node:timers/promises';
 import type { ExecutionContext } from 'ava';
-import { TOPIC_QUEUES } from '../../src/ts/cli/local_cluster.js';
+import { TOPIC_QUEUES } from '../../harness/local_cluster.js';
 import { askReport, reconcile } from '../../src/ts/cli/store_tool/reconcile.js';
 import type { Addr } from '../../src/ts/protocol/messages.js';
 import { RpcClient } from '../../src/ts/rpc/client/client.js';

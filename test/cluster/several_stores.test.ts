@@ -1,6 +1,6 @@
 /** Two stores in one topic, each of three replicas: the second one is added while producers and consumers run. */
 import test from 'ava';
-import { DeliveryLedger } from '../../src/ts/cli/delivery_ledger.js';
+import { DeliveryLedger } from '../../harness/delivery_ledger.js';
 import { Producer } from '../../src/ts/producer/producer.js';
 import { PATIENT_PRODUCER } from '../support/patience.js';
 import { prepare, SETTLE_WITHIN_MS } from './fixture.js';

@@ -3,7 +3,7 @@
  * and consumers without schedulers and lock servers; one consumer is killed while items come, and started again.
  */
 import test from 'ava';
-import type { LocalCluster } from '../../src/ts/cli/local_cluster.js';
+import type { LocalCluster } from '../../harness/local_cluster.js';
 import { loadGlobalConfig } from '../../src/ts/config/global_config.js';
 import { assignQueues } from '../../src/ts/consumer/assignment/assignment.js';
 import { until } from '../support/patience.js';

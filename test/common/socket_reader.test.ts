@@ -1,7 +1,7 @@
 import { EventEmitter, once } from 'node:events';
 import { createServer, Socket } from 'node:net';
 import test, { type ExecutionContext } from 'ava';
-import { freePorts } from '../../src/ts/cli/free_ports.js';
+import { freePorts } from '../../harness/free_ports.js';
 import { readSocket } from '../../src/ts/common/socket_reader.js';
 
 const HOST = '127.0.0.1';

@@ -1,7 +1,7 @@
 /** Continuous keyed load and held locks from the SDKs of several builds at once. */
 import { setTimeout as delay } from 'node:timers/promises';
 import type { ExecutionContext } from 'ava';
-import { DeliveryLedger } from '../../src/ts/cli/delivery_ledger.js';
+import { DeliveryLedger } from '../../harness/delivery_ledger.js';
 import type * as Sdk from '../../src/ts/index.js';
 import { PATIENCE_MS, PATIENT_PRODUCER, until } from '../support/patience.js';
 import { CURRENT, type Deployment } from './deployment.js';

@@ -5,7 +5,7 @@
 import { mkdtemp, readFile, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { LocalCluster } from '../../src/ts/cli/local_cluster.js';
+import { LocalCluster } from '../../harness/local_cluster.js';
 import {
   decode,
   encode,

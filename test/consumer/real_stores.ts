@@ -1,6 +1,6 @@
 /** Real store processes for tests that bring their own consumers. */
 import type { ExecutionContext } from 'ava';
-import type { LocalClusterOptions } from '../../src/ts/cli/local_cluster.js';
+import type { LocalClusterOptions } from '../../harness/local_cluster.js';
 import { loadGlobalConfig } from '../../src/ts/config/global_config.js';
 import { Consumer, type ConsumerOptions } from '../../src/ts/consumer/consumer.js';
 import { DeadLetters } from '../../src/ts/store_client/dead_letter_client.js';

@@ -3,7 +3,7 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import test from 'ava';
-import { freePorts } from '../../src/ts/cli/free_ports.js';
+import { freePorts } from '../../harness/free_ports.js';
 import { CommandKind, encodeCommand } from '../../src/ts/lock/command.js';
 import { LockStateMachine } from '../../src/ts/lock/state_machine.js';
 import { logIdentity } from '../../src/ts/paxos/bootstrap/identity.js';

@@ -5,7 +5,7 @@ import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'no
 import { tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
 import test, { type ExecutionContext } from 'ava';
-import { LocalCluster } from '../../src/ts/cli/local_cluster.js';
+import { LocalCluster } from '../../harness/local_cluster.js';
 import { until } from '../support/patience.js';
 
 const CONF = ['-c', 'etc/store_server.0.conf'];

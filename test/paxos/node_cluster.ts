@@ -3,7 +3,7 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import type { ExecutionContext } from 'ava';
-import { freePorts } from '../../src/ts/cli/free_ports.js';
+import { freePorts } from '../../harness/free_ports.js';
 import { PhxError } from '../../src/ts/errors.js';
 import { type Identity, logIdentity } from '../../src/ts/paxos/bootstrap/identity.js';
 import { DEFAULT_CORE_OPTIONS } from '../../src/ts/paxos/core/types.js';

@@ -7,7 +7,7 @@ import { SLOT_CHECKPOINT, shadowGroupOf } from '../../src/ts/paxos/checkpoint/fo
 import { RecordKind } from '../../src/ts/wal/engine.js';
 import { RECORD_HEADER_BYTES } from '../../src/ts/wal/format/format.js';
 import type { ScannedRecord } from '../../src/ts/wal/format/segment_scan.js';
-import { walTool } from '../cli/wal_tool_fixture.js';
+import { walTool } from '../cli/wal_tool/fixture.js';
 import { type EngineName, engines } from '../wal/fixture.js';
 import { flip, overwrite, placeOf } from './bit_rot.js';
 import { Caller, consumed, firstRetained } from './caller.js';

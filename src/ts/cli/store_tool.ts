@@ -2,12 +2,12 @@
 import { parseArgs } from 'node:util';
 import { PhxError } from '../errors.js';
 import { deadLetters } from './store_tool/dead_letters.js';
-import { ECHO_USAGE, echo } from './store_tool/echo.js';
+import { ping } from './store_tool/echo.js';
 import { handOver } from './store_tool/hand_over.js';
 import { masters } from './store_tool/masters.js';
 import { members } from './store_tool/members.js';
 import { peek } from './store_tool/peek.js';
-import { ping } from './store_tool/ping.js';
+import { ECHO_USAGE, echo } from './store_tool/phx_echo.js';
 import { queues } from './store_tool/queues.js';
 import { reconcileFunction } from './store_tool/reconcile.js';
 import { replayFunction } from './store_tool/replay.js';

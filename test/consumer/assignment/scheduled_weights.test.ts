@@ -2,7 +2,7 @@ import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import test from 'ava';
 import { Registry } from 'prom-client';
-import { freePorts } from '../../../src/ts/cli/free_ports.js';
+import { freePorts } from '../../../harness/free_ports.js';
 import { loadSchedulerConf } from '../../../src/ts/config/server/server_conf.js';
 import { busyPercent } from '../../../src/ts/consumer/assignment/scheduled_weights.js';
 import { Consumer } from '../../../src/ts/consumer/consumer.js';

@@ -3,7 +3,7 @@ import { createServer, type Socket } from 'node:net';
 import { mock } from 'node:test';
 import { setImmediate as turn } from 'node:timers/promises';
 import test, { type ExecutionContext } from 'ava';
-import { freePorts } from '../../../src/ts/cli/free_ports.js';
+import { freePorts } from '../../../harness/free_ports.js';
 import { Outgoing } from '../../../src/ts/paxos/transport/outgoing.js';
 import { HOST, reportOf } from './sockets.js';
 

@@ -2,7 +2,7 @@ import { once } from 'node:events';
 import { connect, createServer, Socket } from 'node:net';
 import { setTimeout as delay } from 'node:timers/promises';
 import test, { type ExecutionContext } from 'ava';
-import { freePorts } from '../../../src/ts/cli/free_ports.js';
+import { freePorts } from '../../../harness/free_ports.js';
 import { PhxError } from '../../../src/ts/errors.js';
 import type { Report } from '../../../src/ts/paxos/bootstrap/node_report.js';
 import { NO_BALLOT, nextBallot } from '../../../src/ts/paxos/core/ballot.js';

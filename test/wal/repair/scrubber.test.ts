@@ -7,7 +7,7 @@ import { SEGMENT_HEADER_BYTES, segmentName } from '../../../src/ts/wal/format/fo
 import { LogRepair } from '../../../src/ts/wal/repair/log_repair.js';
 import { NodeRepairFiles, type RepairFiles } from '../../../src/ts/wal/repair/repair_files.js';
 import { type RecordSource, Scrubber } from '../../../src/ts/wal/repair/scrubber.js';
-import { walTool } from '../../cli/wal_tool_fixture.js';
+import { walTool } from '../../cli/wal_tool/fixture.js';
 import { append, type EngineName, engines, entriesOf, entry, identity, open, temporaryFolder } from '../fixture.js';
 
 const OPTIONS = { segment_bytes: 8192 };

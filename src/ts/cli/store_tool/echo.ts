@@ -1,46 +1,47 @@
-/** The form of the original: `-c <client.conf> -f PHXEcho -s <text>`. */
-import { loadClientConf } from '../../config/client_conf.js';
-import { PhxError } from '../../errors.js';
+/** `store_tool_main echo`: whether the replicas answer. */
 import { decode, encode } from '../../protocol/messages.js';
-import { RpcClient } from '../../rpc/client/client.js';
-import { parsedArguments } from './target.js';
-import { STATUS, type ToolOutput, UsageError } from './tool.js';
+import { parsedArguments, TARGET_USAGE, Target, target_options } from './target.js';
+import { STATUS, type ToolFunction, UsageError } from './tool.js';
 
-export const ECHO_USAGE = `  store_tool_main -c <client.conf> -f PHXEcho -s <text>
-                      as in the original: any server of the file sends the text back`;
+const TIMEOUT_MS = 3_000;
 
-/** Returns an exit code. Throws UsageError, PhxError CONFIG. */
-export async function echo(args: readonly string[], { print, complain }: ToolOutput): Promise<number> {
-  const options = {
-    conf: { type: 'string', short: 'c' },
-    function: { type: 'string', short: 'f' },
-    string: { type: 'string', short: 's' },
-  } as const;
-  const { values } = parsedArguments(args, options);
-  if (values.conf === undefined) throw new UsageError('no file is given: add -c <client.conf>');
-  if (values.function !== 'PHXEcho') throw new UsageError('with -c only -f PHXEcho is known');
-  if (values.string === undefined) throw new UsageError('no text is given: add -s <text>');
-  const onWarning = (line: string): void => complain(`warning: ${line}`);
-  const { servers, connect_timeout_ms, socket_timeout_ms } = loadClientConf(values.conf, { onWarning });
-  const server = servers[Math.floor(Math.random() * servers.length)];
-  if (server === undefined) throw new UsageError(`${values.conf} lists no server`);
-  const client = new RpcClient({ connect_timeout_ms, socket_timeout_ms });
-  try {
-    const { result, body } = await client.call(
-      server,
-      'store',
-      'PHXEcho',
-      encode('StringValue', { value: values.string }),
-    );
-    print(`PHXEcho return ${result}`);
-    if (result === 0) print(`resp: {\n${decode('StringValue', body).value}\n}`);
-    return result === 0 ? STATUS.fine : STATUS.problems;
-  } catch (error) {
-    if (!(error instanceof PhxError)) throw error;
-    print('PHXEcho return -1');
-    complain(error.message);
-    return STATUS.problems;
-  } finally {
-    await client.close();
-  }
-}
+export const ping: ToolFunction = {
+  name: 'echo',
+  summary: 'whether each replica answers, and how fast',
+  usage: `Usage: store_tool_main [-f FILE] echo [TEXT]
+
+Sends the text (default "hello") to each replica, which sends it back. Says nothing about whether it can serve: see status.
+
+${TARGET_USAGE}
+
+Exit status: 0 all answer; 1 one does not; 2 wrong usage.`,
+  run: async (args, output) => {
+    const { values, positionals } = parsedArguments(args, target_options);
+    const [, text = 'hello', ...more] = positionals;
+    if (more.length > 0) throw new UsageError(`${more.join(' ')} is too much`);
+    const target = Target.open(values, output);
+    try {
+      const body = encode('StringValue', { value: text });
+      const answers = await Promise.all(
+        target.store.addrs.map(async (addr, index) => {
+          const began_ms = performance.now();
+          const reply = await target.call(addr, 'PHXEcho', body, TIMEOUT_MS);
+          const elapsed_ms = Number((performance.now() - began_ms).toFixed(1));
+          const said = { place: index + 1, address: `${addr.ip}:${addr.port}`, elapsed_ms };
+          if (reply.body === null) return { ...said, text: null, reason: reply.reason };
+          return { ...said, text: decode('StringValue', reply.body).value, reason: '' };
+        }),
+      );
+      if (values.json) output.print(JSON.stringify(answers));
+      else {
+        for (const { place, address, elapsed_ms, text: answer, reason } of answers) {
+          const what = answer === null ? `no answer: ${reason}` : `${JSON.stringify(answer)} in ${elapsed_ms} ms`;
+          output.print(`replica ${place} (${address}): ${what}`);
+        }
+      }
+      return answers.every((answer) => answer.text === text) ? STATUS.fine : STATUS.problems;
+    } finally {
+      await target.close();
+    }
+  },
+};

@@ -1,6 +1,6 @@
 /** `store_tool_main masters`: who leads which Paxos group. */
 import { groupList } from '../../replica/leadership/master_watch.js';
-import { table } from '../wal_tool/table.js';
+import { table } from '../table.js';
 import { askStatus, mastersOf, silences } from './status_view.js';
 import { parsedArguments, TARGET_USAGE, Target, target_options } from './target.js';
 import { STATUS, type ToolFunction } from './tool.js';

@@ -1,7 +1,7 @@
 /** `store_tool_main members`: who takes part in the Paxos groups of a store; adds and removes replicas. */
 import { setTimeout as delay } from 'node:timers/promises';
 import { decode, encode } from '../../protocol/messages.js';
-import { table } from '../wal_tool/table.js';
+import { table } from '../table.js';
 import { type MembersView, newestGroups, type Said, viewOf } from './members_view.js';
 import { parsedArguments, TARGET_USAGE, Target, target_options } from './target.js';
 import { STATUS, type ToolFunction, type ToolOutput, UsageError } from './tool.js';

@@ -1,6 +1,6 @@
 /** `store_tool_main queues`: depth of queues, and how far each consumer group is behind. */
 import { groupList } from '../../replica/leadership/master_watch.js';
-import { table } from '../wal_tool/table.js';
+import { table } from '../table.js';
 import { numberOption } from './numbers.js';
 import { askStatus, mastersOf, queuesOf, silences } from './status_view.js';
 import { parsedArguments, TARGET_USAGE, Target, target_options } from './target.js';

@@ -1,5 +1,5 @@
 /** `store_tool_main status`: how the replicas of a store stand. */
-import { table } from '../wal_tool/table.js';
+import { table } from '../table.js';
 import { askStatus, mastersOf } from './status_view.js';
 import { parsedArguments, TARGET_USAGE, Target, target_options } from './target.js';
 import { STATUS, type ToolFunction } from './tool.js';

@@ -8,7 +8,7 @@ import { UsageError } from './arguments.js';
 import { LogFolder } from './log_folder.js';
 import type { Output } from './output.js';
 import type { Progress } from './progress.js';
-import { Repairs } from './repairs.js';
+import { Repairs } from './superseded.js';
 import { type SegmentFinding, survey } from './survey.js';
 import { problemText } from './verify.js';
 

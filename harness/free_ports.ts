@@ -4,7 +4,7 @@
  */
 import { once } from 'node:events';
 import { createServer, type Server } from 'node:net';
-import { PhxError } from '../errors.js';
+import { PhxError } from '../src/ts/errors.js';
 
 const HOST = '127.0.0.1';
 /** Below the range from which operating systems take the ports of outgoing connections. */

@@ -2,14 +2,14 @@
 import { mkdir, readdir, rm, writeFile } from 'node:fs/promises';
 import { join, relative } from 'node:path';
 import { parseArgs } from 'node:util';
-import { PhxError } from '../errors.js';
-import { Producer } from '../producer/producer.js';
-import { nativeAvailable } from '../wal/open.js';
-import { type Balance, DeliveryLedger } from './delivery_ledger.js';
+import { type Balance, DeliveryLedger } from '../harness/delivery_ledger.js';
+import { KeyedLoad, type LoadReport } from '../harness/keyed_load.js';
+import { LocalCluster } from '../harness/local_cluster.js';
+import { PhxError } from '../src/ts/errors.js';
+import { Producer } from '../src/ts/producer/producer.js';
+import { nativeAvailable } from '../src/ts/wal/open.js';
 import { demonstrateAll } from './demo_full.js';
 import { type Check, interruption, printChecks, seconds, unlessInterrupted } from './demo_story.js';
-import { KeyedLoad, type LoadReport } from './keyed_load.js';
-import { LocalCluster } from './local_cluster.js';
 
 const USAGE = `usage: npm run demo [-- --keep] [-- --full] [-- --folder FOLDER]
 

@@ -1,11 +1,11 @@
 /** The program test_selector_main: says which store a key goes to, and where its retries go. */
 import { parseArgs } from 'node:util';
-import { loadGlobalConfig, type StoreConfig } from '../config/global_config.js';
-import { servesPub } from '../config/serves_pub.js';
-import { PhxError } from '../errors.js';
-import { RetCode } from '../protocol/ret_code.js';
-import { StoreRing, storeKey } from '../protocol/ring.js';
-import { GLOBAL_CONFIG_PATH } from './defaults.js';
+import { loadGlobalConfig, type StoreConfig } from '../../config/global_config.js';
+import { servesPub } from '../../config/serves_pub.js';
+import { PhxError } from '../../errors.js';
+import { RetCode } from '../../protocol/ret_code.js';
+import { StoreRing, storeKey } from '../../protocol/ring.js';
+import { GLOBAL_CONFIG_PATH } from '../defaults.js';
 
 const USAGE = `test_selector_main: says which store a key goes to, in three attempts one after the other
 

@@ -1,12 +1,12 @@
 /** The program producer_benchmark_main: enqueues at a given rate and reports how that went. */
 import { setMaxListeners } from 'node:events';
 import { parseArgs } from 'node:util';
-import { pause } from '../common/backoff.js';
-import { PhxError } from '../errors.js';
-import { Producer } from '../producer/producer.js';
-import { RetCode } from '../protocol/ret_code.js';
-import { EnqueueError } from '../store_client/enqueue_error.js';
-import { GLOBAL_CONFIG_PATH } from './defaults.js';
+import { pause } from '../../common/backoff.js';
+import { PhxError } from '../../errors.js';
+import { Producer } from '../../producer/producer.js';
+import { RetCode } from '../../protocol/ret_code.js';
+import { EnqueueError } from '../../store_client/enqueue_error.js';
+import { GLOBAL_CONFIG_PATH } from '../defaults.js';
 import { LatencyReport } from './latency_report.js';
 
 const USAGE = `producer_benchmark_main: enqueues items at a given rate; prints every 10 s how that went

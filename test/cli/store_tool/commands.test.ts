@@ -2,11 +2,11 @@ import { execFile } from 'node:child_process';
 import { readFileSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import test, { type ExecutionContext } from 'ava';
-import { storeTool } from '../../src/ts/cli/store_tool.js';
-import { STAYING_MASTERS } from '../cluster/fixture.js';
-import { Caller } from '../store/caller.js';
-import { NO_CURSOR } from '../store/requests.js';
-import { StoreCluster } from '../store/store_fixture.js';
+import { storeTool } from '../../../src/ts/cli/store_tool.js';
+import { STAYING_MASTERS } from '../../cluster/fixture.js';
+import { Caller } from '../../store/caller.js';
+import { NO_CURSOR } from '../../store/requests.js';
+import { StoreCluster } from '../../store/store_fixture.js';
 
 interface Ran {
   readonly status: number;

@@ -1,6 +1,6 @@
 import { setTimeout as delay } from 'node:timers/promises';
-import type { Producer } from '../producer/producer.js';
-import { EnqueueError } from '../store_client/enqueue_error.js';
+import type { Producer } from '../src/ts/producer/producer.js';
+import { EnqueueError } from '../src/ts/store_client/enqueue_error.js';
 import { DeliveryLedger } from './delivery_ledger.js';
 
 /** Wait before an item that failed is enqueued again, in milliseconds. */

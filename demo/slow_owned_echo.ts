@@ -1,8 +1,8 @@
 /** The same on a machine that has too much to do: each item takes a while. For the demonstration. */
 import { setTimeout as delay } from 'node:timers/promises';
-import type { ConsumedItem, HandlerContext, HandlerResult } from '../consumer/handler.js';
-import echo from '../consumer/handlers/echo.js';
-import { underToken } from './queue_tenures.js';
+import { underToken } from '../harness/lock_history.js';
+import type { ConsumedItem, HandlerContext, HandlerResult } from '../src/ts/consumer/handler.js';
+import echo from '../src/ts/consumer/handlers/echo.js';
 
 const TAKES_MS = 400;
 

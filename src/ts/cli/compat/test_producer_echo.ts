@@ -1,11 +1,11 @@
 /** The program test_producer_echo_main: enqueues one item that consumers print. */
 import { randomInt } from 'node:crypto';
 import { parseArgs } from 'node:util';
-import { PhxError } from '../errors.js';
-import { Producer } from '../producer/producer.js';
-import { retCodeName } from '../protocol/ret_code.js';
-import { EnqueueError } from '../store_client/enqueue_error.js';
-import { GLOBAL_CONFIG_PATH } from './defaults.js';
+import { PhxError } from '../../errors.js';
+import { Producer } from '../../producer/producer.js';
+import { retCodeName } from '../../protocol/ret_code.js';
+import { EnqueueError } from '../../store_client/enqueue_error.js';
+import { GLOBAL_CONFIG_PATH } from '../defaults.js';
 
 const USAGE = `test_producer_echo_main: enqueues ten random characters; a consumer prints them
 

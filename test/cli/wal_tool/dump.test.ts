@@ -3,13 +3,13 @@
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import test from 'ava';
-import { ballotFrom } from '../../src/ts/paxos/core/ballot.js';
-import { batchValue, noopValue } from '../../src/ts/paxos/core/value.js';
-import { recordOf } from '../../src/ts/paxos/storage/records.js';
-import { encodeAdd, encodeCursors } from '../../src/ts/store/state/command.js';
-import { addBody, testItem } from '../store/requests.js';
-import { entry, state } from '../wal/fixture.js';
-import { closedLog, program, walTool } from './wal_tool_fixture.js';
+import { ballotFrom } from '../../../src/ts/paxos/core/ballot.js';
+import { batchValue, noopValue } from '../../../src/ts/paxos/core/value.js';
+import { recordOf } from '../../../src/ts/paxos/storage/records.js';
+import { encodeAdd, encodeCursors } from '../../../src/ts/store/state/command.js';
+import { addBody, testItem } from '../../store/requests.js';
+import { entry, state } from '../../wal/fixture.js';
+import { closedLog, program, walTool } from './fixture.js';
 
 async function dumped(folder: string, ...options: string[]) {
   const run = await walTool('dump', folder, ...options);

@@ -2,7 +2,7 @@
  * Who had a queue when, by the tokens of its lock: handlers print the token and the time of each item that they handle, and the
  * account of all of them must show one holder of a queue at a time. For the demonstration.
  */
-import type { HandlerContext, HandlerResult } from '../consumer/handler.js';
+import type { HandlerContext, HandlerResult } from '../src/ts/consumer/handler.js';
 
 const LINE = /^queue (\d+) token (\d+) from (\d+) to (\d+)$/;
 

@@ -3,8 +3,8 @@
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import test, { type ExecutionContext } from 'ava';
-import { entry, filesOf, folderInMemory, open, putFiles, state } from '../wal/fixture.js';
-import { closedLog, flip, killedLog, readAll, SEGMENT_HEADER_BYTES, walTool } from './wal_tool_fixture.js';
+import { entry, filesOf, folderInMemory, open, putFiles, state } from '../../wal/fixture.js';
+import { closedLog, flip, killedLog, readAll, SEGMENT_HEADER_BYTES, walTool } from './fixture.js';
 
 const FIRST = '0000000001.seg';
 const APPENDS = [[entry(1, 1, 'kept')], [entry(1, 2, 'torn'), state(1, 0, 'torn, too')]];

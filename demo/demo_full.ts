@@ -4,12 +4,12 @@
  */
 import { setTimeout as delay } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
-import { Producer } from '../producer/producer.js';
-import { DeliveryLedger } from './delivery_ledger.js';
+import { DeliveryLedger } from '../harness/delivery_ledger.js';
+import { KeyedLoad } from '../harness/keyed_load.js';
+import { LocalCluster } from '../harness/local_cluster.js';
+import { QueueTenures } from '../harness/lock_history.js';
+import { Producer } from '../src/ts/producer/producer.js';
 import { type Check, seconds, unlessInterrupted } from './demo_story.js';
-import { KeyedLoad } from './keyed_load.js';
-import { LocalCluster } from './local_cluster.js';
-import { QueueTenures } from './queue_tenures.js';
 
 const QUEUES = 30;
 const KEYS = 60;

@@ -1,5 +1,5 @@
 import test from 'ava';
-import { QueueTenures } from '../../src/ts/cli/queue_tenures.js';
+import { QueueTenures } from '../../harness/lock_history.js';
 
 type Line = readonly [line: string, consumer: number];
 

@@ -7,16 +7,16 @@ import { watch } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import test from 'ava';
-import { LogFolder } from '../../src/ts/cli/wal_tool/log_folder.js';
-import { RpcClient } from '../../src/ts/rpc/client/client.js';
-import type { LogFile } from '../../src/ts/wal/files.js';
-import { isLockName } from '../../src/ts/wal/folder_lock.js';
-import { openToRead } from '../../src/ts/wal/node_files.js';
-import { addBody, testItem } from '../store/requests.js';
-import { StoreCluster } from '../store/store_fixture.js';
-import { PATIENCE_MS } from '../support/patience.js';
-import { append, entry, folderInMemory, open, state, temporaryFolder } from '../wal/fixture.js';
-import { startWalTool } from './wal_tool_fixture.js';
+import { LogFolder } from '../../../src/ts/cli/wal_tool/log_folder.js';
+import { RpcClient } from '../../../src/ts/rpc/client/client.js';
+import type { LogFile } from '../../../src/ts/wal/files.js';
+import { isLockName } from '../../../src/ts/wal/folder_lock.js';
+import { openToRead } from '../../../src/ts/wal/node_files.js';
+import { addBody, testItem } from '../../store/requests.js';
+import { StoreCluster } from '../../store/store_fixture.js';
+import { PATIENCE_MS } from '../../support/patience.js';
+import { append, entry, folderInMemory, open, state, temporaryFolder } from '../../wal/fixture.js';
+import { startWalTool } from './fixture.js';
 
 const ROUNDS = process.env['PHXQUEUE_TEST_FULL'] === '1' ? 50 : 4;
 /** Entries that are kept: what takes longer to write than to read. */
@@ -107,7 +107,7 @@ test('a batch that is written while the newest segment is read is no damage; wha
 
 test('the log of another process: held while it lives, killed at any moment it is clean or torn', async (t) => {
   const folder = join(folderInMemory(t), 'log');
-  const appender = fileURLToPath(new URL('../wal/appender.js', import.meta.url));
+  const appender = fileURLToPath(new URL('../../wal/appender.js', import.meta.url));
   // Into a file: a pipe that is not emptied in time would stop the writer.
   const numbers = join(dirname(folder), 'numbers');
   const stdout = openSync(numbers, 'w');

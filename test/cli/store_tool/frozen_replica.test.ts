@@ -3,8 +3,8 @@ import { once } from 'node:events';
 import { createServer, type Socket } from 'node:net';
 import { join } from 'node:path';
 import test, { type ExecutionContext } from 'ava';
-import { storeTool } from '../../src/ts/cli/store_tool.js';
-import { StoreCluster } from '../store/store_fixture.js';
+import { storeTool } from '../../../src/ts/cli/store_tool.js';
+import { StoreCluster } from '../../store/store_fixture.js';
 
 interface Outcome {
   readonly status: number;

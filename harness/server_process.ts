@@ -1,7 +1,7 @@
 import { type ChildProcess, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { createInterface } from 'node:readline';
-import { PhxError } from '../errors.js';
+import { PhxError } from '../src/ts/errors.js';
 
 /** How long a server may take to stop gracefully before it is killed, in milliseconds. */
 const STOP_WITHIN_MS = 15_000;

@@ -1,12 +1,12 @@
 /** The program test_get_main: fetches from one queue as a consumer would, and shows what came. */
 import { parseArgs } from 'node:util';
-import { loadGlobalConfig, type TopicFiles } from '../config/global_config.js';
-import { PhxError } from '../errors.js';
-import { RetCode, retCodeName } from '../protocol/ret_code.js';
-import { RpcClient } from '../rpc/client/client.js';
-import { MasterClient } from '../rpc/client/master_client.js';
-import { StoreClient } from '../store_client/store_client.js';
-import { GLOBAL_CONFIG_PATH } from './defaults.js';
+import { loadGlobalConfig, type TopicFiles } from '../../config/global_config.js';
+import { PhxError } from '../../errors.js';
+import { RetCode, retCodeName } from '../../protocol/ret_code.js';
+import { RpcClient } from '../../rpc/client/client.js';
+import { MasterClient } from '../../rpc/client/master_client.js';
+import { StoreClient } from '../../store_client/store_client.js';
+import { GLOBAL_CONFIG_PATH } from '../defaults.js';
 
 const USAGE = `test_get_main: fetches from one queue again and again, and prints what comes
 

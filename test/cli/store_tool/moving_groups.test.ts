@@ -1,9 +1,9 @@
 // Goal: a Paxos group that moves while the replicas are asked in turn does not hide one that nobody answered for.
 import test from 'ava';
-import { storeTool } from '../../src/ts/cli/store_tool.js';
-import { encode } from '../../src/ts/protocol/messages.js';
-import { RetCode } from '../../src/ts/protocol/ret_code.js';
-import { deploy } from '../support/deployment.js';
+import { storeTool } from '../../../src/ts/cli/store_tool.js';
+import { encode } from '../../../src/ts/protocol/messages.js';
+import { RetCode } from '../../../src/ts/protocol/ret_code.js';
+import { deploy } from '../../support/deployment.js';
 
 for (const args of [['replay', '--cursor', '0'], ['reset-fences']]) {
   test(`${args[0]} counts a group once that two replicas answer for`, async (t) => {

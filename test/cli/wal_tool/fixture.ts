@@ -5,9 +5,9 @@ import { join, resolve } from 'node:path';
 import { PassThrough } from 'node:stream';
 import { text } from 'node:stream/consumers';
 import type { ExecutionContext } from 'ava';
-import { walTool as main } from '../../src/ts/cli/wal_tool.js';
-import type { LogRecord } from '../../src/ts/wal/engine.js';
-import { append, filesOf, folderInMemory, open, putFiles } from '../wal/fixture.js';
+import { walTool as main } from '../../../src/ts/cli/wal_tool.js';
+import type { LogRecord } from '../../../src/ts/wal/engine.js';
+import { append, filesOf, folderInMemory, open, putFiles } from '../../wal/fixture.js';
 
 export const SEGMENT_HEADER_BYTES = 4096;
 

@@ -1,8 +1,8 @@
 import test from 'ava';
-import { explain } from '../../src/ts/cli/wal_tool/explain.js';
-import { NO_BALLOT, nextBallot } from '../../src/ts/paxos/core/ballot.js';
-import { membersValue } from '../../src/ts/paxos/core/value.js';
-import { recordOf } from '../../src/ts/paxos/storage/records.js';
+import { explain } from '../../../src/ts/cli/wal_tool/explain.js';
+import { NO_BALLOT, nextBallot } from '../../../src/ts/paxos/core/ballot.js';
+import { membersValue } from '../../../src/ts/paxos/core/value.js';
+import { recordOf } from '../../../src/ts/paxos/storage/records.js';
 
 test('a members value is explained, and a ballot of a new member names its place', (t) => {
   const ballot = nextBallot(NO_BALLOT, 19);

@@ -1,5 +1,5 @@
 import test from 'ava';
-import { LatencyReport } from '../../src/ts/cli/latency_report.js';
+import { LatencyReport } from '../../../src/ts/cli/compat/latency_report.js';
 
 test('a block counts codes, times and rests, and starts over', (t) => {
   const report = new LatencyReport();

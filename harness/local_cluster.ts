@@ -6,7 +6,7 @@ import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
-import { assert, PhxError } from '../errors.js';
+import { assert, PhxError } from '../src/ts/errors.js';
 import {
   addressOf,
   type ConsumerPlace,
@@ -289,7 +289,7 @@ function at<T>(list: readonly T[], index: number): T {
 }
 
 function launcher(program: string): string {
-  return fileURLToPath(new URL(`../../../../bin/${program}`, import.meta.url));
+  return fileURLToPath(new URL(`../../bin/${program}`, import.meta.url));
 }
 
 function storeConf(index: number): string {

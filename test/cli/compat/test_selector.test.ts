@@ -1,9 +1,9 @@
 import { spawnSync } from 'node:child_process';
 import { resolve } from 'node:path';
 import test, { type ExecutionContext } from 'ava';
-import { loadGlobalConfig, type StoreConfig } from '../../src/ts/config/global_config.js';
-import { Selector } from '../../src/ts/producer/routing/selector.js';
-import { deploy } from '../support/deployment.js';
+import { loadGlobalConfig, type StoreConfig } from '../../../src/ts/config/global_config.js';
+import { Selector } from '../../../src/ts/producer/routing/selector.js';
+import { deploy } from '../../support/deployment.js';
 
 function run(...args: readonly string[]) {
   const { status, stdout, stderr } = spawnSync(process.execPath, [resolve('bin/test_selector_main'), ...args]);

@@ -7,7 +7,7 @@ import { join } from 'node:path';
 import test from 'ava';
 import { PATIENCE_MS, until } from '../support/patience.js';
 
-const MAIN = new URL('../../src/ts/cli/demo.js', import.meta.url);
+const MAIN = new URL('../../demo/demo.js', import.meta.url);
 
 function lives(group: number): boolean {
   try {
