@@ -2,7 +2,9 @@
  * Keeps calls and handlers to the rule of CONTRIBUTING.md: no function literal is assigned to a property. In a file of its own: it
  * weighs all buffers of its process.
  */
+
 import test from 'ava';
+import { SILENT_LOGGER } from '../src/ts/common/logger.js';
 import { consumedItem } from '../src/ts/consumer/dispatch/consumed_item.js';
 import { SingleContext } from '../src/ts/consumer/dispatch/contexts.js';
 import { HandlerRun } from '../src/ts/consumer/dispatch/handler_run.js';
@@ -32,7 +34,7 @@ test.serial('the body of a call that has its answer waits for no collection of t
     port: 0,
     service: 'store',
     methods: { Add: async () => ({ result: 0, body: [] }) },
-    logger: { warn: () => undefined },
+    logger: SILENT_LOGGER,
   });
   t.teardown(() => server.close(0));
   const client = new RpcClient({ connect_timeout_ms: PATIENCE_MS, socket_timeout_ms: PATIENCE_MS });

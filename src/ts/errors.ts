@@ -59,3 +59,8 @@ export class AssertionError extends Error {
     this.name = 'AssertionError';
   }
 }
+
+/** Returns the message of a caught value, which need not be an Error. */
+export function errorMessage(error: unknown): string {
+  return error instanceof Error ? error.message : String(error);
+}

@@ -4,6 +4,7 @@ import { join } from 'node:path';
 import test, { type ExecutionContext } from 'ava';
 import { newestGroups, type Said, viewOf } from '../../src/ts/cli/store_tool/members_view.js';
 import { storeTool } from '../../src/ts/cli/store_tool.js';
+import { lineLogger } from '../../src/ts/common/logger.js';
 import type { GroupMembers, MembersResponse } from '../../src/ts/protocol/messages.js';
 import { RpcServer } from '../../src/ts/rpc/server/server.js';
 
@@ -32,7 +33,7 @@ test('in the form of the original a server sends the text back', async (t) => {
     port: 0,
     service: 'store',
     methods: {},
-    logger: { warn: t.log },
+    logger: lineLogger((_level, line) => t.log(line)),
   });
   t.teardown(() => server.close(0));
   const file = fileWith(t, `[Server]\nServerCount = 1\n\n[Server0]\nIP = ${HOST}\nPort = ${server.port}\n`);

@@ -1,9 +1,11 @@
 /** A lock's group on a real log: what a checkpoint holds, a restart finds without the entries below it. */
+
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import test from 'ava';
 import { freePorts } from '../../harness/free_ports.js';
+import { SILENT_LOGGER } from '../../src/ts/common/logger.js';
 import { CommandKind, encodeCommand } from '../../src/ts/lock/command.js';
 import { LockStateMachine } from '../../src/ts/lock/state_machine.js';
 import { logIdentity } from '../../src/ts/paxos/bootstrap/identity.js';
@@ -32,7 +34,7 @@ test('a restart goes on from a checkpoint: records, versions and time', async (t
       replicas: [{ id: 1, host: HOST, paxos_port }],
       checkpoints: { instances_min: 1, bytes_min: 1, held_instances_max: 0, held_bytes_max: 0 },
       propose_timeout_ms: 20_000,
-      logger: { info: () => undefined, warn: () => undefined },
+      logger: SILENT_LOGGER,
       onFailure: (error) => failures.push(error),
     });
     await until('it is master', () => node.mastership(0).role === 'master');

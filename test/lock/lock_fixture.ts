@@ -4,6 +4,7 @@ import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import type { ExecutionContext } from 'ava';
 import { freePorts } from '../../harness/free_ports.js';
+import { lineLogger } from '../../src/ts/common/logger.js';
 import { loadLockConf } from '../../src/ts/config/server/server_conf.js';
 import { type LockServer, startLockServer } from '../../src/ts/lock/lock_server.js';
 import { HOST } from '../paxos/transport/sockets.js';
@@ -69,9 +70,8 @@ export class LockCluster {
   }
 
   async startOne(replica: number): Promise<LockServer> {
-    const say = (level: string) => (message: string) => void this.lines.push(`${replica} ${level} ${message}`);
     const server = await startLockServer(loadLockConf(this.confPath(replica)), {
-      logger: { info: say('INFO'), warn: say('WARN'), error: say('ERROR') },
+      logger: lineLogger((level, line) => this.lines.push(`${replica} ${level.toUpperCase()} ${line}`)),
       onFatal: (error) => this.fatal.push(error),
     });
     this.#servers.set(replica, server);

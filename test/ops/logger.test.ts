@@ -14,7 +14,7 @@ test('lines are readable and carry the message as it is', async (t) => {
   const settings = options(t, { dir: join(options(t).dir, 'made', 'for', 'it') });
   const { logger, path, close } = await openLogger(settings);
   logger.info('Dequeue ret 0 topic 1000');
-  logger.warn('careful');
+  logger.warn({ queue_id: 7, cursor: 2n ** 64n - 1n, ids: [1, 2], reason: 'two words' }, 'careful');
   logger.error('Propose err. paxos_ret 404');
   logger.fatal('the end');
   await close();
@@ -23,7 +23,11 @@ test('lines are readable and carry the message as it is', async (t) => {
   t.regex(lines[0] ?? '', /^\[\d{4}-\d\d-\d\d \d\d:\d\d:\d\d\.\d{3}\] INFO: Dequeue ret 0 topic 1000$/);
   t.deepEqual(
     lines.slice(1).map((line) => line.replace(/^\[[^\]]*\] /, '')),
-    ['WARNING: careful', 'ERR: Propose err. paxos_ret 404', 'FATAL: the end'],
+    [
+      'WARNING: careful queue_id=7 cursor=18446744073709551615 ids=1,2 reason="two words"',
+      'ERR: Propose err. paxos_ret 404',
+      'FATAL: the end',
+    ],
   );
 });
 

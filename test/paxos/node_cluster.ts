@@ -1,9 +1,11 @@
 /** Replicas in one process, over real sockets and files. */
+
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import type { ExecutionContext } from 'ava';
 import { freePorts } from '../../harness/free_ports.js';
+import { lineLogger } from '../../src/ts/common/logger.js';
 import { PhxError } from '../../src/ts/errors.js';
 import { type Identity, logIdentity } from '../../src/ts/paxos/bootstrap/identity.js';
 import { DEFAULT_CORE_OPTIONS } from '../../src/ts/paxos/core/types.js';
@@ -117,7 +119,7 @@ export class Cluster {
         level_max: this.level_max,
         propose_timeout_ms: 20_000,
         runtime: { ...PROCESS_RUNTIME, wall_ms: () => Date.now() + this.wall_ahead_ms },
-        logger: { info: (line) => this.infos.push(line), warn: (line) => this.warnings.push(line) },
+        logger: lineLogger((level, line) => (level === 'info' ? this.infos.push(line) : this.warnings.push(line))),
         onNoMaster: () => this.masterless.push(replica),
         onFailure: (error) => this.failures.push(error),
       });

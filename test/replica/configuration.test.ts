@@ -1,3 +1,4 @@
+import { lineLogger } from '../../src/ts/common/logger.js';
 import { readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import test, { type ExecutionContext } from 'ava';
@@ -16,7 +17,7 @@ async function configure(t: ExecutionContext, replicas: number, onChange: () => 
   if (files === undefined || own === undefined) throw new Error('there is a topic with a lock');
   const say = (): void => undefined;
   const configuration = new LockConfiguration({
-    ...{ global, files, own, lock_id: LOCK_ID, groups: 1, logger: { info: say, warn: say, error: say } },
+    ...{ global, files, own, lock_id: LOCK_ID, groups: 1, logger: lineLogger((_level, line) => say(line)) },
     onChange,
   });
   t.teardown(() => configuration.close());

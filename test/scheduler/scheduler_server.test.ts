@@ -1,9 +1,11 @@
 /** Schedulers with real connections, elected by a real lock. */
+
 import { writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import test, { type ExecutionContext } from 'ava';
 import { Registry } from 'prom-client';
 import { freePorts } from '../../harness/free_ports.js';
+import { lineLogger } from '../../src/ts/common/logger.js';
 import { loadSchedulerConf } from '../../src/ts/config/server/server_conf.js';
 import { decode, encode } from '../../src/ts/protocol/messages.js';
 import { RetCode } from '../../src/ts/protocol/ret_code.js';
@@ -63,9 +65,8 @@ async function configure(
 }
 
 async function start(t: ExecutionContext, { conf, lines }: Setting, index: number): Promise<Scheduler> {
-  const say = (line: string): void => void lines.push(`${index} ${line}`);
   const scheduler = await startScheduler(loadSchedulerConf(conf(index)), {
-    logger: { info: say, warn: say, error: say },
+    logger: lineLogger((_level, line) => lines.push(`${index} ${line}`)),
     registry: new Registry(),
     onFatal: (error) => t.fail(String(error)),
   });

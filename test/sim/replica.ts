@@ -1,4 +1,5 @@
 /** One process of a replica: the production log, node and state machine on the machine's clock, disk and network. */
+import { lineLogger } from '../../src/ts/common/logger.js';
 import { PhxError } from '../../src/ts/errors.js';
 import { logIdentity } from '../../src/ts/paxos/bootstrap/identity.js';
 import { recordsAfterDamage } from '../../src/ts/paxos/bootstrap/node_records.js';
@@ -150,8 +151,7 @@ export class Replica implements Endpoint, FilesHost, StateMachine {
     const { plan } = this.#world;
     const { identity } = this.#machine;
     try {
-      const say = (line: string): void => this.#repaired(line);
-      const logger = { info: say, warn: say, error: say };
+      const logger = lineLogger((_level, line) => this.#repaired(line));
       const repair = new LogRepair({ folder: 'log', identity: logIdentity(identity), logger, files: this.#files });
       const openEngine = (): Promise<LogEngine> =>
         openPortable(
@@ -179,10 +179,9 @@ export class Replica implements Endpoint, FilesHost, StateMachine {
         core: plan.core,
         checkpoints: plan.checkpoints,
         propose_timeout_ms: PROPOSE_TIMEOUT_MS,
-        logger: {
-          info: (line) => this.#informed(line),
-          warn: (line) => this.#world.trace(`${this.id} warns: ${line}`),
-        },
+        logger: lineLogger((level, line) =>
+          level === 'info' ? this.#informed(line) : this.#world.trace(`${this.id} warns: ${line}`),
+        ),
         limits: plan.limits,
         runtime: this.#runtime(),
         onFailure: (error) => this.#fail(error),

@@ -1,10 +1,12 @@
 /** Three replicas with the state machine of a store in this process, over real sockets and files. */
+
 import { cpSync, mkdtempSync, renameSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { basename, join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import type { ExecutionContext } from 'ava';
 import { freePorts } from '../../harness/free_ports.js';
+import { lineLogger } from '../../src/ts/common/logger.js';
 import { PhxError } from '../../src/ts/errors.js';
 import { logIdentity } from '../../src/ts/paxos/bootstrap/identity.js';
 import { DEFAULT_CORE_OPTIONS } from '../../src/ts/paxos/core/types.js';
@@ -85,7 +87,7 @@ export class Replicas {
       core: DEFAULT_CORE_OPTIONS,
       checkpoints: { instances_min: 1, bytes_min: 1, held_instances_max: 0, held_bytes_max: 0 },
       propose_timeout_ms: 20_000,
-      logger: { info: (line) => this.lines.push(`${id} ${line}`), warn: (line) => this.lines.push(`${id} ${line}`) },
+      logger: lineLogger((_level, line) => this.lines.push(`${id} ${line}`)),
       // Small, so that there are several of each.
       limits: {
         value_cache_bytes_max: 100_000,

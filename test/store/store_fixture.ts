@@ -4,6 +4,7 @@ import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import type { ExecutionContext } from 'ava';
 import { freePorts } from '../../harness/free_ports.js';
+import { lineLogger } from '../../src/ts/common/logger.js';
 import { loadStoreConf } from '../../src/ts/config/server/server_conf.js';
 import { type Store, type StoreOptions, startStore } from '../../src/ts/store/store.js';
 import { PATIENCE_MS } from '../support/patience.js';
@@ -79,8 +80,7 @@ export class StoreCluster {
 
   async startOne(replica: number, options: Pick<StoreOptions, 'openLog' | 'registry'> = {}): Promise<Store> {
     const conf = loadStoreConf(this.confPath(replica));
-    const say = (level: string) => (message: string) => void this.lines.push(`${replica} ${level} ${message}`);
-    const logger = { info: say('INFO'), warn: say('WARN'), error: say('ERROR') };
+    const logger = lineLogger((level, line) => this.lines.push(`${replica} ${level.toUpperCase()} ${line}`));
     const store = await startStore(conf, { ...options, logger, onFatal: (error) => this.fatal.push(error) });
     this.#stores.set(replica, store);
     return store;

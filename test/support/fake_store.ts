@@ -1,4 +1,5 @@
 /** A store in memory that speaks the wire over real sockets, and fails as a test wants it to. */
+import { SILENT_LOGGER } from '../../src/ts/common/logger.js';
 import {
   type AddRequest,
   type Addr,
@@ -92,7 +93,7 @@ export class FakeStore {
           TakeTokens: (body) => store.#takeTokens(replica, body),
           ...{ DeadLetters: operate, DropDeadLetter: operate, Replay: operate, ResetFences: operate },
         },
-        logger: { warn: () => undefined },
+        logger: SILENT_LOGGER,
       });
       store.#servers.push(server);
       store.addrs.push({ ip: HOST, port: server.port, paxos_port: 10 * store_id + replica });

@@ -1,7 +1,9 @@
 /** `config_check_main`: checks a configuration file and everything that it names. */
+
 import { parseArgs } from 'node:util';
 import { type CheckResult, checkConfig } from '../config/check.js';
 import { problemLine } from '../config/report.js';
+import { errorMessage } from '../errors.js';
 import { lopsidedSplits, queuesAtMost } from './queue_split.js';
 
 const usage = `Usage: config_check_main -f <configuration file> [-d] [--cpp]
@@ -84,7 +86,7 @@ function parse(args: readonly string[]): Arguments | string {
     if (file === undefined) return 'no file is given: add -f <path>';
     return { file, details: values.details === true, cpp: values.cpp === true };
   } catch (cause) {
-    return cause instanceof Error ? cause.message : String(cause);
+    return errorMessage(cause);
   }
 }
 

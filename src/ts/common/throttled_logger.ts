@@ -1,28 +1,26 @@
-/** What the RPC layer needs of a logger; pino's fits. */
-export interface WarnLogger {
-  warn(line: string): void;
-}
+import type { LogFields, Logger } from './logger.js';
 
-/** How long after a line of one kind the next one may come, in milliseconds. */
-const PAUSE_MS = 1_000;
+/** Minimum time between two warnings with the same key. */
+const INTERVAL_MS = 1_000;
 
-/** Keeps clients from filling the log: a line of each kind at most once a second, with the number of those left out. */
-export class SeldomLog<Kind extends string> {
-  readonly #logger: WarnLogger;
-  readonly #kinds = new Map<Kind, { next_ms: number; left_out: number }>();
+/** Logs at most one warning per key and second, so that clients cannot flood the log. The next line counts the suppressed ones. */
+export class ThrottledLogger {
+  readonly #logger: Logger;
+  readonly #keys = new Map<string, { next_ms: number; suppressed: number }>();
 
-  constructor(logger: WarnLogger) {
+  constructor(logger: Logger) {
     this.#logger = logger;
   }
 
-  warn(kind: Kind, line: string): void {
+  /** The set of keys must be bounded, because their entries are never removed. */
+  warn(key: string, fields: LogFields, message: string): void {
     const now_ms = performance.now();
-    const last = this.#kinds.get(kind) ?? { next_ms: 0, left_out: 0 };
+    const last = this.#keys.get(key) ?? { next_ms: 0, suppressed: 0 };
     if (now_ms < last.next_ms) {
-      last.left_out += 1;
+      last.suppressed += 1;
       return;
     }
-    this.#kinds.set(kind, { next_ms: now_ms + PAUSE_MS, left_out: 0 });
-    this.#logger.warn(last.left_out === 0 ? line : `${line} (and ${last.left_out} more before)`);
+    this.#keys.set(key, { next_ms: now_ms + INTERVAL_MS, suppressed: 0 });
+    this.#logger.warn(last.suppressed === 0 ? fields : { suppressed: last.suppressed, ...fields }, message);
   }
 }

@@ -2,10 +2,11 @@
  * Picks up changed configuration files while a program runs. The whole set is loaded and checked first; one that cannot be
  * worked with is refused, and the running one stays.
  */
+
 import { type FSWatcher, statSync, watch } from 'node:fs';
 import { dirname, resolve } from 'node:path';
 import { EventChannel } from '../common/event_channel.js';
-import { PhxError } from '../errors.js';
+import { errorMessage, PhxError } from '../errors.js';
 import { type GlobalConfig, loadGlobalConfig } from './global_config.js';
 
 /** How often the files are looked at, in milliseconds; the operating system tells of most changes sooner. */
@@ -166,7 +167,7 @@ export class ConfigWatch {
         watcher.on('error', () => watcher.close());
         this.#watchers.push(watcher);
       } catch (error) {
-        const reason = error instanceof Error ? error.message : String(error);
+        const reason = errorMessage(error);
         this.#options.log(
           'info',
           `${folder} cannot be watched, its files are only looked at from time to time: ${reason}`,

@@ -1,3 +1,5 @@
+import type { LogLevel } from '../common/logger.js';
+
 /** One (group, store, queue) that a consumer serves. */
 export interface AssignedQueue {
   readonly consumer_group_id: number;
@@ -44,8 +46,7 @@ export function queueKey({ consumer_group_id, store_id, queue_id }: AssignedQueu
   return `${consumer_group_id}/${store_id}/${queue_id}`;
 }
 
-/** Levels of lines for the consumer's log. */
-export type LogLevel = 'debug' | 'info' | 'warn' | 'error';
+export type { LogLevel };
 
 /** Takes a line for the consumer's log. */
 export type Log = (level: LogLevel, line: string) => void;

@@ -1,6 +1,8 @@
 /** The methods of the lock's RPC service: bodies in, replies out, and what is counted and logged on the way. */
+
 import { performance } from 'node:perf_hooks';
-import { SeldomLog, type WarnLogger } from '../common/throttled_logger.js';
+import type { Logger } from '../common/logger.js';
+import { ThrottledLogger } from '../common/throttled_logger.js';
 import { PhxError } from '../errors.js';
 import { decode, encode } from '../protocol/messages.js';
 import { RetCode, retCodeName, TransportResult } from '../protocol/ret_code.js';
@@ -43,7 +45,7 @@ const WORTH_A_LINE: ReadonlySet<number> = new Set([
 /** What a `LockService` is made of. */
 export interface LockServiceOptions {
   readonly metrics: Pick<ReplicaMetrics, 'answered'>;
-  readonly logger: WarnLogger;
+  readonly logger: Logger;
 }
 
 /** A request that writes. */
@@ -62,7 +64,7 @@ export class LockService {
     AcquireLock: (body: Uint8Array): Promise<RpcAnswer> => this.#answer('AcquireLock', () => this.#acquireLock(body)),
   };
   readonly #options: LockServiceOptions;
-  readonly #refusals: SeldomLog<string>;
+  readonly #refusals: ThrottledLogger;
   #replication: Replication | null = null;
   /** The level of the group that holds the unescaped key decides, so two masters never serve the two spellings at once. */
   readonly #mayEscape = (text: string): boolean => {
@@ -73,7 +75,7 @@ export class LockService {
 
   constructor(options: LockServiceOptions) {
     this.#options = options;
-    this.#refusals = new SeldomLog(options.logger);
+    this.#refusals = new ThrottledLogger(options.logger);
   }
 
   /** From now on requests are served. */
@@ -88,7 +90,7 @@ export class LockService {
       const reply = await work();
       result = reply.result;
       if (WORTH_A_LINE.has(result)) {
-        this.#refusals.warn(`${method} ${result}`, `${method} refused with ${retCodeName(result)} (${result})`);
+        this.#refusals.warn(`${method} ${result}`, {}, `${method} refused with ${retCodeName(result)} (${result})`);
       }
       return reply;
     } catch (error) {

@@ -2,10 +2,11 @@
  * The admin port: health for supervisors and load balancers, metrics for Prometheus, and what the server does now as JSON.
  * Loopback unless configured.
  */
+
 import { once } from 'node:events';
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from 'node:http';
 import type { Registry } from 'prom-client';
-import { assert, PhxError } from '../errors.js';
+import { assert, errorMessage, PhxError } from '../errors.js';
 import { MetricsPage } from './metrics_page.js';
 
 const HEADER_BYTES_MAX = 8 * 1024;
@@ -61,7 +62,7 @@ export class AdminServer {
     try {
       await once(server.#http, 'listening');
     } catch (cause) {
-      const reason = cause instanceof Error ? cause.message : String(cause);
+      const reason = errorMessage(cause);
       throw new PhxError('CONFIG', `the admin port cannot listen on ${options.host}:${options.port}: ${reason}`, {
         cause,
       });

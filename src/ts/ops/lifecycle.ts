@@ -2,15 +2,17 @@
  * The life of a server process: its command line, start in the foreground or in the background, log, process id file,
  * signals, and an end that leaves nothing behind.
  */
+
 import { spawn } from 'node:child_process';
 import { closeSync, mkdirSync, openSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { parseArgs } from 'node:util';
 import type { Registry } from 'prom-client';
-import { assert, PhxError } from '../errors.js';
+import type { Logger } from '../common/logger.js';
+import { assert, errorMessage, PhxError } from '../errors.js';
 import type { Condition } from './admin.js';
-import { type Logger, type OpenLog, openLogger } from './logger.js';
+import { type OpenLog, openLogger } from './logger.js';
 import { processMetrics } from './metrics.js';
 import { PidFile } from './pid_file.js';
 
@@ -338,7 +340,7 @@ function openFilesWarning(): string[] {
 }
 
 function messageOf(error: unknown): string {
-  return error instanceof Error ? error.message : String(error);
+  return errorMessage(error);
 }
 
 /** Says what went wrong and makes the process end with exit code 1. */

@@ -1,12 +1,14 @@
 /**
  * Logs: `<program>.INFO` in the log folder, readable lines or JSON, rotated by size. A readable line is
- * `[2026-11-24 12:00:00.123] INFO: message`.
+ * `[2026-11-24 12:00:00.123] INFO: message key=value`.
  */
+
 import { mkdir } from 'node:fs/promises';
 import { join } from 'node:path';
 import pino from 'pino';
 import pretty from 'pino-pretty';
-import { PhxError } from '../errors.js';
+import { formatLine } from '../common/logger.js';
+import { errorMessage, PhxError } from '../errors.js';
 import { LogFile } from './log_file.js';
 
 /** Labels of pino's levels, as the original writes them. */
@@ -19,8 +21,6 @@ const LABELS: Readonly<Record<string, string>> = {
 };
 /** Levels of the configuration: 0 info, 1 warning, 2 error, 3 fatal. */
 const LEVELS = ['info', 'warn', 'error', 'fatal'] as const;
-
-export type Logger = pino.Logger;
 
 export interface LogOptions {
   readonly dir: string;
@@ -35,7 +35,7 @@ export interface LogOptions {
 }
 
 export interface OpenLog {
-  readonly logger: Logger;
+  readonly logger: pino.Logger;
   /** Path of the newest file. */
   readonly path: string;
   /** Writes out what is pending. */
@@ -53,7 +53,7 @@ export async function openLogger(options: LogOptions): Promise<OpenLog> {
     const onLeftOut = (lines: number): void => logger.warn(`${lines} lines left out: the disk was full or slow`);
     file = await LogFile.open({ ...options, name, onLeftOut });
   } catch (cause) {
-    const reason = cause instanceof Error ? cause.message : String(cause);
+    const reason = errorMessage(cause);
     const what = `the log ${path} cannot be written: ${reason}; change the log folder or its rights`;
     throw new PhxError('CONFIG', what, { cause });
   }
@@ -61,10 +61,22 @@ export async function openLogger(options: LogOptions): Promise<OpenLog> {
     colorize: false,
     translateTime: 'SYS:yyyy-mm-dd HH:MM:ss.l',
     ignore: 'pid,hostname',
+    hideObject: true,
+    messageFormat: ({ level, time, pid, msg, ...fields }) => formatLine(String(msg), fields),
     customPrettifiers: { level: (level) => LABELS[String(level)] ?? String(level) },
   });
   const readable = { write: (line: string) => file.write(prettify(line)) };
   const level = LEVELS[options.level] ?? 'info';
-  const logger = pino({ level, base: { pid: process.pid } }, options.json ? file : readable);
+  const logger = pino(
+    { level, base: { pid: process.pid }, formatters: { log: withPlainValues } },
+    options.json ? file : readable,
+  );
   return { logger, path, close: () => file.close() };
+}
+
+/** Turns 64-bit numbers and errors into text. JSON readers would round the first, and pino would write the second as `{}`. */
+function withPlainValues(fields: Record<string, unknown>): Record<string, unknown> {
+  const plain = (value: unknown): unknown =>
+    typeof value === 'bigint' || value instanceof Error ? String(value) : value;
+  return Object.fromEntries(Object.entries(fields).map(([key, value]) => [key, plain(value)]));
 }

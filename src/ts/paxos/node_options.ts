@@ -1,4 +1,5 @@
 /** What a node is made of, and its limits. */
+import type { Logger } from '../common/logger.js';
 import type { LogEngine } from '../wal/engine.js';
 import type { LogRepair } from '../wal/repair/log_repair.js';
 import type { ScrubOptions } from '../wal/repair/scrubber.js';
@@ -9,7 +10,6 @@ import type { Replica, StateMachine } from './replicated_log.js';
 import type { Runtime } from './runtime.js';
 import { PART_BYTES } from './state_transfer/messages.js';
 import { PORTION_BYTES_MAX } from './storage/log_writer.js';
-import type { TransportLogger } from './transport/transport.js';
 
 /** Sizes in bytes. */
 export interface NodeLimits {
@@ -45,7 +45,7 @@ export interface PaxosNodeOptions {
   readonly checkpoints?: CheckpointOptions;
   /** A proposal not chosen in this time rejects with PROPOSE_TIMEOUT. */
   readonly propose_timeout_ms: number;
-  readonly logger: TransportLogger;
+  readonly logger: Logger;
   readonly limits?: NodeLimits;
   readonly runtime?: Runtime;
   /** The highest feature level that this replica supports; 0 by default. */

@@ -1,4 +1,5 @@
 /** The content of an item as it travels: an object through a codec, then compressed if that makes it smaller. */
+import { errorMessage } from '../errors.js';
 import { type Compressor, identity } from '../protocol/compression.js';
 import { type Codec, json } from '../protocol/content_codec.js';
 import { RetCode } from '../protocol/ret_code.js';
@@ -82,7 +83,7 @@ function attempt(what: string, work: () => Uint8Array): Uint8Array {
   try {
     return work();
   } catch (cause) {
-    const reason = cause instanceof Error ? cause.message : String(cause);
+    const reason = errorMessage(cause);
     throw new EnqueueError(RetCode.ARG, `cannot ${what} the content of an item: ${reason}`, { cause });
   }
 }

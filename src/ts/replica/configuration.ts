@@ -1,4 +1,5 @@
 /** The configuration of a running replica: what was loaded last, with the replica in the place that it began in. */
+import type { Logger } from '../common/logger.js';
 import type { GlobalConfig, TopicFiles } from '../config/global_config.js';
 import type { Topic } from '../config/schema.js';
 import { type ConfigState, ConfigWatch } from '../config/watch.js';
@@ -35,7 +36,7 @@ export interface ReplicaConfigurationOptions<Listed extends ReplicaSet> {
   readonly sets: ListedSets<Listed>;
   /** Keys whose changes need a restart, given the topic as it was at the start. */
   readonly fixedKeys: (fresh: Topic, started: Topic) => readonly (keyof Topic)[];
-  readonly logger: { info(line: string): void; warn(line: string): void; error(line: string): void };
+  readonly logger: Logger;
   /** A changed configuration is at work. */
   readonly onChange: () => void;
 }

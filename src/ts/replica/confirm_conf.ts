@@ -1,5 +1,7 @@
 /** Settles the settings of a replica that earlier releases read differently and that only the network can decide. */
+
 import { connect } from 'node:net';
+import type { Logger } from '../common/logger.js';
 import { problemLine } from '../config/report.js';
 import { withUsableAdmin } from '../config/server/optional_admin.js';
 import type { ReplicaConf } from '../config/server/server_conf.js';
@@ -23,7 +25,7 @@ export async function confirmConf(
   conf: ReplicaConf,
   groups_key: 'Store.NGroup' | 'Lock.NrGroup',
   findCluster: (conf: ReplicaConf, onWarning: (line: string) => void) => Cluster,
-  logger: { warn(line: string): void },
+  logger: Logger,
 ): Promise<ReplicaConf> {
   const warn = (line: string): void => logger.warn(line);
   // The server logs the warnings of the global configuration when it loads that again.

@@ -2,8 +2,10 @@
  * What runs in the process of every replica of a replicated service, put together, started and stopped in order: data folder,
  * log, requests, admin pages, Paxos. The service brings its state machine and its methods.
  */
+
 import { resolve } from 'node:path';
 import { performance } from 'node:perf_hooks';
+import type { Logger } from '../common/logger.js';
 import type { ReplicaConf } from '../config/server/server_conf.js';
 import { PhxError } from '../errors.js';
 import { AdminServer, type Condition } from '../ops/admin.js';
@@ -38,16 +40,9 @@ const LOOK_MS = 1_000;
 /** How long requests in work may take once the replica stops; a proposal has its own, usually shorter limit. */
 const CLOSE_GRACE_MS = 3_000;
 
-/** Where a replica writes its lines. */
-export interface ReplicaLogger {
-  info(message: string): void;
-  warn(message: string): void;
-  error(message: string): void;
-}
-
 /** What a replica needs from the process around it. */
 export interface ProcessOptions {
-  readonly logger: ReplicaLogger;
+  readonly logger: Logger;
   /** Opens the log; tests put a failing one in its place. */
   readonly openLog?: typeof openLog;
   /** A new cluster forms with a majority of its replicas. */

@@ -1,6 +1,8 @@
 /** A scheduler as it runs: configuration, leadership, balances, requests and admin pages. */
+
 import { isDeepStrictEqual } from 'node:util';
 import type { Registry } from 'prom-client';
+import type { Logger } from '../common/logger.js';
 import { type GlobalConfig, loadGlobalConfig } from '../config/global_config.js';
 import { isScheduler } from '../config/server/own_address.js';
 import type { SchedulerConf } from '../config/server/server_conf.js';
@@ -27,7 +29,7 @@ const RETIRED: LeaderRule = { kind: 'fixed', leads: false };
 
 /** What a scheduler needs from the process around it. */
 export interface SchedulerOptions {
-  readonly logger: { info(line: string): void; warn(line: string): void; error(line: string): void };
+  readonly logger: Logger;
   readonly registry: Registry;
   /** Something happened that must not. Called at most once. */
   readonly onFatal: (error: unknown) => void;

@@ -1,6 +1,7 @@
 /** The method of the scheduler's RPC service: a consumer tells its load and hears what everybody weighs. */
 
-import { SeldomLog, type WarnLogger } from '../common/throttled_logger.js';
+import type { Logger } from '../common/logger.js';
+import { ThrottledLogger } from '../common/throttled_logger.js';
 import { PhxError } from '../errors.js';
 import { decode, encode } from '../protocol/messages.js';
 import { RetCode, retCodeName, TransportResult } from '../protocol/ret_code.js';
@@ -15,7 +16,7 @@ export interface SchedulerServiceOptions {
   readonly leads: () => boolean;
   readonly find: (topic_id: number) => Pick<Balance, 'report' | 'ready' | 'scales'> | undefined;
   readonly now_ms: () => number;
-  readonly logger: WarnLogger;
+  readonly logger: Logger;
   /** A request was answered. */
   readonly onAnswer: (method: string, result: number, elapsed_ms: number) => void;
 }
@@ -24,11 +25,11 @@ export interface SchedulerServiceOptions {
 export class SchedulerService {
   readonly methods = { GetAddrScale: (body: Uint8Array): Promise<RpcAnswer> => this.#answer(body) };
   readonly #options: SchedulerServiceOptions;
-  readonly #refusals: SeldomLog<string>;
+  readonly #refusals: ThrottledLogger;
 
   constructor(options: SchedulerServiceOptions) {
     this.#options = options;
-    this.#refusals = new SeldomLog(options.logger);
+    this.#refusals = new ThrottledLogger(options.logger);
   }
 
   async #answer(body: Uint8Array): Promise<RpcAnswer> {
@@ -68,7 +69,7 @@ export class SchedulerService {
   #refuse(result: number, who: string): RpcAnswer {
     if (WORTH_A_LINE.has(result)) {
       const line = `GetAddrScale refused with ${retCodeName(result)} (${result}): ${who} is not in the configuration`;
-      this.#refusals.warn(`${result}`, line);
+      this.#refusals.warn(`${result}`, {}, line);
     }
     return { result, body: [] };
   }

@@ -1,6 +1,8 @@
 /** The methods of the store's RPC service: bodies in, replies out, and what is counted and logged on the way. */
+
 import { performance } from 'node:perf_hooks';
-import { SeldomLog, type WarnLogger } from '../common/throttled_logger.js';
+import type { Logger } from '../common/logger.js';
+import { ThrottledLogger } from '../common/throttled_logger.js';
 import { PhxError } from '../errors.js';
 import type { ReplicatedLog } from '../paxos/replicated_log.js';
 import { scanAddRequest } from '../protocol/add_request.js';
@@ -62,7 +64,7 @@ export type OnAcknowledged = (group: number, queue_id: number, consumer_group: n
 export interface StoreServiceOptions {
   readonly view: StoreView;
   readonly metrics: Pick<StoreMetrics, 'answered' | 'added' | 'got' | 'jumped'>;
-  readonly logger: WarnLogger & { error(message: string): void };
+  readonly logger: Logger;
 }
 
 /** What requests are served with. */
@@ -108,9 +110,9 @@ export class StoreService {
   };
   readonly #options: StoreServiceOptions;
   /** By method and code. */
-  readonly #refusals: SeldomLog<string>;
+  readonly #refusals: ThrottledLogger;
   /** By queue. */
-  readonly #jumps: SeldomLog<string>;
+  readonly #jumps: ThrottledLogger;
   readonly #buckets = new TokenBuckets();
   readonly #takeovers = new Takeovers();
   readonly #sessions = new Sessions();
@@ -119,8 +121,8 @@ export class StoreService {
   constructor(options: StoreServiceOptions) {
     this.#options = options;
     this.view = options.view;
-    this.#refusals = new SeldomLog(options.logger);
-    this.#jumps = new SeldomLog(options.logger);
+    this.#refusals = new ThrottledLogger(options.logger);
+    this.#jumps = new ThrottledLogger(options.logger);
   }
 
   /** From now on requests are served. */
@@ -295,7 +297,7 @@ export class StoreService {
     if (code !== RetCode.NOT_MASTER && code !== RetCode.NO_MASTER) {
       const cause = REFUSAL_CAUSES.get(code);
       const line = `${method} refused with ${retCodeName(code)} (${code}): ${detail()}${cause === undefined ? '' : `; ${cause}`}`;
-      this.#refusals.warn(`${method} ${code}`, line);
+      this.#refusals.warn(`${method} ${code}`, {}, line);
     }
     return { result: code, body: refusalReply(redirect) };
   }
@@ -305,6 +307,7 @@ export class StoreService {
     store_events.cursor_jump.publish({ queue_id, consumer_group_id: consumer_group, from, to });
     this.#jumps.warn(
       String(queue_id),
+      {},
       `queue ${queue_id}: consumer group ${consumer_group} stood at cursor ${from}, below what is retained: ` +
         `it goes on behind ${to}, what was in between is gone`,
     );

@@ -2,12 +2,14 @@
  * What a store runs once its log is read: it replicates acknowledgements, reconciles, replays, appends what is due, lets go of
  * old items.
  */
+
 import { performance } from 'node:perf_hooks';
 import { getHeapStatistics } from 'node:v8';
+import type { Logger } from '../common/logger.js';
 import type { ServerSettings } from '../config/server/server_conf.js';
 import { HeapKeeper } from '../ops/periodic_gc.js';
 import { repeat } from '../ops/repeat.js';
-import type { ReplicaLogger, Running, Serving } from '../replica/replica_server.js';
+import type { Running, Serving } from '../replica/replica_server.js';
 import { loadNative } from '../wal/native_binding.js';
 import { checkAddPortably, nativeAddChecker } from './add/add_check.js';
 import { ProposeGate } from './add/propose_gate.js';
@@ -46,7 +48,7 @@ export interface ServingParts {
   readonly metrics: StoreMetrics;
   readonly members: StoreMembers;
   readonly retention: RetentionWatch;
-  readonly logger: ReplicaLogger;
+  readonly logger: Logger;
 }
 
 /** See the head of this file. Runs from the start. */

@@ -2,8 +2,9 @@
  * The addon as TypeScript sees it (crates/wal/src/node.rs), and how it is found. Errors of the addon carry their code
  * at the start of the message: `LOG_LOCKED: ...`.
  */
+
 import { createRequire } from 'node:module';
-import { PhxError } from '../errors.js';
+import { errorMessage, PhxError } from '../errors.js';
 
 export interface NativeOptions {
   readonly folder: string;
@@ -155,7 +156,7 @@ function isBinding(addon: unknown): addon is NativeBinding {
 function reasonOf(error: unknown): string {
   const missing = error instanceof Error && 'code' in error && error.code === 'MODULE_NOT_FOUND';
   if (missing) return 'the native addon is not built (npm run build makes it where Rust 1.88 or newer is installed)';
-  const message = error instanceof Error ? error.message : String(error);
+  const message = errorMessage(error);
   return `the native addon does not load here: ${message.split('\n')[0] ?? ''}`;
 }
 

@@ -2,8 +2,9 @@
  * The log engine in TypeScript. Same files as the native one; used where there is no addon, and on a simulated disk.
  * It reads no clock and starts no timers but those it is given.
  */
+
 import { join } from 'node:path';
-import { AssertionError, assert, PhxError } from '../errors.js';
+import { AssertionError, assert, errorMessage, PhxError } from '../errors.js';
 import {
   type InstanceBounds,
   type LogEngine,
@@ -80,7 +81,7 @@ export function checkOptions(identity: Uint8Array, segment_bytes: number): void 
 }
 
 function ioError(what: string, cause: unknown): PhxError {
-  return new PhxError('LOG_IO', `${what}: ${cause instanceof Error ? cause.message : String(cause)}`, { cause });
+  return new PhxError('LOG_IO', `${what}: ${errorMessage(cause)}`, { cause });
 }
 
 function processLater(delay_ms: number, run: () => void): () => void {
@@ -257,7 +258,7 @@ class PortableLog implements LogEngine, KeptLog {
 
   fail(error: unknown): void {
     if (error instanceof AssertionError) throw error;
-    const cause = error instanceof Error ? error.message : String(error);
+    const cause = errorMessage(error);
     this.failure ??= new PhxError('LOG_POISONED', `a write or sync of the log failed: ${cause}`, { cause: error });
     this.keeper.halt();
     if (!this.running) this.failPending(this.failure);

@@ -2,6 +2,7 @@ import { writeFileSync } from 'node:fs';
 import test, { type ExecutionContext } from 'ava';
 import { Registry } from 'prom-client';
 import { freePorts } from '../../../harness/free_ports.js';
+import { SILENT_LOGGER } from '../../../src/ts/common/logger.js';
 import type { TopicFiles } from '../../../src/ts/config/global_config.js';
 import { loadGlobalConfig } from '../../../src/ts/config/global_config.js';
 import { loadSchedulerConf } from '../../../src/ts/config/server/server_conf.js';
@@ -126,7 +127,7 @@ test('consumers hear from a scheduler what they weigh', async (t) => {
   const { folder, port, files } = await configure(t);
   const server = `[Server]\nBindIP = ${HOST}\nPort = ${port}\n[Scheduler]\nTopic = test\n`;
   writeFileSync(`${folder}/server.conf`, `${server}PhxQueueGlobalConfigPath = ${folder}/global.conf\n`);
-  const quiet = { info: () => undefined, warn: () => undefined, error: () => undefined };
+  const quiet = SILENT_LOGGER;
   const conf = loadSchedulerConf(`${folder}/server.conf`);
   const options = { logger: quiet, registry: new Registry(), onFatal: (error: unknown) => t.fail(String(error)) };
   const scheduler = new Scheduler(conf, loadGlobalConfig(`${folder}/global.conf`), options);

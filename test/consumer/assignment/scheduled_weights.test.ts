@@ -3,6 +3,7 @@ import { join } from 'node:path';
 import test from 'ava';
 import { Registry } from 'prom-client';
 import { freePorts } from '../../../harness/free_ports.js';
+import { SILENT_LOGGER } from '../../../src/ts/common/logger.js';
 import { loadSchedulerConf } from '../../../src/ts/config/server/server_conf.js';
 import { busyPercent } from '../../../src/ts/consumer/assignment/scheduled_weights.js';
 import { Consumer } from '../../../src/ts/consumer/consumer.js';
@@ -37,7 +38,7 @@ test('the queues of a consumer that stops reporting go to the others, and back w
   const conf_path = join(folder, 'scheduler_server.conf');
   const server = `[Server]\nBindIP = ${HOST}\nPort = ${port}\n[Scheduler]\nTopic = test\n`;
   writeFileSync(conf_path, `${server}PhxQueueGlobalConfigPath = ${global_config_path}\n`);
-  const quiet = { info: () => undefined, warn: () => undefined, error: () => undefined };
+  const quiet = SILENT_LOGGER;
   const scheduler = await startScheduler(loadSchedulerConf(conf_path), {
     ...{ logger: quiet, registry: new Registry() },
     onFatal: (error) => t.fail(String(error)),

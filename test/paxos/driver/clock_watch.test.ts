@@ -1,4 +1,5 @@
 import test from 'ava';
+import { SILENT_LOGGER } from '../../../src/ts/common/logger.js';
 import { ClockWatch } from '../../../src/ts/paxos/driver/clock_watch.js';
 
 /** Two clocks. The process is descheduled before each of the next reads for the times in `pauses_ms`. */
@@ -18,7 +19,7 @@ class Clocks {
 }
 
 function watchOf(clocks: Clocks): ClockWatch {
-  return new ClockWatch(clocks, 15, { info: () => undefined, warn: () => undefined });
+  return new ClockWatch(clocks, 15, SILENT_LOGGER);
 }
 
 const PAUSES_MS = [[200], [0, 200], [0, 0, 200], [0, 200, 200, 0, 200]];

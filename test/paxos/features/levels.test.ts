@@ -1,5 +1,6 @@
 import { rmSync } from 'node:fs';
 import test from 'ava';
+import { SILENT_LOGGER } from '../../../src/ts/common/logger.js';
 import { encodeLevelRecord, LeveledStateMachine } from '../../../src/ts/paxos/features/levels.js';
 import { FeatureUpgrade } from '../../../src/ts/paxos/features/upgrade.js';
 import { until } from '../../support/patience.js';
@@ -90,7 +91,7 @@ test('a new cluster waits with its initial level while an older replica is conne
     machine: { level_max: 1, levels: [0] },
     peers: { connected },
     configurations: () => [],
-    logger: { info: () => undefined, warn: () => undefined },
+    logger: SILENT_LOGGER,
   });
   await upgrade.initialize(1);
   t.deepEqual(proposed, []);

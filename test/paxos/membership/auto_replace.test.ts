@@ -1,4 +1,5 @@
 import test from 'ava';
+import { lineLogger } from '../../../src/ts/common/logger.js';
 import { PhxError } from '../../../src/ts/errors.js';
 import { PLACES_MAX, placeOf, unsettledSentence, voterIds } from '../../../src/ts/paxos/core/member_ids.js';
 import type { Configuration } from '../../../src/ts/paxos/core/members.js';
@@ -90,7 +91,7 @@ test('a learner that lags keeps no other one from its vote', (t) => {
   const succession = new Succession({
     groups: [{ role: 'leader', configurations: [newest], appliedAt: () => newest.from }],
     joiners: () => [slow, joiner],
-    logger: { info: () => undefined, warn: (line) => t.fail(line) },
+    logger: lineLogger((level, line) => level === 'warn' && t.fail(line)),
     change: (_group, change) => {
       asked.push(change);
       return Promise.reject(new PhxError('MEMBERS_LAGS', 'it lags', { retryable: true }));
@@ -109,7 +110,7 @@ test('a place without an id that is free is told of, once', (t) => {
   const succession = new Succession({
     groups: [{ role: 'leader', configurations: [{ ...FOUNDERS, next_id: 65_536 }], appliedAt: () => 0 }],
     joiners: () => [joiner],
-    logger: { info: (line) => t.fail(line), warn: (line) => lines.push(line) },
+    logger: lineLogger((level, line) => (level === 'info' ? t.fail(line) : lines.push(line))),
     change: () => Promise.reject(new Error('there is nothing to change')),
   });
   for (let now_ms = 0; now_ms < 3_000; now_ms += 20) succession.tick(now_ms);

@@ -1,4 +1,5 @@
 import test from 'ava';
+import { SILENT_LOGGER } from '../../../src/ts/common/logger.js';
 import { PhxError } from '../../../src/ts/errors.js';
 import { PLACES_MAX } from '../../../src/ts/paxos/core/member_ids.js';
 import type { Configuration } from '../../../src/ts/paxos/core/members.js';
@@ -94,7 +95,7 @@ function placement(groups: Configuration[], parts: Partial<PlacementParts> = {},
     joiners: () => [joiner],
     isConfigured: () => true,
     isConnected: () => true,
-    logger: { info: () => undefined, warn: () => undefined },
+    logger: SILENT_LOGGER,
     monotonic_ms: () => 0,
     change: (group, change) => {
       asked.push([group, change]);

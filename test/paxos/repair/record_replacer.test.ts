@@ -1,3 +1,4 @@
+import { lineLogger } from '../../../src/ts/common/logger.js';
 import test, { type ExecutionContext } from 'ava';
 import { PhxError } from '../../../src/ts/errors.js';
 import { DEFAULT_CHECKPOINT_OPTIONS } from '../../../src/ts/paxos/checkpoint/checkpointer.js';
@@ -47,7 +48,7 @@ async function replacerOf(
   });
   const replacer: RecordReplacer = new RecordReplacer({
     log: damaged,
-    repair: new LogRepair({ folder, identity, logger: { info: t.log, warn: t.log, error: t.log } }),
+    repair: new LogRepair({ folder, identity, logger: lineLogger((_level, line) => t.log(line)) }),
     restored,
     place: 1,
     send: (_to, group, message) => {

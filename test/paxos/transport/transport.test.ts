@@ -3,6 +3,7 @@ import { connect, createServer, Socket } from 'node:net';
 import { setTimeout as delay } from 'node:timers/promises';
 import test, { type ExecutionContext } from 'ava';
 import { freePorts } from '../../../harness/free_ports.js';
+import { lineLogger } from '../../../src/ts/common/logger.js';
 import { PhxError } from '../../../src/ts/errors.js';
 import type { Report } from '../../../src/ts/paxos/bootstrap/node_report.js';
 import { NO_BALLOT, nextBallot } from '../../../src/ts/paxos/core/ballot.js';
@@ -44,7 +45,7 @@ async function start(
     identity: { cluster: CLUSTER, replica, groups },
     replicas,
     listen_host: HOST,
-    logger: { info: () => undefined, warn: (line) => warnings.push(line) },
+    logger: lineLogger((level, line) => level === 'warn' && warnings.push(line)),
     introductions: { ...openDoor(replica), ...introductions },
     receive: ({ place, birth }, one) => {
       if (birth !== reportOf(place).birth) throw new Error(`replica ${place} introduced itself as another one`);

@@ -1,4 +1,5 @@
 import test, { type ExecutionContext } from 'ava';
+import { SILENT_LOGGER } from '../../../src/ts/common/logger.js';
 import { loadGlobalConfig } from '../../../src/ts/config/global_config.js';
 import { findStore } from '../../../src/ts/config/server/own_address.js';
 import { MastershipKeeper } from '../../../src/ts/replica/leadership/balancer.js';
@@ -78,7 +79,7 @@ class World {
       rules: () => this.rules,
       shouldDrop: (group) => this.drops.has(group),
       now_ms: () => this.now_ms,
-      logger: { info: () => undefined },
+      logger: SILENT_LOGGER,
       onHandOver: () => undefined,
     });
   }

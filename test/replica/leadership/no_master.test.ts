@@ -1,4 +1,5 @@
 import test from 'ava';
+import { lineLogger } from '../../../src/ts/common/logger.js';
 import { type NoMaster, NoMasterLog } from '../../../src/ts/replica/leadership/no_master.js';
 
 const ALONE: NoMaster = {
@@ -14,8 +15,7 @@ const ALONE: NoMaster = {
 /** The lines of a replica that reports the same state every 5 s for `seconds`. */
 function logged(change: Partial<NoMaster>, seconds = 0): string[] {
   const lines: string[] = [];
-  const at = (level: string) => (line: string) => void lines.push(`${level} ${line}`);
-  const log = new NoMasterLog({ info: at('INFO'), warn: at('WARN'), error: at('ERROR') });
+  const log = new NoMasterLog(lineLogger((level, line) => lines.push(`${level.toUpperCase()} ${line}`)));
   for (let second = 0; second <= seconds; second += 5) log.report({ ...ALONE, ...change }, second * 1_000);
   return lines;
 }

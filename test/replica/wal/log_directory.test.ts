@@ -3,6 +3,7 @@ import { readdir, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import test, { type ExecutionContext } from 'ava';
+import { SILENT_LOGGER } from '../../../src/ts/common/logger.js';
 import { PhxError } from '../../../src/ts/errors.js';
 import { logIdentity } from '../../../src/ts/paxos/bootstrap/identity.js';
 import { readNodeRecords } from '../../../src/ts/paxos/bootstrap/node_records.js';
@@ -52,7 +53,7 @@ function homeIn(data_dir: string, files: NodeFiles, deaths = { openings: Number.
     if (deaths.openings < 0) throw new Error('killed');
     return openPortable({ folder, identity: IDENTITY, segment_bytes: 8192 });
   };
-  const logger = { warn: () => undefined, error: () => undefined };
+  const logger = SILENT_LOGGER;
   return new LogHome({ data_dir, open, may_set_aside: true, logger, files });
 }
 

@@ -1,7 +1,9 @@
 /** The RPC client against our server, and against servers that behave as the original's, or badly. */
+
 import { once } from 'node:events';
 import { createServer, type Socket } from 'node:net';
 import test, { type ExecutionContext } from 'ava';
+import { SILENT_LOGGER } from '../../../src/ts/common/logger.js';
 import { PhxError } from '../../../src/ts/errors.js';
 import { RpcClient, type RpcClientOptions } from '../../../src/ts/rpc/client/client.js';
 import { type RpcAnswer, RpcServer } from '../../../src/ts/rpc/server/server.js';
@@ -22,7 +24,7 @@ async function serve(t: ExecutionContext, run: (body: Uint8Array) => Promise<Rpc
     port: 0,
     service: 'store',
     methods: { Get: run },
-    logger: { warn: () => undefined },
+    logger: SILENT_LOGGER,
   });
   t.teardown(() => server.close(0));
   return server;

@@ -1,4 +1,5 @@
 import test, { type ExecutionContext } from 'ava';
+import { SILENT_LOGGER } from '../../../src/ts/common/logger.js';
 import { type RpcMethod, RpcServer } from '../../../src/ts/rpc/server/server.js';
 import { until } from '../../support/patience.js';
 import { RawConnection, request } from '../../support/raw_connection.js';
@@ -15,7 +16,7 @@ async function setUp(t: ExecutionContext) {
     port: 0,
     service: 'store',
     methods: { Add: echoAfterEnd },
-    logger: { warn: () => undefined },
+    logger: SILENT_LOGGER,
   });
   t.teardown(() => server.close(0));
   return { server, connection: await RawConnection.open(server.port) };

@@ -1,8 +1,10 @@
 /** The RPC server as bytes on sockets: what the original's clients send, and what attackers might. */
+
 import { once } from 'node:events';
 import { createServer } from 'node:net';
 import { setImmediate as turn } from 'node:timers/promises';
 import test, { type ExecutionContext } from 'ava';
+import { lineLogger, SILENT_LOGGER } from '../../../src/ts/common/logger.js';
 import { AssertionError, assert, PhxError } from '../../../src/ts/errors.js';
 import { encode } from '../../../src/ts/protocol/messages.js';
 import { RetCode } from '../../../src/ts/protocol/ret_code.js';
@@ -12,7 +14,7 @@ import { until } from '../../support/patience.js';
 import { RawConnection, request } from '../../support/raw_connection.js';
 
 const HELLO = encode('StringValue', { value: 'hello' });
-const QUIET = { warn: () => undefined };
+const QUIET = SILENT_LOGGER;
 
 /** A method whose calls wait until they are told what to answer. */
 class HeldMethod {
@@ -525,7 +527,7 @@ test('an address that is taken is a clear error', async (t) => {
 
 test('clients cannot fill the log', async (t) => {
   const lines: string[] = [];
-  const server = await serve(t, { logger: { warn: (line) => lines.push(line) } });
+  const server = await serve(t, { logger: lineLogger((level, line) => level === 'warn' && lines.push(line)) });
   const connection = await open(t, server);
   for (let calls = 0; calls < 50; calls += 1) {
     connection.send(request('store/Nonsense', ''));

@@ -1,5 +1,7 @@
 /** What a server reads, and when it stops reading, while there is more than one turn of the event loop may take. */
+
 import test from 'ava';
+import { SILENT_LOGGER } from '../../../src/ts/common/logger.js';
 import { encode } from '../../../src/ts/protocol/messages.js';
 import { RetCode } from '../../../src/ts/protocol/ret_code.js';
 import { RpcServer } from '../../../src/ts/rpc/server/server.js';
@@ -13,7 +15,7 @@ test('with no time at all in a turn, all requests of all connections are answere
     port: 0,
     service: 'store',
     methods: { Get: async (body) => ({ result: RetCode.OK, body: [body] }) },
-    logger: { warn: () => undefined },
+    logger: SILENT_LOGGER,
     limits: { turn_ms_max: 0, requests_per_connection_max: REQUESTS },
   });
   t.teardown(() => server.close(0));
@@ -37,7 +39,7 @@ test('a request whose client goes away while it waits for its turn is forgotten'
     port: 0,
     service: 'store',
     methods: {},
-    logger: { warn: () => undefined },
+    logger: SILENT_LOGGER,
     limits: { turn_ms_max: 0 },
   });
   const flood = await RawConnection.open(server.port);

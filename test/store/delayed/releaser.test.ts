@@ -1,5 +1,7 @@
 /** Items that become due at the same time. */
+
 import test from 'ava';
+import { lineLogger } from '../../../src/ts/common/logger.js';
 import { encode } from '../../../src/ts/protocol/messages.js';
 import { encodeDelay } from '../../../src/ts/store/delayed/command.js';
 import { Releaser } from '../../../src/ts/store/delayed/releaser.js';
@@ -20,7 +22,10 @@ test('what is due in several queues goes into them together, not one after the o
   const before = log.appliedThrough(0);
   const releaser = new Releaser({
     ...{ log, machine, view: testView, hasSpace: () => true, now_ms: () => 20 },
-    ...{ logger: { warn: (line) => t.fail(line) }, onDefect: (error) => t.fail(String(error)) },
+    ...{
+      logger: lineLogger((level, line) => level === 'warn' && t.fail(line)),
+      onDefect: (error) => t.fail(String(error)),
+    },
   });
   t.teardown(() => releaser.stop());
   releaser.start();

@@ -1,4 +1,5 @@
 import test from 'ava';
+import { lineLogger } from '../../../src/ts/common/logger.js';
 import { PhxError } from '../../../src/ts/errors.js';
 import { commandsIn } from '../../../src/ts/paxos/driver/recovery.js';
 import { Replayer } from '../../../src/ts/store/replay/replayer.js';
@@ -27,7 +28,7 @@ class Master {
   readonly #absent = new AbsentGroups({
     log: this.log,
     now_ms: () => this.now_ms,
-    logger: { warn: (line) => this.warnings.push(line) },
+    logger: lineLogger((level, line) => level === 'warn' && this.warnings.push(line)),
   });
 
   /** Ten items, ten seconds apart, of which group 1 has acknowledged eight. */
@@ -158,7 +159,7 @@ test('an expiry is not listed as a replay', async (t) => {
     machine: master.machine,
     configured: () => [],
     isFor: () => true,
-    logger: { info: t.fail, warn: t.fail },
+    logger: lineLogger((_level, line) => t.fail(line)),
     onDefect: (error) => t.fail(String(error)),
   });
   t.deepEqual(replayer.progress(), []);

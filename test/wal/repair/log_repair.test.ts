@@ -1,7 +1,9 @@
 // Correction of flipped bits when a log is opened, with both engines and real files.
+
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import test, { type ExecutionContext } from 'ava';
+import { SILENT_LOGGER } from '../../../src/ts/common/logger.js';
 import type { LogEngine } from '../../../src/ts/wal/engine.js';
 import { crc32c } from '../../../src/ts/wal/format/crc32c.js';
 import { RECORD_HEADER_BYTES, SEGMENT_HEADER_BYTES, segmentName } from '../../../src/ts/wal/format/format.js';
@@ -24,7 +26,6 @@ import {
 
 const SEGMENT_BYTES = 8192;
 const FIRST = segmentName(1);
-const SILENT = { info: () => undefined, warn: () => undefined, error: () => undefined };
 
 function openRepaired(
   engine: EngineName,
@@ -32,7 +33,7 @@ function openRepaired(
   segment_bytes = SEGMENT_BYTES,
   policy: CorrectionPolicy = 'small',
 ): Promise<LogEngine> {
-  const repair = new LogRepair({ folder, identity, logger: SILENT });
+  const repair = new LogRepair({ folder, identity, logger: SILENT_LOGGER });
   return repair.open(
     () => openLog({ engine, folder, identity, segment_bytes }),
     () => policy,
@@ -148,7 +149,7 @@ for (const engine of engines) {
       seen.push(text(log.state(1, 0)));
       return log;
     };
-    await (await new LogRepair({ folder, identity, logger: SILENT }).open(openEngine, () => 'small')).close();
+    await (await new LogRepair({ folder, identity, logger: SILENT_LOGGER }).open(openEngine, () => 'small')).close();
     t.deepEqual(seen, ['promise 2']);
   });
 

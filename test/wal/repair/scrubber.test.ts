@@ -1,7 +1,9 @@
 // The scrubber on the real files of an open log, with both engines. The test plays the timers and the source of intact records.
+
 import { closeSync, openSync, readFileSync, writeSync } from 'node:fs';
 import { join } from 'node:path';
 import test, { type ExecutionContext } from 'ava';
+import { lineLogger } from '../../../src/ts/common/logger.js';
 import type { LogEngine } from '../../../src/ts/wal/engine.js';
 import { SEGMENT_HEADER_BYTES, segmentName } from '../../../src/ts/wal/format/format.js';
 import { LogRepair } from '../../../src/ts/wal/repair/log_repair.js';
@@ -39,11 +41,7 @@ class Scene {
     readonly log: LogEngine,
     files: RepairFiles,
   ) {
-    const logger = {
-      info: () => undefined,
-      warn: () => undefined,
-      error: (line: string) => void this.errors.push(line),
-    };
+    const logger = lineLogger((level, line) => level === 'error' && this.errors.push(line));
     this.repair = new LogRepair({ folder, identity, logger, files });
     const source: RecordSource = {
       replaceEntry: async (_group, instance) => ((await this.#replace(instance)) ? 'replaced' : 'unavailable'),

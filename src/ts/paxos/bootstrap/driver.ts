@@ -2,13 +2,14 @@
  * Who this replica is among the others, and whether it may vote: performs on the log and the connections what the state
  * machine of `formation.ts` wants, and keeps people informed.
  */
+import type { Logger } from '../../common/logger.js';
 import type { LogEngine, LogRecord } from '../../wal/engine.js';
 import { type Named, namesOf } from '../core/member_ids.js';
 import type { Joiner } from '../membership/auto_replace.js';
 import type { Replica } from '../replicated_log.js';
 import type { Runtime } from '../runtime.js';
 import type { Admission } from '../transport/incoming.js';
-import type { Introductions, TransportLogger } from '../transport/transport.js';
+import type { Introductions } from '../transport/transport.js';
 import { Formation } from './machine.js';
 import { holdsGroups, nodeRecordsOf, readNodeRecords } from './node_records.js';
 import type { Birth, Report } from './node_report.js';
@@ -29,7 +30,7 @@ export interface EnrolmentOptions {
   readonly form_with_majority: boolean;
   /** The highest feature level that this replica supports. */
   readonly level_max: number;
-  readonly logger: TransportLogger;
+  readonly logger: Logger;
   /** Appends records; `durable(record)` has to follow. */
   readonly write: (record: number, records: readonly LogRecord[]) => void;
   /** This replica introduces itself under another birth, or as a new member. */

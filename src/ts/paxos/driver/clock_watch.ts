@@ -1,6 +1,6 @@
 /** Notices that the machine slept: a wall clock runs on meanwhile, the monotonic one does not. */
+import type { Logger } from '../../common/logger.js';
 import type { Runtime } from '../runtime.js';
-import type { TransportLogger } from '../transport/transport.js';
 
 type Clocks = Pick<Runtime, 'monotonic_ms' | 'wall_ms'>;
 
@@ -12,10 +12,10 @@ const READINGS_MAX = 8;
 export class ClockWatch {
   readonly #clocks: Clocks;
   readonly #tolerance_ms: number;
-  readonly #logger: TransportLogger;
+  readonly #logger: Logger;
   #offset_ms: number;
 
-  constructor(clocks: Clocks, tolerance_ms: number, logger: TransportLogger) {
+  constructor(clocks: Clocks, tolerance_ms: number, logger: Logger) {
     this.#clocks = clocks;
     this.#tolerance_ms = tolerance_ms;
     this.#logger = logger;

@@ -1,13 +1,13 @@
 /** What a group makes known to people: who leads after it, and whom it does not agree with. */
 
+import type { Logger } from '../../common/logger.js';
 import { placeOf } from '../core/member_ids.js';
 import type { Effect } from '../core/types.js';
-import type { TransportLogger } from '../transport/transport.js';
 
 type News = Effect & { readonly type: 'transferred' | 'gave_way' | 'differs' };
 
 /** Writes it to the log. */
-export function tell(logger: TransportLogger, group: number, news: News): void {
+export function tell(logger: Logger, group: number, news: News): void {
   switch (news.type) {
     case 'transferred':
       logger.info(`group ${group}: handed the leadership over to replica ${placeOf(news.to)}`);

@@ -2,6 +2,7 @@
  * What goes between the groups of this replica and those of the others: under which member ids it goes, and whose word it is that
  * comes. The connections know places and births, the groups know members.
  */
+import type { Logger } from '../../common/logger.js';
 import { assert } from '../../errors.js';
 import type { Enrolment } from '../bootstrap/driver.js';
 import type { Group } from '../core/group.js';
@@ -9,7 +10,7 @@ import { NO_ID, placeOf } from '../core/member_ids.js';
 import type { Replica } from '../replicated_log.js';
 import type { GroupMessage, PeerMessage } from '../transport/codec.js';
 import type { Caller } from '../transport/incoming.js';
-import type { Connections, TransportLogger, TransportStats } from '../transport/transport.js';
+import type { Connections, TransportStats } from '../transport/transport.js';
 import { asksForWrites, problemOf } from './message_check.js';
 import { senderOf } from './sender_check.js';
 
@@ -19,7 +20,7 @@ const WRITES_WAITING_BYTES_MAX = 64 * 1024 * 1024;
 export interface ExchangeParts {
   readonly groups: readonly Group[];
   readonly enrolment: Enrolment;
-  readonly logger: TransportLogger;
+  readonly logger: Logger;
   /** Whether a group waits for its state: then its core may not know which member it is. */
   readonly standsStill: (group: number) => boolean;
   /** Whether the configuration has a replica at a place. */

@@ -1,9 +1,9 @@
 /** Raises the feature level of the Paxos groups that this replica leads. */
+import type { Logger } from '../../common/logger.js';
 import { PhxError } from '../../errors.js';
 import { placeOf } from '../core/member_ids.js';
 import type { Configuration } from '../core/members.js';
 import type { ReplicatedLog } from '../replicated_log.js';
-import type { TransportLogger } from '../transport/transport.js';
 import { encodeLevelRecord, type LeveledStateMachine } from './levels.js';
 import type { PeerLevels } from './peer_levels.js';
 
@@ -14,7 +14,7 @@ export interface FeatureUpgradeOptions {
   readonly peers: Pick<PeerLevels, 'connected'>;
   /** Returns the newest member list of each group. */
   readonly configurations: () => readonly Configuration[];
-  readonly logger: TransportLogger;
+  readonly logger: Logger;
 }
 
 /** Reports a replica's feature levels, and raises them for an operator or for a new cluster. */

@@ -4,6 +4,7 @@
  * Each step is a change of the members, chosen by a majority of those that are there; nothing of it is remembered here.
  */
 
+import type { Logger } from '../../common/logger.js';
 import { PhxError } from '../../errors.js';
 import type { Birth } from '../bootstrap/node_report.js';
 import type { Group } from '../core/group.js';
@@ -12,7 +13,6 @@ import type { Configuration } from '../core/members.js';
 import type { Member } from '../core/members_codec.js';
 import type { MembersChange } from '../core/types.js';
 import type { Replica } from '../replicated_log.js';
-import type { TransportLogger } from '../transport/transport.js';
 
 /** A change that was refused, or whose outcome is not known yet, is asked for again after so long. */
 const RETRY_MS = 1_000;
@@ -26,7 +26,7 @@ export interface Joiner {
 export interface SuccessionParts {
   readonly groups: readonly Pick<Group, 'role' | 'configurations' | 'appliedAt'>[];
   readonly joiners: () => readonly Joiner[];
-  readonly logger: TransportLogger;
+  readonly logger: Logger;
   /** Resolves once the change is chosen. Rejects with PhxError. */
   readonly change: (group: number, change: MembersChange) => Promise<unknown>;
 }

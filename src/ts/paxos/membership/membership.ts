@@ -3,6 +3,7 @@
  * whether the configuration lists the same replicas, and whether this one is still meant.
  */
 
+import type { Logger } from '../../common/logger.js';
 import type { Enrolment } from '../bootstrap/driver.js';
 import type { Birth } from '../bootstrap/node_report.js';
 import { foundersOf } from '../checkpoint/members_format.js';
@@ -11,7 +12,6 @@ import type { Configuration } from '../core/members.js';
 import type { MembersChange } from '../core/types.js';
 import type { RestoredGroups } from '../driver/recovery.js';
 import type { Replica } from '../replicated_log.js';
-import type { TransportLogger } from '../transport/transport.js';
 import { Succession } from './auto_replace.js';
 import { configurationMismatch } from './config_drift.js';
 import { type Outcome, Placement, type Wanted } from './reconfigure.js';
@@ -27,7 +27,7 @@ export interface MembershipParts {
   readonly stand: (allowed: boolean) => void;
   readonly restored: RestoredGroups;
   readonly enrolment: Enrolment;
-  readonly logger: TransportLogger;
+  readonly logger: Logger;
   readonly monotonic_ms: () => number;
   /** Resolves once the change is chosen. Rejects with PhxError. */
   readonly change: (group: number, change: MembersChange) => Promise<unknown>;

@@ -3,12 +3,12 @@
  * most one change in each group that this replica leads; nothing of it is remembered, so whoever asks repeats it at all replicas
  * until every group is as wanted. Replicas that come in the place of lost ones need nobody to ask (`succession.ts`).
  */
+import type { Logger } from '../../common/logger.js';
 import { assert, PhxError } from '../../errors.js';
 import type { Group } from '../core/group.js';
 import { memberBorn, placeOf } from '../core/member_ids.js';
 import type { Configuration } from '../core/members.js';
 import type { MembersChange } from '../core/types.js';
-import type { TransportLogger } from '../transport/transport.js';
 import { type Joiner, sentenceOf, settleAt } from './auto_replace.js';
 
 /** What is to be at a place, in all groups. */
@@ -36,7 +36,7 @@ export interface PlacementParts {
   readonly isConfigured: (place: number) => boolean;
   /** Whether the replica at another place is connected. */
   readonly isConnected: (place: number) => boolean;
-  readonly logger: TransportLogger;
+  readonly logger: Logger;
   readonly monotonic_ms: () => number;
   /** Resolves once the change is chosen. Rejects with PhxError. */
   readonly change: (group: number, change: MembersChange) => Promise<unknown>;

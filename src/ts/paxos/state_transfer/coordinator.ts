@@ -4,6 +4,7 @@
  * missing it stands still, until its state is there: its core takes no part. For that nothing of others is needed. Only a
  * group whose own entries are damaged stands still until others have sent these; it serves what is sound meanwhile.
  */
+import type { Logger } from '../../common/logger.js';
 import { assert, PhxError } from '../../errors.js';
 import type { LogEngine } from '../../wal/engine.js';
 import type { CheckpointHead } from '../checkpoint/format.js';
@@ -15,7 +16,6 @@ import type { RestoredGroups } from '../driver/recovery.js';
 import { PEER_WAIT_MS } from '../repair/entry_repair.js';
 import type { Gap } from '../storage/records.js';
 import type { PeerMessage } from '../transport/codec.js';
-import type { TransportLogger } from '../transport/transport.js';
 import { Backfill } from './backfill.js';
 import type { SnapshotMessage } from './messages.js';
 import { Arrival } from './pending_install.js';
@@ -26,7 +26,7 @@ export interface SnapshotsParts {
   readonly restored: RestoredGroups;
   /** Of this replica. */
   readonly place: number;
-  readonly logger: TransportLogger;
+  readonly logger: Logger;
   /** Bytes of a checkpoint in one message. */
   readonly part_bytes_max: number;
   readonly monotonic_ms: () => number;

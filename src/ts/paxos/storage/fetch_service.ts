@@ -1,9 +1,9 @@
 /** Serves peers that catch up from the log: one portion at a time for each group and peer. */
+import type { Logger } from '../../common/logger.js';
 import type { LogEngine } from '../../wal/engine.js';
 import type { CheckpointStore } from '../checkpoint/store.js';
 import { placeOf } from '../core/member_ids.js';
 import type { Effect, Message } from '../core/types.js';
-import type { TransportLogger } from '../transport/transport.js';
 import { entryOf, isKnownChosen } from './records.js';
 
 export interface FetchServiceParts {
@@ -11,7 +11,7 @@ export interface FetchServiceParts {
   readonly checkpoints: CheckpointStore;
   /** Values in one answer, in bytes. */
   readonly learn_bytes_max: number;
-  readonly logger: TransportLogger;
+  readonly logger: Logger;
   /** Called at once or later, but never after the node has closed. */
   readonly answer: (to: number, group: number, message: Message) => void;
   /** The peer needs what the log no longer has. */

@@ -3,7 +3,9 @@
  * one for votes and leases, so that lease traffic never queues behind user traffic. Whatever cannot be sent is dropped and
  * counted; the protocol repairs losses.
  */
+
 import { createServer, type Server } from 'node:net';
+import type { Logger } from '../../common/logger.js';
 import { PhxError } from '../../errors.js';
 import type { Identity } from '../bootstrap/identity.js';
 import type { Report } from '../bootstrap/node_report.js';
@@ -22,11 +24,6 @@ const STATUS_MS = 1_000;
 const STATUSES_UNANSWERED_MAX = 3;
 /** The same for the connection for values alone: there an answer waits behind what is on its way. */
 const VALUES_UNANSWERED_MAX = 15;
-
-export interface TransportLogger {
-  info(message: string): void;
-  warn(message: string): void;
-}
 
 /** Who this replica is, and what it makes of who the others are. Places are ids of configured replicas. */
 export interface Introductions {
@@ -48,7 +45,7 @@ export interface TransportOptions {
   readonly identity: Identity;
   readonly replicas: readonly Replica[];
   readonly listen_host: string;
-  readonly logger: TransportLogger;
+  readonly logger: Logger;
   readonly introductions: Introductions;
   /** Called for each message that arrives. */
   readonly receive: (from: Caller, received: GroupMessage) => void;

@@ -1,5 +1,6 @@
 import { Backoff, type BackoffLimits } from '../../common/backoff.js';
 import type { StoreConfig, TopicFiles } from '../../config/global_config.js';
+import { errorMessage } from '../../errors.js';
 import { RetCode } from '../../protocol/ret_code.js';
 import { EnqueueError } from '../../store_client/enqueue_error.js';
 import { type AddedItems, CURSOR_UNKNOWN, type StoreClient } from '../../store_client/store_client.js';
@@ -443,7 +444,7 @@ function isSafeAgain({ pinned }: Pending): boolean {
 
 /** A mistake of this program, which must not cost its caller more than the items in question. */
 function unexpected(cause: unknown): EnqueueError {
-  const message = `unexpected: ${cause instanceof Error ? cause.message : String(cause)}`;
+  const message = `unexpected: ${errorMessage(cause)}`;
   return new EnqueueError(RetCode.UNEXPECTED, message, { outcome_unknown: true, cause });
 }
 

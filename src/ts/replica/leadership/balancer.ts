@@ -6,6 +6,7 @@
  * A replica whose disk is full hands all its groups to replicas with space, and is handed none.
  */
 
+import type { Logger } from '../../common/logger.js';
 import type { HandOvers } from '../../paxos/driver/leader_transfers.js';
 import type { Exchange } from '../../paxos/driver/router.js';
 import type { ReplicatedLog } from '../../paxos/replicated_log.js';
@@ -28,7 +29,7 @@ export interface MastershipKeeperParts {
   readonly shouldDrop: (group: number) => boolean;
   /** Monotonic clock. */
   readonly now_ms: () => number;
-  readonly logger: { info(line: string): void };
+  readonly logger: Logger;
   /** A hand-over was tried. */
   readonly onHandOver: (reason: HandOverReason, done: boolean) => void;
 }

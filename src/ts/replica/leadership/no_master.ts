@@ -1,4 +1,5 @@
 /** Logs why Paxos groups have no master, and what to do. */
+import type { Logger } from '../../common/logger.js';
 import type { PaxosNode } from '../../paxos/node.js';
 import { groupList } from './master_watch.js';
 
@@ -21,8 +22,6 @@ export interface NoMaster {
   /** The consequence for clients, as the end of a sentence. */
   readonly until_then: string;
 }
-
-type Logger = Readonly<Record<'info' | 'warn' | 'error', (line: string) => void>>;
 
 /** Reads the current membership from the node, because replicas may have been added or removed since the start. */
 export function mastersView(

@@ -3,10 +3,12 @@
  * its place whose replica joins anew; nothing is deleted. The order is the crash rule: the new log is whole and says what it is
  * before the damaged one loses its name, so a start finds a log, or one that only lacks its name (docs/operations.md).
  */
+
 import { randomBytes } from 'node:crypto';
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
-import { PhxError } from '../../errors.js';
+import type { Logger } from '../../common/logger.js';
+import { errorMessage, PhxError } from '../../errors.js';
 import { recordsAfterDamage } from '../../paxos/bootstrap/node_records.js';
 import { appendDurably } from '../../paxos/checkpoint/store.js';
 import type { LogEngine } from '../../wal/engine.js';
@@ -24,7 +26,7 @@ export interface LogHomeOptions {
   readonly open: (folder: string) => Promise<LogEngine>;
   /** Whether a damaged log may be set aside. */
   readonly may_set_aside: boolean;
-  readonly logger: { warn(message: string): void; error(message: string): void };
+  readonly logger: Logger;
   /** Those of this machine by default. */
   readonly files?: LogFiles;
 }
@@ -67,7 +69,7 @@ export class LogHome {
       await this.#exchange(damage);
     } catch (cause) {
       if (cause instanceof PhxError) throw cause;
-      const reason = cause instanceof Error ? cause.message : String(cause);
+      const reason = errorMessage(cause);
       const message = `the log is damaged (${damage.message}), and cannot be set aside: ${reason}`;
       throw new PhxError('LOG_IO', message, { cause });
     }

@@ -1,4 +1,5 @@
 import { join } from 'node:path';
+import type { Logger } from '../../common/logger.js';
 import type { ReplicaConf } from '../../config/server/server_conf.js';
 import { type Identity, logIdentity } from '../../paxos/bootstrap/identity.js';
 import { policyAtStart } from '../../paxos/repair/entry_repair.js';
@@ -12,7 +13,7 @@ const RETIRED_SEGMENTS_MAX = 32;
 
 /** What opening a log needs from the process around it. */
 export interface OpenLogOptions {
-  readonly logger: { info(message: string): void; warn(message: string): void; error(message: string): void };
+  readonly logger: Logger;
   /** Opens the log; tests put a failing one in its place. */
   readonly openLog?: typeof openLog;
 }

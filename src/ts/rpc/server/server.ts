@@ -3,10 +3,12 @@
  * `X-PHXRPC-Result`. Every reply has that header and a Content-Length, refusals too: clients of the original wait for
  * the end of the connection when there is no length.
  */
+
 import { createServer, type Server, type Socket } from 'node:net';
 import { setTimeout as delay, setImmediate as nextTurn } from 'node:timers/promises';
+import type { Logger } from '../../common/logger.js';
 import { readSocket } from '../../common/socket_reader.js';
-import { SeldomLog, type WarnLogger } from '../../common/throttled_logger.js';
+import { ThrottledLogger } from '../../common/throttled_logger.js';
 import { assert, PhxError } from '../../errors.js';
 import { decode, encode } from '../../protocol/messages.js';
 import { RetCode, TransportResult } from '../../protocol/ret_code.js';
@@ -57,7 +59,7 @@ export interface RpcServerOptions {
   readonly limits?: Partial<RpcLimits>;
   /** Answers a body that is too large. Default SIZE_TOO_LARGE. */
   readonly oversize_result?: number;
-  readonly logger: WarnLogger;
+  readonly logger: Logger;
   /** Receives what must not happen. Default: it is thrown outside of everything and ends the process. */
   readonly onDefect?: (error: unknown) => void;
 }
@@ -80,7 +82,7 @@ export class RpcServer {
   readonly #limits: RpcLimits;
   readonly #routes: ReadonlyMap<string, RpcMethod>;
   readonly #oversize: Refusal;
-  readonly #log: SeldomLog<'overload' | 'oversize' | 'malformed' | 'failed'>;
+  readonly #log: ThrottledLogger;
   readonly #onDefect: (error: unknown) => void;
   readonly #reply_heads: ReplyHeads;
   readonly #budget: ByteBudget;
@@ -102,7 +104,7 @@ export class RpcServer {
     const methods = Object.entries({ PHXEcho: echo, ...options.methods });
     this.#routes = new Map(methods.map(([name, method]) => [rpcPath(options.service, name), method]));
     this.#oversize = { status: 200, result: options.oversize_result ?? RetCode.SIZE_TOO_LARGE };
-    this.#log = new SeldomLog(options.logger);
+    this.#log = new ThrottledLogger(options.logger);
     this.#onDefect = options.onDefect ?? throwOutside;
     const { request_timeout_ms, idle_timeout_ms, connections_max, turn_ms_max, buffered_bytes_max } = this.#limits;
     this.#reply_heads = new ReplyHeads(idle_timeout_ms);
@@ -277,7 +279,7 @@ export class RpcServer {
       this.#countOverload(refusal.closes === true ? 'connection' : 'request');
     } else if (refusal.result === this.#oversize.result) {
       this.#oversized += 1;
-      this.#log.warn('oversize', `refused a body of more than ${this.#limits.body_bytes_max} bytes`);
+      this.#log.warn('oversize', {}, `refused a body of more than ${this.#limits.body_bytes_max} bytes`);
     } else {
       this.#countMalformed(
         `refused ${refusal.reason ?? `${request.head.method} ${request.head.target}`}: ${refusal.status}`,
@@ -319,7 +321,7 @@ export class RpcServer {
       this.#countMalformed(`${target}: ${error.message}`);
       return { result: TransportResult.BAD_REQUEST, body: [] };
     }
-    this.#log.warn('failed', `${target} failed: ${error.code} ${error.message}`);
+    this.#log.warn('failed', {}, `${target} failed: ${error.code} ${error.message}`);
     return { result: RetCode.SYS, body: [] };
   }
 
@@ -343,12 +345,12 @@ export class RpcServer {
 
   #countOverload(what: 'connection' | 'request'): void {
     this.#overloads += 1;
-    this.#log.warn('overload', `overload: refused a ${what}`);
+    this.#log.warn('overload', {}, `overload: refused a ${what}`);
   }
 
   #countMalformed(what: string): void {
     this.#malformed += 1;
-    this.#log.warn('malformed', what);
+    this.#log.warn('malformed', {}, what);
   }
 }
 

@@ -1,4 +1,5 @@
 /** RPC methods for operators: how a replica stands, and letting others lead. `store_tool_main` calls them. */
+import type { Logger } from '../../common/logger.js';
 import type { HandOvers } from '../../paxos/driver/leader_transfers.js';
 import type { ReplicatedLog } from '../../paxos/replicated_log.js';
 import { decode, encode, type HandOverRequest } from '../../protocol/messages.js';
@@ -11,7 +12,7 @@ export interface OperatorServiceOptions {
   readonly view: () => Pick<StoreView, 'topic_id' | 'store_id'>;
   /** The status page. */
   readonly status: () => Readonly<Record<string, unknown>>;
-  readonly logger: { info(line: string): void };
+  readonly logger: Logger;
 }
 
 /** The part of a node that is asked. */

@@ -1,4 +1,5 @@
 /** The configuration of a running store, and what follows from it. */
+import type { Logger } from '../../common/logger.js';
 import type { GlobalConfig, TopicFiles } from '../../config/global_config.js';
 import type { StoreConfig, Topic } from '../../config/schema.js';
 import type { ConfigState } from '../../config/watch.js';
@@ -29,7 +30,7 @@ export interface StoreConfigurationOptions {
   /** Its own address, as the files list it. */
   readonly own: { readonly ip: string; readonly port: number };
   readonly groups: number;
-  readonly logger: { info(line: string): void; warn(line: string): void; error(line: string): void };
+  readonly logger: Logger;
   /** A changed configuration is at work. */
   readonly onChange: () => void;
 }

@@ -2,8 +2,10 @@
  * On the master of a Paxos group: appends items to their queues once they are due, by its wall clock. The ADD names the items that it
  * takes out; one of which nobody knows whether it was chosen is proposed again, and does nothing the second time.
  */
+
 import { setTimeout as delay } from 'node:timers/promises';
-import { SeldomLog, type WarnLogger } from '../../common/throttled_logger.js';
+import type { Logger } from '../../common/logger.js';
+import { ThrottledLogger } from '../../common/throttled_logger.js';
 import { PhxError } from '../../errors.js';
 import type { ReplicatedLog } from '../../paxos/replicated_log.js';
 import { itemPrefix } from '../../protocol/item_prefix.js';
@@ -26,7 +28,7 @@ export interface ReleaserOptions {
   readonly hasSpace: (group: number) => boolean;
   /** Wall clock. */
   readonly now_ms: () => number;
-  readonly logger: WarnLogger;
+  readonly logger: Logger;
   /** An error that is not an operating error. Must stop the process. */
   readonly onDefect: (error: unknown) => void;
 }
@@ -37,14 +39,14 @@ export class Releaser {
   /** Groups whose items are on their way. */
   readonly #releasing = new Set<number>();
   /** By Paxos group. */
-  readonly #failures: SeldomLog<string>;
+  readonly #failures: ThrottledLogger;
   #timer: NodeJS.Timeout | null = null;
   #wakes_at_ms = Number.POSITIVE_INFINITY;
   #stopped = false;
 
   constructor(options: ReleaserOptions) {
     this.#options = options;
-    this.#failures = new SeldomLog(options.logger);
+    this.#failures = new ThrottledLogger(options.logger);
   }
 
   start(): void {
@@ -120,7 +122,7 @@ export class Releaser {
       } catch (error) {
         if (!(error instanceof PhxError)) throw error;
         const line = `group ${group}: ${due.length} delayed items are due and not appended yet: ${error.message}`;
-        this.#failures.warn(String(group), line);
+        this.#failures.warn(String(group), {}, line);
         await delay(look_ms, undefined, { ref: false });
         return;
       } finally {

@@ -3,7 +3,9 @@
  * index with what was added, and, by AUDIT commands that the master proposes while anything changes, the in sides of all
  * replicas. A difference is logged as an error, counted and kept; it stops nothing.
  */
+
 import { setTimeout as delay } from 'node:timers/promises';
+import type { Logger } from '../../common/logger.js';
 import { PhxError } from '../../errors.js';
 import type { ReplicatedLog } from '../../paxos/replicated_log.js';
 import type { ReadResult } from '../get/read_queue.js';
@@ -28,7 +30,7 @@ const round_ms = 900;
 export interface ReconcilerOptions {
   readonly log: Pick<ReplicatedLog, 'groups' | 'mastership' | 'propose'>;
   readonly machine: StoreStateMachine;
-  readonly logger: { error(message: string): void };
+  readonly logger: Logger;
   /** Monotonic clock. */
   readonly now_ms: () => number;
   /** An error that is not an operating error. Must stop the process. */

@@ -2,7 +2,9 @@
  * Replays: the master sends consumer groups back to earlier items, which are then delivered once more. Entries of the configuration
  * are done once each: what identifies an entry is remembered in the replicated state, so no restart or failover repeats it.
  */
+
 import { createHash } from 'node:crypto';
+import type { Logger } from '../../common/logger.js';
 import type { ReplayInfo } from '../../config/schema.js';
 import { PhxError } from '../../errors.js';
 import { commandsIn } from '../../paxos/driver/recovery.js';
@@ -38,7 +40,7 @@ export interface ReplayerOptions {
   readonly configured: () => readonly ReplayInfo[];
   /** Whether a queue of one of these pubs (any, if empty) is for a consumer group. */
   readonly isFor: (queue_id: number, consumer_group: number, pub_ids: readonly number[]) => boolean;
-  readonly logger: { info(message: string): void; warn(message: string): void };
+  readonly logger: Logger;
   /** An error that is not an operating error. Must stop the process. */
   readonly onDefect: (error: unknown) => void;
 }

@@ -7,6 +7,7 @@
  *   the group has polled    a REPLAY without entries whose identity is `polled:<consumer group>`
  *   its items have expired  an entry that moves the cursor forward, with `through` 0 (a real replay only moves it back)
  */
+import type { Logger } from '../../common/logger.js';
 import { PhxError } from '../../errors.js';
 import type { ReplicatedLog } from '../../paxos/replicated_log.js';
 import { cursor_none } from '../queue/cursors.js';
@@ -22,7 +23,7 @@ export interface AbsentGroupsOptions {
   readonly log: Pick<ReplicatedLog, 'groups' | 'mastership' | 'propose'>;
   /** Monotonic clock. */
   readonly now_ms: () => number;
-  readonly logger: { warn(message: string): void };
+  readonly logger: Logger;
 }
 
 /** Records which consumer groups have polled, and expires the items of the others, in the Paxos groups that this replica leads. */

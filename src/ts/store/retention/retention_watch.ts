@@ -1,5 +1,7 @@
 /** Runs retention in a store, says what an operator has to know, and measures it. */
+
 import { Counter, Gauge, type Registry } from 'prom-client';
+import type { Logger } from '../../common/logger.js';
 import type { Topic } from '../../config/schema.js';
 import { mirrorAsCounter } from '../../ops/metrics.js';
 import type { StoreStateMachine } from '../state/state_machine.js';
@@ -23,7 +25,7 @@ export function retentionLimits(topic: Topic, groups: number): RetentionLimits {
 
 /** See the head of this file. */
 export class RetentionWatch {
-  readonly #logger: { warn(message: string): void };
+  readonly #logger: Logger;
   #last: RetentionResult = { trimmed_items: 0, unclaimed_queues: [], never_consumed: [], dropped_items: 0 };
   #said = '';
   #said_stranded = '';
@@ -32,7 +34,7 @@ export class RetentionWatch {
   /** Entries of all indexes after the last run. */
   #kept_items = 0;
 
-  constructor(logger: { warn(message: string): void }, registry: Registry) {
+  constructor(logger: Logger, registry: Registry) {
     this.#logger = logger;
     this.#dropped_stranded = new Counter({
       name: 'phxqueue_store_dropped_stranded_items_total',

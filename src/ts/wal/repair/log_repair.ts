@@ -2,8 +2,10 @@
  * Repairs the segment files of a log in place, for both engines (docs/on-disk-format.md, "Repair"). Every write either restores
  * the bytes that the engine wrote or covers bytes that nothing needs, so a crash leaves the damage repaired or as it was.
  */
+
 import { join } from 'node:path';
-import { AssertionError, assert, PhxError } from '../../errors.js';
+import type { Logger } from '../../common/logger.js';
+import { AssertionError, assert, errorMessage, PhxError } from '../../errors.js';
 import type { LogEngine } from '../engine.js';
 import { crc32c } from '../format/crc32c.js';
 import {
@@ -59,7 +61,7 @@ export interface CheckOptions {
 export interface LogRepairOptions {
   readonly folder: string;
   readonly identity: Uint8Array;
-  readonly logger: { info(message: string): void; warn(message: string): void; error(message: string): void };
+  readonly logger: Logger;
   /** Those of this machine by default. */
   readonly files?: RepairFiles;
 }
@@ -277,7 +279,7 @@ export function placeText({ segment, offset }: RecordPosition): string {
 
 /** The message of an error. */
 export function reasonOf(error: unknown): string {
-  return error instanceof Error ? error.message : String(error);
+  return errorMessage(error);
 }
 
 function ignoreMissing(error: unknown): undefined {

@@ -1,0 +1,51 @@
+/** The logging interface of all servers and clients. A log line is a fixed phrase plus fields, so that it can be searched. */
+
+/** Severity of a log line. */
+export type LogLevel = 'debug' | 'info' | 'warn' | 'error';
+
+/** The variable parts of a log line. The excluded names are keys that pino writes itself. */
+export type LogFields = Readonly<Record<string, unknown>> & { level?: never; time?: never; pid?: never; msg?: never };
+
+/** Writes one line. The argument order is pino's. */
+export interface LogMethod {
+  (message: string): void;
+  (fields: LogFields, message: string): void;
+}
+
+/** The part of a pino logger that the project uses. */
+export type Logger = Readonly<Record<LogLevel, LogMethod>>;
+
+/** Formats a line as `message key=value key="two words"`. Undefined fields are omitted. */
+export function formatLine(message: string, fields: Readonly<Record<string, unknown>>): string {
+  let line = message;
+  for (const [key, value] of Object.entries(fields)) {
+    if (value !== undefined) line += ` ${key}=${formatValue(value)}`;
+  }
+  return line;
+}
+
+/** Makes a logger that passes formatted lines to a callback, such as the `log` option of a client. */
+export function lineLogger(write: (level: LogLevel, line: string) => void): Logger {
+  const method =
+    (level: LogLevel): LogMethod =>
+    (first: LogFields | string, message: string = ''): void =>
+      write(level, typeof first === 'string' ? first : formatLine(message, first));
+  return { debug: method('debug'), info: method('info'), warn: method('warn'), error: method('error') };
+}
+
+/** Discards every line. */
+export const SILENT_LOGGER: Logger = lineLogger(() => undefined);
+
+function formatValue(value: unknown): string {
+  const text = isStructured(value) ? JSON.stringify(value, stringifyBigint) : String(value);
+  return text === '' || /\s/.test(text) ? JSON.stringify(text) : text;
+}
+
+function isStructured(value: unknown): boolean {
+  if (Array.isArray(value)) return value.some(isStructured);
+  return typeof value === 'object' && value !== null && !(value instanceof Error);
+}
+
+function stringifyBigint(_key: string, value: unknown): unknown {
+  return typeof value === 'bigint' ? String(value) : value;
+}
