@@ -33,14 +33,15 @@ test.serial('a store tells what it adds, hands out, refuses and lets go of, and 
   const topic = { store_make_cp_interval_s: 1, store_paxos_hold_log_count: 0 };
   // Another master would not know what was handed out, and acknowledged a moment ago.
   const staying = { store_paxos_master_lease: 5_000, ...STAYING_MASTERS };
-  const cluster = await StoreCluster.start(t, { replicas: 3, topic: { ...topic, ...staying } });
+  // Retention must never wait for group 40. It would if its first review found that group's cursor.
+  const ignored = { consumer_ignore_consumer_group_ids: [40] };
+  const cluster = await StoreCluster.start(t, { replicas: 3, topic: { ...topic, ...staying, ...ignored } });
   const caller = new Caller(t, cluster);
   await cluster.until('a leader is told', () => leaders.some(({ leader }) => leader.role === 'master'));
 
   const first = await caller.add(0, ['abc']);
   t.deepEqual(adds, [{ queue_id: 0, cursor: Number(first), items: 1, bytes: adds[0]?.bytes ?? 0, repeated_items: 0 }]);
   t.like(answers.at(-1), { path: '/phxqueue_phxrpc/store/Add', ret: RetCode.OK });
-  // The configuration does not know this group: nothing is kept for it.
   const stranger = { consumer_group_id: 40 };
   await caller.get(0, NO_CURSOR, NO_CURSOR, stranger);
   await caller.get(0, first, first, { ...stranger, limit: 0 });
