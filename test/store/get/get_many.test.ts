@@ -1,6 +1,6 @@
 import { setImmediate as turn } from 'node:timers/promises';
 import test, { type ExecutionContext } from 'ava';
-import { GETS_MAX } from '../../../src/ts/protocol/get_many.js';
+import { GETS_MAX } from '../../../src/ts/protocol/limits.js';
 import { decode, encode, type GetRequest, type Init } from '../../../src/ts/protocol/messages.js';
 import { RetCode } from '../../../src/ts/protocol/ret_code.js';
 import type { RpcAnswer } from '../../../src/ts/rpc/server/server.js';

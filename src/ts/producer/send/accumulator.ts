@@ -7,7 +7,7 @@
  */
 import { setMaxListeners } from 'node:events';
 import { assert } from '../../errors.js';
-import { ADDS_MAX } from '../../protocol/add_many.js';
+import { ADDS_MAX } from '../../protocol/limits.js';
 import type { Due } from '../../store_client/add_body.js';
 import { EnqueueError } from '../../store_client/enqueue_error.js';
 import {

@@ -1,5 +1,5 @@
 /** AddMany: several Adds in one body, each checked, proposed and answered as one that comes by itself. */
-import { ADDS_MAX } from '../../protocol/add_many.js';
+import { ADDS_MAX } from '../../protocol/limits.js';
 import { decode, encode } from '../../protocol/messages.js';
 import { RetCode } from '../../protocol/ret_code.js';
 import type { RpcAnswer } from '../../rpc/server/server.js';

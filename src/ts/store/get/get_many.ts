@@ -2,7 +2,7 @@
  * GetMany: several Gets in one body, for queues that mostly have nothing. Each is checked and served as one that comes by itself, but all
  * are answered together, as soon as one of them has items, is refused, or has waited for long enough.
  */
-import { GETS_MAX } from '../../protocol/get_many.js';
+import { GETS_MAX } from '../../protocol/limits.js';
 import { decode, encode } from '../../protocol/messages.js';
 import { RetCode } from '../../protocol/ret_code.js';
 import type { RpcCaller } from '../../rpc/server/connection.js';

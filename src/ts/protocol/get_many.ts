@@ -1,2 +1,0 @@
-/** Most Gets of a GetMany. */
-export const GETS_MAX = 64;
