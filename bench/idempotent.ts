@@ -34,7 +34,10 @@ async function enqueue(cluster: LocalCluster, { callers }: Case, idempotent: boo
   const producer = await Producer.open({ global_config_path: cluster.global_config_path, idempotent });
   try {
     return await closedCalls({
-      ...{ callers, seconds: Number(values.seconds), items: 1, payload_bytes: PAYLOAD.length },
+      callers,
+      seconds: Number(values.seconds),
+      items: 1,
+      payload_bytes: PAYLOAD.length,
       servers: watchedStores(cluster),
       call: async (caller) => {
         await producer.enqueue({ pub_id: 1, handle_id: 1, uin: BigInt(caller + 1), buffer: PAYLOAD });

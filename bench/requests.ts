@@ -26,7 +26,10 @@ const REPLY_BODY = Buffer.alloc(5, 'x');
 async function serve(): Promise<void> {
   const answer = { result: 0, body: [REPLY_BODY] };
   const server = await RpcServer.listen({
-    ...{ host: '127.0.0.1', port: 0, service: 'store', logger: console },
+    host: '127.0.0.1',
+    port: 0,
+    service: 'store',
+    logger: console,
     methods: { Add: async () => answer },
   });
   process.on('message', () => process.send?.(process.cpuUsage()));

@@ -56,7 +56,11 @@ function measureEngine(options: Options, engine: Engine): Promise<Row> {
     await pipeline.close();
     const [acknowledged, synced] = [latenciesOf(acknowledged_ms), latenciesOf(synced_ms)];
     return {
-      ...{ subject: 'wake', engine, case: 'idle', payload_bytes, concurrency: 1 },
+      subject: 'wake',
+      engine,
+      case: 'idle',
+      payload_bytes,
+      concurrency: 1,
       items_per_s: handled_ms.length / elapsed_s,
       ...latenciesOf(handled_ms),
       ...NO_COST,

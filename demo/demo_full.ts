@@ -35,7 +35,11 @@ export async function demonstrateAll(
   const tenures = new QueueTenures();
   const cluster = await LocalCluster.prepare({
     folder,
-    ...{ locks: 3, schedulers: 2, queues: QUEUES, queue_locks: true, dynamic_weights: true },
+    locks: 3,
+    schedulers: 2,
+    queues: QUEUES,
+    queue_locks: true,
+    dynamic_weights: true,
     topic: {
       consumer_lock_lease_time_s: LOCK_LEASE_S,
       consumer_lock_interval_s: 2,

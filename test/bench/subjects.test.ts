@@ -281,8 +281,16 @@ test('growth is that of the line through the values; the first third does not co
 
 test('a report replaces its tables in the page, and draws rates beside their goals', (t) => {
   const row: Row = {
-    ...{ ...NO_COST, ...NO_LATENCIES, subject: 'enqueue', engine: 'native', case: 'single', failed: 0 },
-    ...{ payload_bytes: 100, concurrency: 1, items_per_s: 1_900, p50_ms: 2.1 },
+    ...NO_COST,
+    ...NO_LATENCIES,
+    subject: 'enqueue',
+    engine: 'native',
+    case: 'single',
+    failed: 0,
+    payload_bytes: 100,
+    concurrency: 1,
+    items_per_s: 1_900,
+    p50_ms: 2.1,
   };
   const machine = { node: 'v20', processors: 2, processor: 'P' };
   const raw = { syncs_per_s: 1, sync_p50_ms: 1, round_trips_per_s: 1, round_trip_p50_ms: 1 };

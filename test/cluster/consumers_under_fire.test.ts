@@ -29,7 +29,8 @@ test.serial(
       {
         queues: 20,
         groups: 4,
-        ...{ consumers: 3, nproc: 2 },
+        consumers: 3,
+        nproc: 2,
         consumer_groups: GROUPS,
         // Only those that hang are cut, not those that a busy machine holds up.
         topic: { consumer_handler_deadline_ms: 5_000, consumer_handler_grace_ms: 1_000 },

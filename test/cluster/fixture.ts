@@ -62,7 +62,9 @@ export async function prepare(
   const folder = await mkdtemp(join(tmpdir(), 'phxqueue-cluster-'));
   const ledger = new DeliveryLedger(options.consumer_groups);
   const cluster = await LocalCluster.prepare({
-    ...{ consumers: 1, nproc: 1, ...options },
+    consumers: 1,
+    nproc: 1,
+    ...options,
     folder,
     onConsumerLine: (line) => ledger.consumeLine(line),
   });

@@ -16,7 +16,9 @@ test.serial(
   'the queues of a consumer that sleeps go to others, and nothing is lost or out of order when it wakes',
   async (t) => {
     const deployment = await deploy(t, {
-      ...{ locks: 3, consumers: 3, nproc: 2 },
+      locks: 3,
+      consumers: 3,
+      nproc: 2,
       queue_locks: true,
       topic: { consumer_lock_lease_time_s: LEASE_S, consumer_lock_interval_s: 1 },
     });

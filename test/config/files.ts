@@ -28,12 +28,12 @@ export function topicFiles(changes: Readonly<Record<string, unknown>> = {}): Rec
         {
           topic_id: 7,
           topic_name: 'small',
-          ...{
-            topic_config_path: 'topic.conf',
-            consumer_config_path: 'consumer.conf',
-            store_config_path: 'store.conf',
-          },
-          ...{ scheduler_config_path: 'scheduler.conf', lock_config_path: 'lock.conf' },
+
+          topic_config_path: 'topic.conf',
+          consumer_config_path: 'consumer.conf',
+          store_config_path: 'store.conf',
+          scheduler_config_path: 'scheduler.conf',
+          lock_config_path: 'lock.conf',
         },
       ],
     },

@@ -41,7 +41,10 @@ function watched(t: ExecutionContext, poll_ms = 1_000_000): Watched {
   });
   t.teardown(() => watch.close());
   const made: Watched = {
-    ...{ folder, lines, accepted, refusal: null },
+    folder,
+    lines,
+    accepted,
+    refusal: null,
     get state() {
       return watch.state;
     },
@@ -176,7 +179,8 @@ test('what is closed watches no more', async (t) => {
     base: folder,
     accept: (config) => accepted.push(config),
     log: () => undefined,
-    ...{ poll_ms: 1, settle_ms: 1 },
+    poll_ms: 1,
+    settle_ms: 1,
   });
   const other = watched(t, 1);
   watch.close();

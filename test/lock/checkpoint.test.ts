@@ -30,7 +30,11 @@ test('a restart goes on from a checkpoint: records, versions and time', async (t
     const log = await openLog({ engine: 'portable', folder, identity: logIdentity(identity) });
     const machine = new LockStateMachine(1, () => performance.now(), self);
     const node = await PaxosNode.start({
-      ...{ identity, log, stateMachine: machine, listen_host: HOST, core: DEFAULT_CORE_OPTIONS },
+      identity,
+      log,
+      stateMachine: machine,
+      listen_host: HOST,
+      core: DEFAULT_CORE_OPTIONS,
       replicas: [{ id: 1, host: HOST, paxos_port }],
       checkpoints: { instances_min: 1, bytes_min: 1, held_instances_max: 0, held_bytes_max: 0 },
       propose_timeout_ms: 20_000,

@@ -12,11 +12,21 @@ const stamp = { stamped_by: 0xfedc_ba98, time_ms: 2 ** 40 + 1 };
 
 const COMMANDS: readonly LockCommand[] = [
   {
-    ...{ kind: CommandKind.set, ...stamp, expected: null, exact: false, key: 'ключ', lease_ms: 5_000 },
+    kind: CommandKind.set,
+    ...stamp,
+    expected: null,
+    exact: false,
+    key: 'ключ',
+    lease_ms: 5_000,
     value: Buffer.from([0, 255, 1]),
   },
   {
-    ...{ kind: CommandKind.acquire, ...stamp, expected: 7, exact: true, key: 'k', lease_ms: Number.POSITIVE_INFINITY },
+    kind: CommandKind.acquire,
+    ...stamp,
+    expected: 7,
+    exact: true,
+    key: 'k',
+    lease_ms: Number.POSITIVE_INFINITY,
     value: Buffer.from('me'),
   },
   { kind: CommandKind.delete, ...stamp, expected: 0, exact: true, key: 'k' },

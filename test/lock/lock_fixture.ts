@@ -138,8 +138,11 @@ export class LockCluster {
     const path = (name: string): string => join(this.folder, name);
     const json = (name: string, value: unknown): Promise<void> => writeFile(path(name), JSON.stringify(value));
     const info = {
-      ...{ topic_id: TOPIC_ID, topic_name: 'test', topic_config_path: path('topic.conf') },
-      ...{ store_config_path: path('store.conf'), lock_config_path: path('lock.conf') },
+      topic_id: TOPIC_ID,
+      topic_name: 'test',
+      topic_config_path: path('topic.conf'),
+      store_config_path: path('store.conf'),
+      lock_config_path: path('lock.conf'),
     };
     await Promise.all([
       json('global.conf', { topic_infos: [info] }),

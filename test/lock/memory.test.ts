@@ -21,7 +21,11 @@ test('a key takes little memory, and none once it is forgotten', (t) => {
     const text = `${i}`.padStart(20, 'k');
     const condition = { expected: null, exact: false, stamped_by: 1, time_ms: 1 };
     const [bytes = new Uint8Array(0)] = encodeCommand({
-      ...{ kind: CommandKind.set, key: text, value: Buffer.from(text), lease_ms: 60_000 + (i % 1_000), ...condition },
+      kind: CommandKind.set,
+      key: text,
+      value: Buffer.from(text),
+      lease_ms: 60_000 + (i % 1_000),
+      ...condition,
     });
     table.apply(decodeCommand(bytes));
   }

@@ -75,7 +75,9 @@ test('the metrics of a store are those that are documented', async (t) => {
 test('the metrics of a consumer are those that are documented', async (t) => {
   const { global_config_path } = await deploy(t);
   const consumer = new Consumer({
-    ...{ global_config_path, ip: '127.0.0.1', port: CONSUMER_PORT },
+    global_config_path,
+    ip: '127.0.0.1',
+    port: CONSUMER_PORT,
     handlers: { 1: async () => 'OK' },
     log: () => undefined,
   });

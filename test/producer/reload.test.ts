@@ -58,7 +58,8 @@ test('files that cannot be worked with are refused, with a line that says why', 
   const lines: string[] = [];
   const { global_config_path, configure } = await deploy(t);
   const producer = new Producer({
-    ...{ global_config_path, connect_timeout_ms: 5_000 },
+    global_config_path,
+    connect_timeout_ms: 5_000,
     onWarning: (line) => lines.push(line),
   });
   t.teardown(() => producer.close());

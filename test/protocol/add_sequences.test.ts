@@ -54,7 +54,9 @@ test('sequences that are not as many as the items, or too large, are refused', (
 test('whatever the bytes are, the answer is sequences, none, or PROTOBUF_PARSE', (t) => {
   const valid = encode('AddRequest', {
     items: items(3),
-    ...{ producer_id: 5n, sequence_runs: [{ first: 1n, items: 3 }], settled_below: 1n },
+    producer_id: 5n,
+    sequence_runs: [{ first: 1n, items: 3 }],
+    settled_below: 1n,
   });
   let refused = 0;
   fc.assert(

@@ -16,14 +16,25 @@ const meta = fc.record(
 );
 const item: fc.Arbitrary<Init<QItem>> = fc.record(
   {
-    ...{ buffer: small_bytes, buffer_type: i32, consumer_group_ids: u64, pub_id: i32, atime: u64, atime_ms: u32 },
-    ...{ count: u32, sys_cookies: cookies, cursor_id: u64, meta },
+    buffer: small_bytes,
+    buffer_type: i32,
+    consumer_group_ids: u64,
+    pub_id: i32,
+    atime: u64,
+    atime_ms: u32,
+    count: u32,
+    sys_cookies: cookies,
+    cursor_id: u64,
+    meta,
   },
   rarely,
 );
 const request = fc.record(
   {
-    ...{ topic_id: i32, store_id: i32, queue_id: i32, items: fc.array(item, { maxLength: 4 }) },
+    topic_id: i32,
+    store_id: i32,
+    queue_id: i32,
+    items: fc.array(item, { maxLength: 4 }),
     master_addr: fc.constant({ ip: '127.0.0.1', port: 5100, paxos_port: 5101 }),
   },
   rarely,

@@ -55,8 +55,16 @@ test('an item is written as the general codec writes it', (t) => {
 
 test('what was written stays when more is written', (t) => {
   const item = {
-    ...{ buffer_type: 0, consumer_group_ids: 1n, pub_id: 1, topic_id: 1, handle_id: 1, uin: 1n, hash: 1, now_ms: 1 },
-    ...{ client_id: '', user_cookies: new Uint8Array() },
+    buffer_type: 0,
+    consumer_group_ids: 1n,
+    pub_id: 1,
+    topic_id: 1,
+    handle_id: 1,
+    uin: 1n,
+    hash: 1,
+    now_ms: 1,
+    client_id: '',
+    user_cookies: new Uint8Array(),
   };
   const written = Array.from({ length: 500 }, (_, n) => writeItem({ ...item, buffer: Buffer.from(`item ${n}`) }));
   t.true(written.every((bytes, n) => Buffer.from(bytes).includes(`item ${n}`)));

@@ -1,7 +1,7 @@
-import { lineLogger } from '../../src/ts/common/logger.js';
 import { readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import test, { type ExecutionContext } from 'ava';
+import { SILENT_LOGGER } from '../../src/ts/common/logger.js';
 import { loadGlobalConfig } from '../../src/ts/config/global_config.js';
 import { LockConfiguration } from '../../src/ts/lock/configuration.js';
 import { PLACES_MAX } from '../../src/ts/paxos/core/member_ids.js';
@@ -15,9 +15,13 @@ async function configure(t: ExecutionContext, replicas: number, onChange: () => 
   const [files] = global.topics;
   const own = cluster.addresses.at(-1);
   if (files === undefined || own === undefined) throw new Error('there is a topic with a lock');
-  const say = (): void => undefined;
   const configuration = new LockConfiguration({
-    ...{ global, files, own, lock_id: LOCK_ID, groups: 1, logger: lineLogger((_level, line) => say(line)) },
+    global,
+    files,
+    own,
+    lock_id: LOCK_ID,
+    groups: 1,
+    logger: SILENT_LOGGER,
     onChange,
   });
   t.teardown(() => configuration.close());

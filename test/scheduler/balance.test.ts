@@ -3,10 +3,16 @@ import { Balance, type BalanceSettings } from '../../src/ts/scheduler/balance.js
 import { LoadWindow, loadOf } from '../../src/ts/scheduler/load_window.js';
 
 const SETTINGS: BalanceSettings = {
-  ...{ scheduler_use_init_weight: 1, scheduler_max_load: 80, scheduler_max_mean_load_percent: 150 },
-  ...{ scheduler_max_init_weight_percent: 200, scheduler_weight_sticky: 50, scheduler_load_sticky: 5 },
-  ...{ scheduler_get_scale_interval_s: 3, scheduler_hash_keep_time_s: 20 },
-  ...{ scheduler_load_balance_interval_s: 2, scheduler_load_use_proc_used_ratio: 0 },
+  scheduler_use_init_weight: 1,
+  scheduler_max_load: 80,
+  scheduler_max_mean_load_percent: 150,
+  scheduler_max_init_weight_percent: 200,
+  scheduler_weight_sticky: 50,
+  scheduler_load_sticky: 5,
+  scheduler_get_scale_interval_s: 3,
+  scheduler_hash_keep_time_s: 20,
+  scheduler_load_balance_interval_s: 2,
+  scheduler_load_use_proc_used_ratio: 0,
 };
 const IDLE = { cpu: 0, proc_used_ratio: 0 };
 

@@ -50,9 +50,12 @@ async function configure(
     consumer_groups: [{ consumer_group_id: 1 }],
   });
   const info = {
-    ...{ topic_id: TOPIC_ID, topic_name: 'test', topic_config_path: path('scheduled_topic.conf') },
-    ...{ store_config_path: path('store.conf'), consumer_config_path: path('consumers.conf') },
-    ...{ scheduler_config_path: path('schedulers.conf') },
+    topic_id: TOPIC_ID,
+    topic_name: 'test',
+    topic_config_path: path('scheduled_topic.conf'),
+    store_config_path: path('store.conf'),
+    consumer_config_path: path('consumers.conf'),
+    scheduler_config_path: path('schedulers.conf'),
     ...(locks ? { lock_config_path: path('lock.conf') } : {}),
   };
   await json('scheduled.conf', { topic_infos: [info] });

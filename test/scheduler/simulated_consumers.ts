@@ -8,10 +8,16 @@ import { ConsumerRing } from '../../src/ts/protocol/ring.js';
 import { Balance, type BalanceSettings } from '../../src/ts/scheduler/balance.js';
 
 export const SETTINGS: BalanceSettings = {
-  ...{ scheduler_use_init_weight: 0, scheduler_max_load: 80, scheduler_max_mean_load_percent: 150 },
-  ...{ scheduler_max_init_weight_percent: 200, scheduler_weight_sticky: 10, scheduler_load_sticky: 5 },
-  ...{ scheduler_get_scale_interval_s: 3, scheduler_hash_keep_time_s: 20 },
-  ...{ scheduler_load_balance_interval_s: 2, scheduler_load_use_proc_used_ratio: 0 },
+  scheduler_use_init_weight: 0,
+  scheduler_max_load: 80,
+  scheduler_max_mean_load_percent: 150,
+  scheduler_max_init_weight_percent: 200,
+  scheduler_weight_sticky: 10,
+  scheduler_load_sticky: 5,
+  scheduler_get_scale_interval_s: 3,
+  scheduler_hash_keep_time_s: 20,
+  scheduler_load_balance_interval_s: 2,
+  scheduler_load_use_proc_used_ratio: 0,
 };
 
 const ASK_MS = 3_000;
@@ -78,7 +84,10 @@ export class SimulatedConsumers {
     this.consumers = Array.from({ length: consumers }, (_, i) => ({
       addr: { ip: `10.0.${i >> 8}.${i & 255}`, port: 8000 + i, paxos_port: 0 },
       strength: strengths[i % strengths.length] ?? 1,
-      ...{ background: 0, running: true, view: '', load: 0 },
+      background: 0,
+      running: true,
+      view: '',
+      load: 0,
     }));
     const listed = this.consumers.map(({ addr }) => ({ addr, scale: SCALE, consumer_group_ids: [] }));
     this.balance = new Balance(listed, { ...SETTINGS, ...settings }, 0);

@@ -8,7 +8,9 @@ const uneven = { consumers: 100, queues: 2_000, strengths: STRENGTHS, noise: 4 }
 for (const seed of [1, 2, 3]) {
   test(`uneven machines are balanced within a minute, and then left alone (seed ${seed})`, (t) => {
     const cluster = new SimulatedConsumers({
-      ...{ ...uneven, seed, mean_load: 50 },
+      ...uneven,
+      seed,
+      mean_load: 50,
       settings: { scheduler_max_mean_load_percent: 130 },
     });
     t.true(cluster.loads.filter((load) => load > 80).length >= 10, 'it begins uneven');
@@ -26,7 +28,9 @@ for (const seed of [1, 2, 3]) {
 
 test('where queues cannot be cut finely enough, weights do not change for ever', (t) => {
   const cluster = new SimulatedConsumers({
-    ...{ ...uneven, seed: 1, mean_load: 70 },
+    ...uneven,
+    seed: 1,
+    mean_load: 70,
     settings: { scheduler_max_mean_load_percent: 110 },
   });
   cluster.run(1_200);

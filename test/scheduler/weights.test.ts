@@ -2,8 +2,11 @@ import test from 'ava';
 import { type Weighed, type WeightSettings, weigh } from '../../src/ts/scheduler/weights.js';
 
 const SETTINGS: WeightSettings = {
-  ...{ scheduler_use_init_weight: 0, scheduler_max_load: 80, scheduler_max_mean_load_percent: 150 },
-  ...{ scheduler_max_init_weight_percent: 200, scheduler_weight_sticky: 50 },
+  scheduler_use_init_weight: 0,
+  scheduler_max_load: 80,
+  scheduler_max_mean_load_percent: 150,
+  scheduler_max_init_weight_percent: 200,
+  scheduler_weight_sticky: 50,
 };
 
 function loaded(...loads: (number | null)[]): Weighed[] {

@@ -107,11 +107,11 @@ test('every client warns once of unknown options and fields', async (t) => {
   const producer = new Producer({ global_config_path, ...PATIENT_PRODUCER, ...common });
   t.teardown(() => producer.close());
   const late = { delay: 5, ...ITEM };
-  await producer.enqueue(late, { timeout_ms: PATIENCE_MS, ...{ dealine: 1 } });
-  await producer.enqueueAll([late, { ...ITEM, ...{ kye: 'k' } }]);
+  await producer.enqueue(late, { timeout_ms: PATIENCE_MS, ...unknownOption({ dealine: 1 }) });
+  await producer.enqueueAll([late, { ...ITEM, ...unknownOption({ kye: 'k' }) }]);
   await new DeadLetters({ global_config_path, ...common }).close();
   const { locks } = await lockSetUp(t, common);
-  await locks.set('k', 'v', { ...LEASE, ...{ lease: 5 } });
+  await locks.set('k', 'v', { ...LEASE, ...unknownOption({ lease: 5 }) });
   t.deepEqual(lines, [
     'unknown Producer option "timeout" is ignored; did you mean "timeout_ms"?',
     'unknown enqueue option "dealine" is ignored; did you mean "deadline"?',
@@ -127,7 +127,7 @@ test('without onWarning, an unknown option causes a process warning', async (t) 
   const { global_config_path } = await deploy(t);
   const messages: string[] = [];
   process.on('warning', ({ message }) => messages.push(message));
-  await new Producer({ global_config_path, ...{ retries: 3 } }).close();
+  await new Producer({ global_config_path, ...unknownOption({ retries: 3 }) }).close();
   await until('the warning has come', () => messages.length > 0);
   t.true(messages.includes('unknown Producer option "retries" is ignored'));
 });
@@ -151,3 +151,8 @@ test('an enqueue whose own timeout is 0 has no time left, and sends nothing', as
   });
   t.is(store.adds.length, 0);
 });
+
+/** Hides a misspelled option from the type checker, as a JavaScript caller would pass it. */
+function unknownOption(option: object): object {
+  return option;
+}

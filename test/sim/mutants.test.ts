@@ -11,7 +11,9 @@ testMutants('every mutant applies to the program as it is', MUTANTS, {
     'src/ts/wal',
     'src/ts/store',
     'src/ts/protocol',
-    ...['test/wal', 'test/store/trim_all.js', 'test/store/index_entries.js'],
+    'test/wal',
+    'test/store/trim_all.js',
+    'test/store/index_entries.js',
   ],
   seeds_max: 200,
 });

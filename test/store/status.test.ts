@@ -5,7 +5,8 @@ import { StoreCluster } from './store_fixture.js';
 
 test('the status page of a store says who leads, what is queued, and how far consumer groups are', async (t) => {
   const cluster = await StoreCluster.start(t, {
-    ...{ replicas: 3, groups: 2 },
+    replicas: 3,
+    groups: 2,
     // So long that no replica loses its lease for want of a processor.
     topic: { store_paxos_master_lease: 3_000 },
   });
@@ -40,7 +41,12 @@ test('the status page of a store says who leads, what is queued, and how far con
     status.queues.map((queue: Record<string, unknown>) => ({ ...queue, consumer_groups: undefined })),
     [
       {
-        ...{ queue: 4, group: 0, items: 3, stranded_items: 0, first_cursor: cursor, last_cursor: cursor + 2 },
+        queue: 4,
+        group: 0,
+        items: 3,
+        stranded_items: 0,
+        first_cursor: cursor,
+        last_cursor: cursor + 2,
         consumer_groups: undefined,
       },
     ],

@@ -64,7 +64,10 @@ test('a replica that knows nothing of a group gets its checkpoint and its entrie
   const store = new CheckpointStore(log);
   const machine = new StoreStateMachine(1);
   const checkpointer = new Checkpointer({
-    ...{ log, store, stateMachine: machine, groups: 1 },
+    log,
+    store,
+    stateMachine: machine,
+    groups: 1,
     standsStill: () => false,
     options: { instances_min: 1, bytes_min: 1, held_instances_max: 3, held_bytes_max: 2 ** 40 },
     group: () => ({ applied_through: INSTANCES, chain: 0, configurations: [FOUNDERS] }),
@@ -85,7 +88,10 @@ test('a replica that knows nothing of a group gets its checkpoint and its entrie
   };
   const sender = new SnapshotSender(store, send, (_group, error) => t.fail(String(error)));
   const receiver = new SnapshotReceiver({
-    ...{ store: own_store, send, appliedThrough: () => 0, warn: (line) => t.fail(line) },
+    store: own_store,
+    send,
+    appliedThrough: () => 0,
+    warn: (line) => t.fail(line),
     prepare: async () => ({ own_through: 0 }),
     giveUp: () => false,
     onNoRoom: () => t.fail(),

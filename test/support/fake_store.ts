@@ -91,7 +91,10 @@ export class FakeStore {
           AddMany: (body) => store.#addMany(replica, body),
           Get: (body) => store.#get(replica, body),
           TakeTokens: (body) => store.#takeTokens(replica, body),
-          ...{ DeadLetters: operate, DropDeadLetter: operate, Replay: operate, ResetFences: operate },
+          DeadLetters: operate,
+          DropDeadLetter: operate,
+          Replay: operate,
+          ResetFences: operate,
         },
         logger: SILENT_LOGGER,
       });

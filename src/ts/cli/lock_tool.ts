@@ -178,7 +178,10 @@ async function call(method: string, tool: Tool, args: Arguments, conf_path: stri
   const client = new RpcClient({ connect_timeout_ms, socket_timeout_ms });
   try {
     const { result, body } = await new MasterClient(client).call({
-      ...{ route: args.key, service: 'lock', method, idempotent: !tool.writes },
+      route: args.key,
+      service: 'lock',
+      method,
+      idempotent: !tool.writes,
       candidates: servers.map((server) => ({ ...server, paxos_port: 0 })),
       encodeFor: (target) => tool.encode(args, target),
       redirectOf: (reply) => decode('AcquireLockResponse', reply).redirect_addr ?? null,

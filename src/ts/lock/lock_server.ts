@@ -55,7 +55,11 @@ export class LockServer {
     this.#metrics = new LockMetrics(this.#replica_metrics);
     const { global, files, lock_id } = this.#place;
     this.#configuration = new LockConfiguration({
-      ...{ global, files, lock_id, groups: conf.groups, logger: options.logger },
+      global,
+      files,
+      lock_id,
+      groups: conf.groups,
+      logger: options.logger,
       own: { ip: conf.server.bind_ip, port: conf.server.port },
       onChange: () => this.#reconfigure(),
     });

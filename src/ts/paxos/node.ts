@@ -94,7 +94,9 @@ export class PaxosNode implements ReplicatedLog {
         if (asked) this.#step(group, { type: 'transfer', to });
         return asked;
       },
-      ...{ groups, runtime, core: options.core },
+      groups,
+      runtime,
+      core: options.core,
     });
     this.#clocks = new ClockWatch(runtime, options.core.lease_margin_ms, options.logger);
     this.#fetches = new FetchService({

@@ -319,7 +319,10 @@ export class ReplicaServer<Machine extends StateMachine> {
     const { mastership, metrics } = this.#parts;
     const { logger, shouldDropMaster = () => false } = this.#options;
     return new MastershipKeeper({
-      ...{ log: node, hand_overs, rules: mastership, logger },
+      log: node,
+      hand_overs,
+      rules: mastership,
+      logger,
       shouldDrop: shouldDropMaster,
       now_ms: () => performance.now(),
       onHandOver: (reason, done) => metrics.handedOver(reason, done),

@@ -231,7 +231,12 @@ export class Balance {
 
 function newMember(addr: Endpoint, initial: number, now_ms: number): Member {
   return {
-    ...{ addr: { ip: addr.ip, port: addr.port }, initial, weight: initial, alive: true },
-    ...{ load: new LoadWindow(), expected_ms: now_ms, reported_ms: null },
+    addr: { ip: addr.ip, port: addr.port },
+    initial,
+    weight: initial,
+    alive: true,
+    load: new LoadWindow(),
+    expected_ms: now_ms,
+    reported_ms: null,
   };
 }

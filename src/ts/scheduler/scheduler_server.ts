@@ -136,7 +136,10 @@ export class Scheduler {
       onAnswer: (method, result, elapsed_ms) => this.#metrics.answered(method, result, elapsed_ms),
     });
     const rpc = await RpcServer.listen({
-      ...{ host: server.listen_ip, port: server.port, service: 'scheduler', methods: service.methods },
+      host: server.listen_ip,
+      port: server.port,
+      service: 'scheduler',
+      methods: service.methods,
       limits: {
         body_bytes_max: BODY_BYTES_MAX,
         requests_max: server.requests_max,
@@ -144,7 +147,8 @@ export class Scheduler {
         idle_timeout_ms: server.socket_timeout_ms,
         request_timeout_ms: server.socket_timeout_ms,
       },
-      ...{ logger, onDefect: onFatal },
+      logger,
+      onDefect: onFatal,
     });
     this.#rpc = rpc;
     this.#stops.push(() => rpc.close(CLOSE_GRACE_MS));
@@ -155,7 +159,9 @@ export class Scheduler {
     if (admin === null) return;
     const { logger, registry } = this.#options;
     const server = await AdminServer.listen({
-      ...{ host: admin.ip, port: admin.port, registry },
+      host: admin.ip,
+      port: admin.port,
+      registry,
       health: () => ({ ok: true, reason: '' }),
       ready: () => this.ready(),
       status: () => ({

@@ -73,12 +73,16 @@ export class StoreServing implements Serving {
     this.#parts = parts;
     this.#running = running;
     this.#reconciler = new Reconciler({
-      ...{ log: node, machine, logger },
+      log: node,
+      machine,
+      logger,
       now_ms: () => performance.now(),
       onDefect: fail,
     });
     this.#replayer = new Replayer({
-      ...{ log: node, machine, logger },
+      log: node,
+      machine,
+      logger,
       configured: () => configuration.view.replay_infos,
       isFor: (queue_id, group, pub_ids) => configuration.view.isFor(queue_id, group, pub_ids),
       onDefect: fail,
@@ -92,7 +96,11 @@ export class StoreServing implements Serving {
     });
     const hasSpace = (group: number): boolean => reserve.hasSpace(group);
     this.#releaser = new Releaser({
-      ...{ log: node, machine, logger, hasSpace, now_ms: Date.now },
+      log: node,
+      machine,
+      logger,
+      hasSpace,
+      now_ms: Date.now,
       view: () => configuration.view,
       onDefect: fail,
     });

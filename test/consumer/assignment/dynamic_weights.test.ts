@@ -27,8 +27,11 @@ async function configure(t: ExecutionContext): Promise<{ folder: string; port: n
   const [port = 0] = await freePorts(1);
   const path = (name: string): string => `${folder}/${name}`;
   const info = {
-    ...{ topic_id: 1000, topic_name: 'test', topic_config_path: path('topic.conf') },
-    ...{ store_config_path: path('store.conf'), consumer_config_path: path('consumer.conf') },
+    topic_id: 1000,
+    topic_name: 'test',
+    topic_config_path: path('topic.conf'),
+    store_config_path: path('store.conf'),
+    consumer_config_path: path('consumer.conf'),
     scheduler_config_path: path('scheduler.conf'),
   };
   writeFiles(folder, {

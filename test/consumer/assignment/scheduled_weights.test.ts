@@ -40,7 +40,8 @@ test('the queues of a consumer that stops reporting go to the others, and back w
   writeFileSync(conf_path, `${server}PhxQueueGlobalConfigPath = ${global_config_path}\n`);
   const quiet = SILENT_LOGGER;
   const scheduler = await startScheduler(loadSchedulerConf(conf_path), {
-    ...{ logger: quiet, registry: new Registry() },
+    logger: quiet,
+    registry: new Registry(),
     onFatal: (error) => t.fail(String(error)),
   });
   t.teardown(() => scheduler.close());

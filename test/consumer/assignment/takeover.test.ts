@@ -20,7 +20,11 @@ test('the queue of a consumer that stops is served by the next one at once, unde
   const consume = (port: number): Consumer => {
     configure({ ...options, consumer_ports: [port] });
     const consumer = new Consumer({
-      ...{ global_config_path, ip: '127.0.0.1', port, watch_config: false, log: () => undefined },
+      global_config_path,
+      ip: '127.0.0.1',
+      port,
+      watch_config: false,
+      log: () => undefined,
       handlers: {
         1: async (_item, { fence_token }) => {
           handled.push({ port, token: fence_token });

@@ -81,7 +81,11 @@ test('items without keys run at the same time, also where a server gives all of 
   const delivery = new Delivery(
     { consumer_group_id: 1, store_id: 1, queue_id: 0 },
     {
-      ...{ topic, on_error: 'retry', handlers_concurrent_max: 10, inBatches: () => false, admit: () => true },
+      topic,
+      on_error: 'retry',
+      handlers_concurrent_max: 10,
+      inBatches: () => false,
+      admit: () => true,
       handle: async () => {
         running += 1;
         if (running === 2) both.open();

@@ -254,7 +254,13 @@ export class Model {
     this.#lose(place);
     const birth = this.#newBirth();
     const own: OwnRecord = {
-      ...{ birth, start: 0, origin: 'damage', agreed: null, formed: null, member: null, ids: null },
+      birth,
+      start: 0,
+      origin: 'damage',
+      agreed: null,
+      formed: null,
+      member: null,
+      ids: null,
     };
     this.disks.set(place, { own, peers: [], votes: 0 });
   }

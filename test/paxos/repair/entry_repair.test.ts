@@ -105,7 +105,11 @@ test('a group stands still meanwhile with its votes, and where its checkpoint is
   const before = await restoreBelowGap(log, checkpoints, GROUP, FOUNDERS, gap);
   t.like(before.core, { promised: 514, longest_grant_ms: 300, chosen_through: 0, entries: [], retained_from: 1 });
   await checkpoints.write(GROUP, {
-    ...{ instance: 25, chain: 7, first_needed: 24, first_retained: 20, own_through: 25 },
+    instance: 25,
+    chain: 7,
+    first_needed: 24,
+    first_retained: 20,
+    own_through: 25,
     configurations: encodeConfigurations([FOUNDERS]),
     state: [Buffer.from('state')],
     retention: [],
@@ -124,7 +128,11 @@ test('a group stands still meanwhile with its votes, and where its checkpoint is
 test('an entry that a checkpoint covers is chosen, and below what it retains none is needed', async (t) => {
   const log = await damagedLog(t, 40, [17, 40]);
   await new CheckpointStore(log).write(GROUP, {
-    ...{ instance: 40, chain: 0, first_needed: 30, first_retained: 20, own_through: 40 },
+    instance: 40,
+    chain: 0,
+    first_needed: 30,
+    first_retained: 20,
+    own_through: 40,
     configurations: encodeConfigurations([FOUNDERS]),
     state: [Buffer.from('state')],
     retention: [],

@@ -52,8 +52,14 @@ class Replica {
     });
     await append(log, ...own);
     await new CheckpointStore(log).write(GROUP, {
-      ...{ instance: 10, chain: 0, first_needed: 2, first_retained: 2, own_through: 3 },
-      ...{ configurations: encodeConfigurations([FOUNDERS]), state: [Buffer.from('state')], retention: [] },
+      instance: 10,
+      chain: 0,
+      first_needed: 2,
+      first_retained: 2,
+      own_through: 3,
+      configurations: encodeConfigurations([FOUNDERS]),
+      state: [Buffer.from('state')],
+      retention: [],
     });
     return new Replica(log);
   }

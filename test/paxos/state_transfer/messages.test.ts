@@ -13,8 +13,14 @@ const id = fc.record({ instance: u53, checksum: u32 });
 const size = fc.nat(Math.floor(CHECKPOINT_BYTES_MAX / 3));
 const head = fc
   .record({
-    ...{ instance: u53.map((instance) => instance + 1), checksum: u32, chain: u32, back: fc.nat(1_000) },
-    ...{ configurations_bytes: size, state_bytes: size, retention_bytes: size, state_checksum: u32 },
+    instance: u53.map((instance) => instance + 1),
+    checksum: u32,
+    chain: u32,
+    back: fc.nat(1_000),
+    configurations_bytes: size,
+    state_bytes: size,
+    retention_bytes: size,
+    state_checksum: u32,
   })
   .filter(({ instance }) => Number.isSafeInteger(instance))
   .map(({ back, ...rest }) => ({ ...rest, first_needed: Math.max(1, rest.instance + 1 - back) }))
@@ -60,8 +66,14 @@ test('bytes that are no message are refused', (t) => {
 
 test('an offer of what cannot be is refused', (t) => {
   const offered = {
-    ...{ instance: 10, checksum: 1, chain: 1, first_needed: 11, state_checksum: 1 },
-    ...{ configurations_bytes: 1, state_bytes: 1, retention_bytes: 1 },
+    instance: 10,
+    checksum: 1,
+    chain: 1,
+    first_needed: 11,
+    state_checksum: 1,
+    configurations_bytes: 1,
+    state_bytes: 1,
+    retention_bytes: 1,
   };
   const decode = (changes: object): SnapshotMessage =>
     decodeSnapshotMessage(

@@ -44,7 +44,11 @@ class Replica {
   private constructor(log: LogEngine) {
     this.log = log;
     this.arrival = new Arrival({
-      ...{ log, group: GROUP, core: this, first_needed: 3, instance: THROUGH },
+      log,
+      group: GROUP,
+      core: this,
+      first_needed: 3,
+      instance: THROUGH,
       monotonic_ms: () => 0,
       ask: (from, through) => this.asked.push([from, through]),
       onGap: (gap) => this.gaps.push(gap),
@@ -95,8 +99,14 @@ class Replica {
     const checkpoints = new CheckpointStore(this.log);
     if (own_through !== null) {
       await checkpoints.write(GROUP, {
-        ...{ instance: THROUGH, chain: 0, first_needed: 3, first_retained: 3, own_through },
-        ...{ configurations: encodeConfigurations([FOUNDERS]), state: [Buffer.from('state')], retention: [] },
+        instance: THROUGH,
+        chain: 0,
+        first_needed: 3,
+        first_retained: 3,
+        own_through,
+        configurations: encodeConfigurations([FOUNDERS]),
+        state: [Buffer.from('state')],
+        retention: [],
       });
     }
     const nothing = { restore: () => {}, reindex: () => {}, restored: () => {}, apply: () => {} };

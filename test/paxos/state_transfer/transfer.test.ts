@@ -126,7 +126,11 @@ class Pair {
   /** The sender makes a checkpoint. */
   checkpoint(instance: number, bytes = STATE_BYTES): Promise<CheckpointRecord> {
     return this.store.write(GROUP, {
-      ...{ instance, chain: 7, first_needed: instance - 5, first_retained: instance - 50, own_through: instance },
+      instance,
+      chain: 7,
+      first_needed: instance - 5,
+      first_retained: instance - 50,
+      own_through: instance,
       configurations: [Buffer.from('members')],
       state: [Buffer.alloc(bytes, `state ${instance} `)],
       retention: [Buffer.from('retention')],

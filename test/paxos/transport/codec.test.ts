@@ -19,8 +19,14 @@ const type = fc.constant;
 const checkpoint = fc.record({ instance: number, checksum: number });
 const head = fc
   .record({
-    ...{ instance: number, checksum: number, chain: number, first_needed: number, state_checksum: number },
-    ...{ configurations_bytes: fc.nat(2 ** 20), state_bytes: fc.nat(2 ** 20), retention_bytes: fc.nat(2 ** 20) },
+    instance: number,
+    checksum: number,
+    chain: number,
+    first_needed: number,
+    state_checksum: number,
+    configurations_bytes: fc.nat(2 ** 20),
+    state_bytes: fc.nat(2 ** 20),
+    retention_bytes: fc.nat(2 ** 20),
   })
   .map((any) => ({ ...any, instance: 1 + any.instance, first_needed: 1 + (any.first_needed % (any.instance + 2)) }))
   .filter(({ instance }) => Number.isSafeInteger(instance));

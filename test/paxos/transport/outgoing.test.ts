@@ -31,7 +31,9 @@ async function dial(t: ExecutionContext, answer: (socket: Socket) => void) {
       replicas: () => 2,
       report: () => reportOf(1),
       onWelcome: () => true,
-      ...{ onRefused: nothing, onAlive: nothing, onLost: nothing },
+      onRefused: nothing,
+      onAlive: nothing,
+      onLost: nothing,
     },
   );
   t.teardown(() => outgoing.close());

@@ -20,7 +20,9 @@ async function setUp(t: ExecutionContext) {
   t.teardown(() => client.close());
   const producer = await Producer.open({
     global_config_path: join(cluster.folder, 'global.conf'),
-    ...{ failover_wait_ms: 20_000, timeout_ms: 20_000, connect_timeout_ms: 5_000 },
+    failover_wait_ms: 20_000,
+    timeout_ms: 20_000,
+    connect_timeout_ms: 5_000,
   });
   t.teardown(() => producer.close());
   // The store is seen to take each item once.

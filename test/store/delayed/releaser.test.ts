@@ -21,11 +21,14 @@ test('what is due in several queues goes into them together, not one after the o
   }
   const before = log.appliedThrough(0);
   const releaser = new Releaser({
-    ...{ log, machine, view: testView, hasSpace: () => true, now_ms: () => 20 },
-    ...{
-      logger: lineLogger((level, line) => level === 'warn' && t.fail(line)),
-      onDefect: (error) => t.fail(String(error)),
-    },
+    log,
+    machine,
+    view: testView,
+    hasSpace: () => true,
+    now_ms: () => 20,
+
+    logger: lineLogger((level, line) => level === 'warn' && t.fail(line)),
+    onDefect: (error) => t.fail(String(error)),
   });
   t.teardown(() => releaser.stop());
   releaser.start();

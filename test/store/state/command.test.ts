@@ -34,7 +34,13 @@ test('CURSORS comes back as it went in', (t) => {
 
 test('CURSORS with marks, AUDIT and REPLAY come back as they went in', (t) => {
   const tallies = {
-    ...{ delivered: 1, passed_over: 2, handled: 3, retried: 4, dead_lettered: 5, dropped: 6, unaccounted: 7 },
+    delivered: 1,
+    passed_over: 2,
+    handled: 3,
+    retried: 4,
+    dead_lettered: 5,
+    dropped: 6,
+    unaccounted: 7,
     mismatches: 2 ** 40,
   };
   const mark = { epoch: 3, cursor: 2 ** 52, items: 2 ** 51, a: -1, b: 2 ** 31 - 1, tallies };

@@ -162,7 +162,9 @@ function addOf(queue_id: number, items: number): Uint8Array[] {
 
 function sequencedAdd({ queue, producer, first, items, settled_below }: Step & { type: 'sequenced add' }) {
   const body = encode('AddRequest', {
-    ...{ topic_id: TOPIC_ID, store_id: STORE_ID, queue_id: queue },
+    topic_id: TOPIC_ID,
+    store_id: STORE_ID,
+    queue_id: queue,
     items: Array.from({ length: items }, (_, i) => testItem('y'.repeat(first + i))),
     producer_id: producer,
     sequence_runs: [{ first: BigInt(first), items }],

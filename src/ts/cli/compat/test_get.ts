@@ -79,7 +79,9 @@ function parse(argv: readonly string[]): Settings | 'usage' {
     throw new PhxError('CONFIG', `topic ${files.info.topic_name} has no store ${store_id}`);
   }
   return {
-    ...{ files, store_id, random: values.random },
+    files,
+    store_id,
+    random: values.random,
     queue_id: numberOf(values.queue, '-q'),
     consumer_group_id: numberOf(values.group, '-c'),
     gets_max: values.count === undefined ? Number.POSITIVE_INFINITY : numberOf(values.count, '--count'),
@@ -110,8 +112,14 @@ async function run({ files, store_id, queue_id, consumer_group_id, random, gets_
     const outcome = await store.get(
       { topic_id, store_id, queue_id, addrs },
       {
-        ...{ topic_id, store_id, queue_id, consumer_group_id, limit: LIMIT, random },
-        ...{ prev_cursor_id, next_cursor_id },
+        topic_id,
+        store_id,
+        queue_id,
+        consumer_group_id,
+        limit: LIMIT,
+        random,
+        prev_cursor_id,
+        next_cursor_id,
       },
       stop.signal,
     );

@@ -28,7 +28,9 @@ Exit status: 0 done; 1 not, or not all: a replica does not answer, or there is n
   run: async (args, output) => {
     const { values, positionals } = parsedArguments(args, {
       ...target_options,
-      ...{ group: { type: 'string' }, pub: { type: 'string' }, all: { type: 'boolean', default: false } },
+      group: { type: 'string' },
+      pub: { type: 'string' },
+      all: { type: 'boolean', default: false },
     });
     const [action, ...names] = positionals.filter((word) => word !== 'dead-letters');
     const filter = {

@@ -43,8 +43,10 @@ Exit status: 0 handed over; 1 not, or not all: the other one does not answer, la
         throw new UsageError(`${place} is no PLACE: store ${store.store_id} has replicas 1 to ${store.addrs.length}`);
       }
       const body = encode('HandOverRequest', {
-        ...{ topic_id: files.info.topic_id, store_id: store.store_id },
-        ...{ group_ids: group === null ? [] : [group], place: to ?? 0 },
+        topic_id: files.info.topic_id,
+        store_id: store.store_id,
+        group_ids: group === null ? [] : [group],
+        place: to ?? 0,
       });
       const replies = await Promise.all(asked.map((addr) => target.call(addr, 'HandOver', body, TIMEOUT_MS)));
       const { handed_over, failed, silent } = sum(replies);

@@ -63,7 +63,11 @@ export function viewOf(said: readonly Said[]): MembersView {
           .length;
       const address = replica === undefined ? '' : `${replica.addr.ip}:${replica.addr.port}`;
       return {
-        ...{ place, address, voter_in: as(true), learner_in: as(false), leads: leads(place).length },
+        place,
+        address,
+        voter_in: as(true),
+        learner_in: as(false),
+        leads: leads(place).length,
         votes: replica?.response?.votes ?? null,
         state: stateOf(replica),
       };

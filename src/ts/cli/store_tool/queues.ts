@@ -55,7 +55,10 @@ Exit status: 0; 1 a Paxos group has no master; 2 wrong usage.`,
           if (consumer_groups.length === 0) return [[...depth, '-', '-', '-', '-']];
           return consumer_groups.map((lag) => [
             ...depth,
-            ...[String(lag.consumer_group), text(lag.acknowledged), text(lag.handed_out), String(lag.lag_items)],
+            String(lag.consumer_group),
+            text(lag.acknowledged),
+            text(lag.handed_out),
+            String(lag.lag_items),
           ]);
         });
         const head = ['queue', 'items', 'first', 'last', 'group', 'acknowledged', 'handed out', 'lag'];

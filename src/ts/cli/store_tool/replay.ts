@@ -30,8 +30,10 @@ Exit status: 0; 1 a replica did not answer, or a Paxos group has no leader; 2 wr
     const many = { type: 'string', multiple: true } as const;
     const { values } = parsedArguments(args, {
       ...target_options,
-      ...{ cursor: { type: 'string' }, since: { type: 'string' } },
-      ...{ group: many, pub: many },
+      cursor: { type: 'string' },
+      since: { type: 'string' },
+      group: many,
+      pub: many,
     });
     const cursor = numberOption(values.cursor, '--cursor');
     const timestamp_s = numberOption(values.since, '--since');

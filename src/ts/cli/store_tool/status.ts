@@ -36,8 +36,13 @@ Exit status: 0 all replicas are ready; 1 one is not, or does not answer; 2 wrong
           const state = view.ready ? 'ready' : 'not ready';
           const vote = view.votes ? 'votes' : 'no vote';
           return [
-            ...[String(place), addressOf(addr), state, vote],
-            ...[`${view.connected_peers} peers`, `leads ${leads} of ${masters.length}`, view.reason],
+            String(place),
+            addressOf(addr),
+            state,
+            vote,
+            `${view.connected_peers} peers`,
+            `leads ${leads} of ${masters.length}`,
+            view.reason,
           ];
         });
         const head = ['place', 'address', 'state', 'vote', 'connected', 'groups', 'why not'];

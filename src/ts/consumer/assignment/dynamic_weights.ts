@@ -111,8 +111,14 @@ export class DynamicWeights {
     const request = { topic_id, addr: { ip: own.ip, port: own.port, paxos_port: 0 }, load_info: load() };
     try {
       const { result, body } = await schedulers.call({
-        ...{ route: `${topic_id}`, candidates: scheduler.addrs, service: 'scheduler', method: 'GetAddrScale' },
-        ...{ idempotent: true, redirectOf: () => null, timeout_ms: CALL_TIMEOUT_MS, signal: this.#stop.signal },
+        route: `${topic_id}`,
+        candidates: scheduler.addrs,
+        service: 'scheduler',
+        method: 'GetAddrScale',
+        idempotent: true,
+        redirectOf: () => null,
+        timeout_ms: CALL_TIMEOUT_MS,
+        signal: this.#stop.signal,
         encodeFor: ({ ip, port, paxos_port }) =>
           encode('GetAddrScaleRequest', { ...request, master_addr: { ip, port, paxos_port } }),
       });

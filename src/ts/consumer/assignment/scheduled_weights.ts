@@ -23,7 +23,10 @@ export class ScheduledWeights {
     const { own, files, busy_percent, serves, onChange, log } = options;
     const machine = new MachineLoad();
     this.#weights = new DynamicWeights({
-      ...{ own, files, onChange, log },
+      own,
+      files,
+      onChange,
+      log,
       load: () => ({ cpu: machine.percent(), proc_used_ratio: busy_percent() }),
       isWanted: () => {
         const consumer = findConsumer(files(), own);

@@ -112,7 +112,9 @@ export class Takeover {
     const { info } = files();
     const { ip, port } = own;
     const request = encode('TakeOverRequest', {
-      ...{ topic_id: info.topic_id, store_id, consumer_group_ids },
+      topic_id: info.topic_id,
+      store_id,
+      consumer_group_ids,
       consumer: { addr: { ip, port, paxos_port: 0 }, scale: findConsumer(files(), own)?.scale ?? 0 },
       taken_over: [...this.#taken_over.values()]
         .filter((queue) => queue.store_id === store_id)

@@ -64,7 +64,13 @@ export class Membership {
     this.#placement = new Placement({
       isConfigured: (id) => this.isConfigured(id),
       isConnected: (id) => enrolment.isConnected(id),
-      ...{ place, groups, joiners, logger, monotonic_ms, change, handOver },
+      place,
+      groups,
+      joiners,
+      logger,
+      monotonic_ms,
+      change,
+      handOver,
     });
     this.#heedVoters();
   }

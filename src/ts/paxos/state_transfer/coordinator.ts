@@ -264,7 +264,12 @@ export class Snapshots {
       },
       onProgress: () => this.#receiver.advanced(group, monotonic_ms()),
       onFailure: (error) => this.#fail(error),
-      ...{ log, group, core, first_needed, instance, monotonic_ms },
+      log,
+      group,
+      core,
+      first_needed,
+      instance,
+      monotonic_ms,
     });
   }
 

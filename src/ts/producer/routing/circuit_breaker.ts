@@ -10,7 +10,12 @@ import { producer_events } from '../events.js';
 const PROBE_BACKOFF: BackoffLimits = { first_ms: 500, longest_ms: 30_000 };
 /** What says that a store, not the request, is in trouble. */
 const TROUBLE: ReadonlySet<string> = new Set([
-  ...['RPC_CONNECT', 'RPC_IO', 'NO_MASTER', 'NOT_MASTER', 'PROPOSE_TIMEOUT', 'PROPOSE_FAST_REJECT'],
+  'RPC_CONNECT',
+  'RPC_IO',
+  'NO_MASTER',
+  'NOT_MASTER',
+  'PROPOSE_TIMEOUT',
+  'PROPOSE_FAST_REJECT',
 ]);
 
 interface Failing {

@@ -15,7 +15,9 @@ export const NO_SUCH_METHOD: Refusal = { status: 404, result: TransportResult.BR
 export const NOT_A_POST: Refusal = { status: 405, result: TransportResult.BROKEN };
 export const NO_SUCH_EXPECTATION: Refusal = { status: 417, result: TransportResult.BAD_REQUEST };
 export const TOO_SLOW: Refusal = {
-  ...{ status: 408, result: TransportResult.SOCKET_TIMEOUT, closes: true },
+  status: 408,
+  result: TransportResult.SOCKET_TIMEOUT,
+  closes: true,
   reason: 'a request that did not come in time',
 };
 export const OVERLOAD: Refusal = { status: 200, result: RetCode.PROPOSE_FAST_REJECT };

@@ -36,8 +36,12 @@ export interface IntakeOptions {
 const NO_BODY = new Uint8Array(0);
 /** Of a request that is refused before its head was there. */
 const NO_HEAD: RequestHead = {
-  ...{ method: '', target: '', fields: new Map(), body_bytes: 0 },
-  ...{ keeps_connection: false, awaits_continue: false },
+  method: '',
+  target: '',
+  fields: new Map(),
+  body_bytes: 0,
+  keeps_connection: false,
+  awaits_continue: false,
 };
 
 export class Intake implements RequestListener {

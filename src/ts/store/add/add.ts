@@ -44,8 +44,13 @@ export interface Added {
 }
 
 const nothing_added = {
-  ...{ code: RetCode.OK, first_cursor: null, cursors: null, sequenced: false },
-  ...{ items: 0, item_bytes: 0, repeated_items: 0 },
+  code: RetCode.OK,
+  first_cursor: null,
+  cursors: null,
+  sequenced: false,
+  items: 0,
+  item_bytes: 0,
+  repeated_items: 0,
 } as const;
 
 /**

@@ -45,7 +45,9 @@ export class StoreConfiguration {
   constructor(options: StoreConfigurationOptions) {
     this.#options = options;
     this.#replica = new ReplicaConfiguration({
-      ...{ ...options, sets: stores, fixedKeys },
+      ...options,
+      sets: stores,
+      fixedKeys,
       onChange: () => {
         this.#view = this.#viewNow();
         this.#mastership = this.#mastershipNow();

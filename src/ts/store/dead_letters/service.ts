@@ -162,8 +162,15 @@ function buriedItem({
 function described(letter: Letter, id: number, with_item: boolean): DeadLetter {
   const { queue_id, cursor, consumer_group, pub_id, attempts, time_ms, reason, item } = letter;
   return {
-    ...{ letter_id: BigInt(id), queue_id, cursor_id: BigInt(cursor), consumer_group_id: consumer_group, pub_id },
-    ...{ attempts, time_ms: BigInt(time_ms), reason, item: with_item ? item : new Uint8Array(0) },
+    letter_id: BigInt(id),
+    queue_id,
+    cursor_id: BigInt(cursor),
+    consumer_group_id: consumer_group,
+    pub_id,
+    attempts,
+    time_ms: BigInt(time_ms),
+    reason,
+    item: with_item ? item : new Uint8Array(0),
   };
 }
 
