@@ -15,30 +15,30 @@ export interface ClientConf {
 
 const SERVERS_MAX = 1_000;
 
-const general_sections = {
+const GENERAL_SECTIONS = {
   ClientTimeout: message({
     ConnectTimeoutMS: duration('ms', 200, { min: 1 }),
     SocketTimeoutMS: duration('ms', 5_000, { min: 1 }),
   }),
   Server: message({ ServerCount: int32(1, { min: 1, max: SERVERS_MAX }), PackageName: text() }),
 };
-const server = message({ IP: required(host()), Port: required(port()) });
+const SERVER = message({ IP: required(host()), Port: required(port()) });
 
 /** Reads a client's file. Throws PhxError CONFIG. */
 export function loadClientConf(path: string, options: LoadOptions = {}): ClientConf {
   const report = reporterOf(options);
   const content = readTextFile(path, options.base, report) ?? '';
   // ServerCount decides which sections the schema has, so it is read first.
-  const count = new IniFile(content, path, message(general_sections), SILENT_REPORTER).values.Server.ServerCount;
+  const count = new IniFile(content, path, message(GENERAL_SECTIONS), SILENT_REPORTER).values.Server.ServerCount;
   const names = Array.from({ length: count }, (_, i) => `Server${i}`);
   const surplus = parseIni(content, path, SILENT_REPORTER).sections.filter(
     (name) => Number(/^server(\d+)$/i.exec(name)?.[1]) >= count,
   );
   const server_sections: Record<string, Field<unknown>> = Object.fromEntries([
-    ...names.map((name) => [name, server]),
+    ...names.map((name) => [name, SERVER]),
     ...surplus.map((name) => [name, unusedSection(count)]),
   ]);
-  const ini = new IniFile(content, path, message({ ...server_sections, ...general_sections }), report);
+  const ini = new IniFile(content, path, message({ ...server_sections, ...GENERAL_SECTIONS }), report);
   // The key has no effect, so another reading of it needs no warning.
   ini.takeChange('Server.PackageName');
   ini.reportChanges();
@@ -46,7 +46,7 @@ export function loadClientConf(path: string, options: LoadOptions = {}): ClientC
     report.cppProblem?.({ file: path, key: 'Server.ServerCount' }, 'missing', 'add it');
   const { ClientTimeout } = ini.values;
   const sections: Readonly<Record<string, unknown>> = ini.values;
-  const servers = names.map((name) => server.read(sections[name], { file: path, key: name, report: SILENT_REPORTER }));
+  const servers = names.map((name) => SERVER.read(sections[name], { file: path, key: name, report: SILENT_REPORTER }));
   return {
     file: path,
     servers: servers.map(({ IP, Port }) => ({ ip: IP, port: Port })),

@@ -4,15 +4,15 @@ import type { Place, Reporter } from './report.js';
 /** Most queues of one queue_info: a slip such as `0-20000000` must not fill the memory. */
 export const QUEUES_PER_INFO_MAX = 100_000;
 /** Largest queue id. */
-const queue_id_max = 0x7fff_ffff;
+const QUEUE_ID_MAX = 0x7fff_ffff;
 
 const RANGE = /^\s*(\d{1,10})\s*(?:[-–]\s*(\d{1,10})\s*)?$/;
 
-const range_text = rawText();
-const range_list = list<string>({
-  absent: range_text.absent,
+const RANGE_TEXT = rawText();
+const RANGE_LIST = list<string>({
+  absent: RANGE_TEXT.absent,
   read: (value, at) => {
-    const range = range_text.read(typeof value === 'number' ? String(value) : value, at);
+    const range = RANGE_TEXT.read(typeof value === 'number' ? String(value) : value, at);
     const plain = range.replaceAll(/\s/g, '').replace('–', '-');
     if (plain !== value && RANGE.test(range)) {
       at.report.cppProblem?.(at, `${JSON.stringify(value)} is not a plain range`, `write "${plain}"`);
@@ -22,15 +22,15 @@ const range_list = list<string>({
 });
 
 /** The `ranges` of a queue_info. An element is a string or, for a single queue, a number. */
-export const queue_ranges: Field<readonly string[]> = {
-  absent: range_list.absent,
+export const QUEUE_RANGES: Field<readonly string[]> = {
+  absent: RANGE_LIST.absent,
   read: (value, at) => {
     const [first, last, ...more]: readonly unknown[] = Array.isArray(value) ? value : [];
     if (typeof first === 'number' && typeof last === 'number' && more.length === 0 && last > first + 1) {
       const fix = `write ["${first}-${last}"] for the range, or ["${first}", "${last}"] for the two queues`;
       at.report.error(at, `[${first}, ${last}] could mean a range or two queues`, fix);
     }
-    return range_list.read(value, at);
+    return RANGE_LIST.read(value, at);
   },
 };
 
@@ -43,7 +43,7 @@ export function queuesOfRanges(ranges: readonly string[], at: Place, report: Rep
     const low = Number(first);
     const high = Number(last);
     const place = { file: at.file, key: `${at.key}[${i}]` };
-    if (first === '' || low > high || high > queue_id_max) {
+    if (first === '' || low > high || high > QUEUE_ID_MAX) {
       const what = `${JSON.stringify(range.slice(0, 60))} is not a range of queues`;
       report.error(place, what, 'write "7" or "0-9", each range as an element of its own');
       continue;

@@ -20,7 +20,7 @@ import {
   uint64,
   type ValueOf,
 } from './fields.js';
-import { queue_ranges } from './queue_ranges.js';
+import { QUEUE_RANGES } from './queue_ranges.js';
 
 /** Largest `items_byte_size_limit`: an Add has to fit well into a segment of the log. */
 export const ITEMS_BYTES_MAX = 16 * 1024 * 1024;
@@ -174,7 +174,7 @@ const topic = message({
 
 const queue_info = message({
   queue_info_id: id,
-  ranges: queue_ranges,
+  ranges: QUEUE_RANGES,
   handle_by_random_uin: flag(0),
   freq_limit: int32(),
   freq_interval: int32(),

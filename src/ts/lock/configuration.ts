@@ -6,7 +6,7 @@ import { type ListedSets, ReplicaConfiguration, type ReplicaConfigurationOptions
 import type { AddressBook, ServerAddress } from '../replica/leadership/mastership.js';
 import { type MastershipRules, mastershipRules } from '../replica/leadership/preferred_leader.js';
 
-const locks: ListedSets<LockConfig> = {
+const LOCKS: ListedSets<LockConfig> = {
   noun: 'lock',
   of: (files) => files.locks,
   idOf: ({ lock_id }) => lock_id,
@@ -30,7 +30,7 @@ export class LockConfiguration implements AddressBook {
     this.topic_id = options.files.info.topic_id;
     this.lock_id = options.lock_id;
     this.#groups = options.groups;
-    this.#replica = new ReplicaConfiguration({ ...options, sets: locks, fixedKeys });
+    this.#replica = new ReplicaConfiguration({ ...options, sets: LOCKS, fixedKeys });
   }
 
   get topic(): Topic {

@@ -13,7 +13,7 @@ import {
   CommandKind,
   type DeleteCommand,
   encodeCommand,
-  key_bytes_max,
+  KEY_BYTES_MAX,
   type PutCommand,
   type Stamp,
 } from './command.js';
@@ -108,7 +108,7 @@ export async function advanceTime(
 }
 
 function isKey(key: string): boolean {
-  return key !== '' && wireKeyBytes(key) <= key_bytes_max;
+  return key !== '' && wireKeyBytes(key) <= KEY_BYTES_MAX;
 }
 
 function checkRoom(group: number, write: Write, { machine, hasSpace }: Replication): Refusal | null {

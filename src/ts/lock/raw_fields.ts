@@ -71,5 +71,5 @@ function bytesField(field: number, content: Uint8Array): Uint8Array {
 }
 
 function tagOf(field: number): number {
-  return field * 8 + WireType.bytes;
+  return field * 8 + WireType.BYTES;
 }

@@ -11,16 +11,16 @@ import { PhxError } from '../errors.js';
 import { fromWire, toWire } from './command.js';
 import { type GroupState, type LockRecord, LockTable } from './lock_table.js';
 
-const version = 1;
-const header_bytes = 24;
-const record_bytes = 31;
-const flag_lock = 1;
+const VERSION = 1;
+const HEADER_BYTES = 24;
+const RECORD_BYTES = 31;
+const FLAG_LOCK = 1;
 /** Bytes of one part: so many are encoded before others get their turn, in about a millisecond. */
-const part_bytes_max = 256 * 1024;
+const PART_BYTES_MAX = 256 * 1024;
 
 /** Bytes of a record in a snapshot. */
 export function encodedBytes({ key, value }: LockRecord): number {
-  return record_bytes + Buffer.byteLength(key) + value.length;
+  return RECORD_BYTES + Buffer.byteLength(key) + value.length;
 }
 
 /**
@@ -36,7 +36,7 @@ export async function encodeSnapshot(table: LockTable): Promise<Uint8Array[]> {
   while (next < records.length) {
     const from = next;
     let bytes = 0;
-    for (; next < records.length && bytes < part_bytes_max; next += 1) {
+    for (; next < records.length && bytes < PART_BYTES_MAX; next += 1) {
       const record = records[next];
       if (record !== undefined && record.expires_ms > time_ms) bytes += encodedBytes(record);
     }
@@ -58,23 +58,23 @@ export async function encodeSnapshot(table: LockTable): Promise<Uint8Array[]> {
 export function decodeSnapshot(bytes: Uint8Array): LockTable {
   const view = Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength);
   const found = view.length < 2 ? 0 : view.readUInt16LE(0);
-  if (found > version) {
+  if (found > VERSION) {
     const what = `the snapshot of a checkpoint is of version ${found}: was it written by a newer release?`;
     throw new PhxError('LOG_FORMAT', what);
   }
-  if (found !== version || view.length < header_bytes) throw corrupt();
+  if (found !== VERSION || view.length < HEADER_BYTES) throw corrupt();
   const count = view.readUInt32LE(4);
   const state = { time_ms: Number(view.readBigUInt64LE(8)), counter: Number(view.readBigUInt64LE(16)) };
   const table = new LockTable(state);
-  let at = header_bytes;
+  let at = HEADER_BYTES;
   for (let i = 0; i < count; i += 1) {
-    if (at + record_bytes > view.length) throw corrupt();
-    const key_at = at + record_bytes;
+    if (at + RECORD_BYTES > view.length) throw corrupt();
+    const key_at = at + RECORD_BYTES;
     const value_at = key_at + view.readUInt16LE(at + 1);
     const end = value_at + view.readUInt32LE(at + 3);
     if (end > view.length) throw corrupt();
     table.restore({
-      is_lock: (view.readUInt8(at) & flag_lock) !== 0,
+      is_lock: (view.readUInt8(at) & FLAG_LOCK) !== 0,
       version: Number(view.readBigUInt64LE(at + 7)),
       lease_ms: fromWire(view.readBigUInt64LE(at + 15)),
       expires_ms: fromWire(view.readBigUInt64LE(at + 23)),
@@ -88,8 +88,8 @@ export function decodeSnapshot(bytes: Uint8Array): LockTable {
 }
 
 function header(count: number, { time_ms, counter }: GroupState): Uint8Array {
-  const bytes = Buffer.alloc(header_bytes);
-  bytes.writeUInt16LE(version, 0);
+  const bytes = Buffer.alloc(HEADER_BYTES);
+  bytes.writeUInt16LE(VERSION, 0);
   bytes.writeUInt32LE(count, 4);
   bytes.writeBigUInt64LE(BigInt(time_ms), 8);
   bytes.writeBigUInt64LE(BigInt(counter), 16);
@@ -99,9 +99,9 @@ function header(count: number, { time_ms, counter }: GroupState): Uint8Array {
 /** Returns where the record ends. */
 function writeRecord(bytes: Buffer, at: number, record: LockRecord): number {
   const { key, value, is_lock } = record;
-  const key_at = at + record_bytes;
+  const key_at = at + RECORD_BYTES;
   const key_bytes = bytes.write(key, key_at);
-  bytes.writeUInt8(is_lock ? flag_lock : 0, at);
+  bytes.writeUInt8(is_lock ? FLAG_LOCK : 0, at);
   bytes.writeUInt16LE(key_bytes, at + 1);
   bytes.writeUInt32LE(value.length, at + 3);
   bytes.writeBigUInt64LE(BigInt(record.version), at + 7);

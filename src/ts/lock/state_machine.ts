@@ -7,12 +7,12 @@ import { GroupClock, type MonotonicClock } from './group_clock.js';
 import { LockTable, type WriteResult } from './lock_table.js';
 import { decodeSnapshot, encodeSnapshot } from './snapshot.js';
 
-const hash_seed = 0xc70f_6907n;
+const HASH_SEED = 0xc70f_6907n;
 
 /** Paxos group that a key belongs to: as in the original, the upper half of the hash of its bytes. */
 export function groupOfKey(key: string, groups: number): number {
   if (groups === 1) return 0;
-  return Number((murmurHash64A(Buffer.from(key), hash_seed) >> 32n) % BigInt(groups));
+  return Number((murmurHash64A(Buffer.from(key), HASH_SEED) >> 32n) % BigInt(groups));
 }
 
 /** See the head of this file. */

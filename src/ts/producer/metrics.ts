@@ -6,7 +6,7 @@ import { Counter, Histogram, type Registry } from 'prom-client';
 import { retCodeName } from '../protocol/ret_code.js';
 import { producer_events } from './events.js';
 
-const latency_buckets_s = [0.001, 0.002, 0.005, 0.01, 0.02, 0.05, 0.1, 0.2, 0.5, 1, 2, 5, 10];
+const LATENCY_BUCKETS_S = [0.001, 0.002, 0.005, 0.01, 0.02, 0.05, 0.1, 0.2, 0.5, 1, 2, 5, 10];
 
 /** Puts the figures of all producers of this process into a registry. Returns what ends that. */
 export function producerMetrics(registry: Registry): () => void {
@@ -20,7 +20,7 @@ export function producerMetrics(registry: Registry): () => void {
   const enqueue_seconds = new Histogram({
     name: 'phxqueue_producer_enqueue_seconds',
     help: 'Length of calls of enqueue and enqueueAll, waits and retries included',
-    buckets: latency_buckets_s,
+    buckets: LATENCY_BUCKETS_S,
     registers,
   });
   const adds = new Counter({
@@ -32,7 +32,7 @@ export function producerMetrics(registry: Registry): () => void {
   const add_seconds = new Histogram({
     name: 'phxqueue_producer_add_seconds',
     help: 'Length of Adds, redirections included',
-    buckets: latency_buckets_s,
+    buckets: LATENCY_BUCKETS_S,
     registers,
   });
   const retried = new Counter({

@@ -2,7 +2,7 @@
  * Looks into Add requests and items as far as a store must, without decoding them: the bytes stay where they are. What
  * these functions accept, a protobuf decoder accepts too, and reads the same values.
  */
-import { cookies_tag, ItemTag, MetaTag } from './item_tags.js';
+import { COOKIES_TAG, ItemTag, MetaTag } from './item_tags.js';
 import { bigintOf, WireReader, WireType } from './wire_reader.js';
 
 /** Where the items lie within the body of their Add request: one list for all of them, as stores have no object for each item. */
@@ -51,15 +51,15 @@ export interface ItemFields {
   readonly cursor_end: number;
 }
 
-const varint = WireType.varint;
-const bytes = WireType.bytes;
+const VARINT = WireType.VARINT;
+const BYTES = WireType.BYTES;
 
 const RequestTag = {
-  topic_id: (1 << 3) | varint,
-  store_id: (2 << 3) | varint,
-  queue_id: (3 << 3) | varint,
-  items: (50 << 3) | bytes,
-  master_addr: (100 << 3) | bytes,
+  topic_id: (1 << 3) | VARINT,
+  store_id: (2 << 3) | VARINT,
+  queue_id: (3 << 3) | VARINT,
+  items: (50 << 3) | BYTES,
+  master_addr: (100 << 3) | BYTES,
 } as const;
 
 /** Finds the items of an Add request. Throws PhxError PROTOBUF_PARSE; does not look into the items. */
@@ -237,7 +237,7 @@ function checkCookies(reader: WireReader): void {
   const outer_end = reader.enter();
   while (reader.pos < reader.end) {
     const tag = reader.tag();
-    if (tag === cookies_tag) checkFields(reader);
+    if (tag === COOKIES_TAG) checkFields(reader);
     else reader.skip(tag);
   }
   reader.end = outer_end;

@@ -18,16 +18,16 @@ export interface SequenceRun {
   readonly items: number;
 }
 
-const tags = {
-  items: (50 << 3) | WireType.bytes,
-  producer_id: (1000 << 3) | WireType.fixed64,
-  sequence_runs: (1001 << 3) | WireType.bytes,
-  settled_below: (1002 << 3) | WireType.varint,
-  first: (1 << 3) | WireType.varint,
-  run_items: (2 << 3) | WireType.varint,
+const TAGS = {
+  items: (50 << 3) | WireType.BYTES,
+  producer_id: (1000 << 3) | WireType.FIXED64,
+  sequence_runs: (1001 << 3) | WireType.BYTES,
+  settled_below: (1002 << 3) | WireType.VARINT,
+  first: (1 << 3) | WireType.VARINT,
+  run_items: (2 << 3) | WireType.VARINT,
 } as const;
-const producer_bytes = 8;
-const no_producer = '0'.repeat(2 * producer_bytes);
+const PRODUCER_BYTES = 8;
+const NO_PRODUCER = '0'.repeat(2 * PRODUCER_BYTES);
 
 /**
  * The sequences of a request, or null if its items have none. Throws PhxError PROTOBUF_PARSE if they cannot be read or are not
@@ -35,34 +35,34 @@ const no_producer = '0'.repeat(2 * producer_bytes);
  */
 export function scanAddSequences(body: Uint8Array): AddSequences | null {
   const reader = new WireReader(body);
-  let producer = no_producer;
+  let producer = NO_PRODUCER;
   let settled_below = 0;
   let items = 0;
   const runs: SequenceRun[] = [];
   while (reader.pos < reader.end) {
     const tag = reader.tag();
     switch (tag) {
-      case tags.items:
+      case TAGS.items:
         reader.pos = reader.contentEnd();
         items += 1;
         break;
-      case tags.producer_id: {
+      case TAGS.producer_id: {
         const start = reader.pos;
         reader.skip(tag);
         producer = hexOf(body, start);
         break;
       }
-      case tags.sequence_runs:
+      case TAGS.sequence_runs:
         runs.push(scanRun(reader));
         break;
-      case tags.settled_below:
+      case TAGS.settled_below:
         settled_below = safe(reader.uint64Number());
         break;
       default:
         reader.skip(tag);
     }
   }
-  if (producer === no_producer || runs.every(({ first }) => first === 0)) return null;
+  if (producer === NO_PRODUCER || runs.every(({ first }) => first === 0)) return null;
   const claimed = runs.reduce((sum, run) => sum + run.items, 0);
   if (claimed !== items) throw new PhxError('PROTOBUF_PARSE', `${claimed} sequences for ${items} items`);
   return { producer, settled_below, runs: runs.filter((run) => run.items > 0) };
@@ -75,8 +75,8 @@ function scanRun(reader: WireReader): SequenceRun {
   let items = 0;
   while (reader.pos < reader.end) {
     const tag = reader.tag();
-    if (tag === tags.first) first = safe(reader.uint64Number());
-    else if (tag === tags.run_items) items = reader.uint32();
+    if (tag === TAGS.first) first = safe(reader.uint64Number());
+    else if (tag === TAGS.run_items) items = reader.uint32();
     else reader.skip(tag);
   }
   reader.end = outer_end;
@@ -86,7 +86,7 @@ function scanRun(reader: WireReader): SequenceRun {
 
 function hexOf(body: Uint8Array, start: number): string {
   let digits = '';
-  for (let i = producer_bytes - 1; i >= 0; i -= 1) digits += (body[start + i] ?? 0).toString(16).padStart(2, '0');
+  for (let i = PRODUCER_BYTES - 1; i >= 0; i -= 1) digits += (body[start + i] ?? 0).toString(16).padStart(2, '0');
   return digits;
 }
 

@@ -2,27 +2,27 @@
  * Reads GetResponses. Consumers do that for every item, so it is written by hand: one pass over the bytes, one object for each
  * message. It reads the same values as the generated code, and refuses the same bytes.
  */
-import { cookies_tag, ItemTag, MetaTag } from './item_tags.js';
+import { COOKIES_TAG, ItemTag, MetaTag } from './item_tags.js';
 import type { Addr, Cookie, Cookies, Crash, FetchedItem, GetResponse, Meta, Session } from './message_types.js';
 import { WireReader, WireType } from './wire_reader.js';
 
-const varint = WireType.varint;
-const bytes = WireType.bytes;
+const VARINT = WireType.VARINT;
+const BYTES = WireType.BYTES;
 
 const ResponseTag = {
-  items: (1 << 3) | bytes,
-  prev_cursor_id: (11 << 3) | varint,
-  next_cursor_id: (12 << 3) | varint,
-  redirect_addr: (101 << 3) | bytes,
-  session: (1000 << 3) | bytes,
+  items: (1 << 3) | BYTES,
+  prev_cursor_id: (11 << 3) | VARINT,
+  next_cursor_id: (12 << 3) | VARINT,
+  redirect_addr: (101 << 3) | BYTES,
+  session: (1000 << 3) | BYTES,
 } as const;
 
-const SessionTag = { standby: (1 << 3) | varint, lag_ms: (2 << 3) | varint, crashes: (3 << 3) | bytes } as const;
-const CrashTag = { cursor_id: (1 << 3) | varint, isolated: (2 << 3) | varint } as const;
-const CookieTag = { key: (1 << 3) | bytes, val: (2 << 3) | bytes } as const;
-const AddrTag = { ip: (1 << 3) | bytes, port: (2 << 3) | varint, paxos_port: (3 << 3) | varint } as const;
+const SessionTag = { standby: (1 << 3) | VARINT, lag_ms: (2 << 3) | VARINT, crashes: (3 << 3) | BYTES } as const;
+const CrashTag = { cursor_id: (1 << 3) | VARINT, isolated: (2 << 3) | VARINT } as const;
+const CookieTag = { key: (1 << 3) | BYTES, val: (2 << 3) | BYTES } as const;
+const AddrTag = { ip: (1 << 3) | BYTES, port: (2 << 3) | VARINT, paxos_port: (3 << 3) | VARINT } as const;
 
-const no_bytes = new Uint8Array(0);
+const NO_BYTES = new Uint8Array(0);
 const utf8 = new TextDecoder('utf-8', { ignoreBOM: true });
 
 class ResponseReader extends WireReader {
@@ -69,7 +69,7 @@ function readItem(reader: ResponseReader): FetchedItem {
   const start = reader.pos;
   reader.lossy = false;
   const item: FetchedItem = {
-    buffer: no_bytes,
+    buffer: NO_BYTES,
     buffer_type: 0,
     consumer_group_ids: 0n,
     pub_id: 0,
@@ -183,7 +183,7 @@ function readCookies(reader: ResponseReader, first: Cookies | undefined): Cookie
   const cookies = first ?? { cookies: [] };
   while (reader.pos < reader.end) {
     const tag = reader.tag();
-    if (tag === cookies_tag) cookies.cookies.push(readCookie(reader));
+    if (tag === COOKIES_TAG) cookies.cookies.push(readCookie(reader));
     else reader.skipUnknown(tag);
   }
   reader.end = outer_end;
@@ -192,7 +192,7 @@ function readCookies(reader: ResponseReader, first: Cookies | undefined): Cookie
 
 function readCookie(reader: ResponseReader): Cookie {
   const outer_end = reader.enter();
-  const cookie: Cookie = { key: '', val: no_bytes };
+  const cookie: Cookie = { key: '', val: NO_BYTES };
   while (reader.pos < reader.end) {
     const tag = reader.tag();
     if (tag === CookieTag.key) cookie.key = readText(reader);

@@ -1,13 +1,13 @@
 import { crc32 as zlibCrc32 } from 'node:zlib';
 
-const multiplier = 0xc6a4_a793_5bd1_e995n;
-const shift = 47n;
+const MULTIPLIER = 0xc6a4_a793_5bd1_e995n;
+const SHIFT = 47n;
 
 const scratch = new DataView(new ArrayBuffer(8));
 const scratch_bytes = new Uint8Array(scratch.buffer);
 
 /** Of each byte, for CRC-32 without a call of zlib, which would take longer than a few bytes do. */
-const crc_table = Int32Array.from({ length: 256 }, (_, byte) => {
+const CRC_TABLE = Int32Array.from({ length: 256 }, (_, byte) => {
   let crc = byte;
   for (let bit = 0; bit < 8; bit += 1) crc = (crc >>> 1) ^ ((crc & 1) === 1 ? 0xedb8_8320 : 0);
   return crc;
@@ -17,37 +17,37 @@ const crc_table = Int32Array.from({ length: 256 }, (_, byte) => {
 export function murmurHash64A(bytes: Uint8Array, seed: bigint): bigint {
   const { length } = bytes;
   const view = new DataView(bytes.buffer, bytes.byteOffset, length);
-  let hash = u64(seed ^ u64(BigInt(length) * multiplier));
+  let hash = u64(seed ^ u64(BigInt(length) * MULTIPLIER));
   const whole = length - (length % 8);
   for (let at = 0; at < whole; at += 8) hash = mixBlock(hash, view.getBigUint64(at, true));
   if (whole < length) {
     let tail = 0n;
     for (let at = length - 1; at >= whole; at -= 1) tail = (tail << 8n) | BigInt(view.getUint8(at));
-    hash = u64((hash ^ tail) * multiplier);
+    hash = u64((hash ^ tail) * MULTIPLIER);
   }
   return finish(hash);
 }
 
 /** MurmurHash64A over the four bytes of an int32, lowest first. */
 export function hashInt32(value: number, seed: bigint): bigint {
-  const hash = u64(seed ^ u64(4n * multiplier));
-  return finish(u64((hash ^ BigInt(value >>> 0)) * multiplier));
+  const hash = u64(seed ^ u64(4n * MULTIPLIER));
+  return finish(u64((hash ^ BigInt(value >>> 0)) * MULTIPLIER));
 }
 
 /** MurmurHash64A over the eight bytes of a uint64, lowest first. */
 export function hashUint64(value: bigint, seed: bigint): bigint {
-  return finish(mixBlock(u64(seed ^ u64(8n * multiplier)), value));
+  return finish(mixBlock(u64(seed ^ u64(8n * MULTIPLIER)), value));
 }
 
 function mixBlock(hash: bigint, block: bigint): bigint {
-  let mixed = u64(block * multiplier);
-  mixed ^= mixed >> shift;
-  return u64((hash ^ u64(mixed * multiplier)) * multiplier);
+  let mixed = u64(block * MULTIPLIER);
+  mixed ^= mixed >> SHIFT;
+  return u64((hash ^ u64(mixed * MULTIPLIER)) * MULTIPLIER);
 }
 
 function finish(hash: bigint): bigint {
-  const mixed = u64((hash ^ (hash >> shift)) * multiplier);
-  return mixed ^ (mixed >> shift);
+  const mixed = u64((hash ^ (hash >> SHIFT)) * MULTIPLIER);
+  return mixed ^ (mixed >> SHIFT);
 }
 
 function u64(value: bigint): bigint {
@@ -77,7 +77,7 @@ export function crc32Uint64(value: bigint, start: number): number {
 function crc32Short(bytes: Uint8Array, length: number, start: number): number {
   let crc = ~start;
   for (let at = 0; at < length; at += 1) {
-    crc = (crc >>> 8) ^ (crc_table[(crc ^ (bytes[at] ?? 0)) & 0xff] ?? 0);
+    crc = (crc >>> 8) ^ (CRC_TABLE[(crc ^ (bytes[at] ?? 0)) & 0xff] ?? 0);
   }
   return ~crc >>> 0;
 }

@@ -4,9 +4,9 @@ import { WireType } from './wire_reader.js';
 /** Fields with a length. */
 export const FramedField = {
   /** `AddRequest.items`: the bytes of an item stay as its producer wrote them. */
-  item: (50 << 3) | WireType.bytes,
+  item: (50 << 3) | WireType.BYTES,
   /** `AddManyRequest.adds`. */
-  add: (1 << 3) | WireType.bytes,
+  add: (1 << 3) | WireType.BYTES,
 } as const;
 
 /** Writes what comes before so many bytes in a `FramedField`; returns where they begin. */

@@ -1,34 +1,34 @@
 /** Tags of the fields of items, for those who read them by hand: proto/comm.proto. */
 import { WireType } from './wire_reader.js';
 
-const varint = WireType.varint;
-const bytes = WireType.bytes;
+const VARINT = WireType.VARINT;
+const BYTES = WireType.BYTES;
 
 export const ItemTag = {
-  buffer: (6 << 3) | bytes,
-  buffer_type: (7 << 3) | varint,
-  consumer_group_ids: (8 << 3) | varint,
-  pub_id: (9 << 3) | varint,
-  atime: (51 << 3) | varint,
-  atime_ms: (52 << 3) | varint,
-  count: (54 << 3) | varint,
-  sys_cookies: (62 << 3) | bytes,
-  cursor_id: (101 << 3) | varint,
-  meta: (201 << 3) | bytes,
+  buffer: (6 << 3) | BYTES,
+  buffer_type: (7 << 3) | VARINT,
+  consumer_group_ids: (8 << 3) | VARINT,
+  pub_id: (9 << 3) | VARINT,
+  atime: (51 << 3) | VARINT,
+  atime_ms: (52 << 3) | VARINT,
+  count: (54 << 3) | VARINT,
+  sys_cookies: (62 << 3) | BYTES,
+  cursor_id: (101 << 3) | VARINT,
+  meta: (201 << 3) | BYTES,
 } as const;
 
 export const MetaTag = {
-  topic_id: (2 << 3) | varint,
-  handle_id: (3 << 3) | varint,
-  uin: (5 << 3) | varint,
-  consumer_group_ids: (8 << 3) | varint,
-  pub_id: (9 << 3) | varint,
-  hash: (11 << 3) | varint,
-  atime: (51 << 3) | varint,
-  atime_ms: (52 << 3) | varint,
-  client_id: (55 << 3) | bytes,
-  user_cookies: (61 << 3) | bytes,
+  topic_id: (2 << 3) | VARINT,
+  handle_id: (3 << 3) | VARINT,
+  uin: (5 << 3) | VARINT,
+  consumer_group_ids: (8 << 3) | VARINT,
+  pub_id: (9 << 3) | VARINT,
+  hash: (11 << 3) | VARINT,
+  atime: (51 << 3) | VARINT,
+  atime_ms: (52 << 3) | VARINT,
+  client_id: (55 << 3) | BYTES,
+  user_cookies: (61 << 3) | BYTES,
 } as const;
 
 /** The cookies of a list of them. */
-export const cookies_tag = (1 << 3) | bytes;
+export const COOKIES_TAG = (1 << 3) | BYTES;

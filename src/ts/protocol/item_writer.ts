@@ -28,7 +28,7 @@ const FIELDS_BYTES_MAX = 256;
 /** Of a character in UTF-8. */
 const CHARACTER_BYTES_MAX = 3;
 
-const { varint: VARINT, bytes: BYTES } = WireType;
+const { VARINT, BYTES } = WireType;
 const ITEM = {
   buffer: (6 << 3) | BYTES,
   buffer_type: (7 << 3) | VARINT,

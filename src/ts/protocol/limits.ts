@@ -3,7 +3,7 @@
 /** The largest value of a protobuf `uint64`. */
 export const UINT64_MAX = 0xffff_ffff_ffff_ffffn;
 /** The wire value of "no cursor". The C++ original writes it as -1. */
-export const CURSOR_NONE = UINT64_MAX;
+export const WIRE_CURSOR_NONE = UINT64_MAX;
 /** Maximum number of Adds in one AddMany. Together their items must fit the byte limit of a single Add. */
 export const ADDS_MAX = 256;
 /** Maximum number of Gets in one GetMany. */

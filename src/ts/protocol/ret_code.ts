@@ -92,12 +92,12 @@ export const TransportResult = {
   SOCKET_TIMEOUT: -202,
 } as const;
 
-const names = new Map<number, string>([
+const NAMES = new Map<number, string>([
   ...Object.entries(TransportResult).map(([name, code]): [number, string] => [code, name]),
   ...Object.entries(RetCode).map(([name, code]): [number, string] => [code, name]),
 ]);
 
 /** Name of a return code or transport result for messages, e.g. `NOT_MASTER`; `UNKNOWN(n)` for any other number. */
 export function retCodeName(code: number): string {
-  return names.get(code) ?? `UNKNOWN(${code})`;
+  return NAMES.get(code) ?? `UNKNOWN(${code})`;
 }

@@ -1,12 +1,12 @@
 import { PhxError } from '../errors.js';
 
 /** The wire types of protobuf. */
-export const WireType = { varint: 0, fixed64: 1, bytes: 2, group_start: 3, group_end: 4, fixed32: 5 } as const;
+export const WireType = { VARINT: 0, FIXED64: 1, BYTES: 2, GROUP_START: 3, GROUP_END: 4, FIXED32: 5 } as const;
 
-const tag_bytes_max = 5;
-const varint_bytes_max = 10;
-const group_depth_max = 100;
-const u64_max = 0xffff_ffff_ffff_ffffn;
+const TAG_BYTES_MAX = 5;
+const VARINT_BYTES_MAX = 10;
+const GROUP_DEPTH_MAX = 100;
+const U64_MAX = 0xffff_ffff_ffff_ffffn;
 
 /**
  * Reads protobuf fields from a range of bytes without copying. Never reads outside of the range; whatever does not fit
@@ -31,7 +31,7 @@ export class WireReader {
     const start = this.pos;
     this.varint();
     const tag = this.low;
-    if (this.high !== 0 || tag >>> 3 === 0 || this.pos - start > tag_bytes_max) throw malformed('tag', start);
+    if (this.high !== 0 || tag >>> 3 === 0 || this.pos - start > TAG_BYTES_MAX) throw malformed('tag', start);
     return tag;
   }
 
@@ -57,7 +57,7 @@ export class WireReader {
     let low = 0;
     let high = 0;
     for (;;) {
-      if (at >= end || at - start >= varint_bytes_max) throw malformed('varint', start);
+      if (at >= end || at - start >= VARINT_BYTES_MAX) throw malformed('varint', start);
       const byte = bytes[at] ?? 0;
       const group = at - start;
       at += 1;
@@ -124,19 +124,19 @@ export class WireReader {
 
   #skip(tag: number, depth: number): void {
     switch (tag & 7) {
-      case WireType.varint:
+      case WireType.VARINT:
         this.varint();
         return;
-      case WireType.fixed64:
+      case WireType.FIXED64:
         this.#advance(8);
         return;
-      case WireType.bytes:
+      case WireType.BYTES:
         this.pos = this.contentEnd();
         return;
-      case WireType.group_start:
+      case WireType.GROUP_START:
         this.#skipGroup(tag, depth);
         return;
-      case WireType.fixed32:
+      case WireType.FIXED32:
         this.#advance(4);
         return;
       default:
@@ -145,8 +145,8 @@ export class WireReader {
   }
 
   #skipGroup(start_tag: number, depth: number): void {
-    if (depth >= group_depth_max) throw malformed('nesting', this.pos);
-    const end_tag = start_tag - WireType.group_start + WireType.group_end;
+    if (depth >= GROUP_DEPTH_MAX) throw malformed('nesting', this.pos);
+    const end_tag = start_tag - WireType.GROUP_START + WireType.GROUP_END;
     for (let tag = this.tag(); tag !== end_tag; tag = this.tag()) this.#skip(tag, depth + 1);
   }
 
@@ -159,7 +159,7 @@ export class WireReader {
 /** The number with these halves, unsigned. */
 export function bigintOf(low: number, high: number): bigint {
   if (high === 0) return BigInt(low);
-  if (high === 0xffff_ffff && low === 0xffff_ffff) return u64_max;
+  if (high === 0xffff_ffff && low === 0xffff_ffff) return U64_MAX;
   return (BigInt(high) << 32n) | BigInt(low);
 }
 

@@ -10,7 +10,7 @@ import type { RpcServer } from '../rpc/server/server.js';
 import type { LogEngine } from '../wal/engine.js';
 import type { HandOverReason } from './leadership/balancer.js';
 
-const latency_buckets_s = [0.0005, 0.001, 0.002, 0.005, 0.01, 0.02, 0.05, 0.1, 0.2, 0.5, 1, 2, 5];
+const LATENCY_BUCKETS_S = [0.0005, 0.001, 0.002, 0.005, 0.01, 0.02, 0.05, 0.1, 0.2, 0.5, 1, 2, 5];
 
 /** Counts that were released as gauges. Each is also served as a counter whose name ends in `_total`. */
 const COUNTING_GAUGES = [
@@ -77,7 +77,7 @@ export class ReplicaMetrics {
       name: `phxqueue_${service}_request_seconds`,
       help: 'Time from the whole request to its answer',
       labelNames: ['method'],
-      buckets: latency_buckets_s,
+      buckets: LATENCY_BUCKETS_S,
       registers,
       collect: () => {
         for (const { latencies_s } of this.#answers.values()) latencies_s.flush();
@@ -112,12 +112,12 @@ export class ReplicaMetrics {
     const proposal_s = histogram(
       'phxqueue_paxos_proposal_seconds',
       'Time from a proposal until it was applied here, or refused',
-      latency_buckets_s,
+      LATENCY_BUCKETS_S,
     );
     const append_s = histogram(
       'phxqueue_log_append_seconds',
       'Time from giving records to the log until they were durable',
-      latency_buckets_s,
+      LATENCY_BUCKETS_S,
     );
     const append_records = histogram(
       'phxqueue_log_append_batch_records',

@@ -3,7 +3,7 @@ import { Counter, Gauge, Histogram, type Registry } from 'prom-client';
 import { retCodeName } from '../protocol/ret_code.js';
 import type { Round } from './balance.js';
 
-const latency_buckets_s = [0.0005, 0.001, 0.002, 0.005, 0.01, 0.05, 0.1, 0.5, 1];
+const LATENCY_BUCKETS_S = [0.0005, 0.001, 0.002, 0.005, 0.01, 0.05, 0.1, 0.5, 1];
 
 /** Gauges, read when somebody asks. */
 export interface SchedulerFigures {
@@ -34,7 +34,7 @@ export class SchedulerMetrics {
       name: 'phxqueue_scheduler_request_seconds',
       help: 'Time from the whole request to its answer',
       labelNames: ['method'],
-      buckets: latency_buckets_s,
+      buckets: LATENCY_BUCKETS_S,
       registers,
     });
     this.#elections = counter('elections_total', 'Times that this scheduler came to lead');

@@ -19,7 +19,7 @@ import type { StoreConfiguration } from './config/configuration.js';
 import { Releaser } from './delayed/releaser.js';
 import { store_events } from './events.js';
 import { backlogs } from './get/backlogs.js';
-import { CursorSync, process_timers } from './get/cursor_sync.js';
+import { CursorSync, PROCESS_TIMERS } from './get/cursor_sync.js';
 import { WaitingGets, waitLimits } from './get/long_polls.js';
 import type { StoreMetrics } from './metrics.js';
 import { Reconciler } from './reconciliation/reconciler.js';
@@ -200,7 +200,7 @@ export class StoreServing implements Serving {
       readCursor: (queue_id, consumer_group) => machine.ensureQueue(queue_id).cursors.of(consumer_group),
       markOf: (queue_id, group) => this.#reconciler.markOf(machine.ensureQueue(queue_id), group),
       interval_ms: Math.min(CURSOR_SYNC_MAX_MS, Math.max(1, configuration.topic.store_sync_interval_s) * 1_000),
-      timers: process_timers,
+      timers: PROCESS_TIMERS,
       onFailure: (group, error) => logger.warn(`group ${group}: acknowledgements not replicated yet: ${error.message}`),
       onDefect: fail,
     });

@@ -2,7 +2,7 @@
 
 import type { StoreView } from './config/store_view.js';
 import type { CursorSync } from './get/cursor_sync.js';
-import { cursor_none } from './queue/cursors.js';
+import { CURSOR_NONE } from './queue/cursors.js';
 import type { StrandedItems } from './retention/stranded_items.js';
 import type { QueueState, StoreStateMachine } from './state/state_machine.js';
 
@@ -84,5 +84,5 @@ export function storeStatus({ machine, cursor_sync, view, stranded }: StatusPart
 }
 
 function cursorOrNull(cursor: number): number | null {
-  return cursor === cursor_none ? null : cursor;
+  return cursor === CURSOR_NONE ? null : cursor;
 }

@@ -1,14 +1,14 @@
 import test, { type ExecutionContext } from 'ava';
 import { type EnqueueOptions, Producer, type ProducerOptions } from '../../../src/ts/producer/producer.js';
 import { AHEAD_MAX } from '../../../src/ts/producer/send/sequences.js';
-import { GroupSequences, sequence_limits } from '../../../src/ts/store/dedup/state.js';
+import { GroupSequences, SEQUENCE_LIMITS } from '../../../src/ts/store/dedup/state.js';
 import { EnqueueError } from '../../../src/ts/store_client/enqueue_error.js';
 import { deploy, quickQueue } from '../../support/deployment.js';
 import type { FakeStore } from '../../support/fake_store.js';
 import { PATIENCE_MS, PATIENT_PRODUCER } from '../../support/patience.js';
 
 /** More than a store remembers of a producer in a queue. */
-const MANY = sequence_limits.open_max + 2_000;
+const MANY = SEQUENCE_LIMITS.open_max + 2_000;
 
 /** A store with a queue for each of two pubs; the producer knows that it looks at the numbers. */
 async function start(t: ExecutionContext, options: Partial<ProducerOptions> = {}) {

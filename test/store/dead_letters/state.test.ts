@@ -1,5 +1,5 @@
 import test from 'ava';
-import { encodeBury, encodeDrop, reason_bytes_max } from '../../../src/ts/store/dead_letters/command.js';
+import { encodeBury, encodeDrop, REASON_BYTES_MAX } from '../../../src/ts/store/dead_letters/command.js';
 import { DeadLetters } from '../../../src/ts/store/dead_letters/dead_letters.js';
 import { GroupLetters } from '../../../src/ts/store/dead_letters/state.js';
 import { CommandKind, decodeCommand } from '../../../src/ts/store/state/command.js';
@@ -27,7 +27,7 @@ test('a reason that is too long is cut at a character', (t) => {
   const command = decodeCommand(Buffer.concat(encodeBury(1, [buried(1, { reason: `x${'é'.repeat(1_000)}` })])));
   if (command.kind !== CommandKind.bury) return t.fail('not a BURY');
   const [{ reason } = { reason: '' }] = command.letters;
-  t.is(reason, `x${'é'.repeat((reason_bytes_max - 2) / 2)}`);
+  t.is(reason, `x${'é'.repeat((REASON_BYTES_MAX - 2) / 2)}`);
 });
 
 test('an item is there once for each consumer group, until it is dropped', (t) => {

@@ -1,7 +1,7 @@
 import test from 'ava';
 import fc from 'fast-check';
 import type { SequenceRun } from '../../../src/ts/protocol/add_sequences.js';
-import { GroupSequences, sequence_limits } from '../../../src/ts/store/dedup/state.js';
+import { GroupSequences, SEQUENCE_LIMITS } from '../../../src/ts/store/dedup/state.js';
 
 /** As a producer puts them: as few runs as there can be. */
 function runsOf(sequences: readonly number[]): SequenceRun[] {
@@ -141,5 +141,5 @@ test('a checkpoint that is cut short is refused', (t) => {
     t.throws(() => GroupSequences.decode(bytes.subarray(0, length)), { code: 'LOG_CORRUPT' });
   }
   t.is(GroupSequences.decode(undefined).encode().length, 0);
-  t.true(sequence_limits.open_max <= sequence_limits.open_total_max);
+  t.true(SEQUENCE_LIMITS.open_max <= SEQUENCE_LIMITS.open_total_max);
 });

@@ -3,7 +3,7 @@ import { PhxError } from '../../../src/ts/errors.js';
 import { type AddRequest, type DelayedItem, encode, type Init } from '../../../src/ts/protocol/messages.js';
 import { RetCode } from '../../../src/ts/protocol/ret_code.js';
 import { ProposeGate } from '../../../src/ts/store/add/propose_gate.js';
-import { delay_ms_max, delayItems } from '../../../src/ts/store/delayed/service.js';
+import { DELAY_MS_MAX, delayItems } from '../../../src/ts/store/delayed/service.js';
 import { StoreStateMachine } from '../../../src/ts/store/state/state_machine.js';
 import { MemoryLog } from '../memory_log.js';
 import { STORE_ID, TOPIC_ID, test_add_settings, test_replicas, testItem, testView } from '../requests.js';
@@ -50,7 +50,7 @@ test('what is wrong gets a code and keeps nothing', async (t) => {
   t.like(await send([due], { queue_id: 10 }), { code: RetCode.RANGE_PUB });
   const stranger = encode('QItem', testItem('a', { meta: { topic_id: 1 } }));
   t.like(await send([due, { item: stranger }]), { code: RetCode.RANGE_TOPIC });
-  t.like(await send([{ item, delay_ms: BigInt(delay_ms_max) + 1n }]), { code: RetCode.ARG });
+  t.like(await send([{ item, delay_ms: BigInt(DELAY_MS_MAX) + 1n }]), { code: RetCode.ARG });
   await t.throwsAsync(send([{ item: Buffer.from([0xff]) }]), { code: 'PROTOBUF_PARSE' });
   await t.throwsAsync(send([{ item, deliver_at_ms: 2n ** 60n }]), { code: 'PROTOBUF_PARSE' });
   t.like(await send([due], {}, { hasSpace: () => false }), { code: RetCode.PROPOSE_FAST_REJECT });

@@ -8,7 +8,7 @@ import { Takeovers } from '../../../src/ts/store/coordination/takeovers.js';
 import { type GetDependencies, type Got, getItems } from '../../../src/ts/store/get/get.js';
 import { WaitingGets } from '../../../src/ts/store/get/long_polls.js';
 import { ownRoom, type ReplyRoom } from '../../../src/ts/store/get/reply_budget.js';
-import { no_mark } from '../../../src/ts/store/reconciliation/group_ledger.js';
+import { NO_MARK } from '../../../src/ts/store/reconciliation/group_ledger.js';
 import { StoreStateMachine } from '../../../src/ts/store/state/state_machine.js';
 import { MemoryLog } from '../memory_log.js';
 import {
@@ -119,7 +119,7 @@ export class GetFixture {
         this.acknowledged.push(`${group} ${queue_id} ${consumer_group}`),
       onJumped: (_queue, consumer_group, from, to) => this.jumps.push([consumer_group, from, to]),
       onHandedOut: (_queue, _consumer_group, start) => this.followed.push(start.next),
-      markOf: () => no_mark,
+      markOf: () => NO_MARK,
       onUnreadable: (_queue, error: PhxError) => this.unreadable.push(error.code),
     };
     return getItems(decode('GetRequest', request), dependencies);

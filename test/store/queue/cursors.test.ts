@@ -1,11 +1,11 @@
 import test from 'ava';
-import { cursorFromWire, cursorToWire, QueueCursors, wire_cursor_none } from '../../../src/ts/store/queue/cursors.js';
+import { cursorFromWire, cursorToWire, QueueCursors, WIRE_CURSOR_NONE } from '../../../src/ts/store/queue/cursors.js';
 
 const none = { prev: 0, next: 0 };
 
 test('none on the wire is all ones, both ways', (t) => {
-  t.is(cursorFromWire(wire_cursor_none), 0);
-  t.is(cursorToWire(0), wire_cursor_none);
+  t.is(cursorFromWire(WIRE_CURSOR_NONE), 0);
+  t.is(cursorToWire(0), WIRE_CURSOR_NONE);
   t.is(cursorFromWire(240n), 240);
   t.is(cursorFromWire(2n ** 60n), Number.POSITIVE_INFINITY);
 });

@@ -4,7 +4,7 @@ import { PhxError } from '../../../src/ts/errors.js';
 import { commandsIn } from '../../../src/ts/paxos/driver/recovery.js';
 import { Replayer } from '../../../src/ts/store/replay/replayer.js';
 import { AbsentGroups } from '../../../src/ts/store/retention/absent_groups.js';
-import { no_history, type RetentionParts, retain } from '../../../src/ts/store/retention/retention.js';
+import { NO_HISTORY, type RetentionParts, retain } from '../../../src/ts/store/retention/retention.js';
 import { encodeAdd, encodeCursors } from '../../../src/ts/store/state/command.js';
 import { decodeSnapshot } from '../../../src/ts/store/state/snapshot.js';
 import { StoreStateMachine } from '../../../src/ts/store/state/state_machine.js';
@@ -75,7 +75,7 @@ class Master {
     return {
       machine: this.machine,
       groupsOf: () => [1, 2],
-      limits: { ...no_history, unconsumed_hold_s: HOLD_S },
+      limits: { ...NO_HISTORY, unconsumed_hold_s: HOLD_S },
       appliedThrough: (group) => this.log.appliedThrough(group),
       now_ms: this.now_ms,
       low_on_space: false,

@@ -1,5 +1,5 @@
 import test from 'ava';
-import { no_history, type RetentionLimits, retain } from '../../../src/ts/store/retention/retention.js';
+import { NO_HISTORY, type RetentionLimits, retain } from '../../../src/ts/store/retention/retention.js';
 import { Timeline } from '../../../src/ts/store/retention/timeline.js';
 import { encodeAdd, encodeCursors } from '../../../src/ts/store/state/command.js';
 import { StoreStateMachine } from '../../../src/ts/store/state/state_machine.js';
@@ -48,7 +48,7 @@ test('what a configured group has not acknowledged stays, whatever the limits sa
   const store = new Store();
   store.acknowledge(1, 20);
   store.acknowledge(2, 7);
-  t.like(store.retain(no_history), { first: 8, trimmed_items: 7, dropped_items: 0, never_consumed: [] });
+  t.like(store.retain(NO_HISTORY), { first: 8, trimmed_items: 7, dropped_items: 0, never_consumed: [] });
 });
 
 test('what all acknowledged stays within a number of instances, an age and a number of bytes', (t) => {
@@ -75,19 +75,19 @@ test('a configured group that never consumed holds everything, and is named', (t
   const store = new Store();
   store.acknowledge(1, 20);
   const never_consumed = [{ queue_id: QUEUE, consumer_group: 2 }];
-  t.like(store.retain(no_history), { first: 1, trimmed_items: 0, dropped_items: 0, never_consumed });
+  t.like(store.retain(NO_HISTORY), { first: 1, trimmed_items: 0, dropped_items: 0, never_consumed });
 });
 
 test('a replica never deletes unacknowledged items on its own, however old they are', (t) => {
   const store = new Store();
   store.acknowledge(1, 12);
-  t.like(store.retain({ ...no_history, unconsumed_hold_s: 60 }, [1, 2], 1_000_000), { first: 1, dropped_items: 0 });
+  t.like(store.retain({ ...NO_HISTORY, unconsumed_hold_s: 60 }, [1, 2], 1_000_000), { first: 1, dropped_items: 0 });
 });
 
 test('a queue that the configuration no longer has keeps its items, and is named', (t) => {
   const store = new Store();
   store.acknowledge(1, 20);
-  t.like(store.retain(no_history, []), { first: 1, unclaimed_queues: [QUEUE] });
+  t.like(store.retain(NO_HISTORY, []), { first: 1, unclaimed_queues: [QUEUE] });
 });
 
 test('a timeline stays small, and right, however long it grows', (t) => {
@@ -114,5 +114,5 @@ test('a group that was sent back to the beginning has consumed all the same, and
   const replay = { queue_id: QUEUE, consumer_group: 1, target: 0, through: 20 };
   store.machine.replays.of(0).record(replay);
   store.machine.ensureQueue(QUEUE).cursors.replay(1, 0);
-  t.like(store.retain({ ...no_history, unconsumed_hold_s: 1 }), { first: 1, never_consumed: [] });
+  t.like(store.retain({ ...NO_HISTORY, unconsumed_hold_s: 1 }), { first: 1, never_consumed: [] });
 });

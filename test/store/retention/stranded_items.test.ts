@@ -3,7 +3,7 @@ import test from 'ava';
 import { storeTool } from '../../../src/ts/cli/store_tool.js';
 import { commandsIn } from '../../../src/ts/paxos/driver/recovery.js';
 import type { StoreView } from '../../../src/ts/store/config/store_view.js';
-import { no_history, retain } from '../../../src/ts/store/retention/retention.js';
+import { NO_HISTORY, retain } from '../../../src/ts/store/retention/retention.js';
 import { StrandedItems, UNSUBSCRIBED_HOLD_MS } from '../../../src/ts/store/retention/stranded_items.js';
 import { encodeAdd, encodeCursors } from '../../../src/ts/store/state/command.js';
 import { type QueueState, StoreStateMachine } from '../../../src/ts/store/state/state_machine.js';
@@ -84,7 +84,7 @@ class Replica {
       machine: this.machine,
       groupsOf: (queue_id) => this.view.groupsOf(queue_id),
       stranded: this.stranded,
-      limits: no_history,
+      limits: NO_HISTORY,
       appliedThrough: () => Number.POSITIVE_INFINITY,
       now_ms: 0,
       low_on_space: this.is_full,

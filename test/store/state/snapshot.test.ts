@@ -10,11 +10,11 @@ import { encodeDelay } from '../../../src/ts/store/delayed/command.js';
 import { GroupDelayed } from '../../../src/ts/store/delayed/state.js';
 import { encodeFence } from '../../../src/ts/store/fences/command.js';
 import { GroupFences } from '../../../src/ts/store/fences/state.js';
-import { cursor_none } from '../../../src/ts/store/queue/cursors.js';
+import { CURSOR_NONE } from '../../../src/ts/store/queue/cursors.js';
 import type { QueueIndex } from '../../../src/ts/store/queue/queue_index.js';
 import { decodeSections, encodeSections } from '../../../src/ts/store/queue/sections.js';
 import { encodeAudit } from '../../../src/ts/store/reconciliation/command.js';
-import { no_mark } from '../../../src/ts/store/reconciliation/group_ledger.js';
+import { NO_MARK } from '../../../src/ts/store/reconciliation/group_ledger.js';
 import type { QueueLedger } from '../../../src/ts/store/reconciliation/queue_ledger.js';
 import { encodeReplay } from '../../../src/ts/store/replay/command.js';
 import { GroupReplays } from '../../../src/ts/store/replay/state.js';
@@ -177,7 +177,7 @@ function acknowledgement(step: Step & { type: 'acknowledge' }, items: number): U
   const prev = Math.floor(step.share * items);
   const { queues, consumer_groups } = step;
   // What a master would say that it handed out; here any numbers will do.
-  const tallies = { ...no_mark.tallies, delivered: prev, unaccounted: prev };
+  const tallies = { ...NO_MARK.tallies, delivered: prev, unaccounted: prev };
   const mark = { epoch: 1 + (prev % 2), cursor: prev, items: prev, a: -prev, b: 7, tallies };
   return encodeCursors(
     queues.flatMap((queue_id) => consumer_groups.map((consumer_group) => ({ queue_id, consumer_group, prev, mark }))),
@@ -354,7 +354,7 @@ test('without items nothing is needed', (t) => {
   t.is(machine.firstNeeded(GROUP), Number.POSITIVE_INFINITY);
   t.is(decodeRetention(Buffer.concat(machine.retention(GROUP))).first, null);
   t.deepEqual(decodeSnapshot(Buffer.concat(machine.snapshot(GROUP))), {
-    last_cursor: cursor_none,
+    last_cursor: CURSOR_NONE,
     queues: [],
     reconciliation: { last_audit: 0, queues: new Map() },
     replays: new GroupReplays(),

@@ -15,7 +15,7 @@ export interface FolderOwner {
 
 /** Written by `claimFolder` in paxos/bootstrap/identity.ts before any other file of a data folder. */
 const IDENTITY_FILE = 'identity.json';
-const identity = message({ cluster: rawText(), replica: int32(), groups: int32() });
+const IDENTITY = message({ cluster: rawText(), replica: int32(), groups: int32() });
 
 /** The identity recorded in a data folder; null if the folder has none. A damaged one has an empty `cluster`. */
 export function folderIdentity(folder: string): (FolderOwner & { readonly groups: number }) | null {
@@ -23,10 +23,10 @@ export function folderIdentity(folder: string): (FolderOwner & { readonly groups
   if (!existsSync(path)) return null;
   const at = { file: path, key: '', report: SILENT_REPORTER };
   try {
-    return identity.read(JSON.parse(readFileSync(path, 'utf8')), at);
+    return IDENTITY.read(JSON.parse(readFileSync(path, 'utf8')), at);
   } catch {
     // The server refuses such a folder at its start, with the reason.
-    return identity.absent(at);
+    return IDENTITY.absent(at);
   }
 }
 

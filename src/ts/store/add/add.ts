@@ -43,7 +43,7 @@ export interface Added {
   readonly sequenced: boolean;
 }
 
-const nothing_added = {
+const NOTHING_ADDED = {
   code: RetCode.OK,
   first_cursor: null,
   cursors: null,
@@ -61,7 +61,7 @@ export async function addItems(body: Uint8Array, dependencies: AddDependencies):
   const { view, log, checkAdd, hasSpace, admitRetry, gate, now_ms } = dependencies;
   const check = checkAdd(body, view.topic_id);
   const { queue_id, items } = check;
-  if (items === 0) return { ...nothing_added, queue_id };
+  if (items === 0) return { ...NOTHING_ADDED, queue_id };
   // A malformed item has to be found before a Get meets it.
   if (check.malformed_at !== null) throw new PhxError('PROTOBUF_PARSE', `malformed item at byte ${check.malformed_at}`);
   const refused = checkDestination(view, check) ?? checkItems(view, check) ?? checkRecipients(view, check, body);

@@ -15,7 +15,7 @@ import { ConfiguredView } from './configured_view.js';
 import { checkpointOptions } from './paxos_options.js';
 import type { StoreView } from './store_view.js';
 
-const stores: ListedSets<StoreConfig> = {
+const STORES: ListedSets<StoreConfig> = {
   noun: 'store',
   of: (files) => files.stores,
   idOf: ({ store_id }) => store_id,
@@ -46,7 +46,7 @@ export class StoreConfiguration {
     this.#options = options;
     this.#replica = new ReplicaConfiguration({
       ...options,
-      sets: stores,
+      sets: STORES,
       fixedKeys,
       onChange: () => {
         this.#view = this.#viewNow();

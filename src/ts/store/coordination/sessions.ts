@@ -4,7 +4,7 @@
  */
 import { type Crash, type GetRequest, SessionState } from '../../protocol/messages.js';
 import type { RpcCaller } from '../../rpc/server/connection.js';
-import { consumer_group_max, cursorFromWire, type GroupCursor } from '../queue/cursors.js';
+import { CONSUMER_GROUP_MAX, cursorFromWire, type GroupCursor } from '../queue/cursors.js';
 
 /** A process that sends no Get for this long loses its session, in milliseconds. Consumers poll at least every 3 s. */
 export const SESSION_TIMEOUT_MS = 10_000;
@@ -99,7 +99,7 @@ export class Sessions {
 }
 
 function keyOf({ queue_id, consumer_group_id }: SessionKey): number {
-  return queue_id * (consumer_group_max + 1) + consumer_group_id;
+  return queue_id * (CONSUMER_GROUP_MAX + 1) + consumer_group_id;
 }
 
 function isGone({ connection, seen_ms }: Holder, now_ms: number): boolean {

@@ -9,7 +9,7 @@ import type { AddrScale, GetRequest, GroupQueue, TakeOverRequest } from '../../p
 import { RetCode } from '../../protocol/ret_code.js';
 import { ConsumerRing } from '../../protocol/ring.js';
 import type { StoreView } from '../config/store_view.js';
-import { consumer_group_max } from '../queue/cursors.js';
+import { CONSUMER_GROUP_MAX } from '../queue/cursors.js';
 import { type Refusal, refusal } from '../rpc/admission.js';
 import { groupOfQueue } from '../state/state_machine.js';
 
@@ -112,7 +112,7 @@ export class Takeovers {
   /** Another master says by now who serves the queues of a group. */
   #forgetTakers(group: number, groups: number): void {
     for (const [key, polls] of this.#polls) {
-      const queue_id = Math.floor(key / (consumer_group_max + 1));
+      const queue_id = Math.floor(key / (CONSUMER_GROUP_MAX + 1));
       if (groupOfQueue(queue_id, groups) === group) polls.taken_over_by = null;
     }
   }
@@ -161,7 +161,7 @@ export class Takeovers {
   }
 
   #pollsOf(queue_id: number, consumer_group_id: number): Polls {
-    const key = queue_id * (consumer_group_max + 1) + consumer_group_id;
+    const key = queue_id * (CONSUMER_GROUP_MAX + 1) + consumer_group_id;
     let polls = this.#polls.get(key);
     if (polls === undefined) {
       polls = { own_ms: Number.NEGATIVE_INFINITY, taken_over_by: null };

@@ -10,15 +10,15 @@ import { assert } from '../../errors.js';
 export const BURY_KIND = 5;
 export const DROP_KIND = 6;
 const LETTER_VERSION = 1;
-const bury_header_bytes = 14;
-const drop_header_bytes = 6;
-const letter_header_bytes = 27;
-const letter_id_bytes = 8;
+const BURY_HEADER_BYTES = 14;
+const DROP_HEADER_BYTES = 6;
+const LETTER_HEADER_BYTES = 27;
+const LETTER_ID_BYTES = 8;
 
 /** Longest reason in bytes; what is longer is cut. */
-export const reason_bytes_max = 1_024;
+export const REASON_BYTES_MAX = 1_024;
 /** Most letters in one command. */
-export const letters_per_command_max = 1_024;
+export const LETTERS_PER_COMMAND_MAX = 1_024;
 
 /** An item whose deliveries failed for good, for one consumer group. */
 export interface BuriedItem {
@@ -47,8 +47,8 @@ export interface DropCommand {
 
 /** BURY as the parts of a proposal. Items of one Paxos group. */
 export function encodeBury(time_ms: number, letters: readonly BuriedItem[]): Uint8Array[] {
-  assert(letters.length <= letters_per_command_max, 'a BURY command is bounded');
-  const head = Buffer.alloc(bury_header_bytes);
+  assert(letters.length <= LETTERS_PER_COMMAND_MAX, 'a BURY command is bounded');
+  const head = Buffer.alloc(BURY_HEADER_BYTES);
   head.writeUInt8(BURY_KIND, 0);
   head.writeUInt8(LETTER_VERSION, 1);
   head.writeBigUInt64LE(BigInt(time_ms), 2);
@@ -59,7 +59,7 @@ export function encodeBury(time_ms: number, letters: readonly BuriedItem[]): Uin
 /** One letter as it is in a BURY, and in a checkpoint. */
 export function encodeLetter(letter: BuriedItem): Uint8Array[] {
   const reason = cutReason(letter.reason);
-  const head = Buffer.alloc(letter_header_bytes + reason.length);
+  const head = Buffer.alloc(LETTER_HEADER_BYTES + reason.length);
   head.writeInt32LE(letter.queue_id, 0);
   head.writeUInt8(letter.consumer_group, 4);
   head.writeInt32LE(letter.pub_id, 5);
@@ -73,20 +73,20 @@ export function encodeLetter(letter: BuriedItem): Uint8Array[] {
 
 /** DROP as the parts of a proposal. Letters of one Paxos group. */
 export function encodeDrop(letter_ids: readonly number[]): Uint8Array[] {
-  assert(letter_ids.length <= letters_per_command_max, 'a DROP command is bounded');
-  const bytes = Buffer.alloc(drop_header_bytes + letter_ids.length * letter_id_bytes);
+  assert(letter_ids.length <= LETTERS_PER_COMMAND_MAX, 'a DROP command is bounded');
+  const bytes = Buffer.alloc(DROP_HEADER_BYTES + letter_ids.length * LETTER_ID_BYTES);
   bytes.writeUInt8(DROP_KIND, 0);
   bytes.writeUInt8(LETTER_VERSION, 1);
   bytes.writeUInt32LE(letter_ids.length, 2);
   for (const [i, id] of letter_ids.entries())
-    bytes.writeBigUInt64LE(BigInt(id), drop_header_bytes + i * letter_id_bytes);
+    bytes.writeBigUInt64LE(BigInt(id), DROP_HEADER_BYTES + i * LETTER_ID_BYTES);
   return [bytes];
 }
 
 /** Why a BURY of a known version cannot be read, or null if it can. */
 export function buryDefect(view: Buffer): string | null {
-  if (view.length < bury_header_bytes) return 'a BURY command has a count';
-  let at = bury_header_bytes;
+  if (view.length < BURY_HEADER_BYTES) return 'a BURY command has a count';
+  let at = BURY_HEADER_BYTES;
   for (let left = view.readUInt32LE(10); left > 0; left -= 1) {
     const end = letterEnd(view, at);
     if (end === null) return 'a BURY command has its letters';
@@ -97,15 +97,15 @@ export function buryDefect(view: Buffer): string | null {
 
 /** Why a DROP of a known version cannot be read, or null if it can. */
 export function dropDefect(view: Buffer): string | null {
-  if (view.length < drop_header_bytes) return 'a DROP command has a count';
-  const bytes_expected = drop_header_bytes + view.readUInt32LE(2) * letter_id_bytes;
+  if (view.length < DROP_HEADER_BYTES) return 'a DROP command has a count';
+  const bytes_expected = DROP_HEADER_BYTES + view.readUInt32LE(2) * LETTER_ID_BYTES;
   return view.length === bytes_expected ? null : 'a DROP command has its length';
 }
 
 /** Reads a BURY without a defect; items are views. */
 export function decodeBury(view: Buffer): BuryCommand {
   const letters: BuriedItem[] = [];
-  for (let at = bury_header_bytes; at < view.length; ) {
+  for (let at = BURY_HEADER_BYTES; at < view.length; ) {
     const { letter, end } = decodeLetter(view, at);
     letters.push(letter);
     at = end;
@@ -116,7 +116,7 @@ export function decodeBury(view: Buffer): BuryCommand {
 /** Reads a DROP without a defect. */
 export function decodeDrop(view: Buffer): DropCommand {
   const letter_ids: number[] = [];
-  for (let at = drop_header_bytes; at < view.length; at += letter_id_bytes) {
+  for (let at = DROP_HEADER_BYTES; at < view.length; at += LETTER_ID_BYTES) {
     letter_ids.push(Number(view.readBigUInt64LE(at)));
   }
   return { kind: DROP_KIND, letter_ids };
@@ -124,8 +124,8 @@ export function decodeDrop(view: Buffer): DropCommand {
 
 /** Where the letter at `at` ends, or null if it is cut short. */
 export function letterEnd(view: Buffer, at: number): number | null {
-  if (at + letter_header_bytes > view.length) return null;
-  const item_at = at + letter_header_bytes + view.readUInt16LE(at + 21);
+  if (at + LETTER_HEADER_BYTES > view.length) return null;
+  const item_at = at + LETTER_HEADER_BYTES + view.readUInt16LE(at + 21);
   if (item_at > view.length) return null;
   const end = item_at + view.readUInt32LE(item_at - 4);
   return end <= view.length ? end : null;
@@ -133,7 +133,7 @@ export function letterEnd(view: Buffer, at: number): number | null {
 
 /** Reads a letter that is whole; its item is a view. */
 export function decodeLetter(view: Buffer, at: number): { readonly letter: BuriedItem; readonly end: number } {
-  const item_at = at + letter_header_bytes + view.readUInt16LE(at + 21);
+  const item_at = at + LETTER_HEADER_BYTES + view.readUInt16LE(at + 21);
   const end = item_at + view.readUInt32LE(item_at - 4);
   const letter = {
     queue_id: view.readInt32LE(at),
@@ -150,8 +150,8 @@ export function decodeLetter(view: Buffer, at: number): { readonly letter: Burie
 /** Never in the middle of a character. */
 function cutReason(reason: string): Buffer {
   const bytes = Buffer.from(reason, 'utf8');
-  if (bytes.length <= reason_bytes_max) return bytes;
-  let end = reason_bytes_max;
+  if (bytes.length <= REASON_BYTES_MAX) return bytes;
+  let end = REASON_BYTES_MAX;
   while (end > 0 && ((bytes[end] ?? 0) & 0xc0) === 0x80) end -= 1;
   return bytes.subarray(0, end);
 }

@@ -7,16 +7,16 @@ import { RetCode } from '../../protocol/ret_code.js';
 import { proposalRefusal } from '../../replica/leadership/mastership.js';
 import type { RpcAnswer } from '../../rpc/server/server.js';
 import type { StoreView } from '../config/store_view.js';
-import { consumer_group_max } from '../queue/cursors.js';
+import { CONSUMER_GROUP_MAX } from '../queue/cursors.js';
 import { checkDestination, checkMaster, type Refusal, refusal } from '../rpc/admission.js';
 import { refusalReply } from '../rpc/reply.js';
 import { groupOfQueue, type StoreStateMachine } from '../state/state_machine.js';
-import { type BuriedItem, encodeBury, encodeDrop, letters_per_command_max } from './command.js';
+import { type BuriedItem, encodeBury, encodeDrop, LETTERS_PER_COMMAND_MAX } from './command.js';
 import { type Letter, letterBytes } from './state.js';
 
 /** Most letters in one answer. */
-const listed_max = 1_000;
-const u32_max = 0xffff_ffff;
+const LISTED_MAX = 1_000;
+const U32_MAX = 0xffff_ffff;
 
 interface Parts {
   readonly log: ReplicatedLog;
@@ -73,7 +73,7 @@ export class DeadLetterService {
     if (wrong !== null) return refused(wrong);
     if (this.#parts === null) return refused(refusal(RetCode.NO_MASTER));
     const { log, machine } = this.#parts;
-    const limit = request.limit === 0 ? listed_max : Math.min(request.limit, listed_max);
+    const limit = request.limit === 0 ? LISTED_MAX : Math.min(request.limit, LISTED_MAX);
     const led = Array.from({ length: log.groups }, (_, group) => group).filter(
       (group) => log.mastership(group).role === 'master',
     );
@@ -136,13 +136,13 @@ export class DeadLetterService {
 function checkLetters(view: StoreView, queue_id: number, letters: readonly DeadLetter[]): Refusal | null {
   let bytes = 0;
   for (const { queue_id: queue, consumer_group_id, cursor_id, attempts, pub_id, item } of letters) {
-    if (queue !== queue_id || pub_id < 0 || attempts > u32_max) return refusal(RetCode.ARG);
+    if (queue !== queue_id || pub_id < 0 || attempts > U32_MAX) return refusal(RetCode.ARG);
     if (cursor_id === 0n || cursor_id > BigInt(Number.MAX_SAFE_INTEGER)) return refusal(RetCode.ARG);
-    if (consumer_group_id < 1 || consumer_group_id > consumer_group_max) return refusal(RetCode.RANGE_CONSUMER_GROUP);
+    if (consumer_group_id < 1 || consumer_group_id > CONSUMER_GROUP_MAX) return refusal(RetCode.RANGE_CONSUMER_GROUP);
     if (scanItem(item).topic_id !== view.topic_id) return refusal(RetCode.RANGE_TOPIC);
     bytes += item.length;
   }
-  const is_much = letters.length > letters_per_command_max || bytes > view.items_byte_size_limit;
+  const is_much = letters.length > LETTERS_PER_COMMAND_MAX || bytes > view.items_byte_size_limit;
   return is_much ? refusal(RetCode.SIZE_TOO_LARGE) : null;
 }
 

@@ -9,10 +9,10 @@ import { PhxError } from '../../errors.js';
 import { SectionReader, SectionWriter } from '../queue/sections.js';
 import { type BuriedItem, decodeLetter, encodeLetter, letterEnd } from './command.js';
 
-const header_bytes = 12;
-const entry_bytes = 20;
+const HEADER_BYTES = 12;
+const ENTRY_BYTES = 20;
 /** What a letter takes besides its item and reason, about. */
-const letter_overhead_bytes = 200;
+const LETTER_OVERHEAD_BYTES = 200;
 
 /** A letter that lies there. */
 export interface Letter extends BuriedItem {
@@ -69,11 +69,11 @@ export class GroupLetters {
 
   encode(): Uint8Array {
     if (this.#newest === 0) return new Uint8Array(0);
-    const writer = new SectionWriter(header_bytes + this.#bytes).counted().u64(this.#newest);
+    const writer = new SectionWriter(HEADER_BYTES + this.#bytes).counted().u64(this.#newest);
     for (const letter of this.#letters.values()) {
       const parts = encodeLetter(letter);
       const bytes = parts.reduce((sum, part) => sum + part.length, 0);
-      writer.reserve(entry_bytes + bytes);
+      writer.reserve(ENTRY_BYTES + bytes);
       writer.u64(letter.number).u64(letter.time_ms).u32(bytes);
       for (const part of parts) writer.raw(part);
     }
@@ -111,7 +111,7 @@ export class GroupLetters {
 
 /** What a letter takes in memory, about. */
 export function letterBytes({ item, reason }: Pick<BuriedItem, 'item' | 'reason'>): number {
-  return letter_overhead_bytes + item.length + 2 * reason.length;
+  return LETTER_OVERHEAD_BYTES + item.length + 2 * reason.length;
 }
 
 function keyOf({ queue_id, cursor, consumer_group }: BuriedItem): string {

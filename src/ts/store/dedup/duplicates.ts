@@ -6,7 +6,7 @@
  */
 import { SectionReader, SectionWriter } from '../queue/sections.js';
 
-const item_bytes = 12;
+const ITEM_BYTES = 12;
 
 /** See the head of this file. Bounded as the index is: by what the log keeps. */
 export class LeftOut {
@@ -36,7 +36,7 @@ export class LeftOut {
     const writer = new SectionWriter(4).counted();
     let items = 0;
     for (const [instance, offsets] of this.#offsets) {
-      writer.reserve(offsets.size * item_bytes);
+      writer.reserve(offsets.size * ITEM_BYTES);
       for (const offset of offsets) writer.u64(instance).u32(offset);
       items += offsets.size;
     }

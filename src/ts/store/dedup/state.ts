@@ -12,7 +12,7 @@
  *   open x (sequence u64, cursor u64))
  */
 import type { AddSequences, SequenceRun } from '../../protocol/add_sequences.js';
-import { cursor_none } from '../queue/cursors.js';
+import { CURSOR_NONE } from '../queue/cursors.js';
 import { SectionReader, SectionWriter } from '../queue/sections.js';
 import { cursorIn, OpenSequences } from './open_sequences.js';
 
@@ -29,16 +29,16 @@ export interface SequenceLimits {
 }
 
 /** Part of what replicas have to agree on: a change needs a new version of the ADD command. About 16 MiB a group at most. */
-export const sequence_limits: SequenceLimits = {
+export const SEQUENCE_LIMITS: SequenceLimits = {
   producers_max: 16_384,
   open_max: 16_384,
   open_total_max: 131_072,
   idle_ms_max: 600_000,
 };
 
-const header_bytes = 12;
-const producer_bytes = 32;
-const open_bytes = 16;
+const HEADER_BYTES = 12;
+const PRODUCER_BYTES = 32;
+const OPEN_BYTES = 16;
 
 /** What is remembered of one producer in one queue. */
 interface ProducerState {
@@ -66,7 +66,7 @@ export class GroupSequences {
   #open_total = 0;
   #time_ms = 0;
 
-  constructor(limits = sequence_limits) {
+  constructor(limits = SEQUENCE_LIMITS) {
     this.#limits = limits;
   }
 
@@ -115,7 +115,7 @@ export class GroupSequences {
   encode(): Uint8Array {
     if (this.#time_ms === 0) return new Uint8Array(0);
     const writer = new SectionWriter(
-      header_bytes + this.#producers.size * producer_bytes + this.#open_total * open_bytes,
+      HEADER_BYTES + this.#producers.size * PRODUCER_BYTES + this.#open_total * OPEN_BYTES,
     );
     writer.counted().u64(this.#time_ms);
     for (const { producer, queue_id, heard_ms, settled_below, open } of this.#producers.values()) {
@@ -184,7 +184,7 @@ export class GroupSequences {
 /** Of an item that came before, or is settled; undefined for a new one. */
 function knownCursor({ open, settled_below }: ProducerState, sequence: number): number | undefined {
   if (sequence === 0) return undefined;
-  return sequence < settled_below ? cursor_none : open.cursorOf(sequence);
+  return sequence < settled_below ? CURSOR_NONE : open.cursorOf(sequence);
 }
 
 function singles({ first, items }: SequenceRun): SequenceRun[] {

@@ -11,9 +11,9 @@ import { assert } from '../../errors.js';
 
 export const DELAY_KIND = 7;
 const DELAY_VERSION = 1;
-const header_bytes = 34;
-const item_header_bytes = 20;
-const no_producer = '0'.repeat(16);
+const HEADER_BYTES = 34;
+const ITEM_HEADER_BYTES = 20;
+const NO_PRODUCER = '0'.repeat(16);
 
 /** An item that is to be kept aside. */
 export interface ItemToDelay {
@@ -39,12 +39,12 @@ export interface DelayCommand {
 /** DELAY as the parts of a proposal. */
 export function encodeDelay(command: Omit<DelayCommand, 'kind'>): Uint8Array[] {
   const { time_ms, queue_id, producer, settled_below, items } = command;
-  const head = Buffer.alloc(header_bytes);
+  const head = Buffer.alloc(HEADER_BYTES);
   head.writeUInt8(DELAY_KIND, 0);
   head.writeUInt8(DELAY_VERSION, 1);
   head.writeBigUInt64LE(BigInt(time_ms), 2);
   head.writeInt32LE(queue_id, 10);
-  head.write(producer ?? no_producer, 14, 'hex');
+  head.write(producer ?? NO_PRODUCER, 14, 'hex');
   head.writeBigUInt64LE(BigInt(settled_below), 22);
   head.writeUInt32LE(items.length, 30);
   return [head, ...items.flatMap(encodeItem)];
@@ -52,11 +52,11 @@ export function encodeDelay(command: Omit<DelayCommand, 'kind'>): Uint8Array[] {
 
 /** Why a DELAY of a known version cannot be read, or null if it can. */
 export function delayDefect(view: Buffer): string | null {
-  if (view.length < header_bytes) return 'a DELAY command has a count';
-  let at = header_bytes;
+  if (view.length < HEADER_BYTES) return 'a DELAY command has a count';
+  let at = HEADER_BYTES;
   for (let left = view.readUInt32LE(30); left > 0; left -= 1) {
-    if (at + item_header_bytes > view.length) return 'a DELAY command has its items';
-    at += item_header_bytes + view.readUInt32LE(at + 16);
+    if (at + ITEM_HEADER_BYTES > view.length) return 'a DELAY command has its items';
+    at += ITEM_HEADER_BYTES + view.readUInt32LE(at + 16);
   }
   return at === view.length ? null : 'a DELAY command has its length';
 }
@@ -64,8 +64,8 @@ export function delayDefect(view: Buffer): string | null {
 /** Reads a DELAY without a defect; items are views. */
 export function decodeDelay(view: Buffer): DelayCommand {
   const items: ItemToDelay[] = [];
-  for (let at = header_bytes; at < view.length; ) {
-    const item_at = at + item_header_bytes;
+  for (let at = HEADER_BYTES; at < view.length; ) {
+    const item_at = at + ITEM_HEADER_BYTES;
     const end = item_at + view.readUInt32LE(at + 16);
     const [due_ms, sequence] = [Number(view.readBigUInt64LE(at)), Number(view.readBigUInt64LE(at + 8))];
     items.push({ due_ms, sequence, item: view.subarray(item_at, end) });
@@ -76,7 +76,7 @@ export function decodeDelay(view: Buffer): DelayCommand {
     kind: DELAY_KIND,
     time_ms: Number(view.readBigUInt64LE(2)),
     queue_id: view.readInt32LE(10),
-    producer: producer === no_producer ? null : producer,
+    producer: producer === NO_PRODUCER ? null : producer,
     settled_below: Number(view.readBigUInt64LE(22)),
     items,
   };
@@ -84,7 +84,7 @@ export function decodeDelay(view: Buffer): DelayCommand {
 
 function encodeItem({ due_ms, sequence, item }: ItemToDelay): Uint8Array[] {
   assert(Number.isSafeInteger(due_ms) && due_ms >= 0, 'an item is due at some time');
-  const head = Buffer.alloc(item_header_bytes);
+  const head = Buffer.alloc(ITEM_HEADER_BYTES);
   head.writeBigUInt64LE(BigInt(due_ms), 0);
   head.writeBigUInt64LE(BigInt(sequence), 8);
   head.writeUInt32LE(item.length, 16);

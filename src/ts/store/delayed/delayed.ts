@@ -5,7 +5,7 @@ import type { DelayCommand, ItemToDelay } from './command.js';
 import { GroupDelayed } from './state.js';
 
 /** Stands in the sequences for the cursor that an item does not have yet. No item gets that far. */
-export const cursor_delayed = Number.MAX_SAFE_INTEGER;
+export const CURSOR_DELAYED = Number.MAX_SAFE_INTEGER;
 
 /** What applying a DELAY gives to its proposer. */
 export interface DelayResult {
@@ -59,7 +59,7 @@ export class Delayed {
       delayed.keep(queue_id, item.due_ms, item.item);
       kept_items += 1;
       kept_bytes += item.item.length;
-      return cursor_delayed;
+      return CURSOR_DELAYED;
     };
     let known_items = items.length;
     if (producer === null) for (const item of items) keep(item);
@@ -68,7 +68,7 @@ export class Delayed {
       const taken = sequences.take(queue_id, { producer, settled_below, runs }, time_ms, (position) =>
         keep(items[position]),
       );
-      known_items = taken.filter(({ cursor }) => cursor === cursor_delayed).length;
+      known_items = taken.filter(({ cursor }) => cursor === CURSOR_DELAYED).length;
     }
     if (kept_items > 0) this.onKept(group);
     return { kept_items, kept_bytes, known_items };

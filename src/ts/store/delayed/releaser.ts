@@ -16,9 +16,9 @@ import type { StoreStateMachine } from '../state/state_machine.js';
 import type { DelayedItem } from './state.js';
 
 /** Most items of one ADD. */
-const release_items_max = 1_000;
+const RELEASE_ITEMS_MAX = 1_000;
 /** How often a replica with items looks whether it leads, and whether the clock was set; and the pause after a failure. */
-const look_ms = 100;
+const LOOK_MS = 100;
 
 export interface ReleaserOptions {
   readonly log: Pick<ReplicatedLog, 'groups' | 'mastership' | 'propose'>;
@@ -71,7 +71,7 @@ export class Releaser {
     const { machine, now_ms } = this.#options;
     if (this.#stopped || machine.delayed.count === 0) return;
     const now = now_ms();
-    let at_ms = now + look_ms;
+    let at_ms = now + LOOK_MS;
     for (const group of this.#ready()) at_ms = Math.min(at_ms, Math.max(machine.delayed.of(group).next_due_ms, now));
     if (this.#timer !== null) {
       if (this.#wakes_at_ms <= at_ms) return;
@@ -115,7 +115,7 @@ export class Releaser {
     const { machine, view, now_ms } = this.#options;
     for (;;) {
       const delayed = machine.delayed.of(group);
-      const due = delayed.due(now_ms(), release_items_max, view().items_byte_size_limit);
+      const due = delayed.due(now_ms(), RELEASE_ITEMS_MAX, view().items_byte_size_limit);
       if (due.length === 0 || this.#stopped) return;
       try {
         await this.#append(group, due);
@@ -123,7 +123,7 @@ export class Releaser {
         if (!(error instanceof PhxError)) throw error;
         const line = `group ${group}: ${due.length} delayed items are due and not appended yet: ${error.message}`;
         this.#failures.warn(String(group), {}, line);
-        await delay(look_ms, undefined, { ref: false });
+        await delay(LOOK_MS, undefined, { ref: false });
         return;
       } finally {
         // What was appended is not there any more.

@@ -14,7 +14,7 @@ import type { DelayResult } from './delayed.js';
 import { delayedBytes } from './state.js';
 
 /** How far ahead an item may be due: a year and a day. */
-export const delay_ms_max = 366 * 24 * 3_600_000;
+export const DELAY_MS_MAX = 366 * 24 * 3_600_000;
 
 /** What `delayItems` needs. */
 export interface DelayDependencies {
@@ -99,7 +99,7 @@ function checkItems(view: StoreView, queue_id: number, items: readonly ItemToDel
     scan.read(item, 0, item.length);
     if (scan.topic_id !== view.topic_id) return refusal(RetCode.RANGE_TOPIC);
     if (!overlaps(recipients, scan.groups_low, scan.groups_high)) return refusal(RetCode.RANGE_CONSUMER_GROUP);
-    if (due_ms > now_ms + delay_ms_max) return refusal(RetCode.ARG);
+    if (due_ms > now_ms + DELAY_MS_MAX) return refusal(RetCode.ARG);
     bytes += item.length;
   }
   const is_much = items.length > view.items_max || bytes > view.items_byte_size_limit;

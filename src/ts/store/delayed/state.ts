@@ -9,10 +9,10 @@
 import { SectionReader, SectionWriter } from '../queue/sections.js';
 import { DueHeap } from './due_heap.js';
 
-const header_bytes = 12;
-const entry_bytes = 24;
+const HEADER_BYTES = 12;
+const ENTRY_BYTES = 24;
 /** What an item takes besides its bytes, about. */
-const item_overhead_bytes = 200;
+const ITEM_OVERHEAD_BYTES = 200;
 
 /** An item that waits. */
 export interface DelayedItem {
@@ -91,9 +91,9 @@ export class GroupDelayed {
 
   encode(): Uint8Array {
     if (this.#newest === 0) return new Uint8Array(0);
-    const writer = new SectionWriter(header_bytes + this.#bytes).counted().u64(this.#newest);
+    const writer = new SectionWriter(HEADER_BYTES + this.#bytes).counted().u64(this.#newest);
     for (const { number, queue_id, due_ms, item } of this.#items.values()) {
-      writer.reserve(entry_bytes + item.length);
+      writer.reserve(ENTRY_BYTES + item.length);
       writer.u64(number).i32(queue_id).u64(due_ms).u32(item.length).raw(item);
     }
     return writer.finish(this.#items.size);
@@ -132,5 +132,5 @@ export class GroupDelayed {
 
 /** What an item takes in memory while it waits, about. */
 export function delayedBytes(item: Uint8Array): number {
-  return item_overhead_bytes + item.length;
+  return ITEM_OVERHEAD_BYTES + item.length;
 }

@@ -9,11 +9,11 @@ import { assert } from '../../errors.js';
 
 export const FENCE_KIND = 8;
 const FENCE_VERSION = 1;
-const header_bytes = 6;
-const entry_bytes = 13;
+const HEADER_BYTES = 6;
+const ENTRY_BYTES = 13;
 
 /** Most fences in one FENCE (416 KiB). */
-export const fences_max = 32_768;
+export const FENCES_MAX = 32_768;
 
 /** A token that a consumer group needs in a queue. */
 export interface Fence {
@@ -30,13 +30,13 @@ export interface FenceCommand {
 
 /** FENCE as the parts of a proposal. */
 export function encodeFence(fences: readonly Fence[]): Uint8Array[] {
-  assert(fences.length <= fences_max, 'a FENCE command is bounded');
-  const bytes = Buffer.alloc(header_bytes + fences.length * entry_bytes);
+  assert(fences.length <= FENCES_MAX, 'a FENCE command is bounded');
+  const bytes = Buffer.alloc(HEADER_BYTES + fences.length * ENTRY_BYTES);
   bytes.writeUInt8(FENCE_KIND, 0);
   bytes.writeUInt8(FENCE_VERSION, 1);
   bytes.writeUInt32LE(fences.length, 2);
   for (const [i, { queue_id, consumer_group, token }] of fences.entries()) {
-    const at = header_bytes + i * entry_bytes;
+    const at = HEADER_BYTES + i * ENTRY_BYTES;
     bytes.writeInt32LE(queue_id, at);
     bytes.writeUInt8(consumer_group, at + 4);
     bytes.writeBigUInt64LE(BigInt(token), at + 5);
@@ -46,15 +46,15 @@ export function encodeFence(fences: readonly Fence[]): Uint8Array[] {
 
 /** Why a FENCE of a known version cannot be read, or null if it can. */
 export function fenceDefect(view: Buffer): string | null {
-  if (view.length < header_bytes) return 'a FENCE command has a count';
-  const bytes_expected = header_bytes + view.readUInt32LE(2) * entry_bytes;
+  if (view.length < HEADER_BYTES) return 'a FENCE command has a count';
+  const bytes_expected = HEADER_BYTES + view.readUInt32LE(2) * ENTRY_BYTES;
   return view.length === bytes_expected ? null : 'a FENCE command has its length';
 }
 
 /** Reads a FENCE without a defect. */
 export function decodeFence(view: Buffer): FenceCommand {
   const fences: Fence[] = [];
-  for (let at = header_bytes; at < view.length; at += entry_bytes) {
+  for (let at = HEADER_BYTES; at < view.length; at += ENTRY_BYTES) {
     fences.push({
       queue_id: view.readInt32LE(at),
       consumer_group: view.readUInt8(at + 4),

@@ -8,7 +8,7 @@
  */
 import type { ReplicatedLog } from '../../paxos/replicated_log.js';
 import type { StoreStateMachine } from '../state/state_machine.js';
-import { encodeFence, type Fence, fences_max } from './command.js';
+import { encodeFence, FENCES_MAX, type Fence } from './command.js';
 
 export interface ResetAnswer {
   /** Paxos groups that this replica leads. */
@@ -35,8 +35,8 @@ export async function answerReset(
     if (log.mastership(group).role !== 'master') continue;
     led_group_ids.push(group);
     const found = machine.fences.of(group).list().filter(isAsked);
-    for (let at = 0; at < found.length; at += fences_max) {
-      const some = found.slice(at, at + fences_max);
+    for (let at = 0; at < found.length; at += FENCES_MAX) {
+      const some = found.slice(at, at + FENCES_MAX);
       await log.propose(group, encodeFence(some.map((fence) => ({ ...fence, token: 0 }))));
     }
     reset.push(...found);

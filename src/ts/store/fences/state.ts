@@ -7,7 +7,7 @@ import { assert } from '../../errors.js';
 import { SectionReader, SectionWriter } from '../queue/sections.js';
 import type { Fence, FenceCommand } from './command.js';
 
-const fence_bytes = 16;
+const FENCE_BYTES = 16;
 
 /** The fences of one Paxos group. */
 export class GroupFences {
@@ -36,7 +36,7 @@ export class GroupFences {
   encode(): Uint8Array {
     const fences = this.list();
     if (fences.length === 0) return new Uint8Array(0);
-    const writer = new SectionWriter(4 + fences.length * fence_bytes);
+    const writer = new SectionWriter(4 + fences.length * FENCE_BYTES);
     writer.counted();
     for (const { queue_id, consumer_group, token } of fences) writer.i32(queue_id).u32(consumer_group).u64(token);
     return writer.finish(fences.length);

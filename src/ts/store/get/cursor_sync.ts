@@ -6,7 +6,7 @@
 import { PhxError } from '../../errors.js';
 import type { ReplicatedLog } from '../../paxos/replicated_log.js';
 import type { Mark } from '../reconciliation/group_ledger.js';
-import { type CursorUpdate, cursor_updates_max, encodeCursors } from '../state/command.js';
+import { CURSOR_UPDATES_MAX, type CursorUpdate, encodeCursors } from '../state/command.js';
 
 /** The timers that a `CursorSync` needs; tests pass their own. */
 export interface Timers {
@@ -15,7 +15,7 @@ export interface Timers {
 }
 
 /** Timers of the process that do not keep it alive. */
-export const process_timers: Timers = {
+export const PROCESS_TIMERS: Timers = {
   after(delay_ms, callback) {
     const timer = setTimeout(callback, delay_ms);
     timer.unref();
@@ -126,7 +126,7 @@ export class CursorSync {
     if (role === 'follower') cursors.clear();
     const updates: CursorUpdate[] = [];
     for (const { queue_id, consumer_group } of cursors.values()) {
-      if (updates.length === cursor_updates_max) break;
+      if (updates.length === CURSOR_UPDATES_MAX) break;
       const { prev } = this.#options.readCursor(queue_id, consumer_group);
       const mark = this.#options.markOf?.(queue_id, consumer_group);
       updates.push({ queue_id, consumer_group, prev, ...(mark === undefined ? {} : { mark }) });

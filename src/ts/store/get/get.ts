@@ -13,7 +13,7 @@ import type { StoreView } from '../config/store_view.js';
 import type { Sessions } from '../coordination/sessions.js';
 import type { Takeovers } from '../coordination/takeovers.js';
 import { checkFence, passFence } from '../fences/check.js';
-import { type CursorPair, consumer_group_max, cursor_none, cursorFromWire } from '../queue/cursors.js';
+import { CONSUMER_GROUP_MAX, CURSOR_NONE, type CursorPair, cursorFromWire } from '../queue/cursors.js';
 import type { Mark } from '../reconciliation/group_ledger.js';
 import { checkDestination, checkMaster, type Refusal, refusal } from '../rpc/admission.js';
 import { encodeCursors } from '../state/command.js';
@@ -73,7 +73,7 @@ const STANDBY: Got = {
   items: 0,
   item_bytes: 0,
   frames: [],
-  cursors: { prev: cursor_none, next: cursor_none },
+  cursors: { prev: CURSOR_NONE, next: CURSOR_NONE },
   skipped_items: 0,
   waited_ms: 0,
   session: { standby: true },
@@ -89,7 +89,7 @@ export async function getItems(request: GetRequest, dependencies: GetDependencie
   if (refused !== null) return refused;
   const elsewhere = checkLeadership(request, dependencies);
   if (elsewhere !== null) return elsewhere;
-  if (request.consumer_group_id < 1 || request.consumer_group_id > consumer_group_max) {
+  if (request.consumer_group_id < 1 || request.consumer_group_id > CONSUMER_GROUP_MAX) {
     return refusal(RetCode.GET_ADJUST_CURSOR_ID_FAIL);
   }
   const getter = new Getter(request, dependencies);
@@ -245,7 +245,7 @@ class Getter {
   /** Whether no other Get of the group moved its cursors: to go on would hand out what that one got. */
   #isWhereItStood(end: CursorPair): boolean {
     const { random, consumer_group_id } = this.#request;
-    return random || end.next === cursor_none || this.#queue().cursors.of(consumer_group_id).next === end.next;
+    return random || end.next === CURSOR_NONE || this.#queue().cursors.of(consumer_group_id).next === end.next;
   }
 
   /** The youngest item that is asked for: later by as much as the Get waited for items, and by nothing else that took time. */

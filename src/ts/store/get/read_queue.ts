@@ -15,11 +15,11 @@ import { frameItems } from '../rpc/reply.js';
 import { AppendTimes } from './append_times.js';
 
 /** Most values that one step holds: those of other queues travel along, so few values may be much memory. */
-const window_values_max = 16;
+const WINDOW_VALUES_MAX = 16;
 /** A step ends once its items have so many bytes. */
-const window_bytes_max = 512 * 1024;
+const WINDOW_BYTES_MAX = 512 * 1024;
 /** Most items that one Get looks at; filters may skip most of them. */
-const scanned_items_max = 65_536;
+const SCANNED_ITEMS_MAX = 65_536;
 /** All Gets of the process together filter and frame one full window in a callback. */
 const budget = new WorkBudget(1);
 
@@ -75,11 +75,11 @@ export function readQueue(index: QueueIndex, request: ReadRequest): Promise<Read
   return ReadWindow.with(async (window) => {
     const reader = new Reader(request);
     while (reader.wantsMore()) {
-      const bytes_wanted = Math.min(request.bytes_max - reader.item_bytes, window_bytes_max);
+      const bytes_wanted = Math.min(request.bytes_max - reader.item_bytes, WINDOW_BYTES_MAX);
       index.readInto(window, reader.next, request.items_max - reader.items, bytes_wanted);
       if (window.length === 0) return reader.result('end_of_queue');
       const values = await reader.valuesOf(window);
-      await budget.spend(Math.max(window.length / ENTRIES_MAX, window.item_bytes / window_bytes_max));
+      await budget.spend(Math.max(window.length / ENTRIES_MAX, window.item_bytes / WINDOW_BYTES_MAX));
       const younger = reader.take(window, values);
       if (younger !== null) return reader.result(younger);
     }
@@ -116,7 +116,7 @@ class Reader {
   wantsMore(): boolean {
     const { items_max, bytes_max, expired } = this.#request;
     if (this.items >= items_max || this.item_bytes >= bytes_max) return false;
-    return this.#scanned_items === 0 || (this.#scanned_items < scanned_items_max && !expired());
+    return this.#scanned_items === 0 || (this.#scanned_items < SCANNED_ITEMS_MAX && !expired());
   }
 
   /** The values that the items of `window` lie in; cuts it before there are too many. */
@@ -128,7 +128,7 @@ class Reader {
       const instance = window.instances[i] ?? 0;
       if (instance === instance_before) continue;
       instance_before = instance;
-      if (values.size + slow.length === window_values_max) {
+      if (values.size + slow.length === WINDOW_VALUES_MAX) {
         window.cutAt(i);
         break;
       }

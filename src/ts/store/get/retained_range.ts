@@ -2,7 +2,7 @@
  * Where a Get goes on whose cursor lies below what the store still has: another group of the configuration let go of the
  * items in between, or they were dropped by a limit. Nothing can be handed out there, and nobody should take that for silence.
  */
-import { cursor_none } from '../queue/cursors.js';
+import { CURSOR_NONE } from '../queue/cursors.js';
 import type { QueueState } from '../state/state_machine.js';
 
 /**
@@ -10,7 +10,7 @@ import type { QueueState } from '../state/state_machine.js';
  * cursor has missed nothing: it begins with what is there.
  */
 export function firstReadable({ index, cursors }: QueueState, cursor: number): number {
-  if (cursor === cursor_none) return cursor;
+  if (cursor === CURSOR_NONE) return cursor;
   const { firstCursor, lastCursor } = index;
   if (firstCursor === null) return Math.max(cursor, lastCursor);
   if (cursor >= firstCursor - 1) return cursor;

@@ -7,7 +7,7 @@ import type { ReplicatedLog } from '../../paxos/replicated_log.js';
 import type { GetRequest } from '../../protocol/messages.js';
 import { RetCode } from '../../protocol/ret_code.js';
 import type { StoreView } from '../config/store_view.js';
-import { consumer_group_max, cursor_none, startFromWire } from '../queue/cursors.js';
+import { CONSUMER_GROUP_MAX, CURSOR_NONE, startFromWire } from '../queue/cursors.js';
 import { checkDestination, type Refusal, refusal } from '../rpc/admission.js';
 import type { QueueState, StoreStateMachine } from '../state/state_machine.js';
 import { nothingRead, type ReadResult, readQueue } from './read_queue.js';
@@ -32,12 +32,12 @@ export async function getStale(
   const { consumer_group_id, queue_id, limit } = request;
   const refused = checkDestination(view, request);
   if (refused !== null) return refused;
-  if (consumer_group_id < 1 || consumer_group_id > consumer_group_max) {
+  if (consumer_group_id < 1 || consumer_group_id > CONSUMER_GROUP_MAX) {
     return refusal(RetCode.GET_ADJUST_CURSOR_ID_FAIL);
   }
   const asked = startFromWire(request.next_cursor_id);
   const queue = machine.queue(queue_id);
-  if (queue === undefined) return nothingRead({ prev: cursor_none, next: asked });
+  if (queue === undefined) return nothingRead({ prev: CURSOR_NONE, next: asked });
   const { prev } = queue.cursors.of(consumer_group_id);
   const deadline_ms = now_ms() + view.get_loop_max_time_ms;
   try {

@@ -7,11 +7,11 @@
 import { assert } from '../../errors.js';
 
 /** No cursor: before the first item. */
-export const cursor_none = 0;
+export const CURSOR_NONE = 0;
 /** What the wire says for "none". */
-export const wire_cursor_none = 0xffff_ffff_ffff_ffffn;
+export const WIRE_CURSOR_NONE = 0xffff_ffff_ffff_ffffn;
 /** Consumer groups are the bits of a 64-bit mask. */
-export const consumer_group_max = 64;
+export const CONSUMER_GROUP_MAX = 64;
 
 /** A pair of cursors as a request carries it and as a reply returns it. */
 export interface CursorPair {
@@ -21,19 +21,19 @@ export interface CursorPair {
 
 /** Cursor of the wire as a number. One that no item can have becomes Infinity: it equals no stored cursor. */
 export function cursorFromWire(cursor: bigint): number {
-  if (cursor === wire_cursor_none) return cursor_none;
+  if (cursor === WIRE_CURSOR_NONE) return CURSOR_NONE;
   return cursor > BigInt(Number.MAX_SAFE_INTEGER) ? Number.POSITIVE_INFINITY : Number(cursor);
 }
 
 /** Where a reader begins that moves no cursors: one that no item can have would have no answer, and hide the queue. */
 export function startFromWire(cursor: bigint): number {
   const start = cursorFromWire(cursor);
-  return Number.isFinite(start) ? start : cursor_none;
+  return Number.isFinite(start) ? start : CURSOR_NONE;
 }
 
 /** Cursor as the wire wants it. */
 export function cursorToWire(cursor: number): bigint {
-  return cursor === cursor_none ? wire_cursor_none : BigInt(cursor);
+  return cursor === CURSOR_NONE ? WIRE_CURSOR_NONE : BigInt(cursor);
 }
 
 /** State of one consumer group in one queue. */
@@ -50,7 +50,7 @@ interface MutableGroupCursor {
   replicated_prev: number;
 }
 
-const nowhere: GroupCursor = { prev: cursor_none, next: cursor_none, replicated_prev: cursor_none };
+const NOWHERE: GroupCursor = { prev: CURSOR_NONE, next: CURSOR_NONE, replicated_prev: CURSOR_NONE };
 
 /** The cursors of all consumer groups of one queue. Consumer groups are 1 to 64. */
 export class QueueCursors {
@@ -72,13 +72,13 @@ export class QueueCursors {
   /** Visits the cursors that the log carries, of those consumer groups that have one. */
   forEachReplicated(visit: (consumer_group: number, prev: number) => void): void {
     this.#groups.forEach(({ replicated_prev }, consumer_group) => {
-      if (replicated_prev !== cursor_none) visit(consumer_group, replicated_prev);
+      if (replicated_prev !== CURSOR_NONE) visit(consumer_group, replicated_prev);
     });
   }
 
   /** State of a consumer group; all "none" if it never came. */
   of(consumer_group: number): GroupCursor {
-    return this.#groups.get(consumer_group) ?? nowhere;
+    return this.#groups.get(consumer_group) ?? NOWHERE;
   }
 
   /**
@@ -88,7 +88,7 @@ export class QueueCursors {
   reconcile(consumer_group: number, asked: CursorPair): CursorPair {
     const stored = this.of(consumer_group);
     let { prev, next } = asked;
-    if (stored.next === cursor_none || stored.next !== next || prev > next) {
+    if (stored.next === CURSOR_NONE || stored.next !== next || prev > next) {
       prev = stored.prev;
       next = stored.prev;
     }
@@ -113,7 +113,7 @@ export class QueueCursors {
     if (this.#replayed.has(consumer_group) && answer.prev > Math.max(stored.prev, stored.next)) return null;
     stored.prev = Math.max(stored.prev, answer.prev);
     // Not a maximum: a rewound client must find the `next` of its own reply here when it comes again.
-    if (answer.next !== cursor_none) stored.next = Math.max(answer.next, stored.prev);
+    if (answer.next !== CURSOR_NONE) stored.next = Math.max(answer.next, stored.prev);
     return stored.prev > stored.replicated_prev;
   }
 
@@ -137,10 +137,10 @@ export class QueueCursors {
   }
 
   #ensure(consumer_group: number): MutableGroupCursor {
-    assert(consumer_group >= 1 && consumer_group <= consumer_group_max, 'a consumer group is 1 to 64');
+    assert(consumer_group >= 1 && consumer_group <= CONSUMER_GROUP_MAX, 'a consumer group is 1 to 64');
     let stored = this.#groups.get(consumer_group);
     if (stored === undefined) {
-      stored = { ...nowhere };
+      stored = { ...NOWHERE };
       this.#groups.set(consumer_group, stored);
     }
     return stored;

@@ -4,9 +4,9 @@
  */
 
 /** 3 modulo 8: then two items that change places change the digest, whatever their checksums have in common. */
-const multiplier_a = 0x2c1b_3c6b;
-const multiplier_b = 0x297a_2d3b;
-const cursor_multiplier = 0x9e37_79b1;
+const MULTIPLIER_A = 0x2c1b_3c6b;
+const MULTIPLIER_B = 0x297a_2d3b;
+const CURSOR_MULTIPLIER = 0x9e37_79b1;
 
 /** How many items there were, and their digest. */
 export interface ChainPoint {
@@ -17,7 +17,7 @@ export interface ChainPoint {
 }
 
 /** Before the first item. */
-export const chain_start: ChainPoint = { items: 0, a: 0, b: 0 };
+export const CHAIN_START: ChainPoint = { items: 0, a: 0, b: 0 };
 
 /** Whether two sequences are the same, as far as a digest tells. */
 export function sameChain(one: ChainPoint, other: ChainPoint): boolean {
@@ -30,7 +30,7 @@ export class Chain implements ChainPoint {
   a = 0;
   b = 0;
 
-  constructor(point: ChainPoint = chain_start) {
+  constructor(point: ChainPoint = CHAIN_START) {
     this.set(point);
   }
 
@@ -74,13 +74,13 @@ export function chainWith(before: ChainPoint, { cursor_base, cursors, checksums 
 }
 
 function nextA(a: number, checksum: number): number {
-  return (Math.imul(a, multiplier_a) + checksum) | 0;
+  return (Math.imul(a, MULTIPLIER_A) + checksum) | 0;
 }
 
 function nextB(b: number, cursor: number, checksum: number): number {
   // A cursor is a number up to 2^53; its low 32 bits take part.
-  const both = checksum ^ Math.imul(cursor | 0, cursor_multiplier);
-  return (Math.imul(b, multiplier_b) + Math.imul(both, multiplier_a)) | 0;
+  const both = checksum ^ Math.imul(cursor | 0, CURSOR_MULTIPLIER);
+  return (Math.imul(b, MULTIPLIER_B) + Math.imul(both, MULTIPLIER_A)) | 0;
 }
 
 /** For people: 16 hexadecimal digits. */

@@ -14,20 +14,20 @@ export interface Columns {
 /** Bytes of a value of each column. */
 type Widths = Readonly<Record<keyof Columns, number>>;
 
-const widest: Widths = { cursors: 4, instances: 4, offsets: 4, lengths: 4, checksums: 4 };
-const nothing = new Uint8Array(0);
+const WIDEST: Widths = { cursors: 4, instances: 4, offsets: 4, lengths: 4, checksums: 4 };
+const NOTHING = new Uint8Array(0);
 
-export const no_columns: Columns = {
-  cursors: nothing,
-  instances: nothing,
-  offsets: nothing,
-  lengths: nothing,
-  checksums: nothing,
+export const NO_COLUMNS: Columns = {
+  cursors: NOTHING,
+  instances: NOTHING,
+  offsets: NOTHING,
+  lengths: NOTHING,
+  checksums: NOTHING,
 };
 
 /** The same with room for so many entries, of any value below 2³². */
 export function enlarged(columns: Columns, entries: number): Columns {
-  return copied(columns, entries, widest);
+  return copied(columns, entries, WIDEST);
 }
 
 /** The first `count` entries, which take as few bytes as the largest values need. */

@@ -6,13 +6,13 @@
  * entries of a chunk are complete can be told from the chunk alone.
  */
 import { assert } from '../../errors.js';
-import { Chain, type ChainPoint, chain_start, chainWith, sameChain } from './digest.js';
-import { type Columns, enlarged, narrowed, no_columns, release } from './index_columns.js';
+import { CHAIN_START, Chain, type ChainPoint, chainWith, sameChain } from './digest.js';
+import { type Columns, enlarged, NO_COLUMNS, narrowed, release } from './index_columns.js';
 import { ENTRIES_MAX, type ReadWindow } from './read_window.js';
 
-const entries_per_chunk_min = 32;
-const entries_per_chunk_max = 8192;
-const delta_max = 0xffff_ffff;
+const ENTRIES_PER_CHUNK_MIN = 32;
+const ENTRIES_PER_CHUNK_MAX = 8192;
+const DELTA_MAX = 0xffff_ffff;
 
 /** Where one item is. */
 export interface IndexEntry {
@@ -108,7 +108,7 @@ export class QueueIndex {
     offset: number,
     item_bytes: number,
     checksum = 0,
-    before: ChainPoint = chain_start,
+    before: ChainPoint = CHAIN_START,
   ): void {
     assert(cursor > this.#last_cursor && Number.isSafeInteger(cursor), 'cursors of a queue increase strictly');
     const chunk = this.#tailFor(cursor, instance, before);
@@ -238,13 +238,13 @@ export class QueueIndex {
     if (tail !== undefined && !this.#chain_begins && fits(tail, cursor, instance)) {
       const room = tail.columns.cursors.length;
       if (tail.count < room) return tail;
-      if (tail.count < entries_per_chunk_max) {
+      if (tail.count < ENTRIES_PER_CHUNK_MAX) {
         tail.columns = enlarged(tail.columns, 2 * room);
         return tail;
       }
     }
     // The wide columns pass from one newest chunk to the next: they are too old for V8's small collections to give them back.
-    const columns = tail?.columns ?? enlarged(no_columns, entries_per_chunk_min);
+    const columns = tail?.columns ?? enlarged(NO_COLUMNS, ENTRIES_PER_CHUNK_MIN);
     if (tail !== undefined) tail.columns = narrowed(columns, tail.count);
     const chain = new Chain(before);
     const chunk = { cursor_base: cursor, instance_base: instance, columns, head: 0, count: 0, chain };
@@ -256,7 +256,7 @@ export class QueueIndex {
 
 function fits(chunk: Chunk, cursor: number, instance: number): boolean {
   assert(instance >= chunk.instance_base, 'instances of a queue do not decrease');
-  return cursor - chunk.cursor_base <= delta_max && instance - chunk.instance_base <= delta_max;
+  return cursor - chunk.cursor_base <= DELTA_MAX && instance - chunk.instance_base <= DELTA_MAX;
 }
 
 function cursorAt(chunk: Chunk, at: number): number {

@@ -10,10 +10,10 @@
  */
 import { assert, PhxError } from '../../errors.js';
 
-const version = 2;
-const version_bytes = 4;
-const count_bytes = 4;
-const name_bytes_max = 255;
+const VERSION = 2;
+const VERSION_BYTES = 4;
+const COUNT_BYTES = 4;
+const NAME_BYTES_MAX = 255;
 
 /** The content of each section by its name. */
 export type Sections = ReadonlyMap<string, Uint8Array>;
@@ -22,13 +22,13 @@ export type Sections = ReadonlyMap<string, Uint8Array>;
 export function encodeSections(sections: Sections): Uint8Array {
   const present = [...sections].filter(([, content]) => content.length > 0);
   present.sort(([a], [b]) => (a < b ? -1 : 1));
-  const head = Buffer.alloc(version_bytes + count_bytes);
-  head.writeUInt16LE(version, 0);
-  head.writeUInt32LE(present.length, version_bytes);
+  const head = Buffer.alloc(VERSION_BYTES + COUNT_BYTES);
+  head.writeUInt16LE(VERSION, 0);
+  head.writeUInt32LE(present.length, VERSION_BYTES);
   const parts: Uint8Array[] = [head];
   for (const [name, content] of present) {
-    assert(name.length > 0 && name.length <= name_bytes_max, 'a section has a name');
-    const title = Buffer.alloc(1 + name.length + count_bytes);
+    assert(name.length > 0 && name.length <= NAME_BYTES_MAX, 'a section has a name');
+    const title = Buffer.alloc(1 + name.length + COUNT_BYTES);
     title.writeUInt8(name.length, 0);
     title.write(name, 1, 'ascii');
     title.writeUInt32LE(content.length, 1 + name.length);
@@ -43,11 +43,11 @@ export function encodeSections(sections: Sections): Uint8Array {
  */
 export function decodeSections(bytes: Uint8Array, what: string, oldest: string, known: readonly string[]): Sections {
   const view = Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength);
-  const found = view.length < version_bytes ? 0 : view.readUInt16LE(0);
-  if (found > version) throw newer(what, `is of version ${found}`);
-  if (found === 1) return new Map([[oldest, view.subarray(version_bytes)]]);
-  if (found !== version) throw corrupt(what, `is of version ${found}`);
-  const reader = new SectionReader(view.subarray(version_bytes), what);
+  const found = view.length < VERSION_BYTES ? 0 : view.readUInt16LE(0);
+  if (found > VERSION) throw newer(what, `is of version ${found}`);
+  if (found === 1) return new Map([[oldest, view.subarray(VERSION_BYTES)]]);
+  if (found !== VERSION) throw corrupt(what, `is of version ${found}`);
+  const reader = new SectionReader(view.subarray(VERSION_BYTES), what);
   const sections = new Map<string, Uint8Array>();
   for (let left = reader.u32(); left > 0; left -= 1) {
     const name = Buffer.from(reader.bytes(reader.u8())).toString('latin1');
@@ -72,7 +72,7 @@ export class SectionWriter {
 
   /** Room for a count, which `finish` fills in. */
   counted(): this {
-    this.#at = count_bytes;
+    this.#at = COUNT_BYTES;
     return this;
   }
 

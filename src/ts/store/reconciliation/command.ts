@@ -11,11 +11,11 @@ import type { ChainPoint } from '../queue/digest.js';
 
 export const AUDIT_KIND = 3;
 const AUDIT_VERSION = 1;
-const header_bytes = 14;
-const entry_bytes = 20;
+const HEADER_BYTES = 14;
+const ENTRY_BYTES = 20;
 
 /** Most queues in one AUDIT (320 KiB); the others come with the next one. */
-export const audit_entries_max = 16_384;
+export const AUDIT_ENTRIES_MAX = 16_384;
 
 /** The chain of a queue. */
 export interface AuditEntry extends ChainPoint {
@@ -30,14 +30,14 @@ export interface AuditCommand {
 
 /** AUDIT as the parts of a proposal. */
 export function encodeAudit(about: number, entries: readonly AuditEntry[]): Uint8Array[] {
-  assert(entries.length <= audit_entries_max, 'an AUDIT command is bounded');
-  const bytes = Buffer.alloc(header_bytes + entries.length * entry_bytes);
+  assert(entries.length <= AUDIT_ENTRIES_MAX, 'an AUDIT command is bounded');
+  const bytes = Buffer.alloc(HEADER_BYTES + entries.length * ENTRY_BYTES);
   bytes.writeUInt8(AUDIT_KIND, 0);
   bytes.writeUInt8(AUDIT_VERSION, 1);
   bytes.writeBigUInt64LE(BigInt(about), 2);
   bytes.writeUInt32LE(entries.length, 10);
   for (const [i, { queue_id, items, a, b }] of entries.entries()) {
-    const at = header_bytes + i * entry_bytes;
+    const at = HEADER_BYTES + i * ENTRY_BYTES;
     bytes.writeInt32LE(queue_id, at);
     bytes.writeBigUInt64LE(BigInt(items), at + 4);
     bytes.writeInt32LE(a, at + 12);
@@ -48,15 +48,15 @@ export function encodeAudit(about: number, entries: readonly AuditEntry[]): Uint
 
 /** Why an AUDIT of a known version cannot be read, or null if it can. */
 export function auditDefect(view: Buffer): string | null {
-  if (view.length < header_bytes) return 'an AUDIT command has a count';
-  const bytes_expected = header_bytes + view.readUInt32LE(10) * entry_bytes;
+  if (view.length < HEADER_BYTES) return 'an AUDIT command has a count';
+  const bytes_expected = HEADER_BYTES + view.readUInt32LE(10) * ENTRY_BYTES;
   return view.length === bytes_expected ? null : 'an AUDIT command has its length';
 }
 
 /** Reads an AUDIT without a defect. */
 export function decodeAudit(view: Buffer): AuditCommand {
   const entries: AuditEntry[] = [];
-  for (let at = header_bytes; at < view.length; at += entry_bytes) {
+  for (let at = HEADER_BYTES; at < view.length; at += ENTRY_BYTES) {
     const queue_id = view.readInt32LE(at);
     const items = Number(view.readBigUInt64LE(at + 4));
     entries.push({ queue_id, items, a: view.readInt32LE(at + 12), b: view.readInt32LE(at + 16) });

@@ -3,7 +3,7 @@ import { store_events } from '../events.js';
 import { type ChainPoint, digestOf } from '../queue/digest.js';
 
 /** Findings that are kept in full; further ones are counted. */
-const findings_max = 1_000;
+const FINDINGS_MAX = 1_000;
 
 export type FindingKind = 'delivery' | 'handling' | 'index' | 'divergence' | 'replicated';
 
@@ -20,7 +20,7 @@ export interface Finding {
   readonly found: ChainPoint;
 }
 
-const meaning: Readonly<Record<FindingKind, string>> = {
+const MEANING: Readonly<Record<FindingKind, string>> = {
   delivery: 'what was handed out is not what was added',
   handling: 'consumers account for another number of items than were handed out',
   index: 'the index does not hold what was added',
@@ -54,7 +54,7 @@ export class Findings {
     const key = `${kind} ${queue_id} ${consumer_group} ${stays ? '' : from_cursor}`;
     if (this.#findings.has(key)) return;
     this.#counts.set(kind, this.count(kind) + 1);
-    if (this.#findings.size < findings_max) this.#findings.set(key, finding);
+    if (this.#findings.size < FINDINGS_MAX) this.#findings.set(key, finding);
     store_events.mismatch.publish(finding);
     this.#onFinding(describeFinding(finding));
   }
@@ -69,5 +69,5 @@ export function describeFinding(finding: Finding): string {
       ? `${expected.items} handed out, ${found.items} accounted for`
       : `expected ${expected.items} items ${digestOf(expected)}, found ${found.items} items ${digestOf(found)}`;
   const place = `queue ${queue_id}${group}, cursors ${from_cursor} to ${through_cursor}`;
-  return `RECONCILIATION: ${meaning[kind]}: ${place}: ${sides}`;
+  return `RECONCILIATION: ${MEANING[kind]}: ${place}: ${sides}`;
 }

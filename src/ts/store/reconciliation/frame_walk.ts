@@ -10,10 +10,10 @@ import { itemChecksum, viewOf } from '../queue/item_checksum.js';
 import { CurrentValue, type ReadWindow, type Values } from '../queue/read_window.js';
 import type { WalkedItems } from './walked_items.js';
 
-const item_tag = 0x0a;
+const ITEM_TAG = 0x0a;
 /** Longer items get memory of their own. */
-const scratch_bytes = 64 * 1024;
-const shared_scratch = viewOf(new Uint8Array(scratch_bytes));
+const SCRATCH_BYTES = 64 * 1024;
+const shared_scratch = viewOf(new Uint8Array(SCRATCH_BYTES));
 
 /** Adds the items of `window` to `walked`: the wanted ones as `frame` has them, which is made of them, and the others as stored. */
 export function walkFrame(window: ReadWindow, values: Values, frame: Uint8Array, walked: WalkedItems): void {
@@ -58,7 +58,7 @@ class FrameReader {
 
   #read({ offsets, lengths, cursor_starts, cursor_ends }: ReadWindow, i: number, value: DataView): boolean {
     const reader = this.#reader;
-    if (reader.pos >= reader.end || reader.bytes[reader.pos] !== item_tag) return false;
+    if (reader.pos >= reader.end || reader.bytes[reader.pos] !== ITEM_TAG) return false;
     reader.pos += 1;
     const end = reader.contentEnd();
     const start = reader.pos;

@@ -5,12 +5,12 @@
  * Its chain begins where the in side's stood at some cursor (an epoch) and goes on with the items of the replies. As long as
  * nothing was lost, doubled, reordered or changed between the log and the consumers, it equals the in side at every cursor.
  */
-import { cursor_none } from '../queue/cursors.js';
-import { Chain, type ChainPoint, chain_start, sameChain } from '../queue/digest.js';
+import { CURSOR_NONE } from '../queue/cursors.js';
+import { CHAIN_START, Chain, type ChainPoint, sameChain } from '../queue/digest.js';
 import { WalkedItems } from './walked_items.js';
 
 /** Items that were handed out and not acknowledged are followed up to so many; then a new epoch begins (1.7 MB). */
-export const pending_items_max = 131_072;
+export const PENDING_ITEMS_MAX = 131_072;
 
 /** What happened to the items of a queue, for one consumer group, since the queue began. */
 export interface Tallies {
@@ -75,7 +75,7 @@ export interface Difference {
   readonly found: ChainPoint;
 }
 
-const no_tallies: Tallies = {
+const NO_TALLIES: Tallies = {
   delivered: 0,
   passed_over: 0,
   handled: 0,
@@ -87,18 +87,18 @@ const no_tallies: Tallies = {
 };
 
 /** Nothing was followed yet. */
-export const no_mark: Mark = { epoch: 0, cursor: cursor_none, ...chain_start, tallies: no_tallies };
+export const NO_MARK: Mark = { epoch: 0, cursor: CURSOR_NONE, ...CHAIN_START, tallies: NO_TALLIES };
 
 /** See the head of this file. */
 export class GroupLedger {
-  #replicated: Mark = no_mark;
-  #acknowledged: Mark = no_mark;
+  #replicated: Mark = NO_MARK;
+  #acknowledged: Mark = NO_MARK;
   /** The items of replies behind the acknowledged cursor, up to `#handed_through`. */
   readonly #pending = new WalkedItems();
-  #handed_through = cursor_none;
+  #handed_through = CURSOR_NONE;
   /** Up to here in and out were equal when they were compared. */
-  #agreed_through = cursor_none;
-  #checked: Mark = no_mark;
+  #agreed_through = CURSOR_NONE;
+  #checked: Mark = NO_MARK;
 
   /** What the log carries: equal on all replicas that applied as much. */
   get replicated(): Mark {
@@ -185,7 +185,7 @@ export class GroupLedger {
     this.#pending.pushBehind(kept_through, items);
     this.#handed_through = Math.max(end, kept_through);
     // Somebody fetches and never acknowledges: what is too much to remember is not followed.
-    if (this.#pending.length > pending_items_max) this.#rebase(this.#handed_through, in_side);
+    if (this.#pending.length > PENDING_ITEMS_MAX) this.#rebase(this.#handed_through, in_side);
   }
 
   #fold(prev: number): void {
@@ -213,8 +213,8 @@ export class GroupLedger {
         dropped: tallies.dropped + dropped,
       },
     };
-    const expected = { ...chain_start, items: tallies.delivered - before.tallies.delivered };
-    const found = { ...chain_start, items: handled + retried + dead_lettered + dropped };
+    const expected = { ...CHAIN_START, items: tallies.delivered - before.tallies.delivered };
+    const found = { ...CHAIN_START, items: handled + retried + dead_lettered + dropped };
     if (found.items === expected.items) return null;
     return { kind: 'handling', from_cursor: before.cursor, through_cursor: cursor, expected, found };
   }
@@ -234,7 +234,7 @@ export class GroupLedger {
   #adopt(mark: Mark): void {
     this.#acknowledged = mark;
     this.#handed_through = mark.cursor;
-    this.#pending.dropBehind(cursor_none);
+    this.#pending.dropBehind(CURSOR_NONE);
   }
 }
 

@@ -2,11 +2,11 @@
  * A mark of the out side as bytes, little-endian: epoch u32 | cursor u64 | items u64 | digest 2 x i32 | the tallies, 8 x u64, in
  * the order in which they are declared.
  */
-import { type Mark, no_mark } from './group_ledger.js';
+import { type Mark, NO_MARK } from './group_ledger.js';
 
-export const mark_bytes = 92;
-const tallies_at = 28;
-const tally_bytes = 8;
+export const MARK_BYTES = 92;
+const TALLIES_AT = 28;
+const TALLY_BYTES = 8;
 
 /** Writes a mark into `target`, at `at`. */
 export function encodeMark({ epoch, cursor, items, a, b, tallies }: Mark, target: Buffer, at: number): void {
@@ -17,14 +17,14 @@ export function encodeMark({ epoch, cursor, items, a, b, tallies }: Mark, target
   target.writeInt32LE(b, at + 24);
   const { delivered, passed_over, handled, retried, dead_lettered, dropped, unaccounted, mismatches } = tallies;
   const counts = [delivered, passed_over, handled, retried, dead_lettered, dropped, unaccounted, mismatches];
-  for (const [i, count] of counts.entries()) target.writeBigUInt64LE(BigInt(count), at + tallies_at + i * tally_bytes);
+  for (const [i, count] of counts.entries()) target.writeBigUInt64LE(BigInt(count), at + TALLIES_AT + i * TALLY_BYTES);
 }
 
 /** Reads a mark at `at` of `bytes`, which are long enough. */
 export function decodeMark(bytes: Buffer, at: number): Mark {
-  const count = (i: number): number => Number(bytes.readBigUInt64LE(at + tallies_at + i * tally_bytes));
+  const count = (i: number): number => Number(bytes.readBigUInt64LE(at + TALLIES_AT + i * TALLY_BYTES));
   const epoch = bytes.readUInt32LE(at);
-  if (epoch === 0) return no_mark;
+  if (epoch === 0) return NO_MARK;
   return {
     epoch,
     cursor: Number(bytes.readBigUInt64LE(at + 4)),

@@ -4,7 +4,7 @@ import type { FindingKind } from './findings.js';
 import type { Reconciler } from './reconciler.js';
 import { totalsOf } from './report.js';
 
-const kinds: readonly FindingKind[] = ['delivery', 'handling', 'index', 'divergence', 'replicated'];
+const KINDS: readonly FindingKind[] = ['delivery', 'handling', 'index', 'divergence', 'replicated'];
 
 /** Registers what reconciliation measures. */
 export function observeReconciliation(registry: Registry, machine: StoreStateMachine, reconciler: Reconciler): void {
@@ -16,7 +16,7 @@ export function observeReconciliation(registry: Registry, machine: StoreStateMac
     registers,
     collect: () => {
       findings.reset();
-      for (const kind of kinds) findings.labels(kind).inc(reconciler.findings.count(kind));
+      for (const kind of KINDS) findings.labels(kind).inc(reconciler.findings.count(kind));
     },
   });
   const gauge = (name: string, help: string, read: () => number): void => {

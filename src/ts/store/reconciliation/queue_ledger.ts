@@ -1,6 +1,6 @@
 /** The in side of one queue, computed from the bytes of the Adds as they are applied, and the out sides of its consumer groups. */
 
-import { Chain, type ChainPoint, chain_start } from '../queue/digest.js';
+import { CHAIN_START, Chain, type ChainPoint } from '../queue/digest.js';
 import type { QueueIndex } from '../queue/queue_index.js';
 import { GroupLedger, type InSide, type Mark } from './group_ledger.js';
 import type { LedgerSnapshot } from './section.js';
@@ -10,7 +10,7 @@ export class QueueLedger implements InSide {
   /** All items ever added; replicated. */
   readonly appended = new Chain();
   /** The chain as it was when the log last said to remember it; null after a restart from a checkpoint. */
-  audited: ChainPoint | null = chain_start;
+  audited: ChainPoint | null = CHAIN_START;
   /** Cursor of the newest item there was when the chain began, and how many there were; replicated. */
   since = 0;
   since_items = 0;

@@ -11,21 +11,21 @@ import type { ReplicatedLog } from '../../paxos/replicated_log.js';
 import type { ReadResult } from '../get/read_queue.js';
 import type { CursorPair } from '../queue/cursors.js';
 import type { QueueState, StoreStateMachine } from '../state/state_machine.js';
-import { audit_entries_max, encodeAudit } from './command.js';
+import { AUDIT_ENTRIES_MAX, encodeAudit } from './command.js';
 import { Findings } from './findings.js';
 import type { GroupLedger, HandledCounts, Mark } from './group_ledger.js';
 
 /** Between two rounds; a difference between replicas shows after two of them. */
-export const reconciliation_interval_ms = 1_000;
+export const RECONCILIATION_INTERVAL_MS = 1_000;
 /** How soon a group's chains begin once it has a master. */
-const begin_interval_ms = 100;
+const BEGIN_INTERVAL_MS = 100;
 /**
  * The index is looked through for so long at a time, with rests between, until the round is over. Without rests a request would wait in
  * each of its turns of the event loop, on each replica (docs/optimisations.md, "Tail latency").
  */
-const turn_ms = 0.5;
-const rest_ms = 16;
-const round_ms = 900;
+const TURN_MS = 0.5;
+const REST_MS = 16;
+const ROUND_MS = 900;
 
 export interface ReconcilerOptions {
   readonly log: Pick<ReplicatedLog, 'groups' | 'mastership' | 'propose'>;
@@ -64,13 +64,13 @@ export class Reconciler {
     const begin = setInterval(() => {
       if (this.#hasBegun()) clearInterval(begin);
       else this.#audit((group) => machine.audits.last(group) === 0);
-    }, begin_interval_ms);
+    }, BEGIN_INTERVAL_MS);
     this.#timers.push(
       begin,
       setInterval(() => {
         this.#audit((group) => machine.audits.isDue(group));
         this.run().catch(onDefect);
-      }, reconciliation_interval_ms),
+      }, RECONCILIATION_INTERVAL_MS),
     );
     for (const timer of this.#timers) timer.unref();
   }
@@ -152,8 +152,8 @@ export class Reconciler {
   async #checkIndexes(): Promise<void> {
     const { now_ms } = this.#options;
     const queues = [...this.#options.machine.queues()];
-    const ends_ms = now_ms() + round_ms;
-    let turn_ends_ms = now_ms() + turn_ms;
+    const ends_ms = now_ms() + ROUND_MS;
+    let turn_ends_ms = now_ms() + TURN_MS;
     for (let looked_at = 0; looked_at < queues.length && now_ms() < ends_ms; ) {
       const queue = queues[this.#queue_at % queues.length];
       if (queue === undefined || this.#chunk_at >= queue.index.chunks) {
@@ -165,8 +165,8 @@ export class Reconciler {
       this.#checkChunk(queue, this.#chunk_at);
       this.#chunk_at += 1;
       if (now_ms() < turn_ends_ms) continue;
-      await delay(rest_ms, undefined, { ref: false });
-      turn_ends_ms = now_ms() + turn_ms;
+      await delay(REST_MS, undefined, { ref: false });
+      turn_ends_ms = now_ms() + TURN_MS;
     }
   }
 
@@ -189,7 +189,7 @@ export class Reconciler {
     for (let group = 0; group < log.groups; group += 1) {
       if (this.#auditing.has(group) || !isDue(group) || log.mastership(group).role !== 'master') continue;
       this.#auditing.add(group);
-      const entries = machine.audits.remembered(group).slice(0, audit_entries_max);
+      const entries = machine.audits.remembered(group).slice(0, AUDIT_ENTRIES_MAX);
       log
         .propose(group, encodeAudit(machine.audits.last(group), entries))
         .catch((error: unknown) => {

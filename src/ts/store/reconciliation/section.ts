@@ -10,15 +10,15 @@
  * Before the first AUDIT of a group there is neither.
  */
 
-import { type ChainPoint, chain_start } from '../queue/digest.js';
+import { CHAIN_START, type ChainPoint } from '../queue/digest.js';
 import { SectionReader, SectionWriter } from '../queue/sections.js';
 import type { QueueState } from '../state/state_machine.js';
 import type { Mark } from './group_ledger.js';
-import { decodeMark, encodeMark, mark_bytes } from './mark_bytes.js';
+import { decodeMark, encodeMark, MARK_BYTES } from './mark_bytes.js';
 
-const queue_bytes = 40;
-const header_bytes = 12;
-const chain_bytes = 20;
+const QUEUE_BYTES = 40;
+const HEADER_BYTES = 12;
+const CHAIN_BYTES = 20;
 
 /** One queue. */
 export interface LedgerSnapshot {
@@ -36,7 +36,7 @@ export interface ReconciliationSnapshot {
 /** Of the queues of a group, in ascending order of their ids. */
 export function encodeReconciliation(queues: readonly QueueState[], last_audit: number): Uint8Array {
   if (last_audit === 0) return new Uint8Array(0);
-  const writer = new SectionWriter(header_bytes + queues.length * (queue_bytes + mark_bytes));
+  const writer = new SectionWriter(HEADER_BYTES + queues.length * (QUEUE_BYTES + MARK_BYTES));
   writer.counted().u64(last_audit);
   let written = 0;
   for (const { queue_id, ledger } of queues) {
@@ -44,12 +44,12 @@ export function encodeReconciliation(queues: readonly QueueState[], last_audit: 
     // One that no command changed may or may not be there.
     if (ledger.appended.items === 0 && marks.length === 0) continue;
     written += 1;
-    writer.reserve(queue_bytes + marks.length * (4 + mark_bytes));
+    writer.reserve(QUEUE_BYTES + marks.length * (4 + MARK_BYTES));
     const { items, a, b } = ledger.appended;
     writer.i32(queue_id).u32(marks.length).u64(ledger.since).u64(ledger.since_items).u64(items).i32(a).i32(b);
     marks.sort(([one], [other]) => one - other);
     for (const [consumer_group, { replicated }] of marks) {
-      const bytes = Buffer.alloc(mark_bytes);
+      const bytes = Buffer.alloc(MARK_BYTES);
       encodeMark(replicated, bytes, 0);
       writer.u32(consumer_group).raw(bytes);
     }
@@ -72,7 +72,7 @@ export function decodeReconciliation(section: Uint8Array | undefined): Reconcili
     const marks: [number, Mark][] = [];
     for (let j = 0; j < groups; j += 1) {
       const consumer_group = reader.u32();
-      marks.push([consumer_group, decodeMark(Buffer.from(reader.bytes(mark_bytes)), 0)]);
+      marks.push([consumer_group, decodeMark(Buffer.from(reader.bytes(MARK_BYTES)), 0)]);
     }
     queues.set(queue_id, { since, since_items, appended, marks });
   }
@@ -83,7 +83,7 @@ export function decodeReconciliation(section: Uint8Array | undefined): Reconcili
 /** The chains before the oldest item that is kept of each queue, where they are known. */
 export function encodeChains(queues: readonly QueueState[], last_audit: number): Uint8Array {
   if (last_audit === 0) return new Uint8Array(0);
-  const writer = new SectionWriter(4 + queues.length * chain_bytes);
+  const writer = new SectionWriter(4 + queues.length * CHAIN_BYTES);
   writer.counted();
   let written = 0;
   for (const { queue_id, index, ledger } of queues) {
@@ -111,5 +111,5 @@ export function decodeChains(section: Uint8Array | undefined): ReadonlyMap<numbe
 
 /** The chain that a queue's kept items go on from. */
 export function chainBefore(chains: ReadonlyMap<number, ChainPoint>, queue_id: number): ChainPoint {
-  return chains.get(queue_id) ?? chain_start;
+  return chains.get(queue_id) ?? CHAIN_START;
 }

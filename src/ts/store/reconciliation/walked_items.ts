@@ -10,11 +10,11 @@ interface Columns {
   readonly delivered: Uint8Array;
 }
 
-const no_room = roomFor(0);
+const NO_ROOM = roomFor(0);
 
 /** Items that Gets walked over, in their order: 13 bytes an item, as so many come by that an object for each would cost. */
 export class WalkedItems {
-  #columns: Columns = no_room;
+  #columns: Columns = NO_ROOM;
   /** Those before it were taken out. */
   #first = 0;
   #end = 0;

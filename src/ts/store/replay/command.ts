@@ -12,12 +12,12 @@ import type { ChainPoint } from '../queue/digest.js';
 
 export const REPLAY_KIND = 4;
 const REPLAY_VERSION = 1;
-const header_bytes = 3;
-const entry_bytes = 41;
-const identity_bytes_max = 64;
+const HEADER_BYTES = 3;
+const ENTRY_BYTES = 41;
+const IDENTITY_BYTES_MAX = 64;
 
 /** Most entries in one REPLAY (656 KiB). */
-export const replay_entries_max = 16_384;
+export const REPLAY_ENTRIES_MAX = 16_384;
 
 /** A consumer group that goes back in a queue. */
 export interface ReplayEntry {
@@ -37,17 +37,17 @@ export interface ReplayCommand {
 
 /** REPLAY as the parts of a proposal. */
 export function encodeReplay(identity: string, entries: readonly ReplayEntry[]): Uint8Array[] {
-  assert(identity.length <= identity_bytes_max, 'an identity is short');
-  assert(entries.length <= replay_entries_max, 'a REPLAY command is bounded');
-  const count_at = header_bytes + identity.length;
-  const bytes = Buffer.alloc(count_at + 4 + entries.length * entry_bytes);
+  assert(identity.length <= IDENTITY_BYTES_MAX, 'an identity is short');
+  assert(entries.length <= REPLAY_ENTRIES_MAX, 'a REPLAY command is bounded');
+  const count_at = HEADER_BYTES + identity.length;
+  const bytes = Buffer.alloc(count_at + 4 + entries.length * ENTRY_BYTES);
   bytes.writeUInt8(REPLAY_KIND, 0);
   bytes.writeUInt8(REPLAY_VERSION, 1);
   bytes.writeUInt8(identity.length, 2);
-  bytes.write(identity, header_bytes, 'ascii');
+  bytes.write(identity, HEADER_BYTES, 'ascii');
   bytes.writeUInt32LE(entries.length, count_at);
   for (const [i, { queue_id, consumer_group, target, through, epoch, point }] of entries.entries()) {
-    const at = count_at + 4 + i * entry_bytes;
+    const at = count_at + 4 + i * ENTRY_BYTES;
     bytes.writeInt32LE(queue_id, at);
     bytes.writeUInt8(consumer_group, at + 4);
     bytes.writeBigUInt64LE(BigInt(target), at + 5);
@@ -62,17 +62,17 @@ export function encodeReplay(identity: string, entries: readonly ReplayEntry[]):
 
 /** Why a REPLAY of a known version cannot be read, or null if it can. */
 export function replayDefect(view: Buffer): string | null {
-  const count_at = view.length < header_bytes ? view.length : header_bytes + view.readUInt8(2);
+  const count_at = view.length < HEADER_BYTES ? view.length : HEADER_BYTES + view.readUInt8(2);
   if (view.length < count_at + 4) return 'a REPLAY command has a count';
-  const bytes_expected = count_at + 4 + view.readUInt32LE(count_at) * entry_bytes;
+  const bytes_expected = count_at + 4 + view.readUInt32LE(count_at) * ENTRY_BYTES;
   return view.length === bytes_expected ? null : 'a REPLAY command has its length';
 }
 
 /** Reads a REPLAY without a defect. */
 export function decodeReplay(view: Buffer): ReplayCommand {
-  const count_at = header_bytes + view.readUInt8(2);
+  const count_at = HEADER_BYTES + view.readUInt8(2);
   const entries: ReplayEntry[] = [];
-  for (let at = count_at + 4; at < view.length; at += entry_bytes) {
+  for (let at = count_at + 4; at < view.length; at += ENTRY_BYTES) {
     entries.push({
       queue_id: view.readInt32LE(at),
       consumer_group: view.readUInt8(at + 4),
@@ -86,5 +86,5 @@ export function decodeReplay(view: Buffer): ReplayCommand {
       },
     });
   }
-  return { kind: REPLAY_KIND, identity: view.toString('ascii', header_bytes, count_at), entries };
+  return { kind: REPLAY_KIND, identity: view.toString('ascii', HEADER_BYTES, count_at), entries };
 }

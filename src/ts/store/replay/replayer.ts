@@ -9,18 +9,18 @@ import type { ReplayInfo } from '../../config/schema.js';
 import { PhxError } from '../../errors.js';
 import { commandsIn } from '../../paxos/driver/recovery.js';
 import type { ReplicatedLog } from '../../paxos/replicated_log.js';
-import { cursor_none, cursorFromWire } from '../queue/cursors.js';
+import { CURSOR_NONE, cursorFromWire } from '../queue/cursors.js';
 import { CommandKind, decodeCommand } from '../state/command.js';
 import type { QueueState, StoreStateMachine } from '../state/state_machine.js';
-import { encodeReplay, type ReplayEntry, replay_entries_max } from './command.js';
+import { encodeReplay, REPLAY_ENTRIES_MAX, type ReplayEntry } from './command.js';
 import type { ReplayRecord } from './state.js';
 
 /** How often the configuration is looked at for entries that are not done. */
-const interval_ms = 1_000;
+const INTERVAL_MS = 1_000;
 /** Most entries of the configuration that a Paxos group remembers. */
-export const identities_max = 1_024;
+export const IDENTITIES_MAX = 1_024;
 /** Epochs that may begin between the making of a REPLAY and its application. */
-const epochs_between = 1_000;
+const EPOCHS_BETWEEN = 1_000;
 
 /** What to deliver again. */
 export interface ReplayRequest {
@@ -76,7 +76,7 @@ export class Replayer {
         .finally(() => {
           this.#running = null;
         });
-    }, interval_ms);
+    }, INTERVAL_MS);
     this.#timer.unref();
   }
 
@@ -110,8 +110,8 @@ export class Replayer {
       const replays = machine.replays.of(group);
       for (const record of replays.records()) {
         const { queue_id, consumer_group, through } = record;
-        if (replays.expiredThrough(queue_id, consumer_group) !== cursor_none) continue;
-        const at = machine.queue(queue_id)?.cursors.of(consumer_group).replicated_prev ?? cursor_none;
+        if (replays.expiredThrough(queue_id, consumer_group) !== CURSOR_NONE) continue;
+        const at = machine.queue(queue_id)?.cursors.of(consumer_group).replicated_prev ?? CURSOR_NONE;
         const left_out = replays.leftOut(queue_id, consumer_group);
         const end = left_out === 0 ? 'done' : 'cut short';
         progress.push({ ...record, at, left_out, state: at < through ? 'under way' : end });
@@ -126,7 +126,7 @@ export class Replayer {
       const identity = identityOf(info);
       for (let group = 0; group < log.groups; group += 1) {
         const { identities } = machine.replays.of(group);
-        if (log.mastership(group).role !== 'master' || identities.has(identity) || identities.size >= identities_max)
+        if (log.mastership(group).role !== 'master' || identities.has(identity) || identities.size >= IDENTITIES_MAX)
           continue;
         try {
           const entries = await this.#replayGroup(group, identity, requestOf(info));
@@ -153,9 +153,9 @@ export class Replayer {
         if (target !== null && target < through) entries.push(this.#entry(queue, consumer_group, target, through));
       }
     }
-    for (let at = 0; at < entries.length || (at === 0 && identity !== ''); at += replay_entries_max) {
-      const last = at + replay_entries_max >= entries.length;
-      await log.propose(group, encodeReplay(last ? identity : '', entries.slice(at, at + replay_entries_max)));
+    for (let at = 0; at < entries.length || (at === 0 && identity !== ''); at += REPLAY_ENTRIES_MAX) {
+      const last = at + REPLAY_ENTRIES_MAX >= entries.length;
+      await log.propose(group, encodeReplay(last ? identity : '', entries.slice(at, at + REPLAY_ENTRIES_MAX)));
     }
     return entries;
   }
@@ -175,7 +175,7 @@ export class Replayer {
   #entry(queue: QueueState, consumer_group: number, target: number, through: number): ReplayEntry {
     const ledger = queue.ledger.group(consumer_group);
     const point = queue.ledger.chainAt(target);
-    const epoch = point === null ? 0 : Math.max(ledger.acknowledged.epoch, ledger.replicated.epoch) + epochs_between;
+    const epoch = point === null ? 0 : Math.max(ledger.acknowledged.epoch, ledger.replicated.epoch) + EPOCHS_BETWEEN;
     const place = { queue_id: queue.queue_id, consumer_group, target, through };
     return { ...place, epoch, point: point ?? { items: 0, a: 0, b: 0 } };
   }
@@ -221,7 +221,7 @@ function requestOf({ consumer_group_ids, pub_ids, cursor_id, timestamp }: Replay
   return {
     consumer_group_ids,
     pub_ids,
-    cursor: cursor === cursor_none ? null : cursor,
+    cursor: cursor === CURSOR_NONE ? null : cursor,
     timestamp_s: Number(timestamp),
   };
 }

@@ -9,12 +9,12 @@
  *   records u32 | records x (queue i32, consumer group u32, items u64), in the same order
  */
 import { assert } from '../../errors.js';
-import { cursor_none } from '../queue/cursors.js';
+import { CURSOR_NONE } from '../queue/cursors.js';
 import { SectionReader, SectionWriter } from '../queue/sections.js';
 import type { ReplayEntry } from './command.js';
 
-const record_bytes = 24;
-const gap_bytes = 16;
+const RECORD_BYTES = 24;
+const GAP_BYTES = 16;
 
 /** The newest replay of a queue for a consumer group. */
 export type ReplayRecord = Pick<ReplayEntry, 'queue_id' | 'consumer_group' | 'target' | 'through'>;
@@ -41,13 +41,13 @@ export class GroupReplays {
   /** The cursor up to which the items of an absent consumer group have expired (retention/absent_groups.ts); 0 if none have. */
   expiredThrough(queue_id: number, consumer_group: number): number {
     const record = this.#records.get(keyOf(queue_id, consumer_group));
-    return record?.through === cursor_none ? record.target : cursor_none;
+    return record?.through === CURSOR_NONE ? record.target : CURSOR_NONE;
   }
 
   /** A consumer group went past items behind `cursor` that its master did not have any more. */
   leaveOut(queue_id: number, consumer_group: number, cursor: number, items: number): void {
     const key = keyOf(queue_id, consumer_group);
-    const through = this.#records.get(key)?.through ?? cursor_none;
+    const through = this.#records.get(key)?.through ?? CURSOR_NONE;
     if (cursor < through) this.#left_out.set(key, this.leftOut(queue_id, consumer_group) + items);
   }
 
@@ -65,13 +65,13 @@ export class GroupReplays {
   encode(): Uint8Array {
     const records = this.records();
     if (records.length === 0 && this.identities.size === 0) return new Uint8Array(0);
-    const writer = new SectionWriter(8 + records.length * record_bytes);
+    const writer = new SectionWriter(8 + records.length * RECORD_BYTES);
     writer.counted().u32(this.identities.size);
     for (const identity of this.identities) {
       writer.reserve(4 + identity.length);
       writer.u32(identity.length).raw(Buffer.from(identity, 'ascii'));
     }
-    writer.reserve(records.length * record_bytes);
+    writer.reserve(records.length * RECORD_BYTES);
     for (const { queue_id, consumer_group, target, through } of records) {
       writer.i32(queue_id).u32(consumer_group).u64(target).u64(through);
     }
@@ -81,7 +81,7 @@ export class GroupReplays {
   encodeGaps(): Uint8Array {
     const gaps = this.records().filter(({ queue_id, consumer_group }) => this.leftOut(queue_id, consumer_group) > 0);
     if (gaps.length === 0) return new Uint8Array(0);
-    const writer = new SectionWriter(4 + gaps.length * gap_bytes).counted();
+    const writer = new SectionWriter(4 + gaps.length * GAP_BYTES).counted();
     for (const { queue_id, consumer_group } of gaps) {
       writer.i32(queue_id).u32(consumer_group).u64(this.leftOut(queue_id, consumer_group));
     }

@@ -10,9 +10,9 @@
 import type { Logger } from '../../common/logger.js';
 import { PhxError } from '../../errors.js';
 import type { ReplicatedLog } from '../../paxos/replicated_log.js';
-import { cursor_none } from '../queue/cursors.js';
-import { chain_start } from '../queue/digest.js';
-import { encodeReplay, type ReplayEntry, replay_entries_max } from '../replay/command.js';
+import { CURSOR_NONE } from '../queue/cursors.js';
+import { CHAIN_START } from '../queue/digest.js';
+import { encodeReplay, REPLAY_ENTRIES_MAX, type ReplayEntry } from '../replay/command.js';
 import { expirableThrough, isUnconsumed, type RetentionParts } from './retention.js';
 
 /** A new master waits this long for polls before it expires anything, or `store_unconsumed_hold_s` if that is shorter. */
@@ -86,13 +86,13 @@ export class AbsentGroups {
       for (const consumer_group of absent) {
         if (target <= cursors.of(consumer_group).replicated_prev) continue;
         const entries = expiries.get(group) ?? [];
-        entries.push({ queue_id, consumer_group, target, through: cursor_none, epoch: 0, point: chain_start });
+        entries.push({ queue_id, consumer_group, target, through: CURSOR_NONE, epoch: 0, point: CHAIN_START });
         expiries.set(group, entries);
       }
     }
     await Promise.all(
       [...expiries].map(([group, entries]) =>
-        this.#propose(group, [encodeReplay('', entries.slice(0, replay_entries_max))]),
+        this.#propose(group, [encodeReplay('', entries.slice(0, REPLAY_ENTRIES_MAX))]),
       ),
     );
   }

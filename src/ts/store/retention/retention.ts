@@ -5,7 +5,7 @@
  *
  * Only replicated acknowledgements count, so a replica that becomes master still has everything that it may have to hand out again.
  */
-import { cursor_none } from '../queue/cursors.js';
+import { CURSOR_NONE } from '../queue/cursors.js';
 import type { QueueState, StoreStateMachine } from '../state/state_machine.js';
 import type { StrandedItems } from './stranded_items.js';
 
@@ -22,7 +22,7 @@ export interface RetentionLimits {
 }
 
 /** What everybody acknowledged goes at once. */
-export const no_history: RetentionLimits = { hold_instances: 0, hold_s: 0, hold_bytes: 0, unconsumed_hold_s: 0 };
+export const NO_HISTORY: RetentionLimits = { hold_instances: 0, hold_s: 0, hold_bytes: 0, unconsumed_hold_s: 0 };
 
 /** What a run found. */
 export interface RetentionResult {
@@ -103,7 +103,7 @@ export function isUnconsumed(
 ): boolean {
   const replays = machine.replays.of(group);
   const { replicated_prev } = cursors.of(consumer_group);
-  if (replicated_prev === cursor_none) return !replays.has(queue_id, consumer_group);
+  if (replicated_prev === CURSOR_NONE) return !replays.has(queue_id, consumer_group);
   return replicated_prev === replays.expiredThrough(queue_id, consumer_group);
 }
 

@@ -9,7 +9,7 @@ import { type RetentionLimits, type RetentionParts, type RetentionResult, retain
 import type { StrandedItems } from './stranded_items.js';
 
 /** Queues that one line names. */
-const named_max = 20;
+const NAMED_MAX = 20;
 /** So many new entries of the indexes, about 11 MiB, do not wait for the end of the interval between two runs. */
 export const GROWTH_ITEMS_MAX = 1_000_000;
 
@@ -128,6 +128,6 @@ function indexedItems(machine: StoreStateMachine): number {
 }
 
 function list(names: readonly string[]): string {
-  const more = names.length > named_max ? ` and ${names.length - named_max} more` : '';
-  return names.slice(0, named_max).join(', ') + more;
+  const more = names.length > NAMED_MAX ? ` and ${names.length - NAMED_MAX} more` : '';
+  return names.slice(0, NAMED_MAX).join(', ') + more;
 }

@@ -15,7 +15,7 @@ import type { ItemScan } from '../../protocol/add_request.js';
 import type { StoreView } from '../config/store_view.js';
 import { readQueue } from '../get/read_queue.js';
 import { firstReadable } from '../get/retained_range.js';
-import { consumer_group_max, cursor_none } from '../queue/cursors.js';
+import { CONSUMER_GROUP_MAX, CURSOR_NONE } from '../queue/cursors.js';
 import type { QueueState, StoreStateMachine } from '../state/state_machine.js';
 
 /** How long the backlog of a group that left a pub is kept: long enough to undo a mistake, without filling the disk for good. */
@@ -27,7 +27,7 @@ const SEARCH_MS_MAX = 250;
 /** Failed reads that end the search in a queue, so that a damaged item cannot block trimming for good. */
 const SEARCH_FAILURES_MAX = 60;
 /** Every possible consumer group id. */
-const ALL_GROUPS: readonly number[] = Array.from({ length: consumer_group_max }, (_, i) => i + 1);
+const ALL_GROUPS: readonly number[] = Array.from({ length: CONSUMER_GROUP_MAX }, (_, i) => i + 1);
 
 type View = Pick<StoreView, 'groupsOf' | 'groupsOfPub' | 'isSubscribed' | 'isIgnored'>;
 
@@ -108,8 +108,8 @@ export class StrandedItems {
     const { queue_id } = queue;
     const view = this.#options.view();
     const watch = this.#watches.get(queue_id);
-    if (watch?.queue !== queue || watch.view !== view) return cursor_none;
-    if (view.groupsOf(queue_id).length === 0 && !knowsReaders(watch)) return cursor_none;
+    if (watch?.queue !== queue || watch.view !== view) return CURSOR_NONE;
+    if (view.groupsOf(queue_id).length === 0 && !knowsReaders(watch)) return CURSOR_NONE;
     const limits = [...watch.former.values()].map((former) =>
       itemsOf(former) > 0 ? former.cursor : former.scanned_through,
     );
@@ -141,7 +141,7 @@ export class StrandedItems {
       const watch = known?.queue === queue ? known : this.#watch(queue, view, known);
       if (watch.view !== view) this.#reconfigure(queue, watch, view);
       for (const [consumer_group, { replicated_prev }] of queue.cursors.entries()) {
-        if (replicated_prev === cursor_none) continue;
+        if (replicated_prev === CURSOR_NONE) continue;
         // A replica that catches up learns old cursors late. A reader whose group no pub lists holds nothing.
         if (view.isSubscribed(consumer_group) || watch.former.has(consumer_group)) {
           this.#track(queue, watch, view, consumer_group);
@@ -160,7 +160,7 @@ export class StrandedItems {
     const watch: QueueWatch = {
       queue,
       view: replaced?.view ?? null,
-      searched_through: cursor_none,
+      searched_through: CURSOR_NONE,
       search_end: null,
       search_failures: 0,
       knows_all_groups: false,
@@ -267,7 +267,7 @@ export class StrandedItems {
       const reason = is_due ? 'it left the queue a day ago' : 'it left the queue and the disk is full';
       onDropped(queue_id, consumer_group, former.unsubscribed_items, reason);
       former.unsubscribed_items = 0;
-      former.left_at = cursor_none;
+      former.left_at = CURSOR_NONE;
     }
     if (index.trimmedThrough > Math.max(former.cursor, former.trimmed_through)) watch.former.delete(consumer_group);
   }
@@ -276,7 +276,7 @@ export class StrandedItems {
   async #scan(queue: QueueState, from: number, items_max: number, visit: (item: ItemScan) => void): Promise<number> {
     try {
       const { end } = await readQueue(queue.index, {
-        start: { prev: cursor_none, next: from },
+        start: { prev: CURSOR_NONE, next: from },
         items_max,
         bytes_max: Number.POSITIVE_INFINITY,
         youngest: null,

@@ -3,10 +3,10 @@
  * some age or size reaches. Each replica keeps its own, of what its log holds; a restart builds it again from there.
  */
 
-const mark_ms = 1_000;
-const mark_bytes = 1024 * 1024;
+const MARK_MS = 1_000;
+const MARK_BYTES = 1024 * 1024;
 /** With more marks every other one is forgotten: the oldest are then apart by 2 % or so of all that there is. */
-const marks_max = 8_192;
+const MARKS_MAX = 8_192;
 
 interface Mark {
   readonly instance: number;
@@ -34,9 +34,9 @@ export class Timeline {
     const apart =
       last === undefined ||
       (instance > last.instance &&
-        (this.#newest_ms - last.timestamp_ms >= mark_ms || this.#bytes - last.bytes >= mark_bytes));
+        (this.#newest_ms - last.timestamp_ms >= MARK_MS || this.#bytes - last.bytes >= MARK_BYTES));
     if (apart) this.#marks.push({ instance, timestamp_ms: this.#newest_ms, bytes: this.#bytes });
-    if (this.#marks.length > marks_max) this.#marks = this.#marks.filter((_, i) => i % 2 === 0);
+    if (this.#marks.length > MARKS_MAX) this.#marks = this.#marks.filter((_, i) => i % 2 === 0);
     this.#bytes += bytes;
   }
 

@@ -10,17 +10,17 @@
 import { type CursorRun, encode, type Init, type Session } from '../../protocol/messages.js';
 import type { StoreAddress } from '../config/store_view.js';
 import { copyBytes } from '../queue/copy_bytes.js';
-import { type CursorPair, cursor_none, cursorToWire } from '../queue/cursors.js';
+import { CURSOR_NONE, type CursorPair, cursorToWire } from '../queue/cursors.js';
 import { viewOf } from '../queue/item_checksum.js';
 import { CurrentValue, type ReadWindow, type Values } from '../queue/read_window.js';
 
-const first_cursor_tag = 0x08;
+const FIRST_CURSOR_TAG = 0x08;
 /** An empty redirect_addr, with its tag. */
-const no_redirect = Uint8Array.of(0xaa, 0x06, 0x00);
-const item_tag = 0x0a;
+const NO_REDIRECT = Uint8Array.of(0xaa, 0x06, 0x00);
+const ITEM_TAG = 0x0a;
 /** Field 101 of a QItem as a varint: its tag takes two bytes. */
-const cursor_tag = [0xa8, 0x06] as const;
-const cursor_tag_bytes = 2;
+const CURSOR_TAG = [0xa8, 0x06] as const;
+const CURSOR_TAG_BYTES = 2;
 
 /** Body of the answer to an Add. `cursors` are those of all items, where they do not follow the first one by one. */
 export function addReply(
@@ -38,12 +38,12 @@ export function addReply(
 /** The fields that every answer has, by hand: there is one for each Add. */
 function addReplyStart(first_cursor: number | null): Uint8Array {
   if (first_cursor === null) return encode('AddResponse', { redirect_addr: {} });
-  if (first_cursor === cursor_none) {
-    return encode('AddResponse', { cursor_id: cursorToWire(cursor_none), redirect_addr: {} });
+  if (first_cursor === CURSOR_NONE) {
+    return encode('AddResponse', { cursor_id: cursorToWire(CURSOR_NONE), redirect_addr: {} });
   }
-  const start = Buffer.allocUnsafe(1 + varintBytes(first_cursor) + no_redirect.length);
-  start[0] = first_cursor_tag;
-  start.set(no_redirect, writeVarint(start, 1, first_cursor));
+  const start = Buffer.allocUnsafe(1 + varintBytes(first_cursor) + NO_REDIRECT.length);
+  start[0] = FIRST_CURSOR_TAG;
+  start.set(NO_REDIRECT, writeVarint(start, 1, first_cursor));
   return start;
 }
 
@@ -51,8 +51,8 @@ function runsOf(cursors: readonly number[]): CursorRun[] {
   const runs: CursorRun[] = [];
   for (const [position, cursor] of cursors.entries()) {
     const last = runs.at(-1);
-    const before = cursors[position - 1] ?? cursor_none;
-    const follows = cursor === cursor_none ? before === cursor_none : before !== cursor_none && cursor === before + 1;
+    const before = cursors[position - 1] ?? CURSOR_NONE;
+    const follows = cursor === CURSOR_NONE ? before === CURSOR_NONE : before !== CURSOR_NONE && cursor === before + 1;
     if (last !== undefined && follows) last.items += 1;
     else runs.push({ first_cursor_id: cursorToWire(cursor), items: 1 });
   }
@@ -91,12 +91,12 @@ export function frameItems(window: ReadWindow, values: Values): Uint8Array {
     if (window.wanted[i] !== 1) continue;
     const value = current.of(window, i);
     const start = window.offsets[i] ?? 0;
-    frame[at] = item_tag;
+    frame[at] = ITEM_TAG;
     at = writeVarint(frame, at + 1, stampedBytes(window, i));
     at = copyBytes(target, at, value, start, start + (window.cursor_starts[i] ?? 0));
-    frame[at] = cursor_tag[0];
-    frame[at + 1] = cursor_tag[1];
-    at = writeVarint(frame, at + cursor_tag_bytes, window.cursors[i] ?? 0);
+    frame[at] = CURSOR_TAG[0];
+    frame[at + 1] = CURSOR_TAG[1];
+    at = writeVarint(frame, at + CURSOR_TAG_BYTES, window.cursors[i] ?? 0);
     at = copyBytes(target, at, value, start + (window.cursor_ends[i] ?? 0), start + (window.lengths[i] ?? 0));
   }
   return frame;
@@ -105,7 +105,7 @@ export function frameItems(window: ReadWindow, values: Values): Uint8Array {
 /** Bytes of an item once its cursor_id is replaced (or appended, where the sender gave none). */
 function stampedBytes({ lengths, cursors, cursor_starts, cursor_ends }: ReadWindow, i: number): number {
   const own_cursor_bytes = (cursor_ends[i] ?? 0) - (cursor_starts[i] ?? 0);
-  return (lengths[i] ?? 0) - own_cursor_bytes + cursor_tag_bytes + varintBytes(cursors[i] ?? 0);
+  return (lengths[i] ?? 0) - own_cursor_bytes + CURSOR_TAG_BYTES + varintBytes(cursors[i] ?? 0);
 }
 
 function varintBytes(value: number): number {

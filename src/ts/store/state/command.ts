@@ -31,7 +31,7 @@ import { DELAY_KIND, type DelayCommand, decodeDelay, delayDefect } from '../dela
 import { decodeFence, FENCE_KIND, type FenceCommand, fenceDefect } from '../fences/command.js';
 import { AUDIT_KIND, type AuditCommand, auditDefect, decodeAudit } from '../reconciliation/command.js';
 import type { Mark } from '../reconciliation/group_ledger.js';
-import { decodeMark, encodeMark, mark_bytes } from '../reconciliation/mark_bytes.js';
+import { decodeMark, encodeMark, MARK_BYTES } from '../reconciliation/mark_bytes.js';
 import { decodeReplay, REPLAY_KIND, type ReplayCommand, replayDefect } from '../replay/command.js';
 
 /** Kinds of commands. A number is never used again for something else. */
@@ -45,18 +45,18 @@ export const CommandKind = {
   fence: FENCE_KIND,
   delay: DELAY_KIND,
 } as const;
-const command_version = 1;
-const sequenced_add_version = 2;
-const release_add_version = 3;
-const marked_cursors_version = 2;
-const add_header_bytes = 10;
-const release_header_bytes = 14;
-const release_number_bytes = 8;
-const cursors_header_bytes = 6;
-const cursor_update_bytes = 13;
+const COMMAND_VERSION = 1;
+const SEQUENCED_ADD_VERSION = 2;
+const RELEASE_ADD_VERSION = 3;
+const MARKED_CURSORS_VERSION = 2;
+const ADD_HEADER_BYTES = 10;
+const RELEASE_HEADER_BYTES = 14;
+const RELEASE_NUMBER_BYTES = 8;
+const CURSORS_HEADER_BYTES = 6;
+const CURSOR_UPDATE_BYTES = 13;
 
 /** Most updates in one CURSORS command (at most 420 KiB). */
-export const cursor_updates_max = 4096;
+export const CURSOR_UPDATES_MAX = 4096;
 
 /** The items of one Add request. */
 export interface AddCommand {
@@ -101,9 +101,9 @@ export type StoreCommand =
 
 /** ADD as the parts of a proposal; the body is not copied. A sequenced one has sequences that can be read. */
 export function encodeAdd(timestamp_ms: number, body: Uint8Array, sequenced = false): Uint8Array[] {
-  const header = Buffer.allocUnsafe(add_header_bytes);
+  const header = Buffer.allocUnsafe(ADD_HEADER_BYTES);
   header.writeUInt8(CommandKind.add, 0);
-  header.writeUInt8(sequenced ? sequenced_add_version : command_version, 1);
+  header.writeUInt8(sequenced ? SEQUENCED_ADD_VERSION : COMMAND_VERSION, 1);
   // There is one for each Add: in halves, which cost no bigint.
   header.writeUInt32LE(timestamp_ms % 2 ** 32, 2);
   header.writeUInt32LE(Math.floor(timestamp_ms / 2 ** 32), 6);
@@ -112,32 +112,32 @@ export function encodeAdd(timestamp_ms: number, body: Uint8Array, sequenced = fa
 
 /** ADD of items that were kept aside, as the parts of a proposal; `body` has an item for each of the numbers. */
 export function encodeRelease(timestamp_ms: number, numbers: readonly number[], body: Uint8Array): Uint8Array[] {
-  const header = Buffer.alloc(release_header_bytes + numbers.length * release_number_bytes);
+  const header = Buffer.alloc(RELEASE_HEADER_BYTES + numbers.length * RELEASE_NUMBER_BYTES);
   header.writeUInt8(CommandKind.add, 0);
-  header.writeUInt8(release_add_version, 1);
+  header.writeUInt8(RELEASE_ADD_VERSION, 1);
   header.writeBigUInt64LE(BigInt(timestamp_ms), 2);
-  header.writeUInt32LE(numbers.length, add_header_bytes);
+  header.writeUInt32LE(numbers.length, ADD_HEADER_BYTES);
   for (const [i, number] of numbers.entries()) {
-    header.writeBigUInt64LE(BigInt(number), release_header_bytes + i * release_number_bytes);
+    header.writeBigUInt64LE(BigInt(number), RELEASE_HEADER_BYTES + i * RELEASE_NUMBER_BYTES);
   }
   return [header, body];
 }
 
 /** CURSORS as the parts of a proposal; takes at most `cursor_updates_max` updates. Either all have a mark, or none counts. */
 export function encodeCursors(updates: readonly CursorUpdate[]): Uint8Array[] {
-  assert(updates.length <= cursor_updates_max, 'a CURSORS command is bounded');
+  assert(updates.length <= CURSOR_UPDATES_MAX, 'a CURSORS command is bounded');
   const marked = updates.length > 0 && updates.every(({ mark }) => mark !== undefined);
-  const update_bytes = cursor_update_bytes + (marked ? mark_bytes : 0);
-  const bytes = Buffer.alloc(cursors_header_bytes + updates.length * update_bytes);
+  const update_bytes = CURSOR_UPDATE_BYTES + (marked ? MARK_BYTES : 0);
+  const bytes = Buffer.alloc(CURSORS_HEADER_BYTES + updates.length * update_bytes);
   bytes.writeUInt8(CommandKind.cursors, 0);
-  bytes.writeUInt8(marked ? marked_cursors_version : command_version, 1);
+  bytes.writeUInt8(marked ? MARKED_CURSORS_VERSION : COMMAND_VERSION, 1);
   bytes.writeUInt32LE(updates.length, 2);
-  let at = cursors_header_bytes;
+  let at = CURSORS_HEADER_BYTES;
   for (const update of updates) {
     bytes.writeInt32LE(update.queue_id, at);
     bytes.writeUInt8(update.consumer_group, at + 4);
     bytes.writeBigUInt64LE(BigInt(update.prev), at + 5);
-    if (marked && update.mark !== undefined) encodeMark(update.mark, bytes, at + cursor_update_bytes);
+    if (marked && update.mark !== undefined) encodeMark(update.mark, bytes, at + CURSOR_UPDATE_BYTES);
     at += update_bytes;
   }
   return [bytes];
@@ -176,48 +176,48 @@ export function commandDefect(bytes: Uint8Array): string | null {
   const version = view.readUInt8(1);
   switch (kind) {
     case CommandKind.add:
-      if (version === release_add_version) return releaseDefect(view);
-      if (version !== command_version && version !== sequenced_add_version) break;
-      return view.length > add_header_bytes ? null : 'an ADD command has a body';
+      if (version === RELEASE_ADD_VERSION) return releaseDefect(view);
+      if (version !== COMMAND_VERSION && version !== SEQUENCED_ADD_VERSION) break;
+      return view.length > ADD_HEADER_BYTES ? null : 'an ADD command has a body';
     case CommandKind.cursors:
-      if (version !== command_version && version !== marked_cursors_version) break;
+      if (version !== COMMAND_VERSION && version !== MARKED_CURSORS_VERSION) break;
       return cursorsDefect(view, version);
     case CommandKind.audit:
-      if (version !== command_version) break;
+      if (version !== COMMAND_VERSION) break;
       return auditDefect(view);
     case CommandKind.replay:
-      if (version !== command_version) break;
+      if (version !== COMMAND_VERSION) break;
       return replayDefect(view);
     case CommandKind.bury:
-      if (version !== command_version) break;
+      if (version !== COMMAND_VERSION) break;
       return buryDefect(view);
     case CommandKind.drop:
-      if (version !== command_version) break;
+      if (version !== COMMAND_VERSION) break;
       return dropDefect(view);
     case CommandKind.fence:
-      if (version !== command_version) break;
+      if (version !== COMMAND_VERSION) break;
       return fenceDefect(view);
     case CommandKind.delay:
-      if (version !== command_version) break;
+      if (version !== COMMAND_VERSION) break;
       return delayDefect(view);
   }
   return `command of kind ${kind} version ${version} is unknown here: a newer program wrote it`;
 }
 
 function releaseDefect(view: Buffer): string | null {
-  if (view.length < release_header_bytes) return 'an ADD command of items that were kept aside has a count';
-  const body_offset = release_header_bytes + view.readUInt32LE(add_header_bytes) * release_number_bytes;
+  if (view.length < RELEASE_HEADER_BYTES) return 'an ADD command of items that were kept aside has a count';
+  const body_offset = RELEASE_HEADER_BYTES + view.readUInt32LE(ADD_HEADER_BYTES) * RELEASE_NUMBER_BYTES;
   return view.length > body_offset ? null : 'an ADD command has a body';
 }
 
 function cursorsDefect(view: Buffer, version: number): string | null {
-  if (view.length < cursors_header_bytes) return 'a CURSORS command has a count';
-  const bytes_expected = cursors_header_bytes + view.readUInt32LE(2) * updateBytes(version);
+  if (view.length < CURSORS_HEADER_BYTES) return 'a CURSORS command has a count';
+  const bytes_expected = CURSORS_HEADER_BYTES + view.readUInt32LE(2) * updateBytes(version);
   return view.length === bytes_expected ? null : 'a CURSORS command has its length';
 }
 
 function updateBytes(version: number): number {
-  return version === marked_cursors_version ? cursor_update_bytes + mark_bytes : cursor_update_bytes;
+  return version === MARKED_CURSORS_VERSION ? CURSOR_UPDATE_BYTES + MARK_BYTES : CURSOR_UPDATE_BYTES;
 }
 
 function viewOf(bytes: Uint8Array): Buffer {
@@ -226,36 +226,36 @@ function viewOf(bytes: Uint8Array): Buffer {
 
 function decodeAdd(view: Buffer): AddCommand {
   const version = view.readUInt8(1);
-  const released = version === release_add_version ? numbersIn(view) : null;
+  const released = version === RELEASE_ADD_VERSION ? numbersIn(view) : null;
   const body_offset =
-    released === null ? add_header_bytes : release_header_bytes + released.length * release_number_bytes;
+    released === null ? ADD_HEADER_BYTES : RELEASE_HEADER_BYTES + released.length * RELEASE_NUMBER_BYTES;
   return {
     kind: CommandKind.add,
     timestamp_ms: view.readUInt32LE(2) + view.readUInt32LE(6) * 2 ** 32,
     body: view.subarray(body_offset),
     body_offset,
-    sequenced: version === sequenced_add_version,
+    sequenced: version === SEQUENCED_ADD_VERSION,
     released,
   };
 }
 
 function numbersIn(view: Buffer): number[] {
-  return Array.from({ length: view.readUInt32LE(add_header_bytes) }, (_, i) =>
-    Number(view.readBigUInt64LE(release_header_bytes + i * release_number_bytes)),
+  return Array.from({ length: view.readUInt32LE(ADD_HEADER_BYTES) }, (_, i) =>
+    Number(view.readBigUInt64LE(RELEASE_HEADER_BYTES + i * RELEASE_NUMBER_BYTES)),
   );
 }
 
 function decodeCursors(view: Buffer): CursorsCommand {
   const updates: CursorUpdate[] = [];
   const version = view.readUInt8(1);
-  for (let at = cursors_header_bytes; at < view.length; at += updateBytes(version)) {
+  for (let at = CURSORS_HEADER_BYTES; at < view.length; at += updateBytes(version)) {
     const update = {
       queue_id: view.readInt32LE(at),
       consumer_group: view.readUInt8(at + 4),
       prev: Number(view.readBigUInt64LE(at + 5)),
     };
-    const marked = version === marked_cursors_version;
-    updates.push(marked ? { mark: decodeMark(view, at + cursor_update_bytes), ...update } : update);
+    const marked = version === MARKED_CURSORS_VERSION;
+    updates.push(marked ? { mark: decodeMark(view, at + CURSOR_UPDATE_BYTES), ...update } : update);
   }
   return { kind: CommandKind.cursors, updates };
 }

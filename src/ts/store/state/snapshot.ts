@@ -18,7 +18,7 @@ import { LeftOut } from '../dedup/duplicates.js';
 import { GroupSequences } from '../dedup/state.js';
 import { GroupDelayed } from '../delayed/state.js';
 import { GroupFences } from '../fences/state.js';
-import { consumer_group_max, cursor_none, type QueueCursors } from '../queue/cursors.js';
+import { CONSUMER_GROUP_MAX, CURSOR_NONE, type QueueCursors } from '../queue/cursors.js';
 import type { ChainPoint } from '../queue/digest.js';
 import type { IndexEntry } from '../queue/queue_index.js';
 import { decodeSections, encodeSections, SectionReader, SectionWriter } from '../queue/sections.js';
@@ -33,7 +33,7 @@ import { GroupReplays } from '../replay/state.js';
 import type { QueueState } from './state_machine.js';
 
 /** Sections of a snapshot and of a retention; the first of each is all that version 1 had. */
-const snapshot_sections = [
+const SNAPSHOT_SECTIONS = [
   'queues',
   'reconciliation',
   'replays',
@@ -43,12 +43,12 @@ const snapshot_sections = [
   'delayed',
   'fences',
 ] as const;
-const retention_sections = ['items', 'chains', 'left_out'] as const;
-const queues_header_bytes = 12;
-const queue_bytes = 32;
-const cursor_bytes = 12;
-const items_header_bytes = 24;
-const retained_queue_bytes = 12;
+const RETENTION_SECTIONS = ['items', 'chains', 'left_out'] as const;
+const QUEUES_HEADER_BYTES = 12;
+const QUEUE_BYTES = 32;
+const CURSOR_BYTES = 12;
+const ITEMS_HEADER_BYTES = 24;
+const RETAINED_QUEUE_BYTES = 12;
 
 /** One queue of a snapshot. */
 export interface QueueSnapshot {
@@ -114,7 +114,7 @@ export function encodeSnapshot(
 }
 
 function encodeQueues(queues: readonly QueueState[], last_cursor: number): Uint8Array {
-  const writer = new SectionWriter(queues_header_bytes + queues.length * (queue_bytes + cursor_bytes));
+  const writer = new SectionWriter(QUEUES_HEADER_BYTES + queues.length * (QUEUE_BYTES + CURSOR_BYTES));
   writer.counted().u64(last_cursor);
   let written = 0;
   const cursors = new SortedCursors();
@@ -123,7 +123,7 @@ function encodeQueues(queues: readonly QueueState[], last_cursor: number): Uint8
     // One that no command changed may or may not be there.
     if (added_items === 0 && cursors.count === 0) continue;
     written += 1;
-    writer.reserve(queue_bytes + cursors.count * cursor_bytes);
+    writer.reserve(QUEUE_BYTES + cursors.count * CURSOR_BYTES);
     writer.i32(queue_id).u32(cursors.count).u64(added_items).u64(added_bytes).u64(index.lastCursor);
     for (let i = 0; i < cursors.count; i++) writer.u32(cursors.groupAt(i)).u64(cursors.prevAt(i));
   }
@@ -132,7 +132,7 @@ function encodeQueues(queues: readonly QueueState[], last_cursor: number): Uint8
 
 /** Reads a snapshot. Throws LOG_CORRUPT. */
 export function decodeSnapshot(bytes: Uint8Array): GroupSnapshot {
-  const sections = decodeSections(bytes, 'snapshot', 'queues', snapshot_sections);
+  const sections = decodeSections(bytes, 'snapshot', 'queues', SNAPSHOT_SECTIONS);
   const reader = new SectionReader(sections.get('queues') ?? new Uint8Array(0), 'snapshot');
   const count = reader.u32();
   const last_cursor = reader.u64();
@@ -168,7 +168,7 @@ export function encodeRetention(queues: readonly QueueState[], last_audit: numbe
 }
 
 function encodeItems(queues: readonly QueueState[]): Uint8Array {
-  const writer = new SectionWriter(items_header_bytes + queues.length * retained_queue_bytes);
+  const writer = new SectionWriter(ITEMS_HEADER_BYTES + queues.length * RETAINED_QUEUE_BYTES);
   const { cursor, instance, offset } = firstItem(queues) ?? { cursor: 0, instance: 0, offset: 0 };
   writer.counted().u64(cursor).u64(instance).u32(offset);
   let written = 0;
@@ -183,7 +183,7 @@ function encodeItems(queues: readonly QueueState[]): Uint8Array {
 
 /** Reads a retention. Throws LOG_CORRUPT. */
 export function decodeRetention(bytes: Uint8Array): GroupRetention {
-  const sections = decodeSections(bytes, 'retention', 'items', retention_sections);
+  const sections = decodeSections(bytes, 'retention', 'items', RETENTION_SECTIONS);
   const reader = new SectionReader(sections.get('items') ?? new Uint8Array(0), 'retention');
   const count = reader.u32();
   const first = { cursor: reader.u64(), instance: reader.u64(), offset: reader.u32() };
@@ -192,7 +192,7 @@ export function decodeRetention(bytes: Uint8Array): GroupRetention {
   reader.end();
   const chains = decodeChains(sections.get('chains'));
   const left_out = LeftOut.decode(sections.get('left_out'));
-  return { first: first.cursor === cursor_none ? null : first, first_cursors, chains, left_out };
+  return { first: first.cursor === CURSOR_NONE ? null : first, first_cursors, chains, left_out };
 }
 
 /** The retained item with the lowest cursor, or null. */
@@ -212,8 +212,8 @@ function byId(queues: readonly QueueState[]): readonly QueueState[] {
 /** The replicated cursors of one queue after the other, by ascending consumer group. */
 class SortedCursors {
   count = 0;
-  readonly #groups = new Uint32Array(consumer_group_max);
-  readonly #prevs = new Float64Array(consumer_group_max);
+  readonly #groups = new Uint32Array(CONSUMER_GROUP_MAX);
+  readonly #prevs = new Float64Array(CONSUMER_GROUP_MAX);
 
   take(cursors: QueueCursors): void {
     this.count = 0;

@@ -15,7 +15,7 @@ import { GroupSequences } from '../dedup/state.js';
 import { Delayed, type DelayResult } from '../delayed/delayed.js';
 import type { GroupDelayed } from '../delayed/state.js';
 import { Fences, type GroupFences } from '../fences/state.js';
-import { cursor_none, QueueCursors } from '../queue/cursors.js';
+import { CURSOR_NONE, QueueCursors } from '../queue/cursors.js';
 import { Chain } from '../queue/digest.js';
 import { itemChecksum, viewOf } from '../queue/item_checksum.js';
 import { QueueIndex } from '../queue/queue_index.js';
@@ -338,7 +338,7 @@ export class StoreStateMachine implements StateMachine {
     if (items > 0) this.audits.changed(queue);
     this.timeline(group).note(instance, command.timestamp_ms, command.body.length);
     this.onAppended(request.queue_id);
-    const first_cursor = cursors === null ? before + 1 : (cursors[0] ?? cursor_none);
+    const first_cursor = cursors === null ? before + 1 : (cursors[0] ?? CURSOR_NONE);
     return { first_cursor, items, item_bytes: queue.added_bytes - bytes_before, cursors };
   }
 
@@ -429,7 +429,7 @@ export class StoreStateMachine implements StateMachine {
       const { replicated_prev: before } = cursors.of(consumer_group);
       cursors.applyPrev(consumer_group, prev);
       // What a checkpoint would not hold counts nowhere: before the first AUDIT, and where there is no cursor.
-      if (mark === undefined || mark.epoch === 0 || prev === cursor_none || this.audits.last(group) === 0) continue;
+      if (mark === undefined || mark.epoch === 0 || prev === CURSOR_NONE || this.audits.last(group) === 0) continue;
       const account = ledger.group(consumer_group);
       const { unaccounted } = account.replicated.tallies;
       account.apply(mark);

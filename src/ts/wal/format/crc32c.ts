@@ -5,7 +5,7 @@ const SLICES = 8;
 /** Fewer bytes are not worth a view. */
 const VIEW_BYTES_MIN = 64;
 
-const table = makeTable();
+const TABLE = makeTable();
 
 function makeTable(): Int32Array {
   const slices = new Int32Array(SLICES * 256);
@@ -33,7 +33,7 @@ export function crc32c(bytes: Uint8Array, start = 0, end = bytes.length, crc = 0
     return crc32cOfView(new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength), start, end, crc);
   }
   let state = ~crc;
-  for (let at = start; at < end; at++) state = (state >>> 8) ^ (table[(state ^ (bytes[at] ?? 0)) & 0xff] ?? 0);
+  for (let at = start; at < end; at++) state = (state >>> 8) ^ (TABLE[(state ^ (bytes[at] ?? 0)) & 0xff] ?? 0);
   return ~state >>> 0;
 }
 
@@ -45,16 +45,16 @@ export function crc32cOfView(view: DataView, start: number, end: number, crc = 0
     const low = view.getInt32(at, true) ^ state;
     const high = view.getInt32(at + 4, true);
     state =
-      (table[1792 + (low & 0xff)] ?? 0) ^
-      (table[1536 + ((low >>> 8) & 0xff)] ?? 0) ^
-      (table[1280 + ((low >>> 16) & 0xff)] ?? 0) ^
-      (table[1024 + (low >>> 24)] ?? 0) ^
-      (table[768 + (high & 0xff)] ?? 0) ^
-      (table[512 + ((high >>> 8) & 0xff)] ?? 0) ^
-      (table[256 + ((high >>> 16) & 0xff)] ?? 0) ^
-      (table[high >>> 24] ?? 0);
+      (TABLE[1792 + (low & 0xff)] ?? 0) ^
+      (TABLE[1536 + ((low >>> 8) & 0xff)] ?? 0) ^
+      (TABLE[1280 + ((low >>> 16) & 0xff)] ?? 0) ^
+      (TABLE[1024 + (low >>> 24)] ?? 0) ^
+      (TABLE[768 + (high & 0xff)] ?? 0) ^
+      (TABLE[512 + ((high >>> 8) & 0xff)] ?? 0) ^
+      (TABLE[256 + ((high >>> 16) & 0xff)] ?? 0) ^
+      (TABLE[high >>> 24] ?? 0);
   }
-  for (; at < end; at++) state = (state >>> 8) ^ (table[(state ^ view.getUint8(at)) & 0xff] ?? 0);
+  for (; at < end; at++) state = (state >>> 8) ^ (TABLE[(state ^ view.getUint8(at)) & 0xff] ?? 0);
   return ~state >>> 0;
 }
 
@@ -62,19 +62,19 @@ export function crc32cOfView(view: DataView, start: number, end: number, crc = 0
 export function crc32cU32(value: number, crc: number): number {
   const low = value ^ ~crc;
   const state =
-    (table[768 + (low & 0xff)] ?? 0) ^
-    (table[512 + ((low >>> 8) & 0xff)] ?? 0) ^
-    (table[256 + ((low >>> 16) & 0xff)] ?? 0) ^
-    (table[low >>> 24] ?? 0);
+    (TABLE[768 + (low & 0xff)] ?? 0) ^
+    (TABLE[512 + ((low >>> 8) & 0xff)] ?? 0) ^
+    (TABLE[256 + ((low >>> 16) & 0xff)] ?? 0) ^
+    (TABLE[low >>> 24] ?? 0);
   return ~state >>> 0;
 }
 
 /** The top bytes of the first 256 table entries are all different. This maps each of them to its index. */
 const INDEX_BY_TOP_BYTE = new Uint8Array(256);
-for (let byte = 0; byte < 256; byte++) INDEX_BY_TOP_BYTE[(table[byte] ?? 0) >>> 24] = byte;
+for (let byte = 0; byte < 256; byte++) INDEX_BY_TOP_BYTE[(TABLE[byte] ?? 0) >>> 24] = byte;
 
 /** Takes the XOR of two checksums whose messages end with the same byte, and returns their XOR before that byte. */
 export function crc32cRewind(difference: number): number {
   const index = INDEX_BY_TOP_BYTE[difference >>> 24] ?? 0;
-  return ((difference ^ (table[index] ?? 0)) << 8) | index;
+  return ((difference ^ (TABLE[index] ?? 0)) << 8) | index;
 }

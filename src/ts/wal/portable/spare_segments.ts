@@ -25,7 +25,7 @@ const MEMORY = 10;
 const FILL_BYTES = 1024 * 1024;
 const FILL_SYNC_BYTES = 4 * 1024 * 1024;
 
-const zeros = Buffer.alloc(FILL_BYTES);
+const ZEROS = Buffer.alloc(FILL_BYTES);
 
 interface Spare {
   readonly id: number;
@@ -172,7 +172,7 @@ export class SpareSegments {
     const { segment_bytes } = this.options;
     for (let at = 0; at < segment_bytes; ) {
       const bytes = Math.min(FILL_BYTES, segment_bytes - at);
-      await file.write([zeros.subarray(0, bytes)], at);
+      await file.write([ZEROS.subarray(0, bytes)], at);
       at += bytes;
       if (at % FILL_SYNC_BYTES === 0 || at === segment_bytes) await file.sync();
     }
