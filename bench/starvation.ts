@@ -2,6 +2,7 @@
  * `npm run bench -- starvation`: stability of leadership on an overloaded machine. Three stores and three lock servers run
  * with default settings beside busy processes. No fault is injected, so every master change is unnecessary.
  */
+import { existsSync } from 'node:fs';
 import { resolve } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { fileURLToPath, pathToFileURL } from 'node:url';
@@ -64,9 +65,11 @@ async function measure(options: Options): Promise<Row[]> {
 }
 
 async function load(name: string, root: string): Promise<Checkout> {
-  const url = (file: string): string => pathToFileURL(resolve(root, 'dist/src/ts', file)).href;
-  const { LocalCluster: Cluster } = await import(url('harness/local_cluster.js'));
-  return { name, Cluster, sdk: await import(url('index.js')) };
+  const url = (file: string): string => pathToFileURL(resolve(root, 'dist', file)).href;
+  // Release 0.1.0 keeps its harness in src/ts/cli.
+  const harness = existsSync(resolve(root, 'harness')) ? 'harness' : 'src/ts/cli';
+  const { LocalCluster: Cluster } = await import(url(`${harness}/local_cluster.js`));
+  return { name, Cluster, sdk: await import(url('src/ts/index.js')) };
 }
 
 function withServers<T>(

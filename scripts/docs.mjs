@@ -1,0 +1,23 @@
+// `npm run docs [-- --check]`: generates the reference pages from the built code. `--check` only reports outdated pages.
+import { existsSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { dirname } from 'node:path';
+import { fileURLToPath } from 'node:url';
+
+process.chdir(fileURLToPath(new URL('..', import.meta.url)));
+const is_check = process.argv.includes('--check');
+
+// Each module in scripts/docs exports the `path` of one page and a `render` function that returns its text.
+for (const name of readdirSync('scripts/docs').filter((file) => file.endsWith('.mjs'))) {
+  const { path, render } = await import(`./docs/${name}`);
+  const text = await render();
+  if (existsSync(path) && readFileSync(path, 'utf8') === text) {
+    console.log(`${path} is up to date`);
+  } else if (is_check) {
+    console.error(`${path} is outdated; run: npm run docs`);
+    process.exitCode = 1;
+  } else {
+    mkdirSync(dirname(path), { recursive: true });
+    writeFileSync(path, text);
+    console.log(`wrote ${path}`);
+  }
+}
