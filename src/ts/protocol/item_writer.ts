@@ -1,6 +1,6 @@
 /** Writes the items of a producer as QItems: the same bytes as `encode('QItem', …)`, without an object for each part. */
 
-import { writeVarint } from './item_prefix.js';
+import { writeVarint } from './varint.js';
 import { WireType } from './wire_reader.js';
 
 /** What a new item consists of. */
