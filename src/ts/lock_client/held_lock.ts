@@ -1,7 +1,7 @@
 /** A lock that this process holds: renewed until it is released or lost. */
 import { pause } from '../common/backoff.js';
 import { RetCode } from '../protocol/ret_code.js';
-import { isOver } from '../rpc/client/master_client.js';
+import { isExpired } from '../rpc/client/master_client.js';
 import type { LockCalls } from './lock_calls.js';
 import { LockError } from './lock_error.js';
 
@@ -142,7 +142,7 @@ export class HeldLock {
       const { ret } = await calls.acquireLock(this.#record(0), remaining());
       // A renewal whose reply was lost may have changed the version.
       if (ret === RetCode.OK || !(await this.#findVersion(remaining()))) return;
-    } while (!isOver(until_ms));
+    } while (!isExpired(until_ms));
     throw LockError.ofTimeout(`the release of ${JSON.stringify(this.key)}`, timeout_ms);
   }
 

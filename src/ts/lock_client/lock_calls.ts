@@ -5,7 +5,7 @@ import { PhxError } from '../errors.js';
 import { type Addr, decode, encode, type LockInfo, type StringInfo } from '../protocol/messages.js';
 import { RetCode } from '../protocol/ret_code.js';
 import type { RpcReply } from '../rpc/client/call.js';
-import { isOver, type MasterClient } from '../rpc/client/master_client.js';
+import { isExpired, type MasterClient } from '../rpc/client/master_client.js';
 import { LockError } from './lock_error.js';
 
 /** Waits between two rounds of tries while a key has no master. */
@@ -66,7 +66,7 @@ export class LockCalls {
   /** Who answered last: keys of one Paxos group have one master, and often there is only one. */
   #guess: Addr | undefined;
   /** Whether the last reply came from the C++ original; undefined before the first reply. */
-  #is_original: boolean | undefined;
+  #is_cpp_server: boolean | undefined;
 
   constructor(masters: Pick<MasterClient, 'call'>, route: LockRoute) {
     this.#masters = masters;
@@ -137,7 +137,7 @@ export class LockCalls {
     const until_ms = performance.now() + limits.timeout_ms;
     const remaining = (): CallLimits => ({ ...limits, timeout_ms: until_ms - performance.now() });
     // The C++ original accepts any expected version for a missing key.
-    if (this.#is_original !== false && expected !== 0n && expected !== ANY_VERSION) {
+    if (this.#is_cpp_server !== false && expected !== 0n && expected !== ANY_VERSION) {
       if ((await this.getString(key, limits)) === null) return { ret: RetCode.VERSION_NOT_EQUAL, version: 0n };
     }
     const { result, body } = await this.#call({ method, key, encodeFor, idempotent, results: REFUSED }, remaining());
@@ -173,7 +173,7 @@ export class LockCalls {
       if (!(outcome instanceof LockError)) return outcome;
       const again = outcome.passing || (call.idempotent && outcome.retryable);
       const wait_ms = backoff.next();
-      if (!again || isOver(until_ms - wait_ms)) throw outcome;
+      if (!again || isExpired(until_ms - wait_ms)) throw outcome;
       await pause(wait_ms, signal);
       if (signal?.aborted === true) throw aborted(call.method, signal, false);
     }
@@ -197,7 +197,7 @@ export class LockCalls {
         signal,
       });
       this.#guess = reply.addr;
-      this.#is_original = reply.is_original === true;
+      this.#is_cpp_server = reply.is_cpp_server === true;
       if (reply.result === RetCode.OK || results.includes(reply.result)) return reply;
       return LockError.ofAnswer(reply.result, `${method} of ${JSON.stringify(key)}`);
     } catch (cause) {

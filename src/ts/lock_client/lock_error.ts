@@ -1,6 +1,6 @@
 import type { ErrorCode, PhxError } from '../errors.js';
 import { RetCode, retCodeName, TransportResult } from '../protocol/ret_code.js';
-import { CallError, type CallErrorOptions, noAnswer, SERVICE_CODES } from '../rpc/client/call_error.js';
+import { CallError, type CallErrorOptions, noReplyDetails, SERVICE_CODES } from '../rpc/client/call_error.js';
 
 const CODES: ReadonlyMap<number, ErrorCode> = new Map<number, ErrorCode>([
   ...SERVICE_CODES,
@@ -35,7 +35,7 @@ export class LockError extends CallError {
 
   /** The error of a call that got no answer; `cause` is what the RPC client threw. */
   static ofNoAnswer(cause: PhxError): LockError {
-    const { ret, options } = noAnswer(cause);
+    const { ret, options } = noReplyDetails(cause);
     return new LockError(ret, cause.message, options);
   }
 

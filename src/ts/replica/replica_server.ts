@@ -241,7 +241,7 @@ export class ReplicaServer<Machine extends StateMachine> {
         request_timeout_ms: server.socket_timeout_ms,
       },
       logger: this.#options.logger,
-      onDefect: (error) => this.fail(error),
+      onBug: (error) => this.fail(error),
     });
     this.#rpc = rpc;
     this.#stops.push((graceful) => rpc.close(graceful ? CLOSE_GRACE_MS : 0));

@@ -148,7 +148,7 @@ export class Scheduler {
         request_timeout_ms: server.socket_timeout_ms,
       },
       logger,
-      onDefect: onFatal,
+      onBug: onFatal,
     });
     this.#rpc = rpc;
     this.#stops.push(() => rpc.close(CLOSE_GRACE_MS));

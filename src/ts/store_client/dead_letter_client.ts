@@ -27,7 +27,7 @@ import {
 } from '../protocol/messages.js';
 import { RetCode, retCodeName } from '../protocol/ret_code.js';
 import { RpcClient } from '../rpc/client/client.js';
-import { isOver, MasterClient, tryMs } from '../rpc/client/master_client.js';
+import { attemptTimeoutMs, isExpired, MasterClient } from '../rpc/client/master_client.js';
 import { EnqueueError } from './enqueue_error.js';
 import { CURSOR_UNKNOWN, StoreClient } from './store_client.js';
 
@@ -215,7 +215,7 @@ export class DeadLetters {
           failure = `; ${error.message}`;
         }
         if (found.size === groups) return [...found.values()].flat();
-        if (isOver(limit.until_ms)) throw this.#timedOut(failure);
+        if (isExpired(limit.until_ms)) throw this.#timedOut(failure);
       }
       const message = `${groups - found.size} of ${groups} Paxos groups have no leader that answers${failure}`;
       throw new PhxError('RPC_RESULT', message, { retryable: true });
@@ -254,7 +254,7 @@ export class DeadLetters {
         // From the first failure on: a leader that hangs may have taken longer than all of the wait.
         failover ??= new CallLimit(this.#failover_wait_ms);
         await limit.pause(Math.min(backoff.next(), failover.left_ms));
-        if (isOver(limit.until_ms)) throw error;
+        if (isExpired(limit.until_ms)) throw error;
       }
     }
   }
@@ -271,7 +271,7 @@ export class DeadLetters {
     limit: CallLimit,
   ): Promise<DeadLettersResponse> {
     const asked = encode('DeadLettersRequest', { topic_id: this.#files.info.topic_id, store_id, ...request });
-    const options = { timeout_ms: tryMs(limit.until_ms, true) };
+    const options = { timeout_ms: attemptTimeoutMs(limit.until_ms, true) };
     const { result, body } = await this.#client.call(addr, 'store', 'DeadLetters', asked, options);
     if (result === RetCode.OK) return decode('DeadLettersResponse', body);
     throw new PhxError('RPC_RESULT', `${addr.ip}:${addr.port} answered ${result} (${retCodeName(result)})`);

@@ -1,6 +1,6 @@
 import type { ErrorCode, PhxError } from '../errors.js';
 import { RetCode, retCodeName, TransportResult } from '../protocol/ret_code.js';
-import { CallError, type CallErrorOptions, noAnswer, SERVICE_CODES } from '../rpc/client/call_error.js';
+import { CallError, type CallErrorOptions, noReplyDetails, SERVICE_CODES } from '../rpc/client/call_error.js';
 
 const CODES: ReadonlyMap<number, ErrorCode> = new Map<number, ErrorCode>([
   ...SERVICE_CODES,
@@ -58,7 +58,7 @@ export class EnqueueError extends CallError {
 
   /** The error of a call that got no answer; `cause` is what the RPC client threw. */
   static ofNoAnswer(cause: PhxError): EnqueueError {
-    const { ret, options } = noAnswer(cause);
+    const { ret, options } = noReplyDetails(cause);
     return new EnqueueError(ret, cause.message, options);
   }
 

@@ -15,7 +15,7 @@ import {
 } from '../protocol/messages.js';
 import { RetCode, TransportResult } from '../protocol/ret_code.js';
 import type { RpcReply } from '../rpc/client/call.js';
-import { isElsewhere, type MasterClient } from '../rpc/client/master_client.js';
+import { isWrongReplica, type MasterClient } from '../rpc/client/master_client.js';
 import { SpareBuffers } from '../rpc/spare_buffers.js';
 import {
   addBody,
@@ -117,7 +117,7 @@ export class StoreClient {
   }
 
   #masterWith(support: MethodSupport, route_key: string): Addr | null {
-    const master = this.#masters.recall(route_key);
+    const master = this.#masters.cachedMaster(route_key);
     return master !== null && support.has(master) ? master : null;
   }
 
@@ -155,7 +155,7 @@ export class StoreClient {
       if (!(cause instanceof PhxError) || cause instanceof EnqueueError) throw cause;
       if (cause.code === 'ABORTED' || cause.code === 'CLOSED') throw EnqueueError.ofNoAnswer(cause);
       this.#add_many.forget(target);
-      this.#masters.unreached(target);
+      this.#masters.markUnreachable(target);
       if (cause.code === 'RPC_CONNECT') return null;
       throw EnqueueError.ofNoAnswer(cause);
     }
@@ -169,7 +169,7 @@ export class StoreClient {
     signal: AbortSignal,
   ): Promise<AddedItems> {
     const answer = (await answers)?.[position];
-    if (answer === undefined || isElsewhere(answer.result)) {
+    if (answer === undefined || isWrongReplica(answer.result)) {
       this.#masters.forget(routeKey(route), target);
       return this.#add(route, items, { ...options, signal });
     }
@@ -304,14 +304,14 @@ export class StoreClient {
       if (!(cause instanceof PhxError)) throw cause;
       if (cause.code !== 'ABORTED' && cause.code !== 'CLOSED') {
         this.#get_many.forget(target);
-        this.#masters.unreached(target);
+        this.#masters.markUnreachable(target);
       }
     }
     return gets.map(() => null);
   }
 
   #gotTogether(target: Addr, route: Route, answer: PartAnswer | undefined): GetOutcome | null {
-    if (answer !== undefined && !isElsewhere(answer.result)) return gotOf(answer.result, answer.response);
+    if (answer !== undefined && !isWrongReplica(answer.result)) return gotOf(answer.result, answer.response);
     this.#masters.forget(routeKey(route), target);
     return null;
   }
@@ -344,13 +344,13 @@ function bodyOf(
 
 /** Throws EnqueueError. */
 function resultOf(
-  { result, body, is_original = false }: RpcReply,
+  { result, body, is_cpp_server = false }: RpcReply,
   route: Route,
   items: readonly Uint8Array[],
   { due = null }: AddOptions,
 ): AddedItems {
   if (result !== RetCode.OK) throw EnqueueError.ofAnswer(result, `store ${route.store_id}`);
-  return due === null ? addedOf(body, items.length, is_original) : keptOf(body, items.length, route);
+  return due === null ? addedOf(body, items.length, is_cpp_server) : keptOf(body, items.length, route);
 }
 
 function answersOf(body: Uint8Array, adds: number): readonly PartAnswer[] {
@@ -383,13 +383,13 @@ function keptOf(body: Uint8Array, items: number, { store_id }: Route): AddedItem
 }
 
 /** A store of the C++ original gives all items of an Add the same cursor. */
-function addedOf(body: Uint8Array, items: number, is_original: boolean): AddedItems {
+function addedOf(body: Uint8Array, items: number, is_cpp_server: boolean): AddedItems {
   const { cursor_id, cursor_runs, sequenced } = responseOf(body);
   const runs = cursor_runs.length > 0 ? cursor_runs : [{ first_cursor_id: cursor_id, items }];
   if (runs.reduce((sum, run) => sum + run.items, 0) !== items) throw unbelievable(`is not about ${items} items`);
   const cursors: bigint[] = [];
   for (const { first_cursor_id: first, items: run_items } of runs) {
-    const step = first === CURSOR_UNKNOWN || (is_original && cursor_runs.length === 0) ? 0n : 1n;
+    const step = first === CURSOR_UNKNOWN || (is_cpp_server && cursor_runs.length === 0) ? 0n : 1n;
     for (let i = 0n; i < run_items; i += 1n) cursors.push(first + i * step);
   }
   return { cursors, sequenced };

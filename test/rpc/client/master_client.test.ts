@@ -255,7 +255,7 @@ test('an address that gives no answer counts as the master of no route', async (
   replicas.now_ms = 1;
   replicas.random = 0.5;
   await t.throwsAsync(replicas.call({ route: 'a' }), { code: 'RPC_TIMEOUT' });
-  t.is(replicas.masters.recall('b'), null);
+  t.is(replicas.masters.cachedMaster('b'), null);
   replicas.now_ms = 2;
   await replicas.call({ route: 'b' });
   await replicas.call({ route: 'b' });

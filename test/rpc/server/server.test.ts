@@ -234,7 +234,7 @@ test('a defect is reported as one, not answered', async (t) => {
     const broken = async (): Promise<RpcAnswer> => {
       assert(false, 'this holds');
     };
-    const sent = serve(t, { methods: { Get: broken }, onDefect: resolve }).then((server) => open(t, server));
+    const sent = serve(t, { methods: { Get: broken }, onBug: resolve }).then((server) => open(t, server));
     sent.then((connection) => connection.send(request('store/Get', '')));
   });
   t.true((await reported) instanceof AssertionError);

@@ -12,10 +12,10 @@ function withSecond(second: () => Promise<RpcAnswer>): Promise<RpcAnswer> {
 }
 
 test('the memory of a request is free for others once all its Adds are done', async (t) => {
-  t.true((await withSecond(async () => ({ result: RetCode.OK, body: [] }))).is_request_spent);
+  t.true((await withSecond(async () => ({ result: RetCode.OK, body: [] }))).can_reuse_request);
 });
 
 test('a request keeps its memory where one of its Adds may still be proposed', async (t) => {
-  t.false((await withSecond(async () => ({ result: RetCode.PROPOSE, body: [] }))).is_request_spent);
-  t.false((await withSecond(() => Promise.reject(new PhxError('CLOSED', 'closed')))).is_request_spent);
+  t.false((await withSecond(async () => ({ result: RetCode.PROPOSE, body: [] }))).can_reuse_request);
+  t.false((await withSecond(() => Promise.reject(new PhxError('CLOSED', 'closed')))).can_reuse_request);
 });

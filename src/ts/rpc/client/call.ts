@@ -11,7 +11,7 @@ export interface RpcReply {
   readonly result: number;
   readonly body: Uint8Array;
   /** True if the server is one of the C++ original, which sends neither a Date nor a Connection header. */
-  readonly is_original?: boolean;
+  readonly is_cpp_server?: boolean;
 }
 
 export interface RpcCallSettings {
@@ -37,7 +37,7 @@ export class RpcCall implements Dispatcher.DispatchHandler {
   #controller: Dispatcher.DispatchController | null = null;
   #settled = false;
   #result: number = TransportResult.BROKEN;
-  #is_original = false;
+  #is_cpp_server = false;
   #announced_bytes: number | null = null;
   readonly #body = new ByteCollector();
 
@@ -56,7 +56,7 @@ export class RpcCall implements Dispatcher.DispatchHandler {
   onResponseStart(controller: Dispatcher.DispatchController, status: number, headers: IncomingHttpHeaders): void {
     if (status < 200 || this.#settled) return;
     this.#result = resultOf(headers);
-    this.#is_original = headers.connection === undefined && headers.date === undefined;
+    this.#is_cpp_server = headers.connection === undefined && headers.date === undefined;
     const length = headers['content-length'];
     if (length !== undefined) {
       this.#announced_bytes = Number(length);
@@ -97,7 +97,7 @@ export class RpcCall implements Dispatcher.DispatchHandler {
 
   #succeed(): void {
     if (!this.#settle()) return;
-    this.#settings.resolve({ result: this.#result, body: this.#body.take(), is_original: this.#is_original });
+    this.#settings.resolve({ result: this.#result, body: this.#body.take(), is_cpp_server: this.#is_cpp_server });
   }
 
   #fail(code: ErrorCode, what: string, cause?: Error): void {

@@ -32,7 +32,7 @@ export interface CallErrorOptions {
 }
 
 /** What is known of a call that got no answer; `cause` is what the RPC client threw. */
-export function noAnswer(cause: PhxError): { readonly ret: number; readonly options: CallErrorOptions } {
+export function noReplyDetails(cause: PhxError): { readonly ret: number; readonly options: CallErrorOptions } {
   const ret = cause.code === 'RPC_TIMEOUT' ? TransportResult.SOCKET_TIMEOUT : RetCode.SYS;
   const outcome_unknown = cause.code !== 'RPC_CONNECT' && cause.code !== 'CONFIG';
   return { ret, options: { code: cause.code, outcome_unknown, cause } };

@@ -67,7 +67,7 @@ export class MasterClient {
   readonly #random: () => number;
   readonly #masters = new Map<string, Remembered>();
   /** When an address gave no answer, by `ip:port`: what was known to be led there is no more. */
-  readonly #unreached = new Map<string, number>();
+  readonly #markUnreachable = new Map<string, number>();
 
   constructor(client: Pick<RpcClient, 'call'>, options: MasterClientOptions = {}) {
     this.#client = client;
@@ -84,7 +84,7 @@ export class MasterClient {
   async call(call: MasterCall): Promise<MasterResponse> {
     const { candidates, route } = call;
     if (candidates.length === 0) throw new PhxError('CONFIG', `no replicas are configured for ${route}`);
-    const known = this.recall(route);
+    const known = this.cachedMaster(route);
     let next = known ?? this.#first(call);
     // The remembered address may lie outside the configuration that is valid now: it costs no try.
     const tries = candidates.length + (known === null ? 0 : 1);
@@ -94,8 +94,8 @@ export class MasterClient {
       const error = outcome.error;
       if (error !== undefined) {
         if (!isUnreached(error)) throw error;
-        this.unreached(target);
-        if (!mayTryAgain(call, error) || left === 1 || isOver(call.until_ms)) throw error;
+        this.markUnreachable(target);
+        if (!mayTryAgain(call, error) || left === 1 || isExpired(call.until_ms)) throw error;
         next = this.#anyBut(candidates, target);
         continue;
       }
@@ -106,7 +106,7 @@ export class MasterClient {
       }
       // A failure says nothing about who leads.
       if (response.result !== RetCode.SYS) this.forget(route, target);
-      if (left === 1 || isOver(call.until_ms)) return response;
+      if (left === 1 || isExpired(call.until_ms)) return response;
       next = this.#redirection(call, response) ?? this.#anyBut(candidates, target);
     }
   }
@@ -119,7 +119,7 @@ export class MasterClient {
   async #try(call: MasterCall, addr: Addr): Promise<Try> {
     const options = {
       signal: call.signal,
-      timeout_ms: call.until_ms === undefined ? call.timeout_ms : tryMs(call.until_ms, call.idempotent),
+      timeout_ms: call.until_ms === undefined ? call.timeout_ms : attemptTimeoutMs(call.until_ms, call.idempotent),
     };
     try {
       const response = await this.#client.call(addr, call.service, call.method, call.encodeFor(addr), options);
@@ -139,7 +139,8 @@ export class MasterClient {
   /** With whom to begin where the master is not known. */
   #first({ candidates, guess }: MasterCall): Addr {
     const since_ms = this.#now_ms() - SHUN_MS;
-    const answers = (addr: Addr): boolean => (this.#unreached.get(nameOf(addr)) ?? Number.NEGATIVE_INFINITY) < since_ms;
+    const answers = (addr: Addr): boolean =>
+      (this.#markUnreachable.get(nameOf(addr)) ?? Number.NEGATIVE_INFINITY) < since_ms;
     if (guess !== undefined && answers(guess)) return guess;
     const answering = candidates.filter(answers);
     return this.#anyBut(answering.length === 0 ? candidates : answering, null);
@@ -155,11 +156,11 @@ export class MasterClient {
   }
 
   /** The master of a route, or null if it is not known. */
-  recall(route: string): Addr | null {
+  cachedMaster(route: string): Addr | null {
     const remembered = this.#masters.get(route);
     if (remembered === undefined || remembered.until_ms <= this.#now_ms()) return null;
     const { addr, since_ms } = remembered;
-    return since_ms > (this.#unreached.get(nameOf(addr)) ?? Number.NEGATIVE_INFINITY) ? addr : null;
+    return since_ms > (this.#markUnreachable.get(nameOf(addr)) ?? Number.NEGATIVE_INFINITY) ? addr : null;
   }
 
   /** `addr` does not lead; another call may have learned meanwhile who does. */
@@ -169,12 +170,12 @@ export class MasterClient {
   }
 
   /** `addr` gave no answer: it counts as the master of no route, until it answers for one again. */
-  unreached(addr: Addr): void {
-    this.#unreached.set(nameOf(addr), this.#now_ms());
+  markUnreachable(addr: Addr): void {
+    this.#markUnreachable.set(nameOf(addr), this.#now_ms());
   }
 
   #remember(route: string, addr: Addr): void {
-    if (this.recall(route) === addr) return;
+    if (this.cachedMaster(route) === addr) return;
     const now_ms = this.#now_ms();
     // Entered anew, it is the youngest in the order of the map.
     this.#masters.delete(route);
@@ -188,14 +189,14 @@ export class MasterClient {
  * The timeout of one try of a call that must end at `until_ms`, in milliseconds. A call that may be repeated spends half of
  * its remaining time on a try, so that a frozen replica leaves time for the others.
  */
-export function tryMs(until_ms: number, idempotent: boolean): number {
+export function attemptTimeoutMs(until_ms: number, idempotent: boolean): number {
   const left_ms = Math.max(1, Math.ceil(until_ms - performance.now()));
   if (!idempotent) return left_ms;
   return Math.min(left_ms, Math.max(Math.ceil(left_ms / 2), REPEATABLE_TRY_MS_MIN), REPEATABLE_TRY_MS_MAX);
 }
 
 /** Whether a deadline by `performance.now()` leaves no time for a try. Timers may fire a millisecond early. */
-export function isOver(until_ms: number | undefined): boolean {
+export function isExpired(until_ms: number | undefined): boolean {
   return until_ms !== undefined && until_ms - performance.now() < 1;
 }
 
@@ -213,10 +214,10 @@ function mayTryAgain({ idempotent }: MasterCall, { code }: PhxError): boolean {
 
 /** Whether another replica may do better. One that failed may have carried out the call all the same. */
 function sendsElsewhere({ idempotent }: MasterCall, result: number): boolean {
-  return isElsewhere(result) || (result === RetCode.SYS && idempotent);
+  return isWrongReplica(result) || (result === RetCode.SYS && idempotent);
 }
 
 /** Whether an answer says that a replica did nothing, and that another one may lead. */
-export function isElsewhere(result: number): boolean {
+export function isWrongReplica(result: number): boolean {
   return result === RetCode.NOT_MASTER || result === RetCode.NO_MASTER || result === RetCode.SVR_BLOCK;
 }

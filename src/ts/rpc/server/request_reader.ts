@@ -20,7 +20,7 @@ export interface ArrivedRequest {
   readonly place: ReplyPlace;
 }
 
-export interface IntakeOptions {
+export interface RequestReaderOptions {
   readonly connection: Connection;
   readonly limits: RpcLimits;
   readonly budget: ByteBudget;
@@ -44,8 +44,8 @@ const NO_HEAD: RequestHead = {
   awaits_continue: false,
 };
 
-export class Intake implements RequestListener {
-  readonly #options: IntakeOptions;
+export class RequestReader implements RequestListener {
+  readonly #options: RequestReaderOptions;
   readonly #reader = new HttpReader(this);
   /** Of the request that comes; null between two. */
   #head: RequestHead | null = null;
@@ -57,7 +57,7 @@ export class Intake implements RequestListener {
   /** The client is read no more. */
   #over = false;
 
-  constructor(options: IntakeOptions) {
+  constructor(options: RequestReaderOptions) {
     this.#options = options;
     this.#body = new ByteCollector(options.spares);
     this.#deadline_ms = performance.now() + options.limits.request_timeout_ms;

@@ -28,7 +28,7 @@ import {
   OVERLOAD,
   type Refusal,
 } from './refusals.js';
-import { type ArrivedRequest, Intake } from './request_reader.js';
+import { type ArrivedRequest, RequestReader } from './request_reader.js';
 import { TurnLimit } from './turn_limit.js';
 
 /** How often requests and headers that take too long are looked for. */
@@ -41,7 +41,7 @@ export interface RpcAnswer {
   readonly result: number;
   readonly body: readonly Uint8Array[];
   /** Whether nothing refers to the request's bytes any more, this answer included: later ones may come into the same memory. */
-  readonly is_request_spent?: boolean;
+  readonly can_reuse_request?: boolean;
 }
 
 /**
@@ -61,7 +61,7 @@ export interface RpcServerOptions {
   readonly oversize_result?: number;
   readonly logger: Logger;
   /** Receives what must not happen. Default: it is thrown outside of everything and ends the process. */
-  readonly onDefect?: (error: unknown) => void;
+  readonly onBug?: (error: unknown) => void;
 }
 
 /** Counters since the start, and gauges. */
@@ -87,7 +87,7 @@ export class RpcServer {
   readonly #reply_heads: ReplyHeads;
   readonly #budget: ByteBudget;
   readonly #spares = new SpareBuffers();
-  readonly #connections = new Map<Connection, Intake>();
+  readonly #connections = new Map<Connection, RequestReader>();
   readonly #turns: TurnLimit<ArrivedRequest>;
   /** Those of which nothing is read until all that came before has begun. */
   readonly #paused = new Set<Connection>();
@@ -105,7 +105,7 @@ export class RpcServer {
     this.#routes = new Map(methods.map(([name, method]) => [rpcPath(options.service, name), method]));
     this.#oversize = { status: 200, result: options.oversize_result ?? RetCode.SIZE_TOO_LARGE };
     this.#log = new ThrottledLogger(options.logger);
-    this.#onDefect = options.onDefect ?? throwOutside;
+    this.#onDefect = options.onBug ?? throwOutside;
     const { request_timeout_ms, idle_timeout_ms, connections_max, turn_ms_max, buffered_bytes_max } = this.#limits;
     this.#reply_heads = new ReplyHeads(idle_timeout_ms);
     this.#budget = new ByteBudget(buffered_bytes_max);
@@ -217,7 +217,7 @@ export class RpcServer {
 
   #onConnection(socket: Socket): void {
     const connection = new Connection(socket, this.#connections.size >= this.#limits.connections_max, this.#budget);
-    const intake = new Intake({
+    const intake = new RequestReader({
       connection,
       limits: this.#limits,
       budget: this.#budget,
@@ -303,7 +303,7 @@ export class RpcServer {
         answer = this.#failure(head.target, error);
       }
       this.#reply(request, 200, answer.result, answer.body, false);
-      if (answer.is_request_spent === true) this.#spares.giveBack(body);
+      if (answer.can_reuse_request === true) this.#spares.giveBack(body);
       if (rpc_events.answer.active) {
         const elapsed_ms = performance.now() - began_ms;
         rpc_events.answer.publish({ path: head.target, ret: answer.result, elapsed_ms });

@@ -14,6 +14,6 @@ export async function addMany(body: Uint8Array, add: (body: Uint8Array) => Promi
   if (adds.length > ADDS_MAX) return { result: RetCode.SIZE_TOO_LARGE, body: [] };
   const answers = await Promise.all(adds.map((each) => answerOf(add(each))));
   // The items of an Add that is done were copied into the value that Paxos chose.
-  const is_request_spent = answers.every(({ result }) => result === RetCode.OK);
-  return { result: RetCode.OK, body: [encode('ManyResponse', { answers })], is_request_spent };
+  const can_reuse_request = answers.every(({ result }) => result === RetCode.OK);
+  return { result: RetCode.OK, body: [encode('ManyResponse', { answers })], can_reuse_request };
 }
