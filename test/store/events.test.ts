@@ -6,7 +6,7 @@ import { paxos_events } from '../../src/ts/paxos/events.js';
 import { RetCode } from '../../src/ts/protocol/ret_code.js';
 import { rpc_events } from '../../src/ts/rpc/events.js';
 import { store_events } from '../../src/ts/store/events.js';
-import { CHAIN_START } from '../../src/ts/store/queue/digest.js';
+import { EMPTY_DIGEST } from '../../src/ts/store/queue/digest.js';
 import { Findings } from '../../src/ts/store/reconciliation/findings.js';
 import { STAYING_MASTERS } from '../cluster/fixture.js';
 import { Caller, consumed } from './caller.js';
@@ -70,7 +70,7 @@ test.serial('a store tells what it adds, hands out, refuses and lets go of, and 
 
 test.serial('what does not add up is told once', (t) => {
   const mismatches = hear(t, store_events.mismatch);
-  const sides = { expected: CHAIN_START, found: { ...CHAIN_START, items: 1 } };
+  const sides = { expected: EMPTY_DIGEST, found: { ...EMPTY_DIGEST, items: 1 } };
   const finding = { queue_id: 3, consumer_group: 1, from_cursor: 4, through_cursor: 5, ...sides };
   const findings = new Findings(() => undefined);
   for (const kind of ['delivery', 'delivery', 'index'] as const) findings.add({ ...finding, kind });

@@ -6,7 +6,7 @@ import { commandsOf, isAcceptable, originOf, rosterOf } from '../../paxos/core/v
 import { decodeLevelRecord } from '../../paxos/features/levels.js';
 import { entryOf, stateOf } from '../../paxos/storage/records.js';
 import { scanAddRequest, scanItem } from '../../protocol/add_request.js';
-import { CommandKind, commandDefect, decodeCommand } from '../../store/state/command.js';
+import { CommandKind, commandError, decodeCommand } from '../../store/state/command.js';
 
 /** Explains the body of an entry or state record; a part that is not what a store writes becomes `{ unknown: why }`. */
 export function explain(kind: string, instance: number, body: Uint8Array): unknown {
@@ -40,7 +40,7 @@ function explainValue(value: Uint8Array): unknown {
 function explainCommand(bytes: Uint8Array): unknown {
   const level = decodeLevelRecord(bytes);
   if (level !== null) return { type: 'feature_level', level };
-  const defect = commandDefect(bytes);
+  const defect = commandError(bytes);
   if (defect !== null) return unknown(defect);
   const command = decodeCommand(bytes);
   if (command.kind === CommandKind.cursors) return { type: 'cursors', updates: command.updates };

@@ -5,7 +5,7 @@
  */
 import { PhxError } from '../../errors.js';
 import type { ReplicatedLog } from '../../paxos/replicated_log.js';
-import type { Mark } from '../reconciliation/group_ledger.js';
+import type { DeliveryMark } from '../reconciliation/group_ledger.js';
 import { CURSOR_UPDATES_MAX, type CursorUpdate, encodeCursors } from '../state/command.js';
 
 /** The timers that a `CursorSync` needs; tests pass their own. */
@@ -31,7 +31,7 @@ export interface CursorSyncOptions {
   readonly log: Pick<ReplicatedLog, 'mastership' | 'propose'>;
   readonly readCursor: ReadCursor;
   /** What was handed out of a queue to a consumer group, up to an acknowledged cursor. */
-  readonly markOf?: (queue_id: number, consumer_group: number) => Mark;
+  readonly markOf?: (queue_id: number, consumer_group: number) => DeliveryMark;
   readonly interval_ms: number;
   readonly timers: Timers;
   /** A proposal failed and is tried again after the interval. */

@@ -14,7 +14,7 @@ import type { Sessions } from '../coordination/sessions.js';
 import type { Takeovers } from '../coordination/takeovers.js';
 import { checkFence, passFence } from '../fences/check.js';
 import { CONSUMER_GROUP_MAX, CURSOR_NONE, type CursorPair, cursorFromWire } from '../queue/cursors.js';
-import type { Mark } from '../reconciliation/group_ledger.js';
+import type { DeliveryMark } from '../reconciliation/group_ledger.js';
 import { checkDestination, checkMaster, type Refusal, refusal } from '../rpc/admission.js';
 import { encodeCursors } from '../state/command.js';
 import { groupOfQueue, type QueueState, type StoreStateMachine } from '../state/state_machine.js';
@@ -51,7 +51,7 @@ export interface GetDependencies {
   /** These items are about to be handed out, in this very step, from behind where the Get started. */
   readonly onHandedOut: (queue: QueueState, consumer_group: number, start: CursorPair, read: ReadResult) => void;
   /** What was handed out up to the acknowledged cursor, to be stored with it. */
-  readonly markOf: (queue: QueueState, consumer_group: number) => Mark;
+  readonly markOf: (queue: QueueState, consumer_group: number) => DeliveryMark;
   /** A value could not be read. */
   readonly onUnreadable: (queue: QueueState, error: PhxError) => void;
 }

@@ -17,7 +17,7 @@ export interface ChainPoint {
 }
 
 /** Before the first item. */
-export const CHAIN_START: ChainPoint = { items: 0, a: 0, b: 0 };
+export const EMPTY_DIGEST: ChainPoint = { items: 0, a: 0, b: 0 };
 
 /** Whether two sequences are the same, as far as a digest tells. */
 export function sameChain(one: ChainPoint, other: ChainPoint): boolean {
@@ -30,7 +30,7 @@ export class Chain implements ChainPoint {
   a = 0;
   b = 0;
 
-  constructor(point: ChainPoint = CHAIN_START) {
+  constructor(point: ChainPoint = EMPTY_DIGEST) {
     this.set(point);
   }
 

@@ -6,7 +6,7 @@
  * entries of a chunk are complete can be told from the chunk alone.
  */
 import { assert } from '../../errors.js';
-import { CHAIN_START, Chain, type ChainPoint, chainWith, sameChain } from './digest.js';
+import { Chain, type ChainPoint, chainWith, EMPTY_DIGEST, sameChain } from './digest.js';
 import { type Columns, enlarged, NO_COLUMNS, narrowed, release } from './index_columns.js';
 import { ENTRIES_MAX, type ReadWindow } from './read_window.js';
 
@@ -108,7 +108,7 @@ export class QueueIndex {
     offset: number,
     item_bytes: number,
     checksum = 0,
-    before: ChainPoint = CHAIN_START,
+    before: ChainPoint = EMPTY_DIGEST,
   ): void {
     assert(cursor > this.#last_cursor && Number.isSafeInteger(cursor), 'cursors of a queue increase strictly');
     const chunk = this.#tailFor(cursor, instance, before);

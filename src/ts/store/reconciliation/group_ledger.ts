@@ -6,7 +6,7 @@
  * nothing was lost, doubled, reordered or changed between the log and the consumers, it equals the in side at every cursor.
  */
 import { CURSOR_NONE } from '../queue/cursors.js';
-import { CHAIN_START, Chain, type ChainPoint, sameChain } from '../queue/digest.js';
+import { Chain, type ChainPoint, EMPTY_DIGEST, sameChain } from '../queue/digest.js';
 import { WalkedItems } from './walked_items.js';
 
 /** Items that were handed out and not acknowledged are followed up to so many; then a new epoch begins (1.7 MB). */
@@ -40,7 +40,7 @@ export interface HandledCounts {
 }
 
 /** The out side up to an acknowledged cursor. */
-export interface Mark extends ChainPoint {
+export interface DeliveryMark extends ChainPoint {
   /** 0: nothing was followed yet. */
   readonly epoch: number;
   readonly cursor: number;
@@ -87,26 +87,26 @@ const NO_TALLIES: Tallies = {
 };
 
 /** Nothing was followed yet. */
-export const NO_MARK: Mark = { epoch: 0, cursor: CURSOR_NONE, ...CHAIN_START, tallies: NO_TALLIES };
+export const NO_MARK: DeliveryMark = { epoch: 0, cursor: CURSOR_NONE, ...EMPTY_DIGEST, tallies: NO_TALLIES };
 
 /** See the head of this file. */
 export class GroupLedger {
-  #replicated: Mark = NO_MARK;
-  #acknowledged: Mark = NO_MARK;
+  #replicated: DeliveryMark = NO_MARK;
+  #acknowledged: DeliveryMark = NO_MARK;
   /** The items of replies behind the acknowledged cursor, up to `#handed_through`. */
   readonly #pending = new WalkedItems();
   #handed_through = CURSOR_NONE;
   /** Up to here in and out were equal when they were compared. */
   #agreed_through = CURSOR_NONE;
-  #checked: Mark = NO_MARK;
+  #checked: DeliveryMark = NO_MARK;
 
   /** What the log carries: equal on all replicas that applied as much. */
-  get replicated(): Mark {
+  get replicated(): DeliveryMark {
     return this.#replicated;
   }
 
   /** What this replica knows; ahead of the log on the master. */
-  get acknowledged(): Mark {
+  get acknowledged(): DeliveryMark {
     return this.#acknowledged;
   }
 
@@ -132,14 +132,14 @@ export class GroupLedger {
   }
 
   /** The log says what a master acknowledged. */
-  apply(mark: Mark): void {
+  apply(mark: DeliveryMark): void {
     if (!isAhead(mark, this.#replicated)) return;
     this.#replicated = mark;
     if (isAhead(mark, this.#acknowledged)) this.#adopt(mark);
   }
 
   /** The state of a checkpoint. */
-  restore(mark: Mark): void {
+  restore(mark: DeliveryMark): void {
     this.#replicated = mark;
     this.#checked = mark;
     this.#agreed_through = mark.cursor;
@@ -201,7 +201,7 @@ export class GroupLedger {
     this.#acknowledged = { epoch, cursor: prev, ...chain.point(), tallies: counted };
   }
 
-  #report({ handled, retried, dead_lettered, dropped }: HandledCounts, before: Mark): Difference | null {
+  #report({ handled, retried, dead_lettered, dropped }: HandledCounts, before: DeliveryMark): Difference | null {
     const { tallies, cursor } = this.#acknowledged;
     this.#acknowledged = {
       ...this.#acknowledged,
@@ -213,8 +213,8 @@ export class GroupLedger {
         dropped: tallies.dropped + dropped,
       },
     };
-    const expected = { ...CHAIN_START, items: tallies.delivered - before.tallies.delivered };
-    const found = { ...CHAIN_START, items: handled + retried + dead_lettered + dropped };
+    const expected = { ...EMPTY_DIGEST, items: tallies.delivered - before.tallies.delivered };
+    const found = { ...EMPTY_DIGEST, items: handled + retried + dead_lettered + dropped };
     if (found.items === expected.items) return null;
     return { kind: 'handling', from_cursor: before.cursor, through_cursor: cursor, expected, found };
   }
@@ -231,13 +231,13 @@ export class GroupLedger {
     this.#agreed_through = cursor;
   }
 
-  #adopt(mark: Mark): void {
+  #adopt(mark: DeliveryMark): void {
     this.#acknowledged = mark;
     this.#handed_through = mark.cursor;
     this.#pending.dropBehind(CURSOR_NONE);
   }
 }
 
-function isAhead(mark: Mark, other: Mark): boolean {
+function isAhead(mark: DeliveryMark, other: DeliveryMark): boolean {
   return mark.epoch === other.epoch ? mark.cursor > other.cursor : mark.epoch > other.epoch;
 }

@@ -2,14 +2,14 @@
  * A mark of the out side as bytes, little-endian: epoch u32 | cursor u64 | items u64 | digest 2 x i32 | the tallies, 8 x u64, in
  * the order in which they are declared.
  */
-import { type Mark, NO_MARK } from './group_ledger.js';
+import { type DeliveryMark, NO_MARK } from './group_ledger.js';
 
 export const MARK_BYTES = 92;
 const TALLIES_AT = 28;
 const TALLY_BYTES = 8;
 
 /** Writes a mark into `target`, at `at`. */
-export function encodeMark({ epoch, cursor, items, a, b, tallies }: Mark, target: Buffer, at: number): void {
+export function encodeMark({ epoch, cursor, items, a, b, tallies }: DeliveryMark, target: Buffer, at: number): void {
   target.writeUInt32LE(epoch, at);
   target.writeBigUInt64LE(BigInt(cursor), at + 4);
   target.writeBigUInt64LE(BigInt(items), at + 12);
@@ -21,7 +21,7 @@ export function encodeMark({ epoch, cursor, items, a, b, tallies }: Mark, target
 }
 
 /** Reads a mark at `at` of `bytes`, which are long enough. */
-export function decodeMark(bytes: Buffer, at: number): Mark {
+export function decodeMark(bytes: Buffer, at: number): DeliveryMark {
   const count = (i: number): number => Number(bytes.readBigUInt64LE(at + TALLIES_AT + i * TALLY_BYTES));
   const epoch = bytes.readUInt32LE(at);
   if (epoch === 0) return NO_MARK;

@@ -1,8 +1,8 @@
 /** The in side of one queue, computed from the bytes of the Adds as they are applied, and the out sides of its consumer groups. */
 
-import { CHAIN_START, Chain, type ChainPoint } from '../queue/digest.js';
+import { Chain, type ChainPoint, EMPTY_DIGEST } from '../queue/digest.js';
 import type { QueueIndex } from '../queue/queue_index.js';
-import { GroupLedger, type InSide, type Mark } from './group_ledger.js';
+import { type DeliveryMark, GroupLedger, type InSide } from './group_ledger.js';
 import type { LedgerSnapshot } from './section.js';
 
 /** See the head of this file. */
@@ -10,7 +10,7 @@ export class QueueLedger implements InSide {
   /** All items ever added; replicated. */
   readonly appended = new Chain();
   /** The chain as it was when the log last said to remember it; null after a restart from a checkpoint. */
-  audited: ChainPoint | null = CHAIN_START;
+  audited: ChainPoint | null = EMPTY_DIGEST;
   /** Cursor of the newest item there was when the chain began, and how many there were; replicated. */
   since = 0;
   since_items = 0;
@@ -34,7 +34,7 @@ export class QueueLedger implements InSide {
   }
 
   /** Whether a mark is of an epoch before that which the log carries. */
-  isStale(consumer_group: number, mark: Mark): boolean {
+  isStale(consumer_group: number, mark: DeliveryMark): boolean {
     return mark.epoch < (this.#groups.get(consumer_group)?.replicated.epoch ?? 0);
   }
 

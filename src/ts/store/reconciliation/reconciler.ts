@@ -13,7 +13,7 @@ import type { CursorPair } from '../queue/cursors.js';
 import type { QueueState, StoreStateMachine } from '../state/state_machine.js';
 import { AUDIT_ENTRIES_MAX, encodeAudit } from './command.js';
 import { Findings } from './findings.js';
-import type { GroupLedger, HandledCounts, Mark } from './group_ledger.js';
+import type { DeliveryMark, GroupLedger, HandledCounts } from './group_ledger.js';
 
 /** Between two rounds; a difference between replicas shows after two of them. */
 export const RECONCILIATION_INTERVAL_MS = 1_000;
@@ -96,7 +96,7 @@ export class Reconciler {
   }
 
   /** The out side that goes to the other replicas with an acknowledged cursor, compared before it goes. */
-  markOf(queue: QueueState, consumer_group: number): Mark {
+  markOf(queue: QueueState, consumer_group: number): DeliveryMark {
     const ledger = queue.ledger.group(consumer_group);
     const difference = ledger.check(queue.ledger);
     if (difference !== null) {

@@ -10,10 +10,10 @@
  * Before the first AUDIT of a group there is neither.
  */
 
-import { CHAIN_START, type ChainPoint } from '../queue/digest.js';
+import { type ChainPoint, EMPTY_DIGEST } from '../queue/digest.js';
 import { SectionReader, SectionWriter } from '../queue/sections.js';
 import type { QueueState } from '../state/state_machine.js';
-import type { Mark } from './group_ledger.js';
+import type { DeliveryMark } from './group_ledger.js';
 import { decodeMark, encodeMark, MARK_BYTES } from './mark_bytes.js';
 
 const QUEUE_BYTES = 40;
@@ -25,7 +25,7 @@ export interface LedgerSnapshot {
   readonly since: number;
   readonly since_items: number;
   readonly appended: ChainPoint;
-  readonly marks: readonly (readonly [number, Mark])[];
+  readonly marks: readonly (readonly [number, DeliveryMark])[];
 }
 
 export interface ReconciliationSnapshot {
@@ -69,7 +69,7 @@ export function decodeReconciliation(section: Uint8Array | undefined): Reconcili
     const groups = reader.u32();
     const [since, since_items] = [reader.u64(), reader.u64()];
     const appended = { items: reader.u64(), a: reader.i32(), b: reader.i32() };
-    const marks: [number, Mark][] = [];
+    const marks: [number, DeliveryMark][] = [];
     for (let j = 0; j < groups; j += 1) {
       const consumer_group = reader.u32();
       marks.push([consumer_group, decodeMark(Buffer.from(reader.bytes(MARK_BYTES)), 0)]);
@@ -111,5 +111,5 @@ export function decodeChains(section: Uint8Array | undefined): ReadonlyMap<numbe
 
 /** The chain that a queue's kept items go on from. */
 export function chainBefore(chains: ReadonlyMap<number, ChainPoint>, queue_id: number): ChainPoint {
-  return chains.get(queue_id) ?? CHAIN_START;
+  return chains.get(queue_id) ?? EMPTY_DIGEST;
 }

@@ -11,7 +11,7 @@ import type { Logger } from '../../common/logger.js';
 import { PhxError } from '../../errors.js';
 import type { ReplicatedLog } from '../../paxos/replicated_log.js';
 import { CURSOR_NONE } from '../queue/cursors.js';
-import { CHAIN_START } from '../queue/digest.js';
+import { EMPTY_DIGEST } from '../queue/digest.js';
 import { encodeReplay, REPLAY_ENTRIES_MAX, type ReplayEntry } from '../replay/command.js';
 import { expirableThrough, isUnconsumed, type RetentionParts } from './retention.js';
 
@@ -86,7 +86,7 @@ export class AbsentGroups {
       for (const consumer_group of absent) {
         if (target <= cursors.of(consumer_group).replicated_prev) continue;
         const entries = expiries.get(group) ?? [];
-        entries.push({ queue_id, consumer_group, target, through: CURSOR_NONE, epoch: 0, point: CHAIN_START });
+        entries.push({ queue_id, consumer_group, target, through: CURSOR_NONE, epoch: 0, point: EMPTY_DIGEST });
         expiries.set(group, entries);
       }
     }

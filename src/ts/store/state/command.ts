@@ -30,7 +30,7 @@ import {
 import { DELAY_KIND, type DelayCommand, decodeDelay, delayDefect } from '../delayed/command.js';
 import { decodeFence, FENCE_KIND, type FenceCommand, fenceDefect } from '../fences/command.js';
 import { AUDIT_KIND, type AuditCommand, auditDefect, decodeAudit } from '../reconciliation/command.js';
-import type { Mark } from '../reconciliation/group_ledger.js';
+import type { DeliveryMark } from '../reconciliation/group_ledger.js';
 import { decodeMark, encodeMark, MARK_BYTES } from '../reconciliation/mark_bytes.js';
 import { decodeReplay, REPLAY_KIND, type ReplayCommand, replayDefect } from '../replay/command.js';
 
@@ -79,7 +79,7 @@ export interface CursorUpdate {
   readonly consumer_group: number;
   readonly prev: number;
   /** What was handed out up to an acknowledged cursor, where that is followed. */
-  readonly mark?: Mark;
+  readonly mark?: DeliveryMark;
 }
 
 /** Acknowledgements of some queues of a Paxos group. */
@@ -145,7 +145,7 @@ export function encodeCursors(updates: readonly CursorUpdate[]): Uint8Array[] {
 
 /** Reads a command. An unknown or damaged one fails an assertion, which stops the process. */
 export function decodeCommand(bytes: Uint8Array): StoreCommand {
-  const defect = commandDefect(bytes);
+  const defect = commandError(bytes);
   assert(defect === null, defect ?? 'a command is sound');
   const view = viewOf(bytes);
   switch (view.readUInt8(0)) {
@@ -169,7 +169,7 @@ export function decodeCommand(bytes: Uint8Array): StoreCommand {
 }
 
 /** Why a command cannot be read, or null if it can. */
-export function commandDefect(bytes: Uint8Array): string | null {
+export function commandError(bytes: Uint8Array): string | null {
   const view = viewOf(bytes);
   if (view.length < 2) return 'a command has a kind and a version';
   const kind = view.readUInt8(0);
