@@ -8,7 +8,7 @@ import { Takeovers } from '../../../src/ts/store/coordination/takeovers.js';
 import { type GetDependencies, type Got, getItems } from '../../../src/ts/store/get/get.js';
 import { WaitingGets } from '../../../src/ts/store/get/long_polls.js';
 import { ownRoom, type ReplyRoom } from '../../../src/ts/store/get/reply_budget.js';
-import { NO_MARK } from '../../../src/ts/store/reconciliation/group_ledger.js';
+import { NO_MARK } from '../../../src/ts/store/reconciliation/consumer_ledger.js';
 import { StoreStateMachine } from '../../../src/ts/store/state/state_machine.js';
 import { MemoryLog } from '../memory_log.js';
 import {

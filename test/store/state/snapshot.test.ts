@@ -14,7 +14,7 @@ import { CURSOR_NONE } from '../../../src/ts/store/queue/cursors.js';
 import type { QueueIndex } from '../../../src/ts/store/queue/queue_index.js';
 import { decodeSections, encodeSections } from '../../../src/ts/store/queue/sections.js';
 import { encodeAudit } from '../../../src/ts/store/reconciliation/command.js';
-import { NO_MARK } from '../../../src/ts/store/reconciliation/group_ledger.js';
+import { NO_MARK } from '../../../src/ts/store/reconciliation/consumer_ledger.js';
 import type { QueueLedger } from '../../../src/ts/store/reconciliation/queue_ledger.js';
 import { encodeReplay } from '../../../src/ts/store/replay/command.js';
 import { GroupReplays } from '../../../src/ts/store/replay/state.js';

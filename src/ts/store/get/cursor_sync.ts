@@ -5,7 +5,7 @@
  */
 import { PhxError } from '../../errors.js';
 import type { ReplicatedLog } from '../../paxos/replicated_log.js';
-import type { DeliveryMark } from '../reconciliation/group_ledger.js';
+import type { DeliveryMark } from '../reconciliation/consumer_ledger.js';
 import { CURSOR_UPDATES_MAX, type CursorUpdate, encodeCursors } from '../state/command.js';
 
 /** The timers that a `CursorSync` needs; tests pass their own. */

@@ -14,7 +14,7 @@ import type { Sessions } from '../coordination/sessions.js';
 import type { Takeovers } from '../coordination/takeovers.js';
 import { checkFence, passFence } from '../fences/check.js';
 import { CONSUMER_GROUP_MAX, CURSOR_NONE, type CursorPair, cursorFromWire } from '../queue/cursors.js';
-import type { DeliveryMark } from '../reconciliation/group_ledger.js';
+import type { DeliveryMark } from '../reconciliation/consumer_ledger.js';
 import { checkDestination, checkMaster, type Refusal, refusal } from '../rpc/admission.js';
 import { encodeCursors } from '../state/command.js';
 import { groupOfQueue, type QueueState, type StoreStateMachine } from '../state/state_machine.js';

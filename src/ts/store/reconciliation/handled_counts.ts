@@ -1,6 +1,6 @@
 import type { HandledReport } from '../../protocol/messages.js';
 import { cursorFromWire } from '../queue/cursors.js';
-import type { HandledCounts } from './group_ledger.js';
+import type { HandledCounts } from './consumer_ledger.js';
 
 /** The report of a Get; null if its sender gives none. */
 export function handledCounts(report: HandledReport | undefined): HandledCounts | null {

@@ -2,7 +2,7 @@
  * A mark of the out side as bytes, little-endian: epoch u32 | cursor u64 | items u64 | digest 2 x i32 | the tallies, 8 x u64, in
  * the order in which they are declared.
  */
-import { type DeliveryMark, NO_MARK } from './group_ledger.js';
+import { type DeliveryMark, NO_MARK } from './consumer_ledger.js';
 
 export const MARK_BYTES = 92;
 const TALLIES_AT = 28;

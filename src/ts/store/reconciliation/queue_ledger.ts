@@ -2,7 +2,7 @@
 
 import { Chain, type ChainPoint, EMPTY_DIGEST } from '../queue/digest.js';
 import type { QueueIndex } from '../queue/queue_index.js';
-import { type DeliveryMark, GroupLedger, type InSide } from './group_ledger.js';
+import { type DeliveryMark, GroupLedger, type InSide } from './consumer_ledger.js';
 import type { LedgerSnapshot } from './section.js';
 
 /** See the head of this file. */

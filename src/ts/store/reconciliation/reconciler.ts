@@ -12,8 +12,8 @@ import type { ReadResult } from '../get/read_queue.js';
 import type { CursorPair } from '../queue/cursors.js';
 import type { QueueState, StoreStateMachine } from '../state/state_machine.js';
 import { AUDIT_ENTRIES_MAX, encodeAudit } from './command.js';
+import type { DeliveryMark, GroupLedger, HandledCounts } from './consumer_ledger.js';
 import { Findings } from './findings.js';
-import type { DeliveryMark, GroupLedger, HandledCounts } from './group_ledger.js';
 
 /** Between two rounds; a difference between replicas shows after two of them. */
 export const RECONCILIATION_INTERVAL_MS = 1_000;

@@ -2,8 +2,8 @@
 import type { ReplicatedLog } from '../../paxos/replicated_log.js';
 import { digestOf } from '../queue/digest.js';
 import type { QueueState, StoreStateMachine } from '../state/state_machine.js';
+import type { Tallies } from './consumer_ledger.js';
 import { describeFinding, type FindingKind } from './findings.js';
-import type { Tallies } from './group_ledger.js';
 import type { Reconciler } from './reconciler.js';
 
 /** A difference, as `Finding` says it. */

@@ -13,7 +13,7 @@
 import { type ChainPoint, EMPTY_DIGEST } from '../queue/digest.js';
 import { SectionReader, SectionWriter } from '../queue/sections.js';
 import type { QueueState } from '../state/state_machine.js';
-import type { DeliveryMark } from './group_ledger.js';
+import type { DeliveryMark } from './consumer_ledger.js';
 import { decodeMark, encodeMark, MARK_BYTES } from './mark_bytes.js';
 
 const QUEUE_BYTES = 40;

@@ -30,7 +30,7 @@ import {
 import { DELAY_KIND, type DelayCommand, decodeDelay, delayDefect } from '../delayed/command.js';
 import { decodeFence, FENCE_KIND, type FenceCommand, fenceDefect } from '../fences/command.js';
 import { AUDIT_KIND, type AuditCommand, auditDefect, decodeAudit } from '../reconciliation/command.js';
-import type { DeliveryMark } from '../reconciliation/group_ledger.js';
+import type { DeliveryMark } from '../reconciliation/consumer_ledger.js';
 import { decodeMark, encodeMark, MARK_BYTES } from '../reconciliation/mark_bytes.js';
 import { decodeReplay, REPLAY_KIND, type ReplayCommand, replayDefect } from '../replay/command.js';
 

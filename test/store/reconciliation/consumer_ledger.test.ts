@@ -2,7 +2,7 @@
 import test from 'ava';
 import fc from 'fast-check';
 import { Chain, type ChainPoint } from '../../../src/ts/store/queue/digest.js';
-import { GroupLedger, type InSide, type Walk } from '../../../src/ts/store/reconciliation/group_ledger.js';
+import { GroupLedger, type InSide, type Walk } from '../../../src/ts/store/reconciliation/consumer_ledger.js';
 import { WalkedItems } from '../../../src/ts/store/reconciliation/walked_items.js';
 
 /** A queue whose items are every third cursor. */
