@@ -2,7 +2,7 @@
 import test from 'ava';
 import { decodeMessages, encodeMessage } from '../../src/ts/paxos/transport/codec.js';
 import { FrameReader, frameHead } from '../../src/ts/paxos/transport/frames.js';
-import { AnswerReader, HelloReader, statusIn } from '../../src/ts/paxos/transport/handshake.js';
+import { decodeStatus, HelloReader, HelloReplyReader } from '../../src/ts/paxos/transport/handshake.js';
 import { CURRENT } from './deployment.js';
 import { type PeerBytes, plain } from './generate_peer_bytes.js';
 import { FRAME_HEAD_BYTES, HELLO_HEAD_BYTES, shakeHands } from './handshake.js';
@@ -33,7 +33,7 @@ function payloadOf(frame: string): Buffer {
 }
 
 function refusalIn(hex: string): unknown {
-  const reader = new AnswerReader();
+  const reader = new HelloReplyReader();
   reader.push(bytes(hex));
   return reader.refusal();
 }
@@ -50,8 +50,8 @@ test('the hello, welcome and status of release 0.1.0 are read', (t) => {
     ...report
   } = fieldsOf('hello', handshake.hello);
   t.like(new HelloReader().push(bytes(handshake.hello))?.hello, { cluster, from, to, groups, replicas, report });
-  t.like(new AnswerReader().push(bytes(handshake.welcome))?.report, fieldsOf('welcome', handshake.welcome));
-  t.like(statusIn(payloadOf(handshake.status)), fieldsOf('status', handshake.status));
+  t.like(new HelloReplyReader().push(bytes(handshake.welcome))?.report, fieldsOf('welcome', handshake.welcome));
+  t.like(decodeStatus(payloadOf(handshake.status)), fieldsOf('status', handshake.status));
 });
 
 test('the refusals of release 0.1.0 are read', (t) => {

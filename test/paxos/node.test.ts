@@ -3,7 +3,7 @@ import { connect } from 'node:net';
 import test from 'ava';
 import { PhxError } from '../../src/ts/errors.js';
 import { DEFAULT_CORE_OPTIONS } from '../../src/ts/paxos/core/types.js';
-import { helloBytes } from '../../src/ts/paxos/transport/handshake.js';
+import { encodeHello } from '../../src/ts/paxos/transport/handshake.js';
 import { until, untilFound } from '../support/patience.js';
 import { all, cluster, POISON } from './node_cluster.js';
 import { HOST, reportOf } from './transport/sockets.js';
@@ -285,7 +285,7 @@ test('a replica of another cluster, with another number of groups or an unknown 
   ] as const) {
     const socket = connect(first?.paxos_port ?? 0, HOST);
     const hello = { cluster: 'test/store/1', from: 2, to: 1, groups: 2, replicas: 3, report: reportOf(2) };
-    socket.write(helloBytes({ ...hello, ...change }));
+    socket.write(encodeHello({ ...hello, ...change }));
     const chunks: Buffer[] = [];
     socket.on('data', (chunk: Buffer) => chunks.push(chunk));
     await once(socket, 'close');

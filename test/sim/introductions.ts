@@ -4,9 +4,9 @@
  * control and data on one connection.
  */
 
-import type { Birth, Report } from '../../src/ts/paxos/bootstrap/node_report.js';
+import type { Incarnation, NodeReport } from '../../src/ts/paxos/bootstrap/node_report.js';
 import { encodeMessage, type GroupMessage, type PeerMessage } from '../../src/ts/paxos/transport/codec.js';
-import type { Admission } from '../../src/ts/paxos/transport/incoming.js';
+import type { HelloReply } from '../../src/ts/paxos/transport/incoming.js';
 import type { Connections, TransportOptions, TransportStats } from '../../src/ts/paxos/transport/transport.js';
 import type { Direction, Endpoint, Parcel, SimNetwork } from './network.js';
 import type { Timeline } from './timeline.js';
@@ -22,7 +22,7 @@ const BACKOFF_MAX_MS = 1_000;
 export interface Call {
   readonly caller: Party;
   /** As whom the caller introduced itself. */
-  readonly birth: Birth;
+  readonly birth: Incarnation;
   /** Who let the caller in. */
   callee: Party | null;
   readonly forth: Direction;
@@ -71,16 +71,16 @@ export class Party implements Connections {
     if (types.length > 0) this.endpoint.sent(types);
   }
 
-  tell(): void {
+  broadcastStatus(): void {
     for (const line of this.#lines.values()) line.tell();
   }
 
-  reintroduce(): void {
+  reconnect(): void {
     for (const call of [...this.#callers]) this.hangUp(call);
     for (const line of this.#lines.values()) line.reset();
   }
 
-  readdress(): void {
+  setAddresses(): void {
     throw new Error('the replicas of a simulated cluster stay where they are');
   }
 
@@ -113,9 +113,9 @@ export class Party implements Connections {
   }
 
   /** Somebody dials and says who it is. */
-  called(call: Call, told: Report): void {
+  called(call: Call, told: NodeReport): void {
     const place = call.caller.endpoint.id;
-    this.options.introductions.admit(place, told, (admission) => {
+    this.options.handshake_handler.onHello(place, told, (admission) => {
       if (!this.endpoint.alive) return;
       if (admission.type === 'welcome') {
         call.callee = this;
@@ -126,9 +126,9 @@ export class Party implements Connections {
   }
 
   /** Whoever was let in says what it is now. */
-  toldBy(call: Call, report: Report): void {
+  toldBy(call: Call, report: NodeReport): void {
     if (call.callee !== this) this.hangUp(call);
-    else if (this.options.introductions.heard(call.caller.endpoint.id, report) !== null) this.hangUp(call);
+    else if (this.options.handshake_handler.onStatus(call.caller.endpoint.id, report) !== null) this.hangUp(call);
     else this.#reply(call, 'alive', (line) => line.alive(call));
   }
 
@@ -187,7 +187,7 @@ class Line {
 
   dial(): void {
     const party = this.#party;
-    const told = party.options.introductions.report();
+    const told = party.options.handshake_handler.report();
     const directions = { forth: { free_at_ms: 0 }, back: { free_at_ms: 0 } };
     const call: Call = { caller: party, birth: told.birth, callee: null, ...directions };
     this.#call = call;
@@ -207,7 +207,7 @@ class Line {
   tell(): void {
     const call = this.#call;
     if (!this.connected || call === null) return;
-    const report = this.#party.options.introductions.report();
+    const report = this.#party.options.handshake_handler.report();
     this.#say(call, 'status', (callee) => callee.toldBy(call, report));
   }
 
@@ -218,10 +218,10 @@ class Line {
     else this.tell();
   }
 
-  answered(call: Call, told: Report, admission: Admission): void {
+  answered(call: Call, told: NodeReport, admission: HelloReply): void {
     if (this.#call !== call || this.connected) return;
-    const { introductions } = this.#party.options;
-    if (admission.type === 'old') introductions.foundOld(this.#to, told);
+    const { handshake_handler } = this.#party.options;
+    if (admission.type === 'old') handshake_handler.onStaleFolder(this.#to, told);
     if (admission.type !== 'welcome') {
       this.reset();
       return;
@@ -229,12 +229,12 @@ class Line {
     this.connected = true;
     this.#unanswered = 0;
     this.#party.endpoint.welcomed(this.#to, told);
-    if (introductions.welcomed(this.#to, admission.report, told) !== null) {
+    if (handshake_handler.onHelloAccepted(this.#to, admission.report, told) !== null) {
       this.reset();
       return;
     }
     this.#backoff_ms = BACKOFF_MIN_MS;
-    const now = introductions.report();
+    const now = handshake_handler.report();
     if (now.agreed !== told.agreed || now.formed !== told.formed) this.tell();
   }
 
@@ -255,7 +255,7 @@ class Line {
     if (this.connected) {
       this.connected = false;
       party.endpoint.lost(this.#to);
-      party.options.introductions.lost(this.#to);
+      party.options.handshake_handler.onDisconnect(this.#to);
     }
     party.after(this.#backoff_ms, () => this.dial());
     this.#backoff_ms = Math.min(2 * this.#backoff_ms, BACKOFF_MAX_MS);

@@ -1,6 +1,6 @@
 /** A machine: clocks, a disk, and at most one process of its replica, which may be paused, asleep or dead. */
 import { type Identity, logIdentity } from '../../src/ts/paxos/bootstrap/identity.js';
-import type { Report } from '../../src/ts/paxos/bootstrap/node_report.js';
+import type { NodeReport } from '../../src/ts/paxos/bootstrap/node_report.js';
 import type { Replica as Address } from '../../src/ts/paxos/replicated_log.js';
 import { SimDisk } from '../wal/sim_disk.js';
 import { BallastLedger } from './ballast.js';
@@ -25,7 +25,7 @@ interface Copy {
   readonly ballast: BallastLedger;
   readonly damaged: boolean;
   /** What it said then, once it is known: no more is in it. */
-  told: Report | null;
+  told: NodeReport | null;
 }
 
 export class Machine {
@@ -55,11 +55,11 @@ export class Machine {
   voted = false;
   #votes = false;
   /** What its replica last said of itself, as whom it has voted, and as whom it must not vote any more. */
-  #told: Report | null = null;
+  #told: NodeReport | null = null;
   readonly #voters = new Set<string>();
   readonly #forgotten = new Set<string>();
   /** What peers remember of the folder since it was last started. */
-  readonly #remembered = new Map<number, Report>();
+  readonly #remembered = new Map<number, NodeReport>();
   /** The folder as it was before an earlier start, or before it was lost. */
   #copy: Copy | null = null;
   readonly #world: World;
@@ -94,7 +94,7 @@ export class Machine {
     return this.#world.timeline.now_ms + this.#wall_offset_ms;
   }
 
-  remembered(by: number, told: Report): void {
+  remembered(by: number, told: NodeReport): void {
     this.#told = told;
     this.#remembered.set(by, told);
     if (this.#copy !== null) this.#copy.told ??= told;
@@ -349,7 +349,7 @@ export class Machine {
   }
 
   /** The folder as it is; `told` is what it said last, if it says nothing more. */
-  #copyOf(told: Report | null): Copy {
+  #copyOf(told: NodeReport | null): Copy {
     return { disk: new SimDisk(this.disk.visible()), ballast: this.ballast.copy(), damaged: this.damaged, told };
   }
 
@@ -362,7 +362,7 @@ export class Machine {
   }
 
   /** A birth has said nothing that counts but as the members as which it voted: it may join again, as another one. */
-  #forget(told: Report | null): void {
+  #forget(told: NodeReport | null): void {
     if (told === null) return;
     for (const voter of this.#voters) if (voter.startsWith(told.birth)) this.#forgotten.add(voter);
   }
@@ -381,6 +381,6 @@ export class Machine {
 }
 
 /** Names a birth as the member as which it votes. */
-function voterOf({ birth, member }: Report): string {
+function voterOf({ birth, member }: NodeReport): string {
   return `${birth} as ${member}`;
 }

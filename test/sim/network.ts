@@ -4,7 +4,7 @@
  * (introductions.ts) stay in order, and a lost one is repeated and late, as over TCP.
  */
 
-import type { Report } from '../../src/ts/paxos/bootstrap/node_report.js';
+import type { NodeReport } from '../../src/ts/paxos/bootstrap/node_report.js';
 import { decodeMessages, type PeerMessage } from '../../src/ts/paxos/transport/codec.js';
 import type { Connections, TransportOptions } from '../../src/ts/paxos/transport/transport.js';
 import type { Faults } from './faults.js';
@@ -21,7 +21,7 @@ export interface Endpoint {
   /** Messages of these types left for the network. */
   sent(types: readonly PeerMessage['type'][]): void;
   /** A peer let it in, and remembers durably what it had said of itself. */
-  welcomed(by: number, told: Report): void;
+  welcomed(by: number, told: NodeReport): void;
   /** A connection was lost. */
   lost(to: number): void;
 }
@@ -75,8 +75,8 @@ export class SimNetwork {
   }
 
   /** As whom the process of a replica introduces itself. */
-  reportOf(id: number): Report | null {
-    return this.#parties.get(id)?.options.introductions.report() ?? null;
+  reportOf(id: number): NodeReport | null {
+    return this.#parties.get(id)?.options.handshake_handler.report() ?? null;
   }
 
   /** The process of a replica died, its machine did not. */

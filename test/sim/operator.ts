@@ -3,7 +3,7 @@
  * all replicas again and again, until every group is as wanted. It goes on while everything heals.
  */
 import { PhxError } from '../../src/ts/errors.js';
-import type { Wanted } from '../../src/ts/paxos/membership/reconfigure.js';
+import type { TargetRole } from '../../src/ts/paxos/membership/reconfigure.js';
 import type { Machine } from './machine.js';
 import type { World } from './world.js';
 
@@ -54,14 +54,14 @@ export class Operator {
     machine.dismissed = false;
   }
 
-  async #bring(machine: Machine, wanted: Wanted): Promise<void> {
+  async #bring(machine: Machine, wanted: TargetRole): Promise<void> {
     const world = this.#world;
     const done = new Set<number>();
     world.trace(`the operator wants at place ${machine.id}: ${wanted}`);
     while (done.size < world.plan.groups || (wanted === 'voter' && machine.process?.ready !== true)) {
       for (const { process } of world.machines) {
         process?.deliver(() => {
-          process.node?.membership.bring(machine.id, wanted).then(
+          process.node?.membership.reconfigure(machine.id, wanted).then(
             (outcomes) => {
               for (const [group, { type }] of outcomes) if (type === 'done') done.add(group);
             },

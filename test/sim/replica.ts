@@ -3,7 +3,7 @@ import { lineLogger } from '../../src/ts/common/logger.js';
 import { PhxError } from '../../src/ts/errors.js';
 import { logIdentity } from '../../src/ts/paxos/bootstrap/identity.js';
 import { recordsAfterDamage } from '../../src/ts/paxos/bootstrap/node_records.js';
-import type { Report } from '../../src/ts/paxos/bootstrap/node_report.js';
+import type { NodeReport } from '../../src/ts/paxos/bootstrap/node_report.js';
 import { appendDurably, CheckpointStore } from '../../src/ts/paxos/checkpoint/store.js';
 import { NO_BALLOT } from '../../src/ts/paxos/core/ballot.js';
 import { noopValue, originOf } from '../../src/ts/paxos/core/value.js';
@@ -248,7 +248,7 @@ export class Replica implements Endpoint, FilesHost, StateMachine {
     }
   }
 
-  welcomed(by: number, told: Report): void {
+  welcomed(by: number, told: NodeReport): void {
     this.#machine.remembered(by, told);
   }
 

@@ -14,7 +14,7 @@ import { PaxosNode } from '../../src/ts/paxos/node.js';
 import type { Replica } from '../../src/ts/paxos/replicated_log.js';
 import { PROCESS_RUNTIME } from '../../src/ts/paxos/runtime.js';
 import type { GroupMessage } from '../../src/ts/paxos/transport/codec.js';
-import type { Caller } from '../../src/ts/paxos/transport/incoming.js';
+import type { RemotePeer } from '../../src/ts/paxos/transport/incoming.js';
 import { encodeAdd, encodeCursors } from '../../src/ts/store/state/command.js';
 import { StoreStateMachine } from '../../src/ts/store/state/state_machine.js';
 import type { LogEngine } from '../../src/ts/wal/engine.js';
@@ -98,7 +98,7 @@ export class Replicas {
       runtime: {
         ...PROCESS_RUNTIME,
         connect: (options) => {
-          const receive = (from: Caller, received: GroupMessage): void => {
+          const receive = (from: RemotePeer, received: GroupMessage): void => {
             const passed = this.filter(from.place, id, received);
             if (passed !== null) options.receive(from, passed);
           };

@@ -17,7 +17,7 @@ import { entryOf, type RestoredGroup, recordOf, restoreGroup } from '../../src/t
 import { encodeAdd, encodeCursors } from '../../src/ts/store/state/command.js';
 import { StoreStateMachine } from '../../src/ts/store/state/state_machine.js';
 import type { LogEngine } from '../../src/ts/wal/engine.js';
-import { BEGINNING, FOUNDERS } from '../paxos/bootstrap/beginning.js';
+import { INITIAL_CONFIGURATION, INITIAL_GROUP_STATE } from '../paxos/bootstrap/beginning.js';
 import { SHORT_POLL_MS, until } from '../support/patience.js';
 import { append, folderInMemory, open } from '../wal/fixture.js';
 import { entriesAfter } from './index_entries.js';
@@ -35,7 +35,7 @@ function commandsIn(value: Uint8Array): Command[] {
 }
 
 function restored(log: LogEngine, store: CheckpointStore, machine: StoreStateMachine): Promise<RestoredGroup> {
-  return restoreGroup(log, store, GROUP, BEGINNING, {
+  return restoreGroup(log, store, GROUP, INITIAL_GROUP_STATE, {
     restore: (snapshot, retention) => machine.restore(GROUP, snapshot, retention),
     reindex: (instance, value) => machine.reindex(GROUP, instance, commandsIn(value)),
     restored: () => machine.restored(GROUP),
@@ -70,7 +70,7 @@ test('a replica that knows nothing of a group gets its checkpoint and its entrie
     groups: 1,
     standsStill: () => false,
     options: { instances_min: 1, bytes_min: 1, held_instances_max: 3, held_bytes_max: 2 ** 40 },
-    group: () => ({ applied_through: INSTANCES, chain: 0, configurations: [FOUNDERS] }),
+    group: () => ({ applied_through: INSTANCES, chain: 0, configurations: [INITIAL_CONFIGURATION] }),
   });
   await fill(log, machine, checkpointer);
   trimAll(machine, () => [1]);
@@ -117,7 +117,7 @@ test('a replica that knows nothing of a group gets its checkpoint and its entrie
 
   const { gap, checkpoint } = await restored(own_log, own_store, own_machine);
   t.deepEqual(gap, { from: record?.first_needed, through: INSTANCES });
-  t.deepEqual(decodeConfigurations(checkpoint?.payload.configurations ?? new Uint8Array()), [FOUNDERS]);
+  t.deepEqual(decodeConfigurations(checkpoint?.payload.configurations ?? new Uint8Array()), [INITIAL_CONFIGURATION]);
   if (gap === null) return;
   let portions = 0;
   await new Promise<void>((resolve, reject) => {

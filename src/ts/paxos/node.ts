@@ -3,9 +3,9 @@
  * back. The work of one turn of the event loop leaves together: one append to the log, as a rule one frame to each peer.
  */
 import { assert, PhxError } from '../errors.js';
-import { Enrolment } from './bootstrap/driver.js';
-import { foundersIn, NODE_GROUP } from './bootstrap/node_records.js';
-import { VotePosition } from './bootstrap/vote_position.js';
+import { BootstrapDriver } from './bootstrap/driver.js';
+import { initialMemberCount, NODE_GROUP } from './bootstrap/node_records.js';
+import { DurableProgress } from './bootstrap/vote_position.js';
 import { DEFAULT_CHECKPOINT_OPTIONS } from './checkpoint/checkpointer.js';
 import { foundersOf } from './checkpoint/members_format.js';
 import { checkPlaces, NO_ID, placeOf, unsettledSentence } from './core/member_ids.js';
@@ -59,8 +59,8 @@ export class PaxosNode implements ReplicatedLog {
   readonly #clocks: ClockWatch;
   readonly #writer: LogWriter;
   readonly #snapshots: Snapshots;
-  readonly #position: VotePosition;
-  readonly #enrolment: Enrolment;
+  readonly #position: DurableProgress;
+  readonly #bootstrap: BootstrapDriver;
   readonly #ticks: Ticks;
   readonly #stopWatch: () => void;
   #scheduled = false;
@@ -88,7 +88,7 @@ export class PaxosNode implements ReplicatedLog {
     this.#ticks = new Ticks(groups.length, runtime, (late_ms) => this.#tick(late_ms));
     this.#masters = new MastersWatch(groups.length);
     this.hand_overs = new HandOvers({
-      isConnected: (place) => this.#enrolment.isConnected(place),
+      isConnected: (place) => this.#bootstrap.isConnected(place),
       ask: (group, to) => {
         const asked = !this.#closed && this.#votesIn(group);
         if (asked) this.#step(group, { type: 'transfer', to });
@@ -111,7 +111,7 @@ export class PaxosNode implements ReplicatedLog {
       log,
       (group, append) => this.#onDurable(group, append),
       (error) => {
-        this.#enrolment.close(error);
+        this.#bootstrap.close(error);
         options.onFailure(error);
       },
       limits.portion_bytes_max,
@@ -123,7 +123,7 @@ export class PaxosNode implements ReplicatedLog {
       logger: options.logger,
       part_bytes_max: limits.part_bytes_max,
       monotonic_ms: () => runtime.monotonic_ms(),
-      takesPart: () => this.#enrolment.takes_part,
+      takesPart: () => this.#bootstrap.participates,
       send: (to, group, message) => this.#answer(to, group, message),
       settle: (group) => {
         this.#waiters.rejectGroup(group, refusalError('PROPOSE_TIMEOUT'));
@@ -133,11 +133,11 @@ export class PaxosNode implements ReplicatedLog {
       goOn: (group, inputs) => this.#goOn(group, inputs),
       onFailure: (error) => this.#fail(error),
     });
-    this.#position = new VotePosition(log, restored.chosen_through);
-    this.#enrolment = this.#makeEnrolment();
+    this.#position = new DurableProgress(log, restored.chosen_through);
+    this.#bootstrap = this.#makeBootstrapDriver();
     this.exchange = new Exchange({
       groups,
-      enrolment: this.#enrolment,
+      bootstrap: this.#bootstrap,
       logger: options.logger,
       standsStill: (group) => this.#snapshots.standsStill(group),
       isConfigured: (place) => this.membership.isConfigured(place),
@@ -151,18 +151,18 @@ export class PaxosNode implements ReplicatedLog {
     });
     this.membership = new Membership({
       restored,
-      place: this.self,
+      replica: this.self,
       replicas: options.replicas,
-      readdress: (replicas) => this.exchange.readdress(replicas),
-      stand: (allowed) => this.#stepAll(() => ({ type: 'standing', allowed })),
-      enrolment: this.#enrolment,
+      setAddresses: (replicas) => this.exchange.readdress(replicas),
+      setMayLead: (allowed) => this.#stepAll(() => ({ type: 'standing', allowed })),
+      bootstrap: this.#bootstrap,
       logger: options.logger,
       monotonic_ms: () => runtime.monotonic_ms(),
       atEndOfTurn: (run) => runtime.atEndOfTurn(() => this.#orDie(run)),
-      change: (group, change) => this.#changeMembers(group, change),
-      handOver: () => this.hand_overs.all(),
+      changeMembers: (group, change) => this.#changeMembers(group, change),
+      transferLeadership: () => this.hand_overs.all(),
     });
-    this.#peer_levels = new PeerLevels(this.#enrolment, machine);
+    this.#peer_levels = new PeerLevels(this.#bootstrap, machine);
     this.upgrade = new FeatureUpgrade({
       log: this,
       machine,
@@ -187,7 +187,7 @@ export class PaxosNode implements ReplicatedLog {
     const restored = await RestoredGroups.read({
       log,
       groups: identity.groups,
-      founders: foundersOf(foundersIn(log, options.replicas.length), options.replicas),
+      founders: foundersOf(initialMemberCount(log, options.replicas.length), options.replicas),
       stateMachine,
       core,
       checkpoints: options.checkpoints ?? DEFAULT_CHECKPOINT_OPTIONS,
@@ -196,13 +196,13 @@ export class PaxosNode implements ReplicatedLog {
     });
     const node = new PaxosNode(options, runtime, restored, stateMachine);
     try {
-      await node.#enrolment.start();
+      await node.#bootstrap.start();
       const connections = await runtime.connect({
         identity,
         replicas: node.membership.address_book,
         listen_host: options.listen_host,
         logger: options.logger,
-        introductions: node.#peer_levels,
+        handshake_handler: node.#peer_levels,
         receive: (from, received) => {
           if (!node.#closed) node.exchange.receive(from, received);
         },
@@ -212,7 +212,7 @@ export class PaxosNode implements ReplicatedLog {
       await node.close();
       throw error;
     }
-    node.#enrolment.listening();
+    node.#bootstrap.listening();
     return node;
   }
 
@@ -243,7 +243,7 @@ export class PaxosNode implements ReplicatedLog {
   }
 
   get initial_level(): number {
-    return this.#enrolment.initial_level;
+    return this.#bootstrap.initial_level;
   }
 
   featureLevel(group: number): number {
@@ -293,17 +293,17 @@ export class PaxosNode implements ReplicatedLog {
 
   /** Whether this replica knows that its cluster has formed. */
   get formed(): boolean {
-    return this.#enrolment.report().formed !== null;
+    return this.#bootstrap.report().formed !== null;
   }
 
   /** Whether it takes part in votes. */
   get votes(): boolean {
-    return this.#enrolment.may_vote;
+    return this.#bootstrap.may_vote;
   }
 
   /** What keeps this replica from voting or from counting like any other, for people; if empty, another one may lose its disk. */
   get obstacle(): string {
-    const { obstacle } = this.#enrolment;
+    const { not_ready_reason: obstacle } = this.#bootstrap;
     return obstacle || this.#snapshots.obstacle || (this.votes ? unsettledSentence(this.#restored.groups) : '');
   }
 
@@ -329,7 +329,7 @@ export class PaxosNode implements ReplicatedLog {
     this.background_repair?.close();
     this.hand_overs.giveUp();
     const closed = new PhxError('CLOSED', 'this node is closed');
-    this.#enrolment.close(closed);
+    this.#bootstrap.close(closed);
     await this.exchange.close();
     this.#waiters.rejectAll(closed);
   }
@@ -343,7 +343,7 @@ export class PaxosNode implements ReplicatedLog {
       scrub,
       restored: this.#restored,
       place: this.self,
-      isConnected: (place) => this.#enrolment.isConnected(place),
+      isConnected: (place) => this.#bootstrap.isConnected(place),
       send: (to, group, message) => this.#answer(to, group, message),
       checkpoint: () => this.checkpoint(),
       after: (delay_ms, run) => this.#runtime.after(delay_ms, run),
@@ -351,14 +351,14 @@ export class PaxosNode implements ReplicatedLog {
     });
   }
 
-  #makeEnrolment(): Enrolment {
+  #makeBootstrapDriver(): BootstrapDriver {
     const { identity, replicas, log, logger, form_with_majority } = this.#options;
-    return new Enrolment({
-      place: identity.replica,
+    return new BootstrapDriver({
+      replica: identity.replica,
       replicas,
       log,
       logger,
-      position: this.#position,
+      progress: this.#position,
       runtime: this.#runtime,
       form_with_majority: form_with_majority ?? false,
       level_max: this.#machine.level_max,
@@ -366,15 +366,15 @@ export class PaxosNode implements ReplicatedLog {
         this.#writer.add(NODE_GROUP, record, records);
         this.#writer.flush();
       },
-      onReintroduce: () => this.exchange.reintroduce(),
-      onTell: () => this.exchange.tell(),
-      onCluster: (founders) => this.membership.foundedBy(founders),
+      onIdentityChanged: () => this.exchange.reintroduce(),
+      onReportChanged: () => this.exchange.tell(),
+      onBootstrapped: (founders) => this.membership.onBootstrapped(founders),
       onMayVote: () => {
-        this.#stepAll((group) => ({ type: 'named', self: this.#enrolment.idIn(group) }));
+        this.#stepAll((group) => ({ type: 'named', self: this.#bootstrap.idIn(group) }));
         this.#stepAll(() => ({ type: 'voting', allowed: true }));
         this.#tick();
       },
-      onHalt: () => {
+      onVoteRevoked: () => {
         this.#stepAll(() => ({ type: 'voting', allowed: false }));
         this.#stepAll(() => ({ type: 'named', self: NO_ID }));
         this.#dirty.clear();
@@ -387,7 +387,7 @@ export class PaxosNode implements ReplicatedLog {
 
   #onDurable(group: number, append: number): void {
     if (group === NODE_GROUP) {
-      this.#orDie(() => this.#enrolment.durable(append));
+      this.#orDie(() => this.#bootstrap.durable(append));
       return;
     }
     this.#position.touch(group);
@@ -396,16 +396,16 @@ export class PaxosNode implements ReplicatedLog {
   }
 
   #takesPart(group: number): boolean {
-    return this.#enrolment.takes_part && !this.#snapshots.standsStill(group);
+    return this.#bootstrap.participates && !this.#snapshots.standsStill(group);
   }
 
   #votesIn(group: number): boolean {
-    return this.#enrolment.may_vote && !this.#snapshots.standsStill(group);
+    return this.#bootstrap.may_vote && !this.#snapshots.standsStill(group);
   }
 
   /** Steps a group; while nobody knows whether this replica may vote, or while it waits for its state, it stands still. */
   #step(group: number, input: Input): void {
-    if (this.#enrolment.takes_part) this.#stepGroup(group, input);
+    if (this.#bootstrap.participates) this.#stepGroup(group, input);
   }
 
   #stepAll(inputOf: (group: number) => Input): void {
@@ -506,7 +506,7 @@ export class PaxosNode implements ReplicatedLog {
           this.#waiters.resolve(effect.proposal, { instance: effect.configuration.chosen_at, result: null });
         break;
       case 'removed':
-        this.membership.removedFrom(group);
+        this.membership.onRemovedFrom(group);
         break;
     }
   }
@@ -555,7 +555,7 @@ export class PaxosNode implements ReplicatedLog {
 
   #watch(): void {
     this.#orDie(() => this.membership.watch());
-    const { may_vote, obstacle, initial_level } = this.#enrolment;
+    const { may_vote, not_ready_reason: obstacle, initial_level } = this.#bootstrap;
     if (initial_level > 0) this.upgrade.initialize(initial_level).catch((error: unknown) => this.#fail(error));
     const masterless = this.#masters.look(this.#runtime.monotonic_ms(), (group) => {
       return may_vote && (this.#snapshots.standsStill(group) || this.mastership(group).role !== 'unknown');

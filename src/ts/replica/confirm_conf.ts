@@ -8,7 +8,7 @@ import type { ReplicaConf } from '../config/server/server_conf.js';
 import { plainLine } from '../config/syntax/ini.js';
 import type { Identity } from '../paxos/bootstrap/identity.js';
 import type { Replica } from '../paxos/replicated_log.js';
-import { AnswerReader, helloBytes } from '../paxos/transport/handshake.js';
+import { encodeHello, HelloReplyReader } from '../paxos/transport/handshake.js';
 
 /** How long a peer may take to answer, in milliseconds. */
 const PROBE_TIMEOUT_MS = 5_000;
@@ -68,10 +68,10 @@ function askGroups({ identity, replicas }: Cluster, peer: Replica): Promise<numb
   const report = { birth: PROBE_ID, start: 1, run: PROBE_ID, position: 0, agreed: null, formed: null, member: null };
   const { cluster, replica: from } = identity;
   return new Promise((resolve) => {
-    const answer = new AnswerReader();
+    const answer = new HelloReplyReader();
     const socket = connect({ host: peer.host, port: peer.paxos_port });
     const timer = setTimeout(() => socket.destroy(), PROBE_TIMEOUT_MS);
-    socket.write(helloBytes({ cluster, from, to: peer.id, groups: 0, replicas: replicas.length, report }));
+    socket.write(encodeHello({ cluster, from, to: peer.id, groups: 0, replicas: replicas.length, report }));
     socket.on('data', (chunk) => {
       try {
         answer.push(chunk);

@@ -276,7 +276,7 @@ export class ReplicaMetrics {
       'phxqueue_paxos_members_mismatch',
       '1 while the configuration lists other replicas than the Paxos groups have as members',
       [],
-      (set) => set(node.membership.mismatch === '' ? 0 : 1),
+      (set) => set(node.membership.config_drift === '' ? 0 : 1),
     );
     this.gauge(
       'phxqueue_paxos_round_trip_seconds',

@@ -3,9 +3,9 @@ import { crc32 } from 'node:zlib';
 import { foundersOf } from '../../../src/ts/paxos/checkpoint/members_format.js';
 import type { Beginning } from '../../../src/ts/paxos/storage/records.js';
 
-export const FOUNDERS = foundersOf(
+export const INITIAL_CONFIGURATION = foundersOf(
   3,
   [1, 2, 3].map((id) => ({ id, host: '127.0.0.1', paxos_port: 5_000 + id })),
 );
 
-export const BEGINNING: Beginning = { founders: FOUNDERS, checksum: crc32 };
+export const INITIAL_GROUP_STATE: Beginning = { founders: INITIAL_CONFIGURATION, checksum: crc32 };

@@ -7,7 +7,7 @@ import { logIdentity } from '../../../src/ts/paxos/bootstrap/identity.js';
 import { readNodeRecords } from '../../../src/ts/paxos/bootstrap/node_records.js';
 import { NO_BALLOT, nextBallot } from '../../../src/ts/paxos/core/ballot.js';
 import { recordOf } from '../../../src/ts/paxos/storage/records.js';
-import { helloBytes } from '../../../src/ts/paxos/transport/handshake.js';
+import { encodeHello } from '../../../src/ts/paxos/transport/handshake.js';
 import type { LogEngine } from '../../../src/ts/wal/engine.js';
 import { openLog } from '../../../src/ts/wal/open.js';
 import { SHORT_POLL_MS, until } from '../../support/patience.js';
@@ -175,7 +175,7 @@ async function startCopyOf(three: Cluster, replica: number, to: number): Promise
   const report = { birth, start: start + 1, run: birth, position: 1_000, agreed, formed, member };
   const port = three.replicas.find(({ id }) => id === to)?.paxos_port ?? 0;
   const socket = new Socket().connect(port, HOST);
-  socket.write(helloBytes({ cluster, from: replica, to, groups, replicas: three.replicas.length, report }));
+  socket.write(encodeHello({ cluster, from: replica, to, groups, replicas: three.replicas.length, report }));
   await once(socket, 'data');
   socket.destroy();
 }

@@ -4,7 +4,7 @@
  */
 import { isDeepStrictEqual } from 'node:util';
 import { Formation } from '../../../src/ts/paxos/bootstrap/machine.js';
-import type { Birth, Report } from '../../../src/ts/paxos/bootstrap/node_report.js';
+import type { Incarnation, NodeReport } from '../../../src/ts/paxos/bootstrap/node_report.js';
 import type { KnownPeer } from '../../../src/ts/paxos/bootstrap/peer_memory.js';
 import type { FormationOutput, OwnRecord, Verdict } from '../../../src/ts/paxos/bootstrap/types.js';
 
@@ -24,16 +24,16 @@ interface Process {
 }
 
 type Packet =
-  | { readonly type: 'hello'; readonly from: number; readonly to: number; readonly report: Report }
+  | { readonly type: 'hello'; readonly from: number; readonly to: number; readonly report: NodeReport }
   | {
       readonly type: 'answer';
       readonly from: number;
       readonly to: number;
       readonly verdict: Verdict;
-      readonly told: Report;
-      readonly report: Report;
+      readonly told: NodeReport;
+      readonly report: NodeReport;
     }
-  | { readonly type: 'status'; readonly from: number; readonly to: number; readonly report: Report };
+  | { readonly type: 'status'; readonly from: number; readonly to: number; readonly report: NodeReport };
 
 export type Fault =
   | {
@@ -55,23 +55,26 @@ export class Model {
   /** Every list that some disk held as formed. */
   readonly formed = new Set<string>();
   /** Births that voted, by place. */
-  readonly voters = new Map<number, Set<Birth>>();
+  readonly voters = new Map<number, Set<Incarnation>>();
   /** Places whose disk was lost or replaced by an older copy. */
   readonly lost = new Set<number>();
   /** Births of folders that had formed and are gone, and of those that were older than all peers knew. */
-  readonly forbidden = new Map<Birth, string>();
+  readonly forbidden = new Map<Incarnation, string>();
   readonly violations: string[] = [];
   /** Of each group the members in place of founders, by place. */
-  readonly groups: readonly Map<number, { readonly birth: Birth; readonly id: number }>[] = [new Map(), new Map()];
+  readonly groups: readonly Map<number, { readonly birth: Incarnation; readonly id: number }>[] = [
+    new Map(),
+    new Map(),
+  ];
   /** Births that all groups named once. */
-  readonly named = new Set<Birth>();
+  readonly named = new Set<Incarnation>();
   /** By place: how many replicas its configuration has when it starts, and how many voters its log tells of. */
   readonly #configured = new Map<number, number>();
   readonly #known_voters = new Map<number, number>();
   readonly #put_back = new Set<Disk>();
   #ids = 0;
   #births = 0;
-  #callers = new Map<number, { readonly to: number; readonly from: number; readonly told: Report }>();
+  #callers = new Map<number, { readonly to: number; readonly from: number; readonly told: NodeReport }>();
   #caller = 0;
 
   /** The configuration of each has the first `configured` places, until it grows. */
@@ -220,7 +223,7 @@ export class Model {
 
   /** The history of the groups, which who joins reads from its beginning, names it as it was named once. */
   recall(place: number, ids: readonly number[]): void {
-    this.#step(place, { type: 'named', names: { ids, learner_in: 0, succeeds: true } });
+    this.#step(place, { type: 'named', names: { ids, learner_groups: 0, has_predecessor: true } });
   }
 
   voting(): number[] {
@@ -270,7 +273,7 @@ export class Model {
     if (disk !== undefined) this.copies.set(place, disk);
   }
 
-  #newBirth(): Birth {
+  #newBirth(): Incarnation {
     this.#births += 1;
     return this.#births.toString(16).padStart(16, '0');
   }
@@ -348,7 +351,7 @@ export class Model {
   }
 
   /** Whether a replica lets another one speak, by its configuration: as the transport does. */
-  #knows(to: number, from: number, told: Report): boolean {
+  #knows(to: number, from: number, told: NodeReport): boolean {
     const [callee, caller] = [this.processes.get(to), this.processes.get(from)];
     if (callee === undefined || from > callee.configured) return false;
     const formed = told.formed !== null || callee.formation.report.formed !== null;
@@ -384,7 +387,7 @@ export class Model {
     this.#learn(place);
     this.#known_voters.set(place, this.#voterPlaces().length);
     this.#step(place, { type: 'members', voters: this.#voterPlaces().length });
-    this.#step(place, { type: 'named', names: { ids, learner_in: 0, succeeds: true } });
+    this.#step(place, { type: 'named', names: { ids, learner_groups: 0, has_predecessor: true } });
   }
 
   /** It fetches what the others voted for. */
@@ -440,7 +443,7 @@ export class Model {
   }
 
   /** What a replica says of itself is on its disk. */
-  #reportOf(place: number, { formation }: Process): Report {
+  #reportOf(place: number, { formation }: Process): NodeReport {
     const { report } = formation;
     const own = this.disks.get(place)?.own;
     const said = [report.birth, report.start, report.agreed, report.formed, report.member];
@@ -450,7 +453,7 @@ export class Model {
   }
 
   /** Who is let in is remembered on the disk by then. */
-  #checkRemembered(place: number, from: number, told: Report): void {
+  #checkRemembered(place: number, from: number, told: NodeReport): void {
     const known = this.disks.get(place)?.peers.find(({ birth }) => birth === told.birth);
     const fine = known !== undefined && known.place === from && known.start >= told.start;
     if (!fine || (known.start === told.start && known.position < told.position)) {

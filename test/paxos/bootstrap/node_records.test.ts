@@ -1,7 +1,7 @@
 import test from 'ava';
 import {
-  foundersIn,
   holdsGroups,
+  initialMemberCount,
   NODE_GROUP,
   nodeRecordsOf,
   readNodeRecords,
@@ -84,8 +84,8 @@ test('records of version 1 are read', (t) => {
 });
 
 test('a store that has formed may have other replicas than founded it', (t) => {
-  t.is(foundersIn(logOf(written()), 5), 3);
-  t.is(foundersIn(logOf([]), 5), 5);
+  t.is(initialMemberCount(logOf(written()), 5), 3);
+  t.is(initialMemberCount(logOf([]), 5), 5);
 });
 
 test('records that cannot be understood are refused', (t) => {

@@ -15,7 +15,7 @@ import type { LogFiles } from '../../../src/ts/wal/files.js';
 import { openPortable } from '../../../src/ts/wal/portable.js';
 import { append, entry, filesOf, folderInMemory, identity, open, putFiles, state } from '../../wal/fixture.js';
 import { LosingFiles } from '../../wal/losing_files.js';
-import { BEGINNING, FOUNDERS } from '../bootstrap/beginning.js';
+import { INITIAL_CONFIGURATION, INITIAL_GROUP_STATE } from '../bootstrap/beginning.js';
 
 const GROUP = 5;
 const SHADOW = shadowGroupOf(GROUP);
@@ -43,7 +43,7 @@ function checkpoint(instance: number, bytes = 100, changes: Partial<NewCheckpoin
     first_needed: instance - 1,
     first_retained: instance - 2,
     own_through: instance,
-    configurations: encodeConfigurations([FOUNDERS]),
+    configurations: encodeConfigurations([INITIAL_CONFIGURATION]),
     state: [stateOf(instance, bytes)],
     retention: [Buffer.from(`retention ${instance}`)],
     ...changes,
@@ -66,7 +66,7 @@ test('a checkpoint is read back after the log was opened again', async (t) => {
     const read = await new CheckpointStore(log).read(GROUP);
     t.deepEqual(read?.record, written);
     t.true(Buffer.from(read?.payload.state ?? []).equals(stateOf(10 + bytes, bytes)));
-    t.deepEqual(decodeConfigurations(read?.payload.configurations ?? new Uint8Array()), [FOUNDERS]);
+    t.deepEqual(decodeConfigurations(read?.payload.configurations ?? new Uint8Array()), [INITIAL_CONFIGURATION]);
     t.is(Buffer.from(read?.payload.retention ?? []).toString(), `retention ${10 + bytes}`);
   }
   const [last] = [new CheckpointStore(log).record(GROUP)];
@@ -183,7 +183,7 @@ test('a damaged chunk or record of the newest checkpoint is LOG_CORRUPT, never a
       restored: () => t.fail(),
       apply: () => t.fail(),
     };
-    const restoring = restoreGroup(reopened, new CheckpointStore(reopened), GROUP, BEGINNING, nothing);
+    const restoring = restoreGroup(reopened, new CheckpointStore(reopened), GROUP, INITIAL_GROUP_STATE, nothing);
     t.regex((await t.throwsAsync(restoring, { code: 'LOG_CORRUPT' })).message, why);
     await reopened.close();
   }
@@ -239,7 +239,7 @@ async function checkpointOn(disk: LosingFiles): Promise<{ instance: number; repl
   const store = new CheckpointStore(log);
   const replayed: string[] = [];
   let restored = Buffer.alloc(0);
-  const { checkpoint: found, gap } = await restoreGroup(log, store, GROUP, BEGINNING, {
+  const { checkpoint: found, gap } = await restoreGroup(log, store, GROUP, INITIAL_GROUP_STATE, {
     restore: (bytes) => {
       restored = Buffer.from(bytes);
     },

@@ -5,7 +5,7 @@ import type { Configuration } from '../../../src/ts/paxos/core/members.js';
 import type { Message } from '../../../src/ts/paxos/core/types.js';
 import { type Sender, senderOf } from '../../../src/ts/paxos/driver/sender_check.js';
 import type { GroupMessage } from '../../../src/ts/paxos/transport/codec.js';
-import { FOUNDERS } from '../bootstrap/beginning.js';
+import { INITIAL_CONFIGURATION } from '../bootstrap/beginning.js';
 import { reportOf } from '../transport/sockets.js';
 
 const BIRTH = reportOf(7).birth;
@@ -17,7 +17,9 @@ const REPLACED: Configuration = {
   chosen_at: 5,
   from: 69,
   next_id: NEWCOMER + 1,
-  members: FOUNDERS.members.map((member) => (member.id === 3 ? { ...member, id: NEWCOMER, birth: BIRTH } : member)),
+  members: INITIAL_CONFIGURATION.members.map((member) =>
+    member.id === 3 ? { ...member, id: NEWCOMER, birth: BIRTH } : member,
+  ),
 };
 
 const fetch: Message = { type: 'fetch', from: 1, through: 2 };
@@ -35,12 +37,12 @@ function said(from: number, to: number, message: Message = fetch): GroupMessage 
 }
 
 function heard(configuration: Configuration, sender: Sender, message: GroupMessage, self = 1): number | null {
-  return senderOf({ self, configurations: [FOUNDERS, configuration] }, sender, message);
+  return senderOf({ self, configurations: [INITIAL_CONFIGURATION, configuration] }, sender, message);
 }
 
 test('the ids of a place are its own, ascend, and end', (t) => {
   for (const place of [1, 3, PLACES_MAX]) {
-    let configuration = FOUNDERS;
+    let configuration = INITIAL_CONFIGURATION;
     for (let life = 0; life < 5; life += 1) {
       const id = freeIdAt(place, configuration) ?? 0;
       t.true(id >= configuration.next_id);
@@ -48,30 +50,30 @@ test('the ids of a place are its own, ascend, and end', (t) => {
       configuration = { ...configuration, next_id: id + 1 };
     }
   }
-  t.is(freeIdAt(1, { ...FOUNDERS, next_id: REPLICA_ID_MAX + 1 }), null);
-  for (const { id } of FOUNDERS.members) t.is(placeOf(id), id, 'a founder has the id of its place');
+  t.is(freeIdAt(1, { ...INITIAL_CONFIGURATION, next_id: REPLICA_ID_MAX + 1 }), null);
+  for (const { id } of INITIAL_CONFIGURATION.members) t.is(placeOf(id), id, 'a founder has the id of its place');
   t.throws(() => checkPlaces(PLACES_MAX + 1), { code: 'CONFIG' });
 });
 
 test('a founder counts under the id of its place, its successor under its own', (t) => {
   const founder = { place: 3, birth: OTHER, founder: true };
   const successor = { place: 3, birth: BIRTH, founder: false };
-  t.is(heard(FOUNDERS, founder, said(3, 1)), 3);
+  t.is(heard(INITIAL_CONFIGURATION, founder, said(3, 1)), 3);
   t.is(heard(REPLACED, successor, said(NEWCOMER, 1)), NEWCOMER);
-  t.is(heard(FOUNDERS, successor, said(3, 1)), null, 'not under that of its predecessor');
+  t.is(heard(INITIAL_CONFIGURATION, successor, said(3, 1)), null, 'not under that of its predecessor');
   t.is(heard(REPLACED, founder, said(NEWCOMER, 1)), null);
   t.is(heard(REPLACED, { ...successor, place: 2 }, said(NEWCOMER, 1)), null, 'nor from another place');
 });
 
 test('a newcomer of whom nothing was heard yet counts under the id that it says', (t) => {
   const successor = { place: 3, birth: BIRTH, founder: false };
-  t.is(heard(FOUNDERS, successor, said(NEWCOMER, 1)), NEWCOMER);
+  t.is(heard(INITIAL_CONFIGURATION, successor, said(NEWCOMER, 1)), NEWCOMER);
 });
 
 test('without an id a replica may fetch and say how far it is, under the id that its birth has', (t) => {
   const learner = { place: 3, birth: BIRTH, founder: false };
   t.is(heard(REPLACED, learner, said(NO_ID, 1)), NEWCOMER);
-  t.is(heard(FOUNDERS, learner, said(NO_ID, 1)), null, 'nobody asked for it yet');
+  t.is(heard(INITIAL_CONFIGURATION, learner, said(NO_ID, 1)), null, 'nobody asked for it yet');
   const reply = { type: 'heartbeat_reply', ballot: NO_BALLOT, sent_at_ms: 1, instance: 0, chain: 0 } as const;
   t.is(heard(REPLACED, learner, said(NO_ID, 1, { ...reply, granted: false })), NEWCOMER);
   t.is(heard(REPLACED, learner, said(NO_ID, 1, { ...reply, granted: true })), null);

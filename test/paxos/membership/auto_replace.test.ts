@@ -6,7 +6,7 @@ import type { Configuration } from '../../../src/ts/paxos/core/members.js';
 import type { Member } from '../../../src/ts/paxos/core/members_codec.js';
 import type { MembersChange } from '../../../src/ts/paxos/core/types.js';
 import { changeFor, type Joiner, Succession } from '../../../src/ts/paxos/membership/auto_replace.js';
-import { FOUNDERS } from '../bootstrap/beginning.js';
+import { INITIAL_CONFIGURATION } from '../bootstrap/beginning.js';
 import { reportOf } from '../transport/sockets.js';
 
 const REPLICA = { id: 3, host: '127.0.0.1', paxos_port: 5_003 };
@@ -20,15 +20,15 @@ function member(id: number, birth: string, role: Member['role']): Member {
 
 /** The founders without those left out, and others. */
 function members(left_out: readonly number[], ...added: readonly Member[]): Configuration {
-  const rest = FOUNDERS.members.filter(({ id }) => !left_out.includes(id));
-  const next_id = Math.max(FOUNDERS.next_id, ...added.map(({ id }) => id + 1));
+  const rest = INITIAL_CONFIGURATION.members.filter(({ id }) => !left_out.includes(id));
+  const next_id = Math.max(INITIAL_CONFIGURATION.next_id, ...added.map(({ id }) => id + 1));
   return { chosen_at: 1, from: 65, next_id, members: [...rest, ...added] };
 }
 
 test('a replica that joins becomes a learner, then takes the place of its predecessor, and that is all', (t) => {
   const { role, ...newcomer } = member(ID, joiner.birth, 'learner');
   t.is(role, 'learner');
-  t.deepEqual(changeFor(FOUNDERS, joiner), { type: 'add_learner', member: newcomer });
+  t.deepEqual(changeFor(INITIAL_CONFIGURATION, joiner), { type: 'add_learner', member: newcomer });
   const learns = members([], { ...newcomer, role });
   t.like(changeFor(learns, joiner), { type: 'replace', id: 3, by: { id: ID } });
   t.is(changeFor(members([3], { ...newcomer, role: 'voter' }), joiner), null);
@@ -59,7 +59,7 @@ test('at a place that nobody gave to a voter nobody becomes one by itself', (t) 
 });
 
 test('without an id that is free there is no change', (t) => {
-  t.is(changeFor({ ...FOUNDERS, next_id: 65_536 }, joiner), null);
+  t.is(changeFor({ ...INITIAL_CONFIGURATION, next_id: 65_536 }, joiner), null);
 });
 
 test('the ids of a birth are those of voters of the newest members', (t) => {
@@ -67,7 +67,12 @@ test('the ids of a birth are those of voters of the newest members', (t) => {
   const learner = members([], member(ID, joiner.birth, 'learner'));
   const voter = members([3], member(ID, joiner.birth, 'voter'));
   const replaced = members([3], member(ID + PLACES_MAX, next.birth, 'voter'));
-  const groups = [group(FOUNDERS), group(FOUNDERS, learner), group(learner, voter), group(voter, replaced)];
+  const groups = [
+    group(INITIAL_CONFIGURATION),
+    group(INITIAL_CONFIGURATION, learner),
+    group(learner, voter),
+    group(voter, replaced),
+  ];
   t.deepEqual(voterIds(joiner.birth, groups), [null, null, ID, null]);
   t.is(placeOf(ID), 3);
 });
@@ -75,10 +80,14 @@ test('the ids of a birth are those of voters of the newest members', (t) => {
 test('a new member says that it is not settled until its own members govern what it applies next', (t) => {
   const voter = members([3], member(ID, joiner.birth, 'voter'));
   t.is(unsettledSentence([{ self: ID, configurations: [voter] }]), '');
-  t.is(unsettledSentence([{ self: 1, configurations: [FOUNDERS, voter] }]), '', 'the others are no less than before');
+  t.is(
+    unsettledSentence([{ self: 1, configurations: [INITIAL_CONFIGURATION, voter] }]),
+    '',
+    'the others are no less than before',
+  );
   const groups = [
     { self: ID, configurations: [voter] },
-    { self: ID, configurations: [FOUNDERS, voter] },
+    { self: ID, configurations: [INITIAL_CONFIGURATION, voter] },
   ];
   t.regex(unsettledSentence(groups), /^it votes; in 1 groups it has still to apply what was chosen before/);
 });
@@ -108,7 +117,7 @@ test('a learner that lags keeps no other one from its vote', (t) => {
 test('a place without an id that is free is told of, once', (t) => {
   const lines: string[] = [];
   const succession = new Succession({
-    groups: [{ role: 'leader', configurations: [{ ...FOUNDERS, next_id: 65_536 }], appliedAt: () => 0 }],
+    groups: [{ role: 'leader', configurations: [{ ...INITIAL_CONFIGURATION, next_id: 65_536 }], appliedAt: () => 0 }],
     joiners: () => [joiner],
     logger: lineLogger((level, line) => (level === 'info' ? t.fail(line) : lines.push(line))),
     change: () => Promise.reject(new Error('there is nothing to change')),

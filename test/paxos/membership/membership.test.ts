@@ -1,18 +1,18 @@
 /** A store that grows and shrinks, over real sockets and files. One test at a time: they wait for many syncs. */
 import { rmSync } from 'node:fs';
 import test from 'ava';
-import type { Wanted } from '../../../src/ts/paxos/membership/reconfigure.js';
+import type { TargetRole } from '../../../src/ts/paxos/membership/reconfigure.js';
 import { until } from '../../support/patience.js';
 import { type Cluster, cluster, votes } from '../node_cluster.js';
 
 const GROUPS = 4;
 
 /** Asks each replica that runs once: whether all groups are as wanted, and what keeps them from it. */
-async function ask(store: Cluster, place: number, wanted: Wanted): Promise<{ done: boolean; why: string }> {
+async function ask(store: Cluster, place: number, wanted: TargetRole): Promise<{ done: boolean; why: string }> {
   const done = new Set<number>();
   const why = new Set<string>();
   for (const { node } of store.running.values()) {
-    for (const [group, outcome] of await node.membership.bring(place, wanted)) {
+    for (const [group, outcome] of await node.membership.reconfigure(place, wanted)) {
       if (outcome.type === 'done') done.add(group);
       if (outcome.type === 'waits' || outcome.type === 'refused') why.add(outcome.why);
     }
@@ -21,12 +21,12 @@ async function ask(store: Cluster, place: number, wanted: Wanted): Promise<{ don
 }
 
 /** Asks until all groups are as wanted. */
-async function bring(store: Cluster, place: number, wanted: Wanted): Promise<void> {
+async function bring(store: Cluster, place: number, wanted: TargetRole): Promise<void> {
   await until('the change is done', async () => (await ask(store, place, wanted)).done);
 }
 
 /** Asks until it hears such an obstacle. */
-async function obstacle(store: Cluster, place: number, wanted: Wanted, expected: RegExp): Promise<void> {
+async function obstacle(store: Cluster, place: number, wanted: TargetRole, expected: RegExp): Promise<void> {
   await until('the reason is the expected one', async () => expected.test((await ask(store, place, wanted)).why));
 }
 
@@ -80,9 +80,9 @@ test.serial('a store grows from three to five and shrinks again, and nobody vote
   const store = await threeOfFive(t);
   await store.start(4, 5);
   await until('it has no vote', () => store.at(4).node.obstacle.includes('has no vote'));
-  await until('two are joining', () => store.at(1).node.membership.joining_places.length === 2);
+  await until('two are joining', () => store.at(1).node.membership.joining_replicas.length === 2);
   t.regex(
-    store.at(1).node.membership.mismatch,
+    store.at(1).node.membership.config_drift,
     /replica 4 is in the configuration, and no member of any group; replica 5/,
   );
   await store.propose('unasked');
@@ -96,7 +96,7 @@ test.serial('a store grows from three to five and shrinks again, and nobody vote
     await votes(store, place);
   }
   await allHave(store, '12345/');
-  t.is(store.at(4).node.membership.mismatch, '');
+  t.is(store.at(4).node.membership.config_drift, '');
 
   await store.stop(1, 2);
   await store.propose('the other three');
@@ -111,7 +111,7 @@ test.serial('a store grows from three to five and shrinks again, and nobody vote
   await store.stop(4, 5);
   await reconfigure(store, 3, 1, 2, 3);
   await allHave(store, '123/');
-  t.is(store.at(1).node.membership.mismatch, '');
+  t.is(store.at(1).node.membership.config_drift, '');
   await store.stop(1);
   await store.propose('two of three');
   const applied = store.at(2).recorder.applied;
@@ -180,9 +180,15 @@ test.serial('a member that the configuration loses leads no more, votes on, and 
   const others = rest.map(({ id }) => id);
   const leads = (replica: number): boolean => store.at(replica).node.mastership(0).role === 'master';
   await until('another one leads', () => others.some(leads));
-  t.regex(store.at(lost).node.membership.mismatch, /^this replica is not in the configuration, so it does not lead/);
+  t.regex(
+    store.at(lost).node.membership.config_drift,
+    /^this replica is not in the configuration, so it does not lead/,
+  );
   const [one = 0, other = 0] = others;
-  t.is(store.at(one).node.membership.mismatch, `replica ${lost} is a member of groups, and not in the configuration`);
+  t.is(
+    store.at(one).node.membership.config_drift,
+    `replica ${lost} is a member of groups, and not in the configuration`,
+  );
   // Its vote still counts: without it these two would be one of three. And whoever is alone with it leads.
   await store.stop(other);
   await store.propose('second');
@@ -190,7 +196,7 @@ test.serial('a member that the configuration loses leads no more, votes on, and 
   await store.start(other);
   await votes(store, other);
   for (const { node } of store.running.values()) node.membership.configure(store.replicas);
-  t.is(store.at(lost).node.membership.mismatch, '');
+  t.is(store.at(lost).node.membership.config_drift, '');
   await store.stop(one);
   await store.propose('third');
 });

@@ -14,7 +14,7 @@ import {
   Placement,
   type PlacementParts,
 } from '../../../src/ts/paxos/membership/reconfigure.js';
-import { FOUNDERS } from '../bootstrap/beginning.js';
+import { INITIAL_CONFIGURATION } from '../bootstrap/beginning.js';
 import { reportOf } from '../transport/sockets.js';
 
 const REPLICA = { id: 4, host: '127.0.0.1', paxos_port: 5_004 };
@@ -23,8 +23,8 @@ const other = reportOf(8).birth;
 
 /** The founders, and more. */
 function members(...added: readonly Member[]): Configuration {
-  const next_id = Math.max(FOUNDERS.next_id, ...added.map(({ id }) => id + 1));
-  return { chosen_at: 1, from: 65, next_id, members: [...FOUNDERS.members, ...added] };
+  const next_id = Math.max(INITIAL_CONFIGURATION.next_id, ...added.map(({ id }) => id + 1));
+  return { chosen_at: 1, from: 65, next_id, members: [...INITIAL_CONFIGURATION.members, ...added] };
 }
 
 function member(id: number, birth: string, role: Member['role']): Member {
@@ -35,7 +35,7 @@ const learner = member(4, joiner.birth, 'learner');
 const voter = member(4, joiner.birth, 'voter');
 
 test('a place gets a learner, then a voter, or none, one change after the other', (t) => {
-  t.like(nextChange(FOUNDERS, 4, 'voter', joiner), {
+  t.like(nextChange(INITIAL_CONFIGURATION, 4, 'voter', joiner), {
     type: 'change',
     change: { type: 'add_learner', member: { id: 4 } },
   });
@@ -43,7 +43,7 @@ test('a place gets a learner, then a voter, or none, one change after the other'
   t.deepEqual(nextChange(members(voter), 4, 'voter', null), { type: 'done' });
   t.deepEqual(nextChange(members(learner), 4, 'learner', null), { type: 'done' });
   t.like(nextChange(members(voter), 4, 'learner', null), { type: 'refused' });
-  t.deepEqual(nextChange(FOUNDERS, 4, 'none', joiner), { type: 'done' });
+  t.deepEqual(nextChange(INITIAL_CONFIGURATION, 4, 'none', joiner), { type: 'done' });
   t.deepEqual(nextChange(members(voter), 4, 'none', null), { type: 'change', change: { type: 'remove', id: 4 } });
 });
 
@@ -55,11 +55,11 @@ test('a voter goes before the learner that was to come in its place, so that nob
 });
 
 test('only a replica that is there and joins becomes a member; one that lost its disk takes the place of the learner', (t) => {
-  t.like(nextChange(FOUNDERS, 4, 'voter', null), { type: 'waits' });
+  t.like(nextChange(INITIAL_CONFIGURATION, 4, 'voter', null), { type: 'waits' });
   t.like(nextChange(members(learner), 4, 'voter', null), { type: 'waits' });
   const change = { type: 'replace', id: 4, by: { id: 4 + PLACES_MAX, birth: other } };
   t.like(nextChange(members(learner), 4, 'voter', { ...joiner, birth: other }), { type: 'change', change });
-  const full = { ...FOUNDERS, next_id: 65_536 };
+  const full = { ...INITIAL_CONFIGURATION, next_id: 65_536 };
   t.like(nextChange(full, 4, 'voter', joiner), { type: 'refused' });
 });
 
@@ -136,7 +136,7 @@ test('a single voter gets a second one only where that has caught up in all grou
 
 test('one that comes has no vote before it has one in all groups: nobody waits for its word', (t) => {
   const nobody = new Set<string>();
-  t.is(votersOfAll([members(voter), members(learner), FOUNDERS], nobody), 3);
+  t.is(votersOfAll([members(voter), members(learner), INITIAL_CONFIGURATION], nobody), 3);
   t.is(votersOfAll([members(voter), members(member(4 + PLACES_MAX, other, 'voter'))], nobody), 4);
   t.is(votersOfAll([members(voter), members(voter)], new Set([joiner.birth])), 3, 'it says that it has none yet');
   t.is(votersOfAll([], nobody), 0);
@@ -158,7 +158,7 @@ test('a leader whose lease is over does not say that a group is as wanted: anoth
 
 test('a replica that is to go hands over first, and leaves the change to others', async (t) => {
   let handed_over = 0;
-  const { made, asked } = placement([FOUNDERS, members(voter)], {
+  const { made, asked } = placement([INITIAL_CONFIGURATION, members(voter)], {
     place: 4,
     handOver: () => {
       handed_over += 1;
@@ -174,29 +174,29 @@ test('a replica that is to go hands over first, and leaves the change to others'
 test('refusals are told, and one call is made at a time', async (t) => {
   const refuse = (code: 'MEMBERS_LAGS' | 'MEMBERS_INVALID', retryable: boolean) => () =>
     Promise.reject(new PhxError(code, 'no', { retryable }));
-  const lagging = placement([FOUNDERS], { change: refuse('MEMBERS_LAGS', true) });
+  const lagging = placement([INITIAL_CONFIGURATION], { change: refuse('MEMBERS_LAGS', true) });
   const first = lagging.made.bring(4, 'voter');
   await t.throwsAsync(lagging.made.bring(4, 'voter'), { code: 'MEMBERS_PENDING' });
   t.deepEqual((await first).get(0), { type: 'waits', why: 'MEMBERS_LAGS: no' });
-  const invalid = placement([FOUNDERS], { change: refuse('MEMBERS_INVALID', false) });
+  const invalid = placement([INITIAL_CONFIGURATION], { change: refuse('MEMBERS_INVALID', false) });
   t.deepEqual((await invalid.made.bring(4, 'voter')).get(0), { type: 'refused', why: 'MEMBERS_INVALID: no' });
-  const unknown = placement([FOUNDERS], { isConfigured: () => false });
+  const unknown = placement([INITIAL_CONFIGURATION], { isConfigured: () => false });
   t.like((await unknown.made.bring(4, 'voter')).get(0), { type: 'refused' });
 });
 
 test('what the configuration has and the groups have not is named, and the other way round', (t) => {
   const replicas = [1, 2, 3].map((id) => ({ ...REPLICA, id }));
-  t.is(configurationMismatch([FOUNDERS, FOUNDERS], replicas), '');
+  t.is(configurationMismatch([INITIAL_CONFIGURATION, INITIAL_CONFIGURATION], replicas), '');
   t.is(
-    configurationMismatch([FOUNDERS, members(voter)], replicas),
+    configurationMismatch([INITIAL_CONFIGURATION, members(voter)], replicas),
     'replica 4 is a member of groups, and not in the configuration',
   );
   t.is(
-    configurationMismatch([FOUNDERS, members(voter)], [...replicas, REPLICA]),
+    configurationMismatch([INITIAL_CONFIGURATION, members(voter)], [...replicas, REPLICA]),
     'replica 4 is a member of 1 of 2 groups',
   );
   t.is(
-    configurationMismatch([FOUNDERS], [...replicas, REPLICA]),
+    configurationMismatch([INITIAL_CONFIGURATION], [...replicas, REPLICA]),
     'replica 4 is in the configuration, and no member of any group',
   );
 });

@@ -9,7 +9,7 @@ import { DamagedEntries } from '../../../src/ts/paxos/repair/entry_repair.js';
 import { type Gap, recordOf, restoreBelowGap } from '../../../src/ts/paxos/storage/records.js';
 import type { LogEngine } from '../../../src/ts/wal/engine.js';
 import { append, folderInMemory, open } from '../../wal/fixture.js';
-import { FOUNDERS } from '../bootstrap/beginning.js';
+import { INITIAL_CONFIGURATION } from '../bootstrap/beginning.js';
 import { fakeLog } from '../storage/fake_log.js';
 
 const GROUP = 3;
@@ -84,7 +84,7 @@ test('damaged entries that are known to be chosen are fetched, one run after the
 test('members that came after the checkpoint are known from the sound entries', async (t) => {
   const log = await open(t, 'portable', folderInMemory(t));
   for (let instance = 1; instance <= 40; instance += 1) {
-    const members = FOUNDERS.members.map((member) => (member.id === 2 ? { ...member, id: 18 } : member));
+    const members = INITIAL_CONFIGURATION.members.map((member) => (member.id === 2 ? { ...member, id: 18 } : member));
     const roster = { based_on: 0, next_id: 34, members };
     const value = instance === 25 ? membersValue(NO_BALLOT, roster) : Buffer.from(`value ${instance}`);
     await append(log, recordOf(GROUP, { ...entry(instance, instance - 1), value }));
@@ -102,7 +102,7 @@ test('a group stands still meanwhile with its votes, and where its checkpoint is
   await append(log, recordOf(GROUP, { type: 'longest_grant', lease_ms: 300 }));
   const checkpoints = new CheckpointStore(log);
   const gap = { from: 30, through: 30 };
-  const before = await restoreBelowGap(log, checkpoints, GROUP, FOUNDERS, gap);
+  const before = await restoreBelowGap(log, checkpoints, GROUP, INITIAL_CONFIGURATION, gap);
   t.like(before.core, { promised: 514, longest_grant_ms: 300, chosen_through: 0, entries: [], retained_from: 1 });
   await checkpoints.write(GROUP, {
     instance: 25,
@@ -110,11 +110,11 @@ test('a group stands still meanwhile with its votes, and where its checkpoint is
     first_needed: 24,
     first_retained: 20,
     own_through: 25,
-    configurations: encodeConfigurations([FOUNDERS]),
+    configurations: encodeConfigurations([INITIAL_CONFIGURATION]),
     state: [Buffer.from('state')],
     retention: [],
   });
-  const after = await restoreBelowGap(log, checkpoints, GROUP, FOUNDERS, gap);
+  const after = await restoreBelowGap(log, checkpoints, GROUP, INITIAL_CONFIGURATION, gap);
   t.deepEqual(after.gap, gap);
   t.like(after.core, {
     promised: 514,
@@ -133,7 +133,7 @@ test('an entry that a checkpoint covers is chosen, and below what it retains non
     first_needed: 30,
     first_retained: 20,
     own_through: 40,
-    configurations: encodeConfigurations([FOUNDERS]),
+    configurations: encodeConfigurations([INITIAL_CONFIGURATION]),
     state: [Buffer.from('state')],
     retention: [],
   });

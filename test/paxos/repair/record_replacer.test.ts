@@ -1,5 +1,5 @@
-import { lineLogger } from '../../../src/ts/common/logger.js';
 import test, { type ExecutionContext } from 'ava';
+import { lineLogger } from '../../../src/ts/common/logger.js';
 import { PhxError } from '../../../src/ts/errors.js';
 import { DEFAULT_CHECKPOINT_OPTIONS } from '../../../src/ts/paxos/checkpoint/checkpointer.js';
 import { ballotFrom } from '../../../src/ts/paxos/core/ballot.js';
@@ -13,7 +13,7 @@ import { StoreStateMachine } from '../../../src/ts/store/state/state_machine.js'
 import type { LogEngine } from '../../../src/ts/wal/engine.js';
 import { LogRepair } from '../../../src/ts/wal/repair/log_repair.js';
 import { append, type EngineName, engines, folderInMemory, identity, open } from '../../wal/fixture.js';
-import { FOUNDERS } from '../bootstrap/beginning.js';
+import { INITIAL_CONFIGURATION } from '../bootstrap/beginning.js';
 
 const [OLD, PROMISED, NEWER] = [ballotFrom(257), ballotFrom(513), ballotFrom(769)];
 const VALUE = noopValue(OLD);
@@ -33,7 +33,7 @@ async function replacerOf(
   const restored = await RestoredGroups.read({
     log,
     groups: 1,
-    founders: FOUNDERS,
+    founders: INITIAL_CONFIGURATION,
     stateMachine: new StoreStateMachine(1),
     core: DEFAULT_CORE_OPTIONS,
     checkpoints: DEFAULT_CHECKPOINT_OPTIONS,

@@ -9,7 +9,7 @@ import { type Gap, recordOf, restoreGroup } from '../../../src/ts/paxos/storage/
 import { type LogEngine, RecordKind } from '../../../src/ts/wal/engine.js';
 import { until, untilFound } from '../../support/patience.js';
 import { append, folderInMemory, open } from '../../wal/fixture.js';
-import { BEGINNING, FOUNDERS } from '../bootstrap/beginning.js';
+import { INITIAL_CONFIGURATION, INITIAL_GROUP_STATE } from '../bootstrap/beginning.js';
 
 const GROUP = 0;
 const SEGMENT_BYTES = 64 * 1024;
@@ -57,7 +57,7 @@ class Replica {
       first_needed: 2,
       first_retained: 2,
       own_through: 3,
-      configurations: encodeConfigurations([FOUNDERS]),
+      configurations: encodeConfigurations([INITIAL_CONFIGURATION]),
       state: [Buffer.from('state')],
       retention: [],
     });
@@ -66,7 +66,7 @@ class Replica {
 
   async restore(): Promise<{ gap: Gap | null; indexed: string[] }> {
     const indexed: string[] = [];
-    const { gap } = await restoreGroup(this.log, new CheckpointStore(this.log), GROUP, BEGINNING, {
+    const { gap } = await restoreGroup(this.log, new CheckpointStore(this.log), GROUP, INITIAL_GROUP_STATE, {
       restore: () => undefined,
       reindex: (_instance, value) => void indexed.push(Buffer.from(value).toString()),
       restored: () => void indexed.push('restored'),

@@ -10,7 +10,7 @@ import { type Gap, recordOf, restoreGroup } from '../../../src/ts/paxos/storage/
 import type { LogEngine } from '../../../src/ts/wal/engine.js';
 import { untilFound } from '../../support/patience.js';
 import { append, folderInMemory, open } from '../../wal/fixture.js';
-import { BEGINNING, FOUNDERS } from '../bootstrap/beginning.js';
+import { INITIAL_CONFIGURATION, INITIAL_GROUP_STATE } from '../bootstrap/beginning.js';
 
 const GROUP = 0;
 const OLD = ballotFrom(257);
@@ -104,13 +104,13 @@ class Replica {
         first_needed: 3,
         first_retained: 3,
         own_through,
-        configurations: encodeConfigurations([FOUNDERS]),
+        configurations: encodeConfigurations([INITIAL_CONFIGURATION]),
         state: [Buffer.from('state')],
         retention: [],
       });
     }
     const nothing = { restore: () => {}, reindex: () => {}, restored: () => {}, apply: () => {} };
-    const { core, gap } = await restoreGroup(this.log, checkpoints, GROUP, BEGINNING, nothing);
+    const { core, gap } = await restoreGroup(this.log, checkpoints, GROUP, INITIAL_GROUP_STATE, nothing);
     return { entries: core.entries, gap };
   }
 }

@@ -10,7 +10,7 @@ import type { LogWrite } from '../../../src/ts/paxos/core/types.js';
 import { entryOf, type Gap, recordOf, restoreGroup } from '../../../src/ts/paxos/storage/records.js';
 import type { LogEngine } from '../../../src/ts/wal/engine.js';
 import { openLog } from '../../../src/ts/wal/open.js';
-import { BEGINNING, FOUNDERS } from '../bootstrap/beginning.js';
+import { INITIAL_CONFIGURATION, INITIAL_GROUP_STATE } from '../bootstrap/beginning.js';
 
 const GROUP = 3;
 
@@ -46,7 +46,7 @@ function entry(instance: number, chosen_through: number, ballot = 257): LogWrite
 /** What was replayed, in order, and what the core starts with. */
 async function restored(engine: LogEngine): Promise<{ replayed: string[]; state: Restored; gap: Gap | null }> {
   const replayed: string[] = [];
-  const { core, gap } = await restoreGroup(engine, new CheckpointStore(engine), GROUP, BEGINNING, {
+  const { core, gap } = await restoreGroup(engine, new CheckpointStore(engine), GROUP, INITIAL_GROUP_STATE, {
     restore: (snapshot, retention) => void replayed.push(`${text(snapshot)}, ${text(retention)}`),
     reindex: (instance, value) => void replayed.push(`again ${instance} ${text(value)}`),
     restored: () => void replayed.push('restored'),
@@ -67,7 +67,7 @@ function checkpoint(changes: Partial<NewCheckpoint> = {}): NewCheckpoint {
     first_needed: 2,
     first_retained: 2,
     own_through: 3,
-    configurations: encodeConfigurations([FOUNDERS]),
+    configurations: encodeConfigurations([INITIAL_CONFIGURATION]),
     state: [Buffer.from('state')],
     retention: [Buffer.from('retention')],
     ...changes,
@@ -83,7 +83,7 @@ test('an empty log restores to nothing', async (t) => {
     longest_grant_ms: 0,
     chosen_through: 0,
     chain: 0,
-    configurations: [FOUNDERS],
+    configurations: [INITIAL_CONFIGURATION],
     entries: [],
     retained_from: 1,
   });

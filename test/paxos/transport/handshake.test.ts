@@ -1,5 +1,5 @@
 import test from 'ava';
-import { HelloReader, helloBytes } from '../../../src/ts/paxos/transport/handshake.js';
+import { encodeHello, HelloReader } from '../../../src/ts/paxos/transport/handshake.js';
 import { reportOf } from './sockets.js';
 
 const hello = { cluster: 'test/store/1', from: 2, to: 1, groups: 3, replicas: 3, report: reportOf(2) };
@@ -12,11 +12,11 @@ function reasonOf(bytes: Buffer): string | null {
 function withBody(body: string): Buffer {
   const length = Buffer.alloc(4);
   length.writeUInt32LE(Buffer.byteLength(body));
-  return Buffer.concat([helloBytes(hello).subarray(0, 8), length, Buffer.from(body)]);
+  return Buffer.concat([encodeHello(hello).subarray(0, 8), length, Buffer.from(body)]);
 }
 
 test('an introduction comes through byte by byte, and what follows it is kept', (t) => {
-  const bytes = Buffer.concat([helloBytes(hello), Buffer.from('frames')]);
+  const bytes = Buffer.concat([encodeHello(hello), Buffer.from('frames')]);
   const reader = new HelloReader();
   const introduction = bytes.length - 'frames'.length;
   for (let at = 0; at < introduction - 1; at += 1) t.is(reader.push(bytes.subarray(at, at + 1)), null);
@@ -31,7 +31,7 @@ test('strangers are refused by their first bytes', (t) => {
 });
 
 test('malformed introductions are refused with a reason', (t) => {
-  const huge = Buffer.from(helloBytes(hello));
+  const huge = Buffer.from(encodeHello(hello));
   huge.writeUInt32LE(1_000_000, 8);
   t.regex(reasonOf(huge) ?? '', /1000000 bytes/);
   t.regex(reasonOf(withBody('{"version":')) ?? '', /malformed/);

@@ -1,28 +1,28 @@
 /** Raw peers for tests over real sockets. */
 import { once } from 'node:events';
 import { createServer, type Socket } from 'node:net';
-import type { Report } from '../../../src/ts/paxos/bootstrap/node_report.js';
+import type { NodeReport } from '../../../src/ts/paxos/bootstrap/node_report.js';
 import { HelloReader, welcomeBytes } from '../../../src/ts/paxos/transport/handshake.js';
-import type { Introductions } from '../../../src/ts/paxos/transport/transport.js';
+import type { HandshakeHandler } from '../../../src/ts/paxos/transport/transport.js';
 
 export const HOST = '127.0.0.1';
 
 /** What a fresh replica says of itself; `seed` makes its birth. */
-export function reportOf(seed: number, change: Partial<Report> = {}): Report {
+export function reportOf(seed: number, change: Partial<NodeReport> = {}): NodeReport {
   const birth = seed.toString(16).padStart(16, '0');
   const fresh = { birth, start: 1, run: birth, position: 0, agreed: null, formed: null, member: null };
   return { ...fresh, ...change };
 }
 
 /** Lets every caller in. */
-export function openDoor(replica: number): Introductions {
+export function openDoor(replica: number): HandshakeHandler {
   return {
     report: () => reportOf(replica),
-    admit: (_place, _report, answer) => answer({ type: 'welcome', report: reportOf(replica) }),
-    welcomed: () => null,
-    foundOld: () => undefined,
-    heard: () => null,
-    lost: () => undefined,
+    onHello: (_place, _report, answer) => answer({ type: 'welcome', report: reportOf(replica) }),
+    onHelloAccepted: () => null,
+    onStaleFolder: () => undefined,
+    onStatus: () => null,
+    onDisconnect: () => undefined,
   };
 }
 

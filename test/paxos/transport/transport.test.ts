@@ -5,17 +5,17 @@ import test, { type ExecutionContext } from 'ava';
 import { freePorts } from '../../../harness/free_ports.js';
 import { lineLogger } from '../../../src/ts/common/logger.js';
 import { PhxError } from '../../../src/ts/errors.js';
-import type { Report } from '../../../src/ts/paxos/bootstrap/node_report.js';
+import type { NodeReport } from '../../../src/ts/paxos/bootstrap/node_report.js';
 import { NO_BALLOT, nextBallot } from '../../../src/ts/paxos/core/ballot.js';
 import type { Message } from '../../../src/ts/paxos/core/types.js';
 import { batchValue, commandsOf } from '../../../src/ts/paxos/core/value.js';
 import type { Replica } from '../../../src/ts/paxos/replicated_log.js';
 import { encodeMessage, type GroupMessage } from '../../../src/ts/paxos/transport/codec.js';
 import { FRAME_BYTES_MAX, frameHead } from '../../../src/ts/paxos/transport/frames.js';
-import { ALIVE, helloBytes } from '../../../src/ts/paxos/transport/handshake.js';
-import { type Admission, Incoming } from '../../../src/ts/paxos/transport/incoming.js';
+import { ALIVE, encodeHello } from '../../../src/ts/paxos/transport/handshake.js';
+import { type HelloReply, Incoming } from '../../../src/ts/paxos/transport/incoming.js';
 import { SEND_QUEUE_BYTES_MAX } from '../../../src/ts/paxos/transport/outgoing.js';
-import { type Introductions, Transport } from '../../../src/ts/paxos/transport/transport.js';
+import { type HandshakeHandler, Transport } from '../../../src/ts/paxos/transport/transport.js';
 import { until, untilFound } from '../../support/patience.js';
 import { HOST, openDoor, reportOf, silentPeer } from './sockets.js';
 
@@ -37,7 +37,7 @@ async function start(
   replicas: readonly Replica[],
   replica: number,
   groups = 4,
-  introductions: Partial<Introductions> = {},
+  handshake_handler: Partial<HandshakeHandler> = {},
 ): Promise<End> {
   const received: { from: number; received: GroupMessage }[] = [];
   const warnings: string[] = [];
@@ -46,7 +46,7 @@ async function start(
     replicas,
     listen_host: HOST,
     logger: lineLogger((level, line) => level === 'warn' && warnings.push(line)),
-    introductions: { ...openDoor(replica), ...introductions },
+    handshake_handler: { ...openDoor(replica), ...handshake_handler },
     receive: ({ place, birth }, one) => {
       if (birth !== reportOf(place).birth) throw new Error(`replica ${place} introduced itself as another one`);
       received.push({ from: place, received: one });
@@ -91,7 +91,7 @@ function dialAs(t: ExecutionContext, replica: Replica, from: number, replicas = 
   const socket = connect(replica.paxos_port, replica.host);
   t.teardown(() => socket.destroy());
   socket.on('error', () => socket.destroy());
-  socket.write(helloBytes({ cluster: CLUSTER, from, to: replica.id, groups: 4, replicas, report: reportOf(from) }));
+  socket.write(encodeHello({ cluster: CLUSTER, from, to: replica.id, groups: 4, replicas, report: reportOf(from) }));
   return socket;
 }
 
@@ -220,7 +220,7 @@ test('a stranger that talks on and on is cut off', async (t) => {
   const replicas = await replicasOf(2);
   const one = await start(t, replicas, 1);
   const [first] = replicas;
-  const introduction = helloBytes({ cluster: CLUSTER, from: 2, to: 1, groups: 4, replicas: 2, report: reportOf(2) });
+  const introduction = encodeHello({ cluster: CLUSTER, from: 2, to: 1, groups: 4, replicas: 2, report: reportOf(2) });
   // One never comes to the end of its introduction, one was turned away and does not hang up.
   const talkers = [introduction.subarray(0, introduction.length - 80), Buffer.from('GET / HTTP/1.1\r\n')].map(
     async (words) => {
@@ -315,7 +315,7 @@ test('an error of the receiver is not taken for a malformed message', (t) => {
   const socket = new Socket();
   t.teardown(() => socket.destroy());
   incoming.accept(socket);
-  socket.emit('data', helloBytes({ cluster: CLUSTER, from: 2, to: 1, groups: 4, replicas: 2, report: reportOf(2) }));
+  socket.emit('data', encodeHello({ cluster: CLUSTER, from: 2, to: 1, groups: 4, replicas: 2, report: reportOf(2) }));
   const parts = encodeMessage(envelope(0, prepareOf(2)));
   t.throws(() => socket.emit('data', Buffer.concat([frameHead(parts), ...parts])), { code: 'PROTOBUF_PARSE' });
 });
@@ -343,17 +343,17 @@ test('a caller of version 1 is refused with a reason', async (t) => {
 
 test('a caller is let in only when it is remembered, and both sides learn who the other one is', async (t) => {
   const replicas = await replicasOf(2);
-  const waiting: ((admission: Admission) => void)[] = [];
+  const waiting: ((admission: HelloReply) => void)[] = [];
   const met: string[] = [];
   const one = await start(t, replicas, 1, 4, {
-    admit: (place, report, answer) => {
+    onHello: (place, report, answer) => {
       met.push(`${place} ${report.birth}`);
       waiting.push(answer);
     },
   });
   const welcomes: string[] = [];
   const two = await start(t, replicas, 2, 4, {
-    welcomed: (place, report, told) => {
+    onHelloAccepted: (place, report, told) => {
       welcomes.push(`${place} ${report.birth} ${told.birth}`);
       return null;
     },
@@ -372,7 +372,7 @@ test('a caller that gets no answer in time is cut off, and too many wait for non
   const replicas = await replicasOf(2);
   let asked = 0;
   await start(t, replicas, 1, 4, {
-    admit: () => {
+    onHello: () => {
       asked += 1;
     },
   });
@@ -386,12 +386,12 @@ test('a caller that gets no answer in time is cut off, and too many wait for non
 
 test('an old folder is told so, with the introduction that it was told for', async (t) => {
   const replicas = await replicasOf(2);
-  await start(t, replicas, 1, 4, { admit: (_place, _report, answer) => answer({ type: 'old', reason: 'old' }) });
+  await start(t, replicas, 1, 4, { onHello: (_place, _report, answer) => answer({ type: 'old', reason: 'old' }) });
   const found: string[] = [];
   let birth = 2;
   const two = await start(t, replicas, 2, 4, {
     report: () => reportOf(birth),
-    foundOld: (place, told) => {
+    onStaleFolder: (place, told) => {
       found.push(`${place} ${told.birth}`);
       birth += 1;
     },
@@ -407,10 +407,10 @@ test('an old folder is told so, with the introduction that it was told for', asy
 
 test('what a replica is now is told on its connection, and whom it should not talk to is left', async (t) => {
   const replicas = await replicasOf(2);
-  const heard: Report[] = [];
+  const heard: NodeReport[] = [];
   let objection: string | null = null;
   const one = await start(t, replicas, 1, 4, {
-    heard: (_place, report) => {
+    onStatus: (_place, report) => {
       heard.push(report);
       return objection;
     },
@@ -419,14 +419,14 @@ test('what a replica is now is told on its connection, and whom it should not ta
   const two = await start(t, replicas, 2, 4, { report: () => report });
   await connected(two, 1);
   report = reportOf(2, { position: 7, agreed: [null, reportOf(2).birth] });
-  two.transport.tell();
+  two.transport.broadcastStatus();
   await until('the position is heard', () => heard.some(({ position }) => position === 7));
   t.deepEqual(
     heard.find(({ position }) => position === 7),
     report,
   );
   objection = 'it is another one';
-  two.transport.tell();
+  two.transport.broadcastStatus();
   await until('it warns', () => one.warnings.length > 0);
   t.is(one.warnings[0], 'replica 2: it is another one; closing the connection');
 });
@@ -437,17 +437,17 @@ test('who introduces itself anew is asked anew by its callers who it is', async 
   const told: string[] = [];
   const one = await start(t, replicas, 1, 4, {
     report: () => now,
-    admit: (_place, _report, answer) => answer({ type: 'welcome', report: now }),
+    onHello: (_place, _report, answer) => answer({ type: 'welcome', report: now }),
   });
   await start(t, replicas, 2, 4, {
-    welcomed: (_place, { birth }) => {
+    onHelloAccepted: (_place, { birth }) => {
       told.push(birth);
       return null;
     },
   });
   await until('the birth is told', () => told.includes(now.birth));
   now = reportOf(5);
-  one.transport.reintroduce();
+  one.transport.reconnect();
   await until('the birth is told', () => told.includes(now.birth));
   t.is(told.at(-1), now.birth);
 });

@@ -8,13 +8,13 @@ import { type Named, namesOf } from '../core/member_ids.js';
 import type { Joiner } from '../membership/auto_replace.js';
 import type { Replica } from '../replicated_log.js';
 import type { Runtime } from '../runtime.js';
-import type { Admission } from '../transport/incoming.js';
-import type { Introductions } from '../transport/transport.js';
+import type { HelloReply } from '../transport/incoming.js';
+import type { HandshakeHandler } from '../transport/transport.js';
 import { Formation } from './machine.js';
 import { holdsGroups, nodeRecordsOf, readNodeRecords } from './node_records.js';
-import type { Birth, Report } from './node_report.js';
+import type { Incarnation, NodeReport } from './node_report.js';
 import type { FormationInput, FormationOutput, OwnRecord, Verdict } from './types.js';
-import type { VotePosition } from './vote_position.js';
+import type { DurableProgress } from './vote_position.js';
 
 /** Replicas that are up have met by then; `form with majority` takes those that are absent for missing. */
 const FORM_WITH_MAJORITY_AFTER_MS = 3_000;
@@ -22,10 +22,10 @@ const NO_JOINERS: readonly Joiner[] = [];
 
 export interface EnrolmentOptions {
   /** Place of this replica in the configuration. */
-  readonly place: number;
+  readonly replica: number;
   readonly replicas: readonly Replica[];
   readonly log: LogEngine;
-  readonly position: VotePosition;
+  readonly progress: DurableProgress;
   readonly runtime: Pick<Runtime, 'seed' | 'after'>;
   readonly form_with_majority: boolean;
   /** The highest feature level that this replica supports. */
@@ -34,25 +34,25 @@ export interface EnrolmentOptions {
   /** Appends records; `durable(record)` has to follow. */
   readonly write: (record: number, records: readonly LogRecord[]) => void;
   /** This replica introduces itself under another birth, or as a new member. */
-  readonly onReintroduce: () => void;
+  readonly onIdentityChanged: () => void;
   /** What this replica says of itself has changed. */
-  readonly onTell: () => void;
+  readonly onReportChanged: () => void;
   /** The cluster exists, and so many founded it. */
-  readonly onCluster: (founders: number) => void;
+  readonly onBootstrapped: (founders: number) => void;
   readonly onMayVote: () => void;
   /** At once: no vote any more. */
-  readonly onHalt: () => void;
+  readonly onVoteRevoked: () => void;
 }
 
-export class Enrolment implements Introductions {
+export class BootstrapDriver implements HandshakeHandler {
   readonly #options: EnrolmentOptions;
   readonly #formation: Formation;
-  readonly #answers = new Map<number, (admission: Admission) => void>();
+  readonly #answers = new Map<number, (admission: HelloReply) => void>();
   readonly #introduced: Promise<void>;
   #settleIntroduced: { resolve: () => void; reject: (error: Error) => void } | null = null;
   /** Who was found at the addresses of the peers that are connected, and those of them that have no vote in this cluster. */
-  readonly #found = new Map<number, Birth>();
-  readonly #joiners = new Map<number, Birth>();
+  readonly #found = new Map<number, Incarnation>();
+  readonly #joiners = new Map<number, Incarnation>();
   #replicas: readonly Replica[];
   #objection: string | null = null;
   #callers = 0;
@@ -61,7 +61,7 @@ export class Enrolment implements Introductions {
   /** Throws LOG_CORRUPT, CONFIG. */
   constructor(options: EnrolmentOptions) {
     this.#options = options;
-    const { place, replicas, log } = options;
+    const { replica: place, replicas, log } = options;
     this.#replicas = replicas;
     const found = readNodeRecords(log);
     const own = found.own ?? this.#newOwn();
@@ -126,7 +126,7 @@ export class Enrolment implements Introductions {
   }
 
   /** Whether it takes part in its groups, with a vote or without. */
-  get takes_part(): boolean {
+  get participates(): boolean {
     return this.may_vote || this.joining;
   }
 
@@ -136,7 +136,7 @@ export class Enrolment implements Introductions {
   }
 
   /** Whether the peer at a place is connected and joins this cluster. */
-  joins(place: number): boolean {
+  isJoining(place: number): boolean {
     return this.#joiners.has(place);
   }
 
@@ -156,7 +156,7 @@ export class Enrolment implements Introductions {
 
   /** To be called often while it joins: how the groups' members name it. */
   heedMembers(groups: readonly Named[]): void {
-    this.#take({ type: 'named', names: namesOf(this.birth, this.#options.place, groups) });
+    this.#take({ type: 'named', names: namesOf(this.birth, this.#options.replica, groups) });
   }
 
   /** How many vote in the groups: a majority of them has to welcome this replica. */
@@ -171,58 +171,58 @@ export class Enrolment implements Introductions {
   }
 
   /** As whom this replica introduces itself. */
-  get birth(): Birth {
+  get birth(): Incarnation {
     return this.#formation.report.birth;
   }
 
   /** A group goes on with another one in the place of the birth `told`. */
-  replaced(told: Birth): void {
+  replaced(told: Incarnation): void {
     this.#take({ type: 'rebirth', told, birth: this.#randomBirth(), origin: 'replaced' });
   }
 
   /** Whether a birth is the one that founded a place of the cluster. */
-  isFounder(place: number, birth: Birth): boolean {
-    return this.#formation.isFounder(place, birth);
+  isInitialMember(place: number, birth: Incarnation): boolean {
+    return this.#formation.isInitialMember(place, birth);
   }
 
   /** What keeps this replica from voting, for people; empty if nothing does. */
-  get obstacle(): string {
+  get not_ready_reason(): string {
     return this.#formation.obstacle;
   }
 
-  report(): Report {
-    this.#take({ type: 'position', position: this.#options.position.value });
+  report(): NodeReport {
+    this.#take({ type: 'position', position: this.#options.progress.value });
     return this.#formation.report;
   }
 
-  admit(place: number, report: Report, answer: (admission: Admission) => void): void {
+  onHello(place: number, report: NodeReport, answer: (admission: HelloReply) => void): void {
     this.#callers += 1;
     const caller = this.#callers;
     this.#answers.set(caller, answer);
     this.#take({ type: 'hello', caller, place, report });
   }
 
-  welcomed(place: number, report: Report, told: Report): string | null {
+  onHelloAccepted(place: number, report: NodeReport, told: NodeReport): string | null {
     this.#found.set(place, report.birth);
     return this.#objectionTo({ type: 'welcome', place, told, report }, report);
   }
 
-  heard(place: number, report: Report): string | null {
+  onStatus(place: number, report: NodeReport): string | null {
     return this.#objectionTo({ type: 'status', place, report }, report);
   }
 
-  foundOld(_place: number, told: Report): void {
+  onStaleFolder(_place: number, told: NodeReport): void {
     this.#take({ type: 'rebirth', told: told.birth, birth: this.#randomBirth(), origin: 'old' });
   }
 
-  lost(place: number): void {
+  onDisconnect(place: number): void {
     this.#found.delete(place);
     this.#joiners.delete(place);
     this.#take({ type: 'gone', place });
   }
 
   #newOwn(): OwnRecord {
-    const { log, logger, place, replicas } = this.#options;
+    const { log, logger, replica: place, replicas } = this.#options;
     const birth = this.#randomBirth();
     if (!holdsGroups(log))
       return { birth, start: 0, origin: 'empty', agreed: null, formed: null, member: null, ids: null };
@@ -238,7 +238,10 @@ export class Enrolment implements Introductions {
     };
   }
 
-  #objectionTo(input: FormationInput & { readonly place: number }, { birth, formed, member }: Report): string | null {
+  #objectionTo(
+    input: FormationInput & { readonly place: number },
+    { birth, formed, member }: NodeReport,
+  ): string | null {
     this.#objection = null;
     this.#take(input);
     // Whoever calls from elsewhere is not the one to whom messages for this place go.
@@ -268,15 +271,15 @@ export class Enrolment implements Introductions {
         this.#introduce();
         break;
       case 'tell':
-        this.#options.onTell();
+        this.#options.onReportChanged();
         break;
       case 'formed':
-        this.#options.onCluster(output.founders.length);
+        this.#options.onBootstrapped(output.founders.length);
         logger.info(`this replica is founder ${output.member} of a cluster of ${output.founders.length}`);
         break;
       case 'joining':
-        this.#options.onCluster(this.#formation.report.formed?.length ?? this.#replicas.length);
-        logger.warn(`this replica joins a cluster that exists: ${this.obstacle}`);
+        this.#options.onBootstrapped(this.#formation.report.formed?.length ?? this.#replicas.length);
+        logger.warn(`this replica joins a cluster that exists: ${this.not_ready_reason}`);
         break;
       case 'enrolled':
         logger.info('this replica is a member of all groups, in its own place');
@@ -287,14 +290,14 @@ export class Enrolment implements Introductions {
         break;
       case 'halt':
         logger.warn('this replica gives up its vote');
-        this.#options.onHalt();
+        this.#options.onVoteRevoked();
         break;
     }
   }
 
   #introduce(): void {
     if (this.#settleIntroduced === null) {
-      this.#options.onReintroduce();
+      this.#options.onIdentityChanged();
       return;
     }
     this.#settleIntroduced.resolve();
@@ -308,7 +311,7 @@ export class Enrolment implements Introductions {
     answer(verdict.type === 'welcome' ? { type: 'welcome', report: this.#formation.report } : verdict);
   }
 
-  #randomBirth(): Birth {
+  #randomBirth(): Incarnation {
     const { runtime } = this.#options;
     const half = (): string => runtime.seed().toString(16).padStart(8, '0');
     return half() + half();

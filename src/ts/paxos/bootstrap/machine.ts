@@ -13,20 +13,20 @@
  */
 import { assert } from '../../errors.js';
 import { joiningSentence } from './diagnostics.js';
-import { type Birth, type FounderList, type Report, sameFounders } from './node_report.js';
+import { type FounderList, type Incarnation, type NodeReport, sameFounders } from './node_report.js';
 import { type KnownPeer, PeerMemory } from './peer_memory.js';
 import type {
   FormationConfig,
   FormationInput,
   FormationOutput,
-  Names,
+  JoinProgress,
   Origin,
   OwnRecord,
   Told,
   Verdict,
 } from './types.js';
 
-const UNNAMED: Names = { ids: [], learner_in: 0, succeeds: false };
+const UNNAMED: JoinProgress = { ids: [], learner_groups: 0, has_predecessor: false };
 
 interface WaitingAnswer {
   readonly record: number;
@@ -46,11 +46,11 @@ export class Formation {
   #own_changed = false;
   #peers_changed = false;
   /** The last word of each peer, by place. */
-  readonly #heard = new Map<number, Report>();
+  readonly #heard = new Map<number, NodeReport>();
   /** Which birth at a place let this replica in under its present birth and start. */
-  readonly #welcomes = new Map<number, Birth>();
+  readonly #welcomes = new Map<number, Incarnation>();
   /** What the groups' members say of a replica that joins. */
-  #named: Names = UNNAMED;
+  #named: JoinProgress = UNNAMED;
   #replicas: number;
   /** Voters of the cluster as far as the groups tell; null while they have told nothing. */
   #voters: number | null = null;
@@ -115,7 +115,7 @@ export class Formation {
   }
 
   /** What this replica says of itself: nothing that its disk does not hold. */
-  get report(): Report {
+  get report(): NodeReport {
     assert(this.#durable !== null, 'nothing is said before the first record is durable');
     const { birth, start, agreed, formed, member } = this.#durable;
     // Whoever forgot that it agreed, or that the cluster has formed, forgot something.
@@ -151,7 +151,7 @@ export class Formation {
   }
 
   /** Whether a birth founded a place; where the list names nobody, one that says so. */
-  isFounder(place: number, birth: Birth): boolean {
+  isInitialMember(place: number, birth: Incarnation): boolean {
     const founder = this.#own.formed?.[place - 1];
     if (founder !== null) return founder === birth;
     const report = this.#heard.get(place);
@@ -197,7 +197,7 @@ export class Formation {
     return places.filter((place) => place !== this.#config.place);
   }
 
-  #onHello(caller: number, place: number, report: Report): void {
+  #onHello(caller: number, place: number, report: NodeReport): void {
     const verdict = this.#judge(place, report);
     if (verdict.type !== 'welcome') {
       this.#outputs.push({ type: 'answer', caller, verdict });
@@ -208,7 +208,7 @@ export class Formation {
     this.#answers.push({ record: this.#written + (this.#peers_changed ? 1 : 0), caller });
   }
 
-  #onWelcome(place: number, told: Told, report: Report): void {
+  #onWelcome(place: number, told: Told, report: NodeReport): void {
     if (told.birth !== this.#own.birth || !this.#heed(place, report)) return;
     // Who was let in before it was a member has still to hear whether anybody knows a later one.
     const as_member = this.#own.ids === null || told.member !== null;
@@ -222,7 +222,7 @@ export class Formation {
   }
 
   /** Takes the word of a peer that is connected; false if that should end. */
-  #heed(place: number, report: Report): boolean {
+  #heed(place: number, report: NodeReport): boolean {
     const verdict = this.#judge(place, report);
     if (verdict.type === 'welcome') {
       this.#hear(place, report);
@@ -232,12 +232,12 @@ export class Formation {
     return false;
   }
 
-  #hear(place: number, report: Report): void {
+  #hear(place: number, report: NodeReport): void {
     this.#heard.set(place, report);
     if (this.#memory.remember(place, report, this.#own.formed?.[place - 1] ?? null)) this.#peers_changed = true;
   }
 
-  #judge(place: number, report: Report): Verdict {
+  #judge(place: number, report: NodeReport): Verdict {
     const { formed } = this.#own;
     if (this.#memory.isOld(report)) {
       return { type: 'old', reason: 'it had said more before than its folder remembers: the folder is an older copy' };
@@ -252,7 +252,7 @@ export class Formation {
     return { type: 'welcome' };
   }
 
-  #rebirth(birth: Birth, origin: Origin): void {
+  #rebirth(birth: Incarnation, origin: Origin): void {
     const { start, formed } = this.#own;
     // Whoever never heard of the cluster that its damaged log was of still has to.
     const kept = this.#waitsForCluster ? this.#own.origin : origin;

@@ -5,7 +5,7 @@
 import { PhxError } from '../../errors.js';
 import { type LogEngine, type LogRecord, RecordKind } from '../../wal/engine.js';
 import { PLACES_MAX } from '../core/member_ids.js';
-import { type Birth, foundersFrom, isBirth, isCount } from './node_report.js';
+import { foundersFrom, type Incarnation, isBirth, isCount } from './node_report.js';
 import type { KnownPeer } from './peer_memory.js';
 import type { Origin, OwnRecord } from './types.js';
 
@@ -26,7 +26,7 @@ export interface NodeRecords {
 }
 
 /** How many replicas founded the cluster: as its list says, or, before it has formed, as configured. Throws as `readNodeRecords`. */
-export function foundersIn(log: Pick<LogEngine, 'state' | 'recovery'>, replicas: number): number {
+export function initialMemberCount(log: Pick<LogEngine, 'state' | 'recovery'>, replicas: number): number {
   return readNodeRecords(log).own?.formed?.length ?? replicas;
 }
 
@@ -36,7 +36,7 @@ export function nodeRecordsOf(own: OwnRecord, peers: readonly KnownPeer[]): LogR
 }
 
 /** What a log begins with in the place of a damaged one. */
-export function recordsAfterDamage(birth: Birth): LogRecord[] {
+export function recordsAfterDamage(birth: Incarnation): LogRecord[] {
   const own = { birth, start: 0, origin: 'damage', agreed: null, formed: null, member: null, ids: null } as const;
   return nodeRecordsOf(own, []);
 }

@@ -6,14 +6,14 @@
 import { PLACES_MAX } from '../core/member_ids.js';
 
 /** 64 random bits as 16 lower-case hexadecimal digits. */
-export type Birth = string;
+export type Incarnation = string;
 
 /** The births of the founders by their places in the configuration; null where a birth is not known. */
-export type FounderList = readonly (Birth | null)[];
+export type FounderList = readonly (Incarnation | null)[];
 
 /** What a replica says of itself. Everything but `position` is on its disk before it is said. */
-export interface Report {
-  readonly birth: Birth;
+export interface NodeReport {
+  readonly birth: Incarnation;
   /** Rises with every start of the process. */
   readonly start: number;
   /** 64 random bits of this start: two starts with one number are told apart. */
@@ -32,7 +32,7 @@ export interface Report {
 
 const BIRTH = /^[0-9a-f]{16}$/;
 
-export function isBirth(value: unknown): value is Birth {
+export function isBirth(value: unknown): value is Incarnation {
   return typeof value === 'string' && BIRTH.test(value);
 }
 
@@ -41,7 +41,7 @@ export function sameFounders(one: FounderList, other: FounderList): boolean {
 }
 
 /** The report in a parsed JSON object, or null if it is none. */
-export function reportFrom(parsed: unknown): Report | null {
+export function reportFrom(parsed: unknown): NodeReport | null {
   if (typeof parsed !== 'object' || parsed === null) return null;
   if (!('birth' in parsed && 'start' in parsed && 'run' in parsed && 'position' in parsed)) return null;
   if (!('agreed' in parsed && 'formed' in parsed && 'member' in parsed)) return null;
@@ -60,7 +60,7 @@ export function reportFrom(parsed: unknown): Report | null {
 export function foundersFrom(value: unknown): FounderList | null | undefined {
   if (value === null) return null;
   if (!Array.isArray(value) || value.length < 1 || value.length > PLACES_MAX) return undefined;
-  const list: (Birth | null)[] = [];
+  const list: (Incarnation | null)[] = [];
   for (const birth of value) {
     if (birth !== null && !isBirth(birth)) return undefined;
     list.push(birth);

@@ -1,6 +1,6 @@
 /** The vocabulary of `formation.ts`: what a replica keeps of itself, what goes in, what comes out. */
 
-import type { Birth, FounderList, Report } from './node_report.js';
+import type { FounderList, Incarnation, NodeReport } from './node_report.js';
 import type { KnownPeer } from './peer_memory.js';
 
 /** How this birth came to its folder. */
@@ -13,7 +13,7 @@ export type Origin =
 
 /** What a replica keeps of itself. */
 export interface OwnRecord {
-  readonly birth: Birth;
+  readonly birth: Incarnation;
   readonly start: number;
   readonly origin: Origin;
   readonly agreed: FounderList | null;
@@ -40,35 +40,35 @@ export interface FormationConfig {
 }
 
 /** How the newest members of the groups name a birth, and its place. */
-export interface Names {
+export interface JoinProgress {
   /** The ids as a voter, by group; null where it is none. */
   readonly ids: readonly (number | null)[];
   /** In how many groups it is a learner. */
-  readonly learner_in: number;
+  readonly learner_groups: number;
   /** Whether any group has a voter at its place, so that it comes in the place of that one. */
-  readonly succeeds: boolean;
+  readonly has_predecessor: boolean;
 }
 
 /** As whom this replica introduced itself. */
-export type Told = Pick<Report, 'birth' | 'member'>;
+export type Told = Pick<NodeReport, 'birth' | 'member'>;
 
 export type FormationInput =
   /** `own` as found on the disk, with the start already raised, or new; becomes durable before anything is said. */
   | { readonly type: 'start' }
   /** A peer introduces itself and waits for the `answer` to its `caller` number. */
-  | { readonly type: 'hello'; readonly caller: number; readonly place: number; readonly report: Report }
+  | { readonly type: 'hello'; readonly caller: number; readonly place: number; readonly report: NodeReport }
   /** A peer let this replica in, which had introduced itself as `told`, and said who it is. */
-  | { readonly type: 'welcome'; readonly place: number; readonly told: Told; readonly report: Report }
+  | { readonly type: 'welcome'; readonly place: number; readonly told: Told; readonly report: NodeReport }
   /** A peer that is connected says what it is now. */
-  | { readonly type: 'status'; readonly place: number; readonly report: Report }
+  | { readonly type: 'status'; readonly place: number; readonly report: NodeReport }
   /** The connection to a peer is lost. */
   | { readonly type: 'gone'; readonly place: number }
   /** How much of what this replica said to the groups is durable. */
   | { readonly type: 'position'; readonly position: number }
   /** What was said under the birth `told` is forgotten: take another birth and give up the vote. */
-  | { readonly type: 'rebirth'; readonly told: Birth; readonly birth: Birth; readonly origin: Origin }
+  | { readonly type: 'rebirth'; readonly told: Incarnation; readonly birth: Incarnation; readonly origin: Origin }
   /** How the newest members of the groups name this birth. */
-  | { readonly type: 'named'; readonly names: Names }
+  | { readonly type: 'named'; readonly names: JoinProgress }
   /** How many voters the newest members of the groups have, at most. */
   | { readonly type: 'members'; readonly voters: number }
   /** The configuration has so many replicas now. */

@@ -7,7 +7,7 @@ import type { LogEngine } from '../../wal/engine.js';
 import { roundOf } from '../core/ballot.js';
 import { promisedIn } from '../storage/records.js';
 
-export class VotePosition {
+export class DurableProgress {
   readonly #log: Pick<LogEngine, 'bounds' | 'state'>;
   readonly #chosen_through: readonly number[];
   readonly #counted: number[];

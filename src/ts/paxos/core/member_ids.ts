@@ -4,8 +4,8 @@
  * its place. All ids of a place differ by multiples of PLACES_MAX, so whoever meets an id knows its place.
  */
 import { PhxError } from '../../errors.js';
-import type { Birth } from '../bootstrap/node_report.js';
-import type { Names } from '../bootstrap/types.js';
+import type { Incarnation } from '../bootstrap/node_report.js';
+import type { JoinProgress } from '../bootstrap/types.js';
 import { REPLICA_ID_MAX } from './ballot.js';
 import type { Configuration } from './members.js';
 import type { Member } from './members_codec.js';
@@ -17,7 +17,7 @@ export const PLACES_MAX = 16;
 export const NO_ID = 0;
 
 /** Births of founders are in the node records of all; the groups name founders by their ids alone. */
-export const UNNAMED_BIRTH: Birth = '0'.repeat(16);
+export const UNNAMED_BIRTH: Incarnation = '0'.repeat(16);
 
 /** A group of which the members are known: those that govern the next instance to apply, and later ones. */
 export interface Named {
@@ -37,12 +37,12 @@ export function freeIdAt(place: number, { next_id }: Configuration): number | nu
 }
 
 /** The member that a configuration names by its birth. */
-export function memberBorn(birth: Birth, { members }: Configuration): Member | undefined {
+export function memberBorn(birth: Incarnation, { members }: Configuration): Member | undefined {
   return members.find((member) => member.birth === birth);
 }
 
 /** The ids under which the newest members of each group name a birth as a voter, null where they do not. */
-export function voterIds(birth: Birth, groups: readonly Named[]): (number | null)[] {
+export function voterIds(birth: Incarnation, groups: readonly Named[]): (number | null)[] {
   return groups.map(({ configurations }) => {
     const newest = configurations.at(-1);
     const member = newest === undefined ? undefined : memberBorn(birth, newest);
@@ -51,12 +51,14 @@ export function voterIds(birth: Birth, groups: readonly Named[]): (number | null
 }
 
 /** How the newest members of each group name a birth, and its place. */
-export function namesOf(birth: Birth, place: number, groups: readonly Named[]): Names {
+export function namesOf(birth: Incarnation, place: number, groups: readonly Named[]): JoinProgress {
   const newest = groups.flatMap(({ configurations }) => configurations.slice(-1));
   return {
     ids: voterIds(birth, groups),
-    learner_in: newest.filter((configuration) => memberBorn(birth, configuration)?.role === 'learner').length,
-    succeeds: newest.some(({ members }) => members.some(({ id, role }) => role === 'voter' && placeOf(id) === place)),
+    learner_groups: newest.filter((configuration) => memberBorn(birth, configuration)?.role === 'learner').length,
+    has_predecessor: newest.some(({ members }) =>
+      members.some(({ id, role }) => role === 'voter' && placeOf(id) === place),
+    ),
   };
 }
 

@@ -4,12 +4,12 @@
  */
 import type { Logger } from '../../common/logger.js';
 import { assert } from '../../errors.js';
-import type { Enrolment } from '../bootstrap/driver.js';
+import type { BootstrapDriver } from '../bootstrap/driver.js';
 import type { Group } from '../core/group.js';
 import { NO_ID, placeOf } from '../core/member_ids.js';
 import type { Replica } from '../replicated_log.js';
 import type { GroupMessage, PeerMessage } from '../transport/codec.js';
-import type { Caller } from '../transport/incoming.js';
+import type { RemotePeer } from '../transport/incoming.js';
 import type { Connections, TransportStats } from '../transport/transport.js';
 import { asksForWrites, problemOf } from './message_check.js';
 import { senderOf } from './sender_check.js';
@@ -19,7 +19,7 @@ const WRITES_WAITING_BYTES_MAX = 64 * 1024 * 1024;
 
 export interface ExchangeParts {
   readonly groups: readonly Group[];
-  readonly enrolment: Enrolment;
+  readonly bootstrap: BootstrapDriver;
   readonly logger: Logger;
   /** Whether a group waits for its state: then its core may not know which member it is. */
   readonly standsStill: (group: number) => boolean;
@@ -54,17 +54,17 @@ export class Exchange {
 
   /** This replica introduces itself anew. */
   reintroduce(): void {
-    this.#connections?.reintroduce();
+    this.#connections?.reconnect();
   }
 
   /** This replica says what it is now. */
   tell(): void {
-    this.#connections?.tell();
+    this.#connections?.broadcastStatus();
   }
 
   /** The others are at these addresses. */
   readdress(replicas: readonly Replica[]): void {
-    this.#connections?.readdress(replicas);
+    this.#connections?.setAddresses(replicas);
   }
 
   /** What was queued leaves. */
@@ -101,18 +101,18 @@ export class Exchange {
   send(group: number, to: number, message: PeerMessage): void {
     const place = placeOf(to);
     // Who joins fetches what is chosen: values that are only proposed would be a burden to it.
-    if (message.type === 'accept' && this.#parts.enrolment.joins(place)) return;
+    if (message.type === 'accept' && this.#parts.bootstrap.isJoining(place)) return;
     const lacks_space = this.#parts.lacksSpace();
     this.#connections?.send(place, { group, from: this.#selfIn(group), to, message, lacks_space });
   }
 
   /** Takes a message in if it counts for somebody. */
-  receive({ place, birth }: Caller, said: GroupMessage): void {
-    const { groups, enrolment, logger, waiting_bytes, isConfigured, take } = this.#parts;
+  receive({ place, birth }: RemotePeer, said: GroupMessage): void {
+    const { groups, bootstrap, logger, waiting_bytes, isConfigured, take } = this.#parts;
     const { group, message } = said;
     const core = groups[group];
     if (core === undefined) return;
-    const founder = enrolment.isFounder(place, birth);
+    const founder = bootstrap.isInitialMember(place, birth);
     const { configurations } = core;
     const from = senderOf({ self: this.#selfIn(group), configurations }, { place, birth, founder }, said);
     if (from === null) return;
@@ -128,8 +128,8 @@ export class Exchange {
   }
 
   #selfIn(group: number): number {
-    const { groups, enrolment, standsStill } = this.#parts;
-    if (standsStill(group)) return enrolment.may_vote ? enrolment.idIn(group) : NO_ID;
+    const { groups, bootstrap, standsStill } = this.#parts;
+    if (standsStill(group)) return bootstrap.may_vote ? bootstrap.idIn(group) : NO_ID;
     return groups[group]?.self ?? NO_ID;
   }
 }

@@ -4,7 +4,7 @@
  * the word of another, whose place it has.
  */
 
-import type { Birth } from '../bootstrap/node_report.js';
+import type { Incarnation } from '../bootstrap/node_report.js';
 import { memberBorn, NO_ID, placeOf, UNNAMED_BIRTH } from '../core/member_ids.js';
 import type { Configuration } from '../core/members.js';
 import type { GroupMessage, PeerMessage } from '../transport/codec.js';
@@ -12,7 +12,7 @@ import type { GroupMessage, PeerMessage } from '../transport/codec.js';
 /** Who said it: the other end of the connection. */
 export interface Sender {
   readonly place: number;
-  readonly birth: Birth;
+  readonly birth: Incarnation;
   /** Its birth is the one that founded its place. */
   readonly founder: boolean;
 }

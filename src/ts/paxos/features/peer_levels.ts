@@ -1,20 +1,20 @@
 /** Adds feature levels to the handshake between replicas. */
 
-import type { Report } from '../bootstrap/node_report.js';
-import type { Admission } from '../transport/incoming.js';
-import type { Introductions } from '../transport/transport.js';
+import type { NodeReport } from '../bootstrap/node_report.js';
+import type { HelloReply } from '../transport/incoming.js';
+import type { HandshakeHandler } from '../transport/transport.js';
 import type { LeveledStateMachine } from './levels.js';
 
 /**
  * Wraps the handshake handler of a node. It advertises the highest level that this replica supports, remembers the highest
  * level of each connected peer, and refuses peers that are too old for a level that a group has reached.
  */
-export class PeerLevels implements Introductions {
-  readonly #inner: Introductions;
+export class PeerLevels implements HandshakeHandler {
+  readonly #inner: HandshakeHandler;
   readonly #machine: Pick<LeveledStateMachine, 'level_max' | 'levels'>;
   readonly #connected = new Map<number, number>();
 
-  constructor(inner: Introductions, machine: Pick<LeveledStateMachine, 'level_max' | 'levels'>) {
+  constructor(inner: HandshakeHandler, machine: Pick<LeveledStateMachine, 'level_max' | 'levels'>) {
     this.#inner = inner;
     this.#machine = machine;
   }
@@ -24,44 +24,44 @@ export class PeerLevels implements Introductions {
     return this.#connected;
   }
 
-  report(): Report {
+  report(): NodeReport {
     return this.#advertise(this.#inner.report());
   }
 
-  admit(replica: number, report: Report, answer: (admission: Admission) => void): void {
+  onHello(replica: number, report: NodeReport, answer: (admission: HelloReply) => void): void {
     const reason = this.#refusal(replica, report);
     if (reason !== null) {
       answer({ type: 'refuse', reason });
       return;
     }
-    this.#inner.admit(replica, report, (admission) => {
+    this.#inner.onHello(replica, report, (admission) => {
       answer(admission.type === 'welcome' ? { type: 'welcome', report: this.#advertise(admission.report) } : admission);
     });
   }
 
-  welcomed(replica: number, report: Report, sent: Report): string | null {
+  onHelloAccepted(replica: number, report: NodeReport, sent: NodeReport): string | null {
     this.#connected.set(replica, report.level_max ?? 0);
-    return this.#refusal(replica, report) ?? this.#inner.welcomed(replica, report, sent);
+    return this.#refusal(replica, report) ?? this.#inner.onHelloAccepted(replica, report, sent);
   }
 
-  foundOld(replica: number, sent: Report): void {
-    this.#inner.foundOld(replica, sent);
+  onStaleFolder(replica: number, sent: NodeReport): void {
+    this.#inner.onStaleFolder(replica, sent);
   }
 
-  heard(replica: number, report: Report): string | null {
-    return this.#refusal(replica, report) ?? this.#inner.heard(replica, report);
+  onStatus(replica: number, report: NodeReport): string | null {
+    return this.#refusal(replica, report) ?? this.#inner.onStatus(replica, report);
   }
 
-  lost(replica: number): void {
+  onDisconnect(replica: number): void {
     this.#connected.delete(replica);
-    this.#inner.lost(replica);
+    this.#inner.onDisconnect(replica);
   }
 
-  #advertise(report: Report): Report {
+  #advertise(report: NodeReport): NodeReport {
     return { level_max: this.#machine.level_max, ...report };
   }
 
-  #refusal(replica: number, { level_max = 0 }: Report): string | null {
+  #refusal(replica: number, { level_max = 0 }: NodeReport): string | null {
     const level = Math.max(...this.#machine.levels);
     if (level_max >= level) return null;
     return (

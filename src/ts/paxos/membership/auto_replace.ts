@@ -6,7 +6,7 @@
 
 import type { Logger } from '../../common/logger.js';
 import { PhxError } from '../../errors.js';
-import type { Birth } from '../bootstrap/node_report.js';
+import type { Incarnation } from '../bootstrap/node_report.js';
 import type { Group } from '../core/group.js';
 import { freeIdAt, memberBorn, placeOf } from '../core/member_ids.js';
 import type { Configuration } from '../core/members.js';
@@ -20,7 +20,7 @@ const RETRY_MS = 1_000;
 /** A replica that is connected, and joins. */
 export interface Joiner {
   readonly replica: Replica;
-  readonly birth: Birth;
+  readonly birth: Incarnation;
 }
 
 export interface SuccessionParts {

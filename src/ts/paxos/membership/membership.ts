@@ -4,8 +4,8 @@
  */
 
 import type { Logger } from '../../common/logger.js';
-import type { Enrolment } from '../bootstrap/driver.js';
-import type { Birth } from '../bootstrap/node_report.js';
+import type { BootstrapDriver } from '../bootstrap/driver.js';
+import type { Incarnation } from '../bootstrap/node_report.js';
 import { foundersOf } from '../checkpoint/members_format.js';
 import { checkPlaces, placeOf } from '../core/member_ids.js';
 import type { Configuration } from '../core/members.js';
@@ -14,26 +14,26 @@ import type { RestoredGroups } from '../driver/recovery.js';
 import type { Replica } from '../replicated_log.js';
 import { Succession } from './auto_replace.js';
 import { configurationMismatch } from './config_drift.js';
-import { type Outcome, Placement, type Wanted } from './reconfigure.js';
+import { Placement, type ReconfigureOutcome, type TargetRole } from './reconfigure.js';
 
 export interface MembershipParts {
   /** Place of this replica. */
-  readonly place: number;
+  readonly replica: number;
   /** Those of the configuration. */
   readonly replicas: readonly Replica[];
   /** The addresses of the others are these now. */
-  readonly readdress: (replicas: readonly Replica[]) => void;
+  readonly setAddresses: (replicas: readonly Replica[]) => void;
   /** Whether this replica may lead, in all groups. */
-  readonly stand: (allowed: boolean) => void;
+  readonly setMayLead: (allowed: boolean) => void;
   readonly restored: RestoredGroups;
-  readonly enrolment: Enrolment;
+  readonly bootstrap: BootstrapDriver;
   readonly logger: Logger;
   readonly monotonic_ms: () => number;
   /** Resolves once the change is chosen. Rejects with PhxError. */
-  readonly change: (group: number, change: MembersChange) => Promise<unknown>;
+  readonly changeMembers: (group: number, change: MembersChange) => Promise<unknown>;
   readonly atEndOfTurn: (run: () => void) => void;
   /** Lets others lead what this replica leads. */
-  readonly handOver: () => Promise<number>;
+  readonly transferLeadership: () => Promise<number>;
 }
 
 export class Membership {
@@ -56,14 +56,22 @@ export class Membership {
     this.#parts = parts;
     this.#replicas = parts.replicas;
     this.#know(parts.replicas);
-    this.#own = parts.replicas.find(({ id }) => id === parts.place);
-    const { place, restored, enrolment, logger, monotonic_ms, change, handOver } = parts;
+    this.#own = parts.replicas.find(({ id }) => id === parts.replica);
+    const {
+      replica: place,
+      restored,
+      bootstrap,
+      logger,
+      monotonic_ms,
+      changeMembers: change,
+      transferLeadership: handOver,
+    } = parts;
     const { groups } = restored;
-    const joiners = () => enrolment.joiners;
+    const joiners = () => bootstrap.joiners;
     this.#succession = new Succession({ groups, joiners, logger, change });
     this.#placement = new Placement({
       isConfigured: (id) => this.isConfigured(id),
-      isConnected: (id) => enrolment.isConnected(id),
+      isConnected: (id) => bootstrap.isConnected(id),
       place,
       groups,
       joiners,
@@ -77,14 +85,14 @@ export class Membership {
 
   /** To be called often: brings on whoever joins. */
   tick(): void {
-    const { enrolment, restored, monotonic_ms } = this.#parts;
-    if (!enrolment.joining) {
+    const { bootstrap, restored, monotonic_ms } = this.#parts;
+    if (!bootstrap.joining) {
       this.#succession.tick(monotonic_ms());
       return;
     }
     // First how many have to welcome it: it may become a voter by what its groups say now.
     this.#heedVoters();
-    enrolment.heedMembers(restored.groups);
+    bootstrap.heedMembers(restored.groups);
   }
 
   /** To be called now and then: heeds who votes, and what the configuration says. */
@@ -92,16 +100,16 @@ export class Membership {
     this.#heedVoters();
     this.#was_unlisted ||= !this.is_listed;
     // Again and again: a group that waits for its state hears of it only afterwards.
-    if (this.#was_unlisted) this.#parts.stand(this.is_listed);
+    if (this.#was_unlisted) this.#parts.setMayLead(this.is_listed);
   }
 
   /** See `Placement.bring`. */
-  bring(place: number, wanted: Wanted): Promise<ReadonlyMap<number, Outcome>> {
+  reconfigure(place: number, wanted: TargetRole): Promise<ReadonlyMap<number, ReconfigureOutcome>> {
     return this.#placement.bring(place, wanted);
   }
 
   /** The cluster exists: its groups begin with those that founded it, whatever is configured now. */
-  foundedBy(founders: number): void {
+  onBootstrapped(founders: number): void {
     const { restored } = this.#parts;
     if (founders !== restored.founders) restored.refound(foundersOf(founders, this.#replicas));
   }
@@ -112,7 +120,7 @@ export class Membership {
   }
 
   /** Where the configuration lists other replicas than the groups have, for people; empty if it does not. */
-  get mismatch(): string {
+  get config_drift(): string {
     const own = this.is_listed ? '' : 'this replica is not in the configuration, so it does not lead';
     return [own, configurationMismatch(this.newest, this.#replicas)].filter((text) => text !== '').join('; ');
   }
@@ -143,7 +151,7 @@ export class Membership {
 
   /** Whether the configuration has this replica, at its address. */
   get is_listed(): boolean {
-    const { place } = this.#parts;
+    const { replica: place } = this.#parts;
     const listed = this.#replicas.find(({ id }) => id === place);
     return this.#is_meant && listed?.host === this.#own?.host && listed?.paxos_port === this.#own?.paxos_port;
   }
@@ -157,14 +165,14 @@ export class Membership {
     checkPlaces(replicas.length);
     this.#replicas = replicas;
     this.#is_meant = is_meant;
-    this.#parts.enrolment.configure(replicas);
+    this.#parts.bootstrap.configure(replicas);
     this.#know(replicas);
-    this.#parts.readdress(this.address_book);
+    this.#parts.setAddresses(this.address_book);
   }
 
   /** Places that replicas have which join this cluster and are connected. */
-  get joining_places(): readonly number[] {
-    return this.#parts.enrolment.joiners.map(({ replica }) => replica.id);
+  get joining_replicas(): readonly number[] {
+    return this.#parts.bootstrap.joiners.map(({ replica }) => replica.id);
   }
 
   /**
@@ -172,14 +180,14 @@ export class Membership {
    * place there, or if it slept through what happened; where an operator removes it group by group, it votes in the others to the
    * last.
    */
-  removedFrom(group: number): void {
-    const { restored, place, enrolment, atEndOfTurn } = this.#parts;
+  onRemovedFrom(group: number): void {
+    const { restored, replica: place, bootstrap, atEndOfTurn } = this.#parts;
     const isNamed = ({ configurations }: { configurations: readonly Configuration[] }): boolean =>
       configurations.at(-1)?.members.some(({ id }) => placeOf(id) === place) ?? false;
     if (!isNamed(restored.at(group)) && !restored.groups.every((core) => core.removed)) return;
-    const { birth } = enrolment;
+    const { birth } = bootstrap;
     // Not in the midst of a step of a group.
-    atEndOfTurn(() => enrolment.replaced(birth));
+    atEndOfTurn(() => bootstrap.replaced(birth));
   }
 
   #know(replicas: readonly Replica[]): void {
@@ -187,9 +195,9 @@ export class Membership {
   }
 
   #heedVoters(): void {
-    const { restored, enrolment } = this.#parts;
+    const { restored, bootstrap } = this.#parts;
     const { groups } = restored;
-    const joining = new Set(enrolment.joiners.map(({ birth }) => birth));
+    const joining = new Set(bootstrap.joiners.map(({ birth }) => birth));
     const text = [...joining].join();
     if (text === this.#joining && groups.every(({ configurations }, group) => this.#seen[group] === configurations))
       return;
@@ -197,7 +205,7 @@ export class Membership {
     groups.forEach(({ configurations }, group) => {
       this.#seen[group] = configurations;
     });
-    this.#parts.enrolment.heedVoters(votersOfAll(this.newest, joining));
+    this.#parts.bootstrap.heedVoters(votersOfAll(this.newest, joining));
   }
 }
 
@@ -205,7 +213,7 @@ export class Membership {
  * How many places have a vote. One that comes votes only once it is a voter of all groups and knows it; `joining` are those that say
  * that they have none. Nobody must wait for their word: it does not count yet, and they may wait for whoever waits.
  */
-export function votersOfAll(configurations: readonly Configuration[], joining: ReadonlySet<Birth>): number {
+export function votersOfAll(configurations: readonly Configuration[], joining: ReadonlySet<Incarnation>): number {
   const voting = configurations.map(({ members }) => {
     const voters = members.filter(({ role, birth }) => role === 'voter' && !joining.has(birth));
     return new Set(voters.map(({ id }) => placeOf(id)));

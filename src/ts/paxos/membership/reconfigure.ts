@@ -12,10 +12,10 @@ import type { MembersChange } from '../core/types.js';
 import { type Joiner, sentenceOf, settleAt } from './auto_replace.js';
 
 /** What is to be at a place, in all groups. */
-export type Wanted = 'voter' | 'learner' | 'none';
+export type TargetRole = 'voter' | 'learner' | 'none';
 
 /** How a group that this replica leads stands after a call. */
-export type Outcome =
+export type ReconfigureOutcome =
   /** It is as wanted. */
   | { readonly type: 'done' }
   /** One change more was made. */
@@ -59,7 +59,7 @@ export class Placement {
    * Makes the next change in each group that this replica leads; resolves to how these groups stand. Rejects with
    * MEMBERS_PENDING while another call is under way.
    */
-  async bring(place: number, wanted: Wanted): Promise<ReadonlyMap<number, Outcome>> {
+  async bring(place: number, wanted: TargetRole): Promise<ReadonlyMap<number, ReconfigureOutcome>> {
     if (this.#busy) throw new PhxError('MEMBERS_PENDING', 'another call changes the members', { retryable: true });
     this.#busy = true;
     try {
@@ -69,9 +69,9 @@ export class Placement {
     }
   }
 
-  async #bring(place: number, wanted: Wanted): Promise<ReadonlyMap<number, Outcome>> {
+  async #bring(place: number, wanted: TargetRole): Promise<ReadonlyMap<number, ReconfigureOutcome>> {
     const { groups, handOver, monotonic_ms } = this.#parts;
-    const outcomes = new Map<number, Outcome>();
+    const outcomes = new Map<number, ReconfigureOutcome>();
     if (place === this.#parts.place && wanted === 'none') {
       // Another one removes this replica: what it leads has another leader before, without a gap.
       const led = [...groups.keys()].filter((group) => this.#leads(group) && this.#isAt(group, place));
@@ -84,7 +84,7 @@ export class Placement {
     const until_ms = monotonic_ms() + CALL_MS;
     for (const group of groups.keys()) {
       if (!this.#leads(group)) continue;
-      const outcome: Outcome =
+      const outcome: ReconfigureOutcome =
         monotonic_ms() < until_ms
           ? await this.#bringGroup(group, place, wanted)
           : { type: 'waits', why: 'other groups come first' };
@@ -93,7 +93,7 @@ export class Placement {
     return outcomes;
   }
 
-  async #bringGroup(group: number, place: number, wanted: Wanted): Promise<Outcome> {
+  async #bringGroup(group: number, place: number, wanted: TargetRole): Promise<ReconfigureOutcome> {
     const { logger, change, joiners, isConfigured, monotonic_ms } = this.#parts;
     const core = this.#parts.groups[group];
     const newest = core?.configurations.at(-1);
@@ -180,10 +180,12 @@ export function keepsMajority(voters: readonly number[], present: ReadonlySet<nu
   return 2 * (present.size - (present.has(change.id) ? 1 : 0)) > voters.length;
 }
 
-type Next = Exclude<Outcome, { type: 'changed' }> | { readonly type: 'change'; readonly change: MembersChange };
+type Next =
+  | Exclude<ReconfigureOutcome, { type: 'changed' }>
+  | { readonly type: 'change'; readonly change: MembersChange };
 
 /** The next change of a group's members towards what is wanted at a place, where `joiner` may be. */
-export function nextChange(newest: Configuration, place: number, wanted: Wanted, joiner: Joiner | null): Next {
+export function nextChange(newest: Configuration, place: number, wanted: TargetRole, joiner: Joiner | null): Next {
   const here = newest.members.filter(({ id }) => placeOf(id) === place);
   const voter = here.find(({ role }) => role === 'voter');
   const learner = here.find(({ role }) => role === 'learner');
@@ -210,7 +212,7 @@ export function nextChange(newest: Configuration, place: number, wanted: Wanted,
   return { type: 'change', change };
 }
 
-function refusalOf(error: unknown): Outcome {
+function refusalOf(error: unknown): ReconfigureOutcome {
   if (!(error instanceof PhxError)) throw error;
   const { code, message, retryable } = error;
   return { type: retryable || code === 'CLOSED' ? 'waits' : 'refused', why: `${code}: ${message}` };

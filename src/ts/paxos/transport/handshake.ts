@@ -4,7 +4,7 @@
  * with the same about the other side; what follows it is one byte for each status that the caller sends.
  */
 import { PhxError } from '../../errors.js';
-import { type Report, reportFrom } from '../bootstrap/node_report.js';
+import { type NodeReport, reportFrom } from '../bootstrap/node_report.js';
 import { FrameReader, frameHead } from './frames.js';
 
 const MAGIC = Buffer.from('PHXPAXOS', 'latin1');
@@ -35,10 +35,10 @@ export interface Hello {
   readonly groups: number;
   /** How many replicas the caller's configuration has. */
   readonly replicas: number;
-  readonly report: Report;
+  readonly report: NodeReport;
 }
 
-export function helloBytes({ report, ...hello }: Hello): Buffer {
+export function encodeHello({ report, ...hello }: Hello): Buffer {
   // `credentials` is reserved: replicas will prove who they are with it.
   const fields = { version: PROTOCOL_VERSION, ...hello, ...report, credentials: '' };
   const body = Buffer.from(JSON.stringify(fields), 'utf8');
@@ -48,7 +48,7 @@ export function helloBytes({ report, ...hello }: Hello): Buffer {
 }
 
 /** The answer to a caller that is let in. */
-export function welcomeBytes(report: Report): Buffer {
+export function welcomeBytes(report: NodeReport): Buffer {
   const body = Buffer.from(JSON.stringify(report), 'utf8');
   return Buffer.concat([Buffer.from([WELCOME]), frameHead([body]), body]);
 }
@@ -83,11 +83,11 @@ export class HelloReader {
 }
 
 export type Answer =
-  | { readonly type: 'welcome'; readonly report: Report }
+  | { readonly type: 'welcome'; readonly report: NodeReport }
   | { readonly type: 'refused'; readonly old_folder: boolean; readonly reason: string };
 
 /** Collects the answer to an introduction. */
-export class AnswerReader {
+export class HelloReplyReader {
   readonly #frames = new FrameReader(ANSWER_BYTES_MAX);
   #first: number | null = null;
   #reason: Buffer = Buffer.alloc(0);
@@ -117,7 +117,7 @@ export class AnswerReader {
 }
 
 /** A status as parts of a frame of its own. */
-export function statusParts(report: Report): Uint8Array[] {
+export function statusParts(report: NodeReport): Uint8Array[] {
   const body = Buffer.from(JSON.stringify(report), 'utf8');
   const head = Buffer.alloc(STATUS_HEAD_BYTES);
   head.writeUInt32LE(4 + body.length, 0);
@@ -126,7 +126,7 @@ export function statusParts(report: Report): Uint8Array[] {
 }
 
 /** The status in a frame, null if the frame holds messages of groups. Throws PROTOBUF_PARSE if it is malformed. */
-export function statusIn(frame: Buffer): Report | null {
+export function decodeStatus(frame: Buffer): NodeReport | null {
   if (frame.length < STATUS_HEAD_BYTES || frame.readUInt32LE(4) !== STATUS_GROUP) return null;
   const bounded = frame.length <= HELLO_BYTES_MAX && frame.readUInt32LE(0) === frame.length - 4;
   const report = !bounded ? null : reportFrom(parseJson(frame.toString('utf8', 8)));

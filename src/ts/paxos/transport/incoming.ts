@@ -2,10 +2,10 @@
 import type { Socket } from 'node:net';
 import { readSocket } from '../../common/socket_reader.js';
 import { PhxError } from '../../errors.js';
-import type { Birth, Report } from '../bootstrap/node_report.js';
+import type { Incarnation, NodeReport } from '../bootstrap/node_report.js';
 import { decodeMessages, type GroupMessage } from './codec.js';
 import { FrameReader } from './frames.js';
-import { ALIVE, type Hello, HelloReader, refusalBytes, statusIn, welcomeBytes } from './handshake.js';
+import { ALIVE, decodeStatus, type Hello, HelloReader, refusalBytes, welcomeBytes } from './handshake.js';
 import { HANDSHAKE_TIMEOUT_MS } from './outgoing.js';
 
 /** Connections that may be open at once whose callers have not been let in: strangers, and those that wait for an answer. */
@@ -18,14 +18,14 @@ const KEEP_ALIVE_MS = 30_000;
 const REFUSAL_REPEAT_MS = 60_000;
 
 /** Who let itself in: the place that it has, and the birth as which it introduced itself on this connection. */
-export interface Caller {
+export interface RemotePeer {
   readonly place: number;
-  readonly birth: Birth;
+  readonly birth: Incarnation;
 }
 
 /** What becomes of a caller; `report` is what this side says of itself. */
-export type Admission =
-  | { readonly type: 'welcome'; readonly report: Report }
+export type HelloReply =
+  | { readonly type: 'welcome'; readonly report: NodeReport }
   | { readonly type: 'old'; readonly reason: string }
   | { readonly type: 'refuse'; readonly reason: string };
 
@@ -33,10 +33,10 @@ export interface IncomingOptions {
   /** Why this caller is a stranger, or null. */
   readonly refusal: (hello: Hello) => string | null;
   /** Calls `answer` once, now or later: whoever is let in is remembered on the disk by then. */
-  readonly admit: (hello: Hello, answer: (admission: Admission) => void) => void;
+  readonly admit: (hello: Hello, answer: (admission: HelloReply) => void) => void;
   /** A caller that was let in says what it is now. Returns why it is to be cut off, or null. */
-  readonly status: (from: number, report: Report) => string | null;
-  readonly receive: (from: Caller, received: GroupMessage) => void;
+  readonly status: (from: number, report: NodeReport) => string | null;
+  readonly receive: (from: RemotePeer, received: GroupMessage) => void;
   readonly warn: (message: string) => void;
 }
 
@@ -114,7 +114,7 @@ export class Incoming {
   }
 
   /** Takes what a caller sends that was let in. */
-  #frameReceiver(socket: Socket, from: Caller): (chunk: Buffer) => void {
+  #frameReceiver(socket: Socket, from: RemotePeer): (chunk: Buffer) => void {
     const frames = new FrameReader();
     return (chunk) => {
       this.received_bytes += chunk.length;
@@ -135,7 +135,7 @@ export class Incoming {
   #messagesIn(socket: Socket, from: number, frames: FrameReader, chunk: Buffer): GroupMessage[] {
     const received: GroupMessage[] = [];
     for (const payload of frames.push(chunk)) {
-      const report = statusIn(payload);
+      const report = decodeStatus(payload);
       if (report === null) {
         for (const one of decodeMessages(payload)) received.push(one);
         continue;

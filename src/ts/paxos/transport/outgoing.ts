@@ -2,10 +2,10 @@
 import { Socket } from 'node:net';
 import { PhxError } from '../../errors.js';
 import type { Identity } from '../bootstrap/identity.js';
-import type { Report } from '../bootstrap/node_report.js';
+import type { NodeReport } from '../bootstrap/node_report.js';
 import type { Replica } from '../replicated_log.js';
 import { FRAME_BYTES_MAX, FRAME_HEAD_BYTES, frameHead, wholeFrame } from './frames.js';
-import { type Answer, AnswerReader, helloBytes, statusParts } from './handshake.js';
+import { type Answer, encodeHello, HelloReplyReader, statusParts } from './handshake.js';
 
 const DIAL_BACKOFF_MIN_MS = 50;
 const DIAL_BACKOFF_MAX_MS = 1_000;
@@ -25,14 +25,14 @@ export interface OutgoingOptions {
   /** How many the configuration has now. */
   readonly replicas: () => number;
   /** What this replica says of itself now. */
-  readonly report: () => Report;
+  readonly report: () => NodeReport;
   /**
    * Connected and let in under the introduction `told`; `report` is what the peer says of itself. False: the connection is
    * given up.
    */
-  readonly onWelcome: (report: Report, told: Report) => boolean;
+  readonly onWelcome: (report: NodeReport, told: NodeReport) => boolean;
   /** The peer turned this replica away, which had introduced itself as `told`; said once for each reason. */
-  readonly onRefused: (answer: Answer & { type: 'refused' }, told: Report) => void;
+  readonly onRefused: (answer: Answer & { type: 'refused' }, told: NodeReport) => void;
   /** The peer answered a status. */
   readonly onAlive: () => void;
   /** The connection on which this replica was let in is lost. */
@@ -69,13 +69,13 @@ export class Outgoing {
     this.#socket = socket;
     socket.setNoDelay(true);
     socket.setTimeout(HANDSHAKE_TIMEOUT_MS, () => socket.destroy());
-    const answer = new AnswerReader();
-    let told: Report | null = null;
+    const answer = new HelloReplyReader();
+    let told: NodeReport | null = null;
     socket.on('connect', () => {
       const { cluster, replica, groups } = identity;
       told = this.#options.report();
       socket.write(
-        helloBytes({ cluster, from: replica, to: this.#peer.id, groups, replicas: replicas(), report: told }),
+        encodeHello({ cluster, from: replica, to: this.#peer.id, groups, replicas: replicas(), report: told }),
       );
     });
     socket.on('data', (chunk: Buffer) => {
@@ -125,7 +125,7 @@ export class Outgoing {
   }
 
   /** Says what this replica is now; the peer answers. */
-  tell(report: Report): void {
+  tell(report: NodeReport): void {
     this.flush();
     if (this.connected) this.#sendFrame(statusParts(report));
   }
@@ -178,7 +178,7 @@ export class Outgoing {
     this.#messages = 0;
   }
 
-  #onAnswer(socket: Socket, answer: AnswerReader, told: Report, chunk: Buffer): void {
+  #onAnswer(socket: Socket, answer: HelloReplyReader, told: NodeReport, chunk: Buffer): void {
     let welcome: Answer | null;
     try {
       welcome = answer.push(chunk);
@@ -198,7 +198,7 @@ export class Outgoing {
     }
   }
 
-  #onRefused(answer: Answer & { type: 'refused' }, told: Report): void {
+  #onRefused(answer: Answer & { type: 'refused' }, told: NodeReport): void {
     // Of an old folder each birth has to hear.
     const key = answer.old_folder ? `${told.birth} ${answer.reason}` : answer.reason;
     if (key === this.#refused) return;

@@ -8,11 +8,11 @@ import { createServer, type Server } from 'node:net';
 import type { Logger } from '../../common/logger.js';
 import { PhxError } from '../../errors.js';
 import type { Identity } from '../bootstrap/identity.js';
-import type { Report } from '../bootstrap/node_report.js';
+import type { NodeReport } from '../bootstrap/node_report.js';
 import type { Replica } from '../replicated_log.js';
 import { encodeMessage, type GroupMessage, type PeerMessage } from './codec.js';
 import type { Hello } from './handshake.js';
-import { type Admission, type Caller, Incoming } from './incoming.js';
+import { type HelloReply, Incoming, type RemotePeer } from './incoming.js';
 import { Outgoing } from './outgoing.js';
 
 /**
@@ -26,19 +26,19 @@ const STATUSES_UNANSWERED_MAX = 3;
 const VALUES_UNANSWERED_MAX = 15;
 
 /** Who this replica is, and what it makes of who the others are. Places are ids of configured replicas. */
-export interface Introductions {
+export interface HandshakeHandler {
   /** What this replica says of itself now. */
-  report(): Report;
+  report(): NodeReport;
   /** A peer introduces itself; `answer` is called once, now or later. */
-  admit(place: number, report: Report, answer: (admission: Admission) => void): void;
+  onHello(place: number, report: NodeReport, answer: (admission: HelloReply) => void): void;
   /** A peer let this replica in as `told`, and says who it is. Returns why not to talk to it, or null. */
-  welcomed(place: number, report: Report, told: Report): string | null;
+  onHelloAccepted(place: number, report: NodeReport, told: NodeReport): string | null;
   /** A peer says that the folder which introduced itself as `told` is an older copy. */
-  foundOld(place: number, told: Report): void;
+  onStaleFolder(place: number, told: NodeReport): void;
   /** A peer that is connected says what it is now. Returns why not to talk to it, or null. */
-  heard(place: number, report: Report): string | null;
+  onStatus(place: number, report: NodeReport): string | null;
   /** The connection to a peer is lost. */
-  lost(place: number): void;
+  onDisconnect(place: number): void;
 }
 
 export interface TransportOptions {
@@ -46,9 +46,9 @@ export interface TransportOptions {
   readonly replicas: readonly Replica[];
   readonly listen_host: string;
   readonly logger: Logger;
-  readonly introductions: Introductions;
+  readonly handshake_handler: HandshakeHandler;
   /** Called for each message that arrives. */
-  readonly receive: (from: Caller, received: GroupMessage) => void;
+  readonly receive: (from: RemotePeer, received: GroupMessage) => void;
 }
 
 export interface TransportStats {
@@ -67,12 +67,12 @@ export interface Connections {
   /** Sends what is still queued. */
   flush(): void;
   /** Tells all peers what this replica is now. */
-  tell(): void;
+  broadcastStatus(): void;
   /** Gives up all connections, and dials new ones, as its peers will: it is not who it was. */
-  reintroduce(): void;
+  reconnect(): void;
   stats(): TransportStats;
   /** The configuration has these replicas now: gives up the connections to all that are not there any more, or elsewhere. */
-  readdress(replicas: readonly Replica[]): void;
+  setAddresses(replicas: readonly Replica[]): void;
   /** Nothing is sent or received any more. */
   close(): Promise<void>;
 }
@@ -98,17 +98,17 @@ export class Transport implements Connections {
   #closed = false;
 
   private constructor(options: TransportOptions) {
-    const { identity, logger, introductions, receive } = options;
+    const { identity, logger, handshake_handler, receive } = options;
     this.#options = options;
     this.#replicas = options.replicas;
     this.#incoming = new Incoming({
       refusal: (hello) => this.#refusal(hello),
       admit: ({ from, report }, answer) => {
-        introductions.admit(from, report, answer);
+        handshake_handler.onHello(from, report, answer);
         this.#peers.get(from)?.control.hasten();
         this.#peers.get(from)?.data.hasten();
       },
-      status: (from, report) => introductions.heard(from, report),
+      status: (from, report) => handshake_handler.onStatus(from, report),
       receive,
       warn: (message) => logger.warn(message),
     });
@@ -149,13 +149,13 @@ export class Transport implements Connections {
   }
 
   /** Tells all peers what this replica is now. */
-  tell(): void {
-    const report = this.#options.introductions.report();
+  broadcastStatus(): void {
+    const report = this.#options.handshake_handler.report();
     for (const { control } of this.#peers.values()) control.tell(report);
   }
 
   /** Gives up all connections, and dials new ones, as its peers will: it is not who it was. */
-  reintroduce(): void {
+  reconnect(): void {
     this.#incoming.hangUp();
     for (const lane of this.#lanes()) lane.reset();
   }
@@ -178,13 +178,13 @@ export class Transport implements Connections {
   }
 
   /** See `Connections`. Who called from a place that is not meant any more has to call again. */
-  readdress(replicas: readonly Replica[]): void {
+  setAddresses(replicas: readonly Replica[]): void {
     this.#replicas = replicas;
     const isThere = ({ id, host, paxos_port }: Replica): boolean =>
       replicas.some((replica) => replica.id === id && replica.host === host && replica.paxos_port === paxos_port);
     const gone = [...this.#peers.values()].filter(({ peer }) => !isThere(peer));
     for (const { peer, control, data } of gone) {
-      this.#options.introductions.lost(peer.id);
+      this.#options.handshake_handler.onDisconnect(peer.id);
       control.close();
       data.close();
       this.#peers.delete(peer.id);
@@ -228,11 +228,11 @@ export class Transport implements Connections {
   }
 
   #lanesTo(peer: Replica): Lanes {
-    const { identity, logger, introductions } = this.#options;
+    const { identity, logger, handshake_handler } = this.#options;
     const shared = {
       identity,
       replicas: () => this.#replicas.length,
-      report: () => introductions.report(),
+      report: () => handshake_handler.report(),
     };
     const nothing = (): void => undefined;
     const lanes: Lanes = {
@@ -241,13 +241,13 @@ export class Transport implements Connections {
         ...shared,
         onWelcome: (report, told) => {
           lanes.statuses_unanswered = 0;
-          const objection = introductions.welcomed(peer.id, report, told);
+          const objection = handshake_handler.onHelloAccepted(peer.id, report, told);
           if (objection !== null && objection !== lanes.objection) {
             logger.warn(`this replica does not talk to replica ${peer.id}: ${objection}`);
           }
           lanes.objection = objection;
           if (objection !== null) return false;
-          const now = introductions.report();
+          const now = handshake_handler.report();
           if (now.agreed !== told.agreed || now.formed !== told.formed) lanes.control.tell(now);
           return true;
         },
@@ -256,10 +256,10 @@ export class Transport implements Connections {
         },
         onRefused: ({ reason, old_folder }, told) => {
           logger.warn(`replica ${peer.id} refused this one: ${reason}`);
-          if (old_folder) introductions.foundOld(peer.id, told);
+          if (old_folder) handshake_handler.onStaleFolder(peer.id, told);
         },
         onLost: () => {
-          if (this.#peers.get(peer.id) === lanes) introductions.lost(peer.id);
+          if (this.#peers.get(peer.id) === lanes) handshake_handler.onDisconnect(peer.id);
         },
       }),
       data: new Outgoing(peer, {
@@ -296,7 +296,7 @@ export class Transport implements Connections {
         lanes.data.reset();
       } else if (lanes.data.connected) {
         lanes.values_unanswered += 1;
-        lanes.data.tell(this.#options.introductions.report());
+        lanes.data.tell(this.#options.handshake_handler.report());
       }
       if (!lanes.control.connected) continue;
       if (lanes.statuses_unanswered >= STATUSES_UNANSWERED_MAX) {
@@ -305,19 +305,19 @@ export class Transport implements Connections {
         lanes.data.reset();
       } else {
         lanes.statuses_unanswered += 1;
-        lanes.control.tell(this.#options.introductions.report());
+        lanes.control.tell(this.#options.handshake_handler.report());
       }
     }
   }
 
   #refusal(hello: Hello): string | null {
-    const { identity, introductions } = this.#options;
+    const { identity, handshake_handler } = this.#options;
     const replicas = this.#replicas;
     if (hello.cluster !== identity.cluster) return `this is cluster ${identity.cluster}, not ${hello.cluster}`;
     if (hello.groups !== identity.groups) return `this cluster has ${identity.groups} groups, not ${hello.groups}`;
     if (hello.to !== identity.replica) return `this is replica ${identity.replica}, not ${hello.to}`;
     // A store that exists grows and shrinks: its replicas get their new configuration one after the other.
-    const exists = hello.report.formed !== null || introductions.report().formed !== null;
+    const exists = hello.report.formed !== null || handshake_handler.report().formed !== null;
     if (!exists && hello.replicas !== replicas.length) {
       return `this store has ${replicas.length} replicas by its configuration, not ${hello.replicas}`;
     }

@@ -1,7 +1,7 @@
 /** The RPC method Members: says who takes part in the Paxos groups, and changes it for operators. */
 import { PhxError } from '../../errors.js';
 import { placeOf } from '../../paxos/core/member_ids.js';
-import type { Outcome, Wanted } from '../../paxos/membership/reconfigure.js';
+import type { ReconfigureOutcome, TargetRole } from '../../paxos/membership/reconfigure.js';
 import type { PaxosNode } from '../../paxos/node.js';
 import { decode, encode, type Init, type MembersResponse } from '../../protocol/messages.js';
 import { RetCode } from '../../protocol/ret_code.js';
@@ -9,9 +9,9 @@ import type { RpcAnswer } from '../../rpc/server/server.js';
 import type { StoreView } from '../config/store_view.js';
 
 /** Places of `MembersRequest.wanted`. */
-const WANTED: readonly (Wanted | null)[] = [null, 'voter', 'learner', 'none'];
+const WANTED: readonly (TargetRole | null)[] = [null, 'voter', 'learner', 'none'];
 /** Places of `GroupMembers.outcome`. */
-const OUTCOMES: readonly (Outcome['type'] | null)[] = [null, 'done', 'changed', 'waits', 'refused'];
+const OUTCOMES: readonly (ReconfigureOutcome['type'] | null)[] = [null, 'done', 'changed', 'waits', 'refused'];
 
 const NOTHING: readonly Uint8Array[] = [];
 
@@ -31,7 +31,7 @@ export class StoreMembers {
 
   /** Calls `warn` when the configuration and the members begin to differ, or do in another way. To be called from time to time. */
   watch(warn: (line: string) => void): void {
-    const mismatch = this.#node?.membership.mismatch ?? '';
+    const mismatch = this.#node?.membership.config_drift ?? '';
     if (mismatch === this.#mismatch) return;
     this.#mismatch = mismatch;
     if (mismatch !== '') warn(`the configuration and the members of the store differ: ${mismatch}`);
@@ -47,23 +47,27 @@ export class StoreMembers {
     if (wanted === undefined) return { result: RetCode.RANGE_ADDR, body: NOTHING };
     const node = this.#node;
     if (node === null) return { result: RetCode.NO_MASTER, body: NOTHING };
-    const outcomes = wanted === null ? new Map<number, Outcome>() : await bring(node, place, wanted);
+    const outcomes = wanted === null ? new Map<number, ReconfigureOutcome>() : await bring(node, place, wanted);
     if (outcomes === null) return { result: RetCode.PROPOSE_FAST_REJECT, body: NOTHING };
     return { result: RetCode.OK, body: [encode('MembersResponse', responseOf(node, outcomes))] };
   }
 }
 
 /** Null while another request changes the members here. */
-async function bring(node: PaxosNode, place: number, wanted: Wanted): Promise<ReadonlyMap<number, Outcome> | null> {
+async function bring(
+  node: PaxosNode,
+  place: number,
+  wanted: TargetRole,
+): Promise<ReadonlyMap<number, ReconfigureOutcome> | null> {
   try {
-    return await node.membership.bring(place, wanted);
+    return await node.membership.reconfigure(place, wanted);
   } catch (error) {
     if (error instanceof PhxError && error.code === 'MEMBERS_PENDING') return null;
     throw error;
   }
 }
 
-function responseOf(node: PaxosNode, outcomes: ReadonlyMap<number, Outcome>): Init<MembersResponse> {
+function responseOf(node: PaxosNode, outcomes: ReadonlyMap<number, ReconfigureOutcome>): Init<MembersResponse> {
   const { membership } = node;
   const groups = membership.newest.map(({ chosen_at, members }, group_id) => {
     const outcome = outcomes.get(group_id);
@@ -83,9 +87,9 @@ function responseOf(node: PaxosNode, outcomes: ReadonlyMap<number, Outcome>): In
     places: node.replicas.length,
     votes: node.votes,
     obstacle: node.obstacle,
-    mismatch: membership.mismatch,
+    mismatch: membership.config_drift,
     groups,
-    joining: [...membership.joining_places],
+    joining: [...membership.joining_replicas],
   };
 }
 
@@ -95,7 +99,7 @@ function masterOf(node: PaxosNode, group: number): number {
   return mastership.role === 'follower' ? mastership.master : 0;
 }
 
-function detailOf(outcome: Outcome | undefined): string {
+function detailOf(outcome: ReconfigureOutcome | undefined): string {
   if (outcome === undefined || outcome.type === 'done') return '';
   return outcome.type === 'changed' ? outcome.what : outcome.why;
 }
