@@ -4,8 +4,8 @@
  */
 import { assert, PhxError } from '../errors.js';
 import { BootstrapDriver } from './bootstrap/driver.js';
+import { DurableProgress } from './bootstrap/durable_progress.js';
 import { initialMemberCount, NODE_GROUP } from './bootstrap/node_records.js';
-import { DurableProgress } from './bootstrap/vote_position.js';
 import { DEFAULT_CHECKPOINT_OPTIONS } from './checkpoint/checkpointer.js';
 import { foundersOf } from './checkpoint/members_format.js';
 import { checkPlaces, NO_ID, placeOf, unsettledSentence } from './core/member_ids.js';

@@ -15,7 +15,7 @@ import type { LogFiles } from '../../../src/ts/wal/files.js';
 import { openPortable } from '../../../src/ts/wal/portable.js';
 import { append, entry, filesOf, folderInMemory, identity, open, putFiles, state } from '../../wal/fixture.js';
 import { LosingFiles } from '../../wal/losing_files.js';
-import { INITIAL_CONFIGURATION, INITIAL_GROUP_STATE } from '../bootstrap/beginning.js';
+import { INITIAL_CONFIGURATION, INITIAL_GROUP_STATE } from '../bootstrap/initial_state.js';
 
 const GROUP = 5;
 const SHADOW = shadowGroupOf(GROUP);

@@ -5,7 +5,7 @@ import type { Configuration } from '../../../src/ts/paxos/core/members.js';
 import type { Message } from '../../../src/ts/paxos/core/types.js';
 import { type Sender, senderOf } from '../../../src/ts/paxos/driver/sender_check.js';
 import type { GroupMessage } from '../../../src/ts/paxos/transport/codec.js';
-import { INITIAL_CONFIGURATION } from '../bootstrap/beginning.js';
+import { INITIAL_CONFIGURATION } from '../bootstrap/initial_state.js';
 import { reportOf } from '../transport/sockets.js';
 
 const BIRTH = reportOf(7).birth;

@@ -6,7 +6,7 @@ import type { Configuration } from '../../../src/ts/paxos/core/members.js';
 import type { Member } from '../../../src/ts/paxos/core/members_codec.js';
 import type { MembersChange } from '../../../src/ts/paxos/core/types.js';
 import { changeFor, type Joiner, Succession } from '../../../src/ts/paxos/membership/auto_replace.js';
-import { INITIAL_CONFIGURATION } from '../bootstrap/beginning.js';
+import { INITIAL_CONFIGURATION } from '../bootstrap/initial_state.js';
 import { reportOf } from '../transport/sockets.js';
 
 const REPLICA = { id: 3, host: '127.0.0.1', paxos_port: 5_003 };

@@ -14,7 +14,7 @@ import {
   Placement,
   type PlacementParts,
 } from '../../../src/ts/paxos/membership/reconfigure.js';
-import { INITIAL_CONFIGURATION } from '../bootstrap/beginning.js';
+import { INITIAL_CONFIGURATION } from '../bootstrap/initial_state.js';
 import { reportOf } from '../transport/sockets.js';
 
 const REPLICA = { id: 4, host: '127.0.0.1', paxos_port: 5_004 };

@@ -9,7 +9,7 @@ import { DamagedEntries } from '../../../src/ts/paxos/repair/entry_repair.js';
 import { type Gap, recordOf, restoreBelowGap } from '../../../src/ts/paxos/storage/records.js';
 import type { LogEngine } from '../../../src/ts/wal/engine.js';
 import { append, folderInMemory, open } from '../../wal/fixture.js';
-import { INITIAL_CONFIGURATION } from '../bootstrap/beginning.js';
+import { INITIAL_CONFIGURATION } from '../bootstrap/initial_state.js';
 import { fakeLog } from '../storage/fake_log.js';
 
 const GROUP = 3;

@@ -13,7 +13,7 @@ import { StoreStateMachine } from '../../../src/ts/store/state/state_machine.js'
 import type { LogEngine } from '../../../src/ts/wal/engine.js';
 import { LogRepair } from '../../../src/ts/wal/repair/log_repair.js';
 import { append, type EngineName, engines, folderInMemory, identity, open } from '../../wal/fixture.js';
-import { INITIAL_CONFIGURATION } from '../bootstrap/beginning.js';
+import { INITIAL_CONFIGURATION } from '../bootstrap/initial_state.js';
 
 const [OLD, PROMISED, NEWER] = [ballotFrom(257), ballotFrom(513), ballotFrom(769)];
 const VALUE = noopValue(OLD);

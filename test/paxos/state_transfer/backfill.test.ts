@@ -9,7 +9,7 @@ import { type Gap, recordOf, restoreGroup } from '../../../src/ts/paxos/storage/
 import { type LogEngine, RecordKind } from '../../../src/ts/wal/engine.js';
 import { until, untilFound } from '../../support/patience.js';
 import { append, folderInMemory, open } from '../../wal/fixture.js';
-import { INITIAL_CONFIGURATION, INITIAL_GROUP_STATE } from '../bootstrap/beginning.js';
+import { INITIAL_CONFIGURATION, INITIAL_GROUP_STATE } from '../bootstrap/initial_state.js';
 
 const GROUP = 0;
 const SEGMENT_BYTES = 64 * 1024;

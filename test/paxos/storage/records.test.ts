@@ -10,7 +10,7 @@ import type { LogWrite } from '../../../src/ts/paxos/core/types.js';
 import { entryOf, type Gap, recordOf, restoreGroup } from '../../../src/ts/paxos/storage/records.js';
 import type { LogEngine } from '../../../src/ts/wal/engine.js';
 import { openLog } from '../../../src/ts/wal/open.js';
-import { INITIAL_CONFIGURATION, INITIAL_GROUP_STATE } from '../bootstrap/beginning.js';
+import { INITIAL_CONFIGURATION, INITIAL_GROUP_STATE } from '../bootstrap/initial_state.js';
 
 const GROUP = 3;
 

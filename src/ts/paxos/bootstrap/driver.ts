@@ -10,11 +10,11 @@ import type { Replica } from '../replicated_log.js';
 import type { Runtime } from '../runtime.js';
 import type { HelloReply } from '../transport/incoming.js';
 import type { HandshakeHandler } from '../transport/transport.js';
+import type { DurableProgress } from './durable_progress.js';
 import { Formation } from './machine.js';
 import { holdsGroups, nodeRecordsOf, readNodeRecords } from './node_records.js';
 import type { Incarnation, NodeReport } from './node_report.js';
 import type { FormationInput, FormationOutput, OwnRecord, Verdict } from './types.js';
-import type { DurableProgress } from './vote_position.js';
 
 /** Replicas that are up have met by then; `form with majority` takes those that are absent for missing. */
 const FORM_WITH_MAJORITY_AFTER_MS = 3_000;
