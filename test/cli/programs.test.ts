@@ -29,8 +29,8 @@ class Program {
 
   match(pattern: RegExp): Promise<RegExpExecArray> {
     return new Promise((resolve_match, reject) => {
-      const complain = (): void => reject(new Error(`no ${pattern} in:\n${this.output}\n${this.errors}`));
-      const timer = setTimeout(complain, PATIENCE_MS);
+      const printError = (): void => reject(new Error(`no ${pattern} in:\n${this.output}\n${this.errors}`));
+      const timer = setTimeout(printError, PATIENCE_MS);
       const check = (): void => {
         const found = pattern.exec(this.output);
         if (found === null) return;

@@ -14,7 +14,7 @@ const HOST = '127.0.0.1';
 async function run(...args: string[]): Promise<{ code: number; out: string; err: string }> {
   const out: string[] = [];
   const err: string[] = [];
-  const code = await storeTool(args, { print: (line) => out.push(line), complain: (line) => err.push(line) });
+  const code = await storeTool(args, { print: (line) => out.push(line), printError: (line) => err.push(line) });
   return { code, out: out.join('\n'), err: err.join('\n') };
 }
 

@@ -85,7 +85,10 @@ test('store_tool_main upgrade reports the level of real stores, and rejects stra
   const run = async (...args: string[]) => {
     const lines: string[] = [];
     const add = (line: string) => lines.push(line);
-    const status = await storeTool(['-f', join(cluster.folder, 'global.conf'), ...args], { print: add, complain: add });
+    const status = await storeTool(['-f', join(cluster.folder, 'global.conf'), ...args], {
+      print: add,
+      printError: add,
+    });
     return { status, text: lines.join('\n') };
   };
   t.like(JSON.parse((await run('upgrade', '--json')).text), { level: 1, target_level: 1, reasons: [] });

@@ -65,7 +65,7 @@ test.serial(
     );
 
     const lines: string[] = [];
-    const output = { print: (line: string) => lines.push(line), complain: (line: string) => lines.push(line) };
+    const output = { print: (line: string) => lines.push(line), printError: (line: string) => lines.push(line) };
     const tool = (...args: string[]): Promise<number> =>
       storeTool(['dead-letters', ...args, '-f', global_config_path], output);
     t.is(await tool('list'), 0);

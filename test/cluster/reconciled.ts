@@ -2,7 +2,7 @@
 import { setTimeout as delay } from 'node:timers/promises';
 import type { ExecutionContext } from 'ava';
 import { TOPIC_QUEUES } from '../../harness/local_cluster.js';
-import { askReport, reconcile } from '../../src/ts/cli/store_tool/reconcile.js';
+import { fetchReconciliationReport, reconcile } from '../../src/ts/cli/store_tool/reconcile.js';
 import type { Addr } from '../../src/ts/protocol/messages.js';
 import { RpcClient } from '../../src/ts/rpc/client/client.js';
 import type { ReconciliationReport, ReportedQueue } from '../../src/ts/store/reconciliation/report.js';
@@ -45,7 +45,8 @@ export async function assertReconciled(
 
 /** The replicas of one store agree; resolves to how many items there are in its queues. */
 async function assertStore(t: ExecutionContext, client: RpcClient, addresses: readonly Addr[]): Promise<number> {
-  const ask: Ask = (queue_id) => Promise.all(addresses.map((address) => askReport(client, address, queue_id)));
+  const ask: Ask = (queue_id) =>
+    Promise.all(addresses.map((address) => fetchReconciliationReport(client, address, queue_id)));
   const before = roundsOf(await ask(null));
   t.true(
     before.every((rounds) => rounds >= 0),

@@ -31,12 +31,12 @@ interface Arguments {
 export function configCheck(
   args: readonly string[],
   print: (line: string) => void,
-  complain: (line: string) => void,
+  printError: (line: string) => void,
 ): number {
   const options = parse(args);
   if (typeof options === 'string') {
-    complain(`config_check_main: ${options}`);
-    complain(usage.trimEnd());
+    printError(`config_check_main: ${options}`);
+    printError(usage.trimEnd());
     return 1;
   }
   const { file, details, cpp } = options;
@@ -47,8 +47,8 @@ export function configCheck(
   const result = checkConfig(file);
   const cpp_lines = [...result.cpp_problems, ...tooFewProcesses(file, result)].map((line) => `C++ original: ${line}`);
   const errors = [...result.errors, ...(cpp ? cpp_lines : [])];
-  for (const line of [...result.warnings, ...result.topics.flatMap(lopsidedSplits)]) complain(`warning: ${line}`);
-  for (const line of errors) complain(line);
+  for (const line of [...result.warnings, ...result.topics.flatMap(lopsidedSplits)]) printError(`warning: ${line}`);
+  for (const line of errors) printError(line);
   if (details) {
     for (const line of [...result.checked, ...result.values]) print(line);
     if (!cpp) for (const line of cpp_lines) print(`note: ${line}`);

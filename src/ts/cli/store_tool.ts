@@ -71,8 +71,8 @@ export async function storeTool(args: readonly string[], output: ToolOutput): Pr
     return await wanted.run(args, output);
   } catch (error) {
     if (!(error instanceof UsageError || (error instanceof PhxError && error.code === 'CONFIG'))) throw error;
-    output.complain(`store_tool_main: ${error.message}`);
-    if (error instanceof UsageError) output.complain('see store_tool_main --help');
+    output.printError(`store_tool_main: ${error.message}`);
+    if (error instanceof UsageError) output.printError('see store_tool_main --help');
     return STATUS.usage;
   }
 }
@@ -81,6 +81,6 @@ export async function storeTool(args: readonly string[], output: ToolOutput): Pr
 export async function main(args: readonly string[]): Promise<void> {
   process.exitCode = await storeTool(args, {
     print: (line) => console.log(line),
-    complain: (line) => console.error(line),
+    printError: (line) => console.error(line),
   });
 }

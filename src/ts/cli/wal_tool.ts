@@ -17,7 +17,7 @@ const STATUS = { fine: 0, problems: 1, failed: 2 } as const;
 type Complain = (line: string) => void;
 
 /** Does what the arguments say; returns the exit status. */
-async function run(args: readonly string[], output: Output, progress: Progress, complain: Complain): Promise<number> {
+async function run(args: readonly string[], output: Output, progress: Progress, printError: Complain): Promise<number> {
   const command = parseCommand(args);
   switch (command.name) {
     case 'help':
@@ -32,9 +32,9 @@ async function run(args: readonly string[], output: Output, progress: Progress, 
     }
     case 'dump': {
       const folder = await LogFolder.open(command.folder);
-      if (folder.holder !== null) complain(`note: ${heldNote(folder)}`);
+      if (folder.holder !== null) printError(`note: ${heldNote(folder)}`);
       const gone = await dump(folder, command.options, output);
-      for (const id of gone) complain(`note: ${goneNote(id)}`);
+      for (const id of gone) printError(`note: ${goneNote(id)}`);
       return STATUS.fine;
     }
     case 'repair': {
@@ -59,11 +59,11 @@ function messageOf(error: unknown): string | null {
 const NEWER = '; use the wal_tool of the release that wrote it';
 
 /** The program: writes its results to `stdout` and returns its exit status. */
-export async function walTool(args: readonly string[], stdout: Writable, complain: Complain): Promise<number> {
+export async function walTool(args: readonly string[], stdout: Writable, printError: Complain): Promise<number> {
   const output = new Output(stdout);
   const progress = new Progress(process.stderr);
   try {
-    const status = await run(args, output, progress, complain);
+    const status = await run(args, output, progress, printError);
     await output.flush();
     return status;
   } catch (error) {
@@ -71,7 +71,7 @@ export async function walTool(args: readonly string[], stdout: Writable, complai
     const message = messageOf(error);
     if (message === null) throw error;
     await output.flush();
-    complain(`wal_tool: ${message}`);
+    printError(`wal_tool: ${message}`);
     return STATUS.failed;
   }
 }

@@ -17,7 +17,7 @@ interface Ran {
 async function run(cluster: StoreCluster, ...args: string[]): Promise<Ran> {
   const lines: string[] = [];
   const complaints: string[] = [];
-  const output = { print: (line: string) => lines.push(line), complain: (line: string) => complaints.push(line) };
+  const output = { print: (line: string) => lines.push(line), printError: (line: string) => complaints.push(line) };
   const status = await storeTool(['-f', join(cluster.folder, 'global.conf'), ...args], output);
   return { status, lines, complaints };
 }

@@ -30,7 +30,7 @@ async function runAgainstFrozen(t: ExecutionContext, args: readonly string[]): P
   }
   const lines: string[] = [];
   const print = (line: string): void => void lines.push(line);
-  const status = await storeTool(['-f', join(cluster.folder, 'global.conf'), ...args], { print, complain: print });
+  const status = await storeTool(['-f', join(cluster.folder, 'global.conf'), ...args], { print, printError: print });
   return { status, text: lines.join('\n'), concurrent };
 }
 

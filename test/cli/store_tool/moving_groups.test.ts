@@ -14,7 +14,7 @@ for (const args of [['replay', '--cursor', '0'], ['reset-fences']]) {
     };
     const lines: string[] = [];
     const print = (line: string): void => void lines.push(line);
-    t.is(await storeTool([...args, '-f', global_config_path], { print, complain: print }), 1);
+    t.is(await storeTool([...args, '-f', global_config_path], { print, printError: print }), 1);
     t.regex(lines.join('\n'), /1 of 2 Paxos groups were .* repeat the command/);
   });
 }

@@ -1,7 +1,7 @@
 import { readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import test, { type ExecutionContext } from 'ava';
-import { askJson } from '../../../src/ts/cli/store_tool/ask_json.js';
+import { callJson } from '../../../src/ts/cli/store_tool/ask_json.js';
 import { reconcile } from '../../../src/ts/cli/store_tool/reconcile.js';
 import { type ReplayOptions, replay } from '../../../src/ts/cli/store_tool/replay.js';
 import { RpcClient } from '../../../src/ts/rpc/client/client.js';
@@ -136,7 +136,7 @@ test.serial('a replay that a replica with less history goes on with says what ma
   const setup = await setUp(t, INTERVAL);
   const { caller, client, cluster } = setup;
   await cluster.until('the accounts have begun', async () => {
-    const asked = cluster.addresses.map((address) => askJson<ReconciliationReport>(client, address, 'Reconcile', ''));
+    const asked = cluster.addresses.map((address) => callJson<ReconciliationReport>(client, address, 'Reconcile', ''));
     return (await Promise.all(asked)).every((report) => typeof report !== 'string' && report.not_begun === 0);
   });
   await caller.add(QUEUE, ['a', 'b', 'c', 'd', 'e', 'f']);

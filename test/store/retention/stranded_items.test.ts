@@ -339,7 +339,7 @@ test('a store counts, logs, lists and shows the items of a removed queue, and a 
   const run = async (...args: string[]): Promise<string> => {
     const lines: string[] = [];
     const print = (line: string): void => void lines.push(line);
-    t.is(await storeTool(['-f', join(cluster.folder, 'global.conf'), ...args], { print, complain: print }), 0);
+    t.is(await storeTool(['-f', join(cluster.folder, 'global.conf'), ...args], { print, printError: print }), 0);
     return lines.join('\n');
   };
   await caller.add(7, ['a', 'b', 'c']);

@@ -8,7 +8,7 @@ import { refusalText, watchedCall } from './watched_call.js';
 const TIMEOUT_MS = 5_000;
 
 /** What a replica answers, as its method says it does; or why there is no answer. */
-export async function askJson<Answer extends object>(
+export async function callJson<Answer extends object>(
   client: Pick<RpcClient, 'call'>,
   address: Addr,
   method: string,
@@ -36,7 +36,7 @@ export function askAllJson<Answer extends object>(
   return Promise.all(
     addresses.map(async (address) => ({
       place: `${address.ip}:${address.port}`,
-      answer: await askJson<Answer>(client, address, method, value, timeout_ms),
+      answer: await callJson<Answer>(client, address, method, value, timeout_ms),
     })),
   );
 }

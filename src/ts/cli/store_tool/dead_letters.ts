@@ -56,13 +56,13 @@ Exit status: 0 done; 1 not, or not all: a replica does not answer, or there is n
         const line = await act(letters, action, store_id, id, values.json);
         if (line === null) missing += 1;
         if (line === null)
-          output.complain(`there is no letter ${id}; "dead-letters list" shows the letters of this store`);
+          output.printError(`there is no letter ${id}; "dead-letters list" shows the letters of this store`);
         else output.print(line);
       }
       return missing === 0 ? STATUS.fine : STATUS.problems;
     } catch (error) {
       if (!(error instanceof PhxError) || error.code === 'CONFIG') throw error;
-      output.complain(error.message);
+      output.printError(error.message);
       return STATUS.problems;
     } finally {
       await letters.close();

@@ -58,9 +58,9 @@ Exit status: 0 handed over; 1 not, or not all: the other one does not answer, la
         );
       if (failed.length > 0) {
         const advice = 'the new master must be up, caught up and a voter; see "store_tool_main status"';
-        output.complain(`not handed over: ${groupList(failed)}: ${advice}`);
+        output.printError(`not handed over: ${groupList(failed)}: ${advice}`);
       }
-      for (const line of silent) output.complain(line);
+      for (const line of silent) output.printError(line);
       // Of a single group it is enough that the one that leads answers.
       const done = failed.length === 0 && (silent.length === 0 || handed_over.length > 0);
       return done && (handed_over.length > 0 || group === null) ? STATUS.fine : STATUS.problems;

@@ -37,7 +37,7 @@ Exit status: 0 each group has a master; 1 one has none; 2 wrong usage.`,
         for (const line of table(['place', 'address', 'leads'], rows, 3)) output.print(line);
         if (masterless.length > 0) output.print(`! without a master: ${groupList(masterless)}`);
       }
-      for (const line of silences(answers)) output.complain(line);
+      for (const line of silences(answers)) output.printError(line);
       return map.length > 0 && masterless.length === 0 ? STATUS.fine : STATUS.problems;
     } finally {
       await target.close();

@@ -131,7 +131,7 @@ async function bring(target: Target, request: Request, json: boolean, output: To
       if (json)
         output.print(JSON.stringify({ place, done: finished, groups: round.groups, groups_done: round.done, reasons }));
       else if (finished) output.print(closingLine(request));
-      for (const reason of reasons) output.complain(reason);
+      for (const reason of reasons) output.printError(reason);
       return finished ? STATUS.fine : STATUS.problems;
     }
     if (round.changed === 0) await delay(PAUSE_MS);

@@ -52,7 +52,7 @@ Exit status: 0; 1 no replica answers for that queue; 2 wrong usage.`,
       for (let next_cursor_id = after === null ? CURSOR_NONE : BigInt(after); left > 0; ) {
         const page = await reader.read(next_cursor_id, Math.min(left, ITEMS_AT_ONCE_MAX));
         if (typeof page === 'string') {
-          output.complain(`queue ${queue_id}: ${page}`);
+          output.printError(`queue ${queue_id}: ${page}`);
           return STATUS.problems;
         }
         for (const item of page.items) output.print(values.json ? JSON.stringify(itemJson(item)) : itemText(item));

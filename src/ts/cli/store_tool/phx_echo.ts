@@ -10,7 +10,7 @@ export const ECHO_USAGE = `  store_tool_main -c <client.conf> -f PHXEcho -s <tex
                       as in the original: any server of the file sends the text back`;
 
 /** Returns an exit code. Throws UsageError, PhxError CONFIG. */
-export async function echo(args: readonly string[], { print, complain }: ToolOutput): Promise<number> {
+export async function echo(args: readonly string[], { print, printError }: ToolOutput): Promise<number> {
   const options = {
     conf: { type: 'string', short: 'c' },
     function: { type: 'string', short: 'f' },
@@ -20,7 +20,7 @@ export async function echo(args: readonly string[], { print, complain }: ToolOut
   if (values.conf === undefined) throw new UsageError('no file is given: add -c <client.conf>');
   if (values.function !== 'PHXEcho') throw new UsageError('with -c only -f PHXEcho is known');
   if (values.string === undefined) throw new UsageError('no text is given: add -s <text>');
-  const onWarning = (line: string): void => complain(`warning: ${line}`);
+  const onWarning = (line: string): void => printError(`warning: ${line}`);
   const { servers, connect_timeout_ms, socket_timeout_ms } = loadClientConf(values.conf, { onWarning });
   const server = servers[Math.floor(Math.random() * servers.length)];
   if (server === undefined) throw new UsageError(`${values.conf} lists no server`);
@@ -38,7 +38,7 @@ export async function echo(args: readonly string[], { print, complain }: ToolOut
   } catch (error) {
     if (!(error instanceof PhxError)) throw error;
     print('PHXEcho return -1');
-    complain(error.message);
+    printError(error.message);
     return STATUS.problems;
   } finally {
     await client.close();

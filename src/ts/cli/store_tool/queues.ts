@@ -66,15 +66,15 @@ Exit status: 0; 1 a Paxos group has no master; 2 wrong usage.`,
       }
       for (const { queue, stranded_items } of found) {
         if (stranded_items === 0) continue;
-        output.complain(
+        output.printError(
           `warning: queue ${queue} has ${stranded_items} stranded items; see "Stranded items" in docs/operations.md`,
         );
       }
-      for (const line of silences(answers)) output.complain(line);
+      for (const line of silences(answers)) output.printError(line);
       const map = mastersOf(answers);
       const masterless = [...map.keys()].filter((group) => map[group] === null);
       if (masterless.length > 0) {
-        output.complain(`the list is incomplete: no master answered for Paxos ${groupList(masterless)}`);
+        output.printError(`the list is incomplete: no master answered for Paxos ${groupList(masterless)}`);
       }
       return map.length > 0 && masterless.length === 0 ? STATUS.fine : STATUS.problems;
     } finally {

@@ -2,7 +2,7 @@
 import type { Addr } from '../../protocol/messages.js';
 import type { RpcClient } from '../../rpc/client/client.js';
 import type { ReconciliationReport, ReportedQueue } from '../../store/reconciliation/report.js';
-import { askJson } from './ask_json.js';
+import { callJson } from './ask_json.js';
 import { numberOption } from './numbers.js';
 import { parsedArguments, Target, TEXT_TARGET_USAGE, target_options } from './target.js';
 import { STATUS, type ToolFunction } from './tool.js';
@@ -62,7 +62,7 @@ export interface ReconcileOptions {
 export async function reconcile({ client, addresses, queue_id, known = 0, print }: ReconcileOptions): Promise<number> {
   let code: number = EXIT_CLEAN;
   const reports = await Promise.all(
-    addresses.map(async (address) => ({ address, report: await askReport(client, address, queue_id) })),
+    addresses.map(async (address) => ({ address, report: await fetchReconciliationReport(client, address, queue_id) })),
   );
   for (const { address, report } of reports) {
     const place = `${address.ip}:${address.port}`;
@@ -80,12 +80,12 @@ export async function reconcile({ client, addresses, queue_id, known = 0, print 
 }
 
 /** The report of a replica, or why there is none. */
-export function askReport(
+export function fetchReconciliationReport(
   client: Pick<RpcClient, 'call'>,
   address: Addr,
   queue_id: number | null,
 ): Promise<ReconciliationReport | string> {
-  return askJson(client, address, 'Reconcile', queue_id === null ? '' : String(queue_id));
+  return callJson(client, address, 'Reconcile', queue_id === null ? '' : String(queue_id));
 }
 
 function describe(report: ReconciliationReport, clean: boolean): string[] {

@@ -48,8 +48,8 @@ export class Target {
   }
 
   /** Throws UsageError, PhxError CONFIG. */
-  static open({ config, topic, store }: TargetValues, { complain }: ToolOutput): Target {
-    const global = loadGlobalConfig(config, { onWarning: (line) => complain(`warning: ${line}`) });
+  static open({ config, topic, store }: TargetValues, { printError }: ToolOutput): Target {
+    const global = loadGlobalConfig(config, { onWarning: (line) => printError(`warning: ${line}`) });
     const names = global.topics.map(({ info }) => info.topic_name);
     const files = only(
       global.topics.filter(({ info }) => topic === undefined || info.topic_name === topic),

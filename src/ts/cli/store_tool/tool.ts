@@ -16,7 +16,7 @@ export const STATUS = {
 /** Where the lines of a function go. */
 export interface ToolOutput {
   print(line: string): void;
-  complain(line: string): void;
+  printError(line: string): void;
 }
 
 /** A function of the program. */

@@ -36,7 +36,7 @@ Exit status: 0 the store is at the level, or the dry run found no problem; 1 ref
       const result = await upgrade({ client, service: 'store', cluster, addresses: store.addrs, level, dry_run });
       const failed = result.reasons.length > 0;
       if (values.json) output.print(JSON.stringify(result));
-      else for (const line of describeUpgrade(result)) (failed ? output.complain : output.print)(line);
+      else for (const line of describeUpgrade(result)) (failed ? output.printError : output.print)(line);
       return failed ? STATUS.problems : STATUS.fine;
     } finally {
       await target.close();
