@@ -3,7 +3,6 @@ import { parseArgs } from 'node:util';
 import { PhxError } from '../errors.js';
 import { deadLetters } from './store_tool/dead_letters.js';
 import { ping } from './store_tool/echo.js';
-import { handOver } from './store_tool/hand_over.js';
 import { masters } from './store_tool/masters.js';
 import { members } from './store_tool/members.js';
 import { peek } from './store_tool/peek.js';
@@ -15,6 +14,7 @@ import { resetFencesFunction } from './store_tool/reset_fences.js';
 import { status } from './store_tool/status.js';
 import { TARGET_USAGE, target_options } from './store_tool/target.js';
 import { STATUS, type ToolFunction, type ToolOutput, UsageError } from './store_tool/tool.js';
+import { handOver } from './store_tool/transfer_leadership.js';
 import { upgradeFunction } from './store_tool/upgrade.js';
 
 const FUNCTIONS: readonly ToolFunction[] = [

@@ -4,12 +4,12 @@ import { PhxError } from '../errors.js';
 import { parseCommand, UsageError } from './wal_tool/arguments.js';
 import { dump } from './wal_tool/dump.js';
 import { inspect } from './wal_tool/inspect.js';
-import { heldNote, LogFolder } from './wal_tool/log_folder.js';
 import { Output } from './wal_tool/output.js';
 import { Progress } from './wal_tool/progress.js';
 import { repair } from './wal_tool/repair.js';
 import { goneNote } from './wal_tool/survey.js';
 import { verify } from './wal_tool/verify.js';
+import { heldNote, LogFolder } from './wal_tool/wal_folder.js';
 
 const STATUS = { fine: 0, problems: 1, failed: 2 } as const;
 

@@ -1,7 +1,7 @@
 import { readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import test, { type ExecutionContext } from 'ava';
-import { callJson } from '../../../src/ts/cli/store_tool/ask_json.js';
+import { callJson } from '../../../src/ts/cli/store_tool/json_call.js';
 import { reconcile } from '../../../src/ts/cli/store_tool/reconcile.js';
 import { type ReplayOptions, replay } from '../../../src/ts/cli/store_tool/replay.js';
 import { RpcClient } from '../../../src/ts/rpc/client/client.js';

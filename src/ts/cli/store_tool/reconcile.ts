@@ -2,7 +2,7 @@
 import type { Addr } from '../../protocol/messages.js';
 import type { RpcClient } from '../../rpc/client/client.js';
 import type { ReconciliationReport, ReportedQueue } from '../../store/reconciliation/report.js';
-import { callJson } from './ask_json.js';
+import { callJson } from './json_call.js';
 import { numberOption } from './numbers.js';
 import { parsedArguments, Target, TEXT_TARGET_USAGE, target_options } from './target.js';
 import { STATUS, type ToolFunction } from './tool.js';

@@ -2,7 +2,7 @@
 import type { Addr } from '../../protocol/messages.js';
 import type { RpcClient } from '../../rpc/client/client.js';
 import type { ReplayAnswer } from '../../store/replay/service.js';
-import { askAllJson, coverageLine } from './ask_json.js';
+import { askAllJson, coverageLine } from './json_call.js';
 import { numberOption } from './numbers.js';
 import { parsedArguments, Target, TEXT_TARGET_USAGE, target_options } from './target.js';
 import { type ToolFunction, UsageError } from './tool.js';

@@ -1,6 +1,6 @@
 /** `reset-fences`: has the stores forget which tokens of locks they have seen. */
 import type { ResetAnswer } from '../../store/fences/service.js';
-import { askAllJson, coverageLine } from './ask_json.js';
+import { askAllJson, coverageLine } from './json_call.js';
 import { numberOption } from './numbers.js';
 import { parsedArguments, Target, TEXT_TARGET_USAGE, target_options } from './target.js';
 import { STATUS, type ToolFunction } from './tool.js';

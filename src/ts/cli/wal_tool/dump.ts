@@ -12,8 +12,8 @@ import {
 import { type FaultyPlace, headersOf } from '../../wal/format/segment_scan.js';
 import type { BodyForm, DumpOptions } from './arguments.js';
 import { explain } from './explain.js';
-import type { FoundSegment, LogFolder } from './log_folder.js';
 import type { Output } from './output.js';
+import type { FoundSegment, LogFolder } from './wal_folder.js';
 
 /** Bodies are printed in pieces of this size; a multiple of 3, so that base64 can be put together. */
 const PIECE_BYTES = 48 * 1024;

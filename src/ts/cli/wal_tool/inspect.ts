@@ -4,11 +4,11 @@ import { isLockName } from '../../wal/folder_lock.js';
 import { retiredSegmentName, segmentName, segmentOfRetiredName, segmentOfSpareName } from '../../wal/format/format.js';
 import { bytesText, counted, table } from '../table.js';
 import { type GroupFinding, LiveIndex } from './live_index.js';
-import { type FoundMarksFile, type LogFolder, otherNames } from './log_folder.js';
 import type { Output } from './output.js';
 import type { Progress } from './progress.js';
 import { Repairs } from './superseded.js';
 import { type SegmentFinding, survey } from './survey.js';
+import { type FoundMarksFile, type LogFolder, otherNames } from './wal_folder.js';
 
 interface SizedFile {
   readonly name: string;

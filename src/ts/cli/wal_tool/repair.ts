@@ -5,12 +5,12 @@ import { segmentName } from '../../wal/format/format.js';
 import { NodeFiles } from '../../wal/node_files.js';
 import { wipe } from '../../wal/portable/recovery.js';
 import { UsageError } from './arguments.js';
-import { LogFolder } from './log_folder.js';
 import type { Output } from './output.js';
 import type { Progress } from './progress.js';
 import { Repairs } from './superseded.js';
 import { type SegmentFinding, survey } from './survey.js';
 import { problemText } from './verify.js';
+import { LogFolder } from './wal_folder.js';
 
 /** Returns how many problems are left. */
 export async function repair(path: string, write: boolean, output: Output, progress: Progress): Promise<number> {

@@ -2,8 +2,8 @@
 import { FORMAT_VERSION, segmentName, segmentOfSpareName } from '../../wal/format/format.js';
 import { UNFINISHED_MARKS_NAME } from '../../wal/format/marks.js';
 import type { Fault, FaultyPlace, ScannedRecord } from '../../wal/format/segment_scan.js';
-import { type FoundSegment, heldNote, type LogFolder } from './log_folder.js';
 import type { Progress } from './progress.js';
+import { type FoundSegment, heldNote, type LogFolder } from './wal_folder.js';
 
 export interface Problem {
   readonly kind: 'corruption' | 'torn tail';

@@ -1,11 +1,11 @@
 /** `wal_tool verify`: what is wrong with the log. */
 
 import { bytesText, counted } from '../table.js';
-import type { LogFolder } from './log_folder.js';
 import type { Output } from './output.js';
 import type { Progress } from './progress.js';
 import { Repairs } from './superseded.js';
 import { type Problem, type Survey, survey } from './survey.js';
+import type { LogFolder } from './wal_folder.js';
 
 /** Prints each problem, or one JSON document; returns how many there are. */
 export async function verify(folder: LogFolder, json: boolean, output: Output, progress: Progress): Promise<number> {
