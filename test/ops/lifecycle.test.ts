@@ -58,15 +58,15 @@ test('help and version are printed, and nothing starts', async (t) => {
   for (const option of ['--help', '-h', '-v']) {
     const { code, stdout } = await run(tmpdir(), option);
     t.is(code, 0);
-    t.regex(stdout, /^store_main, PhxQueue for Node \d+\.\d+\.\d+: .*\n\nusage: store_main -c FILE/);
+    t.regex(stdout, /^store_main, PhxQueue for Node \d+\.\d+\.\d+: .*\n\nUsage: store_main -c FILE/);
   }
 });
 
 test('wrong options are one line on standard error', async (t) => {
   for (const [args, message] of [
-    [[], /^store_main: a configuration file is needed: -c FILE \(see store_main --help\)\n$/],
+    [[], /^store_main: -c\/--conf is required \(see store_main --help\)\n$/],
     [['--nonsense'], /^store_main: Unknown option '--nonsense'.*\n$/],
-    [['-c', 'x', '-l', '7'], /^store_main: -l 7: a log level is 0 \(info\), .*\n$/],
+    [['-c', 'x', '-l', '7'], /^store_main: -l\/--level must be an integer from 0 to 3, not "7".*\n$/],
     [['-c', 'missing.conf'], /^store_main: missing\.conf: no such file; .*\n$/],
   ] as const) {
     const { code, stderr, stdout } = await run(tmpdir(), ...args);

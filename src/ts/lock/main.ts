@@ -1,6 +1,7 @@
 /** lock_main: a replica of a lock as a server process. */
 import { loadLockConf } from '../config/server/server_conf.js';
 import { runServer } from '../ops/lifecycle.js';
+import { SERVERS } from '../ops/server_commands.js';
 import { confirmConf } from '../replica/confirm_conf.js';
 import { findPlace } from './identity.js';
 import { startLockServer } from './lock_server.js';
@@ -13,16 +14,8 @@ const FORM_WITH_MAJORITY = 'form-with-majority';
 export async function main(argv: readonly string[]): Promise<void> {
   await runServer(
     {
-      name: 'lock_main',
-      about: 'one replica of a lock, which keeps locks and small values',
-      example_conf: 'etc/lock_server.0.conf',
+      ...SERVERS.lock,
       loadConf: (path, onWarning) => loadLockConf(path, { onWarning }),
-      switches: {
-        [FORM_WITH_MAJORITY]: [
-          'a NEW lock whose replicas are not all there forms with a majority of them; give it to all of',
-          'that majority. Never where it has ever served anything (docs/internals/forming.md)',
-        ],
-      },
       start: async (conf, { logger, registry, switches, fail }) =>
         startLockServer(await confirmConf(conf, 'Lock.NrGroup', findPlace, logger), {
           logger,

@@ -7,7 +7,6 @@ import { spawn } from 'node:child_process';
 import { closeSync, mkdirSync, openSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
-import { parseArgs } from 'node:util';
 import type { Registry } from 'prom-client';
 import type { Logger } from '../common/logger.js';
 import { assert, errorMessage, PhxError } from '../errors.js';
@@ -15,16 +14,17 @@ import type { Condition } from './admin.js';
 import { type OpenLog, openLogger } from './logger.js';
 import { processMetrics } from './metrics.js';
 import { PidFile } from './pid_file.js';
+import {
+  DUPLICATE_SIGNAL_MS,
+  parseServerArguments,
+  type ServerArguments,
+  type ServerDescription,
+} from './server_commands.js';
 
 /** Fewer open files than this and a busy server runs out of sockets. */
 const OPEN_FILES_MIN = 4_000;
 /** How long a server may take to stop after a signal, in milliseconds. */
 const STOP_MS_MAX = 15_000;
-/**
- * A second signal within this time repeats the first: npm and other wrappers forward the Ctrl-C that the terminal has
- * already sent to the whole process group.
- */
-const DUPLICATE_SIGNAL_MS = 2_000;
 /** How long a server that listens may take to become ready before the terminal is told why it waits. */
 const READY_GRACE_MS = 1_500;
 /** How often a starting server is asked whether it is ready. */
@@ -62,25 +62,11 @@ export interface RunningServer {
   close(): Promise<void>;
 }
 
-export interface ServerProgram<Conf extends LifecycleConf> {
-  /** Under which it is started and logs: `store_main`. */
-  readonly name: string;
-  /** One line for `--help`. */
-  readonly about: string;
-  readonly example_conf: string;
-  /** Long options of its own that take no value, with the lines of help for each. */
-  readonly switches?: Readonly<Record<string, readonly string[]>>;
+export interface ServerProgram<Conf extends LifecycleConf> extends ServerDescription {
   /** Reads the file given by -c. Throws PhxError CONFIG. */
   readonly loadConf: (path: string, onWarning: (line: string) => void) => Conf;
   /** Resolves once the server listens; it must not wait for others. */
   readonly start: (conf: Conf, context: ServerContext) => Promise<RunningServer>;
-}
-
-interface Arguments {
-  readonly conf: string;
-  readonly daemon: boolean;
-  readonly level: number | null;
-  readonly switches: ReadonlySet<string>;
 }
 
 /** What a server in the background tells the process that started it. */
@@ -91,28 +77,22 @@ export async function runServer<Conf extends LifecycleConf>(
   program: ServerProgram<Conf>,
   argv: readonly string[],
 ): Promise<void> {
-  let args: Arguments | 'usage';
-  try {
-    args = parse(argv, Object.keys(program.switches ?? {}));
-  } catch (error) {
-    complain(program.name, `${messageOf(error)} (see ${program.name} --help)`);
-    return;
-  }
-  if (args === 'usage') process.stdout.write(usage(program));
-  else if (args.daemon) await startInBackground(program, args);
+  const args = parseServerArguments(program, argv);
+  if (args === null) return;
+  if (args.daemon) await startInBackground(program, args);
   else await new ServerLife(program, args).start();
 }
 
 class ServerLife<Conf extends LifecycleConf> {
   readonly #program: ServerProgram<Conf>;
-  readonly #args: Arguments;
+  readonly #args: ServerArguments;
   #log: OpenLog | null = null;
   #pid_file: PidFile | null = null;
   #server: RunningServer | null = null;
   /** When the first SIGTERM or SIGINT arrived. */
   #signalled_ms: number | null = null;
 
-  constructor(program: ServerProgram<Conf>, args: Arguments) {
+  constructor(program: ServerProgram<Conf>, args: ServerArguments) {
     this.#program = program;
     this.#args = args;
   }
@@ -212,65 +192,10 @@ class ServerLife<Conf extends LifecycleConf> {
   }
 }
 
-function parse(argv: readonly string[], switches: readonly string[]): Arguments | 'usage' {
-  const own = switches.map((name) => [name, { type: 'boolean' }] as const);
-  const { values } = parseArgs({
-    args: [...argv],
-    options: {
-      ...Object.fromEntries(own),
-      conf: { type: 'string', short: 'c' },
-      daemon: { type: 'boolean', short: 'd', default: false },
-      level: { type: 'string', short: 'l' },
-      version: { type: 'boolean', short: 'v', default: false },
-      help: { type: 'boolean', short: 'h', default: false },
-    },
-  });
-  if (values.help || values.version) return 'usage';
-  if (values.conf === undefined) throw new PhxError('CONFIG', 'a configuration file is needed: -c FILE');
-  const level = values.level === undefined ? null : Number(values.level);
-  if (level !== null && !(Number.isInteger(level) && level >= 0 && level <= 3)) {
-    throw new PhxError('CONFIG', `-l ${values.level}: a log level is 0 (info), 1 (warning), 2 (error) or 3 (fatal)`);
-  }
-  const given: ReadonlyMap<string, unknown> = new Map(Object.entries(values));
-  return {
-    conf: values.conf,
-    daemon: values.daemon,
-    level,
-    switches: new Set(switches.filter((name) => given.get(name) === true)),
-  };
-}
-
-function usage<Conf extends LifecycleConf>({ name, about, example_conf, switches }: ServerProgram<Conf>): string {
-  const own = Object.entries(switches ?? {}).map(([option, lines]) => {
-    return [`  --${option}\n`, ...lines.map((line) => `             ${line}\n`)].join('');
-  });
-  return `${name}, PhxQueue for Node ${packageVersion()}: ${about}
-
-usage: ${name} -c FILE [-d] [-l LEVEL]${Object.keys(switches ?? {})
-    .map((option) => ` [--${option}]`)
-    .join('')}
-
-  -c FILE    configuration, for example ${example_conf}
-  -d         run in the background; returns when the server listens, or says why it does not
-  -l LEVEL   log level in place of the configured one: 0 info, 1 warning, 2 error, 3 fatal
-  -v         version and this text
-  --help     this text
-${own.join('')}
-SIGTERM or Ctrl-C stops the server gracefully. A second signal, ${DUPLICATE_SIGNAL_MS / 1_000} s or more later, ends it at once.
-`;
-}
-
-function packageVersion(): string {
-  // From dist/src/ts/ops/ to the package.
-  const manifest: unknown = JSON.parse(readFileSync(new URL('../../../../package.json', import.meta.url), 'utf8'));
-  const isNamed = typeof manifest === 'object' && manifest !== null && 'version' in manifest;
-  return isNamed ? String(manifest.version) : 'unknown';
-}
-
 /** Starts the same program without -d in a session of its own, and waits until it listens or fails. */
 async function startInBackground<Conf extends LifecycleConf>(
   program: ServerProgram<Conf>,
-  { conf, level, switches }: Arguments,
+  { conf, level, switches }: ServerArguments,
 ): Promise<void> {
   const { name } = program;
   let stderr: number;

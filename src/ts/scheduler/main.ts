@@ -2,15 +2,14 @@
 import { withUsableAdmin } from '../config/server/optional_admin.js';
 import { loadSchedulerConf } from '../config/server/server_conf.js';
 import { runServer } from '../ops/lifecycle.js';
+import { SERVERS } from '../ops/server_commands.js';
 import { startScheduler } from './scheduler_server.js';
 
 /** Runs the program with its command-line arguments; sets the exit code. */
 export function main(argv: readonly string[]): Promise<void> {
   return runServer(
     {
-      name: 'scheduler_main',
-      about: 'one of the schedulers of a topic; the one that leads tells the consumers what each of them weighs',
-      example_conf: 'etc/scheduler_server.0.conf',
+      ...SERVERS.scheduler,
       loadConf: (path, onWarning) => loadSchedulerConf(path, { onWarning }),
       start: async (conf, { logger, registry, fail }) =>
         startScheduler(await withUsableAdmin(conf, (line) => logger.warn(line)), { logger, registry, onFatal: fail }),

@@ -2,6 +2,7 @@
 import { type ConsumerConf, loadConsumerConf } from '../../config/server/server_conf.js';
 import { AdminServer } from '../../ops/admin.js';
 import { type RunningServer, runServer, type ServerContext } from '../../ops/lifecycle.js';
+import { SERVERS } from '../../ops/server_commands.js';
 import { Consumer } from '../consumer.js';
 import { consumerMetrics } from './metrics.js';
 import { consumerStatus } from './status.js';
@@ -53,9 +54,7 @@ export async function startConsumer(conf: ConsumerConf, { logger, registry }: Se
 export function main(argv: readonly string[]): Promise<void> {
   return runServer(
     {
-      name: 'consumer_main',
-      about: 'takes items out of the queues and hands them to handlers',
-      example_conf: 'etc/consumer_server.0.conf',
+      ...SERVERS.consumer,
       loadConf: (path, onWarning) => loadConsumerConf(path, { onWarning }),
       start: startConsumer,
     },
