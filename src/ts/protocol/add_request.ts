@@ -2,8 +2,8 @@
  * Looks into Add requests and items as far as a store must, without decoding them: the bytes stay where they are. What
  * these functions accept, a protobuf decoder accepts too, and reads the same values.
  */
-import { COOKIES_TAG, ItemTag, MetaTag } from './item_tags.js';
-import { bigintOf, WireReader, WireType } from './wire_reader.js';
+import { AddRequestTag, CookiesTag, MetaTag, QItemTag } from './generated/types.js';
+import { bigintOf, WireReader } from './wire_reader.js';
 
 /** Where the items lie within the body of their Add request: one list for all of them, as stores have no object for each item. */
 export class ItemRanges {
@@ -51,17 +51,6 @@ export interface ItemFields {
   readonly cursor_end: number;
 }
 
-const VARINT = WireType.VARINT;
-const BYTES = WireType.BYTES;
-
-const RequestTag = {
-  topic_id: (1 << 3) | VARINT,
-  store_id: (2 << 3) | VARINT,
-  queue_id: (3 << 3) | VARINT,
-  items: (50 << 3) | BYTES,
-  master_addr: (100 << 3) | BYTES,
-} as const;
-
 /** Finds the items of an Add request. Throws PhxError PROTOBUF_PARSE; does not look into the items. */
 export function scanAddRequest(body: Uint8Array): AddRequestScan {
   const reader = new WireReader(body);
@@ -72,22 +61,22 @@ export function scanAddRequest(body: Uint8Array): AddRequestScan {
   while (reader.pos < reader.end) {
     const tag = reader.tag();
     switch (tag) {
-      case RequestTag.items: {
+      case AddRequestTag.items: {
         const end = reader.contentEnd();
         items.add(reader.pos, end);
         reader.pos = end;
         break;
       }
-      case RequestTag.topic_id:
+      case AddRequestTag.topic_id:
         topic_id = reader.int32();
         break;
-      case RequestTag.store_id:
+      case AddRequestTag.store_id:
         store_id = reader.int32();
         break;
-      case RequestTag.queue_id:
+      case AddRequestTag.queue_id:
         queue_id = reader.int32();
         break;
-      case RequestTag.master_addr:
+      case AddRequestTag.master_addr:
         checkFields(reader);
         break;
       default:
@@ -156,32 +145,32 @@ export class ItemScan implements ItemFields {
       const field_start = reader.pos;
       const tag = reader.tag();
       switch (tag) {
-        case ItemTag.consumer_group_ids:
+        case QItemTag.consumer_group_ids:
           reader.varint();
           this.#groups_low = reader.low;
           this.#groups_high = reader.high;
           break;
-        case ItemTag.pub_id:
+        case QItemTag.pub_id:
           this.pub_id = reader.int32();
           break;
-        case ItemTag.atime:
+        case QItemTag.atime:
           this.atime = reader.uint64Number();
           break;
-        case ItemTag.atime_ms:
+        case QItemTag.atime_ms:
           this.atime_ms = reader.uint32();
           break;
-        case ItemTag.count:
+        case QItemTag.count:
           this.count = reader.uint32();
           break;
-        case ItemTag.cursor_id:
+        case QItemTag.cursor_id:
           reader.varint();
           this.cursor_start = field_start - start;
           this.cursor_end = reader.pos - start;
           break;
-        case ItemTag.meta:
+        case QItemTag.meta:
           this.#readMeta();
           break;
-        case ItemTag.sys_cookies:
+        case QItemTag.sys_cookies:
           checkCookies(reader);
           break;
         default:
@@ -237,7 +226,7 @@ function checkCookies(reader: WireReader): void {
   const outer_end = reader.enter();
   while (reader.pos < reader.end) {
     const tag = reader.tag();
-    if (tag === COOKIES_TAG) checkFields(reader);
+    if (tag === CookiesTag.cookies) checkFields(reader);
     else reader.skip(tag);
   }
   reader.end = outer_end;

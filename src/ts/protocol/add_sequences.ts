@@ -1,6 +1,7 @@
 /** The sequences of an Add request: what makes an item that is sent again known as the same (docs/wire-format.md). */
 import { PhxError } from '../errors.js';
-import { WireReader, WireType } from './wire_reader.js';
+import { AddRequestTag, SequenceRunTag } from './generated/types.js';
+import { WireReader } from './wire_reader.js';
 
 /** Who sends the items of a request, and the number of each. */
 export interface AddSequences {
@@ -18,14 +19,6 @@ export interface SequenceRun {
   readonly items: number;
 }
 
-const TAGS = {
-  items: (50 << 3) | WireType.BYTES,
-  producer_id: (1000 << 3) | WireType.FIXED64,
-  sequence_runs: (1001 << 3) | WireType.BYTES,
-  settled_below: (1002 << 3) | WireType.VARINT,
-  first: (1 << 3) | WireType.VARINT,
-  run_items: (2 << 3) | WireType.VARINT,
-} as const;
 const PRODUCER_BYTES = 8;
 const NO_PRODUCER = '0'.repeat(2 * PRODUCER_BYTES);
 
@@ -42,20 +35,20 @@ export function scanAddSequences(body: Uint8Array): AddSequences | null {
   while (reader.pos < reader.end) {
     const tag = reader.tag();
     switch (tag) {
-      case TAGS.items:
+      case AddRequestTag.items:
         reader.pos = reader.contentEnd();
         items += 1;
         break;
-      case TAGS.producer_id: {
+      case AddRequestTag.producer_id: {
         const start = reader.pos;
         reader.skip(tag);
         producer = hexOf(body, start);
         break;
       }
-      case TAGS.sequence_runs:
+      case AddRequestTag.sequence_runs:
         runs.push(scanRun(reader));
         break;
-      case TAGS.settled_below:
+      case AddRequestTag.settled_below:
         settled_below = safe(reader.uint64Number());
         break;
       default:
@@ -75,8 +68,8 @@ function scanRun(reader: WireReader): SequenceRun {
   let items = 0;
   while (reader.pos < reader.end) {
     const tag = reader.tag();
-    if (tag === TAGS.first) first = safe(reader.uint64Number());
-    else if (tag === TAGS.run_items) items = reader.uint32();
+    if (tag === SequenceRunTag.first) first = safe(reader.uint64Number());
+    else if (tag === SequenceRunTag.items) items = reader.uint32();
     else reader.skip(tag);
   }
   reader.end = outer_end;

@@ -2,25 +2,38 @@
  * Reads GetResponses. Consumers do that for every item, so it is written by hand: one pass over the bytes, one object for each
  * message. It reads the same values as the generated code, and refuses the same bytes.
  */
-import { COOKIES_TAG, ItemTag, MetaTag } from './item_tags.js';
-import type { Addr, Cookie, Cookies, Crash, FetchedItem, GetResponse, Meta, Session } from './message_types.js';
-import { WireReader, WireType } from './wire_reader.js';
+import {
+  type Addr,
+  AddrTag,
+  type Cookie,
+  type Cookies,
+  CookiesTag,
+  CookieTag,
+  type Crash,
+  CrashTag,
+  GetResponseTag,
+  type Meta,
+  MetaTag,
+  type QItem,
+  QItemTag,
+  type Session,
+  SessionTag,
+  type GetResponse as WireGetResponse,
+} from './generated/types.js';
+import { WireReader } from './wire_reader.js';
 
-const VARINT = WireType.VARINT;
-const BYTES = WireType.BYTES;
+/** An item of a GetResponse. */
+export interface FetchedItem extends QItem {
+  /** The encoded item. Present only if encoding its fields again would lose unknown fields or invalid UTF-8. */
+  original?: Uint8Array;
+}
 
-const ResponseTag = {
-  items: (1 << 3) | BYTES,
-  prev_cursor_id: (11 << 3) | VARINT,
-  next_cursor_id: (12 << 3) | VARINT,
-  redirect_addr: (101 << 3) | BYTES,
-  session: (1000 << 3) | BYTES,
-} as const;
-
-const SessionTag = { standby: (1 << 3) | VARINT, lag_ms: (2 << 3) | VARINT, crashes: (3 << 3) | BYTES } as const;
-const CrashTag = { cursor_id: (1 << 3) | VARINT, isolated: (2 << 3) | VARINT } as const;
-const CookieTag = { key: (1 << 3) | BYTES, val: (2 << 3) | BYTES } as const;
-const AddrTag = { ip: (1 << 3) | BYTES, port: (2 << 3) | VARINT, paxos_port: (3 << 3) | VARINT } as const;
+/** A decoded reply to a Get. */
+export interface GetResponse extends Omit<WireGetResponse, 'items' | 'session'> {
+  items: FetchedItem[];
+  /** Absent if the Get had no `process_id`, or if the store does not support sessions. */
+  session?: Session;
+}
 
 const NO_BYTES = new Uint8Array(0);
 const utf8 = new TextDecoder('utf-8', { ignoreBOM: true });
@@ -42,19 +55,19 @@ export function readGetResponse(body: Uint8Array): GetResponse {
   while (reader.pos < reader.end) {
     const tag = reader.tag();
     switch (tag) {
-      case ResponseTag.items:
+      case GetResponseTag.items:
         response.items.push(readItem(reader));
         break;
-      case ResponseTag.prev_cursor_id:
+      case GetResponseTag.prev_cursor_id:
         response.prev_cursor_id = reader.uint64();
         break;
-      case ResponseTag.next_cursor_id:
+      case GetResponseTag.next_cursor_id:
         response.next_cursor_id = reader.uint64();
         break;
-      case ResponseTag.redirect_addr:
+      case GetResponseTag.redirect_addr:
         response.redirect_addr = readAddr(reader, response.redirect_addr);
         break;
-      case ResponseTag.session:
+      case GetResponseTag.session:
         response.session = readSession(reader, response.session);
         break;
       default:
@@ -83,34 +96,34 @@ function readItem(reader: ResponseReader): FetchedItem {
   while (reader.pos < reader.end) {
     const tag = reader.tag();
     switch (tag) {
-      case ItemTag.buffer:
+      case QItemTag.buffer:
         item.buffer = reader.content();
         break;
-      case ItemTag.buffer_type:
+      case QItemTag.buffer_type:
         item.buffer_type = reader.int32();
         break;
-      case ItemTag.consumer_group_ids:
+      case QItemTag.consumer_group_ids:
         item.consumer_group_ids = reader.uint64();
         break;
-      case ItemTag.pub_id:
+      case QItemTag.pub_id:
         item.pub_id = reader.int32();
         break;
-      case ItemTag.atime:
+      case QItemTag.atime:
         item.atime = reader.uint64();
         break;
-      case ItemTag.atime_ms:
+      case QItemTag.atime_ms:
         item.atime_ms = reader.uint32();
         break;
-      case ItemTag.count:
+      case QItemTag.count:
         item.count = reader.uint32();
         break;
-      case ItemTag.sys_cookies:
+      case QItemTag.sys_cookies:
         item.sys_cookies = readCookies(reader, item.sys_cookies);
         break;
-      case ItemTag.cursor_id:
+      case QItemTag.cursor_id:
         item.cursor_id = reader.uint64();
         break;
-      case ItemTag.meta:
+      case QItemTag.meta:
         item.meta = readMeta(reader, item.meta);
         break;
       default:
@@ -183,7 +196,7 @@ function readCookies(reader: ResponseReader, first: Cookies | undefined): Cookie
   const cookies = first ?? { cookies: [] };
   while (reader.pos < reader.end) {
     const tag = reader.tag();
-    if (tag === COOKIES_TAG) cookies.cookies.push(readCookie(reader));
+    if (tag === CookiesTag.cookies) cookies.cookies.push(readCookie(reader));
     else reader.skipUnknown(tag);
   }
   reader.end = outer_end;

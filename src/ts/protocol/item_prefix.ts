@@ -1,14 +1,10 @@
 /** Wraps already encoded items and requests in length-delimited fields, so that their bytes stay unchanged. */
+
+import { AddManyRequestTag, AddRequestTag } from './generated/types.js';
 import { varintBytes, writeVarint } from './varint.js';
-import { WireType } from './wire_reader.js';
 
 /** Tags of the fields whose content is already encoded. */
-export const FramedField = {
-  /** `AddRequest.items`. */
-  item: (50 << 3) | WireType.BYTES,
-  /** `AddManyRequest.adds`. */
-  add: (1 << 3) | WireType.BYTES,
-} as const;
+export const FramedField = { item: AddRequestTag.items, add: AddManyRequestTag.adds } as const;
 
 /** Writes the prefix (tag and length) of a `FramedField` and returns the offset of its content. */
 export function writePrefix(target: Uint8Array, start: number, field: number, length: number): number {

@@ -1,5 +1,5 @@
 /** Re-encodes an item for a retry, a dead letter or a redrive without losing fields that this release does not know. */
-import { ItemTag } from './item_tags.js';
+import { QItemTag } from './generated/types.js';
 import { encode, type FetchedItem, type QItem } from './messages.js';
 import { WireReader } from './wire_reader.js';
 
@@ -10,7 +10,7 @@ export type ItemChanges = Partial<
 
 /** Replaces the given fields of an encoded QItem and keeps all other bytes. Throws PhxError PROTOBUF_PARSE. */
 export function rewriteItem(bytes: Uint8Array, changes: ItemChanges): Uint8Array {
-  const replaced = new Set<number>(Object.entries(ItemTag).flatMap(([name, tag]) => (name in changes ? [tag] : [])));
+  const replaced = new Set<number>(Object.entries(QItemTag).flatMap(([name, tag]) => (name in changes ? [tag] : [])));
   const kept: Uint8Array[] = [];
   const reader = new WireReader(bytes);
   while (reader.pos < reader.end) {

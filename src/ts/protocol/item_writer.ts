@@ -1,7 +1,7 @@
 /** Writes the items of a producer as QItems: the same bytes as `encode('QItem', …)`, without an object for each part. */
 
+import { MetaTag, QItemTag } from './generated/types.js';
 import { writeVarint } from './varint.js';
-import { WireType } from './wire_reader.js';
 
 /** What a new item consists of. */
 export interface NewItem {
@@ -27,32 +27,6 @@ const SLAB_BYTES = 16 * 1024;
 const FIELDS_BYTES_MAX = 256;
 /** Of a character in UTF-8. */
 const CHARACTER_BYTES_MAX = 3;
-
-const { VARINT, BYTES } = WireType;
-const ITEM = {
-  buffer: (6 << 3) | BYTES,
-  buffer_type: (7 << 3) | VARINT,
-  consumer_group_ids: (8 << 3) | VARINT,
-  pub_id: (9 << 3) | VARINT,
-  atime: (51 << 3) | VARINT,
-  atime_ms: (52 << 3) | VARINT,
-  count: (54 << 3) | VARINT,
-  sys_cookies: (62 << 3) | BYTES,
-  cursor_id: (101 << 3) | VARINT,
-  meta: (201 << 3) | BYTES,
-} as const;
-const META = {
-  topic_id: (2 << 3) | VARINT,
-  handle_id: (3 << 3) | VARINT,
-  uin: (5 << 3) | VARINT,
-  consumer_group_ids: (8 << 3) | VARINT,
-  pub_id: (9 << 3) | VARINT,
-  hash: (11 << 3) | VARINT,
-  atime: (51 << 3) | VARINT,
-  atime_ms: (52 << 3) | VARINT,
-  client_id: (55 << 3) | BYTES,
-  user_cookies: (61 << 3) | BYTES,
-} as const;
 
 const u64 = new BigUint64Array(1);
 const [LOW, HIGH] = new Uint8Array(new Uint32Array([1]).buffer)[0] === 1 ? [0, 1] : [1, 0];
@@ -81,16 +55,16 @@ class CommonFields {
     this.#consumer_group_ids = consumer_group_ids;
     const bytes = new Uint8Array(FIELDS_BYTES_MAX);
     const groupsAndPub = (start: number): number =>
-      intField(bytes, bigField(bytes, start, ITEM.consumer_group_ids, consumer_group_ids), ITEM.pub_id, pub_id);
+      intField(bytes, bigField(bytes, start, QItemTag.consumer_group_ids, consumer_group_ids), QItemTag.pub_id, pub_id);
     const time = (start: number): number => {
-      const at = wide(bytes, writeVarint(bytes, start, ITEM.atime), Math.floor(now_ms / 1000));
-      return intField(bytes, at, ITEM.atime_ms, now_ms % 1000);
+      const at = wide(bytes, writeVarint(bytes, start, QItemTag.atime), Math.floor(now_ms / 1000));
+      return intField(bytes, at, QItemTag.atime_ms, now_ms % 1000);
     };
-    let at = time(groupsAndPub(intField(bytes, 0, ITEM.buffer_type, buffer_type)));
-    at = intField(bytes, intField(bytes, at, ITEM.count, 0), ITEM.sys_cookies, 0);
-    at = writeVarint(bytes, bigField(bytes, at, ITEM.cursor_id, 0xffff_ffff_ffff_ffffn), ITEM.meta);
+    let at = time(groupsAndPub(intField(bytes, 0, QItemTag.buffer_type, buffer_type)));
+    at = intField(bytes, intField(bytes, at, QItemTag.count, 0), QItemTag.sys_cookies, 0);
+    at = writeVarint(bytes, bigField(bytes, at, QItemTag.cursor_id, 0xffff_ffff_ffff_ffffn), QItemTag.meta);
     this.meta_at = at + 1;
-    this.first = bytes.slice(0, intField(bytes, this.meta_at, META.topic_id, topic_id));
+    this.first = bytes.slice(0, intField(bytes, this.meta_at, MetaTag.topic_id, topic_id));
     this.groups_and_pub = bytes.slice(0, groupsAndPub(0));
     this.time = bytes.slice(0, time(0));
   }
@@ -121,12 +95,12 @@ export function writeItem(item: NewItem): Uint8Array {
   if (!common?.areOf(item)) common = new CommonFields(item);
   const bytes = slab;
   const start = slab_end;
-  const first_at = bytesField(bytes, start, ITEM.buffer, buffer);
-  let at = intField(bytes, copy(bytes, first_at, common.first), META.handle_id, item.handle_id);
-  at = copy(bytes, bigField(bytes, at, META.uin, item.uin), common.groups_and_pub);
-  at = copy(bytes, writeVarint(bytes, writeVarint(bytes, at, META.hash), item.hash), common.time);
-  at = textField(bytes, at, META.client_id, client_id);
-  at = bytesField(bytes, at, META.user_cookies, user_cookies);
+  const first_at = bytesField(bytes, start, QItemTag.buffer, buffer);
+  let at = intField(bytes, copy(bytes, first_at, common.first), MetaTag.handle_id, item.handle_id);
+  at = copy(bytes, bigField(bytes, at, MetaTag.uin, item.uin), common.groups_and_pub);
+  at = copy(bytes, writeVarint(bytes, writeVarint(bytes, at, MetaTag.hash), item.hash), common.time);
+  at = textField(bytes, at, MetaTag.client_id, client_id);
+  at = bytesField(bytes, at, MetaTag.user_cookies, user_cookies);
   slab_end = withLength(bytes, first_at + common.meta_at, at);
   return new Uint8Array(bytes.buffer, bytes.byteOffset + start, slab_end - start);
 }
