@@ -3,7 +3,7 @@
  * that its checksum is that of the bytes that were added. Whatever went wrong on the way from the log to the reply shows here.
  */
 import { PhxError } from '../../errors.js';
-import { ItemTag } from '../../protocol/item_tags.js';
+import { QItemTag } from '../../protocol/generated/types.js';
 import { WireReader } from '../../protocol/wire_reader.js';
 import { copyBytes } from '../queue/copy_bytes.js';
 import { itemChecksum, viewOf } from '../queue/item_checksum.js';
@@ -66,7 +66,7 @@ class FrameReader {
     const cursor_start = cursor_starts[i] ?? 0;
     const cursor_end = cursor_ends[i] ?? 0;
     reader.pos = start + cursor_start;
-    if (reader.tag() !== ItemTag.cursor_id) return false;
+    if (reader.tag() !== QItemTag.cursor_id) return false;
     this.cursor = reader.uint64Number();
     const is_whole = reader.pos <= end && cursor_end + end - reader.pos === length;
     this.checksum = 0;
