@@ -299,7 +299,8 @@ export class ReplicaMetrics {
   #observeRpc(rpc: RpcServer): void {
     for (const [name, help, read] of [
       ['phxqueue_rpc_connections', 'Connections of clients', 'connections'],
-      ['phxqueue_rpc_requests_in_work', 'Requests that are being answered', 'requests_in_work'],
+      ['phxqueue_rpc_requests_in_flight', 'Requests that are being processed', 'requests_in_work'],
+      ['phxqueue_rpc_requests_in_work', 'Deprecated: use phxqueue_rpc_requests_in_flight', 'requests_in_work'],
       ['phxqueue_rpc_buffered_bytes', 'Bytes held for requests and replies', 'buffered_bytes'],
       ['phxqueue_rpc_overloads', 'Connections and requests refused for lack of room since the start', 'overloads'],
       ['phxqueue_rpc_oversized', 'Requests refused for their size since the start', 'oversized'],
