@@ -39,6 +39,7 @@ export type { Placement, SendResult } from './producer/send/pending.js';
 export { type Compressor, type CompressorOptions, gzip, hasZstd, identity, zstd } from './protocol/compression.js';
 export { type Codec, json } from './protocol/content_codec.js';
 export { RetCode, retCodeName } from './protocol/ret_code.js';
+export { CallError } from './rpc/client/call_error.js';
 export { rpc_events } from './rpc/events.js';
 export { scheduler_events } from './scheduler/events.js';
 export { store_events } from './store/events.js';

@@ -1,8 +1,8 @@
-/** What the errors of the clients' calls have in common: the return code, and whether the call may have been carried out. */
+/** The base class of the errors that the producer and the lock client throw. */
 import { type ErrorCode, PhxError } from '../../errors.js';
 import { RetCode, TransportResult } from '../../protocol/ret_code.js';
 
-/** The names of the errors that every service may answer with. */
+/** The error code for each return code that any service may send. */
 export const SERVICE_CODES: readonly (readonly [number, ErrorCode])[] = [
   [RetCode.NOT_MASTER, 'NOT_MASTER'],
   [RetCode.NO_MASTER, 'NO_MASTER'],
@@ -24,23 +24,25 @@ const RETRYABLE: ReadonlySet<ErrorCode> = new Set([
 
 /** Details of a failed call. */
 export interface CallErrorOptions {
-  /** The name of the error; by default the one that belongs to `ret`. */
+  /** By default, the error code that belongs to `ret`. */
   readonly code?: ErrorCode;
-  /** Whether the call may nevertheless have been carried out. */
+  /** Whether the server may have executed the call although it failed. */
   readonly outcome_unknown?: boolean;
   readonly cause?: unknown;
 }
 
-/** What is known of a call that got no answer; `cause` is what the RPC client threw. */
+/** Describes a call that got no reply. `cause` is the error that the RPC client threw. */
 export function noReplyDetails(cause: PhxError): { readonly ret: number; readonly options: CallErrorOptions } {
   const ret = cause.code === 'RPC_TIMEOUT' ? TransportResult.SOCKET_TIMEOUT : RetCode.SYS;
   const outcome_unknown = cause.code !== 'RPC_CONNECT' && cause.code !== 'CONFIG';
   return { ret, options: { code: cause.code, outcome_unknown, cause } };
 }
 
-/** A call that did not succeed. `ret` is the return code of the wire protocol. */
+/** A failed call to a server. This is the base class of `EnqueueError` and `LockError`. */
 export abstract class CallError extends PhxError {
+  /** The return code of the wire protocol; see `RetCode`. */
   readonly ret: number;
+  /** Whether the server may have executed the call, so that a retry could execute it twice. */
   readonly outcome_unknown: boolean;
 
   protected constructor(ret: number, code: ErrorCode, message: string, { outcome_unknown, cause }: CallErrorOptions) {
@@ -49,11 +51,16 @@ export abstract class CallError extends PhxError {
     this.outcome_unknown = outcome_unknown ?? false;
   }
 
-  /** Return codes after which a wait helps, for a short time such as a change of master takes: nothing was done. */
+  /** Return codes that mean that the call had no effect and that the cause is brief, such as a change of master. */
   protected abstract get passing_codes(): ReadonlySet<number>;
 
-  /** Whether the same call may be tried again after a short wait: nothing was done. */
-  get passing(): boolean {
+  /** Whether the call had no effect and is worth retrying after a short wait. */
+  get transient(): boolean {
     return !this.outcome_unknown && (this.code === 'RPC_CONNECT' || this.passing_codes.has(this.ret));
+  }
+
+  /** @deprecated Use `transient`, which has the same value. */
+  get passing(): boolean {
+    return this.transient;
   }
 }
