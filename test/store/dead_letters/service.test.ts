@@ -12,7 +12,14 @@ const item = encode('QItem', testItem('a'));
 async function setUp(view = testView(), admitRetry = (): boolean => true) {
   const machine = new StoreStateMachine(2);
   const log = new MemoryLog(machine, 2, test_replicas);
-  await addItems(addBody(0, [testItem('a'), testItem('b')]), { view, log, ...test_add_settings, now_ms: () => 1 });
+  for (const queue_id of [0, 1]) {
+    await addItems(addBody(queue_id, [testItem('a'), testItem('b')]), {
+      view,
+      log,
+      ...test_add_settings,
+      now_ms: () => 1,
+    });
+  }
   const service = new DeadLetterService(() => view);
   service.serve({ log, machine, admitRetry });
   const bury = async (...letters: Init<DeadLetter>[]): Promise<number> => {
@@ -45,6 +52,17 @@ test('a letter is listed without its item, and shown with it', async (t) => {
   t.is((await list({ consumer_group_id: 2 })).length, 0);
   t.is((await list({ after_letter_id: listed[0]?.letter_id })).length, 1);
   t.is((await list({ limit: 1 })).length, 1);
+});
+
+test('the id of a dead letter identifies its Paxos group', async (t) => {
+  const { bury, list, service } = await setUp();
+  for (const queue_id of [0, 1]) await bury({ ...letter, queue_id });
+  const ids = async (): Promise<bigint[]> => (await list()).map(({ letter_id }) => letter_id);
+  t.deepEqual(await ids(), [2n, 3n]);
+  await service.methods.DropDeadLetter(
+    encode('DropDeadLetterRequest', { topic_id: TOPIC_ID, store_id: STORE_ID, letter_id: 3n }),
+  );
+  t.deepEqual(await ids(), [2n]);
 });
 
 test('what is wrong gets a code and changes nothing', async (t) => {

@@ -1,7 +1,6 @@
 import test from 'ava';
 import { encodeBury, encodeDrop, REASON_BYTES_MAX } from '../../../src/ts/store/dead_letters/command.js';
-import { DeadLetters } from '../../../src/ts/store/dead_letters/dead_letters.js';
-import { GroupLetters } from '../../../src/ts/store/dead_letters/state.js';
+import { GroupDeadLetters } from '../../../src/ts/store/dead_letters/state.js';
 import { CommandKind, decodeCommand } from '../../../src/ts/store/state/command.js';
 
 function buried(cursor: number, changes = {}) {
@@ -31,7 +30,7 @@ test('a reason that is too long is cut at a character', (t) => {
 });
 
 test('an item is there once for each consumer group, until it is dropped', (t) => {
-  const letters = new GroupLetters();
+  const letters = new GroupDeadLetters();
   t.is(letters.bury(buried(1), 10), 1);
   t.is(letters.bury(buried(1, { consumer_group: 1 }), 20), 2);
   t.is(letters.bury(buried(1, { reason: 'again' }), 30), 1);
@@ -46,12 +45,12 @@ test('an item is there once for each consumer group, until it is dropped', (t) =
 });
 
 test('a checkpoint holds all letters, and the numbers that were given', (t) => {
-  const letters = new GroupLetters();
+  const letters = new GroupDeadLetters();
   for (const cursor of [7, 8, 9]) letters.bury(buried(cursor), cursor);
   letters.drop(2);
   letters.drop(3);
   const bytes = letters.encode();
-  const restored = GroupLetters.decode(bytes);
+  const restored = GroupDeadLetters.decode(bytes);
   t.deepEqual(restored.encode(), bytes);
   t.is(restored.bytes, letters.bytes);
   t.deepEqual(
@@ -61,11 +60,6 @@ test('a checkpoint holds all letters, and the numbers that were given', (t) => {
   t.is(restored.bury(buried(7), 1), 1);
   t.is(restored.bury(buried(9), 1), 4);
   for (let length = 1; length < bytes.length; length += 1) {
-    t.throws(() => GroupLetters.decode(bytes.subarray(0, length)), { code: 'LOG_CORRUPT' });
+    t.throws(() => GroupDeadLetters.decode(bytes.subarray(0, length)), { code: 'LOG_CORRUPT' });
   }
-});
-
-test('ids of a store tell the Paxos group', (t) => {
-  const all = new DeadLetters(4);
-  t.deepEqual(all.placeOf(all.idOf(3, 17)), { group: 3, number: 17 });
 });

@@ -32,7 +32,7 @@ test('what is due in several queues goes into them together, not one after the o
   });
   t.teardown(() => releaser.stop());
   releaser.start();
-  await until('all items are released', () => machine.delayed.count === 0);
+  await until('all items are released', () => machine.sum(({ delayed }) => delayed.count) === 0);
   t.deepEqual(
     QUEUES.map((queue_id) => machine.ensureQueue(queue_id).index.items),
     QUEUES.map(() => 1),

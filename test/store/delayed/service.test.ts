@@ -28,7 +28,7 @@ test('an item is due at its time, or after its delay by the clock of the store',
   const sent = [{ item, deliver_at_ms: 5n }, { item, delay_ms: 7n }, { item }];
   t.like(await send(sent), { code: RetCode.OK, kept_items: 3, known_items: 3, sequenced: false });
   t.deepEqual(
-    [...machine.delayed.of(1).all()].map(({ due_ms }) => due_ms),
+    [...machine.features(1).delayed.all()].map(({ due_ms }) => due_ms),
     [5, NOW_MS + 7, NOW_MS],
   );
   t.is(await send([]), null);
@@ -39,7 +39,10 @@ test('the same sequence is taken once', async (t) => {
   const sent = [{ item, delay_ms: 7n, sequence: 1n }];
   t.like(await send(sent, { producer_id: 9n }), { kept_items: 1, sequenced: true });
   t.like(await send(sent, { producer_id: 9n }), { kept_items: 0, known_items: 1, sequenced: true });
-  t.is(machine.delayed.count, 1);
+  t.is(
+    machine.sum(({ delayed }) => delayed.count),
+    1,
+  );
 });
 
 test('what is wrong gets a code and keeps nothing', async (t) => {
@@ -64,7 +67,10 @@ test('what is wrong gets a code and keeps nothing', async (t) => {
   t.like(await send([due], {}, { gate }), { code: RetCode.PROPOSE_TIMEOUT });
   now_ms = 1_000;
   t.false(gate.isStuck(1, 1), 'what failed is not under way any more');
-  t.is(machine.delayed.count, 0);
+  t.is(
+    machine.sum(({ delayed }) => delayed.count),
+    0,
+  );
 });
 
 test('a request has its limits, and what waits has one of all Paxos groups together', async (t) => {

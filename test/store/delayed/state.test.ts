@@ -1,7 +1,7 @@
 import test from 'ava';
 import fc from 'fast-check';
 import { encode } from '../../../src/ts/protocol/messages.js';
-import { decodeDelay, encodeDelay } from '../../../src/ts/store/delayed/command.js';
+import { DELAY_FORMAT, encodeDelay } from '../../../src/ts/store/delayed/command.js';
 import { DueHeap } from '../../../src/ts/store/delayed/due_heap.js';
 import { GroupDelayed } from '../../../src/ts/store/delayed/state.js';
 import { CommandKind, decodeCommand, encodeRelease } from '../../../src/ts/store/state/command.js';
@@ -47,9 +47,9 @@ test('what is due comes once, within limits, and again when it is given back', (
   t.is(group.next_due_ms, 40);
   t.true(group.take(1));
   t.false(group.take(1));
-  group.giveBack(due);
+  group.requeue(due);
   t.is(group.next_due_ms, 40, 'what was taken out does not come back');
-  group.giveBack([{ number: 3, queue_id: 1, due_ms: 20, item: Buffer.alloc(100) }]);
+  group.requeue([{ number: 3, queue_id: 1, due_ms: 20, item: Buffer.alloc(100) }]);
   t.deepEqual(numbers(100), [3, 5]);
   for (const number of [2, 3, 4, 5]) t.true(group.take(number));
   t.deepEqual([group.count, group.bytes, group.next_due_ms], [0, 0, Number.POSITIVE_INFINITY]);
@@ -63,7 +63,7 @@ test('a DELAY, and an ADD of what it kept aside, come back as they went in, and 
   const delay = { time_ms: 2 ** 41, queue_id: 1999, producer: '0123456789abcdef', settled_below: 3, items };
   const bytes = Buffer.concat(encodeDelay(delay));
   t.deepEqual(decodeCommand(bytes), { kind: CommandKind.delay, ...delay });
-  t.is(decodeDelay(Buffer.concat(encodeDelay({ ...delay, producer: null }))).producer, null);
+  t.is(DELAY_FORMAT.decode(Buffer.concat(encodeDelay({ ...delay, producer: null }))).producer, null);
   const body = Buffer.from('08e807', 'hex');
   const release = Buffer.concat(encodeRelease(1, [2, 2 ** 52], body));
   t.is(release[1], 3);
@@ -95,7 +95,7 @@ test('an item is appended once, however often that is proposed', (t) => {
   // Another master did not know yet.
   t.like(apply(encodeRelease(2, [1, 2], addBody(3, [first, second])))[0], { items: 1 });
   t.like(apply(encodeRelease(2, [1, 2], addBody(3, [first, second])))[0], { items: 0 });
-  t.deepEqual([machine.lastCursor(1), machine.delayed.of(1).count], [2, 0]);
+  t.deepEqual([machine.lastCursor(1), machine.features(1).delayed.count], [2, 0]);
   t.is(machine.ensureQueue(3).ledger.appended.items, 2);
 });
 
@@ -110,10 +110,10 @@ test('an item with a sequence is kept aside once, and not any more once it is se
   };
   t.like(delay([1, 2]), { kept_items: 2, known_items: 2 });
   t.like(delay([2, 3]), { kept_items: 1, known_items: 2 });
-  t.true(machine.delayed.of(0).take(2), 'it is appended');
+  t.true(machine.features(0).delayed.take(2), 'it is appended');
   t.like(delay([2], 3), { kept_items: 0, known_items: 1 });
   t.like(delay([1, 4]), { kept_items: 1, known_items: 1 }, '1 is settled');
-  t.is(machine.delayed.of(0).count, 3);
+  t.is(machine.features(0).delayed.count, 3);
 });
 
 test('what was taken out takes no memory any more, also where nobody asks what is due', async (t) => {

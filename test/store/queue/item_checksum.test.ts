@@ -1,7 +1,7 @@
 import test from 'ava';
 import fc from 'fast-check';
 import { encode } from '../../../src/ts/protocol/messages.js';
-import { Chain } from '../../../src/ts/store/queue/digest.js';
+import { RunningDigest } from '../../../src/ts/store/queue/digest.js';
 import { itemChecksum, viewOf } from '../../../src/ts/store/queue/item_checksum.js';
 import { walkFrame } from '../../../src/ts/store/reconciliation/frame_walk.js';
 import { WalkedItems } from '../../../src/ts/store/reconciliation/walked_items.js';
@@ -38,11 +38,11 @@ test('a reply with items of any size is read back', (t) => {
   const sizes = [70_000, 10, 200_000, 65_536];
   const stored = sizes.map((size, i) => ({ cursor: i + 1, bytes: encode('QItem', testItem('x'.repeat(size))) }));
   const { window, values } = windowOf(stored);
-  const [walked, chain, expected] = [new WalkedItems(), new Chain(), new Chain()];
+  const [walked, digest, expected] = [new WalkedItems(), new RunningDigest(), new RunningDigest()];
   walkFrame(window, values, frameItems(window, values), walked);
-  t.is(walked.takeInto(chain, Number.POSITIVE_INFINITY), sizes.length);
+  t.is(walked.takeInto(digest, Number.POSITIVE_INFINITY), sizes.length);
   for (const { cursor, bytes } of stored) expected.add(cursor, checksumOf(bytes));
-  t.deepEqual(chain.point(), expected.point());
+  t.deepEqual(digest.point(), expected.point());
 });
 
 test('a reply is read back as the items that were added, and any flipped bit of it shows', (t) => {
@@ -56,11 +56,11 @@ test('a reply is read back as the items that were added, and any flipped bit of 
   const { window, values } = windowOf(stored);
   const frame = frameItems(window, values);
   const read = (): unknown => {
-    const [walked, chain] = [new WalkedItems(), new Chain()];
+    const [walked, digest] = [new WalkedItems(), new RunningDigest()];
     walkFrame(window, values, frame, walked);
-    return { delivered: walked.takeInto(chain, Number.POSITIVE_INFINITY), ...chain.point() };
+    return { delivered: walked.takeInto(digest, Number.POSITIVE_INFINITY), ...digest.point() };
   };
-  const expected = new Chain();
+  const expected = new RunningDigest();
   for (const { cursor, bytes } of stored) expected.add(cursor, checksumOf(bytes));
   t.deepEqual(read(), { delivered: 2, ...expected.point() });
   for (let at = 0; at < frame.length; at += 1) {

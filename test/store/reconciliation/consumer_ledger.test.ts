@@ -1,12 +1,12 @@
 /** Goal: no false alarm, whatever clients and masters do; and an alarm for whatever is wrong. */
 import test from 'ava';
 import fc from 'fast-check';
-import { Chain, type ChainPoint } from '../../../src/ts/store/queue/digest.js';
-import { GroupLedger, type InSide, type Walk } from '../../../src/ts/store/reconciliation/consumer_ledger.js';
+import { type Digest, RunningDigest } from '../../../src/ts/store/queue/digest.js';
+import { type AppendDigests, ConsumerLedger, type Walk } from '../../../src/ts/store/reconciliation/consumer_ledger.js';
 import { WalkedItems } from '../../../src/ts/store/reconciliation/walked_items.js';
 
 /** A queue whose items are every third cursor. */
-class Queue implements InSide {
+class Queue implements AppendDigests {
   known_from = 0;
   readonly cursors: number[] = [];
 
@@ -14,11 +14,11 @@ class Queue implements InSide {
     for (let i = 0; i < items; i += 1) this.cursors.push(3 * (this.cursors.length + 1));
   }
 
-  chainAt(cursor: number): ChainPoint | null {
+  digestAt(cursor: number): Digest | null {
     if (cursor < this.known_from) return null;
-    const chain = new Chain();
-    for (const each of this.cursors) if (each <= cursor) chain.add(each, checksumOf(each));
-    return chain.point();
+    const digest = new RunningDigest();
+    for (const each of this.cursors) if (each <= cursor) digest.add(each, checksumOf(each));
+    return digest.point();
   }
 
   walk(start: number, items: number, fault: (items: Item[]) => Item[] = (same) => same): Walk {
@@ -65,8 +65,8 @@ const steps: fc.Arbitrary<Step[]> = fc.array(
 /** A master, and the one that takes over. */
 class Run {
   readonly queue = new Queue();
-  ledger = new GroupLedger();
-  standby = new GroupLedger();
+  ledger = new ConsumerLedger();
+  standby = new ConsumerLedger();
   prev = 0;
   next = 0;
   replicated_prev = 0;
@@ -144,7 +144,7 @@ test('a lost, doubled, changed or misplaced item of a reply is a difference, and
   for (const fault of faults) {
     const queue = new Queue();
     queue.grow(10);
-    const ledger = new GroupLedger();
+    const ledger = new ConsumerLedger();
     ledger.commit(queue.walk(0, 1), 0, queue, null);
     ledger.commit(queue.walk(3, 0), 3, queue, null);
     t.is(ledger.check(queue), null);
@@ -166,7 +166,7 @@ test('a lost, doubled, changed or misplaced item of a reply is a difference, and
 test('consumers that account for every item are believed, others are not', (t) => {
   const queue = new Queue();
   queue.grow(6);
-  const ledger = new GroupLedger();
+  const ledger = new ConsumerLedger();
   ledger.commit(queue.walk(0, 4), 0, queue, null);
   // Of four items two were held back by a rule.
   const counts = { from_cursor: 0, handled: 1, retried: 1, dead_lettered: 0, dropped: 0 };

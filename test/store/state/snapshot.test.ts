@@ -4,7 +4,7 @@ import fc from 'fast-check';
 import type { Command } from '../../../src/ts/paxos/replicated_log.js';
 import { encode } from '../../../src/ts/protocol/messages.js';
 import { encodeBury, encodeDrop } from '../../../src/ts/store/dead_letters/command.js';
-import { GroupLetters } from '../../../src/ts/store/dead_letters/state.js';
+import { GroupDeadLetters } from '../../../src/ts/store/dead_letters/state.js';
 import { GroupSequences } from '../../../src/ts/store/dedup/state.js';
 import { encodeDelay } from '../../../src/ts/store/delayed/command.js';
 import { GroupDelayed } from '../../../src/ts/store/delayed/state.js';
@@ -13,6 +13,7 @@ import { GroupFences } from '../../../src/ts/store/fences/state.js';
 import { CURSOR_NONE } from '../../../src/ts/store/queue/cursors.js';
 import type { QueueIndex } from '../../../src/ts/store/queue/queue_index.js';
 import { decodeSections, encodeSections } from '../../../src/ts/store/queue/sections.js';
+import { GroupAudits } from '../../../src/ts/store/reconciliation/audits.js';
 import { encodeAudit } from '../../../src/ts/store/reconciliation/command.js';
 import { NO_MARK } from '../../../src/ts/store/reconciliation/consumer_ledger.js';
 import type { QueueLedger } from '../../../src/ts/store/reconciliation/queue_ledger.js';
@@ -193,9 +194,12 @@ function answersOf(machine: StoreStateMachine): unknown {
   return {
     last_cursor: machine.lastCursor(GROUP),
     first_needed: machine.firstNeeded(GROUP),
-    letters: [...machine.dead_letters.of(GROUP).all()],
-    delayed: [...machine.delayed.of(GROUP).all()].map((each) => ({ ...each, item: Buffer.from(each.item).toString() })),
-    next_due_ms: machine.delayed.of(GROUP).next_due_ms,
+    letters: [...machine.features(GROUP).dead_letters.all()],
+    delayed: [...machine.features(GROUP).delayed.all()].map((each) => ({
+      ...each,
+      item: Buffer.from(each.item).toString(),
+    })),
+    next_due_ms: machine.features(GROUP).delayed.next_due_ms,
     queues: QUEUES.map((queue_id) => {
       const { group, index, cursors, ledger, added_items, added_bytes } = machine.ensureQueue(queue_id);
       const { items, lastCursor, first, firstCursor } = index;
@@ -203,20 +207,20 @@ function answersOf(machine: StoreStateMachine): unknown {
       const lag = index.countAfter(machine.lastCursor(GROUP) / 2);
       const stands = CONSUMER_GROUPS.map((consumer_group) => cursors.of(consumer_group));
       const counts = { group, items, lastCursor, first, firstCursor, entries, lag, stands, added_items, added_bytes };
-      return { ...counts, ...chainsOf(ledger, index, machine.lastCursor(GROUP)) };
+      return { ...counts, ...digestsOf(ledger, index, machine.lastCursor(GROUP)) };
     }),
   };
 }
 
-/** The chain at each cursor where it is known, and whether the index agrees with it. */
-function chainsOf(ledger: QueueLedger, index: QueueIndex, last_cursor: number): object {
-  if (!Number.isFinite(ledger.known_from)) return { chains: null };
+/** The digest at each cursor where it is known, and whether the index agrees with it. */
+function digestsOf(ledger: QueueLedger, index: QueueIndex, last_cursor: number): object {
+  if (!Number.isFinite(ledger.known_from)) return { digests: null };
   const cursors = Array.from({ length: last_cursor + 1 }, (_, cursor) => cursor);
-  const chains = cursors
+  const digests = cursors
     .filter((cursor) => cursor >= (index.firstCursor ?? index.lastCursor))
-    .map((cursor) => ledger.chainAt(cursor));
-  const defects = Array.from({ length: index.chunks }, (_, chunk) => index.chunkDefect(chunk, ledger.appended));
-  return { chains, defect: defects.find((defect) => defect !== null) ?? null };
+    .map((cursor) => ledger.digestAt(cursor));
+  const defects = Array.from({ length: index.chunks }, (_, chunk) => index.verifyChunk(chunk, ledger.appended));
+  return { digests, defect: defects.find((defect) => defect !== null) ?? null };
 }
 
 function snapshotOf(machine: StoreStateMachine): string {
@@ -266,7 +270,7 @@ test('a machine restored from a snapshot answers as the one that applied everyth
     fc.property(history, history, (before, after) => {
       const whole = new Run();
       whole.play(before, true);
-      if (whole.machine.delayed.of(GROUP).count > 0) waiting += 1;
+      if (whole.machine.features(GROUP).delayed.count > 0) waiting += 1;
       const { first } = decodeRetention(retentionOf(whole.machine));
       if (first !== null && first.cursor > 1) partly_trimmed += 1;
       if (sectionsOf(retentionOf(whole.machine)).has('left_out')) left_out += 1;
@@ -274,7 +278,7 @@ test('a machine restored from a snapshot answers as the one that applied everyth
       t.deepEqual(answersOf(second.machine), answersOf(whole.machine));
       for (const { index, ledger } of second.machine.queues()) {
         if (!Number.isFinite(ledger.known_from)) continue;
-        for (let i = 0; i < index.chunks; i += 1) t.is(index.chunkDefect(i, ledger.appended), null);
+        for (let i = 0; i < index.chunks; i += 1) t.is(index.verifyChunk(i, ledger.appended), null);
         if (index.items > 0) audited += 1;
       }
       for (const run of [whole, second]) run.play(after, true);
@@ -286,7 +290,7 @@ test('a machine restored from a snapshot answers as the one that applied everyth
   );
   t.true(waiting > 10, `${waiting} histories with items that wait until they are due`);
   t.true(left_out > 10, `${left_out} histories with items that came again`);
-  t.true(audited > 10, `${audited} queues whose chains had begun`);
+  t.true(audited > 10, `${audited} queues whose digests had begun`);
   t.true(partly_trimmed > 10, `${partly_trimmed} histories with items trimmed and items kept`);
 });
 
@@ -356,12 +360,14 @@ test('without items nothing is needed', (t) => {
   t.deepEqual(decodeSnapshot(Buffer.concat(machine.snapshot(GROUP))), {
     last_cursor: CURSOR_NONE,
     queues: [],
-    reconciliation: { last_audit: 0, queues: new Map() },
-    replays: new GroupReplays(),
-    sequences: new GroupSequences(),
-    letters: new GroupLetters(),
-    delayed: new GroupDelayed(),
-    fences: new GroupFences(),
+    features: {
+      audits: new GroupAudits({ last_audit: 0, queues: new Map() }),
+      replays: new GroupReplays(),
+      sequences: new GroupSequences(),
+      dead_letters: new GroupDeadLetters(),
+      delayed: new GroupDelayed(),
+      fences: new GroupFences(),
+    },
   });
 });
 
@@ -374,7 +380,7 @@ test('the tokens of locks are in a checkpoint', (t) => {
   const restored = new StoreStateMachine(GROUPS);
   restored.restore(GROUP, snapshot ?? Buffer.alloc(0), retention ?? Buffer.alloc(0));
   restored.restored(GROUP);
-  t.deepEqual(restored.fences.of(GROUP).list(), fences);
+  t.deepEqual(restored.features(GROUP).fences.list(), fences);
 });
 
 test('how much replays left out is in a checkpoint, until the next replay', (t) => {
@@ -382,10 +388,10 @@ test('how much replays left out is in a checkpoint, until the next replay', (t) 
   const record = { queue_id: GROUP, consumer_group: 1, target: 1, through: 9 };
   replays.record(record);
   replays.record({ ...record, consumer_group: 2 });
-  replays.leaveOut(GROUP, 1, 8, 2);
-  replays.leaveOut(GROUP, 1, 9, 4);
+  replays.countSkipped(GROUP, 1, 8, 2);
+  replays.countSkipped(GROUP, 1, 9, 4);
   const restored = GroupReplays.decode(replays.encode(), replays.encodeGaps());
-  t.deepEqual([restored.leftOut(GROUP, 1), restored.leftOut(GROUP, 2)], [2, 0]);
+  t.deepEqual([restored.skippedItems(GROUP, 1), restored.skippedItems(GROUP, 2)], [2, 0]);
   restored.record(record);
   t.is(restored.encodeGaps().length, 0);
 });

@@ -6,10 +6,11 @@
  *   DROP   kind 6 | version 1 | count u32 | count x letter u64
  */
 import { assert } from '../../errors.js';
+import type { CommandFormat } from '../state/feature.js';
 
 export const BURY_KIND = 5;
 export const DROP_KIND = 6;
-const LETTER_VERSION = 1;
+const VERSION = 1;
 const BURY_HEADER_BYTES = 14;
 const DROP_HEADER_BYTES = 6;
 const LETTER_HEADER_BYTES = 27;
@@ -18,7 +19,7 @@ const LETTER_ID_BYTES = 8;
 /** Longest reason in bytes; what is longer is cut. */
 export const REASON_BYTES_MAX = 1_024;
 /** Most letters in one command. */
-export const LETTERS_PER_COMMAND_MAX = 1_024;
+export const DEAD_LETTERS_PER_COMMAND_MAX = 1_024;
 
 /** An item whose deliveries failed for good, for one consumer group. */
 export interface BuriedItem {
@@ -34,30 +35,48 @@ export interface BuriedItem {
   readonly item: Uint8Array;
 }
 
+/** A decoded BURY command. */
 export interface BuryCommand {
   readonly kind: typeof BURY_KIND;
   readonly time_ms: number;
   readonly letters: readonly BuriedItem[];
 }
 
+/** A decoded DROP command. */
 export interface DropCommand {
   readonly kind: typeof DROP_KIND;
   readonly letter_ids: readonly number[];
 }
 
+/** How to read a BURY command. */
+export const BURY_FORMAT: CommandFormat<BuryCommand> = {
+  kind: BURY_KIND,
+  versions: [VERSION],
+  validate: buryError,
+  decode: decodeBury,
+};
+
+/** How to read a DROP command. */
+export const DROP_FORMAT: CommandFormat<DropCommand> = {
+  kind: DROP_KIND,
+  versions: [VERSION],
+  validate: dropError,
+  decode: decodeDrop,
+};
+
 /** BURY as the parts of a proposal. Items of one Paxos group. */
 export function encodeBury(time_ms: number, letters: readonly BuriedItem[]): Uint8Array[] {
-  assert(letters.length <= LETTERS_PER_COMMAND_MAX, 'a BURY command is bounded');
+  assert(letters.length <= DEAD_LETTERS_PER_COMMAND_MAX, 'a BURY command is bounded');
   const head = Buffer.alloc(BURY_HEADER_BYTES);
   head.writeUInt8(BURY_KIND, 0);
-  head.writeUInt8(LETTER_VERSION, 1);
+  head.writeUInt8(VERSION, 1);
   head.writeBigUInt64LE(BigInt(time_ms), 2);
   head.writeUInt32LE(letters.length, 10);
-  return [head, ...letters.flatMap(encodeLetter)];
+  return [head, ...letters.flatMap(encodeDeadLetter)];
 }
 
 /** One letter as it is in a BURY, and in a checkpoint. */
-export function encodeLetter(letter: BuriedItem): Uint8Array[] {
+export function encodeDeadLetter(letter: BuriedItem): Uint8Array[] {
   const reason = cutReason(letter.reason);
   const head = Buffer.alloc(LETTER_HEADER_BYTES + reason.length);
   head.writeInt32LE(letter.queue_id, 0);
@@ -73,48 +92,44 @@ export function encodeLetter(letter: BuriedItem): Uint8Array[] {
 
 /** DROP as the parts of a proposal. Letters of one Paxos group. */
 export function encodeDrop(letter_ids: readonly number[]): Uint8Array[] {
-  assert(letter_ids.length <= LETTERS_PER_COMMAND_MAX, 'a DROP command is bounded');
+  assert(letter_ids.length <= DEAD_LETTERS_PER_COMMAND_MAX, 'a DROP command is bounded');
   const bytes = Buffer.alloc(DROP_HEADER_BYTES + letter_ids.length * LETTER_ID_BYTES);
   bytes.writeUInt8(DROP_KIND, 0);
-  bytes.writeUInt8(LETTER_VERSION, 1);
+  bytes.writeUInt8(VERSION, 1);
   bytes.writeUInt32LE(letter_ids.length, 2);
   for (const [i, id] of letter_ids.entries())
     bytes.writeBigUInt64LE(BigInt(id), DROP_HEADER_BYTES + i * LETTER_ID_BYTES);
   return [bytes];
 }
 
-/** Why a BURY of a known version cannot be read, or null if it can. */
-export function buryDefect(view: Buffer): string | null {
+function buryError(view: Buffer): string | null {
   if (view.length < BURY_HEADER_BYTES) return 'a BURY command has a count';
   let at = BURY_HEADER_BYTES;
   for (let left = view.readUInt32LE(10); left > 0; left -= 1) {
-    const end = letterEnd(view, at);
+    const end = deadLetterEnd(view, at);
     if (end === null) return 'a BURY command has its letters';
     at = end;
   }
   return at === view.length ? null : 'a BURY command has its length';
 }
 
-/** Why a DROP of a known version cannot be read, or null if it can. */
-export function dropDefect(view: Buffer): string | null {
+function dropError(view: Buffer): string | null {
   if (view.length < DROP_HEADER_BYTES) return 'a DROP command has a count';
   const bytes_expected = DROP_HEADER_BYTES + view.readUInt32LE(2) * LETTER_ID_BYTES;
   return view.length === bytes_expected ? null : 'a DROP command has its length';
 }
 
-/** Reads a BURY without a defect; items are views. */
-export function decodeBury(view: Buffer): BuryCommand {
+function decodeBury(view: Buffer): BuryCommand {
   const letters: BuriedItem[] = [];
   for (let at = BURY_HEADER_BYTES; at < view.length; ) {
-    const { letter, end } = decodeLetter(view, at);
+    const { letter, end } = decodeDeadLetter(view, at);
     letters.push(letter);
     at = end;
   }
   return { kind: BURY_KIND, time_ms: Number(view.readBigUInt64LE(2)), letters };
 }
 
-/** Reads a DROP without a defect. */
-export function decodeDrop(view: Buffer): DropCommand {
+function decodeDrop(view: Buffer): DropCommand {
   const letter_ids: number[] = [];
   for (let at = DROP_HEADER_BYTES; at < view.length; at += LETTER_ID_BYTES) {
     letter_ids.push(Number(view.readBigUInt64LE(at)));
@@ -123,7 +138,7 @@ export function decodeDrop(view: Buffer): DropCommand {
 }
 
 /** Where the letter at `at` ends, or null if it is cut short. */
-export function letterEnd(view: Buffer, at: number): number | null {
+export function deadLetterEnd(view: Buffer, at: number): number | null {
   if (at + LETTER_HEADER_BYTES > view.length) return null;
   const item_at = at + LETTER_HEADER_BYTES + view.readUInt16LE(at + 21);
   if (item_at > view.length) return null;
@@ -132,7 +147,7 @@ export function letterEnd(view: Buffer, at: number): number | null {
 }
 
 /** Reads a letter that is whole; its item is a view. */
-export function decodeLetter(view: Buffer, at: number): { readonly letter: BuriedItem; readonly end: number } {
+export function decodeDeadLetter(view: Buffer, at: number): { readonly letter: BuriedItem; readonly end: number } {
   const item_at = at + LETTER_HEADER_BYTES + view.readUInt16LE(at + 21);
   const end = item_at + view.readUInt32LE(item_at - 4);
   const letter = {

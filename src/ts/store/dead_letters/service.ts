@@ -8,11 +8,13 @@ import { proposalRefusal } from '../../replica/leadership/mastership.js';
 import type { RpcAnswer } from '../../rpc/server/server.js';
 import type { StoreView } from '../config/store_view.js';
 import { CONSUMER_GROUP_MAX } from '../queue/cursors.js';
+import { groupOfQueue } from '../queue/paxos_group.js';
 import { checkDestination, checkMaster, type Refusal, refusal } from '../rpc/admission.js';
 import { refusalReply } from '../rpc/reply.js';
-import { groupOfQueue, type StoreStateMachine } from '../state/state_machine.js';
-import { type BuriedItem, encodeBury, encodeDrop, LETTERS_PER_COMMAND_MAX } from './command.js';
-import { type Letter, letterBytes } from './state.js';
+import type { StoreStateMachine } from '../state/state_machine.js';
+import { type BuriedItem, DEAD_LETTERS_PER_COMMAND_MAX, encodeBury, encodeDrop } from './command.js';
+import { DEAD_LETTERS_FEATURE } from './feature.js';
+import { deadLetterBytes, type StoredDeadLetter } from './state.js';
 
 /** Most letters in one answer. */
 const LISTED_MAX = 1_000;
@@ -59,7 +61,7 @@ export class DeadLetterService {
     const items = letters.map(buriedItem);
     // The cursor of an item that is not there would be that of a later one.
     if (items.some(({ cursor }) => cursor > machine.lastCursor(group))) return refused(refusal(RetCode.ARG));
-    const bytes = items.reduce((sum, item) => sum + letterBytes(item), machine.dead_letters.of(group).bytes);
+    const bytes = items.reduce((sum, item) => sum + deadLetterBytes(item), machine.features(group).dead_letters.bytes);
     if (bytes > view.dead_letter_bytes_max / log.groups) return refused(refusal(RetCode.SIZE_TOO_LARGE));
     // This code makes the consumer write the letters to its own file and go on.
     if (!admitRetry(group, body.length)) return refused(refusal(RetCode.SIZE_TOO_LARGE));
@@ -78,8 +80,8 @@ export class DeadLetterService {
       (group) => log.mastership(group).role === 'master',
     );
     const found = led.flatMap((group) => {
-      const letters = [...machine.dead_letters.of(group).all()];
-      return letters.map((letter) => ({ letter, id: machine.dead_letters.idOf(group, letter.number) }));
+      const letters = [...machine.features(group).dead_letters.all()];
+      return letters.map((letter) => ({ letter, id: letter.number * log.groups + group }));
     });
     const { letter_id, after_letter_id, consumer_group_id, pub_id } = request;
     const letters = found
@@ -104,10 +106,12 @@ export class DeadLetterService {
     if (wrong !== null) return refused(wrong);
     if (this.#parts === null) return refused(refusal(RetCode.NO_MASTER));
     const { log, machine } = this.#parts;
-    const { group, number } = machine.dead_letters.placeOf(Number(request.letter_id));
+    const id = Number(request.letter_id);
+    const group = id % log.groups;
+    const number = (id - group) / log.groups;
     const elsewhere = checkMaster(this.#view(), log, group);
     if (elsewhere !== null) return refused(elsewhere);
-    const dropped = machine.dead_letters.of(group).get(number) !== undefined;
+    const dropped = machine.features(group).dead_letters.get(number) !== undefined;
     const failed = dropped ? await this.#propose(group, encodeDrop([number])) : null;
     return failed ?? { result: RetCode.OK, body: [encode('DropDeadLetterResponse', { dropped, redirect_addr: {} })] };
   }
@@ -117,7 +121,7 @@ export class DeadLetterService {
     if (this.#parts === null) return refused(refusal(RetCode.NO_MASTER));
     const { log } = this.#parts;
     try {
-      await log.propose(group, command);
+      await log.propose(group, command, DEAD_LETTERS_FEATURE.level);
       return null;
     } catch (error) {
       if (!(error instanceof PhxError)) throw error;
@@ -142,7 +146,7 @@ function checkLetters(view: StoreView, queue_id: number, letters: readonly DeadL
     if (scanItem(item).topic_id !== view.topic_id) return refusal(RetCode.RANGE_TOPIC);
     bytes += item.length;
   }
-  const is_much = letters.length > LETTERS_PER_COMMAND_MAX || bytes > view.items_byte_size_limit;
+  const is_much = letters.length > DEAD_LETTERS_PER_COMMAND_MAX || bytes > view.items_byte_size_limit;
   return is_much ? refusal(RetCode.SIZE_TOO_LARGE) : null;
 }
 
@@ -159,7 +163,7 @@ function buriedItem({
   return { ...place, pub_id, attempts, reason, item };
 }
 
-function described(letter: Letter, id: number, with_item: boolean): DeadLetter {
+function described(letter: StoredDeadLetter, id: number, with_item: boolean): DeadLetter {
   const { queue_id, cursor, consumer_group, pub_id, attempts, time_ms, reason, item } = letter;
   return {
     letter_id: BigInt(id),

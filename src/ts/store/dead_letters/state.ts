@@ -7,7 +7,7 @@
  */
 import { PhxError } from '../../errors.js';
 import { SectionReader, SectionWriter } from '../queue/sections.js';
-import { type BuriedItem, decodeLetter, encodeLetter, letterEnd } from './command.js';
+import { type BuriedItem, deadLetterEnd, decodeDeadLetter, encodeDeadLetter } from './command.js';
 
 const HEADER_BYTES = 12;
 const ENTRY_BYTES = 20;
@@ -15,7 +15,7 @@ const ENTRY_BYTES = 20;
 const LETTER_OVERHEAD_BYTES = 200;
 
 /** A letter that lies there. */
-export interface Letter extends BuriedItem {
+export interface StoredDeadLetter extends BuriedItem {
   /** Of its Paxos group; later letters have higher ones. */
   readonly number: number;
   /** When it was put there, by its master's clock. */
@@ -23,8 +23,8 @@ export interface Letter extends BuriedItem {
 }
 
 /** See the head of this file. */
-export class GroupLetters {
-  readonly #letters = new Map<number, Letter>();
+export class GroupDeadLetters {
+  readonly #letters = new Map<number, StoredDeadLetter>();
   /** Numbers by what makes a letter the same when it is buried again. */
   readonly #numbers = new Map<string, number>();
   #newest = 0;
@@ -40,11 +40,11 @@ export class GroupLetters {
   }
 
   /** By ascending number. */
-  all(): Iterable<Letter> {
+  all(): Iterable<StoredDeadLetter> {
     return this.#letters.values();
   }
 
-  get(number: number): Letter | undefined {
+  get(number: number): StoredDeadLetter | undefined {
     return this.#letters.get(number);
   }
 
@@ -63,7 +63,7 @@ export class GroupLetters {
     if (letter === undefined) return false;
     this.#letters.delete(number);
     this.#numbers.delete(keyOf(letter));
-    this.#bytes -= letterBytes(letter);
+    this.#bytes -= deadLetterBytes(letter);
     return true;
   }
 
@@ -71,7 +71,7 @@ export class GroupLetters {
     if (this.#newest === 0) return new Uint8Array(0);
     const writer = new SectionWriter(HEADER_BYTES + this.#bytes).counted().u64(this.#newest);
     for (const letter of this.#letters.values()) {
-      const parts = encodeLetter(letter);
+      const parts = encodeDeadLetter(letter);
       const bytes = parts.reduce((sum, part) => sum + part.length, 0);
       writer.reserve(ENTRY_BYTES + bytes);
       writer.u64(letter.number).u64(letter.time_ms).u32(bytes);
@@ -81,8 +81,8 @@ export class GroupLetters {
   }
 
   /** Throws LOG_CORRUPT. */
-  static decode(section: Uint8Array | undefined): GroupLetters {
-    const letters = new GroupLetters();
+  static decode(section: Uint8Array | undefined): GroupDeadLetters {
+    const letters = new GroupDeadLetters();
     if (section === undefined || section.length === 0) return letters;
     const reader = new SectionReader(section, 'snapshot');
     let left = reader.u32();
@@ -91,26 +91,26 @@ export class GroupLetters {
       const [number, time_ms] = [reader.u64(), reader.u64()];
       const view = reader.bytes(reader.u32());
       const bytes = Buffer.from(view.buffer, view.byteOffset, view.length);
-      if (letterEnd(bytes, 0) !== bytes.length) {
+      if (deadLetterEnd(bytes, 0) !== bytes.length) {
         throw new PhxError('LOG_CORRUPT', 'the snapshot of a checkpoint holds a dead letter that cannot be read');
       }
-      letters.#include({ ...decodeLetter(bytes, 0).letter, number, time_ms });
+      letters.#include({ ...decodeDeadLetter(bytes, 0).letter, number, time_ms });
     }
     reader.end();
     return letters;
   }
 
-  #include(from: Letter): void {
+  #include(from: StoredDeadLetter): void {
     // A copy: it outlives the value in which it came.
     const letter = { ...from, item: Uint8Array.from(from.item) };
     this.#letters.set(letter.number, letter);
     this.#numbers.set(keyOf(letter), letter.number);
-    this.#bytes += letterBytes(letter);
+    this.#bytes += deadLetterBytes(letter);
   }
 }
 
 /** What a letter takes in memory, about. */
-export function letterBytes({ item, reason }: Pick<BuriedItem, 'item' | 'reason'>): number {
+export function deadLetterBytes({ item, reason }: Pick<BuriedItem, 'item' | 'reason'>): number {
   return LETTER_OVERHEAD_BYTES + item.length + 2 * reason.length;
 }
 

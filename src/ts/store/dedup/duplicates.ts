@@ -9,7 +9,7 @@ import { SectionReader, SectionWriter } from '../queue/sections.js';
 const ITEM_BYTES = 12;
 
 /** See the head of this file. Bounded as the index is: by what the log keeps. */
-export class LeftOut {
+export class SkippedItems {
   /** Offsets by instance, both ascending. */
   readonly #offsets = new Map<number, Set<number>>();
 
@@ -44,8 +44,8 @@ export class LeftOut {
   }
 
   /** Throws LOG_CORRUPT. */
-  static decode(section: Uint8Array | undefined): LeftOut {
-    const left_out = new LeftOut();
+  static decode(section: Uint8Array | undefined): SkippedItems {
+    const left_out = new SkippedItems();
     if (section === undefined) return left_out;
     const reader = new SectionReader(section, 'retention');
     for (let left = reader.u32(); left > 0; left -= 1) left_out.add(reader.u64(), reader.u32());

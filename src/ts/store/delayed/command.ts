@@ -8,9 +8,10 @@
  * the items come again in an ADD of version 3.
  */
 import { assert } from '../../errors.js';
+import type { CommandFormat } from '../state/feature.js';
 
 export const DELAY_KIND = 7;
-const DELAY_VERSION = 1;
+const VERSION = 1;
 const HEADER_BYTES = 34;
 const ITEM_HEADER_BYTES = 20;
 const NO_PRODUCER = '0'.repeat(16);
@@ -25,6 +26,7 @@ export interface ItemToDelay {
   readonly item: Uint8Array;
 }
 
+/** A decoded DELAY command. */
 export interface DelayCommand {
   readonly kind: typeof DELAY_KIND;
   /** Wall clock of the proposer. */
@@ -36,12 +38,20 @@ export interface DelayCommand {
   readonly items: readonly ItemToDelay[];
 }
 
+/** How to read a DELAY command. */
+export const DELAY_FORMAT: CommandFormat<DelayCommand> = {
+  kind: DELAY_KIND,
+  versions: [VERSION],
+  validate: delayError,
+  decode: decodeDelay,
+};
+
 /** DELAY as the parts of a proposal. */
 export function encodeDelay(command: Omit<DelayCommand, 'kind'>): Uint8Array[] {
   const { time_ms, queue_id, producer, settled_below, items } = command;
   const head = Buffer.alloc(HEADER_BYTES);
   head.writeUInt8(DELAY_KIND, 0);
-  head.writeUInt8(DELAY_VERSION, 1);
+  head.writeUInt8(VERSION, 1);
   head.writeBigUInt64LE(BigInt(time_ms), 2);
   head.writeInt32LE(queue_id, 10);
   head.write(producer ?? NO_PRODUCER, 14, 'hex');
@@ -50,8 +60,7 @@ export function encodeDelay(command: Omit<DelayCommand, 'kind'>): Uint8Array[] {
   return [head, ...items.flatMap(encodeItem)];
 }
 
-/** Why a DELAY of a known version cannot be read, or null if it can. */
-export function delayDefect(view: Buffer): string | null {
+function delayError(view: Buffer): string | null {
   if (view.length < HEADER_BYTES) return 'a DELAY command has a count';
   let at = HEADER_BYTES;
   for (let left = view.readUInt32LE(30); left > 0; left -= 1) {
@@ -61,8 +70,7 @@ export function delayDefect(view: Buffer): string | null {
   return at === view.length ? null : 'a DELAY command has its length';
 }
 
-/** Reads a DELAY without a defect; items are views. */
-export function decodeDelay(view: Buffer): DelayCommand {
+function decodeDelay(view: Buffer): DelayCommand {
   const items: ItemToDelay[] = [];
   for (let at = HEADER_BYTES; at < view.length; ) {
     const item_at = at + ITEM_HEADER_BYTES;

@@ -13,6 +13,7 @@ import { encode } from '../../protocol/messages.js';
 import type { StoreView } from '../config/store_view.js';
 import { encodeRelease } from '../state/command.js';
 import type { StoreStateMachine } from '../state/state_machine.js';
+import { DELAY_FEATURE } from './feature.js';
 import type { DelayedItem } from './state.js';
 
 /** Most items of one ADD. */
@@ -50,29 +51,30 @@ export class Releaser {
   }
 
   start(): void {
-    this.#options.machine.delayed.onKept = (group) => this.#kept(group);
+    this.#options.machine.onDelayed = (group) => this.#kept(group);
     this.#arm();
   }
 
   stop(): void {
     this.#stopped = true;
-    this.#options.machine.delayed.onKept = () => undefined;
+    this.#options.machine.onDelayed = () => undefined;
     if (this.#timer !== null) clearTimeout(this.#timer);
   }
 
   /** Many items may come at a time: what is due later than the next look changes nothing. */
   #kept(group: number): void {
-    const { delayed } = this.#options.machine;
-    if (this.#timer === null || delayed.of(group).next_due_ms < this.#wakes_at_ms) this.#arm();
+    const { delayed } = this.#options.machine.features(group);
+    if (this.#timer === null || delayed.next_due_ms < this.#wakes_at_ms) this.#arm();
   }
 
   /** Looks again when the next item is due. */
   #arm(): void {
     const { machine, now_ms } = this.#options;
-    if (this.#stopped || machine.delayed.count === 0) return;
+    if (this.#stopped || machine.sum(({ delayed }) => delayed.count) === 0) return;
     const now = now_ms();
     let at_ms = now + LOOK_MS;
-    for (const group of this.#ready()) at_ms = Math.min(at_ms, Math.max(machine.delayed.of(group).next_due_ms, now));
+    for (const group of this.#ready())
+      at_ms = Math.min(at_ms, Math.max(machine.features(group).delayed.next_due_ms, now));
     if (this.#timer !== null) {
       if (this.#wakes_at_ms <= at_ms) return;
       clearTimeout(this.#timer);
@@ -87,7 +89,7 @@ export class Releaser {
     const { log, machine, hasSpace } = this.#options;
     return Array.from({ length: log.groups }, (_, group) => group).filter(
       (group) =>
-        machine.delayed.of(group).count > 0 &&
+        machine.features(group).delayed.count > 0 &&
         !this.#releasing.has(group) &&
         log.mastership(group).role === 'master' &&
         hasSpace(group),
@@ -98,7 +100,7 @@ export class Releaser {
     this.#timer = null;
     const { machine, now_ms, onDefect } = this.#options;
     for (const group of this.#ready()) {
-      if (machine.delayed.of(group).next_due_ms > now_ms()) continue;
+      if (machine.features(group).delayed.next_due_ms > now_ms()) continue;
       this.#releasing.add(group);
       this.#release(group)
         .catch(onDefect)
@@ -114,7 +116,7 @@ export class Releaser {
   async #release(group: number): Promise<void> {
     const { machine, view, now_ms } = this.#options;
     for (;;) {
-      const delayed = machine.delayed.of(group);
+      const delayed = machine.features(group).delayed;
       const due = delayed.due(now_ms(), RELEASE_ITEMS_MAX, view().items_byte_size_limit);
       if (due.length === 0 || this.#stopped) return;
       try {
@@ -127,7 +129,7 @@ export class Releaser {
         return;
       } finally {
         // What was appended is not there any more.
-        delayed.giveBack(due);
+        delayed.requeue(due);
       }
     }
   }
@@ -145,7 +147,7 @@ export class Releaser {
       const head = encode('AddRequest', { topic_id, store_id: store_id ?? 0, queue_id });
       const body = Buffer.concat([head, ...items.flatMap(({ item }) => [itemPrefix(item.length), item])]);
       const numbers = items.map(({ number }) => number);
-      return log.propose(group, encodeRelease(now_ms(), numbers, body));
+      return log.propose(group, encodeRelease(now_ms(), numbers, body), DELAY_FEATURE.level);
     });
     // All of them, whatever became of the others: what is under way is not proposed again meanwhile.
     const outcomes = await Promise.allSettled(proposals);

@@ -7,10 +7,11 @@ import { RetCode } from '../../protocol/ret_code.js';
 import { proposalRefusal } from '../../replica/leadership/mastership.js';
 import type { ProposeGate } from '../add/propose_gate.js';
 import { overlaps, type StoreView } from '../config/store_view.js';
+import { groupOfQueue } from '../queue/paxos_group.js';
 import { checkDestination, checkMaster, type Refusal, refusal } from '../rpc/admission.js';
-import { groupOfQueue, type StoreStateMachine } from '../state/state_machine.js';
+import type { StoreStateMachine } from '../state/state_machine.js';
 import { encodeDelay, type ItemToDelay } from './command.js';
-import type { DelayResult } from './delayed.js';
+import { DELAY_FEATURE, type DelayResult } from './feature.js';
 import { delayedBytes } from './state.js';
 
 /** How far ahead an item may be due: a year and a day. */
@@ -55,18 +56,20 @@ export async function delayItems(
   if (elsewhere !== null) return elsewhere;
   if (!hasSpace(group) || gate.isStuck(group, view.propose_wait_threshold_ms))
     return refusal(RetCode.PROPOSE_FAST_REJECT);
-  const { delayed } = machine;
   const memory_bytes = items.reduce((sum, { item }) => sum + delayedBytes(item), 0);
   // Others leave as they become due: it is worth trying again.
-  if (delayed.bytes + delayed.proposed_bytes + memory_bytes > view.delayed_bytes_max) {
+  if (
+    machine.sum(({ delayed }) => delayed.bytes) + machine.proposed_delay_bytes + memory_bytes >
+    view.delayed_bytes_max
+  ) {
     return refusal(RetCode.PROPOSE_FAST_REJECT);
   }
   const producer = isSequenced(request) ? producer_id.toString(16).padStart(16, '0') : null;
   const command = encodeDelay({ time_ms, queue_id, producer, settled_below: safe(settled_below), items });
-  delayed.proposed_bytes += memory_bytes;
+  machine.proposed_delay_bytes += memory_bytes;
   const under_way = gate.begin(group);
   try {
-    const { result } = await log.propose(group, command);
+    const { result } = await log.propose(group, command, DELAY_FEATURE.level);
     assert(isDelayResult(result), 'a DELAY is applied as it was proposed');
     return { code: RetCode.OK, ...result, sequenced: producer !== null };
   } catch (error) {
@@ -74,7 +77,7 @@ export async function delayItems(
     return proposalRefusal(error, () => checkMaster(view, log, group));
   } finally {
     gate.end(group, under_way);
-    delayed.proposed_bytes -= memory_bytes;
+    machine.proposed_delay_bytes -= memory_bytes;
   }
 }
 

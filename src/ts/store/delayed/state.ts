@@ -85,7 +85,7 @@ export class GroupDelayed {
   }
 
   /** These are due still, unless they were taken out meanwhile. */
-  giveBack(items: readonly DelayedItem[]): void {
+  requeue(items: readonly DelayedItem[]): void {
     for (const item of items) if (this.#items.has(item.number)) this.#enterHeap(item);
   }
 

@@ -9,8 +9,10 @@ import type { ReplicatedLog } from '../../paxos/replicated_log.js';
 import type { GetRequest } from '../../protocol/messages.js';
 import { RetCode } from '../../protocol/ret_code.js';
 import { proposalRefusal, type Refusal, refusal } from '../../replica/leadership/mastership.js';
-import { groupOfQueue, type StoreStateMachine } from '../state/state_machine.js';
+import { groupOfQueue } from '../queue/paxos_group.js';
+import type { StoreStateMachine } from '../state/state_machine.js';
 import { encodeFence } from './command.js';
+import { FENCES_FEATURE } from './feature.js';
 
 type FencedRequest = Pick<GetRequest, 'queue_id' | 'consumer_group_id' | 'fence_token' | 'process_id'>;
 
@@ -18,7 +20,7 @@ type FencedRequest = Pick<GetRequest, 'queue_id' | 'consumer_group_id' | 'fence_
 export function checkFence(request: FencedRequest, machine: StoreStateMachine, groups: number): Refusal | null {
   const { queue_id, consumer_group_id, fence_token, process_id } = request;
   if (fence_token === 0n && process_id === 0n) return null;
-  const known = machine.fences.of(groupOfQueue(queue_id, groups)).tokenOf(queue_id, consumer_group_id);
+  const known = machine.features(groupOfQueue(queue_id, groups)).fences.tokenOf(queue_id, consumer_group_id);
   return Number(fence_token) >= known ? null : refusal(RetCode.ACQUIRE_LOCK_FAIL);
 }
 
@@ -36,9 +38,9 @@ export async function passFence(
   const group = groupOfQueue(queue_id, log.groups);
   const token = Number(fence_token);
   // Proposing token 0 would remove the fence.
-  if (token === 0 || token === machine.fences.of(group).tokenOf(queue_id, consumer_group)) return null;
+  if (token === 0 || token === machine.features(group).fences.tokenOf(queue_id, consumer_group)) return null;
   try {
-    await log.propose(group, encodeFence([{ queue_id, consumer_group, token }]));
+    await log.propose(group, encodeFence([{ queue_id, consumer_group, token }]), FENCES_FEATURE.level);
   } catch (error) {
     if (!(error instanceof PhxError)) throw error;
     return proposalRefusal(error, whoLeads);

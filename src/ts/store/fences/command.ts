@@ -6,9 +6,10 @@
  * Token 0: no token is needed any more.
  */
 import { assert } from '../../errors.js';
+import type { CommandFormat } from '../state/feature.js';
 
 export const FENCE_KIND = 8;
-const FENCE_VERSION = 1;
+const VERSION = 1;
 const HEADER_BYTES = 6;
 const ENTRY_BYTES = 13;
 
@@ -23,17 +24,26 @@ export interface Fence {
   readonly token: number;
 }
 
+/** A decoded FENCE command. */
 export interface FenceCommand {
   readonly kind: typeof FENCE_KIND;
   readonly fences: readonly Fence[];
 }
+
+/** How to read a FENCE command. */
+export const FENCE_FORMAT: CommandFormat<FenceCommand> = {
+  kind: FENCE_KIND,
+  versions: [VERSION],
+  validate: fenceError,
+  decode: decodeFence,
+};
 
 /** FENCE as the parts of a proposal. */
 export function encodeFence(fences: readonly Fence[]): Uint8Array[] {
   assert(fences.length <= FENCES_MAX, 'a FENCE command is bounded');
   const bytes = Buffer.alloc(HEADER_BYTES + fences.length * ENTRY_BYTES);
   bytes.writeUInt8(FENCE_KIND, 0);
-  bytes.writeUInt8(FENCE_VERSION, 1);
+  bytes.writeUInt8(VERSION, 1);
   bytes.writeUInt32LE(fences.length, 2);
   for (const [i, { queue_id, consumer_group, token }] of fences.entries()) {
     const at = HEADER_BYTES + i * ENTRY_BYTES;
@@ -44,15 +54,13 @@ export function encodeFence(fences: readonly Fence[]): Uint8Array[] {
   return [bytes];
 }
 
-/** Why a FENCE of a known version cannot be read, or null if it can. */
-export function fenceDefect(view: Buffer): string | null {
+function fenceError(view: Buffer): string | null {
   if (view.length < HEADER_BYTES) return 'a FENCE command has a count';
   const bytes_expected = HEADER_BYTES + view.readUInt32LE(2) * ENTRY_BYTES;
   return view.length === bytes_expected ? null : 'a FENCE command has its length';
 }
 
-/** Reads a FENCE without a defect. */
-export function decodeFence(view: Buffer): FenceCommand {
+function decodeFence(view: Buffer): FenceCommand {
   const fences: Fence[] = [];
   for (let at = HEADER_BYTES; at < view.length; at += ENTRY_BYTES) {
     fences.push({

@@ -9,6 +9,7 @@
 import type { ReplicatedLog } from '../../paxos/replicated_log.js';
 import type { StoreStateMachine } from '../state/state_machine.js';
 import { encodeFence, FENCES_MAX, type Fence } from './command.js';
+import { FENCES_FEATURE } from './feature.js';
 
 export interface ResetAnswer {
   /** Paxos groups that this replica leads. */
@@ -34,10 +35,10 @@ export async function answerReset(
   for (let group = 0; group < log.groups; group += 1) {
     if (log.mastership(group).role !== 'master') continue;
     led_group_ids.push(group);
-    const found = machine.fences.of(group).list().filter(isAsked);
+    const found = machine.features(group).fences.list().filter(isAsked);
     for (let at = 0; at < found.length; at += FENCES_MAX) {
       const some = found.slice(at, at + FENCES_MAX);
-      await log.propose(group, encodeFence(some.map((fence) => ({ ...fence, token: 0 }))));
+      await log.propose(group, encodeFence(some.map((fence) => ({ ...fence, token: 0 }))), FENCES_FEATURE.level);
     }
     reset.push(...found);
   }

@@ -3,9 +3,8 @@
  *
  *   fences u32 | fences x (queue i32, consumer group u32, token u64), by ascending queue and consumer group
  */
-import { assert } from '../../errors.js';
 import { SectionReader, SectionWriter } from '../queue/sections.js';
-import type { Fence, FenceCommand } from './command.js';
+import type { Fence } from './command.js';
 
 const FENCE_BYTES = 16;
 
@@ -52,29 +51,6 @@ export class GroupFences {
     }
     reader.end();
     return fences;
-  }
-}
-
-/** Those of all Paxos groups of a store. */
-export class Fences {
-  readonly #groups: GroupFences[];
-
-  constructor(groups: number) {
-    this.#groups = Array.from({ length: groups }, () => new GroupFences());
-  }
-
-  of(group: number): GroupFences {
-    const fences = this.#groups[group];
-    assert(fences !== undefined, 'the group exists');
-    return fences;
-  }
-
-  restore(group: number, fences: GroupFences): void {
-    this.#groups[group] = fences;
-  }
-
-  apply(group: number, { fences }: FenceCommand): void {
-    for (const fence of fences) this.of(group).set(fence);
   }
 }
 

@@ -9,7 +9,7 @@ const MULTIPLIER_B = 0x297a_2d3b;
 const CURSOR_MULTIPLIER = 0x9e37_79b1;
 
 /** How many items there were, and their digest. */
-export interface ChainPoint {
+export interface Digest {
   readonly items: number;
   /** Halves of the digest, signed. */
   readonly a: number;
@@ -17,24 +17,24 @@ export interface ChainPoint {
 }
 
 /** Before the first item. */
-export const EMPTY_DIGEST: ChainPoint = { items: 0, a: 0, b: 0 };
+export const EMPTY_DIGEST: Digest = { items: 0, a: 0, b: 0 };
 
 /** Whether two sequences are the same, as far as a digest tells. */
-export function sameChain(one: ChainPoint, other: ChainPoint): boolean {
+export function sameDigest(one: Digest, other: Digest): boolean {
   return one.items === other.items && one.a === other.a && one.b === other.b;
 }
 
 /** A sequence that grows. */
-export class Chain implements ChainPoint {
+export class RunningDigest implements Digest {
   items = 0;
   a = 0;
   b = 0;
 
-  constructor(point: ChainPoint = EMPTY_DIGEST) {
+  constructor(point: Digest = EMPTY_DIGEST) {
     this.set(point);
   }
 
-  set({ items, a, b }: ChainPoint): void {
+  set({ items, a, b }: Digest): void {
     this.items = items;
     this.a = a;
     this.b = b;
@@ -47,20 +47,20 @@ export class Chain implements ChainPoint {
   }
 
   /** As a value that stays as it is. */
-  point(): ChainPoint {
+  point(): Digest {
     return { items: this.items, a: this.a, b: this.b };
   }
 }
 
 /** Items in columns; their cursors are relative to a base. */
-export interface ChainedItems {
+export interface DigestColumns {
   readonly cursor_base: number;
   readonly cursors: ArrayLike<number>;
   readonly checksums: ArrayLike<number>;
 }
 
-/** The sequence `before` with these items behind it: what `Chain.add` makes of them, in three fifths of the time. */
-export function chainWith(before: ChainPoint, { cursor_base, cursors, checksums }: ChainedItems): ChainPoint {
+/** The sequence `before` with these items behind it: what `RunningDigest.add` makes of them, in three fifths of the time. */
+export function extendDigest(before: Digest, { cursor_base, cursors, checksums }: DigestColumns): Digest {
   let a = before.a | 0;
   let b = before.b | 0;
   const base = cursor_base | 0;
@@ -84,6 +84,6 @@ function nextB(b: number, cursor: number, checksum: number): number {
 }
 
 /** For people: 16 hexadecimal digits. */
-export function digestOf({ a, b }: ChainPoint): string {
+export function formatDigest({ a, b }: Digest): string {
   return [a, b].map((half) => (half >>> 0).toString(16).padStart(8, '0')).join('');
 }

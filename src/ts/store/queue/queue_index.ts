@@ -2,11 +2,11 @@
  * The index of one queue: for each retained item where its bytes are in the log, and their checksum. It lies in chunks that keep
  * cursor and instance relative to their first entry; items are appended at the tail and trimmed at the head. An entry takes 20 bytes
  * in the newest chunk, and in the others as few as their values need, mostly 11 to 16.
- * Each chunk knows the chain of all items before it (`reconciliation/chain.ts`), as it was given from outside: so whether the
+ * Each chunk knows the digest of all items before it (`reconciliation/digest.ts`), as it was given from outside: so whether the
  * entries of a chunk are complete can be told from the chunk alone.
  */
 import { assert } from '../../errors.js';
-import { Chain, type ChainPoint, chainWith, EMPTY_DIGEST, sameChain } from './digest.js';
+import { type Digest, EMPTY_DIGEST, extendDigest, RunningDigest, sameDigest } from './digest.js';
 import { type Columns, enlarged, NO_COLUMNS, narrowed, release } from './index_columns.js';
 import { ENTRIES_MAX, type ReadWindow } from './read_window.js';
 
@@ -24,16 +24,16 @@ export interface IndexEntry {
 }
 
 /** Entries of a chunk do not add up to what was added. */
-export interface IndexDefect {
+export interface IndexMismatch {
   readonly from_cursor: number;
   readonly through_cursor: number;
-  readonly expected: ChainPoint;
-  readonly found: ChainPoint;
+  readonly expected: Digest;
+  readonly found: Digest;
 }
 
 interface Chunk {
   /** All items before the first entry that was not trimmed. */
-  readonly chain: Chain;
+  readonly digest: RunningDigest;
   readonly cursor_base: number;
   readonly instance_base: number;
   columns: Columns;
@@ -49,21 +49,21 @@ export class QueueIndex {
   #items = 0;
   #last_cursor: number;
   #trimmed_through = 0;
-  #chain_known_from: number;
-  #chain_begins = false;
+  #digest_known_from: number;
+  #digest_restarts = false;
 
   /** `trimmed_through` is the cursor of the newest item that was there and was trimmed; 0: there was none. */
   constructor(trimmed_through = 0) {
     this.#last_cursor = trimmed_through;
-    this.#chain_known_from = trimmed_through;
+    this.#digest_known_from = trimmed_through;
   }
 
-  /** The chain of the items up to a cursor is known for cursors from here on. */
-  get chainKnownFrom(): number {
-    return this.#chain_known_from;
+  /** The digest of the items up to a cursor is known for cursors from here on. */
+  get digestKnownFrom(): number {
+    return this.#digest_known_from;
   }
 
-  /** Number of chunks, for `chunkDefect`. */
+  /** Number of chunks, for `verifyChunk`. */
   get chunks(): number {
     return this.#chunks.length;
   }
@@ -101,14 +101,14 @@ export class QueueIndex {
     return bytes;
   }
 
-  /** Appends an entry at the tail; `before` is the chain of all items before it. */
+  /** Appends an entry at the tail; `before` is the digest of all items before it. */
   append(
     cursor: number,
     instance: number,
     offset: number,
     item_bytes: number,
     checksum = 0,
-    before: ChainPoint = EMPTY_DIGEST,
+    before: Digest = EMPTY_DIGEST,
   ): void {
     assert(cursor > this.#last_cursor && Number.isSafeInteger(cursor), 'cursors of a queue increase strictly');
     const chunk = this.#tailFor(cursor, instance, before);
@@ -163,28 +163,28 @@ export class QueueIndex {
     return items;
   }
 
-  /** The chain begins anew behind the newest item. */
-  beginChain(): void {
-    this.#chain_known_from = this.#last_cursor;
-    this.#chain_begins = true;
+  /** The digest begins anew behind the newest item. */
+  restartDigest(): void {
+    this.#digest_known_from = this.#last_cursor;
+    this.#digest_restarts = true;
   }
 
-  /** The chain of all items up to `cursor`, which is at least `chainKnownFrom`; `appended` is that of all items. */
-  chainAt(cursor: number, appended: ChainPoint): ChainPoint {
+  /** The digest of all items up to `cursor`, which is at least `digestKnownFrom`; `appended` is that of all items. */
+  digestAt(cursor: number, appended: Digest): Digest {
     const chunk = this.#chunks[this.#chunkAfter(cursor)];
-    return chunk === undefined ? pointOf(appended) : chainOf(chunk, entryAfter(chunk, cursor));
+    return chunk === undefined ? pointOf(appended) : digestBefore(chunk, entryAfter(chunk, cursor));
   }
 
-  /** Whether the entries of a chunk are those that were added; `appended` is the chain of all items. */
-  chunkDefect(chunk_number: number, appended: ChainPoint): IndexDefect | null {
+  /** Whether the entries of a chunk are those that were added; `appended` is the digest of all items. */
+  verifyChunk(chunk_number: number, appended: Digest): IndexMismatch | null {
     const chunk = this.#chunks[chunk_number];
     if (chunk === undefined || chunk.count === chunk.head) return null;
     const through_cursor = cursorAt(chunk, chunk.count - 1);
-    // Begun before the chain was.
-    if (through_cursor <= this.#chain_known_from) return null;
-    const expected = this.#chunks[chunk_number + 1]?.chain ?? appended;
-    const found = chainOf(chunk, chunk.count);
-    if (sameChain(found, expected)) return null;
+    // Begun before the digest was.
+    if (through_cursor <= this.#digest_known_from) return null;
+    const expected = this.#chunks[chunk_number + 1]?.digest ?? appended;
+    const found = digestBefore(chunk, chunk.count);
+    if (sameDigest(found, expected)) return null;
     const from_cursor = cursorAt(chunk, chunk.head) - 1;
     return { from_cursor, through_cursor, expected: pointOf(expected), found };
   }
@@ -206,9 +206,9 @@ export class QueueIndex {
       const live = chunk.count - chunk.head;
       const gone = cursorAt(chunk, chunk.head + Math.min(live, left) - 1);
       this.#trimmed_through = gone;
-      this.#chain_known_from = Math.max(this.#chain_known_from, gone);
+      this.#digest_known_from = Math.max(this.#digest_known_from, gone);
       if (live > left) {
-        chunk.chain.set(chainOf(chunk, chunk.head + left));
+        chunk.digest.set(digestBefore(chunk, chunk.head + left));
         chunk.head += left;
         break;
       }
@@ -233,9 +233,9 @@ export class QueueIndex {
     return low;
   }
 
-  #tailFor(cursor: number, instance: number, before: ChainPoint): Chunk {
+  #tailFor(cursor: number, instance: number, before: Digest): Chunk {
     const tail = this.#chunks.at(-1);
-    if (tail !== undefined && !this.#chain_begins && fits(tail, cursor, instance)) {
+    if (tail !== undefined && !this.#digest_restarts && fits(tail, cursor, instance)) {
       const room = tail.columns.cursors.length;
       if (tail.count < room) return tail;
       if (tail.count < ENTRIES_PER_CHUNK_MAX) {
@@ -246,9 +246,9 @@ export class QueueIndex {
     // The wide columns pass from one newest chunk to the next: they are too old for V8's small collections to give them back.
     const columns = tail?.columns ?? enlarged(NO_COLUMNS, ENTRIES_PER_CHUNK_MIN);
     if (tail !== undefined) tail.columns = narrowed(columns, tail.count);
-    const chain = new Chain(before);
-    const chunk = { cursor_base: cursor, instance_base: instance, columns, head: 0, count: 0, chain };
-    this.#chain_begins = false;
+    const digest = new RunningDigest(before);
+    const chunk = { cursor_base: cursor, instance_base: instance, columns, head: 0, count: 0, digest };
+    this.#digest_restarts = false;
     this.#chunks.push(chunk);
     return chunk;
   }
@@ -300,12 +300,12 @@ function entryAfter(chunk: Chunk, cursor: number): number {
   return low;
 }
 
-/** The chain of all items before entry number `end` of a chunk. */
-function chainOf({ chain, cursor_base, columns, head }: Chunk, end: number): ChainPoint {
+/** The digest of all items before entry number `end` of a chunk. */
+function digestBefore({ digest, cursor_base, columns, head }: Chunk, end: number): Digest {
   const cursors = columns.cursors.subarray(head, end);
-  return chainWith(chain, { cursor_base, cursors, checksums: columns.checksums.subarray(head, end) });
+  return extendDigest(digest, { cursor_base, cursors, checksums: columns.checksums.subarray(head, end) });
 }
 
-function pointOf({ items, a, b }: ChainPoint): ChainPoint {
+function pointOf({ items, a, b }: Digest): Digest {
   return { items, a, b };
 }

@@ -1,105 +1,90 @@
-/**
- * What the AUDIT commands of the Paxos groups do on a replica. The first one of a group begins its chains: at the same instance
- * everywhere, whatever the replicas knew of the items before. What a comparison finds changes nothing of the replicated state.
- */
-import { assert } from '../../errors.js';
-import { type ChainPoint, sameChain } from '../queue/digest.js';
+import { type Digest, sameDigest } from '../queue/digest.js';
 import type { QueueState } from '../state/state_machine.js';
 import type { AuditCommand, AuditEntry } from './command.js';
+import type { LedgerSnapshot, ReconciliationSnapshot } from './section.js';
 
-/** This replica and the proposer of an AUDIT differ in what was added to a queue. */
+/** A queue whose append digest differs between this replica and the proposer of an AUDIT. */
 export interface Divergence {
   readonly queue_id: number;
-  /** The instance at which both had remembered the chain. */
+  /** The instance at which both replicas recorded the digest. */
   readonly instance: number;
-  /** Of the proposer. */
-  readonly expected: ChainPoint;
-  /** Of this replica. */
-  readonly found: ChainPoint;
+  /** The proposer's digest. */
+  readonly expected: Digest;
+  /** This replica's digest. */
+  readonly found: Digest;
 }
 
-interface GroupAudits {
-  /** Instance of the last AUDIT, 0 if there was none; replicated. */
-  last: number;
-  /** Queues that changed since then. */
-  readonly changed: Set<QueueState>;
-  /** What was remembered then. */
-  remembered: readonly AuditEntry[];
-}
-
-/** See the head of this file. */
-export class Audits {
-  /** Divergences that nobody took yet; bounded by the queues. */
-  readonly #found = new Map<number, Divergence>();
-  readonly #groups: readonly GroupAudits[];
-  /** Queues that were compared since the start. */
+/** The outcome of this replica's AUDIT comparisons in all Paxos groups. It never affects the replicated state. */
+export class AuditResults {
+  /** Number of queue digests compared since the process started. */
   compared = 0;
+  /** Divergences that have not been taken yet, at most one per queue. */
+  readonly #divergences = new Map<number, Divergence>();
 
-  constructor(groups: number) {
-    this.#groups = Array.from({ length: groups }, () => ({ last: 0, changed: new Set<QueueState>(), remembered: [] }));
-  }
-
-  /** Instance of the last AUDIT of a group, 0 if there was none. */
-  last(group: number): number {
-    return this.#at(group).last;
-  }
-
-  /** What was remembered at the last AUDIT, for the next one to carry. */
-  remembered(group: number): readonly AuditEntry[] {
-    return this.#at(group).remembered;
-  }
-
-  /** Whether another AUDIT would say something new. */
-  isDue(group: number): boolean {
-    const { last, changed, remembered } = this.#at(group);
-    return last === 0 || changed.size > 0 || remembered.length > 0;
-  }
-
-  /** Items were added to a queue. */
-  changed(queue: QueueState): void {
-    this.#at(queue.group).changed.add(queue);
-  }
-
-  apply(group: number, instance: number, command: AuditCommand, queues: readonly QueueState[]): void {
-    const audits = this.#at(group);
-    if (audits.last === 0) for (const { ledger } of queues) ledger.begin();
-    else if (command.about === audits.last) this.#compare(command, queues);
-    for (const { ledger } of audits.changed) ledger.audited = ledger.appended.point();
-    const changed = [...audits.changed].toSorted((one, other) => one.queue_id - other.queue_id);
-    audits.remembered = changed.map(({ queue_id, ledger }) => ({ queue_id, ...ledger.appended.point() }));
-    audits.changed.clear();
-    audits.last = instance;
-  }
-
-  /** The state of a checkpoint takes the place of a group's. */
-  restore(group: number, last: number): void {
-    const audits = this.#at(group);
-    audits.last = last;
-    audits.changed.clear();
-    audits.remembered = [];
-  }
-
-  /** What was found since the last call. */
-  take(): Divergence[] {
-    const found = [...this.#found.values()];
-    this.#found.clear();
-    return found;
-  }
-
-  #compare({ about, entries }: AuditCommand, queues: readonly QueueState[]): void {
+  /** Compares the digests in an AUDIT with those that this replica recorded at the same instance. */
+  compare({ about, entries }: AuditCommand, queues: readonly QueueState[]): void {
     const by_id = new Map(queues.map((queue) => [queue.queue_id, queue]));
     for (const { queue_id, ...expected } of entries) {
       const found = by_id.get(queue_id)?.ledger.audited;
-      // After a restart from a checkpoint nothing was remembered.
+      // A queue that was restored from a checkpoint has no recorded digest yet.
       if (found === null || found === undefined) continue;
       this.compared += 1;
-      if (!sameChain(found, expected)) this.#found.set(queue_id, { queue_id, instance: about, expected, found });
+      if (!sameDigest(found, expected)) this.#divergences.set(queue_id, { queue_id, instance: about, expected, found });
     }
   }
 
-  #at(group: number): GroupAudits {
-    const audits = this.#groups[group];
-    assert(audits !== undefined, 'the group exists');
-    return audits;
+  /** Returns the divergences found since the last call. */
+  take(): Divergence[] {
+    const divergences = [...this.#divergences.values()];
+    this.#divergences.clear();
+    return divergences;
+  }
+}
+
+/**
+ * The AUDIT state of one Paxos group. The first AUDIT restarts the digests of all its queues. Every replica therefore
+ * starts them at the same instance, regardless of how many of the earlier items it has seen.
+ */
+export class GroupAudits {
+  /** Instance of the last AUDIT, or 0 if there was none. Replicated. */
+  last_instance: number;
+  /** The digests recorded at the last AUDIT. The next AUDIT carries them. */
+  recorded: readonly AuditEntry[] = [];
+  /** Queues that received items since the last AUDIT. */
+  readonly #changed = new Set<QueueState>();
+  /** Ledgers from the snapshot that `restoreLedger` has not used yet, by queue id. */
+  readonly #saved_ledgers: Map<number, LedgerSnapshot>;
+
+  constructor({ last_audit, queues }: ReconciliationSnapshot) {
+    this.last_instance = last_audit;
+    this.#saved_ledgers = new Map(queues);
+  }
+
+  /** Whether another AUDIT would start, record or compare a digest. */
+  get is_due(): boolean {
+    return this.last_instance === 0 || this.#changed.size > 0 || this.recorded.length > 0;
+  }
+
+  /** Notes that items were appended to a queue. */
+  changed(queue: QueueState): void {
+    this.#changed.add(queue);
+  }
+
+  /** Applies an AUDIT to the queues of the Paxos group. */
+  apply(instance: number, command: AuditCommand, queues: readonly QueueState[], results: AuditResults): void {
+    if (this.last_instance === 0) for (const { ledger } of queues) ledger.begin();
+    else if (command.about === this.last_instance) results.compare(command, queues);
+    for (const { ledger } of this.#changed) ledger.audited = ledger.appended.point();
+    const changed = [...this.#changed].toSorted((one, other) => one.queue_id - other.queue_id);
+    this.recorded = changed.map(({ queue_id, ledger }) => ({ queue_id, ...ledger.appended.point() }));
+    this.#changed.clear();
+    this.last_instance = instance;
+  }
+
+  /** Restores a queue's ledger from the snapshot. A snapshot from before the first AUDIT has only the item count. */
+  restoreLedger({ queue_id, ledger, added_items }: QueueState): void {
+    const saved = this.#saved_ledgers.get(queue_id);
+    this.#saved_ledgers.delete(queue_id);
+    ledger.restore(saved ?? { since: 0, since_items: 0, appended: { items: added_items, a: 0, b: 0 }, marks: [] });
   }
 }

@@ -1,39 +1,49 @@
 /**
- * AUDIT: all replicas remember, at this very instance, the chains of the queues that changed since the last one, and compare what
+ * AUDIT: all replicas remember, at this very instance, the digests of the queues that changed since the last one, and compare what
  * they remembered then with what the proposer did. All integers are little-endian.
  *
  *   kind 3 | version 1 | about u64 | count u32 | count x (queue_id i32, items u64, digest 2 x i32)
  *
- * `about` is the instance of the AUDIT at which the proposer remembered these chains, 0 if there was none.
+ * `about` is the instance of the AUDIT at which the proposer remembered these digests, 0 if there was none.
  */
 import { assert } from '../../errors.js';
-import type { ChainPoint } from '../queue/digest.js';
+import type { Digest } from '../queue/digest.js';
+import type { CommandFormat } from '../state/feature.js';
 
 export const AUDIT_KIND = 3;
-const AUDIT_VERSION = 1;
+const VERSION = 1;
 const HEADER_BYTES = 14;
 const ENTRY_BYTES = 20;
 
 /** Most queues in one AUDIT (320 KiB); the others come with the next one. */
 export const AUDIT_ENTRIES_MAX = 16_384;
 
-/** The chain of a queue. */
-export interface AuditEntry extends ChainPoint {
+/** The digest of a queue. */
+export interface AuditEntry extends Digest {
   readonly queue_id: number;
 }
 
+/** A decoded AUDIT command. */
 export interface AuditCommand {
   readonly kind: typeof AUDIT_KIND;
   readonly about: number;
   readonly entries: readonly AuditEntry[];
 }
 
+/** How to read an AUDIT command. */
+export const AUDIT_FORMAT: CommandFormat<AuditCommand> = {
+  kind: AUDIT_KIND,
+  versions: [VERSION],
+  validate: auditError,
+  decode: decodeAudit,
+};
+
 /** AUDIT as the parts of a proposal. */
 export function encodeAudit(about: number, entries: readonly AuditEntry[]): Uint8Array[] {
   assert(entries.length <= AUDIT_ENTRIES_MAX, 'an AUDIT command is bounded');
   const bytes = Buffer.alloc(HEADER_BYTES + entries.length * ENTRY_BYTES);
   bytes.writeUInt8(AUDIT_KIND, 0);
-  bytes.writeUInt8(AUDIT_VERSION, 1);
+  bytes.writeUInt8(VERSION, 1);
   bytes.writeBigUInt64LE(BigInt(about), 2);
   bytes.writeUInt32LE(entries.length, 10);
   for (const [i, { queue_id, items, a, b }] of entries.entries()) {
@@ -46,15 +56,13 @@ export function encodeAudit(about: number, entries: readonly AuditEntry[]): Uint
   return [bytes];
 }
 
-/** Why an AUDIT of a known version cannot be read, or null if it can. */
-export function auditDefect(view: Buffer): string | null {
+function auditError(view: Buffer): string | null {
   if (view.length < HEADER_BYTES) return 'an AUDIT command has a count';
   const bytes_expected = HEADER_BYTES + view.readUInt32LE(10) * ENTRY_BYTES;
   return view.length === bytes_expected ? null : 'an AUDIT command has its length';
 }
 
-/** Reads an AUDIT without a defect. */
-export function decodeAudit(view: Buffer): AuditCommand {
+function decodeAudit(view: Buffer): AuditCommand {
   const entries: AuditEntry[] = [];
   for (let at = HEADER_BYTES; at < view.length; at += ENTRY_BYTES) {
     const queue_id = view.readInt32LE(at);

@@ -2,18 +2,18 @@
  * The out side of one queue and consumer group: what was handed out, computed from the bytes of the replies, and what of it was
  * acknowledged. The master keeps it as it answers; the part that is acknowledged goes to all replicas with the cursors.
  *
- * Its chain begins where the in side's stood at some cursor (an epoch) and goes on with the items of the replies. As long as
+ * Its digest begins where the in side's stood at some cursor (an epoch) and goes on with the items of the replies. As long as
  * nothing was lost, doubled, reordered or changed between the log and the consumers, it equals the in side at every cursor.
  */
 import { CURSOR_NONE } from '../queue/cursors.js';
-import { Chain, type ChainPoint, EMPTY_DIGEST, sameChain } from '../queue/digest.js';
+import { type Digest, EMPTY_DIGEST, RunningDigest, sameDigest } from '../queue/digest.js';
 import { WalkedItems } from './walked_items.js';
 
 /** Items that were handed out and not acknowledged are followed up to so many; then a new epoch begins (1.7 MB). */
 export const PENDING_ITEMS_MAX = 131_072;
 
 /** What happened to the items of a queue, for one consumer group, since the queue began. */
-export interface Tallies {
+export interface DeliveryCounts {
   /** Acknowledged items that were in a reply. */
   readonly delivered: number;
   /** Acknowledged items that a group mask or a skip rule held back. */
@@ -40,11 +40,11 @@ export interface HandledCounts {
 }
 
 /** The out side up to an acknowledged cursor. */
-export interface DeliveryMark extends ChainPoint {
+export interface DeliveryMark extends Digest {
   /** 0: nothing was followed yet. */
   readonly epoch: number;
   readonly cursor: number;
-  readonly tallies: Tallies;
+  readonly tallies: DeliveryCounts;
 }
 
 /** Items that a Get walked over, in order. */
@@ -57,11 +57,11 @@ export interface Walk {
 }
 
 /** The in side of the queue. */
-export interface InSide {
+export interface AppendDigests {
   /** Chains are known from this cursor on. */
   readonly known_from: number;
   /** All items up to a cursor; null before `known_from`. */
-  chainAt(cursor: number): ChainPoint | null;
+  digestAt(cursor: number): Digest | null;
 }
 
 /** In and out differ. */
@@ -71,11 +71,11 @@ export interface Difference {
   readonly from_cursor: number;
   /** up to this one. */
   readonly through_cursor: number;
-  readonly expected: ChainPoint;
-  readonly found: ChainPoint;
+  readonly expected: Digest;
+  readonly found: Digest;
 }
 
-const NO_TALLIES: Tallies = {
+const NO_TALLIES: DeliveryCounts = {
   delivered: 0,
   passed_over: 0,
   handled: 0,
@@ -90,7 +90,7 @@ const NO_TALLIES: Tallies = {
 export const NO_MARK: DeliveryMark = { epoch: 0, cursor: CURSOR_NONE, ...EMPTY_DIGEST, tallies: NO_TALLIES };
 
 /** See the head of this file. */
-export class GroupLedger {
+export class ConsumerLedger {
   #replicated: DeliveryMark = NO_MARK;
   #acknowledged: DeliveryMark = NO_MARK;
   /** The items of replies behind the acknowledged cursor, up to `#handed_through`. */
@@ -116,13 +116,13 @@ export class GroupLedger {
   }
 
   /** A Get acknowledged all up to `prev`, and its reply leaves with the items of `walk`. */
-  commit(walk: Walk, prev: number, in_side: InSide, report: HandledCounts | null): Difference | null {
-    if (!Number.isFinite(in_side.known_from)) return null;
+  commit(walk: Walk, prev: number, appends: AppendDigests, report: HandledCounts | null): Difference | null {
+    if (!Number.isFinite(appends.known_from)) return null;
     const before = this.#acknowledged;
-    this.#handOut(walk, in_side);
+    this.#handOut(walk, appends);
     if (prev <= this.#acknowledged.cursor) return null;
     if (prev > this.#handed_through) {
-      this.#rebase(Math.max(prev, in_side.known_from), in_side);
+      this.#rebase(Math.max(prev, appends.known_from), appends);
       return null;
     }
     this.#fold(prev);
@@ -147,15 +147,15 @@ export class GroupLedger {
   }
 
   /** Compares what this replica knows with its own in side; null if both agree, or nothing new can be compared. */
-  check(in_side: InSide): Difference | null {
+  check(appends: AppendDigests): Difference | null {
     const mark = this.#acknowledged;
     if (mark === this.#checked || mark.epoch === 0) return null;
     this.#checked = mark;
-    const expected = in_side.chainAt(mark.cursor);
+    const expected = appends.digestAt(mark.cursor);
     if (expected === null) return null;
     const from_cursor = Math.min(this.#agreed_through, mark.cursor);
     this.#agreed_through = mark.cursor;
-    if (sameChain(expected, mark)) return null;
+    if (sameDigest(expected, mark)) return null;
     const found = { items: mark.items, a: mark.a, b: mark.b };
     return { kind: 'delivery', from_cursor, through_cursor: mark.cursor, expected, found };
   }
@@ -170,35 +170,35 @@ export class GroupLedger {
   }
 
   /** The items behind `cursor` are going to be handed out again, in a new epoch that begins with the in side's `point`. */
-  replay(epoch: number, cursor: number, point: ChainPoint): void {
+  replay(epoch: number, cursor: number, point: Digest): void {
     this.#replicated = { epoch, cursor, ...point, tallies: this.#replicated.tallies };
     this.#agreed_through = cursor;
     this.#adopt(this.#replicated);
   }
 
-  #handOut({ start: walk_start, end, items }: Walk, in_side: InSide): void {
-    const start = Math.max(walk_start, in_side.known_from);
-    if (this.#acknowledged.epoch === 0 || start > this.#handed_through) this.#rebase(start, in_side);
+  #handOut({ start: walk_start, end, items }: Walk, appends: AppendDigests): void {
+    const start = Math.max(walk_start, appends.known_from);
+    if (this.#acknowledged.epoch === 0 || start > this.#handed_through) this.#rebase(start, appends);
     // What is handed out once more takes the place of what was handed out before.
     const kept_through = Math.max(start, this.#acknowledged.cursor);
-    this.#pending.dropBehind(kept_through);
-    this.#pending.pushBehind(kept_through, items);
+    this.#pending.dropAfter(kept_through);
+    this.#pending.pushAfter(kept_through, items);
     this.#handed_through = Math.max(end, kept_through);
     // Somebody fetches and never acknowledges: what is too much to remember is not followed.
-    if (this.#pending.length > PENDING_ITEMS_MAX) this.#rebase(this.#handed_through, in_side);
+    if (this.#pending.length > PENDING_ITEMS_MAX) this.#rebase(this.#handed_through, appends);
   }
 
   #fold(prev: number): void {
     const { epoch, tallies, items } = this.#acknowledged;
-    const chain = new Chain(this.#acknowledged);
-    const delivered = this.#pending.takeInto(chain, prev);
-    const passed_over = chain.items - items - delivered;
+    const digest = new RunningDigest(this.#acknowledged);
+    const delivered = this.#pending.takeInto(digest, prev);
+    const passed_over = digest.items - items - delivered;
     const counted = {
       ...tallies,
       delivered: tallies.delivered + delivered,
       passed_over: tallies.passed_over + passed_over,
     };
-    this.#acknowledged = { epoch, cursor: prev, ...chain.point(), tallies: counted };
+    this.#acknowledged = { epoch, cursor: prev, ...digest.point(), tallies: counted };
   }
 
   #report({ handled, retried, dead_lettered, dropped }: HandledCounts, before: DeliveryMark): Difference | null {
@@ -220,8 +220,8 @@ export class GroupLedger {
   }
 
   /** Begins a new epoch where the in side stands at `cursor`. */
-  #rebase(cursor: number, in_side: InSide): void {
-    const point = in_side.chainAt(cursor);
+  #rebase(cursor: number, appends: AppendDigests): void {
+    const point = appends.digestAt(cursor);
     if (point === null) return;
     const { epoch, items, tallies } = this.#acknowledged;
     // A group that comes for the first time has missed nothing.
@@ -234,7 +234,7 @@ export class GroupLedger {
   #adopt(mark: DeliveryMark): void {
     this.#acknowledged = mark;
     this.#handed_through = mark.cursor;
-    this.#pending.dropBehind(CURSOR_NONE);
+    this.#pending.dropAfter(CURSOR_NONE);
   }
 }
 

@@ -1,6 +1,6 @@
 /** What reconciliation found on this replica since its start: each once, the first ones in full. */
 import { store_events } from '../events.js';
-import { type ChainPoint, digestOf } from '../queue/digest.js';
+import { type Digest, formatDigest } from '../queue/digest.js';
 
 /** Findings that are kept in full; further ones are counted. */
 const FINDINGS_MAX = 1_000;
@@ -16,8 +16,8 @@ export interface Finding {
   /** Within the items behind this cursor, up to the other one. */
   readonly from_cursor: number;
   readonly through_cursor: number;
-  readonly expected: ChainPoint;
-  readonly found: ChainPoint;
+  readonly expected: Digest;
+  readonly found: Digest;
 }
 
 const MEANING: Readonly<Record<FindingKind, string>> = {
@@ -67,7 +67,7 @@ export function describeFinding(finding: Finding): string {
   const sides =
     kind === 'handling'
       ? `${expected.items} handed out, ${found.items} accounted for`
-      : `expected ${expected.items} items ${digestOf(expected)}, found ${found.items} items ${digestOf(found)}`;
+      : `expected ${expected.items} items ${formatDigest(expected)}, found ${found.items} items ${formatDigest(found)}`;
   const place = `queue ${queue_id}${group}, cursors ${from_cursor} to ${through_cursor}`;
   return `RECONCILIATION: ${MEANING[kind]}: ${place}: ${sides}`;
 }

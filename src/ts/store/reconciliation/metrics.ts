@@ -36,6 +36,6 @@ export function observeReconciliation(registry: Registry, machine: StoreStateMac
   gauge(
     'phxqueue_store_reconciliation_compared_queues',
     "Comparisons of a queue with the master's since the start",
-    () => machine.audits.compared,
+    () => machine.audit_results.compared,
   );
 }

@@ -12,12 +12,13 @@ import type { ReadResult } from '../get/read_queue.js';
 import type { CursorPair } from '../queue/cursors.js';
 import type { QueueState, StoreStateMachine } from '../state/state_machine.js';
 import { AUDIT_ENTRIES_MAX, encodeAudit } from './command.js';
-import type { DeliveryMark, GroupLedger, HandledCounts } from './consumer_ledger.js';
+import type { ConsumerLedger, DeliveryMark, HandledCounts } from './consumer_ledger.js';
+import { AUDIT_FEATURE } from './feature.js';
 import { Findings } from './findings.js';
 
 /** Between two rounds; a difference between replicas shows after two of them. */
 export const RECONCILIATION_INTERVAL_MS = 1_000;
-/** How soon a group's chains begin once it has a master. */
+/** How soon a group's digests begin once it has a master. */
 const BEGIN_INTERVAL_MS = 100;
 /**
  * The index is looked through for so long at a time, with rests between, until the round is over. Without rests a request would wait in
@@ -63,12 +64,12 @@ export class Reconciler {
     const { machine, onDefect } = this.#options;
     const begin = setInterval(() => {
       if (this.#hasBegun()) clearInterval(begin);
-      else this.#audit((group) => machine.audits.last(group) === 0);
+      else this.#audit((group) => machine.features(group).audits.last_instance === 0);
     }, BEGIN_INTERVAL_MS);
     this.#timers.push(
       begin,
       setInterval(() => {
-        this.#audit((group) => machine.audits.isDue(group));
+        this.#audit((group) => machine.features(group).audits.is_due);
         this.run().catch(onDefect);
       }, RECONCILIATION_INTERVAL_MS),
     );
@@ -118,7 +119,7 @@ export class Reconciler {
   }
 
   #checkAudits(): void {
-    for (const { queue_id, instance, expected, found } of this.#options.machine.audits.take()) {
+    for (const { queue_id, instance, expected, found } of this.#options.machine.audit_results.take()) {
       const about = { consumer_group: null, from_cursor: 0, through_cursor: this.#lastCursor(queue_id) };
       const finding = { kind: 'divergence' as const, queue_id, ...about, expected, found };
       this.findings.add(finding);
@@ -138,7 +139,7 @@ export class Reconciler {
     }
   }
 
-  #check(queue: QueueState, consumer_group: number, ledger: GroupLedger, leads: boolean): void {
+  #check(queue: QueueState, consumer_group: number, ledger: ConsumerLedger, leads: boolean): void {
     if (leads) {
       this.markOf(queue, consumer_group);
       return;
@@ -172,14 +173,15 @@ export class Reconciler {
 
   #checkChunk({ queue_id, index, ledger }: QueueState, chunk: number): void {
     if (!Number.isFinite(ledger.known_from)) return;
-    const defect = index.chunkDefect(chunk, ledger.appended);
+    const defect = index.verifyChunk(chunk, ledger.appended);
     if (defect !== null) this.findings.add({ kind: 'index', queue_id, consumer_group: null, ...defect });
   }
 
-  /** Whether the chains of all groups have begun. */
+  /** Whether the digests of all groups have begun. */
   #hasBegun(): boolean {
     const { log, machine } = this.#options;
-    for (let group = 0; group < log.groups; group += 1) if (machine.audits.last(group) === 0) return false;
+    for (let group = 0; group < log.groups; group += 1)
+      if (machine.features(group).audits.last_instance === 0) return false;
     return true;
   }
 
@@ -189,9 +191,9 @@ export class Reconciler {
     for (let group = 0; group < log.groups; group += 1) {
       if (this.#auditing.has(group) || !isDue(group) || log.mastership(group).role !== 'master') continue;
       this.#auditing.add(group);
-      const entries = machine.audits.remembered(group).slice(0, AUDIT_ENTRIES_MAX);
+      const entries = machine.features(group).audits.recorded.slice(0, AUDIT_ENTRIES_MAX);
       log
-        .propose(group, encodeAudit(machine.audits.last(group), entries))
+        .propose(group, encodeAudit(machine.features(group).audits.last_instance, entries), AUDIT_FEATURE.level)
         .catch((error: unknown) => {
           // The next round tries again.
           if (!(error instanceof PhxError)) onDefect(error);

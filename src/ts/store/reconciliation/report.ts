@@ -1,8 +1,8 @@
 /** What the method `Reconcile` of the store service answers with, as JSON in a StringValue. */
 import type { ReplicatedLog } from '../../paxos/replicated_log.js';
-import { digestOf } from '../queue/digest.js';
+import { formatDigest } from '../queue/digest.js';
 import type { QueueState, StoreStateMachine } from '../state/state_machine.js';
-import type { Tallies } from './consumer_ledger.js';
+import type { DeliveryCounts } from './consumer_ledger.js';
 import { describeFinding, type FindingKind } from './findings.js';
 import type { Reconciler } from './reconciler.js';
 
@@ -25,7 +25,7 @@ export interface ReportedGroup {
   readonly items: number;
   readonly digest: string;
   readonly pending_items: number;
-  readonly tallies: Tallies;
+  readonly tallies: DeliveryCounts;
 }
 
 export interface ReportedQueue {
@@ -49,7 +49,7 @@ export interface ReconciliationReport {
   /** Comparisons of a queue with the master's, and rounds over all queues, since the start. */
   readonly compared: number;
   readonly rounds: number;
-  /** Paxos groups whose chains have not begun. */
+  /** Paxos groups whose digests have not begun. */
   readonly not_begun: number;
   readonly findings: readonly ReportedFinding[];
   /** The queue that was asked for. */
@@ -75,10 +75,10 @@ export function reconciliationReport(
     clean: found.length === 0 && mismatches === 0,
     mismatches,
     unaccounted,
-    compared: machine.audits.compared,
+    compared: machine.audit_results.compared,
     rounds,
     not_begun: Array.from({ length: log.groups }, (_, group) => group).filter(
-      (group) => machine.audits.last(group) === 0,
+      (group) => machine.features(group).audits.last_instance === 0,
     ).length,
     findings: found,
     queue: queue === undefined ? null : queueReport(queue),
@@ -101,9 +101,9 @@ function queueReport({ queue_id, group, index, ledger }: QueueState): ReportedQu
   const { appended } = ledger;
   const consumer_groups = [...ledger.groups()].map(([consumer_group, { acknowledged, pending_items }]) => {
     const { epoch, cursor, items, tallies } = acknowledged;
-    const digest = digestOf(acknowledged);
+    const digest = formatDigest(acknowledged);
     return { consumer_group, epoch, acknowledged_cursor: cursor, items, digest, pending_items, tallies };
   });
-  const digest = digestOf(appended);
+  const digest = formatDigest(appended);
   return { queue_id, group, last_cursor: index.lastCursor, items: appended.items, digest, consumer_groups };
 }

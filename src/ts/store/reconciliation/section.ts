@@ -10,7 +10,7 @@
  * Before the first AUDIT of a group there is neither.
  */
 
-import { type ChainPoint, EMPTY_DIGEST } from '../queue/digest.js';
+import type { Digest } from '../queue/digest.js';
 import { SectionReader, SectionWriter } from '../queue/sections.js';
 import type { QueueState } from '../state/state_machine.js';
 import type { DeliveryMark } from './consumer_ledger.js';
@@ -18,13 +18,13 @@ import { decodeMark, encodeMark, MARK_BYTES } from './mark_bytes.js';
 
 const QUEUE_BYTES = 40;
 const HEADER_BYTES = 12;
-const CHAIN_BYTES = 20;
+const DIGEST_BYTES = 20;
 
 /** One queue. */
 export interface LedgerSnapshot {
   readonly since: number;
   readonly since_items: number;
-  readonly appended: ChainPoint;
+  readonly appended: Digest;
   readonly marks: readonly (readonly [number, DeliveryMark])[];
 }
 
@@ -80,36 +80,31 @@ export function decodeReconciliation(section: Uint8Array | undefined): Reconcili
   return { last_audit, queues };
 }
 
-/** The chains before the oldest item that is kept of each queue, where they are known. */
-export function encodeChains(queues: readonly QueueState[], last_audit: number): Uint8Array {
+/** The digests before the oldest item that is kept of each queue, where they are known. */
+export function encodeDigests(queues: readonly QueueState[], last_audit: number): Uint8Array {
   if (last_audit === 0) return new Uint8Array(0);
-  const writer = new SectionWriter(4 + queues.length * CHAIN_BYTES);
+  const writer = new SectionWriter(4 + queues.length * DIGEST_BYTES);
   writer.counted();
   let written = 0;
   for (const { queue_id, index, ledger } of queues) {
     if (index.firstCursor === null) continue;
-    const chain = ledger.chainAt(index.firstCursor - 1);
-    if (chain === null) continue;
+    const digest = ledger.digestAt(index.firstCursor - 1);
+    if (digest === null) continue;
     written += 1;
-    writer.i32(queue_id).u64(chain.items).i32(chain.a).i32(chain.b);
+    writer.i32(queue_id).u64(digest.items).i32(digest.a).i32(digest.b);
   }
   return written === 0 ? new Uint8Array(0) : writer.finish(written);
 }
 
 /** Throws LOG_CORRUPT. */
-export function decodeChains(section: Uint8Array | undefined): ReadonlyMap<number, ChainPoint> {
-  const chains = new Map<number, ChainPoint>();
-  if (section === undefined) return chains;
+export function decodeDigests(section: Uint8Array | undefined): ReadonlyMap<number, Digest> {
+  const digests = new Map<number, Digest>();
+  if (section === undefined) return digests;
   const reader = new SectionReader(section, 'retention');
   for (let left = reader.u32(); left > 0; left -= 1) {
     const queue_id = reader.i32();
-    chains.set(queue_id, { items: reader.u64(), a: reader.i32(), b: reader.i32() });
+    digests.set(queue_id, { items: reader.u64(), a: reader.i32(), b: reader.i32() });
   }
   reader.end();
-  return chains;
-}
-
-/** The chain that a queue's kept items go on from. */
-export function chainBefore(chains: ReadonlyMap<number, ChainPoint>, queue_id: number): ChainPoint {
-  return chains.get(queue_id) ?? EMPTY_DIGEST;
+  return digests;
 }

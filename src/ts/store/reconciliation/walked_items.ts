@@ -1,4 +1,4 @@
-import type { Chain } from '../queue/digest.js';
+import type { RunningDigest } from '../queue/digest.js';
 
 /** Room for up to so many items is not given back. */
 const ROOM_KEPT = 64;
@@ -33,7 +33,7 @@ export class WalkedItems {
   }
 
   /** Adds those of `others` that are behind this cursor. */
-  pushBehind(cursor: number, others: WalkedItems): void {
+  pushAfter(cursor: number, others: WalkedItems): void {
     this.reserve(others.length);
     const { cursors, checksums, delivered } = others.#columns;
     for (let i = others.#first; i < others.#end; i += 1) {
@@ -43,20 +43,20 @@ export class WalkedItems {
   }
 
   /** Drops the last items, as long as they are behind this cursor. */
-  dropBehind(cursor: number): void {
+  dropAfter(cursor: number): void {
     const { cursors } = this.#columns;
     while (this.#end > this.#first && (cursors[this.#end - 1] ?? 0) > cursor) this.#end -= 1;
     this.#giveRoomBack();
   }
 
-  /** Takes out the first items, as long as they are not behind this cursor, into the chain; returns how many were delivered. */
-  takeInto(chain: Chain, through: number): number {
+  /** Takes out the first items, as long as they are not behind this cursor, into the digest; returns how many were delivered. */
+  takeInto(digest: RunningDigest, through: number): number {
     const { cursors, checksums, delivered } = this.#columns;
     let delivered_items = 0;
     for (; this.#first < this.#end; this.#first += 1) {
       const cursor = cursors[this.#first] ?? 0;
       if (cursor > through) break;
-      chain.add(cursor, checksums[this.#first] ?? 0);
+      digest.add(cursor, checksums[this.#first] ?? 0);
       delivered_items += delivered[this.#first] ?? 0;
     }
     this.#giveRoomBack();

@@ -5,13 +5,14 @@
  *   target u64, through u64, epoch u32, items u64, digest 2 x i32)
  *
  * The identity is that of an entry of the configuration, empty for a command. Items behind `target` are delivered again; `through`
- * is where the group stood. A new epoch of the out side begins with the chain of all items up to the target; epoch 0: it is unknown.
+ * is where the group stood. A new epoch of the out side begins with the digest of all items up to the target; epoch 0: it is unknown.
  */
 import { assert } from '../../errors.js';
-import type { ChainPoint } from '../queue/digest.js';
+import type { Digest } from '../queue/digest.js';
+import type { CommandFormat } from '../state/feature.js';
 
 export const REPLAY_KIND = 4;
-const REPLAY_VERSION = 1;
+const VERSION = 1;
 const HEADER_BYTES = 3;
 const ENTRY_BYTES = 41;
 const IDENTITY_BYTES_MAX = 64;
@@ -26,14 +27,23 @@ export interface ReplayEntry {
   readonly target: number;
   readonly through: number;
   readonly epoch: number;
-  readonly point: ChainPoint;
+  readonly point: Digest;
 }
 
+/** A decoded REPLAY command. */
 export interface ReplayCommand {
   readonly kind: typeof REPLAY_KIND;
   readonly identity: string;
   readonly entries: readonly ReplayEntry[];
 }
+
+/** How to read a REPLAY command. */
+export const REPLAY_FORMAT: CommandFormat<ReplayCommand> = {
+  kind: REPLAY_KIND,
+  versions: [VERSION],
+  validate: replayError,
+  decode: decodeReplay,
+};
 
 /** REPLAY as the parts of a proposal. */
 export function encodeReplay(identity: string, entries: readonly ReplayEntry[]): Uint8Array[] {
@@ -42,7 +52,7 @@ export function encodeReplay(identity: string, entries: readonly ReplayEntry[]):
   const count_at = HEADER_BYTES + identity.length;
   const bytes = Buffer.alloc(count_at + 4 + entries.length * ENTRY_BYTES);
   bytes.writeUInt8(REPLAY_KIND, 0);
-  bytes.writeUInt8(REPLAY_VERSION, 1);
+  bytes.writeUInt8(VERSION, 1);
   bytes.writeUInt8(identity.length, 2);
   bytes.write(identity, HEADER_BYTES, 'ascii');
   bytes.writeUInt32LE(entries.length, count_at);
@@ -60,16 +70,14 @@ export function encodeReplay(identity: string, entries: readonly ReplayEntry[]):
   return [bytes];
 }
 
-/** Why a REPLAY of a known version cannot be read, or null if it can. */
-export function replayDefect(view: Buffer): string | null {
+function replayError(view: Buffer): string | null {
   const count_at = view.length < HEADER_BYTES ? view.length : HEADER_BYTES + view.readUInt8(2);
   if (view.length < count_at + 4) return 'a REPLAY command has a count';
   const bytes_expected = count_at + 4 + view.readUInt32LE(count_at) * ENTRY_BYTES;
   return view.length === bytes_expected ? null : 'a REPLAY command has its length';
 }
 
-/** Reads a REPLAY without a defect. */
-export function decodeReplay(view: Buffer): ReplayCommand {
+function decodeReplay(view: Buffer): ReplayCommand {
   const count_at = HEADER_BYTES + view.readUInt8(2);
   const entries: ReplayEntry[] = [];
   for (let at = count_at + 4; at < view.length; at += ENTRY_BYTES) {

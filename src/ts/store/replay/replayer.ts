@@ -13,6 +13,7 @@ import { CURSOR_NONE, cursorFromWire } from '../queue/cursors.js';
 import { CommandKind, decodeCommand } from '../state/command.js';
 import type { QueueState, StoreStateMachine } from '../state/state_machine.js';
 import { encodeReplay, REPLAY_ENTRIES_MAX, type ReplayEntry } from './command.js';
+import { REPLAY_FEATURE } from './feature.js';
 import type { ReplayRecord } from './state.js';
 
 /** How often the configuration is looked at for entries that are not done. */
@@ -107,12 +108,12 @@ export class Replayer {
     const { log, machine } = this.#options;
     const progress: ReplayProgress[] = [];
     for (let group = 0; group < log.groups; group += 1) {
-      const replays = machine.replays.of(group);
+      const replays = machine.features(group).replays;
       for (const record of replays.records()) {
         const { queue_id, consumer_group, through } = record;
         if (replays.expiredThrough(queue_id, consumer_group) !== CURSOR_NONE) continue;
         const at = machine.queue(queue_id)?.cursors.of(consumer_group).replicated_prev ?? CURSOR_NONE;
-        const left_out = replays.leftOut(queue_id, consumer_group);
+        const left_out = replays.skippedItems(queue_id, consumer_group);
         const end = left_out === 0 ? 'done' : 'cut short';
         progress.push({ ...record, at, left_out, state: at < through ? 'under way' : end });
       }
@@ -125,7 +126,7 @@ export class Replayer {
     for (const info of configured()) {
       const identity = identityOf(info);
       for (let group = 0; group < log.groups; group += 1) {
-        const { identities } = machine.replays.of(group);
+        const { identities } = machine.features(group).replays;
         if (log.mastership(group).role !== 'master' || identities.has(identity) || identities.size >= IDENTITIES_MAX)
           continue;
         try {
@@ -155,14 +156,15 @@ export class Replayer {
     }
     for (let at = 0; at < entries.length || (at === 0 && identity !== ''); at += REPLAY_ENTRIES_MAX) {
       const last = at + REPLAY_ENTRIES_MAX >= entries.length;
-      await log.propose(group, encodeReplay(last ? identity : '', entries.slice(at, at + REPLAY_ENTRIES_MAX)));
+      const command = encodeReplay(last ? identity : '', entries.slice(at, at + REPLAY_ENTRIES_MAX));
+      await log.propose(group, command, REPLAY_FEATURE.level);
     }
     return entries;
   }
 
   /** The consumer groups that come here at all, of those that are asked for. */
   #groupsFor({ queue_id, group, cursors }: QueueState, { consumer_group_ids, pub_ids }: ReplayRequest): number[] {
-    const replays = this.#options.machine.replays.of(group);
+    const replays = this.#options.machine.features(group).replays;
     return [...cursors.entries()]
       .filter(([consumer_group, { prev }]) => {
         const asked = consumer_group_ids.length === 0 || consumer_group_ids.includes(consumer_group);
@@ -174,7 +176,7 @@ export class Replayer {
 
   #entry(queue: QueueState, consumer_group: number, target: number, through: number): ReplayEntry {
     const ledger = queue.ledger.group(consumer_group);
-    const point = queue.ledger.chainAt(target);
+    const point = queue.ledger.digestAt(target);
     const epoch = point === null ? 0 : Math.max(ledger.acknowledged.epoch, ledger.replicated.epoch) + EPOCHS_BETWEEN;
     const place = { queue_id: queue.queue_id, consumer_group, target, through };
     return { ...place, epoch, point: point ?? { items: 0, a: 0, b: 0 } };

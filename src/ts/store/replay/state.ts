@@ -8,7 +8,6 @@
  *
  *   records u32 | records x (queue i32, consumer group u32, items u64), in the same order
  */
-import { assert } from '../../errors.js';
 import { CURSOR_NONE } from '../queue/cursors.js';
 import { SectionReader, SectionWriter } from '../queue/sections.js';
 import type { ReplayEntry } from './command.js';
@@ -45,14 +44,14 @@ export class GroupReplays {
   }
 
   /** A consumer group went past items behind `cursor` that its master did not have any more. */
-  leaveOut(queue_id: number, consumer_group: number, cursor: number, items: number): void {
+  countSkipped(queue_id: number, consumer_group: number, cursor: number, items: number): void {
     const key = keyOf(queue_id, consumer_group);
     const through = this.#records.get(key)?.through ?? CURSOR_NONE;
-    if (cursor < through) this.#left_out.set(key, this.leftOut(queue_id, consumer_group) + items);
+    if (cursor < through) this.#left_out.set(key, this.skippedItems(queue_id, consumer_group) + items);
   }
 
   /** Items that the newest replay of a queue for a consumer group left out. */
-  leftOut(queue_id: number, consumer_group: number): number {
+  skippedItems(queue_id: number, consumer_group: number): number {
     return this.#left_out.get(keyOf(queue_id, consumer_group)) ?? 0;
   }
 
@@ -79,11 +78,13 @@ export class GroupReplays {
   }
 
   encodeGaps(): Uint8Array {
-    const gaps = this.records().filter(({ queue_id, consumer_group }) => this.leftOut(queue_id, consumer_group) > 0);
+    const gaps = this.records().filter(
+      ({ queue_id, consumer_group }) => this.skippedItems(queue_id, consumer_group) > 0,
+    );
     if (gaps.length === 0) return new Uint8Array(0);
     const writer = new SectionWriter(4 + gaps.length * GAP_BYTES).counted();
     for (const { queue_id, consumer_group } of gaps) {
-      writer.i32(queue_id).u32(consumer_group).u64(this.leftOut(queue_id, consumer_group));
+      writer.i32(queue_id).u32(consumer_group).u64(this.skippedItems(queue_id, consumer_group));
     }
     return writer.finish(gaps.length);
   }
@@ -116,23 +117,4 @@ export class GroupReplays {
 
 function keyOf(queue_id: number, consumer_group: number): string {
   return `${queue_id}:${consumer_group}`;
-}
-
-/** Those of all Paxos groups of a store. */
-export class Replays {
-  readonly #groups: GroupReplays[];
-
-  constructor(groups: number) {
-    this.#groups = Array.from({ length: groups }, () => new GroupReplays());
-  }
-
-  of(group: number): GroupReplays {
-    const replays = this.#groups[group];
-    assert(replays !== undefined, 'the group exists');
-    return replays;
-  }
-
-  restore(group: number, replays: GroupReplays): void {
-    this.#groups[group] = replays;
-  }
 }

@@ -17,22 +17,15 @@
  * A replica that does not know a kind or version stops: to skip a command would make it differ from the others.
  */
 import { assert } from '../../errors.js';
-import {
-  BURY_KIND,
-  type BuryCommand,
-  buryDefect,
-  DROP_KIND,
-  type DropCommand,
-  decodeBury,
-  decodeDrop,
-  dropDefect,
-} from '../dead_letters/command.js';
-import { DELAY_KIND, type DelayCommand, decodeDelay, delayDefect } from '../delayed/command.js';
-import { decodeFence, FENCE_KIND, type FenceCommand, fenceDefect } from '../fences/command.js';
-import { AUDIT_KIND, type AuditCommand, auditDefect, decodeAudit } from '../reconciliation/command.js';
+import { BURY_KIND, DROP_KIND } from '../dead_letters/command.js';
+import { DELAY_KIND } from '../delayed/command.js';
+import { FENCE_KIND } from '../fences/command.js';
+import { AUDIT_KIND } from '../reconciliation/command.js';
 import type { DeliveryMark } from '../reconciliation/consumer_ledger.js';
 import { decodeMark, encodeMark, MARK_BYTES } from '../reconciliation/mark_bytes.js';
-import { decodeReplay, REPLAY_KIND, type ReplayCommand, replayDefect } from '../replay/command.js';
+import { REPLAY_KIND } from '../replay/command.js';
+import type { CommandFormat, CommandHandler } from './feature.js';
+import { FEATURES, type FeatureCommand } from './features.js';
 
 /** Kinds of commands. A number is never used again for something else. */
 export const CommandKind = {
@@ -88,16 +81,29 @@ export interface CursorsCommand {
   readonly updates: readonly CursorUpdate[];
 }
 
-/** Any command. */
-export type StoreCommand =
-  | AddCommand
-  | CursorsCommand
-  | AuditCommand
-  | ReplayCommand
-  | BuryCommand
-  | DropCommand
-  | FenceCommand
-  | DelayCommand;
+/** Any decoded command. */
+export type StoreCommand = AddCommand | CursorsCommand | FeatureCommand;
+
+/** The handlers of all commands except ADD and CURSORS, by kind. */
+export const FEATURE_HANDLERS: ReadonlyMap<number, CommandHandler<FeatureCommand>> = new Map(
+  Object.values(FEATURES)
+    .flatMap(({ commands }): readonly CommandHandler<FeatureCommand>[] => commands)
+    .map((handler) => [handler.kind, handler]),
+);
+
+const ADD_FORMAT: CommandFormat<AddCommand> = {
+  kind: CommandKind.add,
+  versions: [COMMAND_VERSION, SEQUENCED_ADD_VERSION, RELEASE_ADD_VERSION],
+  validate: addError,
+  decode: decodeAdd,
+};
+
+const CURSORS_FORMAT: CommandFormat<CursorsCommand> = {
+  kind: CommandKind.cursors,
+  versions: [COMMAND_VERSION, MARKED_CURSORS_VERSION],
+  validate: cursorsError,
+  decode: decodeCursors,
+};
 
 /** ADD as the parts of a proposal; the body is not copied. A sequenced one has sequences that can be read. */
 export function encodeAdd(timestamp_ms: number, body: Uint8Array, sequenced = false): Uint8Array[] {
@@ -143,85 +149,51 @@ export function encodeCursors(updates: readonly CursorUpdate[]): Uint8Array[] {
   return [bytes];
 }
 
-/** Reads a command. An unknown or damaged one fails an assertion, which stops the process. */
+/** Decodes a command. An unknown or malformed command fails an assertion, which stops the process. */
 export function decodeCommand(bytes: Uint8Array): StoreCommand {
-  const defect = commandError(bytes);
-  assert(defect === null, defect ?? 'a command is sound');
-  const view = viewOf(bytes);
-  switch (view.readUInt8(0)) {
-    case CommandKind.add:
-      return decodeAdd(view);
-    case CommandKind.audit:
-      return decodeAudit(view);
-    case CommandKind.replay:
-      return decodeReplay(view);
-    case CommandKind.bury:
-      return decodeBury(view);
-    case CommandKind.drop:
-      return decodeDrop(view);
-    case CommandKind.fence:
-      return decodeFence(view);
-    case CommandKind.delay:
-      return decodeDelay(view);
-    default:
-      return decodeCursors(view);
-  }
+  const view = Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength);
+  const format = formatOf(view);
+  const error = validate(view, format);
+  assert(error === null && format !== undefined, error ?? 'the command is valid');
+  return format.decode(view);
 }
 
-/** Why a command cannot be read, or null if it can. */
+/** Returns the reason why a command cannot be decoded, or null if it can. */
 export function commandError(bytes: Uint8Array): string | null {
-  const view = viewOf(bytes);
-  if (view.length < 2) return 'a command has a kind and a version';
-  const kind = view.readUInt8(0);
+  const view = Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength);
+  return validate(view, formatOf(view));
+}
+
+function formatOf(view: Buffer): CommandFormat<StoreCommand> | undefined {
+  const kind = view[0] ?? 0;
+  if (kind === CommandKind.add) return ADD_FORMAT;
+  return kind === CommandKind.cursors ? CURSORS_FORMAT : FEATURE_HANDLERS.get(kind);
+}
+
+function validate(view: Buffer, format: CommandFormat<StoreCommand> | undefined): string | null {
+  if (view.length < 2) return 'the command is too short to have a kind and a version';
   const version = view.readUInt8(1);
-  switch (kind) {
-    case CommandKind.add:
-      if (version === RELEASE_ADD_VERSION) return releaseDefect(view);
-      if (version !== COMMAND_VERSION && version !== SEQUENCED_ADD_VERSION) break;
-      return view.length > ADD_HEADER_BYTES ? null : 'an ADD command has a body';
-    case CommandKind.cursors:
-      if (version !== COMMAND_VERSION && version !== MARKED_CURSORS_VERSION) break;
-      return cursorsDefect(view, version);
-    case CommandKind.audit:
-      if (version !== COMMAND_VERSION) break;
-      return auditDefect(view);
-    case CommandKind.replay:
-      if (version !== COMMAND_VERSION) break;
-      return replayDefect(view);
-    case CommandKind.bury:
-      if (version !== COMMAND_VERSION) break;
-      return buryDefect(view);
-    case CommandKind.drop:
-      if (version !== COMMAND_VERSION) break;
-      return dropDefect(view);
-    case CommandKind.fence:
-      if (version !== COMMAND_VERSION) break;
-      return fenceDefect(view);
-    case CommandKind.delay:
-      if (version !== COMMAND_VERSION) break;
-      return delayDefect(view);
+  if (format?.versions.includes(version)) return format.validate(view);
+  return `command of kind ${view[0]} version ${version} is unknown here: a newer release wrote it`;
+}
+
+function addError(view: Buffer): string | null {
+  let body_offset = ADD_HEADER_BYTES;
+  if (view.readUInt8(1) === RELEASE_ADD_VERSION) {
+    if (view.length < RELEASE_HEADER_BYTES) return 'the ADD command has a truncated header';
+    body_offset = RELEASE_HEADER_BYTES + view.readUInt32LE(ADD_HEADER_BYTES) * RELEASE_NUMBER_BYTES;
   }
-  return `command of kind ${kind} version ${version} is unknown here: a newer program wrote it`;
+  return view.length > body_offset ? null : 'the ADD command has no body';
 }
 
-function releaseDefect(view: Buffer): string | null {
-  if (view.length < RELEASE_HEADER_BYTES) return 'an ADD command of items that were kept aside has a count';
-  const body_offset = RELEASE_HEADER_BYTES + view.readUInt32LE(ADD_HEADER_BYTES) * RELEASE_NUMBER_BYTES;
-  return view.length > body_offset ? null : 'an ADD command has a body';
-}
-
-function cursorsDefect(view: Buffer, version: number): string | null {
+function cursorsError(view: Buffer): string | null {
   if (view.length < CURSORS_HEADER_BYTES) return 'a CURSORS command has a count';
-  const bytes_expected = CURSORS_HEADER_BYTES + view.readUInt32LE(2) * updateBytes(version);
+  const bytes_expected = CURSORS_HEADER_BYTES + view.readUInt32LE(2) * updateBytes(view.readUInt8(1));
   return view.length === bytes_expected ? null : 'a CURSORS command has its length';
 }
 
 function updateBytes(version: number): number {
   return version === MARKED_CURSORS_VERSION ? CURSOR_UPDATE_BYTES + MARK_BYTES : CURSOR_UPDATE_BYTES;
-}
-
-function viewOf(bytes: Uint8Array): Buffer {
-  return Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength);
 }
 
 function decodeAdd(view: Buffer): AddCommand {

@@ -13,36 +13,18 @@
  * items are not in it, and without any the first item is zero.
  */
 
-import { GroupLetters } from '../dead_letters/state.js';
-import { LeftOut } from '../dedup/duplicates.js';
-import { GroupSequences } from '../dedup/state.js';
-import { GroupDelayed } from '../delayed/state.js';
-import { GroupFences } from '../fences/state.js';
+import { SkippedItems } from '../dedup/duplicates.js';
 import { CONSUMER_GROUP_MAX, CURSOR_NONE, type QueueCursors } from '../queue/cursors.js';
-import type { ChainPoint } from '../queue/digest.js';
+import type { Digest } from '../queue/digest.js';
 import type { IndexEntry } from '../queue/queue_index.js';
 import { decodeSections, encodeSections, SectionReader, SectionWriter } from '../queue/sections.js';
-import {
-  decodeChains,
-  decodeReconciliation,
-  encodeChains,
-  encodeReconciliation,
-  type ReconciliationSnapshot,
-} from '../reconciliation/section.js';
-import { GroupReplays } from '../replay/state.js';
+import { decodeDigests, encodeDigests } from '../reconciliation/section.js';
+import { decodeFeatures, FEATURES, type FeatureStates } from './features.js';
+import type { GroupState } from './group_state.js';
 import type { QueueState } from './state_machine.js';
 
-/** Sections of a snapshot and of a retention; the first of each is all that version 1 had. */
-const SNAPSHOT_SECTIONS = [
-  'queues',
-  'reconciliation',
-  'replays',
-  'replay_gaps',
-  'sequences',
-  'dead_letters',
-  'delayed',
-  'fences',
-] as const;
+const FEATURE_SECTIONS = Object.values(FEATURES).flatMap(({ sections }) => Object.entries(sections));
+const SNAPSHOT_SECTIONS = ['queues', ...FEATURE_SECTIONS.map(([name]) => name)];
 const RETENTION_SECTIONS = ['items', 'chains', 'left_out'] as const;
 const QUEUES_HEADER_BYTES = 12;
 const QUEUE_BYTES = 32;
@@ -61,13 +43,8 @@ export interface QueueSnapshot {
 }
 
 /** The replicated state of a Paxos group. */
-export interface GroupSnapshot {
-  readonly reconciliation: ReconciliationSnapshot;
-  readonly replays: GroupReplays;
-  readonly sequences: GroupSequences;
-  readonly letters: GroupLetters;
-  readonly fences: GroupFences;
-  readonly delayed: GroupDelayed;
+export interface Snapshot {
+  readonly features: FeatureStates;
   readonly last_cursor: number;
   readonly queues: readonly QueueSnapshot[];
 }
@@ -78,39 +55,20 @@ export interface GroupRetention {
   readonly first: Pick<IndexEntry, 'cursor' | 'instance' | 'offset'> | null;
   /** Per queue with items the cursor of its oldest one. */
   readonly first_cursors: ReadonlyMap<number, number>;
-  /** Per queue with items the chain of all items before them, where it is known. */
-  readonly chains: ReadonlyMap<number, ChainPoint>;
+  /** Per queue with items the digest of all items before them, where it is known. */
+  readonly digests: ReadonlyMap<number, Digest>;
   /** Items of the log, from `first` on, that were not added. */
-  readonly left_out: LeftOut;
+  readonly skipped: SkippedItems;
 }
 
 /**
  * The replicated state of the queues of one Paxos group; `last_cursor` is that of the group's newest item. Nothing else runs
  * meanwhile, so no memory is taken for a queue or a cursor.
  */
-export function encodeSnapshot(
-  queues: readonly QueueState[],
-  last_cursor: number,
-  last_audit: number,
-  replays: GroupReplays,
-  sequences: GroupSequences,
-  letters: GroupLetters,
-  fences: GroupFences,
-  delayed: GroupDelayed,
-): Uint8Array {
-  const sorted = byId(queues);
-  return encodeSections(
-    new Map([
-      ['queues', encodeQueues(sorted, last_cursor)],
-      ['reconciliation', encodeReconciliation(sorted, last_audit)],
-      ['replays', replays.encode()],
-      ['replay_gaps', replays.encodeGaps()],
-      ['sequences', sequences.encode()],
-      ['dead_letters', letters.encode()],
-      ['fences', fences.encode()],
-      ['delayed', delayed.encode()],
-    ]),
-  );
+export function encodeSnapshot(group: GroupState): Uint8Array {
+  const sections = new Map([['queues', encodeQueues(group.sortedQueues(), group.last_cursor)]]);
+  for (const [name, encode] of FEATURE_SECTIONS) sections.set(name, encode(group));
+  return encodeSections(sections);
 }
 
 function encodeQueues(queues: readonly QueueState[], last_cursor: number): Uint8Array {
@@ -131,7 +89,7 @@ function encodeQueues(queues: readonly QueueState[], last_cursor: number): Uint8
 }
 
 /** Reads a snapshot. Throws LOG_CORRUPT. */
-export function decodeSnapshot(bytes: Uint8Array): GroupSnapshot {
+export function decodeSnapshot(bytes: Uint8Array): Snapshot {
   const sections = decodeSections(bytes, 'snapshot', 'queues', SNAPSHOT_SECTIONS);
   const reader = new SectionReader(sections.get('queues') ?? new Uint8Array(0), 'snapshot');
   const count = reader.u32();
@@ -146,23 +104,17 @@ export function decodeSnapshot(bytes: Uint8Array): GroupSnapshot {
     queues.push({ queue_id, ...counters, cursors });
   }
   reader.end();
-  const reconciliation = decodeReconciliation(sections.get('reconciliation'));
-  const replays = GroupReplays.decode(sections.get('replays'), sections.get('replay_gaps'));
-  const sequences = GroupSequences.decode(sections.get('sequences'));
-  const letters = GroupLetters.decode(sections.get('dead_letters'));
-  const fences = GroupFences.decode(sections.get('fences'));
-  const delayed = GroupDelayed.decode(sections.get('delayed'));
-  return { last_cursor, queues, reconciliation, replays, sequences, letters, delayed, fences };
+  return { last_cursor, queues, features: decodeFeatures(sections) };
 }
 
 /** What the queues of one Paxos group keep. */
-export function encodeRetention(queues: readonly QueueState[], last_audit: number, left_out: LeftOut): Uint8Array {
-  const sorted = byId(queues);
+export function encodeRetention(group: GroupState): Uint8Array {
+  const sorted = group.sortedQueues();
   return encodeSections(
     new Map([
       ['items', encodeItems(sorted)],
-      ['chains', encodeChains(sorted, last_audit)],
-      ['left_out', left_out.encode()],
+      ['chains', encodeDigests(sorted, group.features.audits.last_instance)],
+      ['left_out', group.skipped.encode()],
     ]),
   );
 }
@@ -190,9 +142,9 @@ export function decodeRetention(bytes: Uint8Array): GroupRetention {
   const first_cursors = new Map<number, number>();
   for (let i = 0; i < count; i++) first_cursors.set(reader.i32(), reader.u64());
   reader.end();
-  const chains = decodeChains(sections.get('chains'));
-  const left_out = LeftOut.decode(sections.get('left_out'));
-  return { first: first.cursor === CURSOR_NONE ? null : first, first_cursors, chains, left_out };
+  const digests = decodeDigests(sections.get('chains'));
+  const skipped = SkippedItems.decode(sections.get('left_out'));
+  return { first: first.cursor === CURSOR_NONE ? null : first, first_cursors, digests, skipped };
 }
 
 /** The retained item with the lowest cursor, or null. */
@@ -203,10 +155,6 @@ export function firstItem(queues: readonly QueueState[]): IndexEntry | null {
     if (first !== null && (lowest === null || first.cursor < lowest.cursor)) lowest = first;
   }
   return lowest;
-}
-
-function byId(queues: readonly QueueState[]): readonly QueueState[] {
-  return queues.toSorted((a, b) => a.queue_id - b.queue_id);
 }
 
 /** The replicated cursors of one queue after the other, by ascending consumer group. */

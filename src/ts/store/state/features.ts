@@ -1,0 +1,32 @@
+/** The registry of features. Command dispatch, snapshots and `GroupState` are all derived from this one table. */
+import { DEAD_LETTERS_FEATURE } from '../dead_letters/feature.js';
+import { DEDUP_FEATURE } from '../dedup/feature.js';
+import { DELAY_FEATURE } from '../delayed/feature.js';
+import { FENCES_FEATURE } from '../fences/feature.js';
+import type { Sections } from '../queue/sections.js';
+import { AUDIT_FEATURE } from '../reconciliation/feature.js';
+import { REPLAY_FEATURE } from '../replay/feature.js';
+
+/** Each key names the feature's state in `GroupState.features`. */
+export const FEATURES = {
+  audits: AUDIT_FEATURE,
+  replays: REPLAY_FEATURE,
+  sequences: DEDUP_FEATURE,
+  dead_letters: DEAD_LETTERS_FEATURE,
+  fences: FENCES_FEATURE,
+  delayed: DELAY_FEATURE,
+};
+
+type Features = typeof FEATURES;
+
+/** The state of every feature in one Paxos group. */
+export type FeatureStates = { readonly [Name in keyof Features]: ReturnType<Features[Name]['decode']> };
+
+/** A decoded command of any feature. */
+export type FeatureCommand = ReturnType<Features[keyof Features]['commands'][number]['decode']>;
+
+/** Builds the state of every feature from the sections of a snapshot. Throws LOG_CORRUPT. */
+export function decodeFeatures(sections: Sections): FeatureStates {
+  const states = Object.entries(FEATURES).map(([name, feature]) => [name, feature.decode(sections)]);
+  return Object.fromEntries(states) as FeatureStates;
+}
