@@ -1,7 +1,7 @@
 /** A replica that is away while items are added, comes back under a modest load, and is started again with all that it has. */
 import { setTimeout as delay } from 'node:timers/promises';
 import type { LocalCluster } from '../../harness/local_cluster.js';
-import { groupOfQueue } from '../../src/ts/store/state/state_machine.js';
+import { groupOfQueue } from '../../src/ts/store/queue/paxos_group.js';
 import { paced } from '../common/calls.js';
 import { applied, caughtUp } from '../common/catching_up.js';
 import { latenciesOf } from '../common/latencies.js';

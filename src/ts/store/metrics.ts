@@ -127,16 +127,16 @@ export class StoreMetrics {
       },
     );
     this.replica.gauge('phxqueue_store_dead_letters', 'Items whose deliveries failed for good', [], (set) =>
-      set(machine.dead_letters.count),
+      set(machine.sum(({ dead_letters }) => dead_letters.count)),
     );
     this.replica.gauge('phxqueue_store_dead_letter_bytes', 'Memory that dead letters take', [], (set) =>
-      set(machine.dead_letters.bytes),
+      set(machine.sum(({ dead_letters }) => dead_letters.bytes)),
     );
     this.replica.gauge('phxqueue_store_delayed_items', 'Items that are kept aside until they are due', [], (set) =>
-      set(machine.delayed.count),
+      set(machine.sum(({ delayed }) => delayed.count)),
     );
     this.replica.gauge('phxqueue_store_delayed_bytes', 'Memory that they take', [], (set) =>
-      set(machine.delayed.bytes),
+      set(machine.sum(({ delayed }) => delayed.bytes)),
     );
     this.replica.gauge('phxqueue_store_index_bytes', 'Memory of the queue indexes', [], (set) => {
       let bytes = 0;

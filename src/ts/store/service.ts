@@ -6,7 +6,7 @@ import { ThrottledLogger } from '../common/throttled_logger.js';
 import { PhxError } from '../errors.js';
 import type { ReplicatedLog } from '../paxos/replicated_log.js';
 import { scanAddRequest } from '../protocol/add_request.js';
-import { decode, encode, type GetRequest } from '../protocol/messages.js';
+import { decode, encode, type GetRequest, type HandledReport } from '../protocol/messages.js';
 import { RetCode, retCodeName, TransportResult } from '../protocol/ret_code.js';
 import type { RpcCaller } from '../rpc/server/connection.js';
 import type { RpcAnswer } from '../rpc/server/server.js';
@@ -29,7 +29,8 @@ import { peekItems } from './get/peek.js';
 import { ownRoom, type ReplyRoom } from './get/reply_budget.js';
 import { getStale } from './get/stale_get.js';
 import type { StoreMetrics } from './metrics.js';
-import { handledCounts } from './reconciliation/handled_counts.js';
+import { cursorFromWire } from './queue/cursors.js';
+import type { HandledCounts } from './reconciliation/consumer_ledger.js';
 import type { Reconciler } from './reconciliation/reconciler.js';
 import { reconciliationReport } from './reconciliation/report.js';
 import type { Replayer } from './replay/replayer.js';
@@ -324,4 +325,11 @@ export class StoreService {
 
 function placeOf({ topic_id, store_id, queue_id }: Destination): string {
   return `topic ${topic_id}, store ${store_id}, queue ${queue_id}`;
+}
+
+/** The handler outcomes that a Get reports, or null if the consumer sends none. */
+function handledCounts(report: HandledReport | undefined): HandledCounts | null {
+  if (report === undefined) return null;
+  const { from_cursor_id, handled, retried, dead_lettered, dropped } = report;
+  return { from_cursor: cursorFromWire(from_cursor_id), handled, retried, dead_lettered, dropped };
 }

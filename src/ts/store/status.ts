@@ -79,7 +79,7 @@ export function storeStatus({ machine, cursor_sync, view, stranded }: StatusPart
   return {
     queues: queueDepths(machine, view, stranded),
     cursors_waiting: cursor_sync.waiting,
-    delayed_items: machine.delayed.count,
+    delayed_items: machine.sum(({ delayed }) => delayed.count),
   };
 }
 

@@ -124,7 +124,7 @@ for (const queue_id of [QUEUE, OTHER_QUEUE]) {
     master.poll(queue_id, 2);
     t.is(await master.pass(10 * HOLD_S), 1);
     t.is(await (await master.successor()).pass(10 * HOLD_S), 1);
-    const { replays } = decodeSnapshot(Buffer.concat(master.machine.snapshot(queue_id % GROUPS)));
+    const { replays } = decodeSnapshot(Buffer.concat(master.machine.snapshot(queue_id % GROUPS))).features;
     t.deepEqual([...replays.identities], ['polled:2'], 'a checkpoint keeps the record');
     const { proposals } = master.log;
     await master.pass(1);

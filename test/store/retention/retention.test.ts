@@ -112,7 +112,7 @@ test('a group that was sent back to the beginning has consumed all the same, and
   const store = new Store();
   for (const group of [1, 2]) store.acknowledge(group, 20);
   const replay = { queue_id: QUEUE, consumer_group: 1, target: 0, through: 20 };
-  store.machine.replays.of(0).record(replay);
+  store.machine.features(0).replays.record(replay);
   store.machine.ensureQueue(QUEUE).cursors.replay(1, 0);
   t.like(store.retain({ ...NO_HISTORY, unconsumed_hold_s: 1 }), { first: 1, never_consumed: [] });
 });

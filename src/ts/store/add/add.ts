@@ -6,9 +6,10 @@ import { scanAddSequences } from '../../protocol/add_sequences.js';
 import { RetCode } from '../../protocol/ret_code.js';
 import { proposalRefusal } from '../../replica/leadership/mastership.js';
 import { type GroupMask, overlaps, type StoreView } from '../config/store_view.js';
+import { groupOfQueue } from '../queue/paxos_group.js';
 import { checkDestination, checkMaster, type Refusal, refusal } from '../rpc/admission.js';
 import { encodeAdd } from '../state/command.js';
-import { type AddResult, groupOfQueue } from '../state/state_machine.js';
+import type { AddResult } from '../state/state_machine.js';
 import type { AddCheck, AddChecker } from './add_check.js';
 import type { ProposeGate } from './propose_gate.js';
 

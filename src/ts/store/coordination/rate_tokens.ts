@@ -8,8 +8,8 @@ import type { ReplicatedLog } from '../../paxos/replicated_log.js';
 import type { TakeTokensRequest } from '../../protocol/messages.js';
 import { RetCode } from '../../protocol/ret_code.js';
 import type { StoreView } from '../config/store_view.js';
+import { groupOfQueue } from '../queue/paxos_group.js';
 import { checkDestination, checkMaster, type Refusal, refusal } from '../rpc/admission.js';
-import { groupOfQueue } from '../state/state_machine.js';
 
 /** Limits at a time; further ones are refused. */
 const BUCKETS_MAX = 10_000;

@@ -10,8 +10,8 @@ import { RetCode } from '../../protocol/ret_code.js';
 import { ConsumerRing } from '../../protocol/ring.js';
 import type { StoreView } from '../config/store_view.js';
 import { CONSUMER_GROUP_MAX } from '../queue/cursors.js';
+import { groupOfQueue } from '../queue/paxos_group.js';
 import { type Refusal, refusal } from '../rpc/admission.js';
-import { groupOfQueue } from '../state/state_machine.js';
 
 /** Consumers that may ask at a time; further ones are refused. */
 const ASKERS_MAX = 1_000;

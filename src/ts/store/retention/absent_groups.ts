@@ -50,7 +50,7 @@ export class AbsentGroups {
     for (const { group, cursors } of machine.queues()) {
       if (!this.#led_since_ms.has(group)) continue;
       for (const identity of [...cursors.polled].map(pollIdentity)) {
-        if (machine.replays.of(group).identities.has(identity)) continue;
+        if (machine.features(group).replays.identities.has(identity)) continue;
         unrecorded.set(group, (unrecorded.get(group) ?? new Set<string>()).add(identity));
       }
     }
@@ -101,7 +101,7 @@ export class AbsentGroups {
   #hasCome(consumer_group: number, { machine }: RetentionParts): boolean {
     const identity = pollIdentity(consumer_group);
     for (let group = 0; group < this.#options.log.groups; group += 1) {
-      if (machine.replays.of(group).identities.has(identity)) return true;
+      if (machine.features(group).replays.identities.has(identity)) return true;
     }
     for (const queue of machine.queues()) {
       if (queue.cursors.polled.has(consumer_group) || !isUnconsumed(queue, consumer_group, machine)) return true;

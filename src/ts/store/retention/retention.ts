@@ -65,14 +65,14 @@ export function retain(parts: RetentionParts): RetentionResult {
     const never = groups.filter((group) => isUnconsumed(queue, group, parts.machine));
     for (const consumer_group of never) never_consumed.push({ queue_id: queue.queue_id, consumer_group });
     const through = trimThrough(queue, groups, parts);
-    const replays = parts.machine.replays.of(queue.group);
+    const replays = parts.machine.features(queue.group).replays;
     const expired_through = Math.max(0, ...groups.map((group) => replays.expiredThrough(queue.queue_id, group)));
     const dropped = queue.index.trim(Math.min(through, expired_through), 0);
     result.dropped_items += dropped;
     result.trimmed_items += dropped + queue.index.trim(through, 0);
   }
   for (const group of new Set([...parts.machine.queues()].map((queue) => queue.group))) {
-    parts.machine.timeline(group).forgetBefore(parts.machine.firstNeeded(group));
+    parts.machine.group(group).timeline.forgetBefore(parts.machine.firstNeeded(group));
   }
   return { unclaimed_queues, never_consumed, ...result };
 }
@@ -81,7 +81,7 @@ export function retain(parts: RetentionParts): RetentionResult {
 export function historyFrom(group: number, parts: RetentionParts): number {
   const { machine, limits, now_ms, low_on_space, appliedThrough } = parts;
   if (low_on_space) return Number.POSITIVE_INFINITY;
-  const timeline = machine.timeline(group);
+  const timeline = machine.group(group).timeline;
   const by_count = appliedThrough(group) + 1 - limits.hold_instances;
   const by_age = limits.hold_s === 0 ? 0 : timeline.firstAfter(now_ms - limits.hold_s * 1_000);
   return Math.max(by_count, by_age, timeline.firstOfNewest(limits.hold_bytes));
@@ -91,7 +91,7 @@ export function historyFrom(group: number, parts: RetentionParts): number {
 export function expirableThrough(queue: QueueState, absent: readonly number[], parts: RetentionParts): number {
   const { machine, limits, now_ms, groupsOf } = parts;
   const others = groupsOf(queue.queue_id).filter((group) => !absent.includes(group));
-  const too_old_before = machine.timeline(queue.group).firstAfter(now_ms - limits.unconsumed_hold_s * 1_000);
+  const too_old_before = machine.group(queue.group).timeline.firstAfter(now_ms - limits.unconsumed_hold_s * 1_000);
   return Math.min(trimThrough(queue, others, parts), queue.index.lastCursorBefore(too_old_before));
 }
 
@@ -101,7 +101,7 @@ export function isUnconsumed(
   consumer_group: number,
   machine: StoreStateMachine,
 ): boolean {
-  const replays = machine.replays.of(group);
+  const replays = machine.features(group).replays;
   const { replicated_prev } = cursors.of(consumer_group);
   if (replicated_prev === CURSOR_NONE) return !replays.has(queue_id, consumer_group);
   return replicated_prev === replays.expiredThrough(queue_id, consumer_group);
