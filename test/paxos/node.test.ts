@@ -110,20 +110,21 @@ test('a replica that has just gone is no fit successor, however long its lease g
   await three.start(...all);
   await three.propose('a');
   const master = await three.master();
-  const { hand_overs } = three.at(master).node;
+  const { leader_transfers } = three.at(master).node;
   // One of the two others at least: in a race of two candidates the third may have granted its lease to the loser.
   const gone = await untilFound(
     'a successor is fit',
-    () => hand_overs.successors(0).find(({ is_fit }) => is_fit)?.place,
+    () => leader_transfers.successors(0).find(({ is_eligible }) => is_eligible)?.replica,
   );
-  const isFit = (): boolean => hand_overs.successors(0).some(({ place, is_fit }) => place === gone && is_fit);
+  const isFit = (): boolean =>
+    leader_transfers.successors(0).some(({ replica: place, is_eligible }) => place === gone && is_eligible);
   await three.stop(gone);
   await until('it is not fit', () => !isFit());
   t.true(
-    hand_overs.successors(0).some(({ place }) => place === gone),
+    leader_transfers.successors(0).some(({ replica: place }) => place === gone),
     'it is still a member',
   );
-  t.false(await hand_overs.one(0, 99), 'nobody is at that place');
+  t.false(await leader_transfers.transfer(0, 99), 'nobody is at that place');
 });
 
 test('a master knows when the disks of a majority are full', async (t) => {
@@ -145,18 +146,18 @@ test('a master knows when the disks of a majority are full', async (t) => {
   full.add(one);
   await three.propose('a');
   // The room of the other one counts only while its answers to heartbeats are fresh.
-  await until('there is space', () => node.exchange.hasSpace(0));
+  await until('there is space', () => node.router.hasSpace(0));
   full.add(other);
-  await until('there is no space', () => !node.exchange.hasSpace(0));
+  await until('there is no space', () => !node.router.hasSpace(0));
   full.delete(one);
-  await until('there is space', () => node.exchange.hasSpace(0));
+  await until('there is space', () => node.router.hasSpace(0));
   full.add(master);
-  t.false(node.exchange.hasSpace(0));
+  t.false(node.router.hasSpace(0));
   full.delete(master);
-  t.true(node.exchange.hasSpace(0));
+  t.true(node.router.hasSpace(0));
   // The room of a replica that is away is no use.
   await three.stop(one);
-  await until('there is no space', () => !node.exchange.hasSpace(0));
+  await until('there is no space', () => !node.router.hasSpace(0));
 });
 
 test('a node whose checkpoint fails stops', async (t) => {
@@ -188,12 +189,12 @@ test('a master hands over on request: another one leads before its lease is over
     const nodes = [...three.running.values()].map((running) => running.node);
     return [0, 1].every((group) => nodes.some((any) => any.mastership(group).role === 'master'));
   });
-  t.true((await node.hand_overs.all()) >= 1);
+  t.true((await node.leader_transfers.transferAll()) >= 1);
   t.not(await three.master(), first);
   t.is(node.mastership(0).role, 'follower');
   await three.propose('two');
   await until('two are applied', () => recorder.applied.length === 2);
-  t.is(await node.hand_overs.all(), 0, 'it leads nothing any more');
+  t.is(await node.leader_transfers.transferAll(), 0, 'it leads nothing any more');
 });
 
 test('one of three serves nothing and says so', async (t) => {
@@ -213,7 +214,7 @@ test('one turn may bring more than a segment of the log holds', async (t) => {
   // Two replicas lead five groups, so one of them leads three: 4.5 MiB at once, a segment has 4, as a 16th of the usual sizes.
   three.groups = 5;
   three.segment_bytes = 4 * 1024 * 1024;
-  three.limits = { ...three.limits, portion_bytes_max: 512 * 1024 };
+  three.limits = { ...three.limits, batch_bytes_max: 512 * 1024 };
   three.core = { ...DEFAULT_CORE_OPTIONS, window_max: 64, lease_ms: 2_000, heartbeat_ms: 400 };
   await three.start(...all);
   await three.propose('formed');

@@ -184,7 +184,7 @@ export async function cluster(t: ExecutionContext, places = 3): Promise<Cluster>
 
 /** Waits until a replica votes. */
 export async function votes(three: Cluster, replica: number): Promise<void> {
-  await until('it takes part', () => three.at(replica).node.obstacle === '');
+  await until('it takes part', () => three.at(replica).node.not_ready_reason === '');
 }
 
 export const all = [1, 2, 3] as const;

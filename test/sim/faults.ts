@@ -107,7 +107,7 @@ export function drawPlan(random: Random): Plan {
       // A round trip brings several times what is proposed meanwhile, or nobody ever catches up.
       learn_bytes_max: random.pick([16_384, 32_768]),
       part_bytes_max: random.pick([40, 4_096]),
-      portion_bytes_max: random.pick([2_048, 8_192]),
+      batch_bytes_max: random.pick([2_048, 8_192]),
     },
     checkpoints: {
       instances_min: random.pick([1, 20, 200]),

@@ -33,7 +33,7 @@ export const MUTANTS: readonly Mutant[] = [
     changes: [
       {
         file: 'paxos/storage/records.js',
-        from: 'chosen_through = Math.max(chosen_through, claimOf(entry));',
+        from: 'chosen_through = Math.max(chosen_through, commitIndexOf(entry));',
         to: 'chosen_through = Math.max(chosen_through, instance);',
       },
     ],
@@ -155,7 +155,7 @@ export const MUTANTS: readonly Mutant[] = [
     changes: [
       {
         file: 'paxos/driver/recovery.js',
-        from: 'if (gap !== null)\n                restored.standing_still.set(group, gap);',
+        from: 'if (gap !== null)\n                restored.suspended.set(group, gap);',
         to: '',
       },
     ],
@@ -165,7 +165,7 @@ export const MUTANTS: readonly Mutant[] = [
     changes: [
       {
         file: 'paxos/storage/records.js',
-        from: 'return saysChosen(entry) ? 0 : entry.chosen_through;',
+        from: 'return isMarkedChosen(entry) ? 0 : entry.chosen_through;',
         to: 'return entry.chosen_through;',
       },
     ],

@@ -8,7 +8,7 @@ import { appendDurably, CheckpointStore } from '../../src/ts/paxos/checkpoint/st
 import { NO_BALLOT } from '../../src/ts/paxos/core/ballot.js';
 import { noopValue, originOf } from '../../src/ts/paxos/core/value.js';
 import { PaxosNode } from '../../src/ts/paxos/node.js';
-import { policyAtStart } from '../../src/ts/paxos/repair/entry_repair.js';
+import { startupCorrectionPolicy } from '../../src/ts/paxos/repair/entry_repair.js';
 import type { Command, StateMachine } from '../../src/ts/paxos/replicated_log.js';
 import type { Runtime } from '../../src/ts/paxos/runtime.js';
 import { entryOf, MARK_LEARNED, type StoredEntry } from '../../src/ts/paxos/storage/records.js';
@@ -98,7 +98,7 @@ export class Replica implements Endpoint, FilesHost, StateMachine {
 
   /** Whether it says that another replica may lose its disk. */
   get ready(): boolean {
-    return this.votes && this.node?.obstacle === '';
+    return this.votes && this.node?.not_ready_reason === '';
   }
 
   /** What its scrubber has done, null until it runs. */
@@ -162,7 +162,7 @@ export class Replica implements Endpoint, FilesHost, StateMachine {
             later: (delay_ms, run) => this.#later(delay_ms, run),
           },
         );
-      const log = await repair.open(openEngine, policyAtStart(plan.groups));
+      const log = await repair.open(openEngine, startupCorrectionPolicy(plan.groups));
       this.log = log;
       if (this.#machine.set_aside && log.groups().length === 0) await this.#beginAfterDamage(log);
       const ballast = new Ballast(this.#world, this.#machine.ballast, log, (error) => this.#fail(error));
@@ -408,7 +408,7 @@ export class Replica implements Endpoint, FilesHost, StateMachine {
   }
 
   async #handOver(): Promise<void> {
-    const groups = (await this.node?.hand_overs.all()) ?? 0;
+    const groups = (await this.node?.leader_transfers.transferAll()) ?? 0;
     if (groups > 0) this.#world.sometimes('the leadership is handed over');
   }
 

@@ -197,5 +197,5 @@ function describe(replica: Replica | null, world: World): string {
   const groups = world.checkers.map((_, group) => {
     return `${replica.node?.status(group).role} applied ${replica.appliedThrough(group)}`;
   });
-  return [...groups, replica.node?.obstacle, `${replica.scrubbed?.unrepaired} unrepaired`].join(', ');
+  return [...groups, replica.node?.not_ready_reason, `${replica.scrubbed?.unrepaired} unrepaired`].join(', ');
 }

@@ -135,7 +135,7 @@ test('another replica may lose its disk while entries are missing: the one that 
   await three.add();
   t.true(node.status(0).fetches);
   three.filter = everything;
-  await until('it takes part', () => three.at(lost).node.obstacle === '');
+  await until('it takes part', () => three.at(lost).node.not_ready_reason === '');
   await inTheEnd(t, three);
 });
 

@@ -93,7 +93,7 @@ export class Replicas {
         value_cache_bytes_max: 100_000,
         learn_bytes_max: 10_000,
         part_bytes_max: 500,
-        portion_bytes_max: 1_000_000,
+        batch_bytes_max: 1_000_000,
       },
       runtime: {
         ...PROCESS_RUNTIME,
@@ -199,7 +199,7 @@ export class Replicas {
   /** What they logged, and how each stands now. */
   #account(): string {
     const states = [...this.running].map(([id, { node }]) => {
-      return `${id} ${JSON.stringify({ applied: node.appliedThrough(0), obstacle: node.obstacle, ...node.status(0) })}`;
+      return `${id} ${JSON.stringify({ applied: node.appliedThrough(0), obstacle: node.not_ready_reason, ...node.status(0) })}`;
     });
     return [...this.lines, ...states].join('\n');
   }

@@ -68,7 +68,7 @@ test('a replica that knows nothing of a group gets its checkpoint and its entrie
     store,
     stateMachine: machine,
     groups: 1,
-    standsStill: () => false,
+    isSuspended: () => false,
     options: { instances_min: 1, bytes_min: 1, held_instances_max: 3, held_bytes_max: 2 ** 40 },
     group: () => ({ applied_through: INSTANCES, chain: 0, configurations: [INITIAL_CONFIGURATION] }),
   });
@@ -93,8 +93,8 @@ test('a replica that knows nothing of a group gets its checkpoint and its entrie
     appliedThrough: () => 0,
     warn: (line) => t.fail(line),
     prepare: async () => ({ own_through: 0 }),
-    giveUp: () => false,
-    onNoRoom: () => t.fail(),
+    cancelInstall: () => false,
+    onDiskFull: () => t.fail(),
     onInstalled: () => {
       installed = true;
     },
@@ -128,7 +128,7 @@ test('a replica that knows nothing of a group gets its checkpoint and its entrie
         backfill.onLearn(learned, 0);
       }, reject);
     };
-    const writing = { log: own_log, group: GROUP, gap, isToBeWritten: () => true };
+    const writing = { log: own_log, group: GROUP, gap, shouldWrite: () => true };
     const backfill = new Backfill({ ...writing, ask, onDone: resolve, onFailure: reject });
     backfill.tick(0);
   });

@@ -173,7 +173,7 @@ export class LockServer {
       view: this.#configuration,
       log: node,
       machine,
-      hasSpace: (group) => node.exchange.hasSpace(group),
+      hasSpace: (group) => node.router.hasSpace(group),
     });
     return {
       beforeHandOver: async () => undefined,

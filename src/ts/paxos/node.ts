@@ -7,18 +7,18 @@ import { BootstrapDriver } from './bootstrap/driver.js';
 import { DurableProgress } from './bootstrap/durable_progress.js';
 import { initialMemberCount, NODE_GROUP } from './bootstrap/node_records.js';
 import { DEFAULT_CHECKPOINT_OPTIONS } from './checkpoint/checkpointer.js';
-import { foundersOf } from './checkpoint/members_format.js';
+import { initialConfigurationOf } from './checkpoint/members_format.js';
 import { checkPlaces, NO_ID, placeOf, unsettledSentence } from './core/member_ids.js';
 import type { Effect, Input, MembersChange } from './core/types.js';
 import { ClockWatch } from './driver/clock_watch.js';
 import { tell } from './driver/effect_logging.js';
 import { type GroupStatus, groupStatus } from './driver/group_status.js';
-import { HandOvers } from './driver/leader_transfers.js';
+import { LeaderTransfers } from './driver/leader_transfers.js';
 import { MastersWatch } from './driver/leaderless_watch.js';
 import { refusalError, Waiters } from './driver/pending_proposals.js';
-import { commandsIn, RestoredGroups } from './driver/recovery.js';
+import { commandsIn, LocalGroups } from './driver/recovery.js';
 import { roundTrips } from './driver/round_trips.js';
-import { Exchange } from './driver/router.js';
+import { PeerRouter } from './driver/router.js';
 import { STALL_MIN_MS, Ticks } from './driver/ticks.js';
 import { LeveledStateMachine } from './features/levels.js';
 import { PeerLevels } from './features/peer_levels.js';
@@ -42,19 +42,19 @@ export class PaxosNode implements ReplicatedLog {
   readonly self: number;
   readonly groups: number;
   readonly membership: Membership;
-  readonly exchange: Exchange;
+  readonly router: PeerRouter;
   readonly upgrade: FeatureUpgrade;
   readonly background_repair: BackgroundRepair | null;
   readonly #options: PaxosNodeOptions;
   readonly #machine: LeveledStateMachine;
   readonly #peer_levels: PeerLevels;
   readonly #runtime: Runtime;
-  readonly #restored: RestoredGroups;
+  readonly #restored: LocalGroups;
   readonly #values: Values;
   readonly #waiters = new Waiters();
   readonly #dirty = new Set<number>();
   readonly #fetches: FetchService;
-  readonly hand_overs: HandOvers;
+  readonly leader_transfers: LeaderTransfers;
   readonly #masters: MastersWatch;
   readonly #clocks: ClockWatch;
   readonly #writer: LogWriter;
@@ -71,7 +71,7 @@ export class PaxosNode implements ReplicatedLog {
   private constructor(
     options: PaxosNodeOptions,
     runtime: Runtime,
-    restored: RestoredGroups,
+    restored: LocalGroups,
     machine: LeveledStateMachine,
   ) {
     const { groups, checkpoints } = restored;
@@ -87,7 +87,7 @@ export class PaxosNode implements ReplicatedLog {
     this.groups = groups.length;
     this.#ticks = new Ticks(groups.length, runtime, (late_ms) => this.#tick(late_ms));
     this.#masters = new MastersWatch(groups.length);
-    this.hand_overs = new HandOvers({
+    this.leader_transfers = new LeaderTransfers({
       isConnected: (place) => this.#bootstrap.isConnected(place),
       ask: (group, to) => {
         const asked = !this.#closed && this.#votesIn(group);
@@ -114,7 +114,7 @@ export class PaxosNode implements ReplicatedLog {
         this.#bootstrap.close(error);
         options.onFailure(error);
       },
-      limits.portion_bytes_max,
+      limits.batch_bytes_max,
     );
     this.#snapshots = new Snapshots({
       log,
@@ -135,11 +135,11 @@ export class PaxosNode implements ReplicatedLog {
     });
     this.#position = new DurableProgress(log, restored.chosen_through);
     this.#bootstrap = this.#makeBootstrapDriver();
-    this.exchange = new Exchange({
+    this.router = new PeerRouter({
       groups,
       bootstrap: this.#bootstrap,
       logger: options.logger,
-      standsStill: (group) => this.#snapshots.standsStill(group),
+      isSuspended: (group) => this.#snapshots.isSuspended(group),
       isConfigured: (place) => this.membership.isConfigured(place),
       waiting_bytes: () => this.#writer.waiting_bytes,
       lacksSpace: () => log.low_on_space,
@@ -153,14 +153,14 @@ export class PaxosNode implements ReplicatedLog {
       restored,
       replica: this.self,
       replicas: options.replicas,
-      setAddresses: (replicas) => this.exchange.readdress(replicas),
+      setAddresses: (replicas) => this.router.readdress(replicas),
       setMayLead: (allowed) => this.#stepAll(() => ({ type: 'standing', allowed })),
       bootstrap: this.#bootstrap,
       logger: options.logger,
       monotonic_ms: () => runtime.monotonic_ms(),
       atEndOfTurn: (run) => runtime.atEndOfTurn(() => this.#orDie(run)),
       changeMembers: (group, change) => this.#changeMembers(group, change),
-      transferLeadership: () => this.hand_overs.all(),
+      transferLeadership: () => this.leader_transfers.transferAll(),
     });
     this.#peer_levels = new PeerLevels(this.#bootstrap, machine);
     this.upgrade = new FeatureUpgrade({
@@ -184,10 +184,10 @@ export class PaxosNode implements ReplicatedLog {
     const { identity, log, core, level_max = 0 } = options;
     const stateMachine = new LeveledStateMachine(options.stateMachine, identity.groups, level_max);
     checkPlaces(options.replicas.length);
-    const restored = await RestoredGroups.read({
+    const restored = await LocalGroups.read({
       log,
       groups: identity.groups,
-      founders: foundersOf(initialMemberCount(log, options.replicas.length), options.replicas),
+      founders: initialConfigurationOf(initialMemberCount(log, options.replicas.length), options.replicas),
       stateMachine,
       core,
       checkpoints: options.checkpoints ?? DEFAULT_CHECKPOINT_OPTIONS,
@@ -204,10 +204,10 @@ export class PaxosNode implements ReplicatedLog {
         logger: options.logger,
         handshake_handler: node.#peer_levels,
         receive: (from, received) => {
-          if (!node.#closed) node.exchange.receive(from, received);
+          if (!node.#closed) node.router.receive(from, received);
         },
       });
-      node.exchange.open(connections);
+      node.router.open(connections);
     } catch (error) {
       await node.close();
       throw error;
@@ -292,7 +292,7 @@ export class PaxosNode implements ReplicatedLog {
   }
 
   /** Whether this replica knows that its cluster has formed. */
-  get formed(): boolean {
+  get is_bootstrapped(): boolean {
     return this.#bootstrap.report().formed !== null;
   }
 
@@ -302,7 +302,7 @@ export class PaxosNode implements ReplicatedLog {
   }
 
   /** What keeps this replica from voting or from counting like any other, for people; if empty, another one may lose its disk. */
-  get obstacle(): string {
+  get not_ready_reason(): string {
     const { not_ready_reason: obstacle } = this.#bootstrap;
     return obstacle || this.#snapshots.obstacle || (this.votes ? unsettledSentence(this.#restored.groups) : '');
   }
@@ -327,10 +327,10 @@ export class PaxosNode implements ReplicatedLog {
     this.#fetches.close();
     this.#snapshots.close();
     this.background_repair?.close();
-    this.hand_overs.giveUp();
+    this.leader_transfers.giveUp();
     const closed = new PhxError('CLOSED', 'this node is closed');
     this.#bootstrap.close(closed);
-    await this.exchange.close();
+    await this.router.close();
     this.#waiters.rejectAll(closed);
   }
 
@@ -366,8 +366,8 @@ export class PaxosNode implements ReplicatedLog {
         this.#writer.add(NODE_GROUP, record, records);
         this.#writer.flush();
       },
-      onIdentityChanged: () => this.exchange.reintroduce(),
-      onReportChanged: () => this.exchange.tell(),
+      onIdentityChanged: () => this.router.reintroduce(),
+      onReportChanged: () => this.router.tell(),
       onBootstrapped: (founders) => this.membership.onBootstrapped(founders),
       onMayVote: () => {
         this.#stepAll((group) => ({ type: 'named', self: this.#bootstrap.idIn(group) }));
@@ -378,7 +378,7 @@ export class PaxosNode implements ReplicatedLog {
         this.#stepAll(() => ({ type: 'voting', allowed: false }));
         this.#stepAll(() => ({ type: 'named', self: NO_ID }));
         this.#dirty.clear();
-        this.hand_overs.giveUp();
+        this.leader_transfers.giveUp();
         // What was proposed may still be chosen; here nobody will know.
         this.#waiters.rejectAll(refusalError('PROPOSE_TIMEOUT'));
       },
@@ -396,11 +396,11 @@ export class PaxosNode implements ReplicatedLog {
   }
 
   #takesPart(group: number): boolean {
-    return this.#bootstrap.participates && !this.#snapshots.standsStill(group);
+    return this.#bootstrap.participates && !this.#snapshots.isSuspended(group);
   }
 
   #votesIn(group: number): boolean {
-    return this.#bootstrap.may_vote && !this.#snapshots.standsStill(group);
+    return this.#bootstrap.may_vote && !this.#snapshots.isSuspended(group);
   }
 
   /** Steps a group; while nobody knows whether this replica may vote, or while it waits for its state, it stands still. */
@@ -424,7 +424,7 @@ export class PaxosNode implements ReplicatedLog {
     const effects = core.step(now_ms, input);
     this.#ticks.heed(group, core.quiet_until_ms, now_ms);
     for (const effect of effects) this.#perform(group, effect);
-    this.hand_overs.look(group, core);
+    this.leader_transfers.look(group, core);
     if (input.type === 'propose') this.#dirty.add(group);
     if (effects.length > 0 || input.type === 'propose') this.#schedule();
   }
@@ -460,19 +460,19 @@ export class PaxosNode implements ReplicatedLog {
 
   #endTurn(): void {
     for (const group of this.#dirty) {
-      if (!this.#snapshots.standsStill(group)) this.#take(group, { type: 'flush' });
+      if (!this.#snapshots.isSuspended(group)) this.#take(group, { type: 'flush' });
     }
     this.#dirty.clear();
     this.#scheduled = false;
     // Values travel to the peers while they are written here.
-    this.exchange.flush();
+    this.router.flush();
     this.#writer.flush();
   }
 
   #perform(group: number, effect: Effect): void {
     switch (effect.type) {
       case 'send':
-        this.exchange.send(group, effect.to, effect.message);
+        this.router.send(group, effect.to, effect.message);
         break;
       case 'append':
         this.#writer.add(
@@ -494,7 +494,7 @@ export class PaxosNode implements ReplicatedLog {
         this.#offer(effect.to, group);
         break;
       case 'transfer_refused':
-        this.hand_overs.refused(group);
+        this.leader_transfers.refused(group);
         break;
       case 'transferred':
       case 'gave_way':
@@ -527,7 +527,7 @@ export class PaxosNode implements ReplicatedLog {
 
   /** Sends outside of a step. */
   #answer(to: number, group: number, message: PeerMessage): void {
-    this.exchange.send(group, to, message);
+    this.router.send(group, to, message);
     this.#schedule();
   }
 
@@ -558,8 +558,8 @@ export class PaxosNode implements ReplicatedLog {
     const { may_vote, not_ready_reason: obstacle, initial_level } = this.#bootstrap;
     if (initial_level > 0) this.upgrade.initialize(initial_level).catch((error: unknown) => this.#fail(error));
     const masterless = this.#masters.look(this.#runtime.monotonic_ms(), (group) => {
-      return may_vote && (this.#snapshots.standsStill(group) || this.mastership(group).role !== 'unknown');
+      return may_vote && (this.#snapshots.isSuspended(group) || this.mastership(group).role !== 'unknown');
     });
-    if (masterless.length > 0) this.#options.onNoMaster?.(masterless, this.exchange.connected_peers, obstacle);
+    if (masterless.length > 0) this.#options.onNoMaster?.(masterless, this.router.connected_peers, obstacle);
   }
 }

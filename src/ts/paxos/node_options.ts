@@ -20,7 +20,7 @@ export interface NodeLimits {
   /** Bytes of a checkpoint in one message, at most PART_BYTES. */
   readonly part_bytes_max: number;
   /** Bodies of the records that are given to the log at once; with their heads they must fit into a segment. */
-  readonly portion_bytes_max: number;
+  readonly batch_bytes_max: number;
 }
 
 export const DEFAULT_LIMITS: NodeLimits = {
@@ -29,7 +29,7 @@ export const DEFAULT_LIMITS: NodeLimits = {
   value_cache_bytes_max: 1024 * 1024,
   learn_bytes_max: 1024 * 1024,
   part_bytes_max: PART_BYTES,
-  portion_bytes_max: PORTION_BYTES_MAX,
+  batch_bytes_max: PORTION_BYTES_MAX,
 };
 
 export interface PaxosNodeOptions {

@@ -292,7 +292,7 @@ export class ReplicaMetrics {
       ['phxqueue_paxos_received_bytes', 'Bytes received from other replicas since the start', 'received_bytes'],
       ['phxqueue_paxos_dropped_messages', 'Messages that could not be sent since the start', 'dropped_messages'],
     ] as const) {
-      this.gauge(name, help, [], (set) => set(node.exchange.stats()[read]));
+      this.gauge(name, help, [], (set) => set(node.router.stats()[read]));
     }
   }
 

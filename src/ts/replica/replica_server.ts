@@ -12,7 +12,7 @@ import { AdminServer, type Condition } from '../ops/admin.js';
 import { claimFolder, type Identity } from '../paxos/bootstrap/identity.js';
 import type { CheckpointOptions } from '../paxos/checkpoint/checkpointer.js';
 import type { CoreOptions } from '../paxos/core/types.js';
-import type { HandOvers } from '../paxos/driver/leader_transfers.js';
+import type { LeaderTransfers } from '../paxos/driver/leader_transfers.js';
 import { FEATURE_LEVEL_MAX } from '../paxos/features/levels.js';
 import { PaxosNode } from '../paxos/node.js';
 import type { Replica, StateMachine } from '../paxos/replicated_log.js';
@@ -89,7 +89,7 @@ export interface Running<Machine extends StateMachine> {
   readonly log: LogEngine;
   readonly machine: Machine;
   /** Hands leadership over, after what only a master can do. */
-  readonly hand_overs: Pick<HandOvers, 'one' | 'successors'>;
+  readonly leader_transfers: Pick<LeaderTransfers, 'transfer' | 'successors'>;
   /** The replica cannot go on: stops, and has the process ended. */
   readonly fail: (error: unknown) => void;
 }
@@ -172,7 +172,7 @@ export class ReplicaServer<Machine extends StateMachine> {
   ready(): Condition {
     if (this.#failed !== null) return this.health();
     if (this.#watch === null || this.#running === null) return { ok: false, reason: 'the log is being read' };
-    const { obstacle } = this.#running.node;
+    const { not_ready_reason: obstacle } = this.#running.node;
     if (obstacle !== '') return { ok: false, reason: `${obstacle}${this.#setAsideNote()}` };
     const masterless = this.#watch.masterless();
     if (masterless.length === 0) return { ok: true, reason: '' };
@@ -302,25 +302,25 @@ export class ReplicaServer<Machine extends StateMachine> {
     this.#stops.push(() => node.close());
     const took_ms = Math.round(performance.now() - began_ms);
     logger.info(`read ${contentsOf(machine)} of ${identity.groups} Paxos groups in ${took_ms} ms`);
-    return { node, log, machine, hand_overs: this.#handOversOf(node), fail: (error) => this.fail(error) };
+    return { node, log, machine, leader_transfers: this.#handOversOf(node), fail: (error) => this.fail(error) };
   }
 
-  #handOversOf({ hand_overs }: PaxosNode): Pick<HandOvers, 'one' | 'successors'> {
+  #handOversOf({ leader_transfers }: PaxosNode): Pick<LeaderTransfers, 'transfer' | 'successors'> {
     return {
-      successors: (group) => hand_overs.successors(group),
-      one: async (group, place) => {
+      successors: (group) => leader_transfers.successors(group),
+      transfer: async (group, place) => {
         await this.#serving?.beforeHandOver();
-        return hand_overs.one(group, place);
+        return leader_transfers.transfer(group, place);
       },
     };
   }
 
-  #keepMastership({ node, hand_overs }: Running<Machine>): MastershipKeeper {
+  #keepMastership({ node, leader_transfers }: Running<Machine>): MastershipKeeper {
     const { mastership, metrics } = this.#parts;
     const { logger, shouldDropMaster = () => false } = this.#options;
     return new MastershipKeeper({
       log: node,
-      hand_overs,
+      leader_transfers,
       rules: mastership,
       logger,
       shouldDrop: shouldDropMaster,
@@ -382,7 +382,7 @@ export class ReplicaServer<Machine extends StateMachine> {
   #sayNoMaster(groups: readonly number[], connected_peers: number, obstacle: string): void {
     if (this.#running === null) return;
     const { node } = this.#running;
-    const is_new = !node.formed && this.#logs.set_aside === null;
+    const is_new = !node.is_bootstrapped && this.#logs.set_aside === null;
     const { without_master: until_then } = this.#parts;
     const state = { connected_peers, obstacle, is_new, until_then, ...mastersView(node, groups) };
     this.#no_master.report(state, performance.now());
@@ -399,7 +399,7 @@ export class ReplicaServer<Machine extends StateMachine> {
         await this.#mastership?.close();
         await this.#serving?.beforeHandOver();
       },
-      hand_overs: this.#running?.node.hand_overs ?? null,
+      leader_transfers: this.#running?.node.leader_transfers ?? null,
       rpc: this.#rpc,
       has_others: this.#parts.replicas.length > 1,
       now_ms: () => performance.now(),

@@ -29,7 +29,7 @@ function groupStatuses(node: PaxosNode) {
 
 /** The whole. */
 export function replicaStatus(node: PaxosNode, log: LogEngine): Readonly<Record<string, unknown>> {
-  const { connected_peers, sent_bytes, received_bytes, dropped_messages } = node.exchange.stats();
+  const { connected_peers, sent_bytes, received_bytes, dropped_messages } = node.router.stats();
   return {
     replica: node.self,
     replicas: node.replicas,

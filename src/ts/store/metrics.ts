@@ -96,7 +96,7 @@ export class StoreMetrics {
       'Bytes sent to the replicas of a site since the start',
       ['site'],
       (set) => {
-        for (const [site, bytes] of sentBySite(node.exchange.stats(), node.replicas, view())) set(bytes, site);
+        for (const [site, bytes] of sentBySite(node.router.stats(), node.replicas, view())) set(bytes, site);
       },
     );
   }

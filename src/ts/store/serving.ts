@@ -92,7 +92,7 @@ export class StoreServing implements Serving {
       groups: node.groups,
       // Only a master knows which other replicas answer.
       hasSpace: (group) =>
-        node.exchange.hasSpace(group) || (!log.low_on_space && node.mastership(group).role !== 'master'),
+        node.router.hasSpace(group) || (!log.low_on_space && node.mastership(group).role !== 'master'),
     });
     const hasSpace = (group: number): boolean => reserve.hasSpace(group);
     this.#releaser = new Releaser({
@@ -157,8 +157,8 @@ export class StoreServing implements Serving {
     const now_ms = performance.now();
     if (now_ms - (this.#left_ms.get(group) ?? Number.NEGATIVE_INFINITY) < LEAVE_AGAIN_MS) return;
     this.#left_ms.set(group, now_ms);
-    const { hand_overs, fail } = this.#running;
-    hand_overs.one(group, null).catch(fail);
+    const { leader_transfers, fail } = this.#running;
+    leader_transfers.transfer(group, null).catch(fail);
   }
 
   /** Acknowledgements that are not replicated yet. */

@@ -175,8 +175,8 @@ export class Store {
     this.#running = running;
     // The files may have changed while the log was read.
     this.#reconfigure();
-    const { node, hand_overs } = running;
-    this.#operators.serve({ groups: node.groups, mastership: (group) => node.mastership(group), hand_overs });
+    const { node, leader_transfers } = running;
+    this.#operators.serve({ groups: node.groups, mastership: (group) => node.mastership(group), leader_transfers });
     this.#service.serve(serving.replication);
     return serving;
   }

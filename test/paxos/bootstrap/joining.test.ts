@@ -61,12 +61,12 @@ test.serial(
     // Only replica 2 sees the second start of replica 3.
     await three.stop(1);
     await three.start(3);
-    await until('it takes part', () => three.at(3).node.obstacle === '');
+    await until('it takes part', () => three.at(3).node.not_ready_reason === '');
     await three.stop(2, 3);
     rmSync(three.folderOf(3), { recursive: true });
     cpSync(copy, three.folderOf(3), { recursive: true });
     await three.start(1, 3);
-    await until('it takes part', () => three.at(3).node.obstacle === '');
+    await until('it takes part', () => three.at(3).node.not_ready_reason === '');
     await three.start(2);
     const { node } = three.at(3);
     await until('it gives up its vote', () => three.warnings.includes('this replica gives up its vote'));
@@ -122,7 +122,7 @@ async function joiningAt3(three: Cluster): Promise<string> {
   await three.start(3);
   await until(
     'it is a member of some groups',
-    () => /it is one in [1-9]\d* of 10 groups/.test(three.at(3).node.obstacle),
+    () => /it is one in [1-9]\d* of 10 groups/.test(three.at(3).node.not_ready_reason),
     SHORT_POLL_MS,
   );
   return predecessor;

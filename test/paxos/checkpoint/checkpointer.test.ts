@@ -57,7 +57,7 @@ class Rig {
       stateMachine: machine,
       groups: 2,
       options: { ...OPTIONS, ...options },
-      standsStill: (group) => this.still.has(group),
+      isSuspended: (group) => this.still.has(group),
       group: (group) => ({ applied_through: this.at(group).applied_through, chain: 9, configurations: [] }),
     });
   }

@@ -3,7 +3,7 @@ import { NO_BALLOT, nextBallot, REPLICA_ID_MAX } from '../../../src/ts/paxos/cor
 import { checkPlaces, freeIdAt, NO_ID, PLACES_MAX, placeOf } from '../../../src/ts/paxos/core/member_ids.js';
 import type { Configuration } from '../../../src/ts/paxos/core/members.js';
 import type { Message } from '../../../src/ts/paxos/core/types.js';
-import { type Sender, senderOf } from '../../../src/ts/paxos/driver/sender_check.js';
+import { resolveSender, type Sender } from '../../../src/ts/paxos/driver/sender_check.js';
 import type { GroupMessage } from '../../../src/ts/paxos/transport/codec.js';
 import { INITIAL_CONFIGURATION } from '../bootstrap/initial_state.js';
 import { reportOf } from '../transport/sockets.js';
@@ -37,7 +37,7 @@ function said(from: number, to: number, message: Message = fetch): GroupMessage 
 }
 
 function heard(configuration: Configuration, sender: Sender, message: GroupMessage, self = 1): number | null {
-  return senderOf({ self, configurations: [INITIAL_CONFIGURATION, configuration] }, sender, message);
+  return resolveSender({ self, configurations: [INITIAL_CONFIGURATION, configuration] }, sender, message);
 }
 
 test('the ids of a place are its own, ascend, and end', (t) => {

@@ -1,6 +1,6 @@
 import test from 'ava';
 import { NO_BALLOT } from '../../../src/ts/paxos/core/ballot.js';
-import { HandOvers, type LedGroup } from '../../../src/ts/paxos/driver/leader_transfers.js';
+import { LeaderTransfers, type LedGroup } from '../../../src/ts/paxos/driver/leader_transfers.js';
 
 /** A group that this replica leads and whose hand-overs never come about. */
 const stuck: LedGroup = {
@@ -18,7 +18,7 @@ const stuck: LedGroup = {
 test('handing over ends even if nothing becomes of any try, as when the other replicas stop too', async (t) => {
   const due: (() => void)[] = [];
   let asked = 0;
-  const hand_overs = new HandOvers({
+  const leader_transfers = new LeaderTransfers({
     groups: [stuck],
     core: { candidate_lag_max: 0 },
     runtime: {
@@ -34,7 +34,7 @@ test('handing over ends even if nothing becomes of any try, as when the other re
     },
   });
   const ended: number[] = [];
-  void hand_overs.all().then((groups) => ended.push(groups));
+  void leader_transfers.transferAll().then((groups) => ended.push(groups));
   for (let turns = 0; turns < 10; turns += 1) {
     for (const run of due.splice(0)) run();
     await new Promise(setImmediate);

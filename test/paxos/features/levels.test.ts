@@ -106,11 +106,11 @@ test('the level rises only on request, and only when every member is connected a
   await three.propose('old');
   await restart(three, 1, 1);
   await restart(three, 2, 1);
-  await until('replica 1 sees both peers', () => three.at(1).node.exchange.connected_peers === 2);
+  await until('replica 1 sees both peers', () => three.at(1).node.router.connected_peers === 2);
   t.deepEqual(await three.at(1).node.upgrade.raise(1), ['replica 3 supports only feature level 0']);
 
   await three.stop(3);
-  await until('replica 1 has lost a peer', () => three.at(1).node.exchange.connected_peers === 1);
+  await until('replica 1 has lost a peer', () => three.at(1).node.router.connected_peers === 1);
   t.deepEqual(await three.at(1).node.upgrade.raise(1), ['replica 1 is not connected to replica 3']);
 
   await three.start(3);

@@ -34,8 +34,8 @@ async function obstacle(store: Cluster, place: number, wanted: TargetRole, expec
 async function missed(store: Cluster, place: number): Promise<void> {
   for (const group of Array(store.groups).keys()) {
     await until('it counts as gone', () => {
-      const successors = [...store.running.values()].flatMap(({ node }) => node.hand_overs.successors(group));
-      return successors.some((successor) => successor.place === place && !successor.is_fit);
+      const successors = [...store.running.values()].flatMap(({ node }) => node.leader_transfers.successors(group));
+      return successors.some((successor) => successor.replica === place && !successor.is_eligible);
     });
   }
 }
@@ -79,7 +79,7 @@ async function threeOfFive(t: Parameters<typeof cluster>[0]): Promise<Cluster> {
 test.serial('a store grows from three to five and shrinks again, and nobody votes unasked', async (t) => {
   const store = await threeOfFive(t);
   await store.start(4, 5);
-  await until('it has no vote', () => store.at(4).node.obstacle.includes('has no vote'));
+  await until('it has no vote', () => store.at(4).node.not_ready_reason.includes('has no vote'));
   await until('two are joining', () => store.at(1).node.membership.joining_replicas.length === 2);
   t.regex(
     store.at(1).node.membership.config_drift,

@@ -5,7 +5,7 @@ import { DEFAULT_CHECKPOINT_OPTIONS } from '../../../src/ts/paxos/checkpoint/che
 import { ballotFrom } from '../../../src/ts/paxos/core/ballot.js';
 import { DEFAULT_CORE_OPTIONS } from '../../../src/ts/paxos/core/types.js';
 import { noopValue } from '../../../src/ts/paxos/core/value.js';
-import { RestoredGroups } from '../../../src/ts/paxos/driver/recovery.js';
+import { LocalGroups } from '../../../src/ts/paxos/driver/recovery.js';
 import { RecordReplacer, type RecordReplacerOptions } from '../../../src/ts/paxos/repair/record_replacer.js';
 import { PROCESS_RUNTIME } from '../../../src/ts/paxos/runtime.js';
 import { entryOf, promisedIn, recordOf } from '../../../src/ts/paxos/storage/records.js';
@@ -30,7 +30,7 @@ async function replacerOf(
     recordOf(0, { type: 'entry', instance, ballot: PROMISED, chosen_through: instance - 1, value: VALUE }),
   );
   await append(log, recordOf(0, { type: 'promise', ballot: PROMISED }), ...entries);
-  const restored = await RestoredGroups.read({
+  const restored = await LocalGroups.read({
     log,
     groups: 1,
     founders: INITIAL_CONFIGURATION,

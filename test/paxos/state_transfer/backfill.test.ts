@@ -83,7 +83,7 @@ class Replica {
       group: GROUP,
       gap,
       ask: (from, through, again) => this.asked.push([from, through, again]),
-      isToBeWritten: ({ instance }) => !this.kept.has(instance),
+      shouldWrite: ({ instance }) => !this.kept.has(instance),
       onDone: () => {
         this.done += 1;
       },

@@ -81,8 +81,8 @@ class Pair {
           await this.standstill;
           return instance > this.applied ? { own_through: this.applied } : null;
         },
-        giveUp: () => this.gives_up,
-        onNoRoom: () => {
+        cancelInstall: () => this.gives_up,
+        onDiskFull: () => {
           this.no_room += 1;
         },
         onInstalled: (group) => {

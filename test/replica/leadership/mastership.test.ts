@@ -51,7 +51,7 @@ class World {
   rules: MastershipRules = {
     interval_ms: INTERVAL_MS,
     groups_max: GROUPS,
-    rank: (group, place) => (place === (group % 3) + 1 ? 0 : 2),
+    rank: (group, replica) => (replica === (group % 3) + 1 ? 0 : 2),
   };
   readonly keeper: MastershipKeeper;
 
@@ -61,18 +61,18 @@ class World {
       log: {
         self: 1,
         groups: GROUPS,
-        exchange: { isDiskFull: (place) => this.full.has(place === 'self' ? 1 : place) },
+        router: { isDiskFull: (replica) => this.full.has(replica === 'self' ? 1 : replica) },
         mastership: (group) => {
           const master = this.leaders[group] ?? 0;
           if (master === 0) return { role: 'unknown' };
           return master === 1 ? { role: 'master' } : { role: 'follower', master };
         },
       },
-      hand_overs: {
-        successors: () => [2, 3].map((place) => ({ place, is_fit: !this.unfit.has(place) })),
-        one: (group, place) => {
-          this.handed.push(`${group}>${place}`);
-          if (!this.bounces) this.leaders[group] = place ?? 0;
+      leader_transfers: {
+        successors: () => [2, 3].map((replica) => ({ replica, is_eligible: !this.unfit.has(replica) })),
+        transfer: (group, replica) => {
+          this.handed.push(`${group}>${replica}`);
+          if (!this.bounces) this.leaders[group] = replica ?? 0;
           return Promise.resolve(true);
         },
       },
@@ -144,7 +144,7 @@ test('what the owner does not want here goes to a fit replica, and comes from no
 
 test('a replica leads no more than its share if others have room, and gives first what is not at home here', async (t) => {
   const world = new World([1, 1, 1, 1, 2, 3]);
-  world.rules = { ...world.rules, groups_max: 2, rank: (group, place) => (group < 2 && place === 1 ? 0 : 2) };
+  world.rules = { ...world.rules, groups_max: 2, rank: (group, replica) => (group < 2 && replica === 1 ? 0 : 2) };
   await world.pass(3 * INTERVAL_MS);
   t.deepEqual(world.leaders.slice(0, 2), [1, 1]);
   t.deepEqual([...world.leaders].sort(), [1, 1, 2, 2, 3, 3]);
@@ -160,7 +160,7 @@ test('a share that others have no room for is passed over: no group stays withou
 test('home is the replica group mod n', (t) => {
   const { rank } = configured(t, {});
   t.deepEqual(
-    [0, 1, 2, 3, 4, 5].map((group) => [1, 2, 3].filter((place) => rank(group, place) === 0)),
+    [0, 1, 2, 3, 4, 5].map((group) => [1, 2, 3].filter((replica) => rank(group, replica) === 0)),
     [[1], [2], [3], [1], [2], [3]],
   );
   t.is(rank(0, 2), rank(0, 3), 'all others are alike');
@@ -172,11 +172,11 @@ test('a preferred site wins: homes are there in turn, and another replica there 
   for (const where of [{ store_site: 'b' }, ofTopic('b'), { store_site: 'b', ...ofTopic('a') }]) {
     const { rank } = configured(t, { sites, ...where });
     t.deepEqual(
-      [1, 2, 3].map((place) => rank(0, place)),
+      [1, 2, 3].map((replica) => rank(0, replica)),
       [2, 0, 1],
     );
     t.deepEqual(
-      [1, 2, 3].map((place) => rank(1, place)),
+      [1, 2, 3].map((replica) => rank(1, replica)),
       [2, 1, 0],
     );
   }
@@ -213,7 +213,7 @@ test('a replica with a full disk is handed no group until it has had space for a
 
 test('with two full disks the groups go to the third replica, and with three they stay', async (t) => {
   const world = new World([1, 1, 1, 1, 1, 1]);
-  for (const place of [1, 2, 3]) world.full.add(place);
+  for (const replica of [1, 2, 3]) world.full.add(replica);
   await world.pass(5 * INTERVAL_MS);
   t.deepEqual(world.handed, []);
   world.full.delete(3);
@@ -223,7 +223,7 @@ test('with two full disks the groups go to the third replica, and with three the
 
 test('a disk that is full again every few seconds attracts no groups', async (t) => {
   const world = new World([1, 2, 3, 1, 2, 3]);
-  for (const place of [1, 3]) world.full.add(place);
+  for (const replica of [1, 3]) world.full.add(replica);
   for (let round = 0; round < 10; round += 1) {
     world.full.add(2);
     await world.pass(LOOK_MS);

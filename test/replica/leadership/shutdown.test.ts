@@ -18,8 +18,8 @@ class Going {
     };
     await depart({
       beforeHandOver: async () => note('flush'),
-      hand_overs: {
-        all: async () => {
+      leader_transfers: {
+        transferAll: async () => {
           note('hand over');
           return 1;
         },

@@ -45,7 +45,7 @@ export interface CheckpointerParts {
   readonly options: CheckpointOptions;
   readonly group: (group: number) => CheckpointedGroup;
   /** Whether the group waits for a state from elsewhere: what the state machine holds is no checkpoint's then. */
-  readonly standsStill: (group: number) => boolean;
+  readonly isSuspended: (group: number) => boolean;
 }
 
 /** How far the values of a group had come, in bytes since the start of the process. */
@@ -117,7 +117,7 @@ export class Checkpointer {
 
   #isDue(group: number): boolean {
     const { options, store, stateMachine, log } = this.#parts;
-    if (this.#parts.standsStill(group)) return false;
+    if (this.#parts.isSuspended(group)) return false;
     if (this.#forced.has(group)) return true;
     const { applied_through } = this.#parts.group(group);
     const last = store.record(group);

@@ -13,7 +13,7 @@ const UNKNOWN_ADDRESS = { host: '', paxos_port: 0 };
  * The replicas that founded the cluster are the first members of each group: as many as the founders' list has places, whatever
  * the configuration has now. Where they run is only told, nothing depends on it.
  */
-export function foundersOf(count: number, replicas: readonly Replica[]): Configuration {
+export function initialConfigurationOf(count: number, replicas: readonly Replica[]): Configuration {
   return foundedBy(
     Array.from({ length: count }, (_, index) => {
       const id = index + 1;

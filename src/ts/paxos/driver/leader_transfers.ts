@@ -20,9 +20,9 @@ interface Waiting {
 
 /** A voter that could lead a group in place of this replica, as far as this one knows. */
 export interface Successor {
-  readonly place: number;
+  readonly replica: number;
   /** Whether it answers, and has applied nearly everything: a hand-over to it takes some round trips. */
-  readonly is_fit: boolean;
+  readonly is_eligible: boolean;
 }
 
 /** What is asked of a group. */
@@ -44,12 +44,12 @@ export interface HandOverParts {
   readonly core: Pick<CoreOptions, 'candidate_lag_max'>;
   readonly runtime: Pick<Runtime, 'after'>;
   /** Whether the replica at a place is connected. */
-  readonly isConnected: (place: number) => boolean;
+  readonly isConnected: (replica: number) => boolean;
   /** Asks a group to hand over to a member, or to the one that is best caught up; false if it cannot be asked now. */
   readonly ask: (group: number, to: number | null) => boolean;
 }
 
-export class HandOvers {
+export class LeaderTransfers {
   readonly #parts: HandOverParts;
   readonly #waiting = new Map<number, Waiting>();
 
@@ -61,7 +61,7 @@ export class HandOvers {
    * Hands all groups over that this replica leads, each to the voter that is best caught up. Resolves when these lead, or when
    * that cannot be had, after TRIES_MAX leases at the latest: to the number of groups that others lead now.
    */
-  async all(): Promise<number> {
+  async transferAll(): Promise<number> {
     const { groups, runtime } = this.#parts;
     let handed_over = 0;
     // What did not come about in time may do so once more: another replica may be the best one now.
@@ -81,11 +81,11 @@ export class HandOvers {
    * Hands one group over to the replica at a place, or to the voter that is best caught up. Resolves to whether another
    * replica leads it now.
    */
-  async one(group: number, place: number | null): Promise<boolean> {
+  async transfer(group: number, replica: number | null): Promise<boolean> {
     const { groups, runtime } = this.#parts;
     const state = groups[group];
     if (state?.role !== 'leader') return false;
-    const to = place === null ? null : votersOf(state).find((id) => placeOf(id) === place);
+    const to = replica === null ? null : votersOf(state).find((id) => placeOf(id) === replica);
     if (to === undefined) return false;
     // The core gives up by itself what does not come about; after that it takes an election.
     const stop = runtime.after(2 * state.lease_ms, () => this.#settle(group, 'failed'));
@@ -105,7 +105,7 @@ export class HandOvers {
       state.answers(id) &&
       state.appliedAt(id) + core.candidate_lag_max >= state.applied_through;
     const others = votersOf(state).filter((id) => id !== state.self);
-    return others.map((id) => ({ place: placeOf(id), is_fit: isFit(id) }));
+    return others.map((id) => ({ replica: placeOf(id), is_eligible: isFit(id) }));
   }
 
   async #away(group: number, state: LedGroup): Promise<HandOverOutcome> {

@@ -47,7 +47,7 @@ const NOTHING_RESTORED = {
 } as const;
 
 /** See the head of this file. */
-export class RestoredGroups {
+export class LocalGroups {
   readonly groups: Group[] = [];
   readonly checkpoints: CheckpointStore;
   readonly checkpointer: Checkpointer;
@@ -55,7 +55,7 @@ export class RestoredGroups {
    * Groups whose state is not where their checkpoint is: they take no part until it is. After a start these are the ones whose
    * checkpoint came from a peer and lacks entries, and those with damaged entries.
    */
-  readonly standing_still = new Map<number, Gap | null>();
+  readonly suspended = new Map<number, Gap | null>();
   readonly #options: GroupsOptions;
   #founders: Configuration;
   readonly #damaged: DamagedEntries;
@@ -73,17 +73,17 @@ export class RestoredGroups {
       groups: options.groups,
       options: options.checkpoints,
       group: (group) => this.at(group),
-      standsStill: (group) => this.standing_still.has(group),
+      isSuspended: (group) => this.suspended.has(group),
     });
   }
 
   /** Replays the log of each group into the state machine. Rejects with LOG_CORRUPT and what the log fails with. */
-  static async read(options: GroupsOptions): Promise<RestoredGroups> {
-    const restored = new RestoredGroups(options);
+  static async read(options: GroupsOptions): Promise<LocalGroups> {
+    const restored = new LocalGroups(options);
     for (let group = 0; group < options.groups; group += 1) {
       const { core, gap } = await restored.restore(group);
       restored.begin(group, core);
-      if (gap !== null) restored.standing_still.set(group, gap);
+      if (gap !== null) restored.suspended.set(group, gap);
     }
     return restored;
   }
@@ -153,7 +153,7 @@ export class RestoredGroups {
   /**
    * The cluster was founded by others than configured now: the groups, in which nothing has happened here yet, begin with these.
    */
-  refound(founders: Configuration): void {
+  resetInitialMembers(founders: Configuration): void {
     this.#founders = founders;
     for (let group = 0; group < this.#options.groups; group += 1) {
       const { chosen_through, ballot } = this.at(group);
@@ -163,7 +163,7 @@ export class RestoredGroups {
   }
 
   /** How many founded the groups. */
-  get founders(): number {
+  get initial_member_count(): number {
     return this.#founders.members.length;
   }
 

@@ -12,7 +12,7 @@ import type { GroupMessage, PeerMessage } from '../transport/codec.js';
 import type { RemotePeer } from '../transport/incoming.js';
 import type { Connections, TransportStats } from '../transport/transport.js';
 import { asksForWrites, problemOf } from './message_check.js';
-import { senderOf } from './sender_check.js';
+import { resolveSender } from './sender_check.js';
 
 /** While more than this waits for a slow or full disk, peers are not listened to that bring more to write. */
 const WRITES_WAITING_BYTES_MAX = 64 * 1024 * 1024;
@@ -22,7 +22,7 @@ export interface ExchangeParts {
   readonly bootstrap: BootstrapDriver;
   readonly logger: Logger;
   /** Whether a group waits for its state: then its core may not know which member it is. */
-  readonly standsStill: (group: number) => boolean;
+  readonly isSuspended: (group: number) => boolean;
   /** Whether the configuration has a replica at a place. */
   readonly isConfigured: (place: number) => boolean;
   /** Bytes that wait for the disk. */
@@ -33,7 +33,7 @@ export interface ExchangeParts {
   readonly take: (group: number, from: number, message: PeerMessage) => void;
 }
 
-export class Exchange {
+export class PeerRouter {
   readonly #parts: ExchangeParts;
   /** Places of replicas that said so last. */
   readonly #lacking_space = new Set<number>();
@@ -114,7 +114,7 @@ export class Exchange {
     if (core === undefined) return;
     const founder = bootstrap.isInitialMember(place, birth);
     const { configurations } = core;
-    const from = senderOf({ self: this.#selfIn(group), configurations }, { place, birth, founder }, said);
+    const from = resolveSender({ self: this.#selfIn(group), configurations }, { place, birth, founder }, said);
     if (from === null) return;
     if (said.lacks_space === true) this.#lacking_space.add(place);
     else this.#lacking_space.delete(place);
@@ -128,8 +128,8 @@ export class Exchange {
   }
 
   #selfIn(group: number): number {
-    const { groups, bootstrap, standsStill } = this.#parts;
-    if (standsStill(group)) return bootstrap.may_vote ? bootstrap.idIn(group) : NO_ID;
+    const { groups, bootstrap, isSuspended } = this.#parts;
+    if (isSuspended(group)) return bootstrap.may_vote ? bootstrap.idIn(group) : NO_ID;
     return groups[group]?.self ?? NO_ID;
   }
 }

@@ -25,7 +25,11 @@ export interface Receiver {
 }
 
 /** The id of the member that says this to this replica; null if it counts for nobody, or is meant for another. */
-export function senderOf(receiver: Receiver, { place, birth, founder }: Sender, said: GroupMessage): number | null {
+export function resolveSender(
+  receiver: Receiver,
+  { place, birth, founder }: Sender,
+  said: GroupMessage,
+): number | null {
   const { self, configurations } = receiver;
   const newest = configurations.at(-1);
   if (newest === undefined || !isMeant(self, said)) return null;

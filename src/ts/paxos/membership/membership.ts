@@ -6,11 +6,11 @@
 import type { Logger } from '../../common/logger.js';
 import type { BootstrapDriver } from '../bootstrap/driver.js';
 import type { Incarnation } from '../bootstrap/node_report.js';
-import { foundersOf } from '../checkpoint/members_format.js';
+import { initialConfigurationOf } from '../checkpoint/members_format.js';
 import { checkPlaces, placeOf } from '../core/member_ids.js';
 import type { Configuration } from '../core/members.js';
 import type { MembersChange } from '../core/types.js';
-import type { RestoredGroups } from '../driver/recovery.js';
+import type { LocalGroups } from '../driver/recovery.js';
 import type { Replica } from '../replicated_log.js';
 import { Succession } from './auto_replace.js';
 import { configurationMismatch } from './config_drift.js';
@@ -25,7 +25,7 @@ export interface MembershipParts {
   readonly setAddresses: (replicas: readonly Replica[]) => void;
   /** Whether this replica may lead, in all groups. */
   readonly setMayLead: (allowed: boolean) => void;
-  readonly restored: RestoredGroups;
+  readonly restored: LocalGroups;
   readonly bootstrap: BootstrapDriver;
   readonly logger: Logger;
   readonly monotonic_ms: () => number;
@@ -111,7 +111,8 @@ export class Membership {
   /** The cluster exists: its groups begin with those that founded it, whatever is configured now. */
   onBootstrapped(founders: number): void {
     const { restored } = this.#parts;
-    if (founders !== restored.founders) restored.refound(foundersOf(founders, this.#replicas));
+    if (founders !== restored.initial_member_count)
+      restored.resetInitialMembers(initialConfigurationOf(founders, this.#replicas));
   }
 
   /** The newest members of each group, as far as this replica knows. */

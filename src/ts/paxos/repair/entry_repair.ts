@@ -10,7 +10,7 @@ import type { CorrectionPolicy } from '../../wal/repair/body_correction.js';
 import type { LogRepair } from '../../wal/repair/log_repair.js';
 import type { CheckpointStore } from '../checkpoint/store.js';
 import { rosterOf } from '../core/value.js';
-import { claimOf, entriesFrom, type Gap, STATE_SLOTS } from '../storage/records.js';
+import { commitIndexOf, entriesFrom, type Gap, STATE_SLOTS } from '../storage/records.js';
 
 /** How long peers get to supply a large entry before its checksum alone is trusted to correct it. */
 export const PEER_WAIT_MS = 10_000;
@@ -126,7 +126,7 @@ export class DamagedEntries {
     for (const until of [...damaged, Number.MAX_SAFE_INTEGER]) {
       if (until < from) continue;
       for await (const entry of entriesFrom(this.#log, group, from, until - 1)) {
-        known = Math.max(known, claimOf(entry));
+        known = Math.max(known, commitIndexOf(entry));
         const roster = rosterOf(entry.value);
         if (roster !== null)
           this.#members.set(
@@ -161,6 +161,6 @@ function fatal(group: number, { segment, offset }: CorruptRecord): PhxError {
  * Which damaged bodies are corrected before the log of a replica with so many groups is opened. The large entries of those groups
  * wait for a peer's copy. The other large records are chunks of checkpoints, which have a second checksum.
  */
-export function policyAtStart(groups: number): (group: number) => CorrectionPolicy {
+export function startupCorrectionPolicy(groups: number): (group: number) => CorrectionPolicy {
   return (group) => (group < groups ? 'small' : 'verified_later');
 }

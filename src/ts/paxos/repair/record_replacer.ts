@@ -10,7 +10,7 @@ import { shadowGroupOf } from '../checkpoint/format.js';
 import { appendDurably } from '../checkpoint/store.js';
 import { placeOf } from '../core/member_ids.js';
 import type { AcceptedEntry, Message } from '../core/types.js';
-import type { RestoredGroups } from '../driver/recovery.js';
+import type { LocalGroups } from '../driver/recovery.js';
 import { BACKFILL_RETRY_MS } from '../state_transfer/backfill.js';
 import { MARK_LEARNED, promisedIn, recordOf, STATE_SLOTS } from '../storage/records.js';
 import { isUnreadable, PEER_WAIT_MS } from './entry_repair.js';
@@ -25,7 +25,7 @@ const STATE_ATTEMPTS_MAX = 20;
 export interface RecordReplacerOptions {
   readonly log: LogEngine;
   readonly repair: LogRepair;
-  readonly restored: RestoredGroups;
+  readonly restored: LocalGroups;
   /** This replica's number in the configuration. */
   readonly place: number;
   /** Whether the replica with this number in the configuration is connected. */
@@ -129,7 +129,7 @@ export class RecordReplacer implements RecordSource {
   /** An applied instance is chosen, and the core never writes it again. */
   #isApplied(group: number, instance: number): boolean {
     const { restored } = this.#options;
-    return !restored.standing_still.has(group) && instance <= restored.at(group).applied_through;
+    return !restored.suspended.has(group) && instance <= restored.at(group).applied_through;
   }
 
   /**

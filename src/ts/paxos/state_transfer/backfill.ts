@@ -21,7 +21,7 @@ export interface BackfillParts {
   /** Sends `fetch` for these instances to a replica that has them; `again`: whoever was asked last gave nothing. */
   readonly ask: (from: number, through: number, again: boolean) => void;
   /** Whether an entry that came has to be written; else whoever says no keeps it. */
-  readonly isToBeWritten: (entry: AcceptedEntry) => boolean;
+  readonly shouldWrite: (entry: AcceptedEntry) => boolean;
   /** All of the gap came, and what was to be written is durable. */
   readonly onDone: () => void;
   /** The log failed: the replica has to stop. */
@@ -65,7 +65,7 @@ export class Backfill {
       if (entry.instance === from + fitting.length && entry.instance <= gap.through) fitting.push(entry);
     }
     if (fitting.length === 0) return;
-    const written = fitting.filter((entry) => this.#parts.isToBeWritten(entry));
+    const written = fitting.filter((entry) => this.#parts.shouldWrite(entry));
     const records = written.map(({ instance, ballot, value }) =>
       recordOf(group, { type: 'entry', instance, ballot, chosen_through: instance + MARK_LEARNED, value }),
     );

@@ -12,7 +12,7 @@ import { decodeConfigurations } from '../checkpoint/members_format.js';
 import { placeOf } from '../core/member_ids.js';
 import type { Effect, Input } from '../core/types.js';
 import type { GroupStatus } from '../driver/group_status.js';
-import type { RestoredGroups } from '../driver/recovery.js';
+import type { LocalGroups } from '../driver/recovery.js';
 import { PEER_WAIT_MS } from '../repair/entry_repair.js';
 import type { Gap } from '../storage/records.js';
 import type { PeerMessage } from '../transport/codec.js';
@@ -23,7 +23,7 @@ import { DEFAULT_SNAPSHOT_SENDER_OPTIONS, type Readiness, SnapshotReceiver, Snap
 
 export interface SnapshotsParts {
   readonly log: LogEngine;
-  readonly restored: RestoredGroups;
+  readonly restored: LocalGroups;
   /** Of this replica. */
   readonly place: number;
   readonly logger: Logger;
@@ -80,18 +80,18 @@ export class Snapshots {
       send,
       appliedThrough: (group) => this.#appliedThrough(group),
       prepare: (group, head, from) => this.#prepare(group, head, from),
-      giveUp: (group) => {
+      cancelInstall: (group) => {
         const arrival = this.#arrivals.get(group);
         if (this.#standstills.has(group)) return false;
         arrival?.close();
         return arrival !== undefined;
       },
-      onNoRoom: (group) => this.#waitForRoom(group),
+      onDiskFull: (group) => this.#waitForRoom(group),
       onInstalled: (group, from) => this.#installed(group, from),
       onFailure: (error) => this.#fail(error),
       warn: (line) => logger.warn(line),
     });
-    for (const [group, gap] of restored.standing_still) {
+    for (const [group, gap] of restored.suspended) {
       const standstill = newStandstill('filling', false);
       this.#standstills.set(group, standstill);
       if (gap !== null) this.#fill(group, standstill, gap);
@@ -99,7 +99,7 @@ export class Snapshots {
   }
 
   /** Whether the group waits for its state. */
-  standsStill(group: number): boolean {
+  isSuspended(group: number): boolean {
     return this.#standstills.has(group);
   }
 
@@ -279,7 +279,7 @@ export class Snapshots {
       if (!(await this.#completed(arrival)) || this.#closed || core.applied_through >= head.instance) return null;
       const standstill = newStandstill('installing', true);
       this.#standstills.set(group, standstill);
-      this.#parts.restored.standing_still.set(group, null);
+      this.#parts.restored.suspended.set(group, null);
       // What the core has written must not come after what is written for the checkpoint.
       await this.#parts.settle(group);
       if (this.#closed) return null;
@@ -365,7 +365,7 @@ export class Snapshots {
         if (again || standstill.source === null) standstill.source = this.#sourceAfter(group, standstill.source);
         if (standstill.source !== null) send(standstill.source, group, { type: 'fetch', from, through });
       },
-      isToBeWritten: () => true,
+      shouldWrite: () => true,
       onDone: () => this.#restore(group, standstill),
       onFailure: (error) => this.#fail(error),
     });
@@ -388,7 +388,7 @@ export class Snapshots {
   #resume(group: number, { missed }: Standstill, inputs: readonly Input[]): void {
     const { restored, goOn } = this.#parts;
     this.#standstills.delete(group);
-    restored.standing_still.delete(group);
+    restored.suspended.delete(group);
     goOn(group, [...inputs, ...missed]);
   }
 

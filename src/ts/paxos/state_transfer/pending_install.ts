@@ -9,7 +9,14 @@ import { appendDurably } from '../checkpoint/store.js';
 import type { Group } from '../core/group.js';
 import type { AcceptedEntry, Message } from '../core/types.js';
 import { originOf } from '../core/value.js';
-import { entriesFrom, type Gap, MARK_ACCEPTED, recordOf, type StoredEntry, saysChosen } from '../storage/records.js';
+import {
+  entriesFrom,
+  type Gap,
+  isMarkedChosen,
+  MARK_ACCEPTED,
+  recordOf,
+  type StoredEntry,
+} from '../storage/records.js';
 import { Backfill } from './backfill.js';
 
 export interface ArrivalParts {
@@ -115,7 +122,7 @@ export class Arrival {
         group,
         gap,
         ask,
-        isToBeWritten: (entry) => {
+        shouldWrite: (entry) => {
           // Applied since, so the core has a record of its own: perhaps an acceptance, which counts.
           if (entry.instance > this.#applied_through && entry.instance <= core.applied_through) return false;
           if (core.held(entry.instance) === null) return true;
@@ -147,7 +154,7 @@ export class Arrival {
         return { from: missing, through: entry.instance - 1 };
       }
       // Written for a checkpoint that never was: the process ended before, or the disk had no room.
-      if (saysChosen(entry) && core.held(entry.instance) !== null) this.#chosen.set(entry.instance, entry);
+      if (isMarkedChosen(entry) && core.held(entry.instance) !== null) this.#chosen.set(entry.instance, entry);
       if (missing === null) this.#next = entry.instance + 1;
     }
     if (missing === null && this.#next > instance) return null;
@@ -156,7 +163,7 @@ export class Arrival {
 
   #isKnown(entry: StoredEntry): boolean {
     const { instance } = entry;
-    return instance <= this.#parts.core.applied_through || saysChosen(entry) || this.#chosen.has(instance);
+    return instance <= this.#parts.core.applied_through || isMarkedChosen(entry) || this.#chosen.has(instance);
   }
 
   #recordOf(instance: number): LogRecord[] {

@@ -203,9 +203,9 @@ export interface SnapshotReceiverParts {
    */
   readonly prepare: (group: number, head: CheckpointHead, from: number) => Promise<Readiness | null>;
   /** Ends the fetching of what a checkpoint needs; false if it is over already. */
-  readonly giveUp: (group: number) => boolean;
+  readonly cancelInstall: (group: number) => boolean;
   /** The disk has no room for the checkpoint: it will be prepared again, and the group goes on until then. */
-  readonly onNoRoom: (group: number) => void;
+  readonly onDiskFull: (group: number) => void;
   /** A checkpoint that came from this replica is durable as the own one. */
   readonly onInstalled: (group: number, from: number) => void;
   /** The log failed: the replica has to stop. */
@@ -320,7 +320,7 @@ export class SnapshotReceiver {
     for (const collection of this.#whole.values()) {
       const { group, head, installing } = collection;
       const gone = now_ms - collection.came_at_ms >= idle_timeout_ms;
-      if (installing && gone && this.#parts.giveUp(group)) this.#whole.delete(group);
+      if (installing && gone && this.#parts.cancelInstall(group)) this.#whole.delete(group);
       else if (!installing && head.instance <= this.#parts.appliedThrough(group)) this.#whole.delete(group);
       else if (!installing && now_ms - collection.asked_at_ms >= retry_ms) this.#begin(collection, now_ms);
     }
@@ -350,7 +350,7 @@ export class SnapshotReceiver {
     }
     const { group } = collection;
     this.#collections.delete(group);
-    if (this.#whole.get(group)?.installing === true && !this.#parts.giveUp(group)) return;
+    if (this.#whole.get(group)?.installing === true && !this.#parts.cancelInstall(group)) return;
     this.#whole.set(group, collection);
     this.#begin(collection, now_ms);
   }
@@ -370,7 +370,7 @@ export class SnapshotReceiver {
 
   async #install(collection: Collection): Promise<void> {
     const { group, head, from } = collection;
-    const { store, prepare, onInstalled, onNoRoom, warn } = this.#parts;
+    const { store, prepare, onInstalled, onDiskFull, warn } = this.#parts;
     // Not within the call that brought the last part.
     await nextTurn();
     try {
@@ -390,7 +390,7 @@ export class SnapshotReceiver {
       if (error.retryable) {
         // No room: it is whole, a later tick writes it.
         collection.installing = false;
-        onNoRoom(group);
+        onDiskFull(group);
         return;
       }
       this.#forget(collection);

@@ -29,7 +29,7 @@ export class LogWriter {
   readonly #log: LogEngine;
   readonly #onDurable: (group: number, append: number) => void;
   readonly #onFailure: (error: Error) => void;
-  readonly #portion_bytes_max: number;
+  readonly #batch_bytes_max: number;
   #portions: Portion[] = [];
   /** For each group the portions that are not durable yet and hold something of it. */
   readonly #unsettled = new Map<number, number>();
@@ -43,12 +43,12 @@ export class LogWriter {
     log: LogEngine,
     onDurable: (group: number, append: number) => void,
     onFailure: (error: Error) => void,
-    portion_bytes_max: number = PORTION_BYTES_MAX,
+    batch_bytes_max: number = PORTION_BYTES_MAX,
   ) {
     this.#log = log;
     this.#onDurable = onDurable;
     this.#onFailure = onFailure;
-    this.#portion_bytes_max = portion_bytes_max;
+    this.#batch_bytes_max = batch_bytes_max;
   }
 
   /** Bytes of the records that the log has not been given yet. */
@@ -115,7 +115,7 @@ export class LogWriter {
 
   #portionFor(bytes: number): Portion {
     const last = this.#portions.at(-1);
-    if (last !== undefined && last.bytes + bytes <= this.#portion_bytes_max) return last;
+    if (last !== undefined && last.bytes + bytes <= this.#batch_bytes_max) return last;
     const portion: Portion = { records: [], bytes: 0, appends: new Map() };
     this.#portions.push(portion);
     return portion;

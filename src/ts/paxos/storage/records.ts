@@ -79,20 +79,20 @@ export function entryOf(instance: number, body: Uint8Array): StoredEntry {
 }
 
 /** Whether an entry says of itself that it is chosen. */
-export function saysChosen({ instance, chosen_through }: StoredEntry): boolean {
+export function isMarkedChosen({ instance, chosen_through }: StoredEntry): boolean {
   return chosen_through >= instance;
 }
 
 /** Up to where an entry says that all is chosen. */
-export function claimOf(entry: StoredEntry): number {
-  return saysChosen(entry) ? 0 : entry.chosen_through;
+export function commitIndexOf(entry: StoredEntry): number {
+  return isMarkedChosen(entry) ? 0 : entry.chosen_through;
 }
 
 /** Whether an entry that is covered by a checkpoint, or lies in the chosen prefix above it, is known to be the chosen one. */
 export function isKnownChosen(checkpoint: CheckpointPlace | null, entry: StoredEntry): boolean {
   // What was accepted before the checkpoint came need not be what was chosen: only one that says so counts.
   if (checkpoint === null || entry.instance > checkpoint.instance) return true;
-  return entry.instance <= checkpoint.own_through || saysChosen(entry);
+  return entry.instance <= checkpoint.own_through || isMarkedChosen(entry);
 }
 
 /** Takes what a checkpoint holds, in this order. `restored` only once nothing of it is missing. */
@@ -108,7 +108,7 @@ export interface Replay extends CheckpointReplay {
 }
 
 /** What a group begins with. */
-export interface Beginning {
+export interface RestoreDefaults {
   readonly founders: Configuration;
   readonly checksum: Checksum;
 }
@@ -139,7 +139,7 @@ export async function restoreGroup(
   log: LogEngine,
   checkpoints: CheckpointStore,
   group: number,
-  { founders, checksum }: Beginning,
+  { founders, checksum }: RestoreDefaults,
   replay: Replay,
 ): Promise<RestoredGroup> {
   const { checkpoint, gap } = await restoreCheckpoint(log, checkpoints, group, replay);
@@ -246,7 +246,7 @@ async function applyChosen(
   for await (const entry of entriesFrom(log, group, applied + 1, Number.MAX_SAFE_INTEGER)) {
     const { instance, ballot, value } = entry;
     above.set(instance, entry.chosen_through >= instance + MARK_LEARNED ? null : { instance, ballot, value });
-    chosen_through = Math.max(chosen_through, claimOf(entry));
+    chosen_through = Math.max(chosen_through, commitIndexOf(entry));
     for (let next = above.get(last + 1); last < chosen_through && next !== undefined; next = above.get(last + 1)) {
       last += 1;
       apply(last, next?.value ?? (await valueAt(log, group, last)));

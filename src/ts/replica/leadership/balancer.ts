@@ -7,8 +7,8 @@
  */
 
 import type { Logger } from '../../common/logger.js';
-import type { HandOvers } from '../../paxos/driver/leader_transfers.js';
-import type { Exchange } from '../../paxos/driver/router.js';
+import type { LeaderTransfers } from '../../paxos/driver/leader_transfers.js';
+import type { PeerRouter } from '../../paxos/driver/router.js';
 import type { ReplicatedLog } from '../../paxos/replicated_log.js';
 import { groupList } from './master_watch.js';
 import type { MastershipRules } from './preferred_leader.js';
@@ -21,9 +21,9 @@ export type HandOverReason = 'home' | 'rate' | 'hook' | 'disk_full';
 
 export interface MastershipKeeperParts {
   readonly log: Pick<ReplicatedLog, 'self' | 'groups' | 'mastership'> & {
-    readonly exchange: Pick<Exchange, 'isDiskFull'>;
+    readonly router: Pick<PeerRouter, 'isDiskFull'>;
   };
-  readonly hand_overs: Pick<HandOvers, 'successors' | 'one'>;
+  readonly leader_transfers: Pick<LeaderTransfers, 'successors' | 'transfer'>;
   readonly rules: () => MastershipRules;
   /** Whether this replica should not lead the group, for reasons of its owner. */
   readonly shouldDrop: (group: number) => boolean;
@@ -75,7 +75,7 @@ export class MastershipKeeper {
     this.#watchFitness(led);
     this.#watchLed(led);
     // A master with a full disk refuses Adds, so it does not wait for the interval.
-    const is_full = log.exchange.isDiskFull('self');
+    const is_full = log.router.isDiskFull('self');
     if (!is_full && now_ms() - this.#round_at_ms < rules().interval_ms) return;
     this.#round_at_ms = now_ms();
     this.#round = is_full ? this.#evacuate(led) : this.#hand(led);
@@ -100,11 +100,14 @@ export class MastershipKeeper {
 
   #watchFitness(led: readonly number[]): void {
     const now_ms = this.#parts.now_ms();
-    const all = led.flatMap((group) => this.#parts.hand_overs.successors(group));
-    const full = all.map(({ place }) => place).filter((place) => this.#parts.log.exchange.isDiskFull(place));
+    const all = led.flatMap((group) => this.#parts.leader_transfers.successors(group));
+    const full = all.map(({ replica: place }) => place).filter((place) => this.#parts.log.router.isDiskFull(place));
     for (const place of full) this.#full_at_ms.set(place, now_ms);
-    const unfit = new Set([...full, ...all.filter(({ is_fit }) => !is_fit).map(({ place }) => place)]);
-    const fit = new Set(all.map(({ place }) => place).filter((place) => !unfit.has(place)));
+    const unfit = new Set([
+      ...full,
+      ...all.filter(({ is_eligible }) => !is_eligible).map(({ replica: place }) => place),
+    ]);
+    const fit = new Set(all.map(({ replica: place }) => place).filter((place) => !unfit.has(place)));
     for (const place of [...this.#fit_since_ms.keys()]) if (!fit.has(place)) this.#fit_since_ms.delete(place);
     for (const place of fit) if (!this.#fit_since_ms.has(place)) this.#fit_since_ms.set(place, now_ms);
   }
@@ -148,17 +151,18 @@ export class MastershipKeeper {
    * interval does not count, and a group is tried once per interval.
    */
   #toFreeDisk(group: number, counts: ReadonlyMap<number, number>): Move | null {
-    const { log, hand_overs, rules, now_ms } = this.#parts;
+    const { log, leader_transfers, rules, now_ms } = this.#parts;
     const { rank, interval_ms } = rules();
     const isRecent = (at_ms: number | undefined): boolean => at_ms !== undefined && now_ms() - at_ms < interval_ms;
     if (log.mastership(group).role !== 'master' || isRecent(this.#evacuated_at_ms.get(group))) return null;
     const ledBy = (place: number): number => counts.get(place) ?? 0;
-    const [place] = hand_overs
+    const [place] = leader_transfers
       .successors(group)
       .filter(
-        ({ place, is_fit }) => is_fit && !log.exchange.isDiskFull(place) && !isRecent(this.#full_at_ms.get(place)),
+        ({ replica: place, is_eligible }) =>
+          is_eligible && !log.router.isDiskFull(place) && !isRecent(this.#full_at_ms.get(place)),
       )
-      .map(({ place }) => place)
+      .map(({ replica: place }) => place)
       .sort((a, b) => rank(group, a) - rank(group, b) || ledBy(a) - ledBy(b) || a - b);
     return place === undefined ? null : { group, place, reason: 'disk_full' };
   }
@@ -166,10 +170,10 @@ export class MastershipKeeper {
   async #handOne(move: Move | null, counts: Map<number, number>, done: Map<number, number[]>): Promise<void> {
     if (move === null || this.#closed) return;
     const { group, place, reason } = move;
-    const { log, hand_overs, now_ms, onHandOver } = this.#parts;
+    const { log, leader_transfers, now_ms, onHandOver } = this.#parts;
     if (reason === 'disk_full') this.#evacuated_at_ms.set(group, now_ms());
     else this.#remember(group, now_ms());
-    const handed = await hand_overs.one(group, place);
+    const handed = await leader_transfers.transfer(group, place);
     onHandOver(reason, handed);
     if (!handed) return;
     counts.set(log.self, (counts.get(log.self) ?? 0) - 1);
@@ -199,7 +203,7 @@ export class MastershipKeeper {
     counts: ReadonlyMap<number, number>,
     isWanted: (place: number) => boolean,
   ): Move | null {
-    const { log, hand_overs, rules, now_ms } = this.#parts;
+    const { log, leader_transfers, rules, now_ms } = this.#parts;
     const { rank, groups_max, interval_ms } = rules();
     const handed = this.#handed.get(group);
     if (log.mastership(group).role !== 'master') return null;
@@ -208,10 +212,13 @@ export class MastershipKeeper {
     const led_for_ms = now_ms() - (this.#led_since_ms.get(group) ?? now_ms());
     if (reason !== 'hook' && led_for_ms < interval_ms) return null;
     const ledBy = (place: number): number => counts.get(place) ?? 0;
-    const places = hand_overs
+    const places = leader_transfers
       .successors(group)
-      .filter(({ place, is_fit }) => is_fit && this.#fitFor(place) >= interval_ms && ledBy(place) < groups_max)
-      .map(({ place }) => place)
+      .filter(
+        ({ replica: place, is_eligible }) =>
+          is_eligible && this.#fitFor(place) >= interval_ms && ledBy(place) < groups_max,
+      )
+      .map(({ replica: place }) => place)
       .filter(isWanted)
       .sort((a, b) => rank(group, a) - rank(group, b) || ledBy(a) - ledBy(b) || a - b);
     const [place] = places;

@@ -1,5 +1,5 @@
 /** How a replica that is asked to stop goes: others lead first, and clients are told where to go until they stay away. */
-import type { HandOvers } from '../../paxos/driver/leader_transfers.js';
+import type { LeaderTransfers } from '../../paxos/driver/leader_transfers.js';
 import type { RpcServer } from '../../rpc/server/server.js';
 
 /** Clients are sent to the new masters until none came for so long; then the connections that they do not use are closed. */
@@ -10,7 +10,7 @@ const REDIRECTING_MAX_MS = 2_000;
 export interface DepartureParts {
   /** Does what only a master can do. */
   readonly beforeHandOver: () => Promise<void>;
-  readonly hand_overs: Pick<HandOvers, 'all'> | null;
+  readonly leader_transfers: Pick<LeaderTransfers, 'transferAll'> | null;
   readonly rpc: Pick<RpcServer, 'drain' | 'quiet'> | null;
   /** Whether there are other replicas. */
   readonly has_others: boolean;
@@ -35,8 +35,8 @@ export async function depart(parts: DepartureParts): Promise<void> {
 /** Lets other replicas lead what this one leads. */
 export async function leadNothing({
   beforeHandOver,
-  hand_overs,
-}: Pick<DepartureParts, 'beforeHandOver' | 'hand_overs'>): Promise<void> {
+  leader_transfers,
+}: Pick<DepartureParts, 'beforeHandOver' | 'leader_transfers'>): Promise<void> {
   await beforeHandOver();
-  await hand_overs?.all();
+  await leader_transfers?.transferAll();
 }

@@ -2,7 +2,7 @@ import { join } from 'node:path';
 import type { Logger } from '../../common/logger.js';
 import type { ReplicaConf } from '../../config/server/server_conf.js';
 import { type Identity, logIdentity } from '../../paxos/bootstrap/identity.js';
-import { policyAtStart } from '../../paxos/repair/entry_repair.js';
+import { startupCorrectionPolicy } from '../../paxos/repair/entry_repair.js';
 import type { LogEngine } from '../../wal/engine.js';
 import { openLog } from '../../wal/open.js';
 import { LogRepair } from '../../wal/repair/log_repair.js';
@@ -45,7 +45,7 @@ export async function openReplicaLog(
       retired_max: RETIRED_SEGMENTS_MAX,
     });
   const log = await (repair?.folder === folder
-    ? repair.open(openEngine, policyAtStart(identity.groups))
+    ? repair.open(openEngine, startupCorrectionPolicy(identity.groups))
     : openEngine());
   const { segments, records, bytes, torn_bytes, corrupt, damaged_marks, elapsed_ms } = log.recovery;
   logger.info(

@@ -86,7 +86,7 @@ function responseOf(node: PaxosNode, outcomes: ReadonlyMap<number, ReconfigureOu
     place: node.self,
     places: node.replicas.length,
     votes: node.votes,
-    obstacle: node.obstacle,
+    obstacle: node.not_ready_reason,
     mismatch: membership.config_drift,
     groups,
     joining: [...membership.joining_replicas],

@@ -1,6 +1,6 @@
 /** RPC methods for operators: how a replica stands, and letting others lead. `store_tool_main` calls them. */
 import type { Logger } from '../../common/logger.js';
-import type { HandOvers } from '../../paxos/driver/leader_transfers.js';
+import type { LeaderTransfers } from '../../paxos/driver/leader_transfers.js';
 import type { ReplicatedLog } from '../../paxos/replicated_log.js';
 import { decode, encode, type HandOverRequest } from '../../protocol/messages.js';
 import { RetCode } from '../../protocol/ret_code.js';
@@ -17,7 +17,7 @@ export interface OperatorServiceOptions {
 
 /** The part of a node that is asked. */
 export type Leadership = Pick<ReplicatedLog, 'groups' | 'mastership'> & {
-  readonly hand_overs: Pick<HandOvers, 'one'>;
+  readonly leader_transfers: Pick<LeaderTransfers, 'transfer'>;
 };
 
 /** See the head of this file. Until `serve` is called there is nothing to hand over. */
@@ -68,7 +68,7 @@ export class OperatorService {
     const failed: number[] = [];
     for (const group of wanted) {
       if (node.mastership(group).role !== 'master') continue;
-      const done = await node.hand_overs.one(group, place === 0 ? null : place);
+      const done = await node.leader_transfers.transfer(group, place === 0 ? null : place);
       (done ? handed_over : failed).push(group);
     }
     if (handed_over.length > 0) {
