@@ -4,7 +4,7 @@ import test, { type ExecutionContext } from 'ava';
 import { SILENT_LOGGER } from '../../src/ts/common/logger.js';
 import { loadGlobalConfig } from '../../src/ts/config/global_config.js';
 import { LockConfiguration } from '../../src/ts/lock/configuration.js';
-import { PLACES_MAX } from '../../src/ts/paxos/core/member_ids.js';
+import { REPLICAS_MAX } from '../../src/ts/paxos/core/member_ids.js';
 import { LOCK_ID, LockCluster } from '../lock/lock_fixture.js';
 import { HOST } from '../paxos/transport/sockets.js';
 
@@ -37,7 +37,7 @@ async function configure(t: ExecutionContext, replicas: number, onChange: () => 
 
 test('more replicas than there can be are refused, and nothing changes', async (t) => {
   const { cluster, configuration, change } = await configure(t, 1, () => t.fail('it is put to work'));
-  const more = Array.from({ length: PLACES_MAX }, (_, i) => ({ ip: HOST, port: 10_001 + i, paxos_port: 20_001 + i }));
+  const more = Array.from({ length: REPLICAS_MAX }, (_, i) => ({ ip: HOST, port: 10_001 + i, paxos_port: 20_001 + i }));
   await change((addrs) => [...addrs, ...more]);
   await cluster.until('the files are refused', () => configuration.state.refused !== null);
   t.regex(configuration.state.refused ?? '', /at most 16 replicas/);

@@ -97,7 +97,7 @@ export const MUTANTS: readonly Mutant[] = [
       { file: 'paxos/bootstrap/peer_memory.js', from: 'peer.member >= member', to: 'false' },
       {
         file: 'paxos/driver/sender_check.js',
-        from: 'member.birth === birth || (member.birth === UNNAMED_BIRTH && founder) ? from : null',
+        from: 'member.birth === birth || (member.birth === UNKNOWN_INCARNATION && founder) ? from : null',
         to: 'from',
       },
     ],

@@ -7,7 +7,7 @@ import { NO_BALLOT } from '../../src/ts/paxos/core/ballot.js';
 import { type Configuration, Members } from '../../src/ts/paxos/core/members.js';
 import type { Restored } from '../../src/ts/paxos/core/state.js';
 import type { AcceptedEntry, LogWrite, Snapshot } from '../../src/ts/paxos/core/types.js';
-import { rosterOf } from '../../src/ts/paxos/core/value.js';
+import { membershipOf } from '../../src/ts/paxos/core/value.js';
 import type { Random } from '../sim/random.js';
 import type { Timeline } from './timeline.js';
 
@@ -96,7 +96,7 @@ export class SimDisk {
       through += 1;
       apply(entry);
       chain = crc32(entry.value, chain);
-      const roster = rosterOf(entry.value);
+      const roster = membershipOf(entry.value);
       if (roster !== null) members.learn(through, roster);
       members.forget(through);
       entry = this.#entries.get(through + 1);

@@ -5,7 +5,7 @@
 import { createHash, type Hash } from 'node:crypto';
 import { crc32 } from 'node:zlib';
 import { Group } from '../../src/ts/paxos/core/group.js';
-import { type Configuration, foundedBy } from '../../src/ts/paxos/core/members.js';
+import { type Configuration, initialConfiguration } from '../../src/ts/paxos/core/members.js';
 import type { CoreOptions, Effect, Input, Message } from '../../src/ts/paxos/core/types.js';
 import { Random } from '../sim/random.js';
 import { Census } from './census.js';
@@ -51,7 +51,7 @@ export class Simulation {
     this.#faults = drawFaults(random);
     this.#core = coreOptions(this.#faults, random);
     const count = random.pick([3, 3, 3, 5]);
-    this.#founders = foundedBy(
+    this.#founders = initialConfiguration(
       Array.from({ length: count }, (_, index) => ({ ...memberOf(index + 1), role: 'voter' })),
     );
     this.#operator = new Operator(random, this.#faults.wipe_mean_ms === Number.POSITIVE_INFINITY ? 2 : 3, (id) =>

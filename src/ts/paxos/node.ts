@@ -8,7 +8,7 @@ import { DurableProgress } from './bootstrap/durable_progress.js';
 import { initialMemberCount, NODE_GROUP } from './bootstrap/node_records.js';
 import { DEFAULT_CHECKPOINT_OPTIONS } from './checkpoint/checkpointer.js';
 import { initialConfigurationOf } from './checkpoint/members_format.js';
-import { checkPlaces, NO_ID, placeOf, unsettledSentence } from './core/member_ids.js';
+import { catchUpReason, checkReplicaCount, NO_ID, replicaNumberOf } from './core/member_ids.js';
 import type { Effect, Input, MembersChange } from './core/types.js';
 import { ClockWatch } from './driver/clock_watch.js';
 import { tell } from './driver/effect_logging.js';
@@ -183,7 +183,7 @@ export class PaxosNode implements ReplicatedLog {
     const runtime = options.runtime ?? PROCESS_RUNTIME;
     const { identity, log, core, level_max = 0 } = options;
     const stateMachine = new LeveledStateMachine(options.stateMachine, identity.groups, level_max);
-    checkPlaces(options.replicas.length);
+    checkReplicaCount(options.replicas.length);
     const restored = await LocalGroups.read({
       log,
       groups: identity.groups,
@@ -225,7 +225,7 @@ export class PaxosNode implements ReplicatedLog {
     this.#watchClock();
     const core = this.#restored.at(group);
     if (core.isMaster(this.#runtime.monotonic_ms())) return { role: 'master' };
-    const master = core.leader === null ? this.self : placeOf(core.leader);
+    const master = core.leader === null ? this.self : replicaNumberOf(core.leader);
     return master === this.self ? { role: 'unknown' } : { role: 'follower', master };
   }
 
@@ -304,7 +304,7 @@ export class PaxosNode implements ReplicatedLog {
   /** What keeps this replica from voting or from counting like any other, for people; if empty, another one may lose its disk. */
   get not_ready_reason(): string {
     const { not_ready_reason: obstacle } = this.#bootstrap;
-    return obstacle || this.#snapshots.obstacle || (this.votes ? unsettledSentence(this.#restored.groups) : '');
+    return obstacle || this.#snapshots.obstacle || (this.votes ? catchUpReason(this.#restored.groups) : '');
   }
 
   /** See round_trips.ts. */

@@ -4,7 +4,7 @@ import type { GlobalConfig, TopicFiles } from '../config/global_config.js';
 import type { Topic } from '../config/schema.js';
 import { type ConfigState, ConfigWatch } from '../config/watch.js';
 import { PhxError } from '../errors.js';
-import { checkPlaces } from '../paxos/core/member_ids.js';
+import { checkReplicaCount } from '../paxos/core/member_ids.js';
 import type { Replica } from '../paxos/replicated_log.js';
 import type { ServerAddress } from './leadership/mastership.js';
 
@@ -111,7 +111,7 @@ export class ReplicaConfiguration<Listed extends ReplicaSet> {
     const left_out = this.#isLeftOut(fresh);
     const files = this.#withOwnPlace(fresh);
     const set = this.#find(files);
-    checkPlaces(set?.addrs.length ?? 0);
+    checkReplicaCount(set?.addrs.length ?? 0);
     this.#left_out = left_out;
     this.#files = files;
     this.#set = set;

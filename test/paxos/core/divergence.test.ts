@@ -1,7 +1,7 @@
 import { crc32 } from 'node:zlib';
 import test from 'ava';
 import { ballotFrom } from '../../../src/ts/paxos/core/ballot.js';
-import { Chain } from '../../../src/ts/paxos/core/value_chain.js';
+import { ValueChain } from '../../../src/ts/paxos/core/value_chain.js';
 import { acceptAt, ballotOf, emptyOf, heartbeatAt, Probe } from './probe.js';
 
 /** A leader of `members` that has applied instance 1. */
@@ -25,8 +25,8 @@ function leader(members: readonly number[]): {
 }
 
 test('each link of the chain depends on all values before it, and the oldest are forgotten', (t) => {
-  const chain = new Chain(crc32, { instance: 0, chain: 0 });
-  const other = new Chain(crc32, { instance: 0, chain: 0 });
+  const chain = new ValueChain(crc32, { instance: 0, chain: 0 });
+  const other = new ValueChain(crc32, { instance: 0, chain: 0 });
   for (let instance = 1; instance <= 1_100; instance += 1) {
     chain.add(instance, Buffer.from(`value ${instance}`));
     other.add(instance, Buffer.from(instance === 3 ? 'another' : `value ${instance}`));
@@ -39,9 +39,9 @@ test('each link of the chain depends on all values before it, and the oldest are
 });
 
 test('a chain goes on from the end of another one, without gaps', (t) => {
-  const whole = new Chain(crc32, { instance: 0, chain: 0 });
+  const whole = new ValueChain(crc32, { instance: 0, chain: 0 });
   whole.add(1, Buffer.from('a'));
-  const part = new Chain(crc32, { instance: 0, chain: 0 });
+  const part = new ValueChain(crc32, { instance: 0, chain: 0 });
   part.restart(whole.end);
   for (const chain of [whole, part]) chain.add(2, Buffer.from('b'));
   t.deepEqual(part.end, whole.end);

@@ -1,6 +1,12 @@
 import test from 'ava';
-import { NO_BALLOT, nextBallot, REPLICA_ID_MAX } from '../../../src/ts/paxos/core/ballot.js';
-import { checkPlaces, freeIdAt, NO_ID, PLACES_MAX, placeOf } from '../../../src/ts/paxos/core/member_ids.js';
+import { MEMBER_ID_MAX, NO_BALLOT, nextBallot } from '../../../src/ts/paxos/core/ballot.js';
+import {
+  checkReplicaCount,
+  NO_ID,
+  nextFreeId,
+  REPLICAS_MAX,
+  replicaNumberOf,
+} from '../../../src/ts/paxos/core/member_ids.js';
 import type { Configuration } from '../../../src/ts/paxos/core/members.js';
 import type { Message } from '../../../src/ts/paxos/core/types.js';
 import { resolveSender, type Sender } from '../../../src/ts/paxos/driver/sender_check.js';
@@ -10,7 +16,7 @@ import { reportOf } from '../transport/sockets.js';
 
 const BIRTH = reportOf(7).birth;
 const OTHER = reportOf(8).birth;
-const NEWCOMER = 3 + PLACES_MAX;
+const NEWCOMER = 3 + REPLICAS_MAX;
 
 /** The founders with a newcomer in the third place. */
 const REPLACED: Configuration = {
@@ -41,18 +47,19 @@ function heard(configuration: Configuration, sender: Sender, message: GroupMessa
 }
 
 test('the ids of a place are its own, ascend, and end', (t) => {
-  for (const place of [1, 3, PLACES_MAX]) {
+  for (const place of [1, 3, REPLICAS_MAX]) {
     let configuration = INITIAL_CONFIGURATION;
     for (let life = 0; life < 5; life += 1) {
-      const id = freeIdAt(place, configuration) ?? 0;
+      const id = nextFreeId(place, configuration) ?? 0;
       t.true(id >= configuration.next_id);
-      t.is(placeOf(id), place);
+      t.is(replicaNumberOf(id), place);
       configuration = { ...configuration, next_id: id + 1 };
     }
   }
-  t.is(freeIdAt(1, { ...INITIAL_CONFIGURATION, next_id: REPLICA_ID_MAX + 1 }), null);
-  for (const { id } of INITIAL_CONFIGURATION.members) t.is(placeOf(id), id, 'a founder has the id of its place');
-  t.throws(() => checkPlaces(PLACES_MAX + 1), { code: 'CONFIG' });
+  t.is(nextFreeId(1, { ...INITIAL_CONFIGURATION, next_id: MEMBER_ID_MAX + 1 }), null);
+  for (const { id } of INITIAL_CONFIGURATION.members)
+    t.is(replicaNumberOf(id), id, 'a founder has the id of its place');
+  t.throws(() => checkReplicaCount(REPLICAS_MAX + 1), { code: 'CONFIG' });
 });
 
 test('a founder counts under the id of its place, its successor under its own', (t) => {

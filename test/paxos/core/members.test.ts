@@ -3,7 +3,7 @@ import fc from 'fast-check';
 import { NO_BALLOT } from '../../../src/ts/paxos/core/ballot.js';
 import { MEMBERS_DELAY, Members } from '../../../src/ts/paxos/core/members.js';
 import type { Member } from '../../../src/ts/paxos/core/members_codec.js';
-import { commandsOf, isAcceptable, membersValue, rosterOf } from '../../../src/ts/paxos/core/value.js';
+import { commandsOf, isAcceptable, membershipOf, membersValue } from '../../../src/ts/paxos/core/value.js';
 import { founded, memberOf, valueAt } from './probe.js';
 
 const voters = (...ids: readonly number[]): Member[] => ids.map((id) => ({ ...memberOf(id), role: 'voter' }));
@@ -33,7 +33,7 @@ test('a members value comes back as it was', (t) => {
       const members = list.map((each, index) => ({ id: index + 1, ...each, role: index === 0 ? 'voter' : each.role }));
       const roster = { based_on, next_id: members.length + 1, members };
       const value = membersValue(NO_BALLOT, roster);
-      t.deepEqual(rosterOf(value), roster);
+      t.deepEqual(membershipOf(value), roster);
       t.true(isAcceptable(value));
       t.deepEqual(commandsOf(value), []);
     }),
@@ -54,9 +54,9 @@ test('bytes that are no list of members are refused', (t) => {
   ];
   for (const bytes of unsound) {
     t.false(isAcceptable(bytes));
-    t.throws(() => rosterOf(bytes), { code: 'LOG_CORRUPT' });
+    t.throws(() => membershipOf(bytes), { code: 'LOG_CORRUPT' });
   }
-  t.is(rosterOf(valueAt(1, 'a')), null);
+  t.is(membershipOf(valueAt(1, 'a')), null);
 });
 
 test('new members govern later instances, and no earlier one', (t) => {
@@ -97,7 +97,7 @@ test('a change that was made from other members than the present ones is void', 
   t.false(members.learn(11, roster), 'two leaders, each with a change of its own');
   t.false(members.learn(200, roster));
   t.false(members.learn(11, { ...roster, based_on: 10 }), 'the one before does not govern yet');
-  t.is(members.cameWith(11), null);
+  t.is(members.chosenAt(11), null);
   t.true(members.learn(10 + MEMBERS_DELAY, { ...roster, based_on: 10 }));
   t.is(members.newest.chosen_at, 10 + MEMBERS_DELAY);
 });

@@ -3,7 +3,7 @@ import { ballotFrom, NO_BALLOT } from '../../../src/ts/paxos/core/ballot.js';
 import { MEMBERS_DELAY } from '../../../src/ts/paxos/core/members.js';
 import type { Member } from '../../../src/ts/paxos/core/members_codec.js';
 import type { CoreOptions, MembersChange, Message } from '../../../src/ts/paxos/core/types.js';
-import { rosterOf } from '../../../src/ts/paxos/core/value.js';
+import { membershipOf } from '../../../src/ts/paxos/core/value.js';
 import { acceptAt, ballotOf, emptyOf, founded, heartbeatAt, memberOf, Probe } from './probe.js';
 
 const FROM = 1 + MEMBERS_DELAY;
@@ -200,7 +200,7 @@ test('of two changes that an election brings back the one based on the other mem
   led.ask({ type: 'add_learner', member: memberOf(4) });
   led.probe.step({ type: 'flush' });
   const value = led.probe.take('accept')[0]?.value ?? new Uint8Array();
-  t.is(rosterOf(value)?.based_on, 0);
+  t.is(membershipOf(value)?.based_on, 0);
   const follower = new Probe();
   for (const instance of [1, 2]) {
     const accept = acceptAt(ballotOf(9, 3), instance, '');

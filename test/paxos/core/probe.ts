@@ -2,7 +2,7 @@
 import { crc32 } from 'node:zlib';
 import { ballotFrom, NO_BALLOT } from '../../../src/ts/paxos/core/ballot.js';
 import { Group } from '../../../src/ts/paxos/core/group.js';
-import { type Configuration, foundedBy } from '../../../src/ts/paxos/core/members.js';
+import { type Configuration, initialConfiguration } from '../../../src/ts/paxos/core/members.js';
 import type { Member } from '../../../src/ts/paxos/core/members_codec.js';
 import type { GroupConfig, Restored } from '../../../src/ts/paxos/core/state.js';
 import {
@@ -23,7 +23,7 @@ export function memberOf(id: number): Omit<Member, 'role'> {
 
 /** Voters from the beginning on. */
 export function founded(ids: readonly number[]): Configuration {
-  return foundedBy(ids.map((id) => ({ ...memberOf(id), role: 'voter' })));
+  return initialConfiguration(ids.map((id) => ({ ...memberOf(id), role: 'voter' })));
 }
 
 export const EMPTY: Restored = {

@@ -5,7 +5,7 @@ import type { Group } from '../../../src/ts/paxos/core/group.js';
 import { Members } from '../../../src/ts/paxos/core/members.js';
 import type { Restored } from '../../../src/ts/paxos/core/state.js';
 import type { LogWrite, Snapshot } from '../../../src/ts/paxos/core/types.js';
-import { rosterOf } from '../../../src/ts/paxos/core/value.js';
+import { membershipOf } from '../../../src/ts/paxos/core/value.js';
 import { founded } from './probe.js';
 import { commandTexts } from './script_text.js';
 
@@ -61,7 +61,7 @@ export class ScriptNode {
       through += 1;
       this.applied.push(...commandTexts(entry.value));
       chain = crc32(entry.value, chain);
-      const roster = rosterOf(entry.value);
+      const roster = membershipOf(entry.value);
       if (roster !== null) members.learn(through, roster);
       members.forget(through);
       entry = this.disk.get(`entry ${through + 1}`);

@@ -2,7 +2,7 @@
 import { replicaOf } from '../../../src/ts/paxos/core/ballot.js';
 import type { Configuration } from '../../../src/ts/paxos/core/members.js';
 import type { AcceptedEntry, LogWrite, MembersChange, Message } from '../../../src/ts/paxos/core/types.js';
-import { commandsOf, rosterOf } from '../../../src/ts/paxos/core/value.js';
+import { commandsOf, membershipOf } from '../../../src/ts/paxos/core/value.js';
 
 /** Learners in brackets. */
 export function membersText({ members, from }: Configuration): string {
@@ -31,7 +31,7 @@ export function commandTexts(value: Uint8Array): string[] {
 }
 
 export function valueText(value: Uint8Array): string {
-  const roster = rosterOf(value);
+  const roster = membershipOf(value);
   if (roster !== null) return `members ${roster.members.map(({ id }) => id).join(' ')}`;
   const texts = commandTexts(value);
   return texts.length === 0 ? 'no-op' : `"${texts.join('", "')}"`;
@@ -112,5 +112,5 @@ export function isAbout(message: Message, noops: ReadonlySet<number>): boolean {
 }
 
 export function isNoop(value: Uint8Array): boolean {
-  return rosterOf(value) === null && commandsOf(value).length === 0;
+  return membershipOf(value) === null && commandsOf(value).length === 0;
 }

@@ -11,7 +11,7 @@ const stuck: LedGroup = {
   configurations: [],
   applied_through: 0,
   lease_ms: 300,
-  answers: () => true,
+  isResponsive: () => true,
   appliedAt: () => 0,
 };
 

@@ -1,7 +1,7 @@
 import test from 'ava';
 import { lineLogger } from '../../../src/ts/common/logger.js';
 import { PhxError } from '../../../src/ts/errors.js';
-import { PLACES_MAX, placeOf, unsettledSentence, voterIds } from '../../../src/ts/paxos/core/member_ids.js';
+import { catchUpReason, REPLICAS_MAX, replicaNumberOf, voterIds } from '../../../src/ts/paxos/core/member_ids.js';
 import type { Configuration } from '../../../src/ts/paxos/core/members.js';
 import type { Member } from '../../../src/ts/paxos/core/members_codec.js';
 import type { MembersChange } from '../../../src/ts/paxos/core/types.js';
@@ -10,7 +10,7 @@ import { INITIAL_CONFIGURATION } from '../bootstrap/initial_state.js';
 import { reportOf } from '../transport/sockets.js';
 
 const REPLICA = { id: 3, host: '127.0.0.1', paxos_port: 5_003 };
-const ID = 3 + PLACES_MAX;
+const ID = 3 + REPLICAS_MAX;
 const joiner: Joiner = { replica: REPLICA, birth: reportOf(7).birth };
 const next: Joiner = { replica: REPLICA, birth: reportOf(8).birth };
 
@@ -36,11 +36,11 @@ test('a replica that joins becomes a learner, then takes the place of its predec
 
 test('one that lost its disk again takes the place of the learner that it was, or of the voter', (t) => {
   const learns = members([], member(ID, joiner.birth, 'learner'));
-  t.like(changeFor(learns, next), { type: 'replace', id: ID, by: { id: ID + PLACES_MAX, birth: next.birth } });
+  t.like(changeFor(learns, next), { type: 'replace', id: ID, by: { id: ID + REPLICAS_MAX, birth: next.birth } });
   const votes = members([3], member(ID, joiner.birth, 'voter'));
-  t.like(changeFor(votes, next), { type: 'add_learner', member: { id: ID + PLACES_MAX, birth: next.birth } });
-  const both = members([3], member(ID, joiner.birth, 'voter'), member(ID + PLACES_MAX, next.birth, 'learner'));
-  t.like(changeFor(both, next), { type: 'replace', id: ID, by: { id: ID + PLACES_MAX } });
+  t.like(changeFor(votes, next), { type: 'add_learner', member: { id: ID + REPLICAS_MAX, birth: next.birth } });
+  const both = members([3], member(ID, joiner.birth, 'voter'), member(ID + REPLICAS_MAX, next.birth, 'learner'));
+  t.like(changeFor(both, next), { type: 'replace', id: ID, by: { id: ID + REPLICAS_MAX } });
 });
 
 test('at a place that nobody gave to a voter nobody becomes one by itself', (t) => {
@@ -66,7 +66,7 @@ test('the ids of a birth are those of voters of the newest members', (t) => {
   const group = (...configurations: Configuration[]): { configurations: Configuration[] } => ({ configurations });
   const learner = members([], member(ID, joiner.birth, 'learner'));
   const voter = members([3], member(ID, joiner.birth, 'voter'));
-  const replaced = members([3], member(ID + PLACES_MAX, next.birth, 'voter'));
+  const replaced = members([3], member(ID + REPLICAS_MAX, next.birth, 'voter'));
   const groups = [
     group(INITIAL_CONFIGURATION),
     group(INITIAL_CONFIGURATION, learner),
@@ -74,14 +74,14 @@ test('the ids of a birth are those of voters of the newest members', (t) => {
     group(voter, replaced),
   ];
   t.deepEqual(voterIds(joiner.birth, groups), [null, null, ID, null]);
-  t.is(placeOf(ID), 3);
+  t.is(replicaNumberOf(ID), 3);
 });
 
 test('a new member says that it is not settled until its own members govern what it applies next', (t) => {
   const voter = members([3], member(ID, joiner.birth, 'voter'));
-  t.is(unsettledSentence([{ self: ID, configurations: [voter] }]), '');
+  t.is(catchUpReason([{ self: ID, configurations: [voter] }]), '');
   t.is(
-    unsettledSentence([{ self: 1, configurations: [INITIAL_CONFIGURATION, voter] }]),
+    catchUpReason([{ self: 1, configurations: [INITIAL_CONFIGURATION, voter] }]),
     '',
     'the others are no less than before',
   );
@@ -89,12 +89,12 @@ test('a new member says that it is not settled until its own members govern what
     { self: ID, configurations: [voter] },
     { self: ID, configurations: [INITIAL_CONFIGURATION, voter] },
   ];
-  t.regex(unsettledSentence(groups), /^it votes; in 1 groups it has still to apply what was chosen before/);
+  t.regex(catchUpReason(groups), /^it votes; in 1 groups it has still to apply what was chosen before/);
 });
 
 test('a learner that lags keeps no other one from its vote', (t) => {
   const slow: Joiner = { replica: { ...REPLICA, id: 2 }, birth: reportOf(9).birth };
-  const SLOW_ID = 2 + PLACES_MAX;
+  const SLOW_ID = 2 + REPLICAS_MAX;
   const newest = members([], member(SLOW_ID, slow.birth, 'learner'), member(ID, joiner.birth, 'learner'));
   const asked: MembersChange[] = [];
   const succession = new Succession({

@@ -1,7 +1,7 @@
 import test from 'ava';
 import { SILENT_LOGGER } from '../../../src/ts/common/logger.js';
 import { PhxError } from '../../../src/ts/errors.js';
-import { PLACES_MAX } from '../../../src/ts/paxos/core/member_ids.js';
+import { REPLICAS_MAX } from '../../../src/ts/paxos/core/member_ids.js';
 import type { Configuration } from '../../../src/ts/paxos/core/members.js';
 import type { Member } from '../../../src/ts/paxos/core/members_codec.js';
 import type { MembersChange } from '../../../src/ts/paxos/core/types.js';
@@ -48,16 +48,16 @@ test('a place gets a learner, then a voter, or none, one change after the other'
 });
 
 test('a voter goes before the learner that was to come in its place, so that nobody does by itself', (t) => {
-  const both = members(member(4 + PLACES_MAX, other, 'learner'), voter);
+  const both = members(member(4 + REPLICAS_MAX, other, 'learner'), voter);
   t.deepEqual(nextChange(both, 4, 'none', null), { type: 'change', change: { type: 'remove', id: 4 } });
-  const rest = members(member(4 + PLACES_MAX, other, 'learner'));
-  t.deepEqual(nextChange(rest, 4, 'none', null), { type: 'change', change: { type: 'remove', id: 4 + PLACES_MAX } });
+  const rest = members(member(4 + REPLICAS_MAX, other, 'learner'));
+  t.deepEqual(nextChange(rest, 4, 'none', null), { type: 'change', change: { type: 'remove', id: 4 + REPLICAS_MAX } });
 });
 
 test('only a replica that is there and joins becomes a member; one that lost its disk takes the place of the learner', (t) => {
   t.like(nextChange(INITIAL_CONFIGURATION, 4, 'voter', null), { type: 'waits' });
   t.like(nextChange(members(learner), 4, 'voter', null), { type: 'waits' });
-  const change = { type: 'replace', id: 4, by: { id: 4 + PLACES_MAX, birth: other } };
+  const change = { type: 'replace', id: 4, by: { id: 4 + REPLICAS_MAX, birth: other } };
   t.like(nextChange(members(learner), 4, 'voter', { ...joiner, birth: other }), { type: 'change', change });
   const full = { ...INITIAL_CONFIGURATION, next_id: 65_536 };
   t.like(nextChange(full, 4, 'voter', joiner), { type: 'refused' });
@@ -89,7 +89,7 @@ function placement(groups: Configuration[], parts: Partial<PlacementParts> = {},
       role: 'leader',
       configurations: [newest],
       appliedAt: () => 100,
-      answers: (id) => id !== 3,
+      isResponsive: (id) => id !== 3,
       isMaster: () => has_lease,
     })),
     joiners: () => [joiner],
@@ -137,7 +137,7 @@ test('a single voter gets a second one only where that has caught up in all grou
 test('one that comes has no vote before it has one in all groups: nobody waits for its word', (t) => {
   const nobody = new Set<string>();
   t.is(votersOfAll([members(voter), members(learner), INITIAL_CONFIGURATION], nobody), 3);
-  t.is(votersOfAll([members(voter), members(member(4 + PLACES_MAX, other, 'voter'))], nobody), 4);
+  t.is(votersOfAll([members(voter), members(member(4 + REPLICAS_MAX, other, 'voter'))], nobody), 4);
   t.is(votersOfAll([members(voter), members(voter)], new Set([joiner.birth])), 3, 'it says that it has none yet');
   t.is(votersOfAll([], nobody), 0);
 });

@@ -1,8 +1,8 @@
 /** What a store wrote into the body of a record, as plain values. Never fails: says what it does not know. */
 import { PhxError } from '../../errors.js';
 import { type Ballot, replicaOf, roundOf } from '../../paxos/core/ballot.js';
-import { placeOf } from '../../paxos/core/member_ids.js';
-import { commandsOf, isAcceptable, originOf, rosterOf } from '../../paxos/core/value.js';
+import { replicaNumberOf } from '../../paxos/core/member_ids.js';
+import { commandsOf, isAcceptable, membershipOf, originOf } from '../../paxos/core/value.js';
 import { decodeLevelRecord } from '../../paxos/features/levels.js';
 import { entryOf, stateOf } from '../../paxos/storage/records.js';
 import { scanAddRequest, scanItem } from '../../protocol/add_request.js';
@@ -28,7 +28,7 @@ function explainEntry(instance: number, body: Uint8Array): unknown {
 function explainValue(value: Uint8Array): unknown {
   if (!isAcceptable(value)) return unknown(`${value.length} bytes that no release writes as a value`);
   const origin = ballotOf(originOf(value));
-  const roster = rosterOf(value);
+  const roster = membershipOf(value);
   if (roster !== null) return { type: 'members', origin, ...roster };
   const commands = commandsOf(value).map(({ offset, length }) => {
     const command = value.subarray(offset, offset + length);
@@ -75,7 +75,7 @@ function explainItem(item: Uint8Array): unknown {
 }
 
 function ballotOf(ballot: Ballot): unknown {
-  return { number: ballot, round: roundOf(ballot), replica: placeOf(replicaOf(ballot)) };
+  return { number: ballot, round: roundOf(ballot), replica: replicaNumberOf(replicaOf(ballot)) };
 }
 
 function unknown(why: string): unknown {

@@ -4,7 +4,7 @@
  */
 import type { Logger } from '../../common/logger.js';
 import type { LogEngine, LogRecord } from '../../wal/engine.js';
-import { type Named, namesOf } from '../core/member_ids.js';
+import { type GroupConfigurations, joinProgressOf } from '../core/member_ids.js';
 import type { Joiner } from '../membership/auto_replace.js';
 import type { Replica } from '../replicated_log.js';
 import type { Runtime } from '../runtime.js';
@@ -155,8 +155,8 @@ export class BootstrapDriver implements HandshakeHandler {
   }
 
   /** To be called often while it joins: how the groups' members name it. */
-  heedMembers(groups: readonly Named[]): void {
-    this.#take({ type: 'named', names: namesOf(this.birth, this.#options.replica, groups) });
+  heedMembers(groups: readonly GroupConfigurations[]): void {
+    this.#take({ type: 'named', names: joinProgressOf(this.birth, this.#options.replica, groups) });
   }
 
   /** How many vote in the groups: a majority of them has to welcome this replica. */

@@ -4,7 +4,7 @@
  */
 import { PhxError } from '../../errors.js';
 import { type LogEngine, type LogRecord, RecordKind } from '../../wal/engine.js';
-import { PLACES_MAX } from '../core/member_ids.js';
+import { REPLICAS_MAX } from '../core/member_ids.js';
 import { foundersFrom, type Incarnation, isBirth, isCount } from './node_report.js';
 import type { KnownPeer } from './peer_memory.js';
 import type { Origin, OwnRecord } from './types.js';
@@ -112,7 +112,7 @@ function peerFrom(parsed: unknown): KnownPeer {
   if (!('place' in parsed && 'birth' in parsed && 'start' in parsed)) throw malformed('an incomplete peer');
   if (!('run' in parsed && 'position' in parsed)) throw malformed('an incomplete peer');
   const { place, birth, start, run, position } = parsed;
-  if (!isCount(place) || place < 1 || place > PLACES_MAX || !isBirth(birth) || !isCount(start)) {
+  if (!isCount(place) || place < 1 || place > REPLICAS_MAX || !isBirth(birth) || !isCount(start)) {
     throw malformed('a wrong peer');
   }
   if (!isBirth(run) || !isCount(position)) throw malformed('a wrong peer');

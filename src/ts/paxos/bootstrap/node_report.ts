@@ -3,7 +3,7 @@
  * the life of a data folder: whoever lost what it had said gets a new one.
  */
 
-import { PLACES_MAX } from '../core/member_ids.js';
+import { REPLICAS_MAX } from '../core/member_ids.js';
 
 /** 64 random bits as 16 lower-case hexadecimal digits. */
 export type Incarnation = string;
@@ -59,7 +59,7 @@ export function reportFrom(parsed: unknown): NodeReport | null {
 /** A list as parsed from JSON; undefined if it is neither null nor a list of births. A cluster may have grown or shrunk since. */
 export function foundersFrom(value: unknown): FounderList | null | undefined {
   if (value === null) return null;
-  if (!Array.isArray(value) || value.length < 1 || value.length > PLACES_MAX) return undefined;
+  if (!Array.isArray(value) || value.length < 1 || value.length > REPLICAS_MAX) return undefined;
   const list: (Incarnation | null)[] = [];
   for (const birth of value) {
     if (birth !== null && !isBirth(birth)) return undefined;

@@ -1,8 +1,8 @@
 /** The members of a group in its checkpoints: each configuration as u32 members, u32 bytes, then a roster. Little-endian. */
 import { PhxError } from '../../errors.js';
-import { UNNAMED_BIRTH } from '../core/member_ids.js';
-import { type Configuration, foundedBy, MEMBERS_DELAY } from '../core/members.js';
-import { readRoster, rosterBytes } from '../core/members_codec.js';
+import { UNKNOWN_INCARNATION } from '../core/member_ids.js';
+import { type Configuration, initialConfiguration, MEMBERS_DELAY } from '../core/members.js';
+import { decodeMembership, encodeMembership } from '../core/members_codec.js';
 import type { Replica } from '../replicated_log.js';
 
 const HEAD_BYTES = 8;
@@ -14,18 +14,18 @@ const UNKNOWN_ADDRESS = { host: '', paxos_port: 0 };
  * the configuration has now. Where they run is only told, nothing depends on it.
  */
 export function initialConfigurationOf(count: number, replicas: readonly Replica[]): Configuration {
-  return foundedBy(
+  return initialConfiguration(
     Array.from({ length: count }, (_, index) => {
       const id = index + 1;
       const { host, paxos_port: port } = replicas.find((replica) => replica.id === id) ?? UNKNOWN_ADDRESS;
-      return { id, role: 'voter', birth: UNNAMED_BIRTH, host, port, site: '' };
+      return { id, role: 'voter', birth: UNKNOWN_INCARNATION, host, port, site: '' };
     }),
   );
 }
 
 export function encodeConfigurations(configurations: readonly Configuration[]): Uint8Array[] {
   return configurations.flatMap(({ chosen_at, next_id, members }) => {
-    const roster = rosterBytes({ based_on: chosen_at, next_id, members });
+    const roster = encodeMembership({ based_on: chosen_at, next_id, members });
     const head = new Uint8Array(HEAD_BYTES);
     const view = new DataView(head.buffer);
     view.setUint32(0, members.length, true);
@@ -42,7 +42,7 @@ export function decodeConfigurations(bytes: Uint8Array): Configuration[] {
     if (bytes.length < at + HEAD_BYTES) throw corrupt();
     const end = at + HEAD_BYTES + view.getUint32(at + 4, true);
     const roster =
-      end > bytes.length ? null : readRoster(bytes.subarray(at + HEAD_BYTES, end), view.getUint32(at, true));
+      end > bytes.length ? null : decodeMembership(bytes.subarray(at + HEAD_BYTES, end), view.getUint32(at, true));
     if (roster === null) throw corrupt();
     const { based_on: chosen_at, next_id, members } = roster;
     configurations.push({ chosen_at, from: chosen_at === 0 ? 0 : chosen_at + MEMBERS_DELAY, next_id, members });

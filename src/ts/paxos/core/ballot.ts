@@ -7,7 +7,7 @@ export type Ballot = number & { readonly __brand: 'Ballot' };
 const REPLICA_RANGE = 65_536;
 
 /** Largest replica id that fits into a ballot. */
-export const REPLICA_ID_MAX = REPLICA_RANGE - 1;
+export const MEMBER_ID_MAX = REPLICA_RANGE - 1;
 
 export const NO_BALLOT = brand(0);
 

@@ -35,7 +35,7 @@ import { quietUntil } from './quiescence.js';
 import { onSnapshotInstalled } from './snapshot.js';
 import { onStall } from './stall.js';
 import { type Completion, type GroupConfig, GroupState, type Restored } from './state.js';
-import { answers, continueTransfer, onTakeOver, onTransfer } from './transfer.js';
+import { continueTransfer, isResponsive, onTakeOver, onTransfer } from './transfer.js';
 import type { AcceptedEntry, Effect, Input, Message } from './types.js';
 
 export class Group {
@@ -213,9 +213,9 @@ export class Group {
   }
 
   /** Whether a voter granted one of the last heartbeats of this leader, or is this replica. */
-  answers(id: number): boolean {
+  isResponsive(id: number): boolean {
     const { role, config } = this.#state;
-    return role.type === 'leader' && (id === config.self || answers(this.#state, role, id));
+    return role.type === 'leader' && (id === config.self || isResponsive(this.#state, role, id));
   }
 
   /** The link of the checksum chain at `applied_through`. */

@@ -7,7 +7,7 @@ import { advanceChosen, fetchGap } from './learner.js';
 import { RequestedLengths } from './lease_length.js';
 import { MEMBERS_DELAY } from './members.js';
 import { type GroupState, type Leader, lastGrantedAt, noteGrant, type Role } from './state.js';
-import { answers, bestSuccessor, giveUpLease } from './transfer.js';
+import { bestSuccessor, giveUpLease, isResponsive } from './transfer.js';
 import type { AcceptedEntry, Message, Proposal } from './types.js';
 import { batchValue, membersValue, noopValue } from './value.js';
 
@@ -156,7 +156,8 @@ function whoIsAsked(state: GroupState, leader: Leader): (peer: number) => boolea
     (members.others.indexOf(peer) + round) % 2 === 0 &&
     lastGrantedAt(leader, peer) >= now_ms - ASKED_BEFORE * heartbeat_ms;
   const atRest = state.transfer === null && chosen_through === leader.told_through && leader.in_flight.size === 0;
-  const grants = (peer: number): boolean => peer === config.self || (!mayRest(peer) && answers(state, leader, peer));
+  const grants = (peer: number): boolean =>
+    peer === config.self || (!mayRest(peer) && isResponsive(state, leader, peer));
   const suffices = atRest && state.isQuorumOfAll(grants);
   return (peer) => !suffices || !mayRest(peer);
 }

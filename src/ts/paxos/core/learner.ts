@@ -5,7 +5,7 @@ import type { Ballot } from './ballot.js';
 import { announce } from './members_change.js';
 import { type GroupState, proposedUpTo } from './state.js';
 import type { AcceptedEntry } from './types.js';
-import { originOf, rosterOf } from './value.js';
+import { membershipOf, originOf } from './value.js';
 
 /** Takes in that `from` says, as of `ballot`, that everything up to `through` is chosen. */
 export function heedClaim(state: GroupState, from: number, ballot: Ballot, through: number): void {
@@ -32,7 +32,7 @@ export function advanceChosen(state: GroupState): void {
     state.chosen_through = instance;
     state.gap_since_ms = null;
     // From here on its members count for elections and leases, before this replica has it on disk.
-    const roster = rosterOf(entry.value);
+    const roster = membershipOf(entry.value);
     if (roster !== null) state.members.learn(instance, roster);
   }
   applyChosen(state);
@@ -57,7 +57,7 @@ export function applyChosen(state: GroupState): void {
     state.dropEntry(instance);
     // A leader may learn from elsewhere that what it proposes again was chosen long ago.
     if (state.role.type === 'leader') state.role.in_flight.delete(instance);
-    const change = rosterOf(value) !== null;
+    const change = membershipOf(value) !== null;
     const proposals = own && !change ? pending.proposals.map((proposal) => proposal.id) : null;
     state.emit({ type: 'apply', instance, value, proposals });
     if (change) announce(state, instance, own ? (pending.proposals[0] ?? null) : null);

@@ -4,7 +4,7 @@
  * what was chosen MEMBERS_DELAY below it, knows whose acceptances count there.
  */
 import { assert } from '../../errors.js';
-import type { Member, Roster } from './members_codec.js';
+import type { Member, MembershipValue } from './members_codec.js';
 
 /** A constant of the protocol: replicas that differ in it would count different votes. */
 export const MEMBERS_DELAY = 64;
@@ -20,7 +20,7 @@ export interface Configuration {
 }
 
 /** The first configuration of a group. */
-export function foundedBy(members: readonly Member[]): Configuration {
+export function initialConfiguration(members: readonly Member[]): Configuration {
   return { chosen_at: 0, from: 0, next_id: Math.max(...members.map(({ id }) => id)) + 1, members };
 }
 
@@ -76,7 +76,7 @@ export class Members {
   }
 
   /** Takes in a members value chosen at `instance`; false if it is void: made from other members than the present ones. */
-  learn(instance: number, roster: Roster): boolean {
+  learn(instance: number, roster: MembershipValue): boolean {
     const { chosen_at, from } = this.newest;
     if (roster.based_on !== chosen_at || instance < from || instance <= chosen_at) return false;
     const { next_id, members } = roster;
@@ -86,7 +86,7 @@ export class Members {
   }
 
   /** The configuration that came with `instance`, if it took effect. */
-  cameWith(instance: number): Configuration | null {
+  chosenAt(instance: number): Configuration | null {
     return this.#list.find(({ configuration }) => configuration.chosen_at === instance)?.configuration ?? null;
   }
 

@@ -1,10 +1,10 @@
 /** Changes of the members: one at a time, through the log, driven on until it governs. */
 import { assert } from '../../errors.js';
 import { stepDown } from './acceptor.js';
-import { REPLICA_ID_MAX } from './ballot.js';
+import { MEMBER_ID_MAX } from './ballot.js';
 import { startPrepare } from './election.js';
 import type { Configuration } from './members.js';
-import { isSound, type Member, type Roster } from './members_codec.js';
+import { isSound, type Member, type MembershipValue } from './members_codec.js';
 import type { GroupState, Leader } from './state.js';
 import { bestSuccessor } from './transfer.js';
 import type { MembersChange, PendingProposal, Refusal } from './types.js';
@@ -12,7 +12,7 @@ import type { MembersChange, PendingProposal, Refusal } from './types.js';
 /** A change that waits for its instance. */
 export interface WaitingChange {
   readonly proposal: PendingProposal;
-  readonly roster: Roster;
+  readonly roster: MembershipValue;
 }
 
 /** Takes in a change, or refuses it at once. */
@@ -30,7 +30,7 @@ export function onChangeMembers(state: GroupState, id: number, deadline_ms: numb
 }
 
 /** Why a sound change cannot be made now, or null. */
-function obstacle(state: GroupState, leader: Leader, roster: Roster): Refusal | null {
+function obstacle(state: GroupState, leader: Leader, roster: MembershipValue): Refusal | null {
   const { newest } = state.members;
   if (!isSettled(state, leader) || state.change !== null || leader.changing) return 'MEMBERS_PENDING';
   const voters = new Set(newest.members.flatMap(({ id, role }) => (role === 'voter' ? [id] : [])));
@@ -55,9 +55,9 @@ export function isSettled(state: GroupState, leader: Leader): boolean {
 }
 
 /** The members after the change, or null if there can be no such change. */
-function changed(newest: Configuration, change: MembersChange): Roster | null {
+function changed(newest: Configuration, change: MembersChange): MembershipValue | null {
   const members = membersAfter(newest, change);
-  if (members === null || members.some(({ id }) => id > REPLICA_ID_MAX)) return null;
+  if (members === null || members.some(({ id }) => id > MEMBER_ID_MAX)) return null;
   const next_id = Math.max(newest.next_id, ...members.map(({ id }) => id + 1));
   const roster = { based_on: newest.chosen_at, next_id, members };
   return isSound(roster) ? roster : null;
@@ -86,7 +86,7 @@ function membersAfter({ members, next_id }: Configuration, change: MembersChange
 
 /** A members value was applied: tells the shell, and whoever asked for the change. */
 export function announce(state: GroupState, instance: number, asked: PendingProposal | null): void {
-  const configuration = state.members.cameWith(instance);
+  const configuration = state.members.chosenAt(instance);
   if (state.role.type === 'leader') state.role.changing = false;
   if (configuration !== null) {
     state.emit({ type: 'members', configuration, proposal: asked?.id ?? null });

@@ -26,14 +26,14 @@ export interface Member {
   readonly site: string;
 }
 
-export interface Roster {
+export interface MembershipValue {
   /** Instance of the members value that this one changes, 0 for the founders. */
   readonly based_on: number;
   readonly next_id: number;
   readonly members: readonly Member[];
 }
 
-export function rosterBytes(roster: Roster): Uint8Array {
+export function encodeMembership(roster: MembershipValue): Uint8Array {
   const texts = roster.members.map(({ host, site }) => [textBytes(host), textBytes(site)] as const);
   const bytes = texts.reduce((sum, [host, site]) => sum + MEMBER_HEAD_BYTES + host.length + site.length, HEAD_BYTES);
   const body = new Uint8Array(bytes);
@@ -59,7 +59,7 @@ export function rosterBytes(roster: Roster): Uint8Array {
 }
 
 /** Reads `count` members, or null if the bytes are no such list. */
-export function readRoster(body: Uint8Array, count: number): Roster | null {
+export function decodeMembership(body: Uint8Array, count: number): MembershipValue | null {
   if (body.length < HEAD_BYTES) return null;
   const view = new DataView(body.buffer, body.byteOffset, body.byteLength);
   const based_on = Number(view.getBigUint64(0, true));
@@ -88,7 +88,7 @@ export function readRoster(body: Uint8Array, count: number): Roster | null {
 }
 
 /** Whether a list of members can govern a group. */
-export function isSound({ next_id, members }: Omit<Roster, 'based_on'>): boolean {
+export function isSound({ next_id, members }: Omit<MembershipValue, 'based_on'>): boolean {
   const ids = new Set(members.map(({ id }) => id));
   if (ids.size !== members.length || !members.some(({ role }) => role === 'voter')) return false;
   return members.every(

@@ -16,7 +16,7 @@ import type {
   Proposal,
   Refusal,
 } from './types.js';
-import { Chain, type Checksum } from './value_chain.js';
+import { type Checksum, ValueChain } from './value_chain.js';
 
 /** Failed elections make the time for the next one 16 times as long at most. */
 const ELECTION_DOUBLINGS_MAX = 4;
@@ -204,7 +204,7 @@ export class GroupState {
   chosen_through: number;
   applied_through: number;
   retained_from: number;
-  readonly chain: Chain;
+  readonly chain: ValueChain;
   readonly members: Members;
   /** Told to be a member no more. */
   removed = false;
@@ -274,7 +274,7 @@ export class GroupState {
     this.applied_through = restored.chosen_through;
     this.retained_from = restored.retained_from;
     this.members = new Members(config.self, restored.configurations);
-    this.chain = new Chain(config.checksum, { instance: restored.chosen_through, chain: restored.chain });
+    this.chain = new ValueChain(config.checksum, { instance: restored.chosen_through, chain: restored.chain });
     this.#random = (config.seed ^ (config.group * 0x9e3779b9) ^ (config.self * 0x85ebca6b)) >>> 0;
     for (const entry of restored.entries) {
       assert(entry.instance > restored.chosen_through, 'restored entries lie above the chosen prefix');

@@ -49,8 +49,8 @@ export function onTransfer(state: GroupState, to: number | null): void {
  */
 export function bestSuccessor(state: GroupState, leader: Leader): number | null {
   const isBetter = (peer: number, other: number): boolean => {
-    const granted = answers(state, leader, peer);
-    if (granted !== answers(state, leader, other)) return granted;
+    const granted = isResponsive(state, leader, peer);
+    if (granted !== isResponsive(state, leader, other)) return granted;
     return appliedAt(leader, peer) > appliedAt(leader, other);
   };
   let best: number | null = null;
@@ -61,7 +61,7 @@ export function bestSuccessor(state: GroupState, leader: Leader): number | null 
 }
 
 /** Whether a voter granted one of the last heartbeats, as far as this leader knows. */
-export function answers(state: GroupState, leader: Leader, peer: number): boolean {
+export function isResponsive(state: GroupState, leader: Leader, peer: number): boolean {
   const since_ms = state.now_ms - HEARTBEATS_MISSED * state.config.options.heartbeat_ms;
   return lastGrantedAt(leader, peer) >= since_ms;
 }

@@ -13,7 +13,7 @@
  */
 import { assert, PhxError } from '../../errors.js';
 import { type Ballot, ballotFrom } from './ballot.js';
-import { type Roster, readRoster, rosterBytes } from './members_codec.js';
+import { decodeMembership, encodeMembership, type MembershipValue } from './members_codec.js';
 
 const KIND_NOOP = 0;
 const KIND_BATCH = 1;
@@ -59,17 +59,17 @@ export function batchValue(origin: Ballot, commands: readonly (readonly Uint8Arr
 }
 
 /** The members from MEMBERS_DELAY instances later on. */
-export function membersValue(origin: Ballot, roster: Roster): Uint8Array {
-  const body = rosterBytes(roster);
+export function membersValue(origin: Ballot, roster: MembershipValue): Uint8Array {
+  const body = encodeMembership(roster);
   const value = head(KIND_MEMBERS, roster.members.length, origin, HEAD_BYTES + body.length);
   value.set(body, HEAD_BYTES);
   return value;
 }
 
 /** What a members value says, null for other values. Throws LOG_CORRUPT for one that cannot be read. */
-export function rosterOf(value: Uint8Array): Roster | null {
+export function membershipOf(value: Uint8Array): MembershipValue | null {
   if (value[0] !== KIND_MEMBERS || value[1] !== VERSION) return null;
-  const roster = readRoster(value.subarray(HEAD_BYTES), viewOf(value).getUint32(4, true));
+  const roster = decodeMembership(value.subarray(HEAD_BYTES), viewOf(value).getUint32(4, true));
   if (roster === null) throw new PhxError('LOG_CORRUPT', 'a list of members that cannot be read');
   return roster;
 }
@@ -115,7 +115,7 @@ export function isAcceptable(value: Uint8Array): boolean {
   if (kind > KIND_MEMBERS || value[1] !== VERSION) return true;
   const view = viewOf(value);
   const count = view.getUint32(4, true);
-  if (kind === KIND_MEMBERS) return readRoster(value.subarray(HEAD_BYTES), count) !== null;
+  if (kind === KIND_MEMBERS) return decodeMembership(value.subarray(HEAD_BYTES), count) !== null;
   let bytes = valueOverheadBytes(count);
   if (bytes > value.length) return false;
   for (let index = 0; index < count; index += 1) bytes += view.getUint32(HEAD_BYTES + index * LENGTH_BYTES, true);

@@ -16,7 +16,7 @@ export interface Link {
   readonly chain: number;
 }
 
-export class Chain {
+export class ValueChain {
   readonly #checksum: Checksum;
   readonly #links = new Map<number, number>();
   #through: number;

@@ -1,7 +1,7 @@
 /** How a group stands at this replica, for metrics and the status page. */
 import type { CheckpointRecord } from '../checkpoint/format.js';
 import type { Group } from '../core/group.js';
-import { placeOf } from '../core/member_ids.js';
+import { replicaNumberOf } from '../core/member_ids.js';
 
 export interface GroupStatus {
   readonly role: string;
@@ -50,7 +50,7 @@ export function groupStatus(
   const newest = core.configurations.at(-1)?.members ?? [];
   return {
     role,
-    leader: leader === null ? null : placeOf(leader),
+    leader: leader === null ? null : replicaNumberOf(leader),
     ballot: core.ballot,
     chosen_through: core.chosen_through,
     waiting: core.waiting,
@@ -63,7 +63,7 @@ export function groupStatus(
     timeout_extension_ms: core.timeout_extension_ms,
     members: newest.map((member) => ({
       id: member.id,
-      place: placeOf(member.id),
+      place: replicaNumberOf(member.id),
       role: member.role,
       applied_through: member.id === self ? core.applied_through : role === 'leader' ? core.appliedAt(member.id) : null,
     })),

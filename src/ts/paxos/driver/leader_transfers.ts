@@ -1,7 +1,7 @@
 /** Hands the leadership of groups over to other replicas, and knows who waits for that. */
 import type { Ballot } from '../core/ballot.js';
 import type { Group } from '../core/group.js';
-import { placeOf } from '../core/member_ids.js';
+import { replicaNumberOf } from '../core/member_ids.js';
 import type { CoreOptions } from '../core/types.js';
 import { paxos_events } from '../events.js';
 import type { Runtime } from '../runtime.js';
@@ -35,7 +35,7 @@ export type LedGroup = Pick<
   | 'configurations'
   | 'applied_through'
   | 'lease_ms'
-  | 'answers'
+  | 'isResponsive'
   | 'appliedAt'
 >;
 
@@ -85,7 +85,7 @@ export class LeaderTransfers {
     const { groups, runtime } = this.#parts;
     const state = groups[group];
     if (state?.role !== 'leader') return false;
-    const to = replica === null ? null : votersOf(state).find((id) => placeOf(id) === replica);
+    const to = replica === null ? null : votersOf(state).find((id) => replicaNumberOf(id) === replica);
     if (to === undefined) return false;
     // The core gives up by itself what does not come about; after that it takes an election.
     const stop = runtime.after(2 * state.lease_ms, () => this.#settle(group, 'failed'));
@@ -101,11 +101,11 @@ export class LeaderTransfers {
     if (state?.role !== 'leader') return [];
     // Whoever answers no heartbeats is down, or too busy to lead; who has just gone is not connected.
     const isFit = (id: number): boolean =>
-      isConnected(placeOf(id)) &&
-      state.answers(id) &&
+      isConnected(replicaNumberOf(id)) &&
+      state.isResponsive(id) &&
       state.appliedAt(id) + core.candidate_lag_max >= state.applied_through;
     const others = votersOf(state).filter((id) => id !== state.self);
-    return others.map((id) => ({ replica: placeOf(id), is_eligible: isFit(id) }));
+    return others.map((id) => ({ replica: replicaNumberOf(id), is_eligible: isFit(id) }));
   }
 
   async #away(group: number, state: LedGroup): Promise<HandOverOutcome> {

@@ -6,7 +6,7 @@ import type { Logger } from '../../common/logger.js';
 import { assert } from '../../errors.js';
 import type { BootstrapDriver } from '../bootstrap/driver.js';
 import type { Group } from '../core/group.js';
-import { NO_ID, placeOf } from '../core/member_ids.js';
+import { NO_ID, replicaNumberOf } from '../core/member_ids.js';
 import type { Replica } from '../replicated_log.js';
 import type { GroupMessage, PeerMessage } from '../transport/codec.js';
 import type { RemotePeer } from '../transport/incoming.js';
@@ -89,7 +89,7 @@ export class PeerRouter {
     const core = this.#parts.groups[group];
     if (core === undefined || this.#parts.lacksSpace()) return false;
     const lacking = this.#lacking_space;
-    return lacking.size === 0 || core.isQuorum((id) => core.answers(id) && !lacking.has(placeOf(id)));
+    return lacking.size === 0 || core.isQuorum((id) => core.isResponsive(id) && !lacking.has(replicaNumberOf(id)));
   }
 
   /** Whether the disk of the replica at a place is full: by its last message, or by the local log for this replica. */
@@ -99,7 +99,7 @@ export class PeerRouter {
 
   /** Queues a message to a member; it leaves with `flush` at the latest. */
   send(group: number, to: number, message: PeerMessage): void {
-    const place = placeOf(to);
+    const place = replicaNumberOf(to);
     // Who joins fetches what is chosen: values that are only proposed would be a burden to it.
     if (message.type === 'accept' && this.#parts.bootstrap.isJoining(place)) return;
     const lacks_space = this.#parts.lacksSpace();

@@ -5,7 +5,7 @@
  */
 
 import type { Incarnation } from '../bootstrap/node_report.js';
-import { memberBorn, NO_ID, placeOf, UNNAMED_BIRTH } from '../core/member_ids.js';
+import { memberWithIncarnation, NO_ID, replicaNumberOf, UNKNOWN_INCARNATION } from '../core/member_ids.js';
 import type { Configuration } from '../core/members.js';
 import type { GroupMessage, PeerMessage } from '../transport/codec.js';
 
@@ -34,14 +34,14 @@ export function resolveSender(
   const newest = configurations.at(-1);
   if (newest === undefined || !isMeant(self, said)) return null;
   const { from, message } = said;
-  if (from === NO_ID) return saysNoVote(message) ? (memberBorn(birth, newest)?.id ?? null) : null;
-  if (placeOf(from) !== place) return null;
+  if (from === NO_ID) return saysNoVote(message) ? (memberWithIncarnation(birth, newest)?.id ?? null) : null;
+  if (replicaNumberOf(from) !== place) return null;
   // A newcomer that this replica has not heard of yet, or one that is a member no more: the protocol knows what to do.
   const member = configurations
     .findLast(({ members }) => members.some(({ id }) => id === from))
     ?.members.find(({ id }) => id === from);
   if (member === undefined) return from;
-  return member.birth === birth || (member.birth === UNNAMED_BIRTH && founder) ? from : null;
+  return member.birth === birth || (member.birth === UNKNOWN_INCARNATION && founder) ? from : null;
 }
 
 /** Whether a message was for this member, or is one that it may hear whichever member of its place it was for: it binds nobody. */
@@ -49,7 +49,7 @@ function isMeant(self: number, { to, message }: GroupMessage): boolean {
   const { type } = message;
   // Who knows only members of before asks them for votes, and has to hear that it is none any more, or for what is chosen.
   const asks = type === 'pre_vote' || type === 'fetch' || type === 'snapshot_fetch';
-  if (self !== NO_ID) return to === self || (asks && placeOf(to) === placeOf(self));
+  if (self !== NO_ID) return to === self || (asks && replicaNumberOf(to) === replicaNumberOf(self));
   const chosen = type === 'learn' || type === 'snapshot_offer' || type === 'snapshot_part';
   return chosen || type === 'accept' || type === 'heartbeat';
 }

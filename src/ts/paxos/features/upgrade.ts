@@ -1,7 +1,7 @@
 /** Raises the feature level of the Paxos groups that this replica leads. */
 import type { Logger } from '../../common/logger.js';
 import { PhxError } from '../../errors.js';
-import { placeOf } from '../core/member_ids.js';
+import { replicaNumberOf } from '../core/member_ids.js';
 import type { Configuration } from '../core/members.js';
 import type { ReplicatedLog } from '../replicated_log.js';
 import { encodeLevelRecord, type LeveledStateMachine } from './levels.js';
@@ -38,7 +38,9 @@ export class FeatureUpgrade {
 
   /** The replica numbers of all voters and learners, in any group. */
   get members(): readonly number[] {
-    const replicas = this.#options.configurations().flatMap(({ members }) => members.map(({ id }) => placeOf(id)));
+    const replicas = this.#options
+      .configurations()
+      .flatMap(({ members }) => members.map(({ id }) => replicaNumberOf(id)));
     return [...new Set(replicas)].sort((a, b) => a - b);
   }
 

@@ -8,7 +8,7 @@ import type { Logger } from '../../common/logger.js';
 import { PhxError } from '../../errors.js';
 import type { Incarnation } from '../bootstrap/node_report.js';
 import type { Group } from '../core/group.js';
-import { freeIdAt, memberBorn, placeOf } from '../core/member_ids.js';
+import { memberWithIncarnation, nextFreeId, replicaNumberOf } from '../core/member_ids.js';
 import type { Configuration } from '../core/members.js';
 import type { Member } from '../core/members_codec.js';
 import type { MembersChange } from '../core/types.js';
@@ -80,12 +80,13 @@ export class Succession {
     const newest = core?.configurations.at(-1);
     if (core?.role !== 'leader' || newest === undefined) return null;
     for (const joiner of joiners) {
-      const learner = memberBorn(joiner.birth, newest);
+      const learner = memberWithIncarnation(joiner.birth, newest);
       // One that does not answer, or has not seen yet that it is a learner, is no help to anybody as a voter.
       if (learner !== undefined && core.appliedAt(learner.id) < newest.from) continue;
       const change = changeFor(newest, joiner);
       if (change !== null) return change;
-      if (learner === undefined && freeIdAt(joiner.replica.id, newest) === null) this.#usedUp(group, joiner.replica.id);
+      if (learner === undefined && nextFreeId(joiner.replica.id, newest) === null)
+        this.#usedUp(group, joiner.replica.id);
     }
     return null;
   }
@@ -104,8 +105,8 @@ export class Succession {
  * member, or a learner without a predecessor, that is the operator's business (`membership.ts`).
  */
 export function changeFor(newest: Configuration, { replica, birth }: Joiner): MembersChange | null {
-  const here = newest.members.filter(({ id }) => placeOf(id) === replica.id);
-  const joined = memberBorn(birth, newest);
+  const here = newest.members.filter(({ id }) => replicaNumberOf(id) === replica.id);
+  const joined = memberWithIncarnation(birth, newest);
   if (joined?.role === 'voter') return null;
   if (joined !== undefined) {
     const predecessor = here.find(({ role }) => role === 'voter');
@@ -117,8 +118,8 @@ export function changeFor(newest: Configuration, { replica, birth }: Joiner): Me
 
 /** Makes a replica that joins a learner at its place, in place of an earlier one; null if the place has no ids any more. */
 export function settleAt(newest: Configuration, { replica, birth }: Joiner): MembersChange | null {
-  const here = newest.members.filter(({ id }) => placeOf(id) === replica.id);
-  const id = freeIdAt(replica.id, newest);
+  const here = newest.members.filter(({ id }) => replicaNumberOf(id) === replica.id);
+  const id = nextFreeId(replica.id, newest);
   if (id === null) return null;
   const { host, paxos_port: port } = replica;
   const member: Omit<Member, 'role'> = { id, birth, host, port, site: '' };
@@ -131,9 +132,9 @@ export function settleAt(newest: Configuration, { replica, birth }: Joiner): Mem
 export function sentenceOf(change: MembersChange): string {
   switch (change.type) {
     case 'add_learner':
-      return `replica ${placeOf(change.member.id)} (folder ${change.member.birth}) follows as member ${change.member.id}`;
+      return `replica ${replicaNumberOf(change.member.id)} (folder ${change.member.birth}) follows as member ${change.member.id}`;
     case 'replace':
-      return `member ${change.by.id} (folder ${change.by.birth}) takes the place of ${change.id} at replica ${placeOf(change.id)}`;
+      return `member ${change.by.id} (folder ${change.by.birth}) takes the place of ${change.id} at replica ${replicaNumberOf(change.id)}`;
     case 'promote':
       return `member ${change.id} votes`;
     case 'remove':

@@ -1,6 +1,6 @@
 /** Whether the configuration lists the replicas that the groups have as members. */
 
-import { placeOf } from '../core/member_ids.js';
+import { replicaNumberOf } from '../core/member_ids.js';
 import type { Configuration } from '../core/members.js';
 import type { Replica } from '../replicated_log.js';
 
@@ -10,7 +10,8 @@ export function configurationMismatch(newest: readonly Configuration[], replicas
   /** By place: in how many groups it has a member. */
   const members = new Map<number, number>();
   for (const { members: named } of newest) {
-    for (const place of new Set(named.map(({ id }) => placeOf(id)))) members.set(place, (members.get(place) ?? 0) + 1);
+    for (const place of new Set(named.map(({ id }) => replicaNumberOf(id))))
+      members.set(place, (members.get(place) ?? 0) + 1);
   }
   const unlisted = [...members.keys()].filter((place) => !configured.has(place));
   const absent = [...configured].filter((place) => !members.has(place));

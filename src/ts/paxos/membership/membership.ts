@@ -7,7 +7,7 @@ import type { Logger } from '../../common/logger.js';
 import type { BootstrapDriver } from '../bootstrap/driver.js';
 import type { Incarnation } from '../bootstrap/node_report.js';
 import { initialConfigurationOf } from '../checkpoint/members_format.js';
-import { checkPlaces, placeOf } from '../core/member_ids.js';
+import { checkReplicaCount, replicaNumberOf } from '../core/member_ids.js';
 import type { Configuration } from '../core/members.js';
 import type { MembersChange } from '../core/types.js';
 import type { LocalGroups } from '../driver/recovery.js';
@@ -138,7 +138,7 @@ export class Membership {
   get address_book(): readonly Replica[] {
     const book = new Map(this.#replicas.map((replica) => [replica.id, replica]));
     for (const { id, host, port } of this.newest.flatMap(({ members }) => members)) {
-      const place = placeOf(id);
+      const place = replicaNumberOf(id);
       const known = this.#known.get(place) ?? { id: place, host, paxos_port: port };
       if (!book.has(place) && known.host !== '') book.set(place, known);
     }
@@ -163,7 +163,7 @@ export class Membership {
    * more than a store can have.
    */
   configure(replicas: readonly Replica[], is_meant = true): void {
-    checkPlaces(replicas.length);
+    checkReplicaCount(replicas.length);
     this.#replicas = replicas;
     this.#is_meant = is_meant;
     this.#parts.bootstrap.configure(replicas);
@@ -184,7 +184,7 @@ export class Membership {
   onRemovedFrom(group: number): void {
     const { restored, replica: place, bootstrap, atEndOfTurn } = this.#parts;
     const isNamed = ({ configurations }: { configurations: readonly Configuration[] }): boolean =>
-      configurations.at(-1)?.members.some(({ id }) => placeOf(id) === place) ?? false;
+      configurations.at(-1)?.members.some(({ id }) => replicaNumberOf(id) === place) ?? false;
     if (!isNamed(restored.at(group)) && !restored.groups.every((core) => core.removed)) return;
     const { birth } = bootstrap;
     // Not in the midst of a step of a group.
@@ -217,7 +217,7 @@ export class Membership {
 export function votersOfAll(configurations: readonly Configuration[], joining: ReadonlySet<Incarnation>): number {
   const voting = configurations.map(({ members }) => {
     const voters = members.filter(({ role, birth }) => role === 'voter' && !joining.has(birth));
-    return new Set(voters.map(({ id }) => placeOf(id)));
+    return new Set(voters.map(({ id }) => replicaNumberOf(id)));
   });
   const [first = new Set<number>(), ...others] = voting;
   return [...first].filter((place) => others.every((places) => places.has(place))).length;

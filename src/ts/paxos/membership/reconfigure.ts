@@ -6,7 +6,7 @@
 import type { Logger } from '../../common/logger.js';
 import { assert, PhxError } from '../../errors.js';
 import type { Group } from '../core/group.js';
-import { memberBorn, placeOf } from '../core/member_ids.js';
+import { memberWithIncarnation, replicaNumberOf } from '../core/member_ids.js';
 import type { Configuration } from '../core/members.js';
 import type { MembersChange } from '../core/types.js';
 import { type Joiner, sentenceOf, settleAt } from './auto_replace.js';
@@ -26,7 +26,7 @@ export type ReconfigureOutcome =
   | { readonly type: 'refused'; readonly why: string };
 
 /** What is looked at in a group. */
-type LedGroup = Pick<Group, 'role' | 'configurations' | 'appliedAt' | 'answers' | 'isMaster'>;
+type LedGroup = Pick<Group, 'role' | 'configurations' | 'appliedAt' | 'isResponsive' | 'isMaster'>;
 
 export interface PlacementParts {
   /** Place of this replica. */
@@ -119,7 +119,7 @@ export class Placement {
       return { type: 'waits', why: `replica ${place} has not caught up in all groups` };
     }
     // One that granted a heartbeat a moment ago may have gone since.
-    const present = new Set(voters.filter((id) => core.answers(id) && this.#isHere(placeOf(id))));
+    const present = new Set(voters.filter((id) => core.isResponsive(id) && this.#isHere(replicaNumberOf(id))));
     // What was begun has to be done: it votes only as a voter of all groups.
     const begun = wanted_change.type === 'promote' && this.#votesSomewhere(place);
     if (!begun && !keepsMajority(voters, present, wanted_change)) {
@@ -146,7 +146,7 @@ export class Placement {
   #followsAll({ birth }: Joiner): boolean {
     return this.#parts.groups.every((core) => {
       const newest = core.configurations.at(-1);
-      const member = newest === undefined ? undefined : memberBorn(birth, newest);
+      const member = newest === undefined ? undefined : memberWithIncarnation(birth, newest);
       if (newest === undefined || member === undefined) return false;
       return member.role === 'voter' || core.appliedAt(member.id) >= newest.from;
     });
@@ -155,7 +155,7 @@ export class Placement {
   #votesSomewhere(place: number): boolean {
     return this.#parts.groups.some(({ configurations }) => {
       const members = configurations.at(-1)?.members ?? [];
-      return members.some(({ id, role }) => role === 'voter' && placeOf(id) === place);
+      return members.some(({ id, role }) => role === 'voter' && replicaNumberOf(id) === place);
     });
   }
 
@@ -165,7 +165,7 @@ export class Placement {
 
   #isAt(group: number, place: number): boolean {
     const newest = this.#parts.groups[group]?.configurations.at(-1);
-    return newest?.members.some(({ id }) => placeOf(id) === place) ?? false;
+    return newest?.members.some(({ id }) => replicaNumberOf(id) === place) ?? false;
   }
 }
 
@@ -186,7 +186,7 @@ type Next =
 
 /** The next change of a group's members towards what is wanted at a place, where `joiner` may be. */
 export function nextChange(newest: Configuration, place: number, wanted: TargetRole, joiner: Joiner | null): Next {
-  const here = newest.members.filter(({ id }) => placeOf(id) === place);
+  const here = newest.members.filter(({ id }) => replicaNumberOf(id) === place);
   const voter = here.find(({ role }) => role === 'voter');
   const learner = here.find(({ role }) => role === 'learner');
   // The voter first: nobody comes in its place then by itself.

@@ -9,7 +9,7 @@ import type { CorruptRecord, LogEngine } from '../../wal/engine.js';
 import type { CorrectionPolicy } from '../../wal/repair/body_correction.js';
 import type { LogRepair } from '../../wal/repair/log_repair.js';
 import type { CheckpointStore } from '../checkpoint/store.js';
-import { rosterOf } from '../core/value.js';
+import { membershipOf } from '../core/value.js';
 import { commitIndexOf, entriesFrom, type Gap, STATE_SLOTS } from '../storage/records.js';
 
 /** How long peers get to supply a large entry before its checksum alone is trusted to correct it. */
@@ -127,7 +127,7 @@ export class DamagedEntries {
       if (until < from) continue;
       for await (const entry of entriesFrom(this.#log, group, from, until - 1)) {
         known = Math.max(known, commitIndexOf(entry));
-        const roster = rosterOf(entry.value);
+        const roster = membershipOf(entry.value);
         if (roster !== null)
           this.#members.set(
             group,

@@ -8,7 +8,7 @@ import type { LogRepair } from '../../wal/repair/log_repair.js';
 import type { RecordSource, Replacement } from '../../wal/repair/scrubber.js';
 import { shadowGroupOf } from '../checkpoint/format.js';
 import { appendDurably } from '../checkpoint/store.js';
-import { placeOf } from '../core/member_ids.js';
+import { replicaNumberOf } from '../core/member_ids.js';
 import type { AcceptedEntry, Message } from '../core/types.js';
 import type { LocalGroups } from '../driver/recovery.js';
 import { BACKFILL_RETRY_MS } from '../state_transfer/backfill.js';
@@ -152,10 +152,10 @@ export class RecordReplacer implements RecordSource {
     const key = keyOf(group, instance);
     let were_all_connected = true;
     for (let attempt = 0; attempt < PEER_WAIT_MS / BACKFILL_RETRY_MS && !this.#closed; attempt += 1) {
-      const peers = restored.membersToAsk(group).filter((id) => placeOf(id) !== place);
+      const peers = restored.membersToAsk(group).filter((id) => replicaNumberOf(id) !== place);
       const peer = peers[attempt % peers.length];
       if (peer === undefined) break;
-      were_all_connected &&= peers.every((id) => isConnected(placeOf(id)));
+      were_all_connected &&= peers.every((id) => isConnected(replicaNumberOf(id)));
       const entry = await new Promise<AcceptedEntry | null>((resolve) => {
         const answer = (answered: AcceptedEntry | null): void => {
           cancel();

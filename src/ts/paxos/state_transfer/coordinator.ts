@@ -9,7 +9,7 @@ import { assert, PhxError } from '../../errors.js';
 import type { LogEngine } from '../../wal/engine.js';
 import type { CheckpointHead } from '../checkpoint/format.js';
 import { decodeConfigurations } from '../checkpoint/members_format.js';
-import { placeOf } from '../core/member_ids.js';
+import { replicaNumberOf } from '../core/member_ids.js';
 import type { Effect, Input } from '../core/types.js';
 import type { GroupStatus } from '../driver/group_status.js';
 import type { LocalGroups } from '../driver/recovery.js';
@@ -212,7 +212,7 @@ export class Snapshots {
     const now = this.#receiver.progress(group);
     if (now === null || before?.from === now.from) return;
     const what = `the checkpoint of instance ${now.instance}, of which ${now.have_bytes} of ${now.total_bytes} bytes are here`;
-    this.#parts.logger.info(`group ${group}: ${what}, comes from replica ${placeOf(now.from)}`);
+    this.#parts.logger.info(`group ${group}: ${what}, comes from replica ${replicaNumberOf(now.from)}`);
   }
 
   #appliedThrough(group: number): number {
@@ -374,7 +374,7 @@ export class Snapshots {
   /** The member at another place that is asked after this one, null if there is none. */
   #sourceAfter(group: number, source: number | null): number | null {
     const { restored, place } = this.#parts;
-    const others = restored.membersToAsk(group).filter((id) => placeOf(id) !== place);
+    const others = restored.membersToAsk(group).filter((id) => replicaNumberOf(id) !== place);
     return others[(source === null ? 0 : others.indexOf(source) + 1) % others.length] ?? null;
   }
 

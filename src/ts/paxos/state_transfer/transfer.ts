@@ -15,7 +15,7 @@ import {
   sameCheckpoint,
 } from '../checkpoint/format.js';
 import type { CheckpointPin, CheckpointStore } from '../checkpoint/store.js';
-import { placeOf } from '../core/member_ids.js';
+import { replicaNumberOf } from '../core/member_ids.js';
 import { PART_BYTES, type SnapshotMessage } from './messages.js';
 
 /** Sends a message to a replica; it may be lost. */
@@ -292,7 +292,7 @@ export class SnapshotReceiver {
     // Doubled or late, or from somebody else.
     if (collection.from !== from || offset !== collection.have || bytes.length === 0) return;
     if (bytes.length > collection.bytes.length - offset || crc32(bytes) !== checksum) {
-      this.#parts.warn(`group ${group}: a damaged part of a checkpoint came from replica ${placeOf(from)}`);
+      this.#parts.warn(`group ${group}: a damaged part of a checkpoint came from replica ${replicaNumberOf(from)}`);
       this.#ask(collection, now_ms);
       return;
     }
@@ -395,7 +395,7 @@ export class SnapshotReceiver {
       }
       this.#forget(collection);
       if (error.code !== 'LOG_CORRUPT' || store.record(group)?.instance === head.instance) throw error;
-      warn(`group ${group}: the checkpoint of replica ${placeOf(from)} is not what it said: ${error.message}`);
+      warn(`group ${group}: the checkpoint of replica ${replicaNumberOf(from)} is not what it said: ${error.message}`);
     }
   }
 

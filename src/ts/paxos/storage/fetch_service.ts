@@ -2,7 +2,7 @@
 import type { Logger } from '../../common/logger.js';
 import type { LogEngine } from '../../wal/engine.js';
 import type { CheckpointStore } from '../checkpoint/store.js';
-import { placeOf } from '../core/member_ids.js';
+import { replicaNumberOf } from '../core/member_ids.js';
 import type { Effect, Message } from '../core/types.js';
 import { entryOf, isKnownChosen } from './records.js';
 
@@ -51,7 +51,9 @@ export class FetchService {
         if (!this.#closed) this.#parts.answer(to, group, { type: 'learn', entries: learned });
       })
       .catch((error: unknown) => {
-        logger.warn(`group ${group}: cannot serve instances from ${from} to replica ${placeOf(to)}: ${String(error)}`);
+        logger.warn(
+          `group ${group}: cannot serve instances from ${from} to replica ${replicaNumberOf(to)}: ${String(error)}`,
+        );
       })
       .finally(() => this.#serving.delete(key));
   }

@@ -14,8 +14,8 @@ import { type Ballot, ballotFrom, NO_BALLOT } from '../core/ballot.js';
 import { type Configuration, Members } from '../core/members.js';
 import type { Restored } from '../core/state.js';
 import type { AcceptedEntry, LogWrite } from '../core/types.js';
-import { rosterOf } from '../core/value.js';
-import { Chain, type Checksum } from '../core/value_chain.js';
+import { membershipOf } from '../core/value.js';
+import { type Checksum, ValueChain } from '../core/value_chain.js';
 
 const ENTRY_HEAD_BYTES = 16;
 
@@ -144,14 +144,14 @@ export async function restoreGroup(
 ): Promise<RestoredGroup> {
   const { checkpoint, gap } = await restoreCheckpoint(log, checkpoints, group, replay);
   const instance = checkpoint?.record.instance ?? 0;
-  const chain = new Chain(checksum, { instance, chain: checkpoint?.record.chain ?? 0 });
+  const chain = new ValueChain(checksum, { instance, chain: checkpoint?.record.chain ?? 0 });
   const members = new Members(
     0,
     checkpoint === null ? [founders] : decodeConfigurations(checkpoint.payload.configurations),
   );
   const apply = (applied: number, value: Uint8Array): void => {
     chain.add(applied, value);
-    const roster = rosterOf(value);
+    const roster = membershipOf(value);
     if (roster !== null) members.learn(applied, roster);
     members.forget(applied);
     replay.apply(applied, value);

@@ -1,6 +1,6 @@
 /** The RPC method Members: says who takes part in the Paxos groups, and changes it for operators. */
 import { PhxError } from '../../errors.js';
-import { placeOf } from '../../paxos/core/member_ids.js';
+import { replicaNumberOf } from '../../paxos/core/member_ids.js';
 import type { ReconfigureOutcome, TargetRole } from '../../paxos/membership/reconfigure.js';
 import type { PaxosNode } from '../../paxos/node.js';
 import { decode, encode, type Init, type MembersResponse } from '../../protocol/messages.js';
@@ -76,7 +76,7 @@ function responseOf(node: PaxosNode, outcomes: ReadonlyMap<number, ReconfigureOu
       master: masterOf(node, group_id),
       chosen_at: BigInt(chosen_at),
       members: members.map(({ id, role, birth, host, port }) => {
-        return { member_id: id, place: placeOf(id), votes: role === 'voter', birth, host, paxos_port: port };
+        return { member_id: id, place: replicaNumberOf(id), votes: role === 'voter', birth, host, paxos_port: port };
       }),
       outcome: OUTCOMES.indexOf(outcome?.type ?? null),
       detail: detailOf(outcome),
