@@ -2,64 +2,75 @@ import { readFileSync } from 'node:fs';
 import test from 'ava';
 import { Consumer } from '../../src/ts/consumer/consumer.js';
 import type { ConsumedItem, Handler } from '../../src/ts/consumer/handler.js';
+import type { TallyReport } from '../../src/ts/consumer/stats.js';
 import { PhxError } from '../../src/ts/errors.js';
+import { WIRE_CURSOR_NONE } from '../../src/ts/protocol/limits.js';
 import { RetCode } from '../../src/ts/protocol/ret_code.js';
-import { gate, prepare, textOf, WITH_RETRIES } from '../support/consumers.js';
+import { createConsumer, gate, textOf, WITH_RETRIES } from '../support/consumers.js';
 import { CONSUMER_PORT, deploy, quickQueue } from '../support/deployment.js';
-import { CURSOR_NONE } from '../support/fake_store.js';
 import { queueItem } from '../support/items.js';
 import { until } from '../support/patience.js';
 
-test('items come with their fields, in order, and are acknowledged afterwards', async (t) => {
+test('delivers items in order with their fields, and acknowledges them afterwards', async (t) => {
   const seen: ConsumedItem[] = [];
-  const { consumer, store, lines } = await prepare(t, async (item) => {
+  const { consumer, store, lines } = await createConsumer(t, async (item) => {
     seen.push(item);
     return 'OK';
   });
   store.put(0, [queueItem('a', 7n), queueItem('b', 7n)]);
-  t.is(consumer.obstacle, 'the consumer does not run');
+  t.is(consumer.not_ready_reason, 'the consumer is not running');
   consumer.start();
-  t.is(consumer.obstacle, null);
+  t.is(consumer.not_ready_reason, null);
   await store.until(() => store.acknowledged(0) === 2, 'both are acknowledged');
   t.deepEqual(seen.map(textOf), ['a', 'b']);
   t.like(seen[0], { topic_id: 1000, handle_id: 1, pub_id: 1, uin: 7n, count: 0, cursor_id: 1n, buffer_type: 0 });
-  t.like(consumer.figures.counts, { handled: 2, errors: 0, retries: 0, dead_letters: 0 });
+  t.like(consumer.stats.counts, { handled: 2, errors: 0, retries: 0, dead_letters: 0 });
   t.is(
     lines.find((line) => line.startsWith('info: Dequeue ret 0')),
     'info: Dequeue ret 0 topic 1000 consumer_group_id 1 store_id 1 queue_id 0 size 2 prev_cursor_id 0 next_cursor_id 2',
   );
-  t.like(store.gets[0], { limit: 100, prev_cursor_id: CURSOR_NONE, next_cursor_id: CURSOR_NONE, consumer_group_id: 1 });
+  t.like(store.gets[0], {
+    limit: 100,
+    prev_cursor_id: WIRE_CURSOR_NONE,
+    next_cursor_id: WIRE_CURSOR_NONE,
+    consumer_group_id: 1,
+  });
   t.like(store.gets.at(-1), { prev_cursor_id: 2n, next_cursor_id: 2n });
 });
 
-test('nothing is acknowledged while a handler runs, and a stop waits for it', async (t) => {
-  let start: () => void = () => undefined;
-  const started = new Promise<void>((resolve) => {
-    start = resolve;
-  });
-  let finish: () => void = () => undefined;
-  const finished = new Promise<void>((resolve) => {
-    finish = resolve;
-  });
-  const handler: Handler = async () => {
-    start();
-    await finished;
-    return 'OK';
-  };
-  const { consumer, store } = await prepare(t, handler, {}, { grace_ms: 10_000 });
+test('keeps the deprecated names obstacle and figures', async (t) => {
+  const { consumer, store } = await createConsumer(t, async () => 'OK');
+  t.is(consumer.obstacle, 'the consumer is not running');
   store.put(0, [queueItem('a')]);
   consumer.start();
-  await started;
+  await store.until(() => store.acknowledged(0) === 1, 'the item is acknowledged');
+  t.is(consumer.obstacle, null);
+  const report: TallyReport = consumer.figures;
+  t.is(report.counts.handled, 1);
+  t.deepEqual(report, consumer.stats);
+});
+
+test('does not acknowledge an item while its handler runs, and waits for the handler on stop', async (t) => {
+  const [started, finished] = [gate(), gate()];
+  const handler: Handler = async () => {
+    started.open();
+    await finished.opened;
+    return 'OK';
+  };
+  const { consumer, store } = await createConsumer(t, handler, {}, { grace_ms: 10_000 });
+  store.put(0, [queueItem('a')]);
+  consumer.start();
+  await started.opened;
   const stopped = consumer.stop();
   t.is(store.acknowledged(0), 0);
-  finish();
+  finished.open();
   await stopped;
   t.is(store.acknowledged(0), 1);
 });
 
-test('a handler that does not end within the grace is left behind, its item unacknowledged', async (t) => {
+test('abandons a handler that outlasts the grace, and leaves its item unacknowledged', async (t) => {
   const signals: AbortSignal[] = [];
-  const { consumer, store } = await prepare(
+  const { consumer, store } = await createConsumer(
     t,
     async (item, { signal }) => {
       if (textOf(item) !== 'b') return 'OK';
@@ -71,21 +82,21 @@ test('a handler that does not end within the grace is left behind, its item unac
   );
   store.put(0, [queueItem('a'), queueItem('b'), queueItem('c')]);
   consumer.start();
-  await store.until(() => store.gets.length === 1, 'they are fetched');
-  await until('two are handled', () => consumer.figures.counts.handled >= 2);
+  await store.until(() => store.gets.length === 1, 'the items are fetched');
+  await until('two are handled', () => consumer.stats.counts.handled >= 2);
   await consumer.stop();
   t.is(store.acknowledged(0), 1);
   t.true(signals[0]?.aborted);
 });
 
-test('a consumer that comes after one that acknowledged nothing gets the items again', async (t) => {
+test('redelivers unacknowledged items to the next consumer', async (t) => {
   const handled: string[] = [];
-  const { store, global_config_path } = await prepare(t, async () => 'OK');
+  const { store, global_config_path } = await createConsumer(t, async () => 'OK');
   const run = async (handler: Handler, isDone: () => boolean): Promise<void> => {
     const options = { global_config_path, ip: '127.0.0.1', port: CONSUMER_PORT, grace_ms: 10, log: () => undefined };
     const consumer = new Consumer({ ...options, handlers: { 1: handler } });
     consumer.start();
-    await store.until(isDone, 'its work is done');
+    await store.until(isDone, 'the consumer has done its part');
     await consumer.stop();
   };
   store.put(0, [queueItem('a'), queueItem('b')]);
@@ -103,9 +114,9 @@ test('a consumer that comes after one that acknowledged nothing gets the items a
   t.deepEqual(handled, ['a', 'b']);
 });
 
-test('a failed item goes down its chain, for its group alone, before it is acknowledged', async (t) => {
+test('enqueues a failed item in its retry queue, for its consumer group only, before acknowledging it', async (t) => {
   const attempts: number[] = [];
-  const { consumer, store } = await prepare(
+  const { consumer, store } = await createConsumer(
     t,
     async (item, context) => {
       attempts.push(context.attempt);
@@ -130,36 +141,43 @@ test('a failed item goes down its chain, for its group alone, before it is ackno
   t.like(first, { count: 1, consumer_group_ids: 1n, pub_id: 1 });
   t.true(
     store.adds.every(({ request }) => request.producer_id !== 0n),
-    'a store that knows sequences takes a retry once',
+    'retries carry a producer id, so that the store can deduplicate them',
   );
-  t.like(first?.meta, { uin: 7n, consumer_group_ids: CURSOR_NONE, handle_id: 1 });
-  t.like(consumer.figures.counts, { handled: 3, errors: 2, retries: 2, dead_letters: 0 });
+  t.like(first?.meta, { uin: 7n, consumer_group_ids: WIRE_CURSOR_NONE, handle_id: 1 });
+  t.like(consumer.stats.counts, { handled: 3, errors: 2, retries: 2, dead_letters: 0 });
 });
 
-test('an item whose chain is at its end, or that nobody handles, is kept in the dead letters', async (t) => {
-  const { consumer, store, dead_letter_path, lines } = await prepare(t, async () => 'ERROR');
-  const strange = queueItem('b', 9n);
-  if (strange.meta !== undefined) strange.meta.handle_id = 77;
-  store.put(0, [queueItem('a', 8n), strange, queueItem('c', 1n, { pub_id: 99 })]);
+test('dead-letters items with an exhausted retry chain, no handler or an unknown pub', async (t) => {
+  const { consumer, store, dead_letter_path, lines } = await createConsumer(t, async () => 'ERROR');
+  const unhandled = queueItem('b', 9n);
+  if (unhandled.meta !== undefined) unhandled.meta.handle_id = 77;
+  store.put(0, [queueItem('a', 8n), unhandled, queueItem('c', 1n, { pub_id: 99 })]);
   consumer.start();
   await store.until(() => store.acknowledged(0) === 3, 'all are acknowledged');
-  // The one of an unknown pub is refused at once, whatever was in front of it.
+  // The item with the unknown pub is rejected at once, so it can reach the file before the earlier items.
   const lines_by_cursor = readFileSync(dead_letter_path, 'utf8').trim().split('\n');
-  const letters: { readonly cursor_id: string }[] = lines_by_cursor.map((line) => JSON.parse(line));
-  letters.sort((a, b) => Number(a.cursor_id) - Number(b.cursor_id));
-  t.is(letters.length, 3);
+  const dead_letters: { readonly cursor_id: string }[] = lines_by_cursor.map((line) => JSON.parse(line));
+  dead_letters.sort((a, b) => Number(a.cursor_id) - Number(b.cursor_id));
+  t.is(dead_letters.length, 3);
   const where = { topic_id: 1000, consumer_group_id: 1, store_id: 1, queue_id: 0, count: 0, buffer_type: 0 };
   const base64 = (text: string): string => Buffer.from(text).toString('base64');
-  t.like(letters[0], { ...where, ret: -10109, uin: '8', cursor_id: '1', buffer_base64: base64('a'), handle_id: 1 });
-  t.like(letters[1], { ret: -10109, uin: '9', handle_id: 77 });
-  t.like(letters[2], { ret: -10110, pub_id: 99 });
-  t.is(consumer.figures.counts.dead_letters, 3);
+  t.like(dead_letters[0], {
+    ...where,
+    ret: -10109,
+    uin: '8',
+    cursor_id: '1',
+    buffer_base64: base64('a'),
+    handle_id: 1,
+  });
+  t.like(dead_letters[1], { ret: -10109, uin: '9', handle_id: 77 });
+  t.like(dead_letters[2], { ret: -10110, pub_id: 99 });
+  t.is(consumer.stats.counts.dead_letters, 3);
   t.true(lines.some((line) => line.includes('no handler for handle_id 77')));
   t.is(store.adds.length, 0);
 });
 
-test('a failed item becomes a dead letter if its group does not read the retry queue', async (t) => {
-  const { consumer, store } = await prepare(t, async () => 'ERROR', {
+test('dead-letters a failed item if its consumer group does not read the retry queue', async (t) => {
+  const { consumer, store } = await createConsumer(t, async () => 'ERROR', {
     queue_infos: [quickQueue(1, '0'), quickQueue(2, '1', { count: 2 })],
     pubs: [
       { pub_id: 1, queue_info_ids: [1], consumer_group_ids: [1] },
@@ -172,12 +190,12 @@ test('a failed item becomes a dead letter if its group does not read the retry q
   store.put(0, [queueItem('a', 8n, { pub_id: 2, consumer_group_ids: 1n })]);
   consumer.start();
   await store.until(() => store.acknowledged(0) === 1, 'the item is acknowledged');
-  t.is(consumer.figures.counts.dead_letters, 1);
+  t.is(consumer.stats.counts.dead_letters, 1);
 });
 
-test('an item too large for its retry queue goes to the dead letters, the others are retried', async (t) => {
+test('dead-letters an item that is too large for its retry queue, and retries the others', async (t) => {
   const deployment = { ...WITH_RETRIES, topic: { items_byte_size_limit: 500 } };
-  const { consumer, store } = await prepare(
+  const { consumer, store } = await createConsumer(
     t,
     async (item, { attempt, updateBuffer }) => {
       if (textOf(item) === 'a') updateBuffer(Buffer.alloc(600));
@@ -189,11 +207,11 @@ test('an item too large for its retry queue goes to the dead letters, the others
   consumer.start();
   await store.until(() => store.acknowledged(0) === 2 && store.acknowledged(1) === 1, 'the retry is done');
   t.deepEqual(store.texts(1), ['b']);
-  t.is(consumer.figures.counts.dead_letters, 1);
+  t.is(consumer.stats.counts.dead_letters, 1);
 });
 
-test('a retry queue that takes nothing holds the acknowledgement up, without losing the item', async (t) => {
-  const { consumer, store } = await prepare(
+test('delays the acknowledgement until the retry queue accepts the item', async (t) => {
+  const { consumer, store } = await createConsumer(
     t,
     async (_item, { attempt }) => (attempt === 1 ? 'ERROR' : 'OK'),
     WITH_RETRIES,
@@ -205,25 +223,25 @@ test('a retry queue that takes nothing holds the acknowledgement up, without los
   };
   store.put(0, [queueItem('a')]);
   consumer.start();
-  await store.until(() => tries === 2, 'two tries were refused');
+  await store.until(() => tries === 2, 'two attempts were rejected');
   t.is(store.acknowledged(0), 0);
-  await store.until(() => store.acknowledged(0) === 1, 'the third one was taken');
+  await store.until(() => store.acknowledged(0) === 1, 'the third attempt was accepted');
   t.deepEqual(store.texts(1), ['a']);
 });
 
-test('one key is handled in order and alone, other keys go on beside it, failures or not', async (t) => {
+test('handles each key serially and different keys concurrently, also when items fail', async (t) => {
   const order = new Map<bigint, string[]>();
   const busy = new Set<bigint>();
   let overlapped = false;
-  let together = 0;
-  const { consumer, store } = await prepare(
+  let concurrent_max = 0;
+  const { consumer, store } = await createConsumer(
     t,
     async (item, { attempt }) => {
-      // A retry is another delivery, from another queue: it may run beside the items behind the one that failed.
+      // A retry comes from another queue, so it may overlap later items with the same key.
       if (attempt > 1) return 'OK';
       overlapped ||= busy.has(item.uin);
       busy.add(item.uin);
-      together = Math.max(together, busy.size);
+      concurrent_max = Math.max(concurrent_max, busy.size);
       for (let turn = 0n; turn < 10n - item.uin; turn += 1n) await new Promise((resolve) => setImmediate(resolve));
       busy.delete(item.uin);
       order.set(item.uin, [...(order.get(item.uin) ?? []), textOf(item)]);
@@ -236,7 +254,7 @@ test('one key is handled in order and alone, other keys go on beside it, failure
   consumer.start();
   await store.until(() => store.acknowledged(0) === 200 && store.acknowledged(1) === 100, 'all are done');
   t.false(overlapped);
-  t.true(together > 1);
+  t.true(concurrent_max > 1);
   for (let key = 1n; key <= 8n; key += 1n) {
     const expected = items.filter(({ meta }) => meta?.uin === key).map(textOf);
     t.deepEqual(order.get(key), expected);
@@ -247,13 +265,13 @@ test('one key is handled in order and alone, other keys go on beside it, failure
   }
 });
 
-test('a Get that fails halves the limit, successes raise it again', async (t) => {
-  const { consumer, store } = await prepare(t, async () => 'OK');
+test('halves the Get limit after a failure, and raises it after each success', async (t) => {
+  const { consumer, store } = await createConsumer(t, async () => 'OK');
   store.get_result = -10318;
   consumer.start();
-  await store.until(() => store.gets.length >= 3, 'three have failed');
+  await store.until(() => store.gets.length >= 3, 'three Gets have failed');
   store.get_result = 0;
-  await store.until(() => store.gets.length >= 6, 'some have succeeded');
+  await store.until(() => store.gets.length >= 6, 'some Gets have succeeded');
   const limits = store.gets.map(({ limit }) => limit);
   t.deepEqual(limits.slice(0, 3), [100, 50, 25]);
   const lowest = Math.min(...limits);
@@ -261,61 +279,69 @@ test('a Get that fails halves the limit, successes raise it again', async (t) =>
   t.is(after[1], lowest + 10);
 });
 
-test('a queue with a delay asks only for items that are old enough', async (t) => {
-  const { consumer, store } = await prepare(t, async () => 'OK', {
+test('fetches only items that are old enough from a queue with a delay', async (t) => {
+  const { consumer, store } = await createConsumer(t, async () => 'OK', {
     queue_infos: [quickQueue(1, '0', { delay: 3600 })],
   });
   const old = BigInt(Math.floor(Date.now() / 1000) - 7200);
   store.put(0, [queueItem('old', 0n, { atime: old }), queueItem('young')]);
   consumer.start();
-  await store.until(() => store.acknowledged(0) === 1 && store.gets.length >= 4, 'the old one is done');
-  t.is(consumer.figures.counts.handled, 1);
+  await store.until(() => store.acknowledged(0) === 1 && store.gets.length >= 4, 'the old item is acknowledged');
+  t.is(consumer.stats.counts.handled, 1);
 });
 
-test('items of a queue that drops all count as done', async (t) => {
+test('acknowledges the items of a drop_all queue without handling them', async (t) => {
   const queue_infos = [quickQueue(1, '0'), quickQueue(2, '1', { drop_all: 1 })];
   const pubs = [{ pub_id: 1, queue_info_ids: [1, 2], consumer_group_ids: [1] }];
-  const { consumer, store } = await prepare(t, async () => 'OK', { queue_infos, pubs });
+  const { consumer, store } = await createConsumer(t, async () => 'OK', { queue_infos, pubs });
   store.put(0, [queueItem('a')]);
   store.put(1, [queueItem('b')]);
   consumer.start();
   await store.until(() => store.acknowledged(0) === 1 && store.acknowledged(1) === 1, 'both are acknowledged');
-  t.is(consumer.figures.counts.handled, 1);
+  t.is(consumer.stats.counts.handled, 1);
 });
 
-test('items that a skip rule takes away count as done, also where the store hands them out', async (t) => {
+test('acknowledges items that match a skip rule without handling them, even if the store delivers them', async (t) => {
   const handled: string[] = [];
   const onItem: Handler = async (item) => {
     handled.push(textOf(item));
     return 'OK';
   };
-  const { consumer, store } = await prepare(t, onItem, { skip_infos: [{ uin: 666, consumer_group_id: 1 }] });
+  const { consumer, store } = await createConsumer(t, onItem, { skip_infos: [{ uin: 666, consumer_group_id: 1 }] });
   store.put(0, [queueItem('a', 666n), queueItem('b', 1n), queueItem('c', 666n)]);
   consumer.start();
   await store.until(() => store.acknowledged(0) === 3, 'all are acknowledged');
   t.deepEqual(handled, ['b']);
 });
 
-test('what a later part brings is named once, at the start', async (t) => {
+test('logs once that requested lock servers and schedulers are not configured', async (t) => {
   const groups = [{ consumer_group_id: 1, use_dynamic_scale: 1, skip_lock: 0 }];
-  const { lines } = await prepare(t, async () => 'OK', { consumer_groups: groups });
+  const { lines } = await createConsumer(t, async () => 'OK', { consumer_groups: groups });
   t.is(lines.filter((line) => line.startsWith('warn:') && line.includes('skip_lock 0')).length, 1);
   t.is(lines.filter((line) => line.startsWith('info:') && line.includes('dynamic weights')).length, 1);
 });
 
+test('warns when no queue is assigned, without claiming that other consumers serve them', async (t) => {
+  const { lines } = await createConsumer(t, async () => 'OK', { topic: { consumer_ignore_consumer_group_ids: [1] } });
+  t.deepEqual(
+    lines.filter((line) => /assigned|serv(es|ing)/.test(line)),
+    ['warn: no queue is assigned to this consumer cause=start'],
+  );
+});
+
 test('run serves until its signal fires', async (t) => {
-  const { consumer, store } = await prepare(t, async () => 'OK');
+  const { consumer, store } = await createConsumer(t, async () => 'OK');
   store.put(0, [queueItem('a')]);
   const end = new AbortController();
   const done = consumer.run(end.signal);
-  await store.until(() => store.acknowledged(0) === 1, 'it is acknowledged');
+  await store.until(() => store.acknowledged(0) === 1, 'the item is acknowledged');
   end.abort();
   await done;
-  t.is(consumer.obstacle, 'the consumer does not run');
+  t.is(consumer.not_ready_reason, 'the consumer is not running');
   t.throws(() => consumer.start(), { instanceOf: PhxError });
 });
 
-test('options that cannot work are refused', async (t) => {
+test('rejects invalid options', async (t) => {
   const { global_config_path } = await deploy(t);
   const own = { global_config_path, ip: '127.0.0.1', port: CONSUMER_PORT };
   const good = { ...own, handlers: { 1: async () => 'OK' as const } };
@@ -323,7 +349,7 @@ test('options that cannot work are refused', async (t) => {
     [{ ...good, port: 9999 }, /127\.0\.0\.1:9999/],
     [{ ...good, topic: 'other' }, /other/],
     [{ ...good, nproc: 0 }, /nproc/],
-    [{ ...good, grace_ms: Number.MAX_SAFE_INTEGER }, /grace_ms is \d+; a whole number from 0 to 604800000 is needed/],
+    [{ ...good, grace_ms: Number.MAX_SAFE_INTEGER }, /grace_ms must be an integer from 0 to 604800000, not \d+/],
     [{ ...good, handler_modules: {} }, /either/],
     [{ ...own, handler_modules: { 1: 'no_such.js' } }, /no_such\.js: no such file; build it/],
   ] as const) {
@@ -333,15 +359,15 @@ test('options that cannot work are refused', async (t) => {
   }
 });
 
-test('a value that is no result, and has no text, is an error like others', async (t) => {
-  const { consumer, store, lines } = await prepare(t, async () => Object.create(null), WITH_RETRIES);
+test('treats an invalid handler result as ERROR, even one that cannot be converted to a string', async (t) => {
+  const { consumer, store, lines } = await createConsumer(t, async () => Object.create(null), WITH_RETRIES);
   store.put(0, [queueItem('a')]);
   consumer.start();
-  await store.until(() => store.acknowledged(0) === 1, 'it is handed on');
+  await store.until(() => store.acknowledged(0) === 1, 'the item is in its retry queue');
   t.true(lines.some((line) => line.includes('instead of OK, IGNORE or ERROR')));
 });
 
-test('a consumer that stops polls its queue for as long as handlers run: nobody else shall serve it', async (t) => {
+test('keeps polling during a stop while handlers run, so that the queue is not reassigned', async (t) => {
   const held = gate();
   let running = 0;
   const handler: Handler = async () => {
@@ -349,13 +375,13 @@ test('a consumer that stops polls its queue for as long as handlers run: nobody 
     await held.opened;
     return 'OK';
   };
-  const { consumer, store } = await prepare(t, handler, {}, { grace_ms: 60_000 });
+  const { consumer, store } = await createConsumer(t, handler, {}, { grace_ms: 60_000 });
   store.put(0, [queueItem('a')]);
   consumer.start();
-  await store.until(() => running === 1, 'it is handled');
+  await store.until(() => running === 1, 'the handler is running');
   const stopped = consumer.stop();
   const before = store.gets.length;
-  await store.until(() => store.gets.length >= before + 2, 'it is polled');
+  await store.until(() => store.gets.length >= before + 2, 'two heartbeats have arrived');
   t.is(store.gets.at(-1)?.limit, 0);
   held.open();
   await stopped;

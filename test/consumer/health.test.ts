@@ -1,27 +1,28 @@
-/** A consumer says why it makes no progress, and why an item is a dead letter. */
+/** A consumer reports why it makes no progress, and why an item became a dead letter. */
 import { readFileSync } from 'node:fs';
 import test from 'ava';
+import { lineLogger } from '../../src/ts/common/logger.js';
 import type { QueueProgress } from '../../src/ts/consumer/assigned_queue.js';
 import { QueueWatch, REPEAT_MS, WARN_AFTER_MS } from '../../src/ts/consumer/fetch/queue_watch.js';
 import { QueueSession, UNSERVED_MS } from '../../src/ts/consumer/fetch/session.js';
 import { RetCode } from '../../src/ts/protocol/ret_code.js';
-import { gate, prepare, textOf } from '../support/consumers.js';
+import { createConsumer, gate, textOf } from '../support/consumers.js';
 import { quickQueue } from '../support/deployment.js';
 import { queueItem } from '../support/items.js';
 import { until } from '../support/patience.js';
 
-test('a consumer without a working store is not ready and warns, until the store serves it', async (t) => {
-  const { consumer, store, lines } = await prepare(t, async () => 'OK');
+test('is not ready, and warns, until its store works', async (t) => {
+  const { consumer, store, lines } = await createConsumer(t, async () => 'OK');
   store.master = null;
   consumer.start();
-  await until('it warns', () => lines.some((line) => line.startsWith('warn: 1 of 1 queues are not served')));
-  t.is(consumer.obstacle, '1 of 1 queues are not served; queue 1/1/0: its store answers 10105 (NO_MASTER)');
+  await until('it warns', () => lines.some((line) => line.startsWith('warn: queues are not served queues=1 total=1')));
+  t.is(consumer.not_ready_reason, '1 of 1 queues are not served; queue 1/1/0: its store answers 10105 (NO_MASTER)');
   store.master = 0;
   await until('it logs the recovery', () => lines.includes('info: all queues are served again'));
-  t.is(consumer.obstacle, null);
+  t.is(consumer.not_ready_reason, null);
 });
 
-test('a served queue becomes unserved when its store is silent for too long, but not by a brief failure', (t) => {
+test('reports a queue as unserved after a long silence of its store, but not after a brief failure', (t) => {
   let now_ms = 0;
   const session = new QueueSession(1n, () => now_ms);
   const response = { items: [], prev_cursor_id: 0n, next_cursor_id: 0n, redirect_addr: undefined };
@@ -37,10 +38,10 @@ test('a served queue becomes unserved when its store is silent for too long, but
   t.is(session.error, 'its store does not answer');
 });
 
-test('a warning waits for the fault to last, and is repeated once a minute', (t) => {
+test('warns only about a lasting fault, and repeats the warning once a minute', (t) => {
   const warned_at: number[] = [];
   let now_ms = 0;
-  const watch = new QueueWatch(() => warned_at.push(now_ms));
+  const watch = new QueueWatch(lineLogger(() => warned_at.push(now_ms)));
   const queue: QueueProgress = {
     consumer_group_id: 1,
     store_id: 1,
@@ -57,9 +58,9 @@ test('a warning waits for the fault to last, and is repeated once a minute', (t)
   t.deepEqual(warned_at, [WARN_AFTER_MS, WARN_AFTER_MS + REPEAT_MS]);
 });
 
-test('a slow item that fills the window is named in a warning', async (t) => {
+test('names a slow item that fills the window in a warning', async (t) => {
   const slow = gate();
-  const { consumer, store, lines } = await prepare(
+  const { consumer, store, lines } = await createConsumer(
     t,
     async (item) => (textOf(item) === '0' ? slow.opened.then(() => 'OK') : 'OK'),
     {},
@@ -70,15 +71,15 @@ test('a slow item that fills the window is named in a warning', async (t) => {
     Array.from({ length: 30 }, (_, n) => queueItem(`${n}`)),
   );
   consumer.start();
-  await until('it warns', () => lines.some((line) => /^warn: .* waits for item 1 .* in_flight_items_max/.test(line)));
+  await until('it warns', () => lines.some((line) => /^warn: .* in_flight_items_max .* blocked_by=1 /.test(line)));
   t.is(consumer.progress[0]?.blocked_by, 1);
   slow.open();
   await store.until(() => store.acknowledged(0) === 30, 'all are acknowledged');
   t.is(consumer.progress[0]?.blocked_by, null);
 });
 
-test('a dead letter has the error of its handler, or says that no handler exists', async (t) => {
-  const { consumer, store, dead_letter_path } = await prepare(t, async (item) => {
+test("records the handler's error, or the missing handler, in a dead letter", async (t) => {
+  const { consumer, store, dead_letter_path } = await createConsumer(t, async (item) => {
     if (textOf(item) === 'throws') throw new RangeError('card declined');
     return 'ERROR';
   });
@@ -94,8 +95,10 @@ test('a dead letter has the error of its handler, or says that no handler exists
   );
 });
 
-test("a Get of a delayed queue leaves the time to the store's clock", async (t) => {
-  const { consumer, store } = await prepare(t, async () => 'OK', { queue_infos: [quickQueue(1, '0', { delay: 3 })] });
+test("sends a queue's delay as delay_ms, so that the store's clock applies it", async (t) => {
+  const { consumer, store } = await createConsumer(t, async () => 'OK', {
+    queue_infos: [quickQueue(1, '0', { delay: 3 })],
+  });
   consumer.start();
   await store.until(() => store.gets.length > 0, 'a Get arrives');
   t.is(store.gets[0]?.delay_ms, 3_000n);

@@ -3,46 +3,49 @@ import { readFileSync, writeFileSync } from 'node:fs';
 import { setTimeout as delay } from 'node:timers/promises';
 import test from 'ava';
 import type { ConsumerOptions } from '../../src/ts/consumer/consumer.js';
-import { gate, prepare } from '../support/consumers.js';
+import { createConsumer, gate } from '../support/consumers.js';
 import { queueItem } from '../support/items.js';
 import { until } from '../support/patience.js';
-import { start } from '../support/workers.js';
+import { startWorkers } from '../support/workers.js';
 
 test('a stopped consumer does not start', async (t) => {
-  const { consumer } = await prepare(t, async () => 'OK');
+  const { consumer } = await createConsumer(t, async () => 'OK');
   await consumer.close();
   t.throws(() => consumer.start(), { code: 'CLOSED' });
   await consumer.run();
   t.deepEqual(consumer.progress, []);
 });
 
-test.serial('run joins a started consumer, ends with stop, and holds its signal listeners until then', async (t) => {
-  const [entered, release] = [gate(), gate()];
-  const handler = async (): Promise<'OK'> => {
-    entered.open();
-    await release.opened;
-    return 'OK';
-  };
-  const { consumer, store } = await prepare(t, handler, {}, { grace_ms: Number.POSITIVE_INFINITY });
-  store.put(0, [queueItem('a')]);
-  const listeners = process.listenerCount('SIGINT');
-  consumer.start();
-  const running = consumer.run();
-  await entered.opened;
-  void consumer.stop();
-  // A timer of Infinity would fire after 1 ms.
-  await delay(20);
-  t.is(process.listenerCount('SIGINT'), listeners + 1);
-  release.open();
-  await running;
-  t.is(store.acknowledged(0), 1);
-  t.is(process.listenerCount('SIGINT'), listeners);
-});
+test.serial(
+  'run attaches to a started consumer, and keeps its signal listeners until the stop has finished',
+  async (t) => {
+    const [entered, release] = [gate(), gate()];
+    const handler = async (): Promise<'OK'> => {
+      entered.open();
+      await release.opened;
+      return 'OK';
+    };
+    const { consumer, store } = await createConsumer(t, handler, {}, { grace_ms: Number.POSITIVE_INFINITY });
+    store.put(0, [queueItem('a')]);
+    const listeners = process.listenerCount('SIGINT');
+    consumer.start();
+    const running = consumer.run();
+    await entered.opened;
+    void consumer.stop();
+    // A timer of Infinity would fire after 1 ms.
+    await delay(20);
+    t.is(process.listenerCount('SIGINT'), listeners + 1);
+    release.open();
+    await running;
+    t.is(store.acknowledged(0), 1);
+    t.is(process.listenerCount('SIGINT'), listeners);
+  },
+);
 
-test('stop gives a queue that is being handed back no more than its own grace', async (t) => {
+test('stop shortens the grace of a queue that is draining after a reassignment', async (t) => {
   const entered = gate();
   let signal: AbortSignal | undefined;
-  const { consumer, store, configure } = await prepare(
+  const { consumer, store, configure } = await createConsumer(
     t,
     (_item, context) => {
       signal = context.signal;
@@ -56,21 +59,21 @@ test('stop gives a queue that is being handed back no more than its own grace', 
   consumer.start();
   await entered.opened;
   configure({ consumer_ports: [1] });
-  await until('the queue is handed back', () => consumer.queues.length === 0);
+  await until('the queue is reassigned', () => consumer.queues.length === 0);
   const stopped = consumer.stop().then(() => 'stopped');
-  // The hand-back alone would wait for 10 s.
+  // The reassignment's own grace is 10 s.
   t.is(await Promise.race([stopped, delay(8_000, 'still waiting', { ref: false })]), 'stopped');
   t.true(signal?.aborted);
 });
 
-test('an unknown option gets one warning with the nearest name', async (t) => {
+test('warns about an unknown option, with the nearest name, and about an invalid on_error', async (t) => {
   const options = { grace: 5, on_error: 'hodl' } as unknown as ConsumerOptions;
-  const { lines } = await prepare(t, async () => 'OK', {}, options);
+  const { lines } = await createConsumer(t, async () => 'OK', {}, options);
   t.deepEqual(
     lines.filter((line) => /^warn: (unknown|on_error)/.test(line)),
     [
       'warn: unknown Consumer option "grace" is ignored; did you mean "grace_ms"?',
-      'warn: on_error must be "retry" or "hold", not "hodl"; using "retry"',
+      'warn: on_error must be "retry" or "hold"; using "retry" on_error=hodl',
     ],
   );
 });
@@ -78,15 +81,15 @@ test('an unknown option gets one warning with the nearest name', async (t) => {
 test('workers accept Infinity and 0 as no limit', async (t) => {
   const endless = Number.POSITIVE_INFINITY;
   const limits = { handler_deadline_ms: endless, handler_grace_ms: endless, grace_ms: endless, silence_ms: 0 };
-  const { consumer, store } = await start(t, { nproc: 1, ...limits });
+  const { consumer, store } = await startWorkers(t, { nproc: 1, ...limits });
   store.put(0, [queueItem('a')]);
   await store.until(() => store.acknowledged(0) === 1, 'the item is acknowledged');
   await consumer.stop();
-  t.like(consumer.figures.counts, { handled: 1, errors: 0 });
+  t.like(consumer.stats.counts, { handled: 1, errors: 0 });
 });
 
 test('a consumer keeps its topic when a second topic is added to the files', async (t) => {
-  const { consumer, store, lines, folder, global_config_path } = await start(t, { nproc: 1 });
+  const { consumer, store, lines, folder, global_config_path } = await startWorkers(t, { nproc: 1 });
   const config = JSON.parse(readFileSync(global_config_path, 'utf8'));
   const [own] = config.topic_infos;
   const topic = JSON.parse(readFileSync(own.topic_config_path, 'utf8'));

@@ -8,7 +8,7 @@ import { PATIENT_STORES, prepare, says } from '../cluster/fixture.js';
 import { PATIENCE_MS } from '../support/patience.js';
 import { Lines } from '../support/workers.js';
 
-/** Starts the stores of a topic with one queue and a retry chain of one delivery, unless `options` say otherwise. */
+/** Starts the stores of a topic. By default it has one store with one queue, and no retries. */
 export async function realStores(t: ExecutionContext, options: Omit<LocalClusterOptions, 'folder'> = {}) {
   const defaults = { stores: 1, queues: 1, groups: 1, lease_ms: 1_000, topic: PATIENT_STORES };
   const { cluster, producer } = await prepare(t, { ...defaults, ...options });
@@ -21,7 +21,7 @@ export async function realStores(t: ExecutionContext, options: Omit<LocalCluster
   t.teardown(() => letters.close());
   /** Enqueues the texts, each with a key of its own. */
   const enqueue = async (...texts: readonly string[]): Promise<void> => {
-    const items = texts.map((buffer, position) => ({ pub_id: 1, handle_id: 1, uin: position + 1, buffer }));
+    const items = texts.map((buffer, index) => ({ pub_id: 1, handle_id: 1, uin: index + 1, buffer }));
     for (const { error } of await producer.enqueueAll(items)) if (error !== undefined) throw error;
   };
   const startConsumer = (more: Partial<ConsumerOptions>): { consumer: Consumer; lines: Lines } => {

@@ -5,6 +5,7 @@ import { respreadQueues, spreadQueues } from '../../src/ts/consumer/assignment/a
 import { Consumer, type ConsumerOptions } from '../../src/ts/consumer/consumer.js';
 import type { Handler } from '../../src/ts/consumer/handler.js';
 import { consumerStatus } from '../../src/ts/consumer/server/status.js';
+import { gate } from '../support/consumers.js';
 import { CONSUMER_PORT, type Deployment, deploy, quickQueue } from '../support/deployment.js';
 import { queueItem } from '../support/items.js';
 import { until } from '../support/patience.js';
@@ -46,20 +47,17 @@ for (const [where, options] of [
   });
 }
 
-test('the status of a consumer says what it serves, and how far it is', async (t) => {
+test('reports the assigned queues and their progress in the status', async (t) => {
   const deployed = await deploy(t, { queue_infos: [quickQueue(1, '0-1')] });
   const { store } = deployed;
-  let release = (): void => undefined;
-  const released = new Promise<void>((resolve) => {
-    release = resolve;
-  });
+  const release = gate();
   const slow: Handler = async () => {
-    await released;
+    await release.opened;
     return 'OK';
   };
   const consumer = consumerOf(t, deployed, { handlers: { 1: slow }, grace_ms: 5_000 });
   const about = { ip: '127.0.0.1', port: CONSUMER_PORT, topic: 'test' };
-  t.deepEqual(consumer.queues.map(queueKey), ['1/1/0', '1/1/1'], 'what is assigned is known before it is served');
+  t.deepEqual(consumer.queues.map(queueKey), ['1/1/0', '1/1/1'], 'the assignment is known before the start');
   consumer.start();
   store.put(1, [queueItem('a'), queueItem('b')]);
   await until('both are in flight', () => consumer.progress.some(({ in_flight }) => in_flight === 2));
@@ -70,21 +68,18 @@ test('the status of a consumer says what it serves, and how far it is', async (t
     config: { reloads: 0, refused: null },
     queues: { 1: queue },
   });
-  release();
+  release.open();
   await store.until(() => store.acknowledged(1) === 2, 'both are acknowledged');
 });
 
-test('a queue that leaves is finished and acknowledged, and left alone then', async (t) => {
+test('finishes and acknowledges the running items of a removed queue, then stops fetching from it', async (t) => {
   const deployed = await deploy(t, { queue_infos: [quickQueue(1, '0-1')] });
   const { store, configure } = deployed;
-  let release = (): void => undefined;
-  const released = new Promise<void>((resolve) => {
-    release = resolve;
-  });
+  const release = gate();
   let began = false;
   const slow: Handler = async () => {
     began = true;
-    await released;
+    await release.opened;
     return 'OK';
   };
   const consumer = consumerOf(t, deployed, { handlers: { 1: slow }, grace_ms: 5_000 });
@@ -94,13 +89,13 @@ test('a queue that leaves is finished and acknowledged, and left alone then', as
   configure({ queue_infos: [quickQueue(1, '0')] });
   await until('the queue is not assigned', () => consumer.queues.length === 1);
   t.is(store.acknowledged(1), 0);
-  release();
-  await store.until(() => store.acknowledged(1) === 1, 'what was in work is acknowledged');
+  release.open();
+  await store.until(() => store.acknowledged(1) === 1, 'the running item is acknowledged');
   const last = store.gets.filter(({ queue_id }) => queue_id === 1).at(-1);
   t.is(last?.limit, 0, 'the last Get of the queue only acknowledges');
 });
 
-test('weights are followed: a consumer that is added takes its share, one that is not listed serves nothing', async (t) => {
+test('gives up a share of its queues to an added consumer, and all of them when it is removed', async (t) => {
   const deployed = await deploy(t, { queue_infos: [quickQueue(1, '0-19')] });
   const { configure } = deployed;
   const consumer = consumerOf(t, deployed, { handlers: { 1: handler } });
@@ -108,26 +103,26 @@ test('weights are followed: a consumer that is added takes its share, one that i
   t.is(consumer.queues.length, 20);
   const queue_infos = [quickQueue(1, '0-19')];
   configure({ queue_infos, consumer_ports: [CONSUMER_PORT, CONSUMER_PORT + 1] });
-  await until('the other one has a share', () => consumer.queues.length < 20);
+  await until('the added consumer has a share', () => consumer.queues.length < 20);
   t.true(consumer.queues.length > 0);
   configure({ queue_infos, consumer_ports: [CONSUMER_PORT + 1] });
-  await until('the other one has all', () => consumer.queues.length === 0);
+  await until('the added consumer has all queues', () => consumer.queues.length === 0);
   t.is(consumer.config_state?.reload_failures, 0);
 });
 
-test('a configuration without its topic is refused: the consumer goes on', async (t) => {
+test('rejects an invalid configuration and keeps serving', async (t) => {
   const deployed = await deploy(t);
   const { configure, store } = deployed;
   const consumer = consumerOf(t, deployed, { handlers: { 1: handler } });
   consumer.start();
   configure({ consumer_groups: [] });
-  await until('it is refused', () => consumer.config_state?.reload_failures === 1);
+  await until('the reload has failed', () => consumer.config_state?.reload_failures === 1);
   store.put(0, [queueItem('a')]);
   await store.until(() => store.acknowledged(0) === 1, 'the queue is served');
   t.is(consumer.queues.length, 1);
 });
 
-test('what a worker serves stays with it, what is new goes to those that have least', (t) => {
+test('keeps queues with their workers, and gives new ones to the workers with the fewest', (t) => {
   const queue = (queue_id: number) => ({ consumer_group_id: 1, store_id: 1, queue_id });
   const before = spreadQueues([0, 1, 2, 3].map(queue), 2);
   const after = respreadQueues([1, 2, 3, 4, 5].map(queue), before);
@@ -138,5 +133,5 @@ test('what a worker serves stays with it, what is new goes to those that have le
       [1, 3],
     ],
   );
-  t.deepEqual(respreadQueues([queue(1)], []), [], 'without workers nobody serves');
+  t.deepEqual(respreadQueues([queue(1)], []), [], 'without workers there are no shares');
 });

@@ -2,8 +2,8 @@ import test from 'ava';
 import { Consumer } from '../../src/ts/consumer/consumer.js';
 import { CONSUMER_PORT, deploy } from '../support/deployment.js';
 
-// Alone in its file: all timers of the process count.
-test('a consumer that has stopped leaves no timer behind, which would keep its process', async (t) => {
+// This test needs its own file, because it counts all timers of the process.
+test('a stopped consumer leaves no timer that would keep its process alive', async (t) => {
   const { store, global_config_path } = await deploy(t);
   const timers = (): number => process.getActiveResourcesInfo().filter((name) => name === 'Timeout').length;
   const before = timers();
@@ -15,7 +15,7 @@ test('a consumer that has stopped leaves no timer behind, which would keep its p
     log: () => undefined,
   });
   consumer.start();
-  await store.until(() => store.gets.length === 1, 'the queue was asked');
+  await store.until(() => store.gets.length === 1, 'the first Get has arrived');
   await consumer.stop();
   t.is(timers(), before);
 });

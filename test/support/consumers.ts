@@ -1,22 +1,24 @@
-/** Consumers in the process of the test, over stores in memory. */
+/** Test fixtures for a consumer that runs in the test's process, against fake in-memory stores. */
 import { join } from 'node:path';
 import type { ExecutionContext } from 'ava';
 import { Consumer, type ConsumerOptions } from '../../src/ts/consumer/consumer.js';
 import type { ConsumedItem, Handler } from '../../src/ts/consumer/handler.js';
 import { CONSUMER_PORT, type Deployment, type DeploymentOptions, deploy, quickQueue } from './deployment.js';
 
+/** A deployment with a consumer, its log lines and its dead-letter file. */
 export interface ConsumerFixture extends Deployment {
   readonly consumer: Consumer;
   readonly lines: string[];
   readonly dead_letter_path: string;
 }
 
+/** Returns an item's buffer as a string. */
 export function textOf({ buffer }: Pick<ConsumedItem, 'buffer'>): string {
   return Buffer.from(buffer).toString();
 }
 
-/** A consumer that is not started; stopped when the test ends. */
-export async function prepare(
+/** Creates a consumer with `handler` for handle_id 1. It is not started, and is stopped when the test ends. */
+export async function createConsumer(
   t: ExecutionContext,
   handler: Handler,
   deployment: DeploymentOptions = {},
@@ -39,13 +41,13 @@ export async function prepare(
   return { ...deployed, consumer, lines, dead_letter_path };
 }
 
-/** Two queues: the pub's own, and one for its retries. */
+/** A deployment in which queue 0 receives new items and queue 1 receives up to two retries. */
 export const WITH_RETRIES: DeploymentOptions = {
   queue_infos: [quickQueue(1, '0'), quickQueue(2, '1', { count: 2 })],
   pubs: [{ pub_id: 1, queue_info_ids: [1, 2], consumer_group_ids: [1] }],
 };
 
-/** A promise, and what resolves it. */
+/** Returns a promise, `opened`, and the function that resolves it. */
 export function gate(): { readonly opened: Promise<void>; readonly open: () => void } {
   let open: () => void = () => undefined;
   const opened = new Promise<void>((resolve) => {

@@ -1,4 +1,4 @@
-/** Consumers with real worker processes, over stores in memory. */
+/** Test fixtures for a consumer with real worker processes, against fake in-memory stores. */
 import { join } from 'node:path';
 import type { ExecutionContext } from 'ava';
 import { Consumer, type ConsumerOptions } from '../../src/ts/consumer/consumer.js';
@@ -7,7 +7,7 @@ import { PATIENCE_MS } from './patience.js';
 
 const STALL_ONCE = new URL('./handlers/stall_once.js', import.meta.url);
 
-/** The log of a consumer, whose lines can be waited for. */
+/** Collects a consumer's log lines, and lets a test wait for one. */
 export class Lines {
   readonly all: string[] = [];
   readonly #watchers = new Set<() => void>();
@@ -17,7 +17,7 @@ export class Lines {
     for (const check of [...this.#watchers]) check();
   }
 
-  /** The first line that matches, as soon as there is one. */
+  /** Resolves with the first matching line, as soon as there is one. */
   match(pattern: RegExp): Promise<RegExpExecArray> {
     return new Promise((resolve, reject) => {
       const timer = setTimeout(() => reject(new Error(`no line ${pattern} in:\n${this.all.join('\n')}`)), PATIENCE_MS);
@@ -37,13 +37,14 @@ export class Lines {
   }
 }
 
+/** A deployment with a running consumer and its log. */
 export interface WorkerFixture extends Deployment {
   readonly consumer: Consumer;
   readonly lines: Lines;
 }
 
-/** A consumer with worker processes, started; stopped when the test ends. */
-export async function start(
+/** Starts a consumer with worker processes. It is stopped when the test ends. */
+export async function startWorkers(
   t: ExecutionContext,
   options: Partial<ConsumerOptions> = {},
   deployment: DeploymentOptions = { queue_infos: [quickQueue(1, '0-2')] },

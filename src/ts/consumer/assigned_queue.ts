@@ -1,52 +1,52 @@
 import type { LogLevel } from '../common/logger.js';
 
-/** One (group, store, queue) that a consumer serves. */
+/** One queue of one store, as read by one consumer group. It is the unit of work that is assigned to consumers. */
 export interface AssignedQueue {
   readonly consumer_group_id: number;
   readonly store_id: number;
   readonly queue_id: number;
-  /** "ip:port" of this consumer, where it serves the queue only because its own consumer does not poll. */
+  /** The "ip:port" of this consumer. Set only while it serves the queue for an owner that has stopped polling. */
   readonly taken_over_by?: string;
 }
 
-/** A queue and the lock under which it is served. */
+/** An assigned queue with the fencing token of its lock. */
 export interface FencedQueue extends AssignedQueue {
-  /** 0n without a lock. */
+  /** 0n if the queue is served without a lock. */
   readonly fence_token: bigint;
 }
 
-/** Where a queue stands at the consumer that serves it; a cursor is null before there is one. */
+/** The state of a queue in the consumer that serves it. A cursor is null until the store has reported one. */
 export interface QueueProgress extends AssignedQueue {
-  /** What the store holds for acknowledged. */
+  /** The acknowledged cursor that the store last reported. */
   readonly acknowledged: number | null;
-  /** Up to where items were fetched. */
+  /** The cursor up to which items have been fetched. */
   readonly fetched: number | null;
-  /** Items that were fetched and are not done with. */
+  /** Number of items that are fetched but cannot be acknowledged yet. */
   readonly in_flight: number;
-  /** Nothing is fetched yet: somebody else has the lock of the queue, or no lock server answers. */
+  /** True while fetching waits for the queue's lock: another consumer holds it, or no lock server answers. */
   readonly waits_for_lock: boolean;
-  /** Another process serves the queue, and this one takes over when that one stops. */
+  /** True while another process serves the queue. This one takes over when that process stops. */
   readonly standby: boolean;
-  /** Why the queue is not served: its store or its lock servers fail. Null if they work. */
+  /** The store or lock server failure that keeps the queue from being served, or null. */
   readonly error: string | null;
-  /** Cursor of the unfinished item that keeps the queue from fetching although more handlers could run; null if none does. */
+  /** Cursor of the unfinished item that blocks fetching although more handlers could run, or null. */
   readonly blocked_by: number | null;
 }
 
-/** A queue that is being served. */
+/** The life cycle of a queue in this process, with or without a lock. */
 export interface ServedQueue {
   readonly progress: QueueProgress;
   start(): void;
-  /** Serves no more, lets running handlers finish for `grace_ms` milliseconds at most, acknowledges what is finished. */
+  /** Stops fetching, gives running handlers up to `grace_ms` to finish, and acknowledges the finished items. */
   stop(grace_ms: number): Promise<void>;
 }
 
-/** A text that names the queue, unique within a topic. */
+/** Returns "consumer group/store/queue", which identifies the queue within a topic. */
 export function queueKey({ consumer_group_id, store_id, queue_id }: AssignedQueue): string {
   return `${consumer_group_id}/${store_id}/${queue_id}`;
 }
 
 export type { LogLevel };
 
-/** Takes a line for the consumer's log. */
+/** Receives one line of the consumer's log, formatted as `message key=value`. */
 export type Log = (level: LogLevel, line: string) => void;

@@ -1,7 +1,14 @@
+/**
+ * The consumer SDK. `Consumer` computes which queues to serve (assignment/) and serves them with a `ConsumerRuntime`,
+ * either in this process or in worker processes (workers/). The runtime fetches items (fetch/), applies rate limits
+ * (rate_limit/), runs handlers (dispatch/) and forwards failed items (retry/). server/ is the program consumer_main.
+ */
+
 import { once } from 'node:events';
 import { existsSync } from 'node:fs';
 import { resolve } from 'node:path';
 import { pathToFileURL } from 'node:url';
+import { type Logger, lineLogger } from '../common/logger.js';
 import { NameCheck, type NamesOf } from '../common/option_check.js';
 import { type ConsumerConfig, type GlobalConfig, loadGlobalConfig, type TopicFiles } from '../config/global_config.js';
 import { findConsumer, ownConsumer } from '../config/server/own_address.js';
@@ -9,78 +16,131 @@ import { type ConfigState, ConfigWatch } from '../config/watch.js';
 import { PhxError } from '../errors.js';
 import type { Compressor } from '../protocol/compression.js';
 import { RpcClient } from '../rpc/client/client.js';
+import { MasterClient } from '../rpc/client/master_client.js';
 import { type AssignedQueue, type Log, type QueueProgress, queueKey } from './assigned_queue.js';
-import { assignQueues, groupsServed, respreadQueues, spreadQueues, type WeightOf } from './assignment/assignment.js';
-import { busyPercent, ScheduledWeights } from './assignment/scheduled_weights.js';
+import {
+  assignQueues,
+  busyPercent,
+  groupsServed,
+  hasScheduler,
+  respreadQueues,
+  spreadQueues,
+} from './assignment/assignment.js';
+import { DynamicWeights } from './assignment/dynamic_weights.js';
+import { MachineLoad } from './assignment/machine_load.js';
 import { Takeover } from './assignment/takeover.js';
 import type { OnError } from './dispatch/delivery.js';
-import { HANDLERS_CONCURRENT_MAX } from './dispatch/lanes.js';
 import { consumer_events } from './events.js';
-import { describeStall, QueueWatch } from './fetch/queue_watch.js';
+import { describeUnserved, QueueWatch } from './fetch/queue_watch.js';
 import type { BatchHandlers, Handlers } from './handler.js';
-import { QueueServer, type ServingSettings } from './runtime.js';
-import { Tally, type TallyReport } from './stats.js';
+import { ConsumerRuntime, type ServingSettings } from './runtime.js';
+import { type ConsumerStats, StatsCollector } from './stats.js';
 import { WorkerPool } from './workers/worker_pool.js';
 
-/** Settings of a consumer. Either `handlers` or `handler_modules` is needed. */
+/** Options of a `Consumer`. Pass either functions (`handlers`, `batch_handlers`) or `handler_modules`. */
 export interface ConsumerOptions {
-  /** Path of the global configuration file. Paths in it are relative to the working directory. */
+  /** Path of the global configuration file. Paths in that file are relative to the working directory. */
   readonly global_config_path: string;
-  /** Name of the topic. Not needed if there is only one. */
+  /**
+   * Name of the topic. Required if the configuration has several.
+   * @default the only topic
+   */
   readonly topic?: string;
-  /** Who this consumer is in the topic's consumer file. Nothing listens there. */
+  /** With `port`, selects this consumer's entry in the topic's consumer file. Nothing listens on this address. */
   readonly ip: string;
+  /** The port of this consumer's entry in the topic's consumer file. */
   readonly port: number;
-  /** Handlers by handle_id, as functions: they run in this process. */
+  /**
+   * Handler functions by `handle_id`. They run in this process.
+   * @default none
+   */
   readonly handlers?: Handlers;
-  /** Batch handlers by handle_id, as functions: they get all items of a fetch at once. May stand beside `handlers`. */
+  /**
+   * Batch handler functions by `handle_id`. Each call gets the matching items of one fetch. They run in this process
+   * and can be combined with `handlers`.
+   * @default none
+   */
   readonly batch_handlers?: BatchHandlers;
   /**
-   * Paths or file URLs of handler modules by handle_id; each exports its handler as the default, or a batch handler as
-   * `batch`. Run in `nproc` workers.
+   * Paths or file URLs of handler modules by `handle_id`. A module exports a handler as its default export, or a batch
+   * handler as `batch`. The modules run in `nproc` worker processes.
+   * @default none
    */
   readonly handler_modules?: Readonly<Record<number, string | URL>>;
-  /** How items are decompressed, besides gzip and zstd. For handlers in this process. */
+  /**
+   * Compressors to decompress items with, in addition to gzip and zstd. Not allowed with `handler_modules`.
+   * @default []
+   */
   readonly compressors?: readonly Compressor[];
-  /** How many worker processes. Default 1. */
+  /**
+   * Number of worker processes that run `handler_modules`.
+   * @default 1
+   */
   readonly nproc?: number;
-  /** How many handlers of one queue run at the same time. Default 100. */
+  /**
+   * Maximum number of handlers that run concurrently for one queue.
+   * @default 100
+   */
   readonly handlers_concurrent_max?: number;
   /**
-   * How long a handler may take, in milliseconds; then its signal fires. 0 or Infinity: no limit. Default: the topic's
-   * consumer_handler_deadline_ms.
+   * Milliseconds after which a handler's `signal` fires. 0 or Infinity means no deadline.
+   * @default the topic's `consumer_handler_deadline_ms`
    */
   readonly handler_deadline_ms?: number;
   /**
-   * How long a handler may go on after its deadline, in milliseconds; then its item counts as failed and its worker is
-   * replaced. 0: not at all; Infinity: no limit. Default: the topic's consumer_handler_grace_ms.
+   * Milliseconds that a handler may keep running after its deadline. After that its item counts as failed, and its
+   * worker process is replaced. 0 means no grace, and Infinity means no limit.
+   * @default the topic's `consumer_handler_grace_ms`
    */
   readonly handler_grace_ms?: number;
   /**
-   * How long a worker may give no sign of life beyond deadline and grace, in milliseconds; then it is killed and replaced,
-   * as a handler keeps its event loop. 0 or Infinity: no limit. Default 5,000.
+   * Milliseconds that a worker process may be unresponsive, in addition to the handler deadline and grace. After that a
+   * handler is assumed to block the event loop, and the worker is killed and replaced. The minimum is 1500; 0 or
+   * Infinity means no limit.
+   * @default 5000
    */
   readonly silence_ms?: number;
-  /** What a failed item means for the later ones of its key: they go on ('retry', the default), or wait ('hold'). */
+  /**
+   * Whether later items with the key of a failed item continue (`'retry'`) or wait for it (`'hold'`).
+   * @default 'retry'
+   */
   readonly on_error?: OnError;
-  /** Items of one queue that are fetched and not acknowledged, at most. Default 1,000. */
+  /**
+   * Maximum number of items per queue that are fetched but not acknowledged.
+   * @default 1000
+   */
   readonly in_flight_items_max?: number;
-  /** Their bytes; one fetch may go beyond. Default 8 MiB. */
+  /**
+   * Maximum total size of the fetched, unacknowledged items of one queue. The last fetch may exceed it.
+   * @default 8388608 (8 MiB)
+   */
   readonly in_flight_bytes_max?: number;
-  /** File for items whose retry chain is at its end. Default data/consumer.<port>/dead_letters.jsonl. */
+  /**
+   * Fallback file for dead letters, used when the store is out of capacity for them or does not support them.
+   * @default 'data/consumer.<port>/dead_letters.jsonl'
+   */
   readonly dead_letter_path?: string;
   /**
-   * How long running handlers may take to finish when the consumer stops, in milliseconds. 0: not at all; Infinity: no limit.
-   * Default 10,000.
+   * Milliseconds that `stop` waits for running handlers. 0 means no wait, and Infinity means no limit.
+   * @default 10000
    */
   readonly grace_ms?: number;
   /**
-   * Whether changed configuration files are picked up, within seconds. Default true. Files that cannot be worked with are
-   * refused, with an error in the log; what was loaded before stays.
+   * Whether to reload changed configuration files, which takes a few seconds. If the new files are invalid, the
+   * consumer logs an error and keeps the loaded configuration.
+   * @default true
    */
   readonly watch_config?: boolean;
-  /** Receives the consumer's log. Default: warnings and errors go to standard error. */
+  /**
+   * Receives the consumer's log as lines of text.
+   * @default warnings and errors go to standard error
+   */
   readonly log?: Log;
+  /**
+   * A structured logger, such as pino's, that receives each message with its fields. It takes precedence over `log`.
+   * @default none
+   */
+  readonly logger?: Logger;
 }
 
 const OPTION_NAMES: NamesOf<ConsumerOptions> = {
@@ -104,86 +164,115 @@ const OPTION_NAMES: NamesOf<ConsumerOptions> = {
   grace_ms: true,
   watch_config: true,
   log: true,
+  logger: true,
 };
 
 const GRACE_MS = 10_000;
-/** How often the queues are checked for stalls, in milliseconds. */
+const HANDLERS_CONCURRENT_MAX = 100;
+/** How often the queues are checked for stalls. */
 const QUEUE_WATCH_MS = 250;
-/** Longest wait, in milliseconds: a week. Timers of Node.js end at 24 days, and three such times are added up. */
+/** Longest finite time limit: one week. Three limits are added up, and a Node.js timer cannot exceed 24 days. */
 const WAIT_MS_MAX = 7 * 24 * 3_600 * 1_000;
 const IN_FLIGHT_ITEMS_MAX = 1_000;
 const IN_FLIGHT_BYTES_MAX = 8 * 1024 * 1024;
-/** How long beyond deadline and grace a worker may be silent, in milliseconds: several times its ordinary reports. */
+/** Default of `silence_ms`: several report intervals of a worker. */
 const SILENCE_MS = 5_000;
-/** For so long a consumer none of whose workers can start counts as one that lives, in milliseconds. */
+/**
+ * After this long without a ready worker, the consumer stops polling the scheduler, which then reassigns its queues.
+ */
 const IDLE_MS_MAX = 10_000;
-/** Workers report every second. */
+/** The minimum of `silence_ms` must exceed the workers' report interval of one second. */
 const SILENCE_MIN_MS = 1_500;
 
 type Runner =
-  | { readonly kind: 'in_process'; readonly server: QueueServer }
+  | { readonly kind: 'in_process'; readonly runtime: ConsumerRuntime }
   | { readonly kind: 'workers'; readonly pool: WorkerPool };
 
 /**
- * Takes items out of the queues that are assigned to it, and hands them to handlers: at least once each, those of one
- * key in order. An item is acknowledged after its handler has ended, and after a failed one is in its retry queue.
+ * Fetches items from its assigned queues and passes them to handlers. Each item is delivered at least once, and items
+ * with the same key (`uin`) are delivered in order. An item is acknowledged after its handler has succeeded, or after
+ * it has been stored in a retry queue or as a dead letter.
+ *
+ * @example
+ * ```ts
+ * const consumer = new Consumer({
+ *   global_config_path: 'etc/globalconfig.conf',
+ *   ip: '127.0.0.1',
+ *   port: 8001,
+ *   handlers: {
+ *     1: async (item) => {
+ *       console.log(Buffer.from(item.buffer).toString());
+ *       return 'OK';
+ *     },
+ *   },
+ * });
+ * await consumer.run(); // Resolves after SIGINT or SIGTERM.
+ * ```
  */
 export class Consumer {
   readonly #options: ConsumerOptions;
   readonly #watch: ConfigWatch | undefined;
-  readonly #weights: ScheduledWeights;
+  readonly #weights: DynamicWeights;
   readonly #client = new RpcClient();
   readonly #takeover: Takeover;
-  readonly #weightOf: WeightOf = (addr, configured) => this.#weights.weightOf(addr, configured);
   #config: GlobalConfig;
   #files: TopicFiles;
   #queues: readonly AssignedQueue[];
-  /** Of the workers. */
+  /** The queues of each worker. Empty without workers. */
   #shares: readonly (readonly AssignedQueue[])[] = [];
-  readonly #log: Log;
-  readonly #tally = new Tally();
+  readonly #logger: Logger;
+  readonly #stats = new StatsCollector();
   #runner: Runner | undefined;
-  /** Handlers that hang in this process. */
+  /** One not-ready reason for each handler that hangs in this process. */
   readonly #hung = new Set<string>();
   #stopped: Promise<void> | undefined;
   /** Fires when `stop` is called. */
   readonly #stopping = new AbortController();
   #queue_watch_timer: NodeJS.Timeout | undefined;
 
-  /** Loads the configuration and finds the queues. Throws PhxError CONFIG. */
+  /** Loads the configuration and computes the assigned queues. Throws PhxError CONFIG. */
   constructor(options: ConsumerOptions) {
     this.#options = options;
-    this.#log = options.log ?? logToStderr;
-    new NameCheck('Consumer option', OPTION_NAMES, (line) => this.#log('warn', line)).check(options);
-    const config = loadGlobalConfig(options.global_config_path, { onWarning: (line) => this.#log('warn', line) });
+    this.#logger = options.logger ?? lineLogger(options.log ?? logToStderr);
+    const onWarning = (line: string): void => this.#logger.warn(line);
+    new NameCheck('Consumer option', OPTION_NAMES, onWarning).check(options);
+    const config = loadGlobalConfig(options.global_config_path, { onWarning });
     this.#config = config;
     const only = config.topics.length === 1 ? config.topics[0]?.info.topic_name : undefined;
     const topic_name = options.topic ?? only;
-    if (topic_name === undefined) throw new PhxError('CONFIG', `${config.file} has several topics: name one of them`);
-    const place = { file: 'consumer options', key: 'topic' };
-    this.#files = config.requireTopic(topic_name, place);
-    checkOptions(options, this.#log);
+    if (topic_name === undefined) {
+      throw new PhxError('CONFIG', `${config.file} has several topics: name one of them in the option "topic"`);
+    }
+    this.#files = config.requireTopic(topic_name, { file: 'consumer options', key: 'topic' });
+    checkOptions(options, this.#logger);
     const own = ownConsumer(this.#files, options, 'consumer options');
-    this.#weights = new ScheduledWeights({
+    const machine = new MachineLoad();
+    this.#weights = new DynamicWeights({
       own: { ip: options.ip, port: options.port },
       files: () => this.#files,
-      busy_percent: () => busyPercent(this.progress, this.#shares),
-      serves: () => this.#runner?.kind !== 'workers' || this.#runner.pool.idle_ms < IDLE_MS_MAX,
-      onChange: () => this.#reassign("by the scheduler's weights"),
-      log: (level, line) => this.#log(level, line),
+      load: () => ({ cpu: machine.percent(), proc_used_ratio: busyPercent(this.progress, this.#shares) }),
+      isWanted: () => this.#wantsWeights(),
+      schedulers: new MasterClient(this.#client),
+      onChange: () => this.#reassign('scheduler'),
+      logger: this.#logger,
     });
     this.#takeover = new Takeover({
       own: { ip: options.ip, port: options.port },
       files: () => this.#files,
       // A store that is down must not keep this consumer from taking over queues of other stores.
-      isFit: () => this.#own_fault === null,
+      canServe: () => this.#own_fault === null,
       client: this.#client,
-      onChange: () => this.#reassign('with those that their own consumers do not poll'),
+      onChange: () => this.#reassign('takeover'),
     });
     this.#queues = this.#queuesOf(this.#files, own);
-    this.#warn(groupsServed(this.#files.topic, own));
+    this.#logMissingServers(groupsServed(this.#files.topic, own));
+    this.#logAssignment('start');
     if (options.watch_config !== false) {
-      this.#watch = new ConfigWatch({ config, accept: (changed) => this.#use(changed), log: this.#log });
+      this.#watch = new ConfigWatch({
+        config,
+        accept: (changed) => this.#reload(changed),
+        log: (level, line) => this.#logger[level](line),
+      });
     }
   }
 
@@ -192,61 +281,75 @@ export class Consumer {
     return this.#queues;
   }
 
-  /** When the configuration was loaded, and what became of changed files; null if they are not looked at. */
+  /** When the configuration was loaded, and how reloads went. Null if `watch_config` is false. */
   get config_state(): ConfigState | null {
     return this.#watch?.state ?? null;
   }
 
-  /** What was counted so far, and how far each queue is behind. */
-  get figures(): TallyReport {
-    return this.#tally.read();
+  /** The counters since the consumer was created, and the lag of each queue. */
+  get stats(): ConsumerStats {
+    return this.#stats.read();
   }
 
-  /** Where the queues stand that are served; with workers, about a second ago. */
+  /** @deprecated Use `stats`. */
+  get figures(): ConsumerStats {
+    return this.stats;
+  }
+
+  /** The state of each served queue. With worker processes it is up to a second old. */
   get progress(): readonly QueueProgress[] {
     if (this.#runner === undefined) return [];
-    return this.#runner.kind === 'workers' ? this.#runner.pool.progress : this.#runner.server.progress;
+    return this.#runner.kind === 'workers' ? this.#runner.pool.progress : this.#runner.runtime.progress;
   }
 
   /**
-   * Why some assigned queue is not served right now, or null if all are. A queue that another process serves while this one
-   * stands by counts as served.
+   * Why the consumer is not serving all its queues, or null if it is. A queue for which this process is the standby
+   * counts as served.
    */
-  get obstacle(): string | null {
-    return this.#own_fault ?? describeStall(this.progress, 'unserved');
+  get not_ready_reason(): string | null {
+    return this.#own_fault ?? describeUnserved(this.progress);
   }
 
+  /** @deprecated Use `not_ready_reason`. */
+  get obstacle(): string | null {
+    return this.not_ready_reason;
+  }
+
+  /** The not-ready reason that lies in this consumer rather than in a server, or null. */
   get #own_fault(): string | null {
-    if (this.#runner === undefined || this.#stopped !== undefined) return 'the consumer does not run';
+    if (this.#runner === undefined || this.#stopped !== undefined) return 'the consumer is not running';
     const [hung] = this.#hung;
     if (hung !== undefined) return hung;
     const missing = this.#runner.kind === 'workers' ? this.#runner.pool.missing : 0;
     return missing === 0 ? null : `${missing} worker processes are not ready`;
   }
 
-  /** Process ids of the workers that run now. */
+  /** Process ids of the running workers. */
   get worker_pids(): number[] {
     return this.#runner?.kind === 'workers' ? this.#runner.pool.pids : [];
   }
 
-  /** Begins to serve. Does not wait for stores or workers. Throws PhxError CLOSED after `stop`, CONFIG on a second call. */
+  /**
+   * Starts serving, without waiting for stores or workers. Throws PhxError CLOSED after `stop`, and CONFIG if it was
+   * already started.
+   */
   start(): void {
     if (this.#stopped !== undefined) throw new PhxError('CLOSED', 'the consumer was stopped; create a new one');
-    if (this.#runner !== undefined) throw new PhxError('CONFIG', 'the consumer was started already');
+    if (this.#runner !== undefined) throw new PhxError('CONFIG', 'the consumer is already started');
     consumer_events.assign.publish({ queues: this.#queues });
     this.#weights.start();
     const { handlers, batch_handlers, handler_modules } = this.#options;
     this.#runner =
-      handler_modules === undefined ? this.#serveHere(handlers, batch_handlers) : this.#fork(handler_modules);
+      handler_modules === undefined ? this.#serveInProcess(handlers, batch_handlers) : this.#fork(handler_modules);
     this.#takeover.start();
-    const watch = new QueueWatch(this.#log);
+    const watch = new QueueWatch(this.#logger);
     this.#queue_watch_timer = setInterval(() => watch.check(this.progress, performance.now()), QUEUE_WATCH_MS).unref();
   }
 
   /**
-   * Fetches no more, lets running handlers finish for `grace_ms` milliseconds at most, and acknowledges what is
-   * finished. The next consumer of each queue gets the rest again. Takes at most 3.5 s longer than the grace, even if no
-   * server answers. May be called at any time and repeatedly; a stopped consumer cannot start again.
+   * Stops fetching, gives running handlers up to `grace_ms` to finish, and acknowledges the finished items. The other
+   * items are redelivered to the next consumer of their queue. Takes at most 3.5 s longer than the grace, even if no
+   * server answers. It can be called at any time and repeatedly. A stopped consumer cannot be restarted.
    */
   stop(): Promise<void> {
     this.#stopped ??= this.#stop();
@@ -260,8 +363,8 @@ export class Consumer {
   }
 
   /**
-   * Starts the consumer unless it was started or stopped before. Serves until `signal` fires, the process gets SIGINT or SIGTERM,
-   * or `stop` is called, and resolves when the consumer has stopped.
+   * Starts the consumer unless it was already started or stopped. Serves until `signal` fires, the process receives
+   * SIGINT or SIGTERM, or `stop` is called. Resolves when the consumer has stopped.
    */
   async run(signal?: AbortSignal): Promise<void> {
     const stop = (): void => void this.stop();
@@ -281,24 +384,25 @@ export class Consumer {
     }
   }
 
-  #serveHere(handlers: Handlers = {}, batch_handlers: BatchHandlers = {}): Runner {
-    const server = new QueueServer({
+  #serveInProcess(handlers: Handlers = {}, batch_handlers: BatchHandlers = {}): Runner {
+    const runtime = new ConsumerRuntime({
       files: this.#files,
       queues: this.#queues,
       handlers,
       batch_handlers,
       compressors: this.#options.compressors ?? [],
       settings: this.#serving(),
-      tally: this.#tally,
-      log: this.#log,
-      onHung: (what, ended) => {
-        const obstacle = `a handler hangs: ${what}; its key stands still until this process is replaced`;
-        this.#hung.add(obstacle);
-        this.#log('error', obstacle);
-        void ended.then(() => this.#hung.delete(obstacle));
+      stats: this.#stats,
+      logger: this.#logger,
+      onHung: (item, ended) => {
+        const message = 'a handler hangs and blocks its key until it ends or the process restarts';
+        const reason = `${message}: item ${item.cursor_id} of queue ${item.queue}`;
+        this.#hung.add(reason);
+        this.#logger.error(item, message);
+        void ended.then(() => this.#hung.delete(reason));
       },
     });
-    return { kind: 'in_process', server };
+    return { kind: 'in_process', runtime };
   }
 
   #fork(handler_modules: Readonly<Record<number, string | URL>>): Runner {
@@ -317,8 +421,8 @@ export class Consumer {
           grace_ms: this.#grace_ms,
         },
         silence_max_ms: deadline_ms === 0 || silence_ms === 0 ? 0 : deadline_ms + grace_ms + silence_ms,
-        log: this.#log,
-        onTally: (report) => this.#tally.add(report),
+        logger: this.#logger,
+        onStats: (report) => this.#stats.add(report),
       },
       this.#shares,
       [...this.#config.texts],
@@ -345,55 +449,65 @@ export class Consumer {
     };
   }
 
-  /** Serves what a changed configuration assigns. Throws PhxError CONFIG, and nothing changes. */
-  #use(config: GlobalConfig): void {
+  /** Applies a reloaded configuration. If it throws PhxError CONFIG, nothing has changed. */
+  #reload(config: GlobalConfig): void {
     const { topic_name } = this.#files.info;
     const files = config.requireTopic(topic_name, { file: config.file, key: 'topic_infos' });
     const own = findConsumer(files, this.#options);
     if (own === null) {
-      const { ip, port } = this.#options;
-      this.#log('warn', `${files.info.consumer_config_path} lists no consumer ${ip}:${port} any more`);
+      const consumer = `${this.#options.ip}:${this.#options.port}`;
+      this.#logger.warn({ consumer, file: files.info.consumer_config_path }, 'the consumer file omits this consumer');
     }
     const before = this.#queues.map(queueKey).join(' ');
     this.#config = config;
     this.#files = files;
     this.#queues = own === null ? [] : this.#queuesOf(files, own);
-    if (this.#queues.map(queueKey).join(' ') !== before) this.#warn(own === null ? [] : groupsServed(files.topic, own));
+    if (this.#queues.map(queueKey).join(' ') !== before) {
+      if (own !== null) this.#logMissingServers(groupsServed(files.topic, own));
+      this.#logAssignment('reload');
+    }
     this.#serveAssigned();
   }
 
-  /** What the weights assign, and what is served in place of others. */
+  /** Whether to poll the scheduler: one of this consumer's groups uses it, and the consumer is able to serve. */
+  #wantsWeights(): boolean {
+    const own = findConsumer(this.#files, this.#options);
+    if (own === null || (this.#runner?.kind === 'workers' && this.#runner.pool.idle_ms >= IDLE_MS_MAX)) return false;
+    return groupsServed(this.#files.topic, own).some((group) => hasScheduler(this.#files, group));
+  }
+
+  /** Returns the queues that the weights assign to this consumer, plus those that it has taken over. */
   #queuesOf(files: TopicFiles, own: ConsumerConfig): AssignedQueue[] {
-    const assigned = assignQueues(files, own, this.#weightOf);
+    const assigned = assignQueues(files, own, (addr, configured) => this.#weights.weightOf(addr, configured));
     const keys = new Set(assigned.map(queueKey));
     return [...assigned, ...this.#takeover.queues.filter((queue) => !keys.has(queueKey(queue)))];
   }
 
-  /** Serves what there is to serve by now. */
-  #reassign(why: string): void {
+  /** Recomputes the assigned queues, and applies the result if it differs. */
+  #reassign(cause: 'scheduler' | 'takeover'): void {
     const own = findConsumer(this.#files, this.#options);
     if (own === null || this.#stopped !== undefined) return;
     const queues = this.#queuesOf(this.#files, own);
     if (queues.map(queueKey).join(' ') === this.#queues.map(queueKey).join(' ')) return;
     this.#queues = queues;
-    this.#log('info', `${why}, serves (group/store/queue) ${queues.map(queueKey).join(' ')}`);
+    this.#logAssignment(cause);
     this.#serveAssigned();
   }
 
   #serveAssigned(): void {
     consumer_events.assign.publish({ queues: this.#queues });
-    if (this.#runner?.kind === 'in_process') this.#runner.server.use(this.#files, this.#queues);
+    if (this.#runner?.kind === 'in_process') this.#runner.runtime.use(this.#files, this.#queues);
     this.#shares = respreadQueues(this.#queues, this.#shares);
     if (this.#runner?.kind === 'workers') this.#runner.pool.assign(this.#shares, [...this.#config.texts]);
   }
 
   async #stop(): Promise<void> {
     this.#watch?.close();
-    // A listener may call `stop` from within `start`, which then has yet to create the runner.
+    // An event listener may call `stop` from within `start`, so the runner is read only after this await.
     await Promise.all([this.#weights.close(), this.#takeover.close()]);
     clearInterval(this.#queue_watch_timer);
     await this.#client.close();
-    if (this.#runner?.kind === 'in_process') await this.#runner.server.stop(this.#grace_ms);
+    if (this.#runner?.kind === 'in_process') await this.#runner.runtime.stop(this.#grace_ms);
     else await this.#runner?.pool.stop(this.#grace_ms);
   }
 
@@ -401,45 +515,40 @@ export class Consumer {
     return finite(this.#options.grace_ms ?? GRACE_MS);
   }
 
-  #warn(groups: readonly number[]): void {
-    const asking = (want: 'locks' | 'scheduler'): string =>
-      groups
-        .filter((group) => {
-          const settings = this.#files.topic.consumerGroup(group);
-          return want === 'locks' ? settings?.skip_lock === 0 : settings?.use_dynamic_scale === 1;
-        })
-        .join(', ');
-    const locked = this.#files.locks.length === 0 ? asking('locks') : '';
-    if (locked !== '') {
-      this.#log(
-        'warn',
-        `groups ${locked} ask for queue locks (skip_lock 0), but no lock servers are configured: they are served without`,
-      );
+  /** Logs the consumer groups that ask for locks or a scheduler although the topic has no such servers. */
+  #logMissingServers(groups: readonly number[]): void {
+    const { topic, locks, scheduler } = this.#files;
+    const locked = groups.filter((group) => topic.consumerGroup(group)?.skip_lock === 0);
+    if (locks.length === 0 && locked.length > 0) {
+      const message =
+        'queue locks are requested (skip_lock 0) but no lock servers are configured; serving without locks';
+      this.#logger.warn({ consumer_groups: locked }, message);
     }
-    const dynamic = this.#files.scheduler.addrs.length === 0 ? asking('scheduler') : '';
-    if (dynamic !== '') {
-      this.#log(
-        'info',
-        `groups ${dynamic} ask for dynamic weights, but no scheduler is configured; those of the file count`,
-      );
+    const dynamic = groups.filter((group) => topic.consumerGroup(group)?.use_dynamic_scale === 1);
+    if (scheduler.addrs.length === 0 && dynamic.length > 0) {
+      const message = 'dynamic weights are requested but no scheduler is configured; using the configured weights';
+      this.#logger.info({ consumer_groups: dynamic }, message);
     }
-    if (this.#queues.length === 0) this.#log('warn', 'no queue is assigned to this consumer; others serve them all');
-    else this.#log('info', `serves (group/store/queue) ${this.#queues.map(queueKey).join(' ')}`);
+  }
+
+  #logAssignment(cause: 'start' | 'reload' | 'scheduler' | 'takeover'): void {
+    if (this.#queues.length === 0) this.#logger.warn({ cause }, 'no queue is assigned to this consumer');
+    else this.#logger.info({ cause, queues: this.#queues.map(queueKey) }, 'serving queues (group/store/queue)');
   }
 }
 
-/** Replaces Infinity, which JSON cannot carry to a worker, by a wait that `startTimer` also treats as endless. */
+/** Replaces Infinity, which JSON cannot carry to a worker, with a number that `startTimer` also treats as endless. */
 function finite(wait_ms: number): number {
   return Math.min(wait_ms, Number.MAX_SAFE_INTEGER);
 }
 
-function checkOptions(options: ConsumerOptions, log: Log): void {
+function checkOptions(options: ConsumerOptions, logger: Logger): void {
   const { handlers, batch_handlers, handler_modules } = options;
   if ((handlers === undefined && batch_handlers === undefined) === (handler_modules === undefined)) {
-    throw new PhxError('CONFIG', 'a consumer needs either handlers or handler_modules');
+    throw new PhxError('CONFIG', 'a consumer needs either handlers or handler_modules, but not both');
   }
   if (options.compressors !== undefined && handler_modules !== undefined) {
-    throw new PhxError('CONFIG', 'compressors are for handlers in this process: modules get buffers as they are');
+    throw new PhxError('CONFIG', 'compressors cannot be used with handler_modules; decompress in the module instead');
   }
   for (const url of Object.values(moduleUrls(handler_modules ?? {}))) {
     if (existsSync(new URL(url))) continue;
@@ -453,14 +562,14 @@ function checkOptions(options: ConsumerOptions, log: Log): void {
   }
   const { on_error = 'retry' } = options;
   if (on_error !== 'retry' && on_error !== 'hold') {
-    log('warn', `on_error must be "retry" or "hold", not ${JSON.stringify(on_error)}; using "retry"`);
+    logger.warn({ on_error }, 'on_error must be "retry" or "hold"; using "retry"');
   }
 }
 
 function requireInteger(name: string, value: number | undefined, min: number, max = Number.MAX_SAFE_INTEGER): void {
   if (value === undefined || (Number.isSafeInteger(value) && value >= min && value <= max)) return;
-  const range = max === Number.MAX_SAFE_INTEGER ? `from ${min} on` : `from ${min} to ${max}`;
-  throw new PhxError('CONFIG', `${name} is ${value}; a whole number ${range} is needed`);
+  const range = max === Number.MAX_SAFE_INTEGER ? `of at least ${min}` : `from ${min} to ${max}`;
+  throw new PhxError('CONFIG', `${name} must be an integer ${range}, not ${value}`);
 }
 
 function moduleUrls(modules: Readonly<Record<number, string | URL>>): Record<string, string> {

@@ -1,14 +1,14 @@
 /**
- * What a consumer does, as it happens: channels of node:diagnostics_channel, so that metrics and traces attach from
- * outside. They are those of the process in which it happens: with workers, what concerns queues and handlers is heard
- * there (subscribe in a handler's module), what concerns workers in their parent.
+ * The consumer's events, published on `node:diagnostics_channel` so that metrics and tracing can attach from outside.
+ * Channels are local to a process. With worker processes, subscribe to queue and handler events in a handler module,
+ * and to `assign` and `worker_exit` in the parent.
  */
 import { EventChannel } from '../common/event_channel.js';
 import type { AssignedQueue } from './assigned_queue.js';
 import { attemptOf, type DeliveredItem } from './dispatch/consumed_item.js';
 import type { HandlerResult } from './handler.js';
 
-/** An item in an event. */
+/** Identifies the item that an event is about. */
 export interface EventItem extends AssignedQueue {
   readonly cursor_id: bigint;
   readonly pub_id: number;
@@ -17,44 +17,45 @@ export interface EventItem extends AssignedQueue {
   readonly attempt: number;
 }
 
-/** What each event carries, by its name. */
+/** The payload of each consumer event, by event name. */
 export interface ConsumerEvents {
-  /** These queues are to be served from now on, and no others. */
+  /** The assignment was set or changed. `queues` is the complete new list. */
   readonly assign: { readonly queues: readonly AssignedQueue[] };
-  /** The lock of a queue is held: it is served now. */
+  /** The queue's lock was acquired, and serving starts. */
   readonly lock: AssignedQueue & { readonly token: bigint };
-  /** It cannot be had: the lock servers do not answer, or refuse. Not told while another consumer holds it. */
+  /** The lock servers failed or refused the request. Not published while another consumer holds the lock. */
   readonly lock_fail: AssignedQueue & { readonly ret: number };
-  /** It was lost while the queue was served. */
+  /** The lock was lost while the queue was being served. */
   readonly lock_lost: AssignedQueue;
   /** A Get is about to be sent. */
   readonly get: AssignedQueue & { readonly limit: number };
+  /** A Get failed with the return code `ret`. */
   readonly get_fail: AssignedQueue & { readonly ret: number };
-  /** A Get came back; `in_flight`: items of earlier ones that are not acknowledged yet. */
+  /** A Get succeeded. `in_flight` counts the unacknowledged items of earlier Gets. */
   readonly get_succ: AssignedQueue & { readonly items: number; readonly in_flight: number };
-  /** The queue rests before its next Get, for so long at most: after a failure, or after none or few items. */
+  /** The next Get is delayed by up to `wait_ms`, for example after a failure or a small or empty result. */
   readonly pause: AssignedQueue & { readonly wait_ms: number };
-  /** Items were passed over, by a skip rule or because the queue drops all. */
+  /** Items were skipped because of a skip rule, their consumer group mask, or the queue's `drop_all`. */
   readonly skip: AssignedQueue & { readonly items: number; readonly drop_all: boolean };
-  /** A handler is about to get an item. */
+  /** An item is about to be passed to its handler. */
   readonly handle: EventItem;
-  /** A handler is done with an item, or was given up. */
+  /** An item's handler has finished, or counts as hung. */
   readonly handle_end: EventItem & {
     readonly result: HandlerResult;
     readonly elapsed_ms: number;
     readonly hung: boolean;
   };
-  /** Items come under a rate limit, and wait until it lets them through. */
+  /** Items are subject to a rate limit, and wait for tokens. */
   readonly throttle: AssignedQueue & { readonly items: number };
-  /** A failed item is in its next retry queue. */
+  /** A failed item was stored in its next retry queue. */
   readonly retry: EventItem;
-  /** An item is among the dead letters. */
+  /** An item was stored as a dead letter. */
   readonly dead_letter: EventItem & { readonly ret: number; readonly reason: string };
-  /** A worker process begins to serve its queues. */
+  /** A worker process has started serving its queues. */
   readonly worker_run: { readonly pid: number; readonly queues: number };
-  /** A worker process holds more memory, or has lived for longer, than it may. */
+  /** A worker process has exceeded its memory or age limit. */
   readonly worker_limit: { readonly pid: number; readonly reason: string };
-  /** A worker process is gone, and another one is to follow. */
+  /** A worker process has exited and will be replaced. */
   readonly worker_exit: { readonly worker: number; readonly reason: string };
 }
 
@@ -62,7 +63,7 @@ function event<Name extends keyof ConsumerEvents>(name: Name): EventChannel<Cons
   return new EventChannel(`phxqueue:consumer:${name}`);
 }
 
-/** The channels, by the names of their events. */
+/** The channels of the consumer's events, by event name. */
 export const consumer_events: { readonly [Name in keyof ConsumerEvents]: EventChannel<ConsumerEvents[Name]> } = {
   assign: event('assign'),
   lock: event('lock'),
@@ -83,7 +84,7 @@ export const consumer_events: { readonly [Name in keyof ConsumerEvents]: EventCh
   worker_exit: event('worker_exit'),
 };
 
-/** What events say of an item. */
+/** Builds the fields that identify an item in an event. */
 export function eventItem(item: DeliveredItem, queue: AssignedQueue): EventItem {
   const { cursor_id, pub_id, meta } = item;
   return {

@@ -1,43 +1,49 @@
 import { type AssignedQueue, queueKey } from './assigned_queue.js';
 
-/** What is counted. */
+/** The counters of a consumer. */
 export interface Counts {
-  /** Calls of handlers that have ended. */
+  /** Items whose handler call has ended, successfully or not. */
   readonly handled: number;
-  /** Of these, the ones that failed. */
+  /** Items whose handler call failed. */
   readonly errors: number;
-  /** Items that were enqueued again after a failure. */
+  /** Failed items that were enqueued in a retry queue. */
   readonly retries: number;
-  /** Items that went to the dead letters. */
+  /** Items that were stored as dead letters. */
   readonly dead_letters: number;
 }
 
-/** How far a queue is behind. */
+/** How far a consumer lags on one queue. */
 export interface QueueLag extends AssignedQueue {
-  /** Age of the newest item when it was fetched, by the producers' clocks; 0 when the queue was found empty. */
+  /**
+   * Age of the newest item when it was fetched, or 0 if the queue was empty. The store measures it; with a C++ store it
+   * depends on the producer's and the consumer's clocks.
+   */
   readonly lag_ms: number;
 }
 
-/** Counts since the last report, and the lags that are new. */
-export interface TallyReport {
+/** A consumer's counters, and the latest lag of each queue. */
+export interface ConsumerStats {
   readonly counts: Counts;
   readonly lags: readonly QueueLag[];
 }
 
-/** Counts what a consumer does. Reports can be added up, which is how workers hand theirs on. */
-export class Tally {
+/** @deprecated Use `ConsumerStats`. */
+export type TallyReport = ConsumerStats;
+
+/** Accumulates a consumer's stats. Workers `take` theirs periodically, and the parent `add`s them to its own. */
+export class StatsCollector {
   #counts = { handled: 0, errors: 0, retries: 0, dead_letters: 0 };
   readonly #lags = new Map<string, QueueLag>();
 
-  count(what: keyof Counts, by = 1): void {
-    this.#counts[what] += by;
+  count(counter: keyof Counts, by = 1): void {
+    this.#counts[counter] += by;
   }
 
   lag(queue: AssignedQueue, lag_ms: number): void {
     this.#lags.set(queueKey(queue), { lag_ms, ...queue });
   }
 
-  add({ counts, lags }: TallyReport): void {
+  add({ counts, lags }: ConsumerStats): void {
     this.#counts.handled += counts.handled;
     this.#counts.errors += counts.errors;
     this.#counts.retries += counts.retries;
@@ -45,12 +51,12 @@ export class Tally {
     for (const lag of lags) this.#lags.set(queueKey(lag), lag);
   }
 
-  read(): TallyReport {
+  read(): ConsumerStats {
     return { counts: { ...this.#counts }, lags: [...this.#lags.values()] };
   }
 
-  /** As `read`, and starts over. */
-  take(): TallyReport {
+  /** Returns the stats and resets them. */
+  take(): ConsumerStats {
     const report = this.read();
     this.#counts = { handled: 0, errors: 0, retries: 0, dead_letters: 0 };
     this.#lags.clear();

@@ -9,7 +9,7 @@ interface Shape {
   readonly ignored?: readonly number[];
 }
 
-/** Twenty queues in two queue_infos, two pubs that share one of them, two groups. */
+/** Loads a topic with twenty queues in two queue_infos, two pubs that share one of them, and two consumer groups. */
 function load(t: ExecutionContext, { consumers, ignored = [] }: Shape): TopicFiles {
   const folder = temporaryFolder(t);
   const addrs = [{ ip: '127.0.0.1', port: 5100, paxos_port: 5101 }];
@@ -56,7 +56,7 @@ function queuesOf(files: TopicFiles, consumer: ConsumerConfig, group: number): n
     .map(({ queue_id }) => queue_id);
 }
 
-test('the owners are those that the original computes', (t) => {
+test('assigns the same owners as the C++ original', (t) => {
   const files = load(t, { consumers: [{}, {}, {}] });
   const owners = [3, 2, 2, 1, 2, 1, 2, 1, 2, 2, 1, 2, 2, 1, 1, 1, 2, 1, 3, 3];
   for (const [n, consumer] of files.consumers.entries()) {
@@ -65,7 +65,7 @@ test('the owners are those that the original computes', (t) => {
   }
 });
 
-test('every queue of a group has one owner, among the consumers that serve the group', (t) => {
+test('gives every queue exactly one owner among the consumers of its consumer group', (t) => {
   const files = load(t, { consumers: [{ consumer_group_ids: [1] }, {}, { consumer_group_ids: [2] }] });
   const [first, , third] = files.consumers;
   const all = (group: number): number[] => files.consumers.flatMap((consumer) => queuesOf(files, consumer, group));
@@ -82,7 +82,7 @@ test('every queue of a group has one owner, among the consumers that serve the g
   t.deepEqual(queuesOf(files, third, 1), []);
 });
 
-test('a consumer without weight gets nothing, an ignored group has nobody', (t) => {
+test('assigns nothing to a consumer with weight 0, and nothing for an ignored consumer group', (t) => {
   const files = load(t, { consumers: [{ scale: 0 }, {}], ignored: [2] });
   const [weightless, other] = files.consumers;
   if (weightless === undefined || other === undefined) throw new Error('two consumers are configured');
@@ -91,7 +91,7 @@ test('a consumer without weight gets nothing, an ignored group has nobody', (t) 
   t.deepEqual(queuesOf(files, other, 2), []);
 });
 
-test('more queues than workers: several for each, none left over', (t) => {
+test('spreads all queues evenly over the workers', (t) => {
   const files = load(t, { consumers: [{}] });
   const [consumer] = files.consumers;
   if (consumer === undefined) throw new Error('a consumer is configured');

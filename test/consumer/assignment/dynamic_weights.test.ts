@@ -2,7 +2,7 @@ import { writeFileSync } from 'node:fs';
 import test, { type ExecutionContext } from 'ava';
 import { Registry } from 'prom-client';
 import { freePorts } from '../../../harness/free_ports.js';
-import { SILENT_LOGGER } from '../../../src/ts/common/logger.js';
+import { lineLogger, SILENT_LOGGER } from '../../../src/ts/common/logger.js';
 import type { TopicFiles } from '../../../src/ts/config/global_config.js';
 import { loadGlobalConfig } from '../../../src/ts/config/global_config.js';
 import { loadSchedulerConf } from '../../../src/ts/config/server/server_conf.js';
@@ -21,7 +21,7 @@ const HOST = '127.0.0.1';
 const CONSUMERS = [8001, 8002, 8003];
 const OWN = { ip: HOST, port: 8001 };
 
-/** Three consumers, one scheduler, twenty queues of a group that asks for dynamic weights. */
+/** Configures three consumers, one scheduler, and twenty queues for a consumer group with dynamic weights. */
 async function configure(t: ExecutionContext): Promise<{ folder: string; port: number; files: TopicFiles }> {
   const folder = temporaryFolder(t);
   const [port = 0] = await freePorts(1);
@@ -50,7 +50,7 @@ async function configure(t: ExecutionContext): Promise<{ folder: string; port: n
   return { folder, port, files };
 }
 
-/** Weights whose scheduler answers what `answers` say, one after the other. */
+/** Creates weights whose fake scheduler returns `answers` in order, and is unreachable after that. */
 function scripted(files: TopicFiles, answers: (() => MasterResponse)[]) {
   const log: string[] = [];
   const clock = { now_ms: 0 };
@@ -62,14 +62,14 @@ function scripted(files: TopicFiles, answers: (() => MasterResponse)[]) {
     schedulers: {
       call: async () => {
         const answer = answers.shift();
-        if (answer === undefined) throw new PhxError('RPC_CONNECT', 'nobody listens');
+        if (answer === undefined) throw new PhxError('RPC_CONNECT', 'connection refused');
         return answer();
       },
     },
     onChange: () => {
       changes += 1;
     },
-    log: (level, line) => void log.push(`${level} ${line}`),
+    logger: lineLogger((level, line) => void log.push(`${level} ${line}`)),
     now_ms: () => clock.now_ms,
   });
   return { weights, log, clock, changes: () => changes };
@@ -85,54 +85,57 @@ function refusal(result: number): () => MasterResponse {
   return () => ({ result, body: new Uint8Array(0), addr: { ip: HOST, port: 1, paxos_port: 0 } });
 }
 
-test('the last weights are kept when no scheduler answers, after a long time the configured ones count', async (t) => {
+test('keeps the last weights while no scheduler answers, and falls back to the configured ones after ten minutes', async (t) => {
   const { files } = await configure(t);
   const { weights, log, clock, changes } = scripted(files, [refusal(RetCode.NOT_MASTER), answer(500, 0, 1000)]);
   const weight = (port: number): number => weights.weightOf({ ip: HOST, port }, 777);
-  await weights.ask();
+  await weights.poll();
   t.is(weight(8001), 777);
-  t.regex(log.join(), /configured weights count: answered with 10102/);
-  await weights.ask();
+  t.regex(log.join(), /weights=configured error="answered with 10102/);
+  await weights.poll();
   t.deepEqual([weight(8001), weight(8002), weight(8003), weight(8004)], [500, 0, 1000, 777]);
-  t.is(weights.obstacle, null);
+  t.is(weights.error, null);
   clock.now_ms = 599_000;
-  await weights.ask();
+  await weights.poll();
   t.is(weight(8001), 500);
-  t.is(weights.obstacle, 'nobody listens');
+  t.is(weights.error, 'connection refused');
   clock.now_ms = 600_000;
-  await weights.ask();
+  await weights.poll();
   t.is(weight(8001), 777);
   t.is(changes(), 2);
 });
 
-test('a scheduler that does not know yet who lives changes nothing', async (t) => {
+test('keeps the weights when the scheduler is not ready yet', async (t) => {
   const { files } = await configure(t);
   const answers = [answer(500, 0, 1000), refusal(RetCode.NOT_READY), answer(500, 0, 1000)];
   const { weights, changes } = scripted(files, answers);
-  for (let i = 0; i < 3; i += 1) await weights.ask();
+  for (let i = 0; i < 3; i += 1) await weights.poll();
   t.is(weights.weightOf(OWN, 777), 500);
-  t.is(weights.obstacle, null);
+  t.is(weights.error, null);
   t.is(changes(), 1);
 });
 
-test('queues follow the weights in groups that ask for dynamic ones', async (t) => {
+test('assigns queues by the dynamic weights in consumer groups that ask for them', async (t) => {
   const { files } = await configure(t);
   const { weights } = scripted(files, [answer(1000, 0, 1000)]);
-  await weights.ask();
+  await weights.poll();
   const weightOf = weights.weightOf.bind(weights);
   const [first, second, third] = files.consumers.map((own) => assignQueues(files, own, weightOf).length);
   t.is(second, 0);
-  t.is((first ?? 0) + (third ?? 0), 20, 'nobody is left out');
+  t.is((first ?? 0) + (third ?? 0), 20, 'every queue has an owner');
   t.true(files.consumers.every((own) => assignQueues(files, own).length > 0));
 });
 
-test('consumers hear from a scheduler what they weigh', async (t) => {
+test('receives the weights from a real scheduler', async (t) => {
   const { folder, port, files } = await configure(t);
   const server = `[Server]\nBindIP = ${HOST}\nPort = ${port}\n[Scheduler]\nTopic = test\n`;
   writeFileSync(`${folder}/server.conf`, `${server}PhxQueueGlobalConfigPath = ${folder}/global.conf\n`);
-  const quiet = SILENT_LOGGER;
   const conf = loadSchedulerConf(`${folder}/server.conf`);
-  const options = { logger: quiet, registry: new Registry(), onFatal: (error: unknown) => t.fail(String(error)) };
+  const options = {
+    logger: SILENT_LOGGER,
+    registry: new Registry(),
+    onFatal: (error: unknown) => t.fail(String(error)),
+  };
   const scheduler = new Scheduler(conf, loadGlobalConfig(`${folder}/global.conf`), options);
   t.teardown(() => scheduler.close());
   await scheduler.start();
@@ -145,17 +148,17 @@ test('consumers hear from a scheduler what they weigh', async (t) => {
       load: () => ({ cpu: 10, proc_used_ratio: 0 }),
       schedulers: new MasterClient(client),
       onChange: () => undefined,
-      log: () => undefined,
+      logger: SILENT_LOGGER,
     });
   });
-  for (const weights of [...all, ...all]) await weights.ask();
+  for (const weights of [...all, ...all]) await weights.poll();
   for (const weights of all) {
-    t.is(weights.obstacle, null);
+    t.is(weights.error, null);
     t.is(weights.weightOf(OWN, 777), 1000);
   }
 });
 
-test('the load of a machine is what its processors did since the last look', (t) => {
+test('measures the CPU load since the previous call', (t) => {
   const times = { user: 0, nice: 0, sys: 0, idle: 0, irq: 0 };
   const load = new MachineLoad(() => [{ times }]);
   t.is(load.percent(), 0);

@@ -4,8 +4,8 @@ import { MachineLoad } from '../../../src/ts/consumer/assignment/machine_load.js
 type Files = Readonly<Record<string, string>>;
 
 /**
- * The load after one second on a machine with four CPUs, of which the first was 80 % busy and the others idle.
- * `filesAt` gives the files of /proc and /sys at second 0 and at second 1.
+ * Returns the load after one second on a machine with four CPUs, of which the first was 80% busy and the others idle.
+ * `filesAt` returns the files of /proc and /sys at second 0 and at second 1.
  */
 function loadWith(filesAt: (second: number) => Files): number {
   let second = 0;
@@ -21,7 +21,7 @@ function loadWith(filesAt: (second: number) => Files): number {
   return load.percent();
 }
 
-/** A process in the v2 cgroup /pod/app, which uses 0.4 CPUs of its pod's 0.45. */
+/** The files of a process in the v2 cgroup /pod/app. It uses 0.4 CPUs, and its whole pod uses 0.45. */
 function v2(second: number, app_max: string, pod_max: string): Files {
   return {
     '/proc/self/cgroup': '0::/pod/app\n',

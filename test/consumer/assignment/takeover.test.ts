@@ -1,54 +1,112 @@
-import test from 'ava';
-import { Consumer } from '../../../src/ts/consumer/consumer.js';
-import { LockCluster } from '../../lock/lock_fixture.js';
-import { deploy } from '../../support/deployment.js';
-import { queueItem } from '../../support/items.js';
+import test, { type ExecutionContext } from 'ava';
+import { loadGlobalConfig, type TopicFiles } from '../../../src/ts/config/global_config.js';
+import { queueKey } from '../../../src/ts/consumer/assigned_queue.js';
+import { assignQueues } from '../../../src/ts/consumer/assignment/assignment.js';
+import { Takeover } from '../../../src/ts/consumer/assignment/takeover.js';
+import { PhxError } from '../../../src/ts/errors.js';
+import {
+  decode,
+  encode,
+  type Init,
+  type TakeOverRequest,
+  type TakeOverResponse,
+} from '../../../src/ts/protocol/messages.js';
+import { PATIENT_STORES } from '../../cluster/fixture.js';
+import { CONSUMER_PORT, type DeploymentOptions, deploy } from '../../support/deployment.js';
+import { realStores } from '../real_stores.js';
 
-/** So long that nobody takes a lease that ran out for a lock that was given back, however busy the machine is. */
-const LEASE_S = 600;
+const OWN = { ip: '127.0.0.1', port: CONSUMER_PORT };
+const SECOND = { queue_id: 1, consumer_group_id: 1 };
 
-test('the queue of a consumer that stops is served by the next one at once, under a higher token', async (t) => {
-  const cluster = await LockCluster.start(t, { replicas: 1, topic: { lock_paxos_master_lease: 5_000 } });
-  const options = {
-    topic: { consumer_lock_lease_time_s: LEASE_S },
-    consumer_groups: [{ consumer_group_id: 1, use_dynamic_scale: 0, skip_lock: 0 }],
-    lock_addrs: cluster.addresses,
-  };
-  const { store, configure, global_config_path } = await deploy(t, options);
-  const handled: { readonly port: number; readonly token: bigint }[] = [];
-  /** Starts the consumer that the queue is configured for from now on; those that run do not hear of it. */
-  const consume = (port: number): Consumer => {
-    configure({ ...options, consumer_ports: [port] });
-    const consumer = new Consumer({
-      global_config_path,
-      ip: '127.0.0.1',
-      port,
-      watch_config: false,
-      log: () => undefined,
-      handlers: {
-        1: async (_item, { fence_token }) => {
-          handled.push({ port, token: fence_token });
-          return 'OK';
-        },
+/** Creates a `Takeover` over three fake replicas: one returns `state.answer`, one is down, and one is a C++ store. */
+async function setUp(t: ExecutionContext, options: DeploymentOptions = {}) {
+  const { global_config_path } = await deploy(t, options);
+  const loaded = loadGlobalConfig(global_config_path).requireTopic('test', { file: 'test', key: 'topic' });
+  const answer: Init<TakeOverResponse> = {};
+  const state = { files: loaded, now_ms: 1, can_serve: true, changes: 0, answer };
+  const requests: TakeOverRequest[] = [];
+  const ports: number[] = [];
+  const [first, second] = loaded.stores[0]?.addrs ?? [];
+  const takeover = new Takeover({
+    own: OWN,
+    files: (): TopicFiles => state.files,
+    canServe: () => state.can_serve,
+    onChange: () => {
+      state.changes += 1;
+    },
+    now_ms: () => state.now_ms,
+    client: {
+      call: async ({ port }, _service, _method, body) => {
+        ports.push(port);
+        if (port === second?.port) throw new PhxError('RPC_CONNECT', 'connection refused');
+        if (port !== first?.port) return { result: -1, body: new Uint8Array() };
+        requests.push(decode('TakeOverRequest', body));
+        return { result: 0, body: encode('TakeOverResponse', state.answer) };
       },
-    });
-    t.teardown(() => consumer.stop());
-    consumer.start();
-    return consumer;
-  };
+    },
+  });
+  return { takeover, state, requests, ports };
+}
 
-  const first = consume(8001);
-  store.put(0, [queueItem('a')]);
-  await store.until(() => store.acknowledged(0) === 1, 'the first one serves');
-  const second = consume(8002);
-  t.true(second.progress[0]?.waits_for_lock);
-  await first.stop();
-  store.put(0, [queueItem('b')]);
-  await store.until(() => store.acknowledged(0) === 2, 'the next one serves');
+test('keeps a taken-over queue until the store gives it back to its owner', async (t) => {
+  const { takeover, state, requests } = await setUp(t);
+  state.answer = { taken_over: [SECOND] };
+  await takeover.poll();
+  t.deepEqual(takeover.queues, [{ ...SECOND, store_id: 1, taken_over_by: `127.0.0.1:${CONSUMER_PORT}` }]);
+  state.answer = {};
+  await takeover.poll();
+  t.deepEqual(takeover.queues.map(queueKey), ['1/1/1'], 'an empty response, as from a follower, changes nothing');
+  state.answer = { given_back: [SECOND] };
+  await takeover.poll();
+  t.deepEqual(takeover.queues, []);
+  t.is(state.changes, 2);
   t.deepEqual(
-    handled.map(({ port }) => port),
-    [8001, 8002],
+    requests.map(({ taken_over }) => taken_over.length),
+    [0, 1, 1],
   );
-  const [before = 0n, after = 0n] = handled.map(({ token }) => token);
-  t.true(before > 0n && after > before);
+  t.like(requests[0], { topic_id: 1000, store_id: 1, consumer_group_ids: [1], consumer: { addr: OWN, scale: 100 } });
+});
+
+test('skips a server that does not support TakeOver for a minute', async (t) => {
+  const { takeover, state, ports } = await setUp(t);
+  await takeover.poll();
+  await takeover.poll();
+  t.is(ports.length, 5);
+  state.now_ms += 60_000;
+  await takeover.poll();
+  t.is(ports.length, 8);
+});
+
+test('offers no consumer groups while it cannot serve', async (t) => {
+  const { takeover, state, requests } = await setUp(t);
+  state.can_serve = false;
+  await takeover.poll();
+  t.deepEqual(requests[0]?.consumer_group_ids, []);
+});
+
+test('stops polling and drops the taken-over queues when takeover is disabled', async (t) => {
+  const { takeover, state, requests } = await setUp(t);
+  state.answer = { taken_over: [SECOND] };
+  await takeover.poll();
+  const off = await setUp(t, { topic: { consumer_takeover_s: 0 } });
+  state.files = off.state.files;
+  t.deepEqual(takeover.queues, []);
+  await takeover.poll();
+  t.is(requests.length, 1);
+  t.is(state.changes, 2);
+});
+
+test('warns instead of logging an empty list when its only queue goes back to the owner', async (t) => {
+  const { identity, startConsumer } = await realStores(t, {
+    consumers: 2,
+    topic: { ...PATIENT_STORES, consumer_takeover_s: 1 },
+  });
+  const files = loadGlobalConfig(identity.global_config_path).requireTopic('test', { file: 'test', key: 'topic' });
+  const portWith = (queues: number): number =>
+    files.consumers.find((consumer) => assignQueues(files, consumer).length === queues)?.addr.port ?? 0;
+  const { consumer, lines } = startConsumer({ port: portWith(0), handlers: {} });
+  await lines.match(/^info: serving queues .* cause=takeover queues=1\/1\/0$/);
+  startConsumer({ port: portWith(1), handlers: {} });
+  await lines.match(/^warn: no queue is assigned to this consumer cause=takeover$/);
+  t.deepEqual(consumer.queues, []);
 });

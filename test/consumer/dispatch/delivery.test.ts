@@ -3,16 +3,16 @@ import test from 'ava';
 import { consumer_events } from '../../../src/ts/consumer/events.js';
 import type { BatchHandler, HandlerContext } from '../../../src/ts/consumer/handler.js';
 import { PhxError } from '../../../src/ts/errors.js';
-import { gate, prepare, textOf, WITH_RETRIES } from '../../support/consumers.js';
+import { createConsumer, gate, textOf, WITH_RETRIES } from '../../support/consumers.js';
 import { quickQueue } from '../../support/deployment.js';
 import { queueItem } from '../../support/items.js';
 
 const turn = (): Promise<void> => new Promise((resolve) => setImmediate(resolve));
 
-test('later fetches are handled while a slow key of an earlier one runs, and only what lies before it is acknowledged', async (t) => {
+test('handles later fetches while a slow item runs, and acknowledges only the items before it', async (t) => {
   const slow = gate();
   const seen: string[] = [];
-  const { consumer, store } = await prepare(
+  const { consumer, store } = await createConsumer(
     t,
     async (item) => {
       if (textOf(item) === 'slow') await slow.opened;
@@ -30,10 +30,10 @@ test('later fetches are handled while a slow key of an earlier one runs, and onl
   t.deepEqual(seen, ['a', 'b', 'd', 'slow', 'c']);
 });
 
-test('no more is fetched than may be in flight', async (t) => {
+test('fetches no more than in_flight_items_max', async (t) => {
   const held = gate();
   let handled = 0;
-  const { consumer, store } = await prepare(
+  const { consumer, store } = await createConsumer(
     t,
     async () => {
       await held.opened;
@@ -57,30 +57,30 @@ test('no more is fetched than may be in flight', async (t) => {
   t.is(handled, 30);
 });
 
-test('a store that starts again further back makes nothing run twice that is in flight', async (t) => {
+test('does not rerun in-flight items when the store rewinds', async (t) => {
   const held = gate();
   const seen: string[] = [];
-  const { consumer, store } = await prepare(t, async (item) => {
+  const { consumer, store } = await createConsumer(t, async (item) => {
     seen.push(textOf(item));
     await held.opened;
     return 'OK';
   });
   store.put(0, [queueItem('a', 1n), queueItem('b', 2n)]);
   consumer.start();
-  await store.until(() => seen.length === 2, 'both run');
+  await store.until(() => seen.length === 2, 'both handlers are running');
   store.rewind(0);
   const gets = store.gets.length;
-  await store.until(() => store.gets.length > gets + 3, 'they were fetched again');
+  await store.until(() => store.gets.length > gets + 3, 'the items were fetched again');
   t.deepEqual(seen, ['a', 'b']);
   held.open();
   await store.until(() => store.acknowledged(0) === 2, 'both are acknowledged');
   t.deepEqual(seen, ['a', 'b']);
 });
 
-test('a store that starts again further back goes on although the window is full', async (t) => {
+test('recovers from a rewind of the store while the window is full', async (t) => {
   const held = gate();
   const seen: string[] = [];
-  const { consumer, store } = await prepare(
+  const { consumer, store } = await createConsumer(
     t,
     async (item) => {
       seen.push(textOf(item));
@@ -95,23 +95,26 @@ test('a store that starts again further back goes on although the window is full
   await store.until(() => seen.length === 2, 'the window is full');
   store.rewind(0);
   const gets = store.gets.length;
-  await store.until(() => store.gets.length > gets + 1, 'the consumer has heard of it');
+  await store.until(() => store.gets.length > gets + 1, 'the consumer has seen the rewind');
   held.open();
   await store.until(() => store.acknowledged(0) === 3, 'all are acknowledged');
   t.deepEqual(seen, ['a', 'b', 'c']);
 });
 
-test('where acknowledgements were lost, a key goes on from an earlier item in order, to its newest', async (t) => {
+test('replays a key in order up to its newest item when the store has lost acknowledgements', async (t) => {
   const slow = gate();
   const seen: string[] = [];
-  const { consumer, store } = await prepare(t, async (item) => {
+  const { consumer, store } = await createConsumer(t, async (item) => {
     if (textOf(item) === 'slow') await slow.opened;
     seen.push(textOf(item));
     return 'OK';
   });
   store.put(0, [queueItem('old', 7n), queueItem('slow', 8n), queueItem('new', 7n), queueItem('after', 8n)]);
   consumer.start();
-  await store.until(() => store.acknowledged(0) === 1 && seen.length === 2, 'the slow one holds the others back');
+  await store.until(
+    () => store.acknowledged(0) === 1 && seen.length === 2,
+    'the slow item blocks further acknowledgements',
+  );
   store.rewind(0, 0n);
   await store.until(() => seen.length === 4, 'the key is handled once more');
   slow.open();
@@ -120,14 +123,14 @@ test('where acknowledgements were lost, a key goes on from an earlier item in or
     seen.filter((text) => text === 'old' || text === 'new'),
     ['old', 'new', 'old', 'new'],
   );
-  t.deepEqual(seen.slice(4), ['slow', 'slow', 'after'], 'what was not begun is handled once');
+  t.deepEqual(seen.slice(4), ['slow', 'slow', 'after'], 'an item that had not started is handled only once');
 });
 
-test('an item without a key never runs twice at the same time', async (t) => {
+test('never runs an item without a key concurrently with its own redelivery', async (t) => {
   const held = gate();
   let [running, running_max] = [0, 0];
   const seen: string[] = [];
-  const { consumer, store } = await prepare(
+  const { consumer, store } = await createConsumer(
     t,
     async (item) => {
       running += 1;
@@ -144,7 +147,7 @@ test('an item without a key never runs twice at the same time', async (t) => {
   consumer.start();
   await store.until(() => store.acknowledged(0) === 1 && seen.length === 2, 'one is acknowledged, the other one runs');
   store.rewind(0, 0n);
-  await store.until(() => seen.length === 3, 'the first one comes again');
+  await store.until(() => seen.length === 3, 'the first item is redelivered');
   for (let n = 0; n < 50; n += 1) await turn();
   t.deepEqual(seen, ['first', 'held', 'first']);
   held.open();
@@ -153,9 +156,9 @@ test('an item without a key never runs twice at the same time', async (t) => {
   t.is(running_max, 2);
 });
 
-test('a key that holds waits for the item that failed, others go on', async (t) => {
+test('with on_error hold, blocks the key of a failed item while other keys continue', async (t) => {
   const seen: string[] = [];
-  const { consumer, store } = await prepare(
+  const { consumer, store } = await createConsumer(
     t,
     async (item, { attempt }) => {
       seen.push(`${textOf(item)} ${attempt}`);
@@ -171,9 +174,9 @@ test('a key that holds waits for the item that failed, others go on', async (t) 
   t.is(store.adds.length, 0);
 });
 
-test('an item that holds its key becomes a dead letter at the end of its chain, and the key goes on', async (t) => {
+test('with on_error hold, dead-letters an item at the end of its retry chain and unblocks its key', async (t) => {
   const seen: string[] = [];
-  const { consumer, store, dead_letter_path } = await prepare(
+  const { consumer, store, dead_letter_path } = await createConsumer(
     t,
     async (item, { attempt }) => {
       seen.push(`${textOf(item)} ${attempt}`);
@@ -190,14 +193,14 @@ test('an item that holds its key becomes a dead letter at the end of its chain, 
   t.like(letter, { cursor_id: '1', count: 2 });
 });
 
-test('a batch handler gets a fetch at once, its results count one by one, and keys keep their order', async (t) => {
+test('passes a fetch to a batch handler, applies its per-item results, and keeps the order of keys', async (t) => {
   const seen: string[] = [];
   const batch: BatchHandler = async (items, context) => {
     seen.push(items.map(textOf).join(' '));
     context.updateBuffer(0, Buffer.from('changed'));
     return items.map((item) => (textOf(item) === 'b' ? 'ERROR' : 'OK'));
   };
-  const { consumer, store } = await prepare(
+  const { consumer, store } = await createConsumer(
     t,
     async (item) => {
       await turn();
@@ -219,8 +222,8 @@ test('a batch handler gets a fetch at once, its results count one by one, and ke
   t.deepEqual(store.texts(1)[0], 'b');
 });
 
-test('a batch handler that returns too few results fails as a whole', async (t) => {
-  const { consumer, store, lines } = await prepare(t, async () => 'OK', WITH_RETRIES, {
+test('fails the whole batch if its handler returns too few results', async (t) => {
+  const { consumer, store, lines } = await createConsumer(t, async () => 'OK', WITH_RETRIES, {
     batch_handlers: { 1: async (items) => (items[0]?.count === 0 ? ['OK'] : 'OK') },
   });
   store.put(0, [queueItem('a'), queueItem('b')]);
@@ -230,24 +233,24 @@ test('a batch handler that returns too few results fails as a whole', async (t) 
   t.is(lines.filter((line) => line.startsWith('error: item')).length, 2);
 });
 
-test('items that a store refuses together are sent one by one, and cost each other nothing', async (t) => {
-  const { consumer, store } = await prepare(
+test('resends the items of a rejected retry batch one by one, and dead-letters only the bad one', async (t) => {
+  const { consumer, store } = await createConsumer(
     t,
     async (_item, { attempt }) => (attempt === 1 ? 'ERROR' : 'OK'),
     WITH_RETRIES,
   );
-  // A store whose limit is lower than that of the consumer.
+  // Simulates a store whose size limit is lower than the consumer's.
   store.addFate = ({ items }) => (items.some(({ buffer }) => buffer.length > 5) ? { result: 10108 } : null);
   store.put(0, [queueItem('a', 1n), queueItem('too large', 1n), queueItem('b', 1n)]);
   consumer.start();
   await store.until(() => store.acknowledged(0) === 3 && store.acknowledged(1) === 2, 'the retries are done');
   t.deepEqual(store.texts(1), ['a', 'b']);
-  t.is(consumer.figures.counts.dead_letters, 1);
+  t.is(consumer.stats.counts.dead_letters, 1);
 });
 
-test('at its deadline a handler is told; what it returns then still counts', async (t) => {
+test('signals a handler at its deadline, and still accepts its result within the grace', async (t) => {
   const reasons: unknown[] = [];
-  const { consumer, store } = await prepare(
+  const { consumer, store } = await createConsumer(
     t,
     async (_item, { signal, deadline_at_ms }) => {
       t.true(deadline_at_ms - Date.now() <= 20);
@@ -260,15 +263,15 @@ test('at its deadline a handler is told; what it returns then still counts', asy
   );
   store.put(0, [queueItem('a')]);
   consumer.start();
-  await store.until(() => store.acknowledged(0) === 1, 'it is acknowledged');
+  await store.until(() => store.acknowledged(0) === 1, 'the item is acknowledged');
   const [reason] = reasons;
   t.true(reason instanceof PhxError && reason.code === 'HANDLER_DEADLINE');
-  t.is(consumer.figures.counts.errors, 0);
+  t.is(consumer.stats.counts.errors, 0);
 });
 
-test('a context can be copied, with its signal', async (t) => {
+test('keeps the signal when a context is copied', async (t) => {
   const copies: HandlerContext[] = [];
-  const { consumer, store } = await prepare(t, async (_item, context) => {
+  const { consumer, store } = await createConsumer(t, async (_item, context) => {
     const copy = { ...context };
     t.is(copy.signal, context.signal);
     copies.push(copy);
@@ -276,16 +279,16 @@ test('a context can be copied, with its signal', async (t) => {
   });
   store.put(0, [queueItem('a')]);
   consumer.start();
-  await store.until(() => store.acknowledged(0) === 1, 'it is acknowledged');
-  const place = { topic_id: 1000, consumer_group_id: 1, store_id: 1, queue_id: 0, fence_token: 0n };
-  t.like(copies[0], { ...place, cursor_id: 1n, attempt: 1 });
+  await store.until(() => store.acknowledged(0) === 1, 'the item is acknowledged');
+  const location = { topic_id: 1000, consumer_group_id: 1, store_id: 1, queue_id: 0, fence_token: 0n };
+  t.like(copies[0], { ...location, cursor_id: 1n, attempt: 1 });
   t.false(copies[0]?.signal.aborted);
 });
 
-test('a handler that hangs costs its item an attempt, and its key stands still in this process until it ends', async (t) => {
+test('retries the item of a hung in-process handler, and blocks its key until the handler ends', async (t) => {
   const held = gate();
   const seen: string[] = [];
-  const { consumer, store } = await prepare(
+  const { consumer, store } = await createConsumer(
     t,
     async (item, { attempt }) => {
       seen.push(textOf(item));
@@ -297,44 +300,44 @@ test('a handler that hangs costs its item an attempt, and its key stands still i
   );
   store.put(0, [queueItem('hang', 7n), queueItem('b', 7n), queueItem('c', 8n)]);
   consumer.start();
-  await store.until(() => store.acknowledged(1) === 1 && store.acknowledged(0) === 1, 'its retry is done');
+  await store.until(() => store.acknowledged(1) === 1 && store.acknowledged(0) === 1, 'the retry is acknowledged');
   t.deepEqual([...seen].sort(), ['c', 'hang', 'hang']);
-  t.regex(consumer.obstacle ?? '', /hangs: item 1 of queue 1\/1\/0/);
+  t.regex(consumer.not_ready_reason ?? '', /a handler hangs.*: item 1 of queue 1\/1\/0/);
   held.open();
-  await store.until(() => store.acknowledged(0) === 3, 'the key goes on');
-  t.is(consumer.obstacle, null);
+  await store.until(() => store.acknowledged(0) === 3, 'the key is unblocked');
+  t.is(consumer.not_ready_reason, null);
   t.is(seen.at(-1), 'b');
 });
 
-test('events tell what happens to items, typed, and only while somebody listens', async (t) => {
-  const told: string[] = [];
+test('publishes events for handled, retried and dead-lettered items while there are subscribers', async (t) => {
+  const events: string[] = [];
   const assigned: number[] = [];
   const ends = [
     consumer_events.assign.subscribe(({ queues }) => assigned.push(queues.length)),
-    consumer_events.handle_end.subscribe(({ uin, result, attempt }) => told.push(`${uin} ${result} ${attempt}`)),
-    consumer_events.retry.subscribe(({ uin }) => told.push(`${uin} retried`)),
-    consumer_events.dead_letter.subscribe(({ uin, ret }) => told.push(`${uin} dead ${ret}`)),
+    consumer_events.handle_end.subscribe(({ uin, result, attempt }) => events.push(`${uin} ${result} ${attempt}`)),
+    consumer_events.retry.subscribe(({ uin }) => events.push(`${uin} retried`)),
+    consumer_events.dead_letter.subscribe(({ uin, ret }) => events.push(`${uin} dead ${ret}`)),
   ];
-  // Other tests of this file run beside this one: the key tells them apart.
-  const { consumer, store } = await prepare(t, async () => 'ERROR', {
+  // The other tests of this file run concurrently, so a unique key identifies this test's events.
+  const { consumer, store } = await createConsumer(t, async () => 'ERROR', {
     queue_infos: [quickQueue(1, '0'), quickQueue(2, '1')],
     pubs: [{ pub_id: 1, queue_info_ids: [1, 2], consumer_group_ids: [1] }],
   });
   store.put(0, [queueItem('a', 4711n)]);
   consumer.start();
-  await store.until(() => store.acknowledged(1) === 1, 'its retry is acknowledged');
+  await store.until(() => store.acknowledged(1) === 1, 'the retry is acknowledged');
   for (const end of ends) end();
   t.false(consumer_events.retry.active);
   t.is(consumer_events.retry.name, 'phxqueue:consumer:retry');
-  const own = told.filter((line) => line.startsWith('4711'));
+  const own = events.filter((line) => line.startsWith('4711'));
   t.true(assigned.includes(2));
   t.deepEqual(own, ['4711 ERROR 1', '4711 retried', '4711 ERROR 2', '4711 dead -10109']);
 });
 
-test('items that hold their keys leave their places, and their batches, to others', async (t) => {
+test('with on_error hold, frees the concurrency slot and the batch handler while an item waits for its retry', async (t) => {
   const seen = new Set<string>();
   const attempts: string[] = [];
-  // Each waits for an item that comes behind it: without that it would fail until it is a dead letter.
+  // Each of these items fails until a later item has run. If it blocked that item, it would become a dead letter.
   const needs: Readonly<Record<string, string>> = { a: 'b', c: 'e' };
   const outcomeOf = (text: string, attempt: number) => {
     seen.add(text);
@@ -342,7 +345,7 @@ test('items that hold their keys leave their places, and their batches, to other
     return seen.has(needs[text] ?? text) ? 'OK' : 'ERROR';
   };
   const batch: BatchHandler = async (items) => items.map((item) => outcomeOf(textOf(item), item.count + 1));
-  const { consumer, store } = await prepare(
+  const { consumer, store } = await createConsumer(
     t,
     async (item, { attempt }) => outcomeOf(textOf(item), attempt),
     { ...WITH_RETRIES, topic: { batch_limit: 2 } },
@@ -357,5 +360,5 @@ test('items that hold their keys leave their places, and their batches, to other
   store.put(0, items);
   consumer.start();
   await store.until(() => store.acknowledged(0) === 5, 'all are acknowledged');
-  t.is(consumer.figures.counts.dead_letters, 0, attempts.join(', '));
+  t.is(consumer.stats.counts.dead_letters, 0, attempts.join(', '));
 });

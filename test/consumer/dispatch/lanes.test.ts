@@ -1,5 +1,6 @@
 import test from 'ava';
 import fc from 'fast-check';
+import { SILENT_LOGGER } from '../../../src/ts/common/logger.js';
 import { loadGlobalConfig } from '../../../src/ts/config/global_config.js';
 import { Delivery } from '../../../src/ts/consumer/dispatch/delivery.js';
 import { Isolation } from '../../../src/ts/consumer/dispatch/isolation.js';
@@ -9,14 +10,22 @@ import { gate } from '../../support/consumers.js';
 import { deploy } from '../../support/deployment.js';
 import { queueItem } from '../../support/items.js';
 
-/** Resolves when the task has ended. */
+/** Adds a task to the lanes, and resolves when it has finished. */
 function run(lanes: Lanes, lane_keys: readonly LaneKey[], task: () => Promise<void>): Promise<void> {
   return new Promise((resolve) => lanes.enter(lane_keys, () => task().then(resolve)));
 }
 
-test('one key runs strictly in order, within the limit, whatever the interleaving', async (t) => {
-  // Goal: no two tasks of a key overlap, each starts in the order handed in, and the limit is never passed.
-  // Method: random keys and random numbers of event-loop turns per task.
+/** Whether all the lanes are free. Only then does a task that needs all of them start synchronously. */
+function areFree(lanes: Lanes, lane_keys: readonly LaneKey[]): boolean {
+  let started = false;
+  lanes.enter(lane_keys, async () => {
+    started = true;
+  });
+  return started;
+}
+
+test('runs the tasks of a key in order and respects the concurrency limit, in any interleaving', async (t) => {
+  // Each task gets a random key (0 means none) and takes a random number of event-loop turns.
   const arbitrary = fc.record({
     limit: fc.integer({ min: 1, max: 5 }),
     tasks: fc.array(fc.record({ key: fc.integer({ min: 0, max: 4 }), turns: fc.integer({ min: 0, max: 4 }) }), {
@@ -31,7 +40,7 @@ test('one key runs strictly in order, within the limit, whatever the interleavin
       let overlapped = false;
       let running_max = 0;
       await Promise.all(
-        tasks.map((task, position) =>
+        tasks.map((task, index) =>
           run(lanes, task.key === 0 ? [] : [`k${task.key}`], async () => {
             running_max = Math.max(running_max, lanes.running);
             if (task.key !== 0) {
@@ -40,12 +49,13 @@ test('one key runs strictly in order, within the limit, whatever the interleavin
             }
             for (let turn = 0; turn < task.turns; turn++) await new Promise((resolve) => setImmediate(resolve));
             busy.delete(task.key);
-            finished.set(task.key, [...(finished.get(task.key) ?? []), position]);
+            finished.set(task.key, [...(finished.get(task.key) ?? []), index]);
           }),
         ),
       );
       await new Promise((resolve) => setImmediate(resolve));
-      if (overlapped || running_max > limit || lanes.running !== 0 || lanes.busy_lanes !== 0) return false;
+      if (overlapped || running_max > limit || lanes.running !== 0 || !areFree(lanes, ['k1', 'k2', 'k3', 'k4']))
+        return false;
       return [...finished].every(
         ([key, positions]) => key === 0 || positions.every((p, i) => i === 0 || p > (positions[i - 1] ?? -1)),
       );
@@ -55,7 +65,7 @@ test('one key runs strictly in order, within the limit, whatever the interleavin
   t.pass();
 });
 
-test('keyless tasks run at the same time', async (t) => {
+test('runs tasks without keys concurrently', async (t) => {
   const lanes = new Lanes(3);
   let arrived = 0;
   let release: () => void = () => undefined;
@@ -74,7 +84,7 @@ test('keyless tasks run at the same time', async (t) => {
   t.is(arrived, 3);
 });
 
-test('items without keys run at the same time, also where a server gives all of an Add one cursor', async (t) => {
+test('runs items without keys concurrently, even if they share a cursor', async (t) => {
   const both = gate();
   let running = 0;
   const { topic } = loadGlobalConfig((await deploy(t)).global_config_path).requireTopic('test', { file: '', key: '' });
@@ -84,7 +94,7 @@ test('items without keys run at the same time, also where a server gives all of 
       topic,
       on_error: 'retry',
       handlers_concurrent_max: 10,
-      inBatches: () => false,
+      hasBatchHandler: () => false,
       admit: () => true,
       handle: async () => {
         running += 1;
@@ -92,10 +102,10 @@ test('items without keys run at the same time, also where a server gives all of 
         await both.opened;
         return { results: ['OK'], hung: null };
       },
-      handOver: async () => new Set(),
+      forward: async () => new Set(),
       onHung: () => t.fail(),
       isolation: new Isolation(async () => true),
-      log: () => undefined,
+      logger: SILENT_LOGGER,
     },
   );
   delivery.deliver(
@@ -107,7 +117,7 @@ test('items without keys run at the same time, also where a server gives all of 
   t.is(running, 2);
 });
 
-test('order of a key holds across fetches', async (t) => {
+test('keeps the order of a key across fetches', async (t) => {
   const lanes = new Lanes(10);
   const seen: string[] = [];
   const first = run(lanes, ['a'], async () => {
@@ -121,7 +131,7 @@ test('order of a key holds across fetches', async (t) => {
   t.deepEqual(seen, ['first', 'second']);
 });
 
-test('a task of several lanes runs alone in each of them, and behind what was there before', async (t) => {
+test('runs a task with several lanes alone in each of them, after the earlier tasks', async (t) => {
   const arbitrary = fc.array(
     fc.record({
       keys: fc.uniqueArray(fc.integer({ min: 1, max: 4 }), { maxLength: 3 }),
@@ -136,12 +146,12 @@ test('a task of several lanes runs alone in each of them, and behind what was th
       const busy = new Set<number>();
       let overlapped = false;
       await Promise.all(
-        tasks.map(({ keys, turns }, position) =>
+        tasks.map(({ keys, turns }, index) =>
           run(lanes, keys.map(String), async () => {
             for (const key of keys) {
               overlapped ||= busy.has(key);
               busy.add(key);
-              order.set(key, [...(order.get(key) ?? []), position]);
+              order.set(key, [...(order.get(key) ?? []), index]);
             }
             for (let turn = 0; turn < turns; turn++) await new Promise((resolve) => setImmediate(resolve));
             for (const key of keys) busy.delete(key);
@@ -150,14 +160,14 @@ test('a task of several lanes runs alone in each of them, and behind what was th
       );
       await new Promise((resolve) => setImmediate(resolve));
       const sorted = [...order.values()].every((seen) => seen.every((at, i) => i === 0 || at > (seen[i - 1] ?? 0)));
-      return !overlapped && sorted && lanes.busy_lanes === 0;
+      return !overlapped && sorted && areFree(lanes, ['1', '2', '3', '4']);
     }),
     { numRuns: 100 },
   );
   t.pass();
 });
 
-test('what is done is let go of, although something always waits', async (t) => {
+test('lets finished tasks be garbage-collected while other tasks keep waiting', async (t) => {
   const lanes = new Lanes(1);
   const items: WeakRef<object>[] = [];
   const enter = (): Promise<void> => {
@@ -172,6 +182,6 @@ test('what is done is let go of, although something always waits', async (t) => 
     done = next;
   }
   const left = await leftOf(items, 100);
-  t.true(left <= 100, `${left} of ${items.length} are still there`);
+  t.true(left <= 100, `${left} of ${items.length} are still reachable`);
   await done;
 });

@@ -43,7 +43,7 @@ test.serial('under a supervisor, an item that kills the process becomes the only
   t.deepEqual(output.match(/(?<=begin poison )\d+/g), ['1', '2', '3', '4']);
 });
 
-test.serial('orderly stops that cut a handler off count no attempt', async (t) => {
+test.serial('does not count an attempt when a graceful stop abandons a handler', async (t) => {
   const { letters, enqueue, startConsumer } = await realStores(t);
   await enqueue('slow');
   const attempts: number[] = [];
@@ -66,14 +66,15 @@ test.serial('orderly stops that cut a handler off count no attempt', async (t) =
   t.deepEqual(await letters.list(1), []);
 });
 
-function crashes(through: number, isolated = 0) {
+/** Returns a history of `shared` crashes with items up to 9 in flight, then `isolated` crashes of item 5 alone. */
+function crashes(shared: number, isolated = 0) {
   return [
-    ...Array.from({ length: through }, () => ({ cursor_id: 9n, isolated: false })),
+    ...Array.from({ length: shared }, () => ({ cursor_id: 9n, isolated: false })),
     ...Array.from({ length: isolated }, () => ({ cursor_id: 5n, isolated: true })),
   ];
 }
 
-test('one crash isolates nothing, and one crash alone does not make an item poison', (t) => {
+test('isolates nothing after one crash, and needs two isolated crashes to call an item poison', (t) => {
   const isolation = new Isolation(async () => true, new HandlerGate());
   isolation.begin(crashes(1));
   t.false(isolation.isSuspect(5n));
@@ -99,7 +100,7 @@ test("a worker continues from its predecessor's history when a new master knows 
   t.deepEqual(saved, [...crashes(2, 1), ...crashes(1)]);
 });
 
-test('a suspect starts after the handlers of other queues have ended and the store knows of it', async (t) => {
+test('starts a suspect only after the handlers of other queues have ended and the store has been notified', async (t) => {
   const shared = new HandlerGate();
   const announced: bigint[] = [];
   const suspects = new Isolation(async (cursor_id) => announced.push(cursor_id) > 0, shared);
@@ -117,7 +118,7 @@ test('a suspect starts after the handlers of other queues have ended and the sto
   t.true(other.tryEnter(2n));
 });
 
-test('isolation ends when its time is over, and in all queues when the poison item is found', (t) => {
+test('ends isolation after its time limit, and in all queues once the poison item is found', (t) => {
   const shared = new HandlerGate();
   let now_ms = 0;
   const [short, long] = [2, 3].map((count) => {

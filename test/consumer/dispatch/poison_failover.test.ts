@@ -1,4 +1,5 @@
 import test, { type ExecutionContext } from 'ava';
+import { SILENT_LOGGER } from '../../../src/ts/common/logger.js';
 import { loadGlobalConfig } from '../../../src/ts/config/global_config.js';
 import { Isolation } from '../../../src/ts/consumer/dispatch/isolation.js';
 import { PullLoop } from '../../../src/ts/consumer/fetch/pull_loop.js';
@@ -7,7 +8,7 @@ import { deploy } from '../../support/deployment.js';
 import { queueItem } from '../../support/items.js';
 import { until } from '../../support/patience.js';
 
-/** Serves one suspect item from a fake store whose master changes after the first Get. Returns the limit of each Get. */
+/** Serves one suspect item from a fake store whose master changes after the first Get. Returns each Get's limit. */
 async function searchAcrossFailover(t: ExecutionContext): Promise<number[]> {
   const { global_config_path } = await deploy(t);
   const { topic } = loadGlobalConfig(global_config_path).requireTopic('test', { file: 'test', key: 'topic' });
@@ -43,7 +44,7 @@ async function searchAcrossFailover(t: ExecutionContext): Promise<number[]> {
       }),
       observeLag: () => undefined,
       limits: { items_max: 1_000, bytes_max: 1_000_000 },
-      log: () => undefined,
+      logger: SILENT_LOGGER,
     },
   );
   loop.start();

@@ -1,16 +1,23 @@
 import test from 'ava';
+import { lineLogger } from '../../../src/ts/common/logger.js';
 import { consumer_events } from '../../../src/ts/consumer/events.js';
-import { LockedQueue, type LockedQueueParts, type Loop, lockKey } from '../../../src/ts/consumer/fetch/locked_queue.js';
+import {
+  LockedQueue,
+  type LockedQueueOptions,
+  type Loop,
+  lockKey,
+} from '../../../src/ts/consumer/fetch/locked_queue.js';
 import { LockError } from '../../../src/ts/lock_client/lock_error.js';
 import { RetCode } from '../../../src/ts/protocol/ret_code.js';
+import { gate } from '../../support/consumers.js';
 
 const QUEUE = { consumer_group_id: 2, store_id: 1, queue_id: 7 };
 
-/** A lock and a loop that write down what happens to them; the lock can be lost. */
-function scene() {
-  const done: string[] = [];
+/** Creates a fake lock and a fake loop that record their calls in `calls`. Aborting `lost` loses the lock. */
+function fakes() {
+  const calls: string[] = [];
   const lost = new AbortController();
-  const note = (what: string) => async (): Promise<void> => void done.push(what);
+  const note = (what: string) => async (): Promise<void> => void calls.push(what);
   const lock = { token: 42n, lost: lost.signal, release: note('release') };
   const loop = {
     progress: {
@@ -24,34 +31,34 @@ function scene() {
       blocked_by: null,
     },
   };
-  const ended = withResolvers();
+  const ended = gate();
   const steps = {
-    start: () => void done.push('start'),
+    start: () => void calls.push('start'),
     stop: note('stop'),
     abandon: note('abandon'),
-    idle: () => ended.promise,
+    idle: () => ended.opened,
   };
-  return { done, lost, lock, ended, loop: { ...loop, ...steps } };
+  return { calls, lost, lock, ended, loop: { ...loop, ...steps } };
 }
 
-type Acquire = LockedQueueParts['locks']['acquire'];
+type Acquire = LockedQueueOptions['locks']['acquire'];
 
-function locked(acquire: Acquire, loop: Loop, done: string[]): LockedQueue {
+function locked(acquire: Acquire, loop: Loop, calls: string[]): LockedQueue {
   return new LockedQueue({
     queue: QUEUE,
     topic_id: 1000,
     locks: { acquire },
     lease_ms: () => 2_000,
     makeLoop: (token) => {
-      done.push(`loop with token ${token}`);
+      calls.push(`loop with token ${token}`);
       return loop;
     },
-    log: (level, line) => void done.push(`${level}: ${line}`),
+    logger: lineLogger((level, line) => void calls.push(`${level}: ${line}`)),
   });
 }
 
-test('a queue is served under its lock, whose token goes along, and the lock is released after the last acknowledgement', async (t) => {
-  const { done, lock, loop } = scene();
+test('serves a queue with the fencing token of its lock, and releases the lock after the loop has stopped', async (t) => {
+  const { calls, lock, loop } = fakes();
   const queue = locked(
     async (key) => {
       t.is(key, '1000-2-1-7');
@@ -59,21 +66,21 @@ test('a queue is served under its lock, whose token goes along, and the lock is 
       return lock;
     },
     loop,
-    done,
+    calls,
   );
   t.true(queue.progress.waits_for_lock);
   queue.start();
   await new Promise((resolve) => setImmediate(resolve));
   t.is(queue.progress.acknowledged, 5);
   await queue.stop(10);
-  t.deepEqual(done, ['loop with token 42', 'start', 'stop', 'release']);
+  t.deepEqual(calls, ['loop with token 42', 'start', 'stop', 'release']);
 });
 
-test('a lost lock ends the loop without an acknowledgement, and is waited for anew', async (t) => {
-  const { done, lost, lock, ended, loop } = scene();
-  const told: string[] = [];
-  t.teardown(consumer_events.lock.subscribe(({ queue_id, token }) => told.push(`${queue_id} by ${token}`)));
-  t.teardown(consumer_events.lock_lost.subscribe(({ queue_id }) => told.push(`${queue_id} lost`)));
+test('abandons the loop when the lock is lost, and acquires it again once the handlers have ended', async (t) => {
+  const { calls, lost, lock, ended, loop } = fakes();
+  const events: string[] = [];
+  t.teardown(consumer_events.lock.subscribe(({ queue_id, token }) => events.push(`${queue_id} by ${token}`)));
+  t.teardown(consumer_events.lock_lost.subscribe(({ queue_id }) => events.push(`${queue_id} lost`)));
   let acquired = 0;
   const again = new Promise<void>((resolve) => {
     const queue = locked(
@@ -84,7 +91,7 @@ test('a lost lock ends the loop without an acknowledgement, and is waited for an
         return new Promise(() => undefined);
       },
       loop,
-      done,
+      calls,
     );
     queue.start();
   });
@@ -92,48 +99,39 @@ test('a lost lock ends the loop without an acknowledgement, and is waited for an
   lost.abort();
   await new Promise((resolve) => setImmediate(resolve));
   t.is(acquired, 1, 'a handler still runs');
-  ended.resolve();
+  ended.open();
   await again;
-  t.deepEqual(done.slice(1, 2), ['start']);
-  t.regex(done[2] ?? '', /warn: queue 2\/1\/7 is given up: its lock is lost/);
-  t.deepEqual(done.slice(3), ['abandon', 'release']);
-  t.true(told.includes('7 by 42') && told.includes('7 lost'));
+  t.deepEqual(calls.slice(1, 2), ['start']);
+  t.regex(calls[2] ?? '', /^warn: queue lock lost.* queue=2\/1\/7$/);
+  t.deepEqual(calls.slice(3), ['abandon', 'release']);
+  t.true(events.includes('7 by 42') && events.includes('7 lost'));
 });
 
-test('a lock that is lost while the queue is given up ends its handlers, too', async (t) => {
-  const { done, lost, lock, loop } = scene();
-  const stopping = withResolvers();
-  const slow = { ...loop, stop: () => stopping.promise };
-  const queue = locked(async () => lock, slow, done);
+test('aborts the handlers if the lock is lost during a stop', async (t) => {
+  const { calls, lost, lock, loop } = fakes();
+  const stopping = gate();
+  const slow = { ...loop, stop: () => stopping.opened };
+  const queue = locked(async () => lock, slow, calls);
   queue.start();
   await new Promise((resolve) => setImmediate(resolve));
   const stopped = queue.stop(10_000);
   await new Promise((resolve) => setImmediate(resolve));
   lost.abort();
   await new Promise((resolve) => setImmediate(resolve));
-  t.is(done.at(-1), 'abandon');
-  stopping.resolve();
+  t.is(calls.at(-1), 'abandon');
+  stopping.open();
   await stopped;
-  t.is(done.at(-1), 'release');
+  t.is(calls.at(-1), 'release');
 });
 
-test('lock servers that fail are asked again; a stop does not wait for them', async (t) => {
-  const { done, loop } = scene();
-  const told: unknown[] = [];
-  t.teardown(consumer_events.lock_fail.subscribe((failure) => told.push(failure)));
-  const queue = locked(() => Promise.reject(new LockError(RetCode.NO_MASTER, 'nobody leads')), loop, done);
+test('reports a lock server failure, and stops without waiting for the next attempt', async (t) => {
+  const { calls, loop } = fakes();
+  const events: unknown[] = [];
+  t.teardown(consumer_events.lock_fail.subscribe((failure) => events.push(failure)));
+  const queue = locked(() => Promise.reject(new LockError(RetCode.NO_MASTER, 'no master')), loop, calls);
   queue.start();
   await new Promise((resolve) => setImmediate(resolve));
   await queue.stop(0);
-  t.deepEqual(done, ['warn: queue 2/1/7 is not served: no lock: nobody leads']);
-  t.deepEqual(told, [{ ...QUEUE, ret: RetCode.NO_MASTER }]);
+  t.deepEqual(calls, ['warn: cannot acquire queue lock queue=2/1/7 error="no master"']);
+  t.deepEqual(events, [{ ...QUEUE, ret: RetCode.NO_MASTER }]);
 });
-
-/** A promise that a test resolves. */
-function withResolvers(): { readonly promise: Promise<void>; readonly resolve: () => void } {
-  let resolve: () => void = () => undefined;
-  const promise = new Promise<void>((done) => {
-    resolve = done;
-  });
-  return { promise, resolve: () => resolve() };
-}

@@ -7,7 +7,7 @@ import { queueItem } from '../../support/items.js';
 
 const HOUR_MS = 3_600_000;
 
-test('a Get asks to wait for items, and a stop does not wait for its answer', async (t) => {
+test('sends long-polling Gets, and stops without waiting for the response', async (t) => {
   const { store, global_config_path } = await deploy(t);
   store.holds_idle_gets = true;
   store.put(0, [queueItem('a', 7n)]);
@@ -26,14 +26,14 @@ test('a Get asks to wait for items, and a stop does not wait for its answer', as
     log: () => undefined,
   });
   consumer.start();
-  await store.until(() => store.acknowledged(0) === 1, 'the item is acknowledged by the Get that waits');
+  await store.until(() => store.acknowledged(0) === 1, 'the next long poll acknowledges the item');
   t.is(store.gets[0]?.wait_ms, GET_WAIT_MS);
   t.is(store.gets.at(-1)?.wait_ms, GET_WAIT_MS);
   await consumer.stop();
   t.deepEqual(seen, ['a']);
 });
 
-test('an item is handled while the handler of an earlier one still runs', async (t) => {
+test('handles a new item while the handler of an earlier one is still running', async (t) => {
   const { store, global_config_path } = await deploy(t, {
     queue_infos: [quickQueue(1, '0', { sleep_us_on_get_no_item: 2_000_000_000 })],
   });
@@ -54,14 +54,14 @@ test('an item is handled while the handler of an earlier one still runs', async 
     log: () => undefined,
   });
   consumer.start();
-  await store.until(() => store.gets.length === 2, 'the queue is asked again while the first item is in work');
+  await store.until(() => store.gets.length === 2, 'a second Get arrives while the first item is in flight');
   store.put(0, [queueItem('quick', 8n)]);
   await store.until(() => store.acknowledged(0) === 2, 'both are handled');
   await consumer.stop();
   t.true(came.signal.aborted);
 });
 
-test('a store that answers at once is asked at the pace of the configuration', async (t) => {
+test('pauses as configured when the store does not hold empty Gets', async (t) => {
   const { store, global_config_path } = await deploy(t, {
     queue_infos: [quickQueue(1, '0', { sleep_us_on_get_no_item: 2_000_000_000 })],
   });
@@ -73,8 +73,8 @@ test('a store that answers at once is asked at the pace of the configuration', a
     log: () => undefined,
   });
   consumer.start();
-  await store.until(() => store.gets.length === 1, 'the queue was asked');
-  // Nothing else is asked until the consumer stops: the first pause would take half an hour.
+  await store.until(() => store.gets.length === 1, 'the first Get has arrived');
+  // The pause after an empty Get lasts over half an hour, so only the stop can send another one.
   await consumer.stop();
   t.deepEqual(
     store.gets.map(({ limit }) => limit),
@@ -82,7 +82,7 @@ test('a store that answers at once is asked at the pace of the configuration', a
   );
 });
 
-test('an empty answer was held back if it came much later than at once', (t) => {
+test('infers from the response time whether the store held a Get', (t) => {
   t.false(wasHeldBack(5, GET_WAIT_MS));
   t.true(wasHeldBack(GET_WAIT_MS, GET_WAIT_MS));
 });

@@ -21,8 +21,12 @@ test('the second consumer stands by, also after a failover, and takes over when 
   await enqueue('a');
   await until('the first consumer serves', () => by_first.includes('a'));
   const second = startConsumer({ handlers: recording(by_second) });
-  await second.lines.match(/^warn: standing by for 1 of 1 queues: another process serves queue 1\/1\/0/);
-  t.is(second.consumer.obstacle, null, 'a standby is ready, or a rolling deploy would never stop the old process');
+  await second.lines.match(/^warn: standing by until another process.* queues=1 total=1 first_queue=1\/1\/0/);
+  t.is(
+    second.consumer.not_ready_reason,
+    null,
+    'a standby is ready, or a rolling deploy would never stop the old process',
+  );
   await cluster.stores[(await cluster.master(0)) ?? -1]?.kill();
   await enqueue('b', 'c');
   await until(

@@ -16,86 +16,86 @@ function outcomeOf(...texts: string[]): GetOutcome {
   return { ret: 0, response };
 }
 
-/** A master that answers a request for several queues as the test says; one for a single queue has the item "alone". */
+/** Creates a `LongPoll` over a fake master. `getMany` answers shared requests; a single Get returns one item. */
 function pollOf(
-  together: (queue_ids: readonly number[], signal: AbortSignal) => Promise<(GetOutcome | null)[]>,
-  knows = true,
+  getMany: (queue_ids: readonly number[], signal: AbortSignal) => Promise<(GetOutcome | null)[]>,
+  supports_get_many = true,
 ) {
-  const asked: (number | readonly number[])[] = [];
+  const requests: (number | readonly number[])[] = [];
   const waits_ms: (number | undefined)[] = [];
   const poll = new LongPoll({
-    masterForManyGets: () => (knows ? master : null),
+    masterForManyGets: () => (supports_get_many ? master : null),
     get: async ({ queue_id }, { wait_ms }) => {
-      asked.push(queue_id);
+      requests.push(queue_id);
       waits_ms.push(wait_ms);
       return outcomeOf('alone');
     },
     getMany: (_target, gets, signal) => {
       const queue_ids = gets.map(({ route }) => route.queue_id);
-      asked.push(queue_ids);
+      requests.push(queue_ids);
       waits_ms.push(...gets.map(({ request }) => request.wait_ms));
-      return together(queue_ids, signal);
+      return getMany(queue_ids, signal);
     },
   });
   const all = (queue_ids: readonly number[], activity: Activity) =>
     Promise.all(queue_ids.map((queue_id) => poll.get(getOf(queue_id), activity, new AbortController().signal)));
-  return { poll, asked, waits_ms, all };
+  return { poll, requests, waits_ms, all };
 }
 
-test('quiet queues share a request, and each has its own answer', async (t) => {
-  const { asked, waits_ms, all } = pollOf(async (queue_ids) =>
+test('sends quiet queues in one request, and gives each its own response', async (t) => {
+  const { requests, waits_ms, all } = pollOf(async (queue_ids) =>
     queue_ids.map((queue_id) => (queue_id === 2 ? outcomeOf('a') : outcomeOf())),
   );
   const outcomes = await all([1, 2, 3], 'quiet');
-  t.deepEqual(asked, [[1, 2, 3]]);
+  t.deepEqual(requests, [[1, 2, 3]]);
   t.deepEqual(
     outcomes.map(({ response }) => response?.items.length),
     [0, 1, 0],
   );
   t.true(
     outcomes.every(({ waited }) => waited),
-    'the others need no pause because one had something',
+    'the empty queues need no pause, because another queue ended the wait',
   );
   t.true(waits_ms.every((wait_ms = 0) => wait_ms >= GET_WAIT_MS / 2 && wait_ms <= 1.5 * GET_WAIT_MS));
 });
 
-test('many quiet queues take several requests', async (t) => {
-  const { asked, all } = pollOf(async (queue_ids) => queue_ids.map(() => outcomeOf()));
+test('splits many quiet queues over several requests', async (t) => {
+  const { requests, all } = pollOf(async (queue_ids) => queue_ids.map(() => outcomeOf()));
   await all(
     Array.from({ length: 70 }, (_, queue_id) => queue_id),
     'quiet',
   );
   t.deepEqual(
-    asked.map((one) => (Array.isArray(one) ? one.length : 1)),
+    requests.map((one) => (Array.isArray(one) ? one.length : 1)),
     [32, 32, 6],
   );
 });
 
-test('a queue with something to do has its own request, which waits less while items are in flight', async (t) => {
-  const { asked, waits_ms, all } = pollOf(async () => []);
+test('sends idle and busy queues separately, with a shorter wait for busy ones', async (t) => {
+  const { requests, waits_ms, all } = pollOf(async () => []);
   await all([1, 2], 'idle');
   await all([3], 'busy');
-  t.deepEqual(asked, [1, 2, 3]);
+  t.deepEqual(requests, [1, 2, 3]);
   t.deepEqual(waits_ms, [GET_WAIT_MS, GET_WAIT_MS, 250]);
 });
 
-test('at a server that does not know of it each queue is asked by itself', async (t) => {
-  const { asked, all } = pollOf(async () => [], false);
+test('sends separate Gets to a store that does not support GetMany', async (t) => {
+  const { requests, all } = pollOf(async () => [], false);
   await all([1, 2], 'quiet');
-  t.deepEqual(asked, [1, 2]);
+  t.deepEqual(requests, [1, 2]);
 });
 
-test('a Get without an answer of its own is made by itself', async (t) => {
-  const { asked, all } = pollOf(async () => [outcomeOf(), null]);
+test('resends a Get separately if the shared response has no result for it', async (t) => {
+  const { requests, all } = pollOf(async () => [outcomeOf(), null]);
   const outcomes = await all([1, 2], 'quiet');
-  t.deepEqual(asked, [[1, 2], 2]);
+  t.deepEqual(requests, [[1, 2], 2]);
   t.deepEqual(
     outcomes.map(({ response }) => response?.items.length),
     [0, 1],
   );
 });
 
-test('who gives up waits no longer; the request ends with the last one', async (t) => {
+test('returns an aborted Get at once, and aborts the shared request with its last Get', async (t) => {
   const sent = new AbortController();
   let given_up = new AbortController().signal;
   const { poll } = pollOf((_queue_ids, signal) => {

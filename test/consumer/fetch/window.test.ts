@@ -11,7 +11,7 @@ function itemAt(cursor_id: bigint, text = 'x') {
   return queueItem(text, 0n, { cursor_id });
 }
 
-test('what lies in front of the first unfinished item is let go, in whatever order items finish', (t) => {
+test('removes only the items before the first unfinished one, whatever order they finish in', (t) => {
   const window = new Window(WIDE);
   window.add([3n, 4n, 9n].map((cursor) => itemAt(cursor)));
   window.finish(4n, 'handled');
@@ -20,13 +20,13 @@ test('what lies in front of the first unfinished item is let go, in whatever ord
   t.is(window.takeFinished(ALL, uncounted), 4n);
   t.is(window.first, 9n);
   window.finish(9n, 'handled');
-  // The store starts again further back: it must not hear of an acknowledgement beyond.
+  // After a rewind, the acknowledgement must not pass the store's cursor.
   t.is(window.takeFinished(8n, uncounted), null);
   t.is(window.takeFinished(9n, uncounted), 9n);
   t.true(window.empty);
 });
 
-test('items that share a cursor go together', (t) => {
+test('removes items that share a cursor together', (t) => {
   const window = new Window(WIDE);
   t.is(window.add([itemAt(4n), itemAt(4n), itemAt(5n)]).length, 3);
   window.finish(4n, 'handled');
@@ -35,7 +35,7 @@ test('items that share a cursor go together', (t) => {
   t.is(window.takeFinished(ALL, uncounted), 4n);
 });
 
-test('what is in flight is known when it comes again, what was let go is not', (t) => {
+test('filters out redelivered items that are in flight, but not those already removed', (t) => {
   const window = new Window(WIDE);
   window.add([itemAt(5n), itemAt(6n), itemAt(7n)]);
   window.finish(5n, 'handled');
@@ -52,29 +52,29 @@ test('what is in flight is known when it comes again, what was let go is not', (
   t.is(window.takeFinished(ALL, uncounted), 6n);
 });
 
-test('the window is full by items or by bytes', (t) => {
+test('limits both the number of items and their bytes', (t) => {
   const window = new Window({ items_max: 3, bytes_max: 10 });
   window.add([itemAt(1n, 'abc')]);
-  t.is(window.roomBehind(ALL), 2);
+  t.is(window.capacityAfter(ALL), 2);
   window.add([itemAt(2n, 'abcdefgh')]);
-  t.is(window.roomBehind(ALL), 0);
+  t.is(window.capacityAfter(ALL), 0);
   window.finish(2n, 'handled');
-  t.is(window.roomBehind(ALL), 0);
+  t.is(window.capacityAfter(ALL), 0);
   window.finish(1n, 'handled');
   window.takeFinished(ALL, uncounted);
-  t.is(window.roomBehind(ALL), 3);
+  t.is(window.capacityAfter(ALL), 3);
 });
 
-test('what a server has still to deliver again takes no room', (t) => {
+test('does not count items that the store has yet to redeliver against the capacity', (t) => {
   const window = new Window({ items_max: 4, bytes_max: 1_000 });
   window.add([1n, 2n, 3n, 4n].map((cursor) => itemAt(cursor)));
   t.deepEqual(
-    [4n, 3n, 1n, -1n].map((last) => window.roomBehind(last)),
+    [4n, 3n, 1n, -1n].map((last) => window.capacityAfter(last)),
     [0, 1, 3, 4],
   );
 });
 
-test('never beyond an unfinished item, never short of what could be', (t) => {
+test('always advances exactly to the last item before the first unfinished one', (t) => {
   const fetched = fc.array(fc.record({ step: fc.integer({ min: 0, max: 2 }), finished: fc.boolean() }));
   fc.assert(
     fc.property(fetched, (items) => {
@@ -85,9 +85,8 @@ test('never beyond an unfinished item, never short of what could be', (t) => {
         return at;
       });
       window.add(cursors.map((cursor) => itemAt(cursor)));
-      for (const [position, { finished }] of items.entries())
-        if (finished) window.finish(cursors[position] ?? 0n, 'handled');
-      const open = cursors.filter((_, position) => items[position]?.finished === false);
+      for (const [index, { finished }] of items.entries()) if (finished) window.finish(cursors[index] ?? 0n, 'handled');
+      const open = cursors.filter((_, index) => items[index]?.finished === false);
       const best = cursors.filter((cursor) => open.every((other) => cursor < other)).at(-1) ?? null;
       return window.takeFinished(ALL, uncounted) === best;
     }),

@@ -1,4 +1,7 @@
-/** An application with in-process handlers. The item "poison" kills it. It prints each delivery. Argument: consumer options as JSON. */
+/**
+ * An application with in-process handlers that prints each delivery. The item "poison" kills it. Its argument is the
+ * consumer options as JSON.
+ */
 import { writeSync } from 'node:fs';
 import { setTimeout as delay } from 'node:timers/promises';
 import { Consumer } from '../../../src/ts/consumer/consumer.js';

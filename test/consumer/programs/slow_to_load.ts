@@ -1,4 +1,6 @@
-/** A handler module whose import never ends in the first process. PHXQUEUE_TEST_MARKER names a file that does not exist yet. */
+/**
+ * A handler module whose first import never finishes. PHXQUEUE_TEST_MARKER must name a file that does not exist yet.
+ */
 import { existsSync, writeFileSync } from 'node:fs';
 
 const marker = process.env['PHXQUEUE_TEST_MARKER'] ?? '';

@@ -1,5 +1,5 @@
 import test from 'ava';
-import { gate, prepare } from '../../support/consumers.js';
+import { createConsumer, gate } from '../../support/consumers.js';
 import { quickQueue } from '../../support/deployment.js';
 import { queueItem } from '../../support/items.js';
 
@@ -9,8 +9,8 @@ const LIMITED = {
   freq_infos: [{ pub_id: 1, consumer_group_id: 1, handle_id: 1, queue_info_id: 1, limit_per_min: 60_000 }],
 };
 
-test('each item needs a token of the master of the first queue, those of other handlers and queues need none', async (t) => {
-  const { consumer, store } = await prepare(t, async () => 'OK', LIMITED, {
+test('takes one token per limited item from the master of the first queue, and none for other items', async (t) => {
+  const { consumer, store } = await createConsumer(t, async () => 'OK', LIMITED, {
     handlers: { 1: async () => 'OK', 2: async () => 'OK' },
   });
   const other = queueItem('other');
@@ -24,10 +24,10 @@ test('each item needs a token of the master of the first queue, those of other h
   t.is(store.tokens_granted, 3);
 });
 
-test('without a token no handler runs, and a stop does not wait for one', async (t) => {
+test('runs no handler without a token, and stops without waiting for one', async (t) => {
   const asked = gate();
   let handled = 0;
-  const { consumer, store } = await prepare(
+  const { consumer, store } = await createConsumer(
     t,
     async () => {
       handled += 1;
@@ -48,10 +48,10 @@ test('without a token no handler runs, and a stop does not wait for one', async 
   t.is(store.acknowledged(0), 0);
 });
 
-test('a store that does not know tokens is said so once, and the limit is divided', async (t) => {
-  const { consumer, store, lines } = await prepare(t, async () => 'OK', LIMITED);
+test('warns once and uses its fixed share if the store does not support tokens', async (t) => {
+  const { consumer, store, lines } = await createConsumer(t, async () => 'OK', LIMITED);
   store.put(0, [queueItem('a'), queueItem('b')]);
   consumer.start();
   await store.until(() => store.acknowledged(0) === 2, 'both are acknowledged');
-  t.is(lines.filter((line) => line.includes('does not hand out tokens')).length, 1);
+  t.is(lines.filter((line) => line.includes('does not support rate tokens')).length, 1);
 });

@@ -7,19 +7,21 @@ import { VirtualTime } from '../../support/virtual_time.js';
 const MINUTE_MS = 60_000;
 const LIMIT_PER_MIN = 600;
 const PROCESSES = 6;
-/** Items that a busy process has at hand. */
-const AT_HAND = 50;
+/** Number of items that a busy process always has waiting. */
+const BACKLOG = 50;
 
-/** Several processes under one limit, in virtual time; the store is a bucket that answers after a round trip. */
+/**
+ * Simulates several processes under one limit, in virtual time. The store is a token bucket that answers after 1 ms.
+ */
 class Cluster {
   readonly time = new VirtualTime();
   readonly handled_at_ms: number[] = [];
   readonly handled: number[] = [];
   #bucket = new TokenBucket(LIMIT_PER_MIN, 0);
-  answer: 'tokens' | 'no answer' | 'unknown' = 'tokens';
+  answer: 'tokens' | 'unavailable' | 'unsupported' = 'tokens';
   #seed = 1;
 
-  /** A new master: what the old one knew is gone. */
+  /** Simulates a new master, which starts with a new bucket. */
   failOver(): void {
     this.#bucket = new TokenBucket(LIMIT_PER_MIN, this.time.now_ms);
   }
@@ -28,7 +30,7 @@ class Cluster {
     return new TokenSource({
       limit_per_min: LIMIT_PER_MIN,
       share,
-      ask: async (wanted): Promise<TokenAnswer> => {
+      request: async (wanted): Promise<TokenAnswer> => {
         await this.time.pause(1);
         if (this.answer !== 'tokens') return this.answer;
         return this.#bucket.take(wanted, LIMIT_PER_MIN, this.time.now_ms);
@@ -42,14 +44,14 @@ class Cluster {
     });
   }
 
-  /** A process with more items than it may handle, until `signal` fires. */
+  /** Runs a process that has more items than the limit allows, until `signal` fires. */
   busy(process: number, signal: AbortSignal, share?: number): void {
     const source = this.source(share);
     setMaxListeners(0, signal);
-    for (let n = 0; n < AT_HAND; n += 1) void this.#handle(process, source, signal, 0);
+    for (let n = 0; n < BACKLOG; n += 1) void this.#handle(process, source, signal, 0);
   }
 
-  /** A process that gets an item every `gap_ms`. */
+  /** Runs a process that gets an item every `gap_ms`. */
   idle(process: number, gap_ms: number, signal: AbortSignal): void {
     void this.#handle(process, this.source(), signal, gap_ms);
   }
@@ -62,13 +64,13 @@ class Cluster {
     }
   }
 
-  /** Items of the minute that begins then. */
+  /** Returns the number of items handled in the minute after `start_ms`. */
   minuteFrom(start_ms: number): number {
     return this.handled_at_ms.filter((at_ms) => at_ms > start_ms && at_ms <= start_ms + MINUTE_MS).length;
   }
 }
 
-/** Every minute, wherever it begins, keeps to the limit within 5 %. */
+/** Asserts that every sliding minute is within 5% of the limit. */
 function assertExact(t: ExecutionContext, cluster: Cluster, end_ms: number): void {
   const minutes: number[] = [];
   for (let start_ms = 1_000; start_ms + MINUTE_MS <= end_ms; start_ms += 1_000) {
@@ -84,7 +86,7 @@ function assertExact(t: ExecutionContext, cluster: Cluster, end_ms: number): voi
 
 const END_MS = 3 * MINUTE_MS;
 
-test('even load: all minutes are exact, and each process has its part', async (t) => {
+test('meets the limit under even load, and gives each process a fair share', async (t) => {
   const cluster = new Cluster();
   const { signal } = new AbortController();
   for (let process = 0; process < PROCESSES; process += 1) cluster.busy(process, signal);
@@ -93,7 +95,7 @@ test('even load: all minutes are exact, and each process has its part', async (t
   t.true(Math.min(...cluster.handled) > Math.max(...cluster.handled) / 2);
 });
 
-test('skewed load: one process uses what the others leave', async (t) => {
+test('lets one busy process use the tokens that the others leave', async (t) => {
   const cluster = new Cluster();
   const { signal } = new AbortController();
   cluster.busy(0, signal);
@@ -102,7 +104,7 @@ test('skewed load: one process uses what the others leave', async (t) => {
   assertExact(t, cluster, END_MS);
 });
 
-test('a consumer that dies leaves its part to the others, one that comes gets some', async (t) => {
+test('meets the limit while processes leave and join', async (t) => {
   const cluster = new Cluster();
   const [dies, stays] = [new AbortController(), new AbortController()];
   for (let process = 0; process < PROCESSES; process += 1) {
@@ -117,7 +119,7 @@ test('a consumer that dies leaves its part to the others, one that comes gets so
   t.true((cluster.handled[PROCESSES] ?? 0) > 50);
 });
 
-test('a new master never hands out too much', async (t) => {
+test('meets the limit across failovers', async (t) => {
   const cluster = new Cluster();
   const { signal } = new AbortController();
   for (let process = 0; process < PROCESSES; process += 1) cluster.busy(process, signal);
@@ -128,21 +130,21 @@ test('a new master never hands out too much', async (t) => {
   assertExact(t, cluster, END_MS);
 });
 
-test('a store that does not know tokens: the limit is divided as in the original', async (t) => {
+test('divides the limit evenly if the store does not support tokens', async (t) => {
   const cluster = new Cluster();
-  cluster.answer = 'unknown';
+  cluster.answer = 'unsupported';
   const { signal } = new AbortController();
   for (let process = 0; process < PROCESSES; process += 1) cluster.busy(process, signal);
   await cluster.time.runUntil(END_MS);
   assertExact(t, cluster, END_MS);
 });
 
-test('a store that is away for long is replaced by the fixed share, and asked again', async (t) => {
+test('falls back to the fixed share during a long outage, and returns to the store afterwards', async (t) => {
   const cluster = new Cluster();
   const { signal } = new AbortController();
   cluster.busy(0, signal);
   await cluster.time.runUntil(MINUTE_MS);
-  cluster.answer = 'no answer';
+  cluster.answer = 'unavailable';
   await cluster.time.runUntil(MINUTE_MS + 4_000);
   t.is(cluster.minuteFrom(MINUTE_MS + 1_000), 0);
   await cluster.time.runUntil(3 * MINUTE_MS);
@@ -152,14 +154,14 @@ test('a store that is away for long is replaced by the fixed share, and asked ag
   t.true(cluster.minuteFrom(3 * MINUTE_MS + 2_000) >= LIMIT_PER_MIN * 0.95);
 });
 
-test('low limits: not more than an item too many, none lost', async (t) => {
+test('meets a very low limit to within two items', async (t) => {
   const time = new VirtualTime();
   const bucket = new TokenBucket(6, 0);
   let handled = 0;
   const source = new TokenSource({
     limit_per_min: 6,
     share: 1,
-    ask: async (wanted) => bucket.take(wanted, 6, time.now_ms),
+    request: async (wanted) => bucket.take(wanted, 6, time.now_ms),
     now_ms: () => time.now_ms,
     pause: (wait_ms) => time.pause(wait_ms),
   });
@@ -171,7 +173,7 @@ test('low limits: not more than an item too many, none lost', async (t) => {
   t.true(handled >= 58 && handled <= 60, `${handled}`);
 });
 
-test('who stops waiting gets nothing, and holds nobody up', async (t) => {
+test('grants nothing to an aborted caller, and does not let it block the others', async (t) => {
   const cluster = new Cluster();
   const source = cluster.source();
   const stop = new AbortController();

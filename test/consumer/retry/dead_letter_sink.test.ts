@@ -1,11 +1,11 @@
-/** Where items at the end of their chains are kept. */
+/** Dead letters go to the store, or to the consumer's fallback file. */
 import { appendFileSync, mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import test, { type ExecutionContext } from 'ava';
 import { loadGlobalConfig } from '../../../src/ts/config/global_config.js';
 import { type DeadLetter, DeadLetterFile } from '../../../src/ts/consumer/retry/dead_letter_file.js';
-import { DeadLetterHome } from '../../../src/ts/consumer/retry/dead_letter_sink.js';
+import { DeadLetterSink } from '../../../src/ts/consumer/retry/dead_letter_sink.js';
 import { RetCode } from '../../../src/ts/protocol/ret_code.js';
 import { deploy } from '../../support/deployment.js';
 import { queueItem } from '../../support/items.js';
@@ -16,13 +16,13 @@ function fileOf(t: ExecutionContext): DeadLetterFile {
   return new DeadLetterFile(join(folder, 'letters.jsonl'));
 }
 
-function letterAt(cursor_id: bigint): DeadLetter {
-  const place = { topic_id: 1000, consumer_group_id: 1, store_id: 1, queue_id: 0, cursor_id, pub_id: 1 };
+function deadLetterAt(cursor_id: bigint): DeadLetter {
+  const location = { topic_id: 1000, consumer_group_id: 1, store_id: 1, queue_id: 0, cursor_id, pub_id: 1 };
   const item = { handle_id: 1, uin: 7n, count: 2, client_id: '', buffer_type: 0, buffer: Buffer.from('a') };
-  return { reason: 'it failed', ret: -1, ...place, ...item };
+  return { reason: 'it failed', ret: -1, ...location, ...item };
 }
 
-/** The cursors in the file; null where a line is none of a letter. */
+/** Returns the cursor of each line in the file, or null for a line that is not valid JSON. */
 function cursorsIn({ path }: DeadLetterFile): (string | null)[] {
   const lines = readFileSync(path, 'utf8').trimEnd().split('\n');
   return lines.map((line) => {
@@ -34,15 +34,15 @@ function cursorsIn({ path }: DeadLetterFile): (string | null)[] {
   });
 }
 
-test('only what the store has no room for goes to the file', async (t) => {
+test('writes only the dead letters that the store has no capacity for to the file', async (t) => {
   const { global_config_path } = await deploy(t);
   const files = loadGlobalConfig(global_config_path).requireTopic('test', { file: '', key: '' });
   const file = fileOf(t);
   const buried: bigint[] = [];
-  const home = new DeadLetterHome(
+  const sink = new DeadLetterSink(
     {
       bury: async (_route, letters) => {
-        const [cursor_id = 0n] = letters.map((letter) => letter.cursor_id ?? 0n);
+        const [cursor_id = 0n] = letters.map((dead_letter) => dead_letter.cursor_id ?? 0n);
         if (cursor_id === 2n) return RetCode.SIZE_TOO_LARGE;
         buried.push(cursor_id);
         return RetCode.OK;
@@ -50,16 +50,16 @@ test('only what the store has no room for goes to the file', async (t) => {
     },
     file,
   );
-  const dying = [1n, 2n, 3n].map((cursor_id) => ({ item: queueItem('a', 7n), letter: letterAt(cursor_id) }));
-  t.is(await home.keep(files, dying), `among the dead letters of store 1, 1 of them in ${file.path}`);
+  const failed = [1n, 2n, 3n].map((cursor_id) => ({ item: queueItem('a', 7n), dead_letter: deadLetterAt(cursor_id) }));
+  t.deepEqual(await sink.save(files, failed), { in_store: 2, in_file: 1, file: file.path });
   t.deepEqual(buried, [1n, 3n]);
   t.deepEqual(cursorsIn(file), ['2']);
 });
 
-test('a letter behind one that was cut short has a line of its own', async (t) => {
+test('starts a new line after a torn write', async (t) => {
   const file = fileOf(t);
-  await file.append([letterAt(1n)]);
+  await file.append([deadLetterAt(1n)]);
   appendFileSync(file.path, '{"time":"20');
-  await file.append([letterAt(2n), letterAt(3n)]);
+  await file.append([deadLetterAt(2n), deadLetterAt(3n)]);
   t.deepEqual(cursorsIn(file), ['1', null, '2', '3']);
 });

@@ -3,17 +3,17 @@ import test from 'ava';
 import { WITH_RETRIES } from '../../support/consumers.js';
 import { quickQueue } from '../../support/deployment.js';
 import { queueItem } from '../../support/items.js';
-import { start } from '../../support/workers.js';
+import { startWorkers } from '../../support/workers.js';
 
 const HANG_ONCE = new URL('../../support/handlers/hang_once.js', import.meta.url);
 
-test('a handler that hangs is cut at its deadline: its item is retried, its worker replaced, its key waits for that', async (t) => {
-  // Long enough for the others on a busy machine.
+test('retries the item of a hung handler, and blocks its key until the worker is replaced', async (t) => {
+  // The deadline is long enough for the healthy handlers on a busy machine.
   const options = { nproc: 1, handler_modules: { 1: HANG_ONCE }, handler_deadline_ms: 1_000, handler_grace_ms: 500 };
-  const { consumer, store, lines } = await start(t, options, WITH_RETRIES);
+  const { consumer, store, lines } = await startWorkers(t, options, WITH_RETRIES);
   store.put(0, [queueItem('hang', 7n), queueItem('next', 7n), queueItem('other', 8n)]);
   const [, hanging] = await lines.match(/process (\d+) gets hang attempt 1/);
-  await lines.match(/a handler hangs in worker 0/);
+  await lines.match(/a handler hangs; replacing its worker worker=0 /);
   await store.until(() => store.acknowledged(0) === 3 && store.acknowledged(1) === 1, 'all are acknowledged');
   const [, successor] = await lines.match(/process (\d+) gets next attempt 1/);
   t.not(successor, hanging);
@@ -22,10 +22,10 @@ test('a handler that hangs is cut at its deadline: its item is retried, its work
   await lines.match(/process \d+ gets hang attempt 2/);
   t.is(lines.all.filter((line) => line.includes('gets hang attempt 1')).length, 1);
   await consumer.stop();
-  t.like(consumer.figures.counts, { errors: 1, retries: 1, dead_letters: 0 });
+  t.like(consumer.stats.counts, { errors: 1, retries: 1, dead_letters: 0 });
 });
 
-test('a worker whose event loop stands still is killed, and nothing is lost', async (t) => {
+test('kills a worker whose event loop is blocked, and loses no item', async (t) => {
   const options = {
     nproc: 1,
     handler_modules: { 1: HANG_ONCE },
@@ -33,19 +33,19 @@ test('a worker whose event loop stands still is killed, and nothing is lost', as
     handler_grace_ms: 500,
     silence_ms: 3_000,
   };
-  const { folder, store, lines } = await start(t, options, { queue_infos: [quickQueue(1, '0')] });
+  const { folder, store, lines } = await startWorkers(t, options, { queue_infos: [quickQueue(1, '0')] });
   store.put(0, [queueItem('before', 1n), queueItem(`spin ${join(folder, 'spin')}`, 1n), queueItem('after', 1n)]);
-  await lines.match(/worker 0 has said nothing for \d+ ms/);
-  await lines.match(/worker 0 died \(signal SIGKILL\)/);
+  await lines.match(/killed an unresponsive worker.* worker=0 silent_ms=\d+/);
+  await lines.match(/worker exited worker=0 reason="signal SIGKILL"/);
   await store.until(() => store.acknowledged(0) === 3, 'all are acknowledged');
   const texts = lines.all.flatMap((line) => /gets (before|spin|after)/.exec(line)?.[1] ?? []);
-  t.deepEqual(texts.filter((text, position) => text !== texts[position - 1]).at(-1), 'after');
+  t.deepEqual(texts.filter((text, index) => text !== texts[index - 1]).at(-1), 'after');
   t.is(texts.filter((text) => text === 'spin').length, 2);
 });
 
-test('a module may bring a batch handler', async (t) => {
+test('runs a batch handler that a module exports', async (t) => {
   const options = { nproc: 1, handler_modules: { 1: new URL('../../support/handlers/batch.js', import.meta.url) } };
-  const { store, lines } = await start(t, options);
+  const { store, lines } = await startWorkers(t, options);
   store.put(0, [queueItem('a', 1n), queueItem('b', 2n)]);
   await lines.match(/batch of a b/);
   await store.until(() => store.acknowledged(0) === 2, 'both are acknowledged');

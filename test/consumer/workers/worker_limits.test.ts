@@ -8,11 +8,12 @@ const MEBIBYTE = 1024 * 1024;
 
 async function topicOf(t: Parameters<typeof deploy>[0], keys: Readonly<Record<string, number>>): Promise<Topic> {
   const { global_config_path } = await deploy(t, { topic: keys });
-  const place = { file: global_config_path, key: 'topic' };
-  return loadGlobalConfig(global_config_path, { onWarning: () => undefined }).requireTopic('test', place).topic.topic;
+  const location = { file: global_config_path, key: 'topic' };
+  return loadGlobalConfig(global_config_path, { onWarning: () => undefined }).requireTopic('test', location).topic
+    .topic;
 }
 
-test('a worker leaves when it has grown too much or lived too long, each a little later than the one before', async (t) => {
+test('reports exceeded memory and age limits, which are staggered by worker index', async (t) => {
   const topic = await topicOf(t, {
     consumer_max_mem_size_mb_per_proc: 100,
     consumer_max_loop_per_proc: 10,
@@ -25,11 +26,11 @@ test('a worker leaves when it has grown too much or lived too long, each a littl
   const tenth = new WorkerLimits(topic, 10);
   t.is(tenth.exceeded(110 * MEBIBYTE, 22), null);
   t.is(tenth.exceeded(111 * MEBIBYTE, 0), 'holds 111 MiB, more than 110');
-  // The spread starts over.
+  // The stagger repeats every 20 workers.
   t.not(new WorkerLimits(topic, 20).exceeded(101 * MEBIBYTE, 0), null);
 });
 
-test('0 is no limit', async (t) => {
+test('treats a limit of 0 as disabled', async (t) => {
   const topic = await topicOf(t, { consumer_max_mem_size_mb_per_proc: 0, consumer_max_loop_per_proc: 0 });
   t.is(new WorkerLimits(topic, 0).exceeded(1e12, 1e9), null);
 });

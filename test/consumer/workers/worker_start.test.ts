@@ -7,7 +7,7 @@ import test from 'ava';
 import { workerLaunch } from '../../../src/ts/consumer/workers/worker_launch.js';
 import { CONSUMER_PORT, deploy } from '../../support/deployment.js';
 import { queueItem } from '../../support/items.js';
-import { start } from '../../support/workers.js';
+import { startWorkers } from '../../support/workers.js';
 
 const SLOW_TO_LOAD = new URL('../programs/slow_to_load.js', import.meta.url);
 
@@ -16,9 +16,9 @@ test.serial('a worker that hangs while it loads its module is replaced', async (
   t.teardown(() => rmSync(folder, { recursive: true }));
   process.env['PHXQUEUE_TEST_MARKER'] = join(folder, 'marker');
   const limits = { handler_deadline_ms: 500, handler_grace_ms: 0, silence_ms: 1_500 };
-  const { store, lines } = await start(t, { nproc: 1, handler_modules: { 1: SLOW_TO_LOAD }, ...limits });
+  const { store, lines } = await startWorkers(t, { nproc: 1, handler_modules: { 1: SLOW_TO_LOAD }, ...limits });
   store.put(0, [queueItem('a')]);
-  await lines.match(/^error: worker 0 has not loaded its handler modules within 2000 ms; killed/);
+  await lines.match(/^error: killed a worker that did not load its handler modules in time worker=0 limit_ms=2000/);
   await store.until(() => store.acknowledged(0) === 1, 'the next worker has handled the item');
   t.pass();
 });
@@ -30,10 +30,10 @@ for (const [how, exec_path] of [
   test.serial(`a worker is started again if fork ${how}`, async (t) => {
     const { execPath } = process;
     process.execPath = exec_path;
-    const { store, lines } = await start(t, { nproc: 1 }).finally(() => {
+    const { store, lines } = await startWorkers(t, { nproc: 1 }).finally(() => {
       process.execPath = execPath;
     });
-    await lines.match(/^error: worker 0 died/);
+    await lines.match(/^error: worker exited worker=0/);
     store.put(0, [queueItem('a')]);
     await store.until(() => store.acknowledged(0) === 1, 'the next worker has handled the item');
     t.pass();

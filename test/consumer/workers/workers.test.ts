@@ -1,32 +1,46 @@
 import { join } from 'node:path';
 import test from 'ava';
+import { type LogFields, SILENT_LOGGER } from '../../../src/ts/common/logger.js';
 import { queueItem } from '../../support/items.js';
-import { start } from '../../support/workers.js';
+import { until } from '../../support/patience.js';
+import { startWorkers } from '../../support/workers.js';
 
-test('workers share the queues, report what they did, and leave when told', async (t) => {
-  const { consumer, store, lines } = await start(t);
+test('workers share the queues, report their stats, and exit on stop', async (t) => {
+  const { consumer, store, lines } = await startWorkers(t);
   for (const queue_id of [0, 1, 2]) store.put(queue_id, [queueItem(`in ${queue_id}`, 1n)]);
   await store.until(() => [0, 1, 2].every((queue_id) => store.acknowledged(queue_id) === 1), 'all are acknowledged');
-  await lines.match(/worker 0, process \d+, serves 2 queues/);
-  await lines.match(/worker 1, process \d+, serves 1 queues/);
-  t.is(consumer.obstacle, null);
+  await lines.match(/worker is ready worker=0 worker_pid=\d+ queues=2/);
+  await lines.match(/worker is ready worker=1 worker_pid=\d+ queues=1/);
+  t.is(consumer.not_ready_reason, null);
   const pids = consumer.worker_pids;
   t.is(pids.length, 2);
   await consumer.stop();
-  t.is(consumer.figures.counts.handled, 3);
-  t.is(consumer.figures.lags.length, 3);
+  t.is(consumer.stats.counts.handled, 3);
+  t.is(consumer.stats.lags.length, 3);
   for (const pid of pids) t.throws(() => process.kill(pid, 0), { code: 'ESRCH' });
 });
 
+test("passes the fields of a worker's log lines to the logger option", async (t) => {
+  const errors: [LogFields | string, string | undefined][] = [];
+  const error = (first: LogFields | string, message?: string): void => void errors.push([first, message]);
+  const { store, lines } = await startWorkers(t, { nproc: 1, logger: { ...SILENT_LOGGER, error } });
+  const item = queueItem('a', 2n ** 60n + 1n);
+  if (item.meta !== undefined) item.meta.handle_id = 77;
+  store.put(0, [item]);
+  await until('the failure is logged', () => errors.length > 0);
+  t.like(errors[0], [{ queue: '1/1/0', cursor_id: '1', handle_id: 77, uin: '1152921504606846977' }, 'item failed']);
+  t.deepEqual(lines.all, [], 'logger takes precedence over log');
+});
+
 test('a worker that is killed is replaced, and its items are delivered again', async (t) => {
-  const { folder, consumer, store, lines } = await start(t, { nproc: 1 });
+  const { folder, consumer, store, lines } = await startWorkers(t, { nproc: 1 });
   const stall = join(folder, 'stall');
   store.put(0, [queueItem('before', 1n), queueItem(stall, 1n), queueItem('after', 1n)]);
   const [, pid] = await lines.match(/stalls (\d+)/);
-  await store.until(() => store.acknowledged(0) === 1, 'what is done with is acknowledged');
+  await store.until(() => store.acknowledged(0) === 1, 'the finished item is acknowledged');
   process.kill(Number(pid), 'SIGKILL');
-  await lines.match(/worker 0 died \(signal SIGKILL\)/);
-  t.not(consumer.obstacle, null);
+  await lines.match(/worker exited worker=0 reason="signal SIGKILL"/);
+  t.not(consumer.not_ready_reason, null);
   await store.until(() => store.acknowledged(0) === 3, 'all are acknowledged');
   await lines.match(/handled after/);
   t.deepEqual(
@@ -37,18 +51,18 @@ test('a worker that is killed is replaced, and its items are delivered again', a
 });
 
 test('a worker that gets SIGTERM finishes its work and is replaced', async (t) => {
-  const { consumer, store, lines } = await start(t, { nproc: 1 });
-  await lines.match(/worker 0, process \d+/);
+  const { consumer, store, lines } = await startWorkers(t, { nproc: 1 });
+  await lines.match(/worker is ready worker=0/);
   const [pid] = consumer.worker_pids;
   process.kill(Number(pid), 'SIGTERM');
-  await lines.match(/worker 0 died \(exit code 0\)/);
+  await lines.match(/worker exited worker=0 reason="exit code 0"/);
   store.put(0, [queueItem('a')]);
-  await store.until(() => store.acknowledged(0) === 1, 'the successor has handled it');
+  await store.until(() => store.acknowledged(0) === 1, 'the replacement has handled the item');
   t.not(consumer.worker_pids[0], pid);
 });
 
-test('a worker that does not leave within the grace is killed', async (t) => {
-  const { folder, consumer, store, lines } = await start(t, { nproc: 1, grace_ms: 10 });
+test('a worker with a stuck handler is gone after stop, and its item stays unacknowledged', async (t) => {
+  const { folder, consumer, store, lines } = await startWorkers(t, { nproc: 1, grace_ms: 10 });
   store.put(0, [queueItem(join(folder, 'stall'))]);
   await lines.match(/stalls (\d+)/);
   const [pid] = consumer.worker_pids;
@@ -57,16 +71,16 @@ test('a worker that does not leave within the grace is killed', async (t) => {
   t.is(store.acknowledged(0), 0);
 });
 
-test('a module without a handler makes its worker say so, and no item is lost', async (t) => {
-  const { consumer, store, lines } = await start(t, {
+test('a worker reports a module that exports no handler, and no item is lost', async (t) => {
+  const { consumer, store, lines } = await startWorkers(t, {
     nproc: 1,
     handler_modules: { 1: new URL('../../support/handlers/not_a_handler.js', import.meta.url) },
   });
   store.put(0, [queueItem('a')]);
   await lines.match(
-    /worker 0 cannot start: .*not_a_handler\.js has no function as its default export, and none that is named batch/,
+    /worker cannot start worker=0 .*not_a_handler\.js must export a function as its default export or as \\"batch\\"/,
   );
-  await lines.match(/worker 0 died/);
+  await lines.match(/worker exited worker=0/);
   t.is(store.acknowledged(0), 0);
-  t.not(consumer.obstacle, null);
+  t.not(consumer.not_ready_reason, null);
 });

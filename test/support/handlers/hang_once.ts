@@ -2,8 +2,9 @@ import { existsSync, writeFileSync } from 'node:fs';
 import type { ConsumedItem, HandlerContext, HandlerResult } from '../../../src/ts/consumer/handler.js';
 
 /**
- * `hang`: the first attempt never ends, whatever its signal says. `spin <path>`: keeps the event loop for ever, unless
- * that file is there; the first time it makes it. Anything else is fine. The log says which process handles what.
+ * Logs each delivery with the process id. The item `hang` never finishes its first attempt, and ignores its signal. The
+ * item `spin <path>` creates that file and blocks the event loop forever, unless the file already exists. Other items
+ * succeed.
  */
 export default async function hangOnce(item: ConsumedItem, context: HandlerContext): Promise<HandlerResult> {
   const text = Buffer.from(item.buffer).toString();

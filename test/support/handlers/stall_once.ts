@@ -1,7 +1,7 @@
 import { existsSync, writeFileSync } from 'node:fs';
 import type { ConsumedItem, HandlerContext, HandlerResult } from '../../../src/ts/consumer/handler.js';
 
-/** An item whose text is a path keeps its handler busy for ever, unless that file is there; the first time it makes it. */
+/** If an item's text is the path of a missing file, creates the file and never finishes. Other items succeed. */
 export default async function stallOnce(item: ConsumedItem, context: HandlerContext): Promise<HandlerResult> {
   const text = Buffer.from(item.buffer).toString();
   if (text.startsWith('/') && !existsSync(text)) {

@@ -1,15 +1,21 @@
-import type { ConsumerConfig, StoreConfig, TopicFiles } from '../../config/global_config.js';
+/**
+ * Assignment decides which queues a consumer serves. Each consumer computes its share from a consistent-hash ring of
+ * weighted consumers. The weights come from the configuration or from a scheduler (dynamic_weights.ts). Where there is
+ * neither a scheduler nor a lock, the stores reassign the queues of a dead consumer (takeover.ts).
+ */
+
+import type { ConsumerConfig, TopicFiles } from '../../config/global_config.js';
 import { servesPub } from '../../config/serves_pub.js';
 import type { TopicConfig } from '../../config/topic.js';
 import { ConsumerRing } from '../../protocol/ring.js';
-import { type AssignedQueue, queueKey } from '../assigned_queue.js';
+import { type AssignedQueue, type QueueProgress, queueKey } from '../assigned_queue.js';
 
-/** What a consumer weighs now, where that is not what is configured. */
+/** Returns a consumer's current weight, given its address and its configured weight. */
 export type WeightOf = (addr: ConsumerConfig['addr'], configured: number) => number;
 
 /**
- * The queues that a consumer serves, by the configured weights, or those of `weightOf` in groups that a scheduler weighs:
- * group by group ascending, within a group by store, pub, place in the pub's chain, queue. All consumers that know the same
+ * Returns the queues that the consumer `own` serves, ordered by consumer group, store, pub, retry chain and queue.
+ * `weightOf` overrides the configured weights in consumer groups that use a scheduler. All consumers that know the same
  * weights compute the same owner for each queue.
  */
 export function assignQueues(files: TopicFiles, own: ConsumerConfig, weightOf?: WeightOf): AssignedQueue[] {
@@ -17,27 +23,27 @@ export function assignQueues(files: TopicFiles, own: ConsumerConfig, weightOf?: 
     const serves = (consumer: ConsumerConfig): boolean =>
       groupsServed(files.topic, consumer).includes(consumer_group_id);
     const is_dynamic = hasScheduler(files, consumer_group_id);
-    const weighed = files.consumers.filter(serves).map((consumer) => {
+    const weighted = files.consumers.filter(serves).map((consumer) => {
       const { addr, scale } = consumer;
       return { consumer, addr, scale: is_dynamic && weightOf !== undefined ? weightOf(addr, scale) : scale };
     });
-    const ring = new ConsumerRing(weighed);
+    const ring = new ConsumerRing(weighted);
     return queuesOfGroup(files, consumer_group_id).filter(
       ({ store_id, queue_id }) => ring.owner(consumer_group_id, store_id, queue_id)?.consumer === own,
     );
   });
 }
 
-/** Gives each of `nproc` workers its share, one queue after the other, so that none is left over. */
+/** Distributes the queues over `nproc` workers, round-robin. */
 export function spreadQueues(queues: readonly AssignedQueue[], nproc: number): AssignedQueue[][] {
   const shares: AssignedQueue[][] = Array.from({ length: nproc }, () => []);
-  for (const [position, queue] of queues.entries()) shares[position % nproc]?.push(queue);
+  for (const [index, queue] of queues.entries()) shares[index % nproc]?.push(queue);
   return shares;
 }
 
 /**
- * The shares of workers that have some already: what one serves stays with it, since another one that took it over could
- * meet items that are still in work. What is new goes to those that have least.
+ * Updates the workers' shares. A queue stays with its worker, because another worker could fetch items that the first
+ * one is still handling. Each new queue goes to the worker that has the fewest.
  */
 export function respreadQueues(
   queues: readonly AssignedQueue[],
@@ -58,7 +64,18 @@ export function respreadQueues(
   return shares;
 }
 
-/** The groups that a consumer serves, ascending: those it lists, or all, but none that the topic says to ignore. */
+/** Returns the percentage of workers that have items in flight. Without workers, this process is the only one. */
+export function busyPercent(progress: readonly QueueProgress[], shares: readonly (readonly AssignedQueue[])[]): number {
+  const busy = new Set(progress.filter(({ in_flight }) => in_flight > 0).map(queueKey));
+  if (shares.length === 0) return busy.size > 0 ? 100 : 0;
+  const busy_shares = shares.filter((share) => share.some((queue) => busy.has(queueKey(queue))));
+  return Math.round((100 * busy_shares.length) / shares.length);
+}
+
+/**
+ * Returns the consumer groups that a consumer serves, in ascending order: those that it lists (all, if it lists none),
+ * except those that the topic ignores.
+ */
 export function groupsServed({ consumer_groups, topic }: TopicConfig, consumer: ConsumerConfig): number[] {
   const listed = new Set(consumer.consumer_group_ids);
   const ignored = new Set(topic.consumer_ignore_consumer_group_ids);
@@ -68,20 +85,20 @@ export function groupsServed({ consumer_groups, topic }: TopicConfig, consumer: 
     .sort((a, b) => a - b);
 }
 
-/** Whether a queue of the group is served by who holds its lock: as the topic says, where it has lock servers. */
+/** Whether the consumer group's queues are served under locks: it asks for them, and the topic has lock servers. */
 export function needsLocks({ topic, locks }: TopicFiles, consumer_group_id: number): boolean {
   return locks.length > 0 && topic.consumerGroup(consumer_group_id)?.skip_lock === 0;
 }
 
-/** Whether a scheduler says what the group's consumers weigh. */
+/** Whether a scheduler sets the weights in the consumer group: it asks for that, and the topic has a scheduler. */
 export function hasScheduler({ topic, scheduler }: TopicFiles, consumer_group_id: number): boolean {
   return scheduler.addrs.length > 0 && topic.consumerGroup(consumer_group_id)?.use_dynamic_scale === 1;
 }
 
-/** All queues that a group consumes, each once. */
+/** Returns all queues that a consumer group reads, without duplicates. */
 function queuesOfGroup({ topic, stores }: TopicFiles, consumer_group_id: number): AssignedQueue[] {
   const queues = new Map<string, AssignedQueue>();
-  for (const store of [...stores].sort(byStoreId)) {
+  for (const store of [...stores].sort((a, b) => a.store_id - b.store_id)) {
     const served = topic.pubs.filter(({ pub_id }) => servesPub(store, pub_id));
     for (const pub of [...served].sort((a, b) => a.pub_id - b.pub_id)) {
       if (!pub.consumer_group_ids.includes(consumer_group_id)) continue;
@@ -92,8 +109,4 @@ function queuesOfGroup({ topic, stores }: TopicFiles, consumer_group_id: number)
     }
   }
   return [...queues.values()];
-}
-
-function byStoreId(a: StoreConfig, b: StoreConfig): number {
-  return a.store_id - b.store_id;
 }

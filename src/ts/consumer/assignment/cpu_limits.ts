@@ -1,4 +1,4 @@
-/** Reads the limits that Linux puts on this process's CPU use: cgroup quotas (v1 and v2) and the set of allowed CPUs. */
+/** Reads the CPU limits that Linux puts on this process: cgroup quotas (v1 and v2) and the set of allowed CPUs. */
 import { readFileSync } from 'node:fs';
 import { posix } from 'node:path';
 
@@ -11,7 +11,7 @@ export interface CpuQuota {
   readonly folder: string;
   /** The quota in CPUs: 0.5 is half of one CPU. */
   readonly cpus: number;
-  /** CPU time that all its processes have used so far. */
+  /** Total CPU time that the cgroup's processes have used. */
   readonly used_ms: number;
 }
 
@@ -24,7 +24,7 @@ export function readText(path: string): string {
   }
 }
 
-/** The quotas of this process's cgroup and of its visible ancestors. Empty if there are none, or on other systems. */
+/** Returns the quotas of this process's cgroup and its visible ancestors. Empty on systems other than Linux. */
 export function cpuQuotas(read: ReadText): CpuQuota[] {
   const foldersOf = cgroupFolders(read);
   const v2 = foldersOf('').map((folder): CpuQuota => {
@@ -44,7 +44,7 @@ export function cpuQuotas(read: ReadText): CpuQuota[] {
   return [...v2, ...v1].filter(({ cpus, used_ms }) => cpus > 0 && used_ms >= 0);
 }
 
-/** Returns a test for whether this process may run on a CPU, by its number. Without a known set every CPU passes. */
+/** Returns a predicate for the CPU numbers that this process may run on. If the set is unknown, every CPU passes. */
 export function allowedCpus(read: ReadText): (cpu: number) => boolean {
   const list = /^Cpus_allowed_list:\s*(\S+)/m.exec(read('/proc/self/status'))?.[1];
   if (list === undefined) return () => true;
@@ -52,7 +52,10 @@ export function allowedCpus(read: ReadText): (cpu: number) => boolean {
   return (cpu) => ranges.some(([first = 0, last = first]) => first <= cpu && cpu <= last);
 }
 
-/** Returns a function that lists the folders of this process's cgroup and its ancestors for a v1 controller, or '' for v2. */
+/**
+ * Returns a function that lists the folders of this process's cgroup and its ancestors. Its argument is the name of a
+ * v1 controller, or '' for v2.
+ */
 function cgroupFolders(read: ReadText): (controller: string) => string[] {
   const memberships = [...read('/proc/self/cgroup').matchAll(/^\d+:([^:]*):(.*)$/gm)];
   const mounts = [...read('/proc/self/mountinfo').matchAll(/^\S+ \S+ \S+ (\S+) (\S+) .* - (cgroup2?) \S+ (\S+)$/gm)];

@@ -1,41 +1,41 @@
-/**
- * The weights of a topic's consumers as its scheduler tells them. Asked for again and again, with this consumer's load. If no
- * scheduler answers, the last ones are kept; after a long time, and before the first answer, the configured ones count.
- */
-
 import { pause } from '../../common/backoff.js';
+import type { Logger } from '../../common/logger.js';
 import type { TopicFiles } from '../../config/global_config.js';
 import { PhxError } from '../../errors.js';
 import { type AddrScale, decode, encode } from '../../protocol/messages.js';
 import { RetCode, retCodeName } from '../../protocol/ret_code.js';
 import type { MasterClient } from '../../rpc/client/master_client.js';
 
-/** Weights of a scheduler that does not answer any more count so long, in milliseconds. */
+/** How long the last weights stay in use after the scheduler has stopped answering. */
 const KEEP_MS = 600_000;
 const CALL_TIMEOUT_MS = 2_000;
 
-/** A consumer, by its address. */
+/** The address that identifies a consumer. */
 export interface ConsumerAddress {
   readonly ip: string;
   readonly port: number;
 }
 
+/** Dependencies of `DynamicWeights`. */
 export interface DynamicWeightsOptions {
   readonly own: ConsumerAddress;
-  /** The configuration as it is now. */
+  /** Returns the current configuration. */
   readonly files: () => TopicFiles;
-  /** What this consumer has to do now, in percent: its machine's processors, and its workers. */
+  /** Returns this consumer's load in percent: CPU use, and the share of busy workers. */
   readonly load: () => { readonly cpu: number; readonly proc_used_ratio: number };
-  /** Whether anybody needs the weights now; default: always. */
+  /** Whether to poll now; by default always. A scheduler treats a consumer that stops polling as dead. */
   readonly isWanted?: () => boolean;
   readonly schedulers: Pick<MasterClient, 'call'>;
-  /** The weights are others now. */
+  /** Called when the weights have changed. */
   readonly onChange: () => void;
-  readonly log: (level: 'info' | 'warn', line: string) => void;
+  readonly logger: Logger;
   readonly now_ms?: () => number;
 }
 
-/** See the head of this file. */
+/**
+ * Polls the topic's scheduler for the weights of all consumers, and reports this consumer's load with each request. The
+ * configured weights apply before the first answer, and again when no scheduler has answered for ten minutes.
+ */
 export class DynamicWeights {
   readonly #options: DynamicWeightsOptions;
   readonly #now_ms: () => number;
@@ -43,53 +43,52 @@ export class DynamicWeights {
   #running: Promise<void> | null = null;
   #weights: ReadonlyMap<string, number> | null = null;
   #answered_ms = 0;
-  /** Why there are no weights of now; null if there are. */
-  #obstacle: string | null = null;
+  #error: string | null = null;
 
   constructor(options: DynamicWeightsOptions) {
     this.#options = options;
     this.#now_ms = options.now_ms ?? (() => performance.now());
   }
 
-  /** Begins to ask. */
+  /** Starts polling. */
   start(): void {
     this.#running ??= this.#run();
   }
 
-  /** Resolves when nothing is asked any more. */
+  /** Stops polling, and waits for the request in flight. */
   async close(): Promise<void> {
     this.#stop.abort();
     await this.#running;
   }
 
-  /** Why no scheduler tells weights now, for people; null if one does. */
-  get obstacle(): string | null {
-    return this.#obstacle;
+  /** Why the last poll failed, or null if it succeeded. */
+  get error(): string | null {
+    return this.#error;
   }
 
-  /** The weight of a consumer that is configured with `configured`; that where no scheduler knows it. */
+  /** Returns the scheduler's weight for a consumer, or `configured` if there is none. */
   weightOf({ ip, port }: ConsumerAddress, configured: number): number {
     return this.#weights?.get(`${ip}:${port}`) ?? configured;
   }
 
-  /** Asks once. */
-  async ask(): Promise<void> {
-    const why = await this.#answer();
+  /** Polls the scheduler once. */
+  async poll(): Promise<void> {
+    const answer = await this.#request();
     const now_ms = this.#now_ms();
-    if (typeof why !== 'string') {
+    if (typeof answer !== 'string') {
       this.#answered_ms = now_ms;
-      if (this.#obstacle !== null) this.#options.log('info', 'a scheduler tells the weights');
-      this.#obstacle = null;
-      if (why !== null) this.#use(new Map(why.map(({ addr, scale }) => [`${addr?.ip}:${addr?.port}`, scale])));
+      if (this.#error !== null) this.#options.logger.info('scheduler is answering again');
+      this.#error = null;
+      if (answer !== null) this.#use(new Map(answer.map(({ addr, scale }) => [`${addr?.ip}:${addr?.port}`, scale])));
       return;
     }
-    if (this.#obstacle === null) {
-      const kept = this.#weights === null ? 'configured weights count' : 'the last weights are kept';
-      this.#options.log('warn', `no scheduler tells weights, ${kept}: ${why}`);
+    if (this.#error === null) {
+      const weights = this.#weights === null ? 'configured' : 'last_known';
+      this.#options.logger.warn({ weights, error: answer }, 'cannot get weights from a scheduler');
     }
-    this.#obstacle = why;
+    this.#error = answer;
     if (this.#weights !== null && now_ms - this.#answered_ms >= KEEP_MS) {
-      this.#options.log('warn', 'no scheduler told weights for so long that the configured ones count');
+      this.#options.logger.warn('scheduler weights have expired; using the configured weights');
       this.#use(null);
     }
   }
@@ -97,17 +96,17 @@ export class DynamicWeights {
   async #run(): Promise<void> {
     const { signal } = this.#stop;
     while (!signal.aborted) {
-      if (this.#options.isWanted?.() !== false) await this.ask();
+      if (this.#options.isWanted?.() !== false) await this.poll();
       await pause(this.#options.files().topic.topic.scheduler_get_scale_interval_s * 1_000, signal);
     }
   }
 
-  /** The weights; null: a scheduler leads that does not know them yet; or why there is no answer. */
-  async #answer(): Promise<AddrScale[] | string | null> {
+  /** Resolves to the weights, to null if the leading scheduler has none yet, or to an error message. */
+  async #request(): Promise<AddrScale[] | string | null> {
     const { own, files, load, schedulers } = this.#options;
     const { info, scheduler } = files();
     const { topic_id } = info;
-    if (scheduler.addrs.length === 0) return 'none is configured';
+    if (scheduler.addrs.length === 0) return 'no scheduler is configured';
     const request = { topic_id, addr: { ip: own.ip, port: own.port, paxos_port: 0 }, load_info: load() };
     try {
       const { result, body } = await schedulers.call({
@@ -131,12 +130,12 @@ export class DynamicWeights {
   }
 
   #use(weights: ReadonlyMap<string, number> | null): void {
-    const before = textOf(this.#weights);
+    const before = fingerprint(this.#weights);
     this.#weights = weights;
-    if (textOf(weights) !== before && !this.#stop.signal.aborted) this.#options.onChange();
+    if (fingerprint(weights) !== before && !this.#stop.signal.aborted) this.#options.onChange();
   }
 }
 
-function textOf(weights: ReadonlyMap<string, number> | null): string {
+function fingerprint(weights: ReadonlyMap<string, number> | null): string {
   return weights === null ? '' : JSON.stringify([...weights].sort());
 }

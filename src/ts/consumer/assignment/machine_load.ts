@@ -4,15 +4,15 @@ import { allowedCpus, cpuQuotas, type ReadText, readText } from './cpu_limits.js
 
 type ReadCpus = () => readonly Pick<CpuInfo, 'times'>[];
 
-/** Running totals of the CPU time that was used and that was available under one limit. */
+/** Running totals of used and available CPU time under one limit. */
 interface Times {
   readonly busy_ms: number;
   readonly all_ms: number;
 }
 
 /**
- * Measures how much of the available CPU time was used since the last call. The CPUs that the process may run on and each
- * cgroup quota above it are separate limits, and the one that is closest to exhaustion counts.
+ * Measures how much of the available CPU time was used since the last call. The CPUs that the process may run on and
+ * each cgroup quota above it are separate limits, and the one that is closest to exhaustion counts.
  */
 export class MachineLoad {
   readonly #readCpus: ReadCpus;
@@ -20,7 +20,7 @@ export class MachineLoad {
   readonly #now_ms: () => number;
   #last: ReadonlyMap<string, Times>;
 
-  /** The arguments are for tests. */
+  /** Tests replace the sources of CPU times, files and time. */
   constructor(readCpus: ReadCpus = cpus, read: ReadText = readText, now_ms = (): number => performance.now()) {
     this.#readCpus = readCpus;
     this.#read = read;
@@ -28,7 +28,7 @@ export class MachineLoad {
     this.#last = this.#times();
   }
 
-  /** From 0 to 100, as a whole number; 0 if no time has passed. */
+  /** Returns the load since the last call as an integer from 0 to 100. It is 0 if no time has passed. */
   percent(): number {
     const before = this.#last;
     this.#last = this.#times();
@@ -40,7 +40,9 @@ export class MachineLoad {
     return Math.round(100 * Math.min(1, share));
   }
 
-  /** A key includes the size of its limit, so that totals from before and after a resize are not compared. */
+  /**
+   * Reads the totals of each limit. A key includes the limit's size, so that totals are not compared across a resize.
+   */
   #times(): Map<string, Times> {
     const all = this.#readCpus();
     const isAllowed = allowedCpus(this.#read);

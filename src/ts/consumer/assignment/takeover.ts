@@ -1,9 +1,3 @@
-/**
- * Queues whose own consumers do not poll, and which this one serves until they do: each replica of the stores is asked now and then which
- * ones that are. Only for groups whose queues are divided by the configured weights: where there are locks or schedulers, these see to it.
- * A store of the C++ original does not know the question; its queues wait for their consumer.
- */
-
 import { pause } from '../../common/backoff.js';
 import type { TopicFiles } from '../../config/global_config.js';
 import { findConsumer } from '../../config/server/own_address.js';
@@ -15,36 +9,41 @@ import { type AssignedQueue, queueKey } from '../assigned_queue.js';
 import { groupsServed, hasScheduler, needsLocks } from './assignment.js';
 import type { ConsumerAddress } from './dynamic_weights.js';
 
-/** A queue is missed after consumer_takeover_s; so often in that time is asked. */
-const ASKS = 4;
-/** Longest time between two questions, in milliseconds: so long a consumer that is back shares its queues. */
-const ASK_MS_MAX = 2_500;
+/** Number of polls within `consumer_takeover_s`, the time after which a store reassigns an unpolled queue. */
+const POLLS_PER_TIMEOUT = 4;
+/** Longest poll interval. It bounds how long this consumer keeps a queue after the owner has returned. */
+const POLL_MS_MAX = 2_500;
 const CALL_TIMEOUT_MS = 1_000;
-/** How often a server is asked again that does not know the question, in milliseconds. */
-const UNKNOWN_AGAIN_MS = 60_000;
+/** How long a server that does not support TakeOver is skipped. */
+const UNSUPPORTED_RETRY_MS = 60_000;
 
+/** Dependencies of `Takeover`. */
 export interface TakeoverOptions {
   readonly own: ConsumerAddress;
-  /** The configuration as it is now. */
+  /** Returns the current configuration. */
   readonly files: () => TopicFiles;
-  /** Whether this consumer can serve more; if not, others also get what it took over. */
-  readonly isFit: () => boolean;
+  /** Whether this consumer can serve more queues. If not, the stores also reassign the queues that it took over. */
+  readonly canServe: () => boolean;
   readonly client: Pick<RpcClient, 'call'>;
-  /** The queues are others now. */
+  /** Called when the set of taken-over queues has changed. */
   readonly onChange: () => void;
   /** Monotonic clock. */
   readonly now_ms?: () => number;
 }
 
-/** See the head of this file. */
+/**
+ * Tracks the queues that this consumer serves because their owners have stopped polling them. It learns of them by
+ * polling every replica of every store. Consumer groups with locks or a scheduler do not take part, because those
+ * mechanisms already replace dead consumers. The C++ store has no TakeOver method, so its queues wait for their owner.
+ */
 export class Takeover {
   readonly #options: TakeoverOptions;
   readonly #now_ms: () => number;
   readonly #stop = new AbortController();
-  /** By key. */
+  /** Keyed by `queueKey`. */
   readonly #taken_over = new Map<string, AssignedQueue>();
-  /** Until when servers are left alone that do not know the question. */
-  readonly #unknowing = new Map<string, number>();
+  /** For each server that does not support TakeOver, the time at which to try it again. */
+  readonly #unsupported_until_ms = new Map<string, number>();
   #running: Promise<void> | null = null;
 
   constructor(options: TakeoverOptions) {
@@ -52,7 +51,7 @@ export class Takeover {
     this.#now_ms = options.now_ms ?? (() => performance.now());
   }
 
-  /** The queues that this consumer serves in place of others. */
+  /** The queues that this consumer serves for other consumers. */
   get queues(): readonly AssignedQueue[] {
     const groups = this.#groups();
     const { stores } = this.#options.files();
@@ -61,43 +60,43 @@ export class Takeover {
     );
   }
 
-  /** Begins to ask. */
+  /** Starts polling. */
   start(): void {
     this.#running ??= this.#run();
   }
 
-  /** Resolves when nothing is asked any more. */
+  /** Stops polling, and waits for the requests in flight. */
   async close(): Promise<void> {
     this.#stop.abort();
     await this.#running;
   }
 
-  /** Asks all replicas of all stores once. */
-  async ask(): Promise<void> {
-    const before = this.#text();
+  /** Polls every replica of every store once. */
+  async poll(): Promise<void> {
+    const before = this.#fingerprint();
     const groups = this.#groups();
     if (groups.length === 0) this.#taken_over.clear();
     else {
-      const willing = this.#options.isFit() ? groups : [];
-      const asked = this.#options.files().stores.flatMap(({ store_id, addrs }) => {
-        return addrs.map((addr) => this.#askReplica(store_id, addr, willing));
+      const willing = this.#options.canServe() ? groups : [];
+      const polls = this.#options.files().stores.flatMap(({ store_id, addrs }) => {
+        return addrs.map((addr) => this.#pollReplica(store_id, addr, willing));
       });
-      await Promise.all(asked);
+      await Promise.all(polls);
     }
-    if (this.#text() !== before && !this.#stop.signal.aborted) this.#options.onChange();
+    if (this.#fingerprint() !== before && !this.#stop.signal.aborted) this.#options.onChange();
   }
 
   async #run(): Promise<void> {
     const { signal } = this.#stop;
     while (!signal.aborted) {
-      await this.ask();
+      await this.poll();
       const { consumer_takeover_s } = this.#options.files().topic.topic;
-      const ask_ms = consumer_takeover_s === 0 ? ASK_MS_MAX : (consumer_takeover_s * 1_000) / ASKS;
-      await pause(Math.min(ASK_MS_MAX, ask_ms), signal);
+      const poll_ms = consumer_takeover_s === 0 ? POLL_MS_MAX : (consumer_takeover_s * 1_000) / POLLS_PER_TIMEOUT;
+      await pause(Math.min(POLL_MS_MAX, poll_ms), signal);
     }
   }
 
-  /** The groups whose queues may be taken over, by this consumer. */
+  /** Returns the consumer groups in which this consumer may take queues over. */
   #groups(): number[] {
     const files = this.#options.files();
     const own = findConsumer(files, this.#options.own);
@@ -105,9 +104,9 @@ export class Takeover {
     return groupsServed(files.topic, own).filter((group) => !needsLocks(files, group) && !hasScheduler(files, group));
   }
 
-  async #askReplica(store_id: number, addr: RpcAddress, consumer_group_ids: readonly number[]): Promise<void> {
-    const where = `${addr.ip}:${addr.port}`;
-    if ((this.#unknowing.get(where) ?? 0) > this.#now_ms()) return;
+  async #pollReplica(store_id: number, addr: RpcAddress, consumer_group_ids: readonly number[]): Promise<void> {
+    const address = `${addr.ip}:${addr.port}`;
+    if ((this.#unsupported_until_ms.get(address) ?? 0) > this.#now_ms()) return;
     const { own, files, client } = this.#options;
     const { info } = files();
     const { ip, port } = own;
@@ -124,9 +123,10 @@ export class Takeover {
       const options = { signal: this.#stop.signal, timeout_ms: CALL_TIMEOUT_MS };
       const { result, body } = await client.call(addr, 'store', 'TakeOver', request, options);
       if (result === RetCode.OK) this.#use(store_id, decode('TakeOverResponse', body));
-      else if (result === TransportResult.BROKEN) this.#unknowing.set(where, this.#now_ms() + UNKNOWN_AGAIN_MS);
+      else if (result === TransportResult.BROKEN)
+        this.#unsupported_until_ms.set(address, this.#now_ms() + UNSUPPORTED_RETRY_MS);
     } catch (error) {
-      // Who does not answer is asked again soon; until then everything stays as it is.
+      // The next poll tries this replica again. Until then the set of queues stays as it is.
       if (!(error instanceof PhxError)) throw error;
     }
   }
@@ -140,7 +140,7 @@ export class Takeover {
     for (const queue of taken_over.map(ofStore)) this.#taken_over.set(queueKey(queue), queue);
   }
 
-  #text(): string {
+  #fingerprint(): string {
     return [...this.#taken_over.keys()].sort().join(' ');
   }
 }

@@ -3,18 +3,18 @@ import type { ConsumedItem } from '../handler.js';
 
 /** A fetched item, with what the consumer has learned about its deliveries. */
 export interface DeliveredItem extends FetchedItem {
-  /** Earlier deliveries from this queue that ended with the process. They are not part of `count`. */
+  /** Number of earlier deliveries from this queue during which the process crashed. `count` excludes them. */
   crashes?: number;
   /** Why the last delivery failed. */
   failure?: string;
 }
 
-/** The number of an item's present delivery, from 1. */
+/** Returns the number of the item's current delivery attempt, starting at 1. */
 export function attemptOf({ count, crashes = 0 }: DeliveredItem): number {
   return count + crashes + 1;
 }
 
-/** An item of the wire as a handler gets it. */
+/** Converts an item from its wire form to the form that handlers receive. Does not decompress it. */
 export function consumedItem(item: QItem): ConsumedItem {
   const { meta } = item;
   return {
@@ -36,7 +36,7 @@ function cookiesOf(cookies: Cookies | undefined): Record<string, Uint8Array> {
   return cookies === undefined ? {} : Object.fromEntries(cookies.cookies.map(({ key, val }) => [key, val]));
 }
 
-/** The time of an item or a meta, in milliseconds since 1970. */
+/** Returns the add time of an item or of its meta, in Unix milliseconds. */
 export function atimeMs({ atime, atime_ms }: Pick<QItem, 'atime' | 'atime_ms'>): number {
   return Number(atime) * 1000 + atime_ms;
 }

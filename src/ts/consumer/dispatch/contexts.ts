@@ -1,6 +1,6 @@
 /**
- * What handlers get beside their items. There is one for each run, so it has to be cheap: the signal is made when somebody asks
- * for it, by one accessor for all. It is a property of the object itself, so that a copy of a context has it too.
+ * The context objects that handlers receive. Each handler call allocates one, so they must be cheap: one shared getter
+ * creates `signal` on first use. The getter is an own property, so that `{ ...context }` copies the signal.
  */
 import type { FencedQueue } from '../assigned_queue.js';
 import type { BatchContext, ConsumedItem, DeliveryContext, HandlerContext } from '../handler.js';
@@ -10,7 +10,7 @@ type ContextLog = DeliveryContext['log'];
 
 const RUN = Symbol('run');
 
-const signal_property = {
+const SIGNAL_PROPERTY = {
   enumerable: true,
   configurable: true,
   get(this: { readonly [RUN]: HandlerRun }): AbortSignal {
@@ -38,11 +38,11 @@ class RunContext implements DeliveryContext {
     this.deadline_at_ms = run.deadline_at_ms;
     this.log = log;
     this[RUN] = run;
-    Object.defineProperty(this, 'signal', signal_property);
+    Object.defineProperty(this, 'signal', SIGNAL_PROPERTY);
   }
 }
 
-/** For a handler of single items. */
+/** The context of a single-item handler. */
 export class SingleContext extends RunContext implements HandlerContext {
   readonly cursor_id: bigint;
   readonly attempt: number;
@@ -63,8 +63,8 @@ export class SingleContext extends RunContext implements HandlerContext {
   }
 }
 
-/** For a batch handler. */
-export class ManyContext extends RunContext implements BatchContext {
+/** The context of a batch handler. */
+export class BatchHandlerContext extends RunContext implements BatchContext {
   readonly updateBuffer: BatchContext['updateBuffer'];
 
   constructor(

@@ -1,131 +1,136 @@
+/**
+ * Dispatch runs the handlers of fetched items. `Delivery` orders the items by key (lanes.ts), `ItemHandling` calls the
+ * handler under a deadline (handler_run.ts), and isolation.ts finds items that crash the process.
+ */
+
 import { setMaxListeners } from 'node:events';
 import { Backoff, type BackoffLimits, pause } from '../../common/backoff.js';
+import type { Logger } from '../../common/logger.js';
 import { startTimer } from '../../common/timers.js';
 import type { TopicConfig } from '../../config/topic.js';
 import type { QItem } from '../../protocol/messages.js';
-import { type AssignedQueue, type Log, queueKey } from '../assigned_queue.js';
+import { type AssignedQueue, queueKey } from '../assigned_queue.js';
 import type { Outcome } from '../fetch/handling_counts.js';
-import { type HandOver, RetryLine } from '../retry/retry_queue.js';
+import { type ForwardFailed, RetryBuffer } from '../retry/retry_buffer.js';
 import type { DeliveredItem } from './consumed_item.js';
 import type { Isolation } from './isolation.js';
 import type { Handled } from './item_handling.js';
 import { type LaneKey, Lanes, type Task } from './lanes.js';
 
 /**
- * What a failed item means for the later ones of its key. `retry`: they go on, and it comes again from its retry queue.
- * `hold`: they wait until it succeeds or its chain is at its end; it is delivered again from where it is.
+ * How a failed item affects later items with the same key.
+ * - `retry`: they continue, and the failed item is redelivered from its retry queue.
+ * - `hold`: they wait while the failed item is retried in memory, until it succeeds or its retry chain is exhausted.
  */
 export type OnError = 'retry' | 'hold';
 
-/** Least wait before an item that holds its key is delivered again. */
+/** Minimum wait before a held item is retried. */
 const HOLD_BACKOFF: BackoffLimits = { first_ms: 100, longest_ms: 5_000 };
 
 /** The lane that runs suspects in cursor order, so that each can be acknowledged before the next one starts. */
 const SUSPECTS_LANE = 'suspects';
-/** How long the other handlers wait for a poison item to reach its retry queue or the dead letters, in milliseconds. */
+/** How long the other handlers wait for a poison item to reach its retry queue or the dead letters. */
 const POISON_WAIT_MS = 5_000;
 
-/** What a delivery needs of the rest of the consumer. */
-export interface DeliveryPorts {
+/** Called when a handler hangs. Its key stays blocked until `ended` resolves or the process is replaced. */
+export type OnHung = (item: { readonly queue: string; readonly cursor_id: bigint }, ended: Promise<void>) => void;
+
+/** Settings and dependencies of a `Delivery`. */
+export interface DeliveryOptions {
   readonly topic: TopicConfig;
   readonly on_error: OnError;
-  /** How many handlers of the queue run at the same time. */
+  /** Maximum number of handlers that run concurrently for the queue. */
   readonly handlers_concurrent_max: number;
-  /** Whether items of this handle_id are handled together. */
-  readonly inBatches: (handle_id: number) => boolean;
-  /** Waits until rate limits let the items through; false if `signal` fired before. Never rejects. */
+  /** Whether this `handle_id` has a batch handler. */
+  readonly hasBatchHandler: (handle_id: number) => boolean;
+  /** Waits until the rate limits admit the items. Resolves to false if `signal` fires first. Never rejects. */
   readonly admit: (items: readonly QItem[], signal: AbortSignal) => boolean | Promise<boolean>;
-  /** Handles items. Never rejects. */
+  /** Runs the handler of the items. Never rejects. */
   readonly handle: (items: readonly QItem[], signal: AbortSignal) => Promise<Handled>;
-  readonly handOver: HandOver;
+  readonly forward: ForwardFailed;
   readonly isolation: Isolation;
-  readonly log: Log;
-  /** Told when a handler hangs: its key is free only when its process is replaced, or when it has `ended` after all. */
-  readonly onHung: (reason: string, ended: Promise<void>) => void;
+  readonly logger: Logger;
+  readonly onHung: OnHung;
 }
 
-/** Items that are handled together. */
+/** Items for one call of a batch handler, and the lanes of their keys. */
 interface Batch {
   readonly items: QItem[];
   readonly lane_keys: Set<LaneKey>;
 }
 
-/** Called when an item needs nothing any more. */
+/** Called when an item can be acknowledged. */
 export type OnDone = (item: QItem, outcome: Outcome) => void;
 
 /**
- * Brings fetched items of one queue to their handlers, those of one key one after the other, and sees to those that
- * fail. An item is done when its handler is done with it, or when it is in its next retry queue or a dead letter.
+ * Passes the fetched items of one queue to their handlers, in order per key, and retries or forwards those that fail.
+ * An item is done when its handler has succeeded, or when it is stored in a retry queue or as a dead letter.
  */
 export class Delivery {
   readonly #queue: AssignedQueue;
-  readonly #ports: DeliveryPorts;
+  readonly #options: DeliveryOptions;
   readonly #lanes: Lanes;
-  readonly #retries: RetryLine;
-  /** Fires when the items that were delivered since the last one, and not begun, are not to be begun any more. */
-  #halt = listenedTo(new AbortController());
-  readonly #give_up = listenedTo(new AbortController());
-  /** Items that were begun and are not done. */
-  #busy = 0;
+  readonly #retries: RetryBuffer;
+  /** Cancels the items that wait in the lanes. `startOver` replaces it, so that later items can run. */
+  #halt = withoutListenerLimit(new AbortController());
+  /** Fires when a stop has finished waiting for handlers. */
+  readonly #give_up = withoutListenerLimit(new AbortController());
+  /** Number of items that are in a handler or are being forwarded after a failure. */
+  #active_items = 0;
   #overran = false;
   #onIdle: (() => void)[] = [];
 
-  constructor(queue: AssignedQueue, ports: DeliveryPorts) {
+  constructor(queue: AssignedQueue, options: DeliveryOptions) {
     this.#queue = queue;
-    this.#ports = ports;
-    this.#lanes = new Lanes(ports.handlers_concurrent_max);
-    this.#retries = new RetryLine(ports.handOver, this.#give_up.signal);
+    this.#options = options;
+    this.#lanes = new Lanes(options.handlers_concurrent_max);
+    this.#retries = new RetryBuffer(options.forward, this.#give_up.signal);
   }
 
-  /** Handlers that run now. */
-  get running(): number {
-    return this.#lanes.running;
-  }
-
-  /** Whether a stop cut off items that had been started. */
+  /** Whether the grace of a stop ended while items were still active. */
   get overran(): boolean {
     return this.#overran;
   }
 
-  /** Whether as many handlers run as may. */
+  /** Whether the concurrency limit is reached. */
   get saturated(): boolean {
-    return this.#lanes.running >= this.#ports.handlers_concurrent_max;
+    return this.#lanes.running >= this.#options.handlers_concurrent_max;
   }
 
-  /** Begins none of the items that wait: they are delivered once more. */
+  /** Cancels the items that have not started, because the store will deliver them again. */
   startOver(): void {
-    // After a stop nothing is begun any more.
+    // A stopped delivery must stay stopped.
     if (this.#halt.signal.aborted) return;
     this.#halt.abort();
-    this.#halt = listenedTo(new AbortController());
+    this.#halt = withoutListenerLimit(new AbortController());
   }
 
-  /** Hands items to their lanes, in their order. `keyless`: there are no keys. */
+  /** Queues the items in their lanes, in order. With `keyless`, their keys are ignored. */
   deliver(items: readonly QItem[], keyless: boolean, onDone: OnDone): void {
     const open = new Map<number, Batch>();
     const enterBatch = (handle_id: number, { items: batch, lane_keys }: Batch): void => {
       open.delete(handle_id);
-      // Batches of one handler come one after the other; only what holds its key comes again beside them.
+      // A handler's batches run one at a time. Only the retry of held items can overlap a later batch.
       this.#enter(batch, keyless ? [...lane_keys] : [`handler ${handle_id}`, ...lane_keys], onDone);
     };
     let cursor_id = -1n;
-    /** Of the item among those of its cursor: servers of the original give a whole Add the same. */
-    let position = 0;
+    // The item's index among items with the same cursor. The C++ store gives all items of an Add one cursor.
+    let index = 0;
     for (const item of items) {
-      position = item.cursor_id === cursor_id ? position + 1 : 0;
+      index = item.cursor_id === cursor_id ? index + 1 : 0;
       cursor_id = item.cursor_id;
       const handle_id = item.meta?.handle_id ?? 0;
-      const lane_key = (keyless ? null : keyOf(item)) ?? ownLane(cursor_id, position);
-      // An earlier item of the key, for another handler, must not come behind this one.
+      const lane_key = (keyless ? null : keyOf(item)) ?? ownLane(cursor_id, index);
+      // Close any batch of another handler that contains this key, so that its earlier item runs first.
       for (const [other, batch] of open)
         if (other !== handle_id && batch.lane_keys.has(lane_key)) enterBatch(other, batch);
-      if (this.#ports.isolation.isSuspect(cursor_id)) {
+      if (this.#options.isolation.isSuspect(cursor_id)) {
         for (const [other, batch] of open) enterBatch(other, batch);
-        const batch_lanes = this.#ports.inBatches(handle_id) && !keyless ? [`handler ${handle_id}`] : [];
+        const batch_lanes = this.#options.hasBatchHandler(handle_id) && !keyless ? [`handler ${handle_id}`] : [];
         this.#enter([item], [SUSPECTS_LANE, lane_key, ...batch_lanes], onDone);
         continue;
       }
-      if (!this.#ports.inBatches(handle_id)) {
+      if (!this.#options.hasBatchHandler(handle_id)) {
         this.#enter([item], [lane_key], onDone);
         continue;
       }
@@ -137,13 +142,11 @@ export class Delivery {
     for (const [handle_id, batch] of [...open]) enterBatch(handle_id, batch);
   }
 
-  /**
-   * Begins no further handler, and resolves when those that run are done, or when `grace_ms` milliseconds are over.
-   */
+  /** Starts no more handlers. Resolves when the active items are done or `grace_ms` has passed. */
   async stop(grace_ms: number): Promise<void> {
     this.#halt.abort();
     const timer = startTimer(() => {
-      this.#overran ||= this.#busy > 0;
+      this.#overran ||= this.#active_items > 0;
       this.#give_up.abort();
     }, grace_ms);
     await new Promise<void>((resolve) => {
@@ -154,10 +157,10 @@ export class Delivery {
     this.#give_up.abort();
   }
 
-  /** Resolves when no handler runs any more, and nothing is handed over: after a stop, also those that were given up. */
+  /** Resolves when no item is active. Unlike `stop`, it also waits for handlers that outlast the grace. */
   idle(): Promise<void> {
     return new Promise((resolve) => {
-      if (this.#busy === 0) resolve();
+      if (this.#active_items === 0) resolve();
       else this.#onIdle.push(resolve);
     });
   }
@@ -167,9 +170,9 @@ export class Delivery {
     this.#lanes.enter(lane_keys, (task) => this.#serve(task, items, signal, onDone));
   }
 
-  /** From the first delivery until the lanes may go on. */
+  /** The task of one item or batch. Later items in its lanes wait until it resolves. */
   async #serve(task: Task, items: readonly QItem[], signal: AbortSignal, onDone: OnDone): Promise<void> {
-    const { admit, handle, onHung, isolation } = this.#ports;
+    const { admit, handle, onHung, isolation } = this.#options;
     const [first] = items;
     if (first === undefined) return;
     if (isolation.isPoison(first.cursor_id)) return this.#failPoison(first, signal, onDone);
@@ -181,25 +184,25 @@ export class Delivery {
       const turn = isolation.tryEnter(first.cursor_id) ? 'shared' : await isolation.enter(first.cursor_id, signal);
       if (turn === 'cancelled') return;
       if (turn === 'shared') this.#leaveSuspects(task);
-      this.#busy += open.length;
+      this.#active_items += open.length;
       const handled = await handle(open, this.#give_up.signal);
       const failed = this.#settle(open, handled, onDone);
       if (turn === 'shared') isolation.leaveShared();
       else void isolation.leaveIsolated();
       if (handled.hung !== null) {
-        onHung(`item ${open[0]?.cursor_id} of queue ${queueKey(this.#queue)}`, handled.hung);
+        onHung({ queue: queueKey(this.#queue), cursor_id: (open[0] ?? first).cursor_id }, handled.hung);
         this.#leaveSuspects(task);
-        // Which may be never.
+        // Keep the key blocked for as long as the handler runs, which may be forever.
         await handled.hung;
         return;
       }
       if (failed.length === 0) return;
-      open = this.#ports.on_error === 'hold' ? this.#again(failed, onDone) : [];
+      open = this.#options.on_error === 'hold' ? this.#nextAttempts(failed, onDone) : [];
       if (open.length === 0) return;
       backoff ??= new Backoff(HOLD_BACKOFF);
-      // Other keys go on meanwhile.
+      // Free the lanes of items that succeeded, and the concurrency slot, so that other keys continue.
       this.#lanes.keepOnly(task, lanesOf(open));
-      await this.#lanes.rest(pause(Math.max(backoff.next(), this.#delayMs(open)), signal));
+      await this.#lanes.suspend(pause(Math.max(backoff.next(), this.#delayMs(open)), signal));
     }
   }
 
@@ -208,36 +211,36 @@ export class Delivery {
     if (task.lane_keys[0] === SUSPECTS_LANE) this.#lanes.keepOnly(task, new Set(task.lane_keys.slice(1)));
   }
 
-  /** Fails an item that kills the process, without calling its handler. Each crash uses up one delivery of its retry chain. */
+  /** Fails a poison item without calling its handler. Each crash uses up one attempt of the item's retry chain. */
   async #failPoison(item: QItem, signal: AbortSignal, onDone: OnDone): Promise<void> {
-    const { isolation, log } = this.#ports;
+    const { isolation, logger } = this.#options;
     // The item takes a turn so that no other suspect can kill the process before the item is acknowledged.
     const turn = await isolation.enter(item.cursor_id, signal);
     if (turn === 'cancelled') return;
     const crashes = Math.max(1, isolation.crashesOf(item.cursor_id));
-    const failure = `the consumer process died in ${crashes} deliveries of this item, also when the item ran alone`;
-    log('error', `item ${item.cursor_id} of queue ${queueKey(this.#queue)} failed: ${failure}`);
+    const failure = `the consumer process died in ${crashes} deliveries of this item, even when the item ran alone`;
+    logger.error({ queue: queueKey(this.#queue), cursor_id: item.cursor_id, error: failure }, 'poison item failed');
     const failed: DeliveredItem = { ...item, count: item.count + crashes - 1, crashes: 0, failure };
-    this.#busy += 1;
-    const handed_over = new AbortController();
-    void this.#retry(failed, onDone).then(() => handed_over.abort());
-    await pause(POISON_WAIT_MS, handed_over.signal);
+    this.#active_items += 1;
+    const forwarded = new AbortController();
+    void this.#retry(failed, onDone).then(() => forwarded.abort());
+    await pause(POISON_WAIT_MS, forwarded.signal);
     isolation.foundPoison();
     if (turn === 'shared') isolation.leaveShared();
     else await isolation.leaveIsolated();
   }
 
-  /** Sees to items whose handler is done with them; returns those that failed. */
+  /** Completes the successful items, and forwards failed items that are not held. Returns all failed items. */
   #settle(items: readonly QItem[], { results, hung }: Handled, onDone: OnDone): QItem[] {
     const failed: QItem[] = [];
-    for (const [position, item] of items.entries()) {
-      if (results[position] === 'ERROR') failed.push(item);
+    for (const [index, item] of items.entries()) {
+      if (results[index] === 'ERROR') failed.push(item);
       else onDone(item, 'handled');
     }
     this.#end(items.length - failed.length);
     if (failed.length === 0) return failed;
-    // What hangs is handed over even if it ought to hold its key: the process that is replaced forgets its attempts.
-    if (this.#ports.on_error === 'retry' || hung !== null) for (const item of failed) void this.#retry(item, onDone);
+    // A hung item is forwarded even in `hold` mode, because its attempt count would be lost with the process.
+    if (this.#options.on_error === 'retry' || hung !== null) for (const item of failed) void this.#retry(item, onDone);
     else this.#end(failed.length);
     return failed;
   }
@@ -248,13 +251,13 @@ export class Delivery {
     this.#end(1);
   }
 
-  /** Of items that hold their keys: those that are delivered once more. The others become dead letters. */
-  #again(failed: readonly DeliveredItem[], onDone: OnDone): QItem[] {
+  /** Returns the held items that have attempts left, with their count raised. The others become dead letters. */
+  #nextAttempts(failed: readonly DeliveredItem[], onDone: OnDone): QItem[] {
     const again: QItem[] = [];
     for (const item of failed) {
       const { pub_id, count } = item;
-      if (this.#ports.topic.queueInfoByCount(pub_id, count + 1) === undefined) {
-        this.#busy += 1;
+      if (this.#options.topic.queueInfoByCount(pub_id, count + 1) === undefined) {
+        this.#active_items += 1;
         void this.#retry(item, onDone);
       } else {
         const { failure: _, ...rest } = item;
@@ -265,30 +268,30 @@ export class Delivery {
   }
 
   #delayMs(items: readonly QItem[]): number {
-    const delays_s = items.map(({ pub_id, count }) => this.#ports.topic.queueInfoByCount(pub_id, count)?.delay ?? 0);
+    const delays_s = items.map(({ pub_id, count }) => this.#options.topic.queueInfoByCount(pub_id, count)?.delay ?? 0);
     return Math.max(...delays_s) * 1000;
   }
 
   #end(items: number): void {
-    this.#busy -= items;
-    if (this.#busy > 0) return;
+    this.#active_items -= items;
+    if (this.#active_items > 0) return;
     for (const resolve of this.#onIdle) resolve();
     this.#onIdle = [];
   }
 }
 
-/** Every handler that runs may listen. */
-function listenedTo(controller: AbortController): AbortController {
+/** Lifts the listener limit of a signal, because every running handler may listen to it. */
+function withoutListenerLimit(controller: AbortController): AbortController {
   setMaxListeners(0, controller.signal);
   return controller;
 }
 
-/** The lane of an item without a key: its own, so that it never runs twice at the same time. */
-function ownLane(cursor_id: bigint, position: number): LaneKey {
-  return position === 0 ? -1 - Number(cursor_id) : `${cursor_id}/${position}`;
+/** Returns the private lane of an item without a key, which keeps a redelivery from running concurrently with it. */
+function ownLane(cursor_id: bigint, index: number): LaneKey {
+  return index === 0 ? -1 - Number(cursor_id) : `${cursor_id}/${index}`;
 }
 
-/** Where items may be: in the lanes of their keys, or in their own. */
+/** Returns the lanes that the items may occupy: those of their keys, and their private lanes. */
 function lanesOf(items: readonly QItem[]): ReadonlySet<LaneKey> {
   const lane_keys = new Set<LaneKey>();
   for (const item of items) {
@@ -299,11 +302,11 @@ function lanesOf(items: readonly QItem[]): ReadonlySet<LaneKey> {
   return lane_keys;
 }
 
-/** The lane of an item's key; null if it has none. */
+/** Returns the lane of an item's key, or null if it has no key. */
 function keyOf({ meta }: QItem): LaneKey | null {
   const uin = meta?.uin ?? 0n;
   if (uin === 0n) return null;
-  // Numbers are found faster; beyond 2^53 they are not exact.
+  // Numbers are faster map keys than strings, but are not exact above 2^53.
   const number = Number(uin);
   return Number.isSafeInteger(number) ? number : String(uin);
 }

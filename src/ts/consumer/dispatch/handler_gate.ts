@@ -1,6 +1,6 @@
 /** A readers-writer lock around handlers, so that an item that is suspected of killing the process can run alone. */
 
-/** How often waiting handlers are asked again whether they still need to run alone, in milliseconds. */
+/** How often the gate checks whether the first waiting handler still needs to run alone. */
 const RECHECK_MS = 250;
 
 interface Waiter {
@@ -8,9 +8,12 @@ interface Waiter {
   readonly resolve: (isolated: boolean) => void;
 }
 
-/** Admits any number of ordinary handlers or one isolated handler, in order of arrival. The lanes bound how many wait. */
+/**
+ * Admits any number of ordinary handlers or one isolated handler, in order of arrival. The lanes' concurrency limit
+ * bounds the number of waiters.
+ */
 export class HandlerGate {
-  /** Items that were found to kill this process's predecessors. Each one ends the isolation of the other suspects. */
+  /** Number of poison items that this process has identified. Each one ends the isolation of the other suspects. */
   poison_items = 0;
   readonly #waiting: Waiter[] = [];
   #running = 0;

@@ -3,19 +3,19 @@ import { startTimer } from '../../common/timers.js';
 import { PhxError } from '../../errors.js';
 import type { HandlerLimits } from '../handler.js';
 
-/** How a run of a handler came out. */
+/** The outcome of one handler call. */
 export type RunOutcome =
   | { readonly kind: 'returned'; readonly value: unknown }
   | { readonly kind: 'thrown'; readonly cause: unknown }
-  /** It did not end within deadline and grace; `ended` resolves when it does after all. */
+  /** The handler exceeded its deadline and grace. `ended` resolves if it finishes later. */
   | { readonly kind: 'hung'; readonly ended: Promise<void> };
 
 /**
- * One run of a handler, with its deadline. At the deadline its signal fires; when the grace is over as well, the run is
- * given up. The signal is made only if the handler looks at it.
+ * One call of a handler. Its signal fires at the deadline, and the call counts as hung when the grace has passed too.
+ * The signal is created only if the handler reads it.
  */
 export class HandlerRun {
-  /** When the signal fires, in milliseconds since 1970. */
+  /** When the signal fires, in Unix milliseconds. */
   readonly deadline_at_ms: number;
   readonly #limits: HandlerLimits;
   readonly #give_up: AbortSignal;
@@ -23,10 +23,10 @@ export class HandlerRun {
   #onGiveUp: (() => void) | undefined;
   #expired = false;
   #timer: NodeJS.Timeout | undefined;
-  /** Called when a run ends that hung. */
+  /** Set once the call counts as hung. Resolves the outcome's `ended`. */
   #onEnded: (() => void) | undefined;
 
-  /** `give_up` fires when the consumer stops and waits for no handler any longer. */
+  /** `give_up` fires when a stopping consumer has finished waiting for handlers. */
   constructor(limits: HandlerLimits, give_up: AbortSignal) {
     this.#limits = limits;
     this.#give_up = give_up;
@@ -37,10 +37,10 @@ export class HandlerRun {
     if (this.#controller === undefined) {
       const controller = new AbortController();
       this.#controller = controller;
-      // A handler may hand it to as many calls as it likes.
+      // A handler may pass the signal to any number of calls.
       setMaxListeners(0, controller.signal);
-      const onGiveUp = (): void => controller.abort(new PhxError('ABORTED', 'the consumer stops'));
-      // Named first: V8 would put a literal that is assigned at once among the old objects (CONTRIBUTING.md).
+      const onGiveUp = (): void => controller.abort(new PhxError('ABORTED', 'the consumer is stopping'));
+      // V8 would allocate a directly assigned function literal in the old generation (see CONTRIBUTING.md).
       this.#onGiveUp = onGiveUp;
       if (this.#give_up.aborted) onGiveUp();
       else this.#give_up.addEventListener('abort', onGiveUp, { once: true });
@@ -49,10 +49,10 @@ export class HandlerRun {
     return this.#controller.signal;
   }
 
-  /** Runs `work`, once, and tells how it came out. */
+  /** Runs `work` and calls `onOutcome` exactly once. */
   async run(work: () => unknown, onOutcome: (outcome: RunOutcome) => void): Promise<void> {
     const { deadline_ms } = this.#limits;
-    // It does not keep a process that has nothing else to do.
+    // Unreferenced, so that the deadline alone does not keep the process alive.
     if (deadline_ms > 0) this.#timer = setTimeout(() => this.#onDeadline(onOutcome), deadline_ms).unref();
     let outcome: RunOutcome;
     try {
@@ -78,7 +78,7 @@ export class HandlerRun {
 
   #expire(): void {
     this.#expired = true;
-    const what = `the handler did not end within ${this.#limits.deadline_ms} ms`;
-    this.#controller?.abort(new PhxError('HANDLER_DEADLINE', what));
+    const message = `the handler did not finish within ${this.#limits.deadline_ms} ms`;
+    this.#controller?.abort(new PhxError('HANDLER_DEADLINE', message));
   }
 }

@@ -1,32 +1,39 @@
 /**
- * Finds the item that kills the consumer's process. The store reports which unacknowledged items were in flight when earlier
- * processes died. Items that were in flight in several crashes are suspects. They run one at a time, and the store learns of each
- * run before it begins, so that the next crash points at one item.
+ * Finds a poison item: one that kills the consumer's process. The store reports which unacknowledged items were in
+ * flight when earlier processes died. Items that were in flight in several crashes are suspects. Suspects run one at a
+ * time, and each run is announced to the store first, so that the next crash points at a single item.
  */
 import { pause } from '../../common/backoff.js';
 import type { Crash } from '../../protocol/messages.js';
 import { HANDLER_GATE, type HandlerGate } from './handler_gate.js';
 
-/** Crashes that make an item a suspect. One crash usually has another cause, and isolation costs throughput. */
+/**
+ * Number of crashes that make an item a suspect. One crash usually has another cause, and isolation costs throughput.
+ */
 const SUSPECT_CRASHES = 2;
-/** Crashes while running alone that make an item poison. One may be a kill from outside, or the previous item's stray callback. */
+/**
+ * Number of crashes while running alone that make an item poison. A single one may be an external kill, or a stray
+ * callback of the previous item.
+ */
 const POISON_CRASHES = 2;
-/** How long suspects run one at a time, in milliseconds. Each further crash doubles the time. */
+/** How long suspects run one at a time. Each further crash doubles the time. */
 const ISOLATION_MS = 10_000;
-/** Most doublings of `ISOLATION_MS`. */
 const DOUBLINGS_MAX = 6;
-/** How long an item that has already crashed alone waits for the other handlers to end, in milliseconds. */
+/** How long an item that has already crashed alone waits for the other handlers to end. */
 const DRAIN_MS = 60_000;
-/** Wait before a failed announcement is repeated, in milliseconds. */
+/** Wait before a failed announcement is repeated. */
 const ANNOUNCE_RETRY_MS = 200;
 
 /** How an item gets its turn: with other handlers, alone, or not at all because its delivery was cancelled. */
 export type Turn = 'shared' | 'isolated' | 'cancelled';
 
-/** Tells the store which item runs alone (0n: none) and acknowledges finished items. Resolves to whether the store got it. */
+/**
+ * Sends the store the cursor of the item that runs alone (0n for none), and acknowledges finished items. Resolves to
+ * whether the store received the announcement.
+ */
 export type Announce = (cursor_id: bigint) => Promise<boolean>;
 
-/** The crash history of one queue, and the turns of its handlers at the process's gate. */
+/** Keeps the crash history of one queue, and decides whether each of its items runs alone or with others. */
 export class Isolation {
   readonly #announce: Announce;
   readonly #gate: HandlerGate;
@@ -54,7 +61,7 @@ export class Isolation {
     if (this.#crashes.length > 0 && this.#crashes.every((crash) => crash.cursor_id <= cursor_id)) this.#crashes = [];
   }
 
-  /** How many deliveries of an item ended with the process. */
+  /** Returns the number of crashes during which the item may have been in a handler. */
   crashesOf(cursor_id: bigint): number {
     let crashes = 0;
     for (const crash of this.#crashes) {
@@ -101,7 +108,7 @@ export class Isolation {
     this.#gate.leave();
   }
 
-  /** Ends an isolated turn after the item is acknowledged, so that the item cannot be blamed for, or repeat, a later crash. */
+  /** Ends an isolated turn once the item is acknowledged, so that a later crash neither blames nor redelivers it. */
   async leaveIsolated(): Promise<void> {
     await this.#announce(0n);
     this.#gate.leave();

@@ -1,57 +1,57 @@
-/**
- * A queue that is served only while this consumer holds its lock, so that no group has two consumers on one queue. The token of the lock
- * goes with each Get: who lost the lock without noticing, because its process slept, is refused by the store.
- */
-
 import { pause } from '../../common/backoff.js';
+import type { Logger } from '../../common/logger.js';
 import type { HeldLock } from '../../lock_client/held_lock.js';
 import type { AcquireOptions } from '../../lock_client/lock_client.js';
 import { LockError } from '../../lock_client/lock_error.js';
-import { type AssignedQueue, type Log, type QueueProgress, queueKey, type ServedQueue } from '../assigned_queue.js';
+import { type AssignedQueue, type QueueProgress, queueKey, type ServedQueue } from '../assigned_queue.js';
 import { consumer_events } from '../events.js';
 
-/** Wait after lock servers failed to answer, in milliseconds. */
+/** Wait after a failed attempt to acquire the lock. */
 const RETRY_MS = 1_000;
-/** A failure of the lock servers is reported for this long, in milliseconds: more than the next try takes to fail. */
+/** How long `progress` reports a lock server failure. It is longer than the next attempt takes to fail. */
 const FAILURE_SHOWN_MS = 10_000;
 
 type Lock = Pick<HeldLock, 'token' | 'lost' | 'release'>;
 
-/** Serves a queue, as a pull loop does. */
+/** The part of `PullLoop` that a locked queue uses. */
 export interface Loop extends ServedQueue {
-  /** Ends at once and acknowledges nothing. */
+  /** Stops at once, without acknowledging anything. */
   abandon(): Promise<void>;
-  /** Resolves when handlers that were told to end have done so. */
+  /** Resolves when the aborted handlers have finished. */
   idle(): Promise<void>;
 }
 
-export interface LockedQueueParts {
+/** Dependencies of a `LockedQueue`. */
+export interface LockedQueueOptions {
   readonly queue: AssignedQueue;
   readonly topic_id: number;
   readonly locks: { acquire(key: string, options: AcquireOptions): Promise<Lock> };
-  /** How long others wait if this process dies, in milliseconds. */
+  /** Returns the lock's lease, which is how long other consumers wait if this process dies. */
   readonly lease_ms: () => number;
-  /** A loop whose Gets carry the token. */
+  /** Creates a loop that sends the fencing token with each Get. */
   readonly makeLoop: (fence_token: bigint) => Loop;
-  readonly log: Log;
+  readonly logger: Logger;
 }
 
-/** Name of the lock of a queue and consumer group: that of the original. */
+/** Returns the lock key of a queue and consumer group, in the format of the C++ original. */
 export function lockKey(topic_id: number, { consumer_group_id, store_id, queue_id }: AssignedQueue): string {
   return `${topic_id}-${consumer_group_id}-${store_id}-${queue_id}`;
 }
 
-/** See the head of this file. */
+/**
+ * Serves a queue only while holding its lock, so that a consumer group never has two consumers on one queue. Each Get
+ * carries the lock's fencing token, so the store rejects a process that stalled and lost the lock without noticing.
+ */
 export class LockedQueue implements ServedQueue {
-  readonly #parts: LockedQueueParts;
+  readonly #options: LockedQueueOptions;
   readonly #stop = new AbortController();
   #grace_ms = 0;
   #loop: Loop | null = null;
   #done: Promise<void> | undefined;
   #failure: { readonly message: string; readonly at_ms: number } | null = null;
 
-  constructor(parts: LockedQueueParts) {
-    this.#parts = parts;
+  constructor(options: LockedQueueOptions) {
+    this.#options = options;
   }
 
   get progress(): QueueProgress {
@@ -66,16 +66,16 @@ export class LockedQueue implements ServedQueue {
       standby: false,
       error: is_failing ? `its lock cannot be acquired: ${failure.message}` : null,
       blocked_by: null,
-      ...this.#parts.queue,
+      ...this.#options.queue,
     };
   }
 
-  /** Begins to wait for the lock. */
+  /** Starts waiting for the lock. */
   start(): void {
     this.#done ??= this.#run();
   }
 
-  /** Finishes and acknowledges what is in work, as a loop does, then lets others have the lock. */
+  /** Stops the loop, which acknowledges the finished items, and then releases the lock. */
   async stop(grace_ms: number): Promise<void> {
     // A second call may shorten the grace.
     if (this.#stop.signal.aborted) void this.#loop?.stop(grace_ms);
@@ -93,9 +93,9 @@ export class LockedQueue implements ServedQueue {
     }
   }
 
-  /** Null if the lock servers failed, or the queue is given up. */
+  /** Resolves to null if the lock servers failed or `stop` was called. */
   async #acquire(): Promise<Lock | null> {
-    const { queue, topic_id, locks, lease_ms, log } = this.#parts;
+    const { queue, topic_id, locks, lease_ms, logger } = this.#options;
     const { signal } = this.#stop;
     try {
       return await locks.acquire(lockKey(topic_id, queue), { lease_ms: lease_ms(), signal });
@@ -104,13 +104,13 @@ export class LockedQueue implements ServedQueue {
       if (signal.aborted) return null;
       this.#failure = { message: error.message, at_ms: performance.now() };
       consumer_events.lock_fail.publish({ ...queue, ret: error.ret });
-      log('warn', `queue ${queueKey(queue)} is not served: no lock: ${error.message}`);
+      logger.warn({ queue: queueKey(queue), error: error.message }, 'cannot acquire queue lock');
       return null;
     }
   }
 
   async #serve(lock: Lock): Promise<void> {
-    const { queue, makeLoop, log } = this.#parts;
+    const { queue, makeLoop, logger } = this.#options;
     const loop = makeLoop(lock.token);
     this.#loop = loop;
     this.#failure = null;
@@ -123,13 +123,13 @@ export class LockedQueue implements ServedQueue {
     stopped.abort();
     if (lock.lost.aborted) {
       consumer_events.lock_lost.publish(queue);
-      log('warn', `queue ${queueKey(queue)} is given up: its lock is lost; what is in work is delivered again`);
+      logger.warn({ queue: queueKey(queue) }, 'queue lock lost; items in flight will be redelivered');
       await loop.abandon();
     }
     await stopping;
     this.#loop = null;
     await this.#release(lock);
-    // Its items may come again right here: not beside a handler that goes on with one of their key.
+    // This process may get the lock and the same items again, so wait for old handlers to keep each key serial.
     await Promise.race([loop.idle(), firstOf(this.#stop.signal)]);
   }
 
@@ -138,8 +138,8 @@ export class LockedQueue implements ServedQueue {
       await lock.release();
     } catch (error) {
       if (!(error instanceof LockError)) throw error;
-      const what = `the lock of queue ${queueKey(this.#parts.queue)} ends with its lease`;
-      this.#parts.log('warn', `${what}: ${error.message}`);
+      const fields = { queue: queueKey(this.#options.queue), error: error.message };
+      this.#options.logger.warn(fields, 'cannot release queue lock; its lease will expire');
     }
   }
 }

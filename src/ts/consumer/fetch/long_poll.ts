@@ -1,56 +1,55 @@
 /**
- * Gets ask their store to wait for items where there are none, so that an item of an idle queue is handled as soon as it is there.
- * A store that does not know this (one of the original), or has no room for a further one that waits, answers at once; then
- * the consumer pauses as it is configured.
+ * Long polling: a Get on an empty queue waits at the store, so that a new item is delivered at once. A C++ store, or
+ * one that has reached its limit of waiting Gets, answers immediately. The consumer then pauses as configured.
  */
 
 import type { Addr } from '../../protocol/messages.js';
 import { RetCode } from '../../protocol/ret_code.js';
 import { type GetOutcome, type OneGet, routeKey, type StoreClient } from '../../store_client/store_client.js';
 
-/** How long a Get waits for items, in milliseconds; well within the time that a call may take. */
+/** How long a Get waits for items. It must stay well below the RPC timeout. */
 export const GET_WAIT_MS = 2_000;
 
 /**
- * The same while items are in flight: what is done with meanwhile is acknowledged behind it. Acknowledgements reach the other replicas
- * every 500 ms.
+ * How long a Get waits while items are in flight. It is short, because items that finish meanwhile are acknowledged
+ * only by the next Get. For comparison, the store replicates acknowledgements every 500 ms.
  */
 const GET_WAIT_IN_FLIGHT_MS = 250;
 
-/** Gets in one request. Whenever one of them has items, all others are sent again. */
-const GETS_TOGETHER = 32;
+/** Maximum number of Gets in one shared request. When one of them returns items, all the others must be resent. */
+const SHARED_GETS_MAX = 32;
 
-/** Requests that waited for their whole time are answered one soon after the other: their queues gather for so long, in milliseconds. */
-const GATHER_MS = 10;
-/** So long after the common end of all requests, in milliseconds, an answer may come that nothing else has brought about. */
-const ENDING_MS = 200;
+/** Shared requests time out together but return one by one. Their next Gets are batched for this long. */
+const BATCH_MS = 10;
+/** A Get that starts within this time after the common deadline is assumed to follow such a timeout. */
+const DEADLINE_SLACK_MS = 200;
 
-/** What is known of a queue: it has items in flight, none, or has had none for a while. */
+/** A queue is `busy` with items in flight, `idle` without any, and `quiet` after several empty long polls. */
 export type Activity = 'busy' | 'idle' | 'quiet';
 
-/** What a Get came back with. */
+/** The outcome of a long poll. */
 export interface PollOutcome extends GetOutcome {
-  /** The store let the queue wait for items: no pause is needed before the next Get. */
+  /** True if the store held the Get, so that the next one needs no pause. */
   readonly waited: boolean;
 }
 
-/** A Get that goes with others. */
-interface Member extends OneGet {
+/** One queue's Get in a shared request. */
+interface SharedGet extends OneGet {
   readonly signal: AbortSignal;
   readonly settle: (outcome: PollOutcome) => void;
 }
 
-const GIVEN_UP: PollOutcome = { ret: RetCode.SYS, response: undefined, waited: false };
+const ABORTED: PollOutcome = { ret: RetCode.SYS, response: undefined, waited: false };
 
 /**
- * Asks for items, and waits for them at the store. Queues that have had nothing for a while are asked together, one request for many; it
- * is answered as soon as one of them has something. Busy ones have their own requests.
+ * Sends long-polling Gets. Quiet queues with the same master share a GetMany request, which returns as soon as one of
+ * them has items. Busy and idle queues each send their own request.
  */
 export class LongPoll {
   readonly #client: Pick<StoreClient, 'get' | 'getMany' | 'masterForManyGets'>;
   readonly #now_ms: () => number;
-  /** By address of the master: Gets that are about to leave. */
-  readonly #gathering = new Map<string, Member[]>();
+  /** Gets that wait to be sent together, by the address of their master. */
+  readonly #batches = new Map<string, SharedGet[]>();
 
   constructor(
     client: Pick<StoreClient, 'get' | 'getMany' | 'masterForManyGets'>,
@@ -63,74 +62,75 @@ export class LongPoll {
   /** Sends a Get to the queue's master. Never rejects. */
   get(get: OneGet, activity: Activity, signal: AbortSignal): Promise<PollOutcome> {
     const master = activity === 'quiet' ? this.#client.masterForManyGets(routeKey(get.route)) : null;
-    if (master === null) return this.#alone(get, activity === 'busy' ? GET_WAIT_IN_FLIGHT_MS : GET_WAIT_MS, signal);
-    if (signal.aborted) return Promise.resolve(GIVEN_UP);
+    if (master === null)
+      return this.#sendSingle(get, activity === 'busy' ? GET_WAIT_IN_FLIGHT_MS : GET_WAIT_MS, signal);
+    if (signal.aborted) return Promise.resolve(ABORTED);
     return new Promise((resolve) => {
-      const onAbort = (): void => resolve(GIVEN_UP);
+      const onAbort = (): void => resolve(ABORTED);
       signal.addEventListener('abort', onAbort, { once: true });
       const settle = (outcome: PollOutcome): void => {
         signal.removeEventListener('abort', onAbort);
         resolve(outcome);
       };
-      this.#gather(master, { signal, settle, ...get });
+      this.#addToBatch(master, { signal, settle, ...get });
     });
   }
 
-  async #alone({ route, request }: OneGet, wait_ms: number, signal: AbortSignal): Promise<PollOutcome> {
-    const asked_ms = this.#now_ms();
+  async #sendSingle({ route, request }: OneGet, wait_ms: number, signal: AbortSignal): Promise<PollOutcome> {
+    const sent_ms = this.#now_ms();
     const outcome = await this.#client.get(route, { wait_ms, ...request }, signal);
-    return { waited: wasHeldBack(this.#now_ms() - asked_ms, wait_ms), ...outcome };
+    return { waited: wasHeldBack(this.#now_ms() - sent_ms, wait_ms), ...outcome };
   }
 
-  #gather(master: Addr, member: Member): void {
+  #addToBatch(master: Addr, member: SharedGet): void {
     const key = `${master.ip}:${master.port}`;
-    const members = this.#gathering.get(key);
+    const members = this.#batches.get(key);
     if (members !== undefined) {
       members.push(member);
       return;
     }
-    this.#gathering.set(key, [member]);
-    const leave = (): void => {
-      const gathered = (this.#gathering.get(key) ?? []).filter(({ signal }) => !signal.aborted);
-      this.#gathering.delete(key);
-      for (let at = 0; at < gathered.length; at += GETS_TOGETHER) {
-        void this.#together(master, gathered.slice(at, at + GETS_TOGETHER));
+    this.#batches.set(key, [member]);
+    const flush = (): void => {
+      const batch = (this.#batches.get(key) ?? []).filter(({ signal }) => !signal.aborted);
+      this.#batches.delete(key);
+      for (let at = 0; at < batch.length; at += SHARED_GETS_MAX) {
+        void this.#sendShared(master, batch.slice(at, at + SHARED_GETS_MAX));
       }
     };
-    setTimeout(leave, this.#now_ms() % GET_WAIT_MS < ENDING_MS ? GATHER_MS : 0);
+    setTimeout(flush, this.#now_ms() % GET_WAIT_MS < DEADLINE_SLACK_MS ? BATCH_MS : 0);
   }
 
-  async #together(master: Addr, members: readonly Member[]): Promise<void> {
-    const asked_ms = this.#now_ms();
-    const wait_ms = this.#untilEndMs();
-    const given_up = new AbortController();
+  async #sendShared(master: Addr, members: readonly SharedGet[]): Promise<void> {
+    const sent_ms = this.#now_ms();
+    const wait_ms = this.#alignedWaitMs();
+    const all_aborted = new AbortController();
     let left = members.length;
     const onAbort = (): void => {
       left -= 1;
-      if (left === 0) given_up.abort();
+      if (left === 0) all_aborted.abort();
     };
     for (const { signal } of members) signal.addEventListener('abort', onAbort, { once: true });
     const gets = members.map(({ route, request }) => ({ route, request: { wait_ms, ...request } }));
-    const outcomes = await this.#client.getMany(master, gets, given_up.signal);
+    const outcomes = await this.#client.getMany(master, gets, all_aborted.signal);
     for (const { signal } of members) signal.removeEventListener('abort', onAbort);
-    const held_back = wasHeldBack(this.#now_ms() - asked_ms, wait_ms);
-    // Those that got nothing were answered early for the sake of others.
+    const held_back = wasHeldBack(this.#now_ms() - sent_ms, wait_ms);
+    // If one queue got items or an error, the others returned early because of it and need no pause.
     const waited = held_back || outcomes.some((outcome) => outcome?.response?.items.length !== 0);
-    for (const [position, member] of members.entries()) {
-      const outcome = outcomes[position] ?? null;
+    for (const [index, member] of members.entries()) {
+      const outcome = outcomes[index] ?? null;
       if (outcome !== null) member.settle({ waited, ...outcome });
-      else void this.#alone(member, GET_WAIT_MS, member.signal).then(member.settle);
+      else void this.#sendSingle(member, GET_WAIT_MS, member.signal).then(member.settle);
     }
   }
 
-  /** All requests end at the same times, wherever they began: so their queues find together. 1 to 3 s. */
-  #untilEndMs(): number {
+  /** Returns the wait of a shared request, 1 to 3 s. Deadlines are aligned, so that the next Gets can be batched. */
+  #alignedWaitMs(): number {
     const left_ms = GET_WAIT_MS - (this.#now_ms() % GET_WAIT_MS);
     return Math.ceil(left_ms < GET_WAIT_MS / 2 ? left_ms + GET_WAIT_MS : left_ms);
   }
 }
 
-/** Whether the store held an empty answer back that came `elapsed_ms` after a Get with `wait_ms`. */
+/** Estimates from a response's delay whether the store held the Get rather than answering at once. */
 export function wasHeldBack(elapsed_ms: number, wait_ms: number): boolean {
   return elapsed_ms >= wait_ms / 2;
 }

@@ -1,70 +1,91 @@
+/**
+ * Fetching pulls items from a store and acknowledges them. Each queue has one `PullLoop`, which tracks its items in a
+ * `Window` and waits for new ones through `LongPoll`. A lock (locked_queue.ts) or a session (session.ts) keeps other
+ * processes off the queue.
+ *
+ * The cursors of a loop, in queue order:
+ *
+ *              acknowledged            finished                    next
+ *                   v                     v                         v
+ *     ...  a  a  a  a  |  f  f  f  f  f   f  |  r  f  f  r  w  w    w  |  not fetched yet ...
+ *                                            |<------- window -------->|
+ *
+ *     a: acknowledged at the store    f: finished    r: in a handler    w: waiting in a lane
+ *
+ * Each Get sends `finished` as `prev_cursor_id`, which acknowledges it, and `next` as `next_cursor_id`. The response
+ * sets `acknowledged` and `next`. A fourth cursor, `evicted`, is the last item that left the window. It trails
+ * `finished` when the store has skipped items. After a failover the store's cursors may move back; if `acknowledged`
+ * falls below `evicted`, finished items will be redelivered, and the loop starts over with an empty window.
+ *
+ * The first three cursors start as WIRE_CURSOR_NONE, which asks the store to resume at the consumer group's cursor.
+ */
+
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { pause } from '../../common/backoff.js';
-import type { TopicConfig } from '../../config/topic.js';
+import type { Logger } from '../../common/logger.js';
+import type { QueueInfo, TopicConfig } from '../../config/topic.js';
+import { WIRE_CURSOR_NONE } from '../../protocol/limits.js';
 import { type GetRequest, type GetResponse, type Init, SessionState } from '../../protocol/messages.js';
 import { RetCode } from '../../protocol/ret_code.js';
 import type { GetOutcome } from '../../store_client/store_client.js';
-import { type AssignedQueue, type Log, type QueueProgress, queueKey, type ServedQueue } from '../assigned_queue.js';
+import { type AssignedQueue, type QueueProgress, queueKey, type ServedQueue } from '../assigned_queue.js';
 import { atimeMs, type DeliveredItem } from '../dispatch/consumed_item.js';
 import type { Delivery } from '../dispatch/delivery.js';
 import { consumer_events } from '../events.js';
-import { HandlingTally } from './handling_counts.js';
+import { HandlingCounts } from './handling_counts.js';
 import type { Activity, PollOutcome } from './long_poll.js';
 import type { QueueSession } from './session.js';
 import { Window, type WindowLimits } from './window.js';
-
-/** The cursor that means "none": a Get with it resumes where the group's stored cursor stands. */
-export const CURSOR_NONE = 0xffff_ffff_ffff_ffffn;
 
 /** Lower than the cursor of any item. */
 const BEFORE_ALL = -1n;
 
 /**
- * How long the last Get of a loop that stops may still wait for items, in milliseconds. Without its answer the loop would not know
- * where the store stands, and its last acknowledgement would not count.
+ * How long a stopping loop waits for its Get in flight after the handlers have finished. Without the response it would
+ * not know the store's cursors, and the store would ignore its last acknowledgement.
  */
 const LAST_GET_MS = 500;
 /**
- * A stop aborts waiting Gets, which can close the connection that this queue used last. The store would then give the queue to a
- * standby while handlers still run, so the first heartbeat comes early.
+ * A stop aborts waiting Gets, which can close the connection that this queue used last. The store would then give the
+ * queue to a standby while handlers still run, so the first heartbeat comes early.
  */
 const FIRST_DRAIN_HEARTBEAT_MS = 20;
 
-/** How long the last acknowledgement of a loop that stops may take, in milliseconds. */
+/** Timeout of a stopping loop's last acknowledgement. */
 const LAST_ACK_MS = 2_000;
 
-/** How long a loop waits whose queue is not in the configuration, in microseconds. */
+/** Pause of a loop whose queue is not in the configuration. */
 const UNKNOWN_QUEUE_US = 1_000_000;
 
-/** After so many Gets in a row that waited in vain a queue counts as quiet. */
+/** Number of consecutive empty long polls after which a queue counts as quiet. */
 const QUIET_GETS = 2;
 
-/** Longest time between two Gets of a loop that fetches nothing, in milliseconds. The Gets keep its session alive. */
+/** Longest time between two Gets of a loop that fetches nothing. The Gets keep its session alive. */
 const HEARTBEAT_MS = 2_000;
 
-/** Pause between the Gets of a standby, in microseconds: short at first, because a restarted process waits only briefly. */
+/** Pause between the Gets of a standby. It is short at first, so that a restarted process resumes quickly. */
 const STANDBY_FIRST_US = 50_000;
 const STANDBY_LATER_US = 400_000;
-/** How long a standby uses the short pause, in milliseconds. */
+/** How long a standby uses the short pause. */
 const STANDBY_FIRST_MS = 1_000;
 
-/** What a pull loop needs of the rest of the consumer. */
-export interface PullLoopPorts {
+/** Settings and dependencies of a `PullLoop`. */
+export interface PullLoopOptions {
   readonly topic: TopicConfig;
-  /** Sends a Get that waits for items to the queue's master. Never rejects. */
+  /** Sends a long-polling Get to the queue's master. Never rejects. */
   readonly poll: (request: Init<GetRequest>, activity: Activity, signal: AbortSignal) => Promise<PollOutcome>;
-  /** The same at once, only to acknowledge. */
+  /** Sends a Get that does not wait for items, for acknowledgements. Never rejects. */
   readonly get: (request: Init<GetRequest>, signal: AbortSignal) => Promise<GetOutcome>;
-  /** Brings the items to their handlers. */
+  /** Passes the items to their handlers. */
   readonly delivery: Pick<Delivery, 'deliver' | 'startOver' | 'stop' | 'idle' | 'saturated'>;
   readonly session: QueueSession;
   /** Whether the store should count the loop's stop as a crash. */
   readonly stopIsCrash?: () => boolean;
-  /** Told after each Get how far the queue is behind, in milliseconds. */
+  /** Receives the queue's lag after each Get that asked for items. */
   readonly observeLag: (lag_ms: number) => void;
   readonly limits: WindowLimits;
-  readonly log: Log;
-  /** Of the lock of the queue, 0n without a lock. */
+  readonly logger: Logger;
+  /** The fencing token of the queue's lock, or 0n without a lock. */
   readonly fence_token?: bigint;
   /** Monotonic clock. */
   readonly now_ms?: () => number;
@@ -72,51 +93,49 @@ export interface PullLoopPorts {
 }
 
 /**
- * Serves one queue for one group: fetches, hands the items over to be delivered, and fetches on while they are handled,
- * as far as the window allows. Each Get acknowledges what lies in front of the first item that is not done with. A loop
- * that dies acknowledges nothing, so its successor gets the rest again.
+ * Serves one queue for one consumer group. It keeps fetching while handlers run, as far as the window allows. Each Get
+ * acknowledges everything before the first unfinished item, so after a crash the next consumer gets the rest again.
  */
 export class PullLoop implements ServedQueue {
   readonly queue: AssignedQueue;
-  readonly #ports: PullLoopPorts;
+  readonly #options: PullLoopOptions;
   readonly #now_ms: () => number;
   readonly #random: () => number;
   readonly #stop = new AbortController();
-  /** Ends the Get that is under way. */
-  readonly #hang_up = new AbortController();
+  /** Aborts the Get in flight of a busy queue, which `#stop` leaves running. */
+  readonly #abort_get = new AbortController();
   #window: Window;
-  /** Items up to here were done with and left the window. */
-  #left_cursor_id = BEFORE_ALL;
+  #evicted_cursor_id = BEFORE_ALL;
   #done: Promise<void> | undefined;
   #stopped: Promise<void> | undefined;
-  /** The first item of a full window, once it has stayed unfinished for a whole heartbeat. */
+  /** The first item of a full window, once it has stayed unfinished for a whole heartbeat interval. */
   #stuck_cursor_id: bigint | null = null;
-  /** What the store holds for acknowledged, as far as this loop knows. */
-  #acknowledged_cursor_id = CURSOR_NONE;
-  /** Up to where everything is done with. */
-  #finished_cursor_id = CURSOR_NONE;
-  #next_cursor_id = CURSOR_NONE;
-  /** What became of the items that the next Get acknowledges. */
-  readonly #handled = new HandlingTally(CURSOR_NONE);
+  #acknowledged_cursor_id = WIRE_CURSOR_NONE;
+  #finished_cursor_id = WIRE_CURSOR_NONE;
+  #next_cursor_id = WIRE_CURSOR_NONE;
+  /** Outcomes of the items that the next Get acknowledges. */
+  readonly #handled = new HandlingCounts();
+  /** Items to ask for. A failed Get halves it, and a successful one raises it by a tenth of `batch_limit`. */
   #limit = 0;
-  #waits_in_vain = 0;
+  #empty_polls = 0;
   readonly #group_bit: bigint;
-  #onProgress: (() => void) | null = null;
-  readonly #wake = (): void => this.#onProgress?.();
+  /** Set during `#waitUntil`. Called when an item finishes or an announcement needs a Get. */
+  #onWake: (() => void) | null = null;
+  readonly #wake = (): void => this.#onWake?.();
 
-  constructor(queue: AssignedQueue, ports: PullLoopPorts) {
+  constructor(queue: AssignedQueue, options: PullLoopOptions) {
     this.queue = queue;
-    this.#ports = ports;
+    this.#options = options;
     this.#group_bit = 1n << BigInt(queue.consumer_group_id - 1);
-    this.#window = new Window(ports.limits);
-    this.#now_ms = ports.now_ms ?? (() => performance.now());
-    this.#random = ports.random ?? Math.random;
-    ports.session.onAnnounce = this.#wake;
+    this.#window = new Window(options.limits);
+    this.#now_ms = options.now_ms ?? (() => performance.now());
+    this.#random = options.random ?? Math.random;
+    options.session.onAnnounce = this.#wake;
   }
 
   get progress(): QueueProgress {
-    const cursor = (wire: bigint): number | null => (wire === CURSOR_NONE ? null : Number(wire));
-    const { session, delivery } = this.#ports;
+    const cursor = (wire: bigint): number | null => (wire === WIRE_CURSOR_NONE ? null : Number(wire));
+    const { session, delivery } = this.#options;
     const stuck = this.#stuck_cursor_id;
     const is_blocked = stuck !== null && stuck === this.#window.first && !delivery.saturated;
     return {
@@ -131,36 +150,35 @@ export class PullLoop implements ServedQueue {
     };
   }
 
-  /** Begins to serve the queue. */
   start(): void {
     this.#done ??= this.#run();
   }
 
   /**
-   * Fetches no more, lets running handlers finish for `grace_ms` milliseconds at most, starts no further ones, and
-   * acknowledges what is finished. Resolves when the loop has ended. A further call may shorten the grace.
+   * Stops fetching and starting handlers, gives running handlers up to `grace_ms`, and acknowledges the finished items.
+   * Resolves when the loop has ended. A further call can shorten the grace.
    */
   stop(grace_ms: number): Promise<void> {
-    if (this.#stopped !== undefined) void this.#ports.delivery.stop(grace_ms);
+    if (this.#stopped !== undefined) void this.#options.delivery.stop(grace_ms);
     this.#stopped ??= this.#drain(grace_ms);
     return this.#stopped;
   }
 
   async #drain(grace_ms: number): Promise<void> {
     this.#stop.abort();
-    this.#ports.session.close();
+    this.#options.session.close();
     let timer: NodeJS.Timeout | undefined;
-    const drained = this.#ports.delivery.stop(grace_ms);
+    const drained = this.#options.delivery.stop(grace_ms);
     void drained.then(() => {
-      timer = setTimeout(() => this.#hang_up.abort(), LAST_GET_MS);
+      timer = setTimeout(() => this.#abort_get.abort(), LAST_GET_MS);
     });
-    await Promise.all([drained, this.#done?.then(() => this.#pollUntil(drained))]);
+    await Promise.all([drained, this.#done?.then(() => this.#heartbeatUntil(drained))]);
     clearTimeout(timer);
     if (this.#done !== undefined) await this.#acknowledgeLast();
   }
 
-  /** Acknowledges from time to time what is done with: a queue that nobody polls is served by others. */
-  async #pollUntil(drained: Promise<void>): Promise<void> {
+  /** Sends heartbeats until the handlers have drained, because the store reassigns a queue that is not polled. */
+  async #heartbeatUntil(drained: Promise<void>): Promise<void> {
     const over = new AbortController();
     void drained.then(() => over.abort());
     for (let wait_ms = FIRST_DRAIN_HEARTBEAT_MS; ; wait_ms = HEARTBEAT_MS) {
@@ -172,47 +190,50 @@ export class PullLoop implements ServedQueue {
 
   /** Sends a Get that only acknowledges. */
   async #heartbeat(signal: AbortSignal): Promise<void> {
-    const outcome = await this.#ports.get(this.#makeGet(this.#ports.topic.topic.topic_id, 0, 0), signal);
-    this.#ports.session.endGet(outcome, signal.aborted);
+    const outcome = await this.#options.get(this.#makeGet(this.#options.topic.topic.topic_id, 0, 0), signal);
+    this.#options.session.endGet(outcome, signal.aborted);
     if (outcome.response !== undefined) this.#adopt(outcome.response);
   }
 
-  /** Ends at once and acknowledges nothing: somebody else may serve the queue by now. Handlers that run are told to end. */
+  /** Stops at once and aborts the handlers. Acknowledges nothing, because another consumer may own the queue. */
   async abandon(): Promise<void> {
     this.#stop.abort();
-    this.#hang_up.abort();
-    this.#ports.session.close();
-    await Promise.all([this.#ports.delivery.stop(0), this.#done]);
+    this.#abort_get.abort();
+    this.#options.session.close();
+    await Promise.all([this.#options.delivery.stop(0), this.#done]);
   }
 
-  /** Resolves when handlers that were told to end have done so. */
+  /** Resolves when the aborted handlers have finished. */
   idle(): Promise<void> {
-    return this.#ports.delivery.idle();
+    return this.#options.delivery.idle();
   }
 
-  /** Room that is worth a Get. */
-  get #room_min(): number {
-    const { topic, limits } = this.#ports;
+  /** The least free capacity for which a Get is worthwhile. */
+  get #capacity_min(): number {
+    const { topic, limits } = this.#options;
     return Math.max(1, Math.floor(Math.min(topic.topic.batch_limit, limits.items_max) / 2));
   }
 
-  /** None while suspects run: a Get that waits for items would delay their announcements. */
-  get #room(): number {
+  /**
+   * How many more items may be fetched. It is 0 while suspects run, because a long poll would delay their
+   * announcements.
+   */
+  get #capacity(): number {
     const { first } = this.#window;
-    const fetched = placeOf(this.#next_cursor_id);
+    const fetched = comparable(this.#next_cursor_id);
     // A new master may have gone back before the suspects. They cannot be acknowledged until they are fetched again.
-    if (first !== null && first <= fetched && this.#ports.session.isolation.isSearching(first)) return 0;
-    return this.#window.roomBehind(fetched);
+    if (first !== null && first <= fetched && this.#options.session.isolation.isSearching(first)) return 0;
+    return this.#window.capacityAfter(fetched);
   }
 
   get #activity(): Activity {
     if (!this.#window.empty) return 'busy';
-    return this.#waits_in_vain < QUIET_GETS ? 'idle' : 'quiet';
+    return this.#empty_polls < QUIET_GETS ? 'idle' : 'quiet';
   }
 
   async #run(): Promise<void> {
     while (!this.#stop.signal.aborted) {
-      if (this.#room < this.#room_min) await this.#awaitRoom();
+      if (this.#capacity < this.#capacity_min) await this.#awaitCapacity();
       else this.#stuck_cursor_id = null;
       if (this.#stop.signal.aborted) break;
       const wait_us = await this.#step();
@@ -220,108 +241,117 @@ export class PullLoop implements ServedQueue {
     }
   }
 
-  /** Waits until the window has room, a suspect needs a Get, or a heartbeat is due. */
-  async #awaitRoom(): Promise<void> {
+  /** Waits until the window has capacity, a suspect needs a Get, or a heartbeat is due. */
+  async #awaitCapacity(): Promise<void> {
     const { first } = this.#window;
-    const isEnough = (): boolean => this.#room >= this.#room_min || this.#ports.session.has_announcement;
-    const is_enough = await this.#progress(HEARTBEAT_MS, isEnough);
-    const is_full = this.#window.roomBehind(placeOf(this.#next_cursor_id)) < this.#room_min;
+    const isEnough = (): boolean => this.#capacity >= this.#capacity_min || this.#options.session.has_announcement;
+    const is_enough = await this.#waitUntil(HEARTBEAT_MS, isEnough);
+    const is_full = this.#window.capacityAfter(comparable(this.#next_cursor_id)) < this.#capacity_min;
     this.#stuck_cursor_id = !is_enough && is_full ? first : null;
   }
 
-  /** One Get and all that follows from it; returns how long to wait before the next, in microseconds. */
+  /** Sends one Get and processes its outcome. Returns the pause before the next Get, in microseconds. */
   async #step(): Promise<number> {
-    const { topic, session } = this.#ports;
+    const { topic, session } = this.#options;
     const queue_info = topic.queueInfoByQueue(this.queue.queue_id);
-    if (queue_info === undefined) {
-      session.beginGet();
-      session.endGet({ ret: RetCode.RANGE_QUEUE, response: undefined }, false);
-      consumer_events.get_fail.publish({ ...this.queue, ret: RetCode.RANGE_QUEUE });
-      this.#ports.log('error', `queue ${queueKey(this.queue)} is not in the configuration; not served`);
-      return UNKNOWN_QUEUE_US;
-    }
-    const batch_limit = topic.topic.batch_limit;
+    if (queue_info === undefined) return this.#onUnknownQueue();
+    const { topic_id, batch_limit } = topic.topic;
     if (this.#limit === 0) this.#limit = batch_limit;
-    const limit = session.has_announcement ? 0 : Math.min(this.#limit, this.#room);
-    const request = this.#makeGet(topic.topic.topic_id, limit, queue_info.delay);
+    const limit = session.has_announcement ? 0 : Math.min(this.#limit, this.#capacity);
+    const request = this.#makeGet(topic_id, limit, queue_info.delay);
     const activity = this.#activity;
-    const asked_ms = this.#now_ms();
+    const sent_ms = this.#now_ms();
     consumer_events.get.publish({ limit, ...this.queue });
-    // What is in flight is acknowledged behind this Get: it has to end, not to be cut off.
-    const signal = activity === 'busy' ? this.#hang_up.signal : this.#stop.signal;
-    const outcome = await this.#ports.poll(request, activity, signal);
-    const { ret, response, waited } = outcome;
-    const answered_ms = this.#now_ms();
+    // A stop must not abort this Get while items are in flight: their acknowledgement needs its response.
+    const signal = activity === 'busy' ? this.#abort_get.signal : this.#stop.signal;
+    const outcome = await this.#options.poll(request, activity, signal);
+    const elapsed_ms = this.#now_ms() - sent_ms;
     session.endGet(outcome, signal.aborted);
-    if (response !== undefined && session.standby) {
-      this.#adopt(response);
-      this.#waits_in_vain = 0;
-      return session.standby_ms < STANDBY_FIRST_MS ? STANDBY_FIRST_US : STANDBY_LATER_US;
-    }
-    this.#logGet(topic.topic.topic_id, ret, response);
-    if (ret !== RetCode.OK || response === undefined) {
-      consumer_events.get_fail.publish({ ...this.queue, ret });
-      this.#waits_in_vain = 0;
-      this.#limit = Math.max(1, Math.floor(this.#limit / 2));
-      return queue_info.sleep_us_on_get_fail;
-    }
-    this.#limit = Math.min(batch_limit, this.#limit + Math.max(1, Math.floor(batch_limit / 10)));
-    const { items } = response;
-    // A Get with limit 0 returns no items, so it says nothing about the lag.
-    if (limit > 0) this.#ports.observeLag(lagMs(response));
-    consumer_events.get_succ.publish({ items: items.length, in_flight: this.#window.items, ...this.queue });
-    this.#adopt(response);
+
+    const { ret, response, waited } = outcome;
+    if (response !== undefined && session.standby) return this.#onStandby(response);
+    this.#logGet(topic_id, ret, response);
+    if (ret !== RetCode.OK || response === undefined) return this.#onFailure(ret, queue_info);
+    this.#onSuccess(response, limit, batch_limit);
     if (limit === 0) return 0;
-    if (items.length === 0) {
-      this.#waits_in_vain = waited && activity !== 'busy' ? this.#waits_in_vain + 1 : 0;
-      return (waited ? 0 : queue_info.sleep_us_on_get_no_item) + queue_info.sleep_us_per_get;
-    }
-    this.#waits_in_vain = 0;
+    const { items } = response;
+    if (items.length === 0) return this.#onEmpty(waited, activity, queue_info);
+
+    this.#empty_polls = 0;
     this.#deliver(items, queue_info.drop_all !== 0, queue_info.handle_by_random_uin !== 0);
-    const few = items.length < queue_info.get_size_too_small_threshold;
-    const few_us = few ? queue_info.sleep_us_on_get_size_too_small : 0;
-    // After few items it rests so that more gather. They did already while the Get waited.
-    const waited_us = Math.min(few_us, Math.max(0, answered_ms - asked_ms) * 1000);
-    const rest_us = queue_info.sleep_us_per_get + few_us - waited_us;
-    // This one is not cut short.
-    if (rest_us > 0) await this.#rest(rest_us, (ms) => this.#pause(ms));
-    // What handlers do at once the next Get acknowledges. Where more waits they work while that is fetched.
+    const { fixed_us, interruptible_us } = pausesAfterItems(queue_info, items.length, elapsed_ms);
+    if (fixed_us > 0) await this.#pauseWithHeartbeats(fixed_us, (ms) => this.#pause(ms));
+    // Let fast handlers finish, so that the next Get acknowledges them. With a backlog, fetch while they run.
     else if (items.length < limit) await nextTurn();
-    // For so long handlers may still finish what the next Get is to acknowledge.
-    return waited_us;
+    return interruptible_us;
   }
 
-  /** Takes the cursors over. A store that knows less starts further back, and so does this loop. */
+  #onUnknownQueue(): number {
+    const { session, logger } = this.#options;
+    session.beginGet();
+    session.endGet({ ret: RetCode.RANGE_QUEUE, response: undefined }, false);
+    consumer_events.get_fail.publish({ ...this.queue, ret: RetCode.RANGE_QUEUE });
+    logger.error({ queue: queueKey(this.queue) }, 'cannot serve a queue that is not in the configuration');
+    return UNKNOWN_QUEUE_US;
+  }
+
+  #onStandby(response: GetResponse): number {
+    this.#adopt(response);
+    this.#empty_polls = 0;
+    return this.#options.session.standby_ms < STANDBY_FIRST_MS ? STANDBY_FIRST_US : STANDBY_LATER_US;
+  }
+
+  #onFailure(ret: number, queue_info: QueueInfo): number {
+    consumer_events.get_fail.publish({ ...this.queue, ret });
+    this.#empty_polls = 0;
+    this.#limit = Math.max(1, Math.floor(this.#limit / 2));
+    return queue_info.sleep_us_on_get_fail;
+  }
+
+  #onSuccess(response: GetResponse, limit: number, batch_limit: number): void {
+    this.#limit = Math.min(batch_limit, this.#limit + Math.max(1, Math.floor(batch_limit / 10)));
+    // A Get with limit 0 returns no items, so it says nothing about the lag.
+    if (limit > 0) this.#options.observeLag(lagMs(response));
+    consumer_events.get_succ.publish({ items: response.items.length, in_flight: this.#window.items, ...this.queue });
+    this.#adopt(response);
+  }
+
+  #onEmpty(waited: boolean, activity: Activity, queue_info: QueueInfo): number {
+    this.#empty_polls = waited && activity !== 'busy' ? this.#empty_polls + 1 : 0;
+    return (waited ? 0 : queue_info.sleep_us_on_get_no_item) + queue_info.sleep_us_per_get;
+  }
+
+  /** Adopts the cursors of a response. If the store has lost acknowledgements, the loop moves back with it. */
   #adopt({ prev_cursor_id, next_cursor_id }: GetResponse): void {
-    const { session } = this.#ports;
-    // A standby gets no cursors. The process that serves the queue now gets the items that this one has not started.
+    const { session } = this.#options;
+    // A standby gets no cursors. The process that serves the queue gets the items that this one has not started.
     if (session.standby && !this.#window.empty) this.#startOver(BEFORE_ALL);
-    session.isolation.acknowledged(placeOf(prev_cursor_id));
+    session.isolation.acknowledged(comparable(prev_cursor_id));
     this.#acknowledged_cursor_id = prev_cursor_id;
     this.#handled.restart(prev_cursor_id);
     this.#next_cursor_id = next_cursor_id;
-    if (this.#finished_cursor_id === CURSOR_NONE || prev_cursor_id === CURSOR_NONE) {
+    if (this.#finished_cursor_id === WIRE_CURSOR_NONE || prev_cursor_id === WIRE_CURSOR_NONE) {
       this.#finished_cursor_id = prev_cursor_id;
     }
     if (prev_cursor_id < this.#finished_cursor_id) this.#finished_cursor_id = prev_cursor_id;
-    if (placeOf(prev_cursor_id) < this.#left_cursor_id) this.#startOver(placeOf(prev_cursor_id));
+    if (comparable(prev_cursor_id) < this.#evicted_cursor_id) this.#startOver(comparable(prev_cursor_id));
   }
 
   /**
-   * Items come again that were done with. Those behind them come again, too, and are handled once more: else the newest item of a
-   * key would not be its last. What was not begun is left to that.
+   * Empties the window, because finished items will be redelivered. The items after them must run again too, or a key
+   * would not end on its newest item. Items that have not started are cancelled and run on redelivery.
    */
-  #startOver(left_cursor_id: bigint): void {
-    this.#ports.delivery.startOver();
-    this.#window = new Window(this.#ports.limits);
-    this.#left_cursor_id = left_cursor_id;
+  #startOver(evicted_cursor_id: bigint): void {
+    this.#options.delivery.startOver();
+    this.#window = new Window(this.#options.limits);
+    this.#evicted_cursor_id = evicted_cursor_id;
   }
 
   #makeGet(topic_id: number, limit: number, delay_s: number): Init<GetRequest> {
     const { consumer_group_id, store_id, queue_id } = this.queue;
     this.#advance();
     const handled_report = this.#handled.report;
-    const { fence_token = 0n, session } = this.#ports;
+    const { fence_token = 0n, session } = this.#options;
     const { process_id, session_state, isolated_cursor_id } = session.beginGet();
     const request = {
       topic_id,
@@ -338,16 +368,16 @@ export class PullLoop implements ServedQueue {
       ...(fence_token === 0n ? {} : { fence_token }),
     };
     if (delay_s <= 0) return request;
-    // Only stores that do not know `delay_ms` use `atime`, and with it this machine's clock.
+    // Only stores that do not support `delay_ms` use `atime`, which depends on this machine's clock.
     const newest_ms = Date.now() - delay_s * 1000;
     const atime = BigInt(Math.floor(newest_ms / 1000));
     return { delay_ms: BigInt(delay_s * 1000), atime, atime_ms: newest_ms % 1000, ...request };
   }
 
+  /** Logs the line that the C++ consumer logs for each Get. */
   #logGet(topic_id: number, ret: number, response: GetResponse | undefined): void {
     const { consumer_group_id, store_id, queue_id } = this.queue;
-    this.#ports.log(
-      'info',
+    this.#options.logger.info(
       `Dequeue ret ${ret} topic ${topic_id} consumer_group_id ${consumer_group_id} store_id ${store_id} ` +
         `queue_id ${queue_id} size ${response?.items.length ?? 0} ` +
         `prev_cursor_id ${response?.prev_cursor_id ?? this.#next_cursor_id} ` +
@@ -356,7 +386,7 @@ export class PullLoop implements ServedQueue {
   }
 
   #deliver(items: readonly DeliveredItem[], drop_all: boolean, keyless: boolean): void {
-    const { isolation } = this.#ports.session;
+    const { isolation } = this.#options.session;
     for (const item of items) {
       const crashes = isolation.crashesOf(item.cursor_id);
       if (crashes === 0) break;
@@ -365,22 +395,22 @@ export class PullLoop implements ServedQueue {
     const window = this.#window;
     const fresh = window.add(items);
     const wanted = fresh.filter((item) => {
-      const passed_over = drop_all || this.#isSkipped(item);
-      if (passed_over) window.finish(item.cursor_id, 'dropped');
-      return !passed_over;
+      const is_skipped = drop_all || this.#isSkipped(item);
+      if (is_skipped) window.finish(item.cursor_id, 'dropped');
+      return !is_skipped;
     });
     const skipped = fresh.length - wanted.length;
     if (skipped > 0) consumer_events.skip.publish({ items: skipped, drop_all, ...this.queue });
-    this.#ports.delivery.deliver(wanted, keyless, ({ cursor_id }, outcome) => {
+    this.#options.delivery.deliver(wanted, keyless, ({ cursor_id }, outcome) => {
       window.finish(cursor_id, outcome);
-      this.#onProgress?.();
+      this.#onWake?.();
     });
   }
 
-  /** Items that are not for this group, and those that the configuration says to pass over, count as handled. */
+  /** Whether the item is addressed to other consumer groups or matches a skip rule. */
   #isSkipped(item: DeliveredItem): boolean {
     if ((item.consumer_group_ids & this.#group_bit) === 0n) return true;
-    return this.#ports.topic.isSkipped({
+    return this.#options.topic.isSkipped({
       uin: item.meta?.uin ?? 0n,
       pub_id: item.pub_id,
       consumer_group_id: this.queue.consumer_group_id,
@@ -389,39 +419,40 @@ export class PullLoop implements ServedQueue {
     });
   }
 
-  /** Moves up to where everything is done with. */
+  /** Evicts the finished items at the front of the window, and advances the finished cursor. */
   #advance(): void {
-    if (this.#next_cursor_id === CURSOR_NONE) return;
+    if (this.#next_cursor_id === WIRE_CURSOR_NONE) return;
     const { first } = this.#window;
-    // Nothing was ever acknowledged: what lies in front of the first item is not for this group.
-    if (this.#finished_cursor_id === CURSOR_NONE && first !== null && first > 0n) this.#finished_cursor_id = first - 1n;
+    // Without any acknowledgement yet, the store has skipped all items before the first one for this consumer group.
+    if (this.#finished_cursor_id === WIRE_CURSOR_NONE && first !== null && first > 0n)
+      this.#finished_cursor_id = first - 1n;
     const finished = this.#window.takeFinished(this.#next_cursor_id, this.#handled);
     if (finished !== null) {
       this.#finished_cursor_id = finished;
-      this.#left_cursor_id = finished;
+      this.#evicted_cursor_id = finished;
     }
-    // What the store skipped behind the last item is acknowledged along with it.
+    // Also acknowledge the items that the store skipped after the last delivered one.
     if (this.#window.empty) this.#finished_cursor_id = this.#next_cursor_id;
   }
 
   /** Acknowledges the finished items and ends the session, so that the store does not take this stop for a crash. */
   async #acknowledgeLast(): Promise<void> {
-    const { topic_id } = this.#ports.topic.topic;
-    const { may_hold } = this.#ports.session;
-    const session_state = this.#ports.stopIsCrash?.() === true ? SessionState.SERVING : SessionState.LEAVING;
+    const { topic_id } = this.#options.topic.topic;
+    const { may_hold } = this.#options.session;
+    const session_state = this.#options.stopIsCrash?.() === true ? SessionState.SERVING : SessionState.LEAVING;
     const request = { ...this.#makeGet(topic_id, 0, 0), session_state };
     const acknowledged = this.#finished_cursor_id;
-    if (!may_hold && (acknowledged === CURSOR_NONE || acknowledged === this.#acknowledged_cursor_id)) return;
-    const { ret, response } = await this.#ports.get(request, AbortSignal.timeout(LAST_ACK_MS));
+    if (!may_hold && (acknowledged === WIRE_CURSOR_NONE || acknowledged === this.#acknowledged_cursor_id)) return;
+    const { ret, response } = await this.#options.get(request, AbortSignal.timeout(LAST_ACK_MS));
     this.#logGet(topic_id, ret, response);
   }
 
-  /** Rests; not any longer than until the last item in flight is done with, which has to be acknowledged then. */
+  /** Pauses, but wakes early to acknowledge the last item in flight or to send an announcement. */
   #sleep(wait_us: number): Promise<void> {
     const had_items = !this.#window.empty;
-    const { session } = this.#ports;
+    const { session } = this.#options;
     const isEnough = (): boolean => (had_items && this.#window.empty) || session.has_announcement;
-    return this.#rest(wait_us, (ms) => this.#progress(ms, isEnough));
+    return this.#pauseWithHeartbeats(wait_us, (ms) => this.#waitUntil(ms, isEnough));
   }
 
   /** Resolves to whether a stop ended the pause. */
@@ -430,58 +461,73 @@ export class PullLoop implements ServedQueue {
     return this.#stop.signal.aborted;
   }
 
-  /** Splits a long pause by heartbeats. `wait` resolves to true if the pause ends early. */
-  async #rest(wait_us: number, wait: (wait_ms: number) => Promise<boolean>): Promise<void> {
-    let left_ms = this.#restMs(wait_us);
-    for (; left_ms > HEARTBEAT_MS && this.#ports.session.serving; left_ms -= HEARTBEAT_MS) {
+  /** Pauses with jitter, and sends heartbeats during a long pause. `wait` resolves to true to end the pause early. */
+  async #pauseWithHeartbeats(wait_us: number, wait: (wait_ms: number) => Promise<boolean>): Promise<void> {
+    let left_ms = this.#jitteredMs(wait_us);
+    for (; left_ms > HEARTBEAT_MS && this.#options.session.serving; left_ms -= HEARTBEAT_MS) {
       if (await wait(HEARTBEAT_MS)) return;
       await this.#heartbeat(this.#stop.signal);
     }
     await wait(left_ms);
   }
 
-  /** Waits until `isEnough` once items were done with, but no longer than `wait_ms`, nor beyond a stop. False: the time ran out. */
-  async #progress(wait_ms: number, isEnough: () => boolean): Promise<boolean> {
+  /** Waits until `isEnough` holds or the loop stops. Resolves to false if `wait_ms` passes first. */
+  async #waitUntil(wait_ms: number, isEnough: () => boolean): Promise<boolean> {
     const enough = new AbortController();
-    // A reason that is given costs nothing; without one an error is made, with its stack.
+    // Without an explicit reason, `abort` would allocate an error with a stack trace.
     const onStop = (): void => enough.abort(null);
     this.#stop.signal.addEventListener('abort', onStop, { once: true });
-    let looks = false;
-    const look = (): void => {
-      looks = false;
+    let is_scheduled = false;
+    const check = (): void => {
+      is_scheduled = false;
       this.#advance();
       if (isEnough()) enough.abort(null);
     };
-    // Once for all that is done in a row.
-    const onProgress = (): void => {
-      if (!looks) queueMicrotask(look);
-      looks = true;
+    // Check once for all items that finish together.
+    const onWake = (): void => {
+      if (!is_scheduled) queueMicrotask(check);
+      is_scheduled = true;
     };
-    // Named first: V8 would put a literal that is assigned at once among the old objects (CONTRIBUTING.md).
-    this.#onProgress = onProgress;
-    look();
+    // V8 would allocate a directly assigned function literal in the old generation (see CONTRIBUTING.md).
+    this.#onWake = onWake;
+    check();
     await pause(this.#stop.signal.aborted ? 0 : wait_ms, enough.signal);
     this.#stop.signal.removeEventListener('abort', onStop);
-    this.#onProgress = null;
+    this.#onWake = null;
     return enough.signal.aborted || this.#stop.signal.aborted;
   }
 
-  /** How long a rest takes that begins now, in milliseconds: a pause of n takes n to 2n. */
-  #restMs(pause_us: number): number {
+  /** Returns the length of a pause with jitter, 1 to 2 times `pause_us`, and publishes the `pause` event. */
+  #jitteredMs(pause_us: number): number {
     const wait_ms = (pause_us + this.#random() * pause_us) / 1000;
     consumer_events.pause.publish({ wait_ms, ...this.queue });
     return wait_ms;
   }
 }
 
-/** Age of the newest item of a reply. Only with a store that does not report it do the clients' clocks count. */
+/**
+ * Returns the pauses after a Get that returned items. A small result adds a pause, so that the next batch is larger.
+ * Items already accumulated while the Get waited, so that share of the pause only gives handlers time to finish before
+ * the next acknowledgement, and ends when they have.
+ */
+function pausesAfterItems(
+  queue_info: QueueInfo,
+  items: number,
+  elapsed_ms: number,
+): { readonly fixed_us: number; readonly interruptible_us: number } {
+  const batching_us = items < queue_info.get_size_too_small_threshold ? queue_info.sleep_us_on_get_size_too_small : 0;
+  const interruptible_us = Math.min(batching_us, Math.max(0, elapsed_ms) * 1000);
+  return { fixed_us: queue_info.sleep_us_per_get + batching_us - interruptible_us, interruptible_us };
+}
+
+/** Returns the age of the response's newest item. If the store does not report it, the clients' clocks are used. */
 function lagMs({ items, session }: GetResponse): number {
   if (session !== undefined) return Number(session.lag_ms);
   const newest = items.at(-1);
   return newest === undefined ? 0 : Math.max(0, Date.now() - atimeMs(newest));
 }
 
-/** A cursor of the wire where it belongs among those of items: "none" lies before all. */
-function placeOf(cursor_id: bigint): bigint {
-  return cursor_id === CURSOR_NONE ? BEFORE_ALL : cursor_id;
+/** Makes a wire cursor comparable with item cursors: "none" sorts before all of them. */
+function comparable(cursor_id: bigint): bigint {
+  return cursor_id === WIRE_CURSOR_NONE ? BEFORE_ALL : cursor_id;
 }

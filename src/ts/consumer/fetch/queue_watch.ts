@@ -1,9 +1,12 @@
-/** Logs why queues make no progress. One line covers all queues in the same state, so that an outage does not flood the log. */
-import { type Log, type QueueProgress, queueKey } from '../assigned_queue.js';
+/**
+ * Logs why queues make no progress. One line covers all queues in a state, so that an outage does not flood the log.
+ */
+import type { LogFields, Logger } from '../../common/logger.js';
+import { type QueueProgress, queueKey } from '../assigned_queue.js';
 
-/** A state is logged once it has lasted this long, in milliseconds, so that a failover or a restart causes no warning. */
+/** A state is logged once it has lasted this long, so that a failover or a restart causes no warning. */
 export const WARN_AFTER_MS = 2_000;
-/** How often the warning about a fault is repeated, in milliseconds. */
+/** How often the warning about a fault is repeated. */
 export const REPEAT_MS = 60_000;
 
 /** The states in which a queue fetches nothing. */
@@ -19,60 +22,62 @@ export function stalledQueues(progress: readonly QueueProgress[], stall: Stall):
   return progress.filter(({ blocked_by }) => blocked_by !== null);
 }
 
-/** Describes the queues that are in the given state, or returns null if there are none. */
-export function describeStall(progress: readonly QueueProgress[], stall: Stall): string | null {
-  const queues = stalledQueues(progress, stall);
+/** Describes the queues whose store or lock servers fail, or returns null if there are none. */
+export function describeUnserved(progress: readonly QueueProgress[]): string | null {
+  const queues = stalledQueues(progress, 'unserved');
   const [first] = queues;
   if (first === undefined) return null;
-  const count = `${queues.length} of ${progress.length} queues`;
-  const example = `queue ${queueKey(first)}`;
-  if (stall === 'unserved') return `${count} are not served; ${example}: ${first.error}`;
-  if (stall === 'standby') {
-    return (
-      `standing by for ${count}: another process serves ${example}, probably with the same ip and port; ` +
-      'this process takes over when that one stops'
-    );
-  }
-  return (
-    `${count} fetch nothing; ${example} waits for item ${first.blocked_by} to finish, because its ${first.in_flight} ` +
-    'unacknowledged items have reached in_flight_items_max or in_flight_bytes_max'
-  );
+  return `${queues.length} of ${progress.length} queues are not served; queue ${queueKey(first)}: ${first.error}`;
 }
+
+const WARNINGS: Readonly<Record<Stall, string>> = {
+  unserved: 'queues are not served',
+  standby: 'standing by until another process, probably with the same ip and port, stops serving these queues',
+  blocked: 'queues are blocked by a slow item and have reached in_flight_items_max or in_flight_bytes_max',
+};
 
 const RECOVERED: Readonly<Record<Stall, string>> = {
   unserved: 'all queues are served again',
-  standby: 'no longer standing by',
-  blocked: 'no queue waits for a slow item any more',
+  standby: 'standby has ended',
+  blocked: 'blocked queues are fetching again',
 };
 
-/** Warns of queues that stay in one of the `STALLS`, and logs when that ends. */
+/** Returns the log fields that describe one stalled queue. */
+function exampleFields(queue: QueueProgress, stall: Stall): LogFields {
+  const details = stall === 'blocked' ? { blocked_by: queue.blocked_by, in_flight: queue.in_flight } : {};
+  return { first_queue: queueKey(queue), error: queue.error ?? undefined, ...details };
+}
+
+/** Warns about queues that stay in one of the `STALLS`, and logs their recovery. */
 export class QueueWatch {
-  readonly #log: Log;
-  /** When each present state began, and whether a warning about it was logged. */
-  readonly #present = new Map<Stall, { readonly since_ms: number; warned: boolean }>();
+  readonly #logger: Logger;
+  /** When each current state began, and whether a warning about it was logged. */
+  readonly #current = new Map<Stall, { readonly since_ms: number; warned: boolean }>();
   readonly #warned_ms = new Map<Stall, number>();
 
-  constructor(log: Log) {
-    this.#log = log;
+  constructor(logger: Logger) {
+    this.#logger = logger;
   }
 
   /** Compares `progress` with earlier calls. `now_ms` comes from a monotonic clock. */
   check(progress: readonly QueueProgress[], now_ms: number): void {
     for (const stall of STALLS) {
-      const line = describeStall(progress, stall);
-      const state = this.#present.get(stall) ?? { since_ms: now_ms, warned: false };
-      if (line === null) {
-        if (state.warned) this.#log('info', RECOVERED[stall]);
-        this.#present.delete(stall);
+      const stalled = stalledQueues(progress, stall);
+      const [first] = stalled;
+      const state = this.#current.get(stall) ?? { since_ms: now_ms, warned: false };
+      if (first === undefined) {
+        if (state.warned) this.#logger.info(RECOVERED[stall]);
+        this.#current.delete(stall);
         continue;
       }
-      this.#present.set(stall, state);
+      this.#current.set(stall, state);
       // Standing by may be intended, so it is logged once.
       if (now_ms - state.since_ms < WARN_AFTER_MS || (stall === 'standby' && state.warned)) continue;
       if (now_ms - (this.#warned_ms.get(stall) ?? Number.NEGATIVE_INFINITY) < REPEAT_MS) continue;
       state.warned = true;
       this.#warned_ms.set(stall, now_ms);
-      this.#log('warn', line);
+      const fields = { queues: stalled.length, total: progress.length, ...exampleFields(first, stall) };
+      this.#logger.warn(fields, WARNINGS[stall]);
     }
   }
 }

@@ -1,16 +1,16 @@
-/** The consumer's side of a session with the master of a queue (docs/wire-format.md, "Sessions"). */
+/** The consumer's side of a session with the master of a queue (docs/reference/wire-protocol.md). */
 
 import { type Crash, type GetRequest, type GetResponse, SessionState } from '../../protocol/messages.js';
 import { RetCode, retCodeName, TransportResult } from '../../protocol/ret_code.js';
 import type { GetOutcome } from '../../store_client/store_client.js';
 import { Isolation } from '../dispatch/isolation.js';
 
-/** A queue counts as not served when no Get has succeeded for this long, in milliseconds. A Get waits for up to 3 s. */
+/** A queue counts as unserved when no Get has succeeded for this long. A healthy Get waits for up to 3 s. */
 export const UNSERVED_MS = 6_000;
-/** Crashes in a `CrashBackup`; the oldest one is dropped first. */
+/** Maximum number of crashes in a `CrashBackup`. The oldest one is dropped first. */
 const SAVED_CRASHES_MAX = 32;
 
-/** A copy of a queue's crash history that outlives this process, for the case that the store's master changes meanwhile. */
+/** A copy of a queue's crash history that outlives this process, because a new master of the store has none. */
 export interface CrashBackup {
   /** Returns the history that the previous process saved, once. */
   take(): readonly Crash[];
@@ -56,19 +56,19 @@ export class QueueSession {
     return this.#state === SessionState.STANDBY;
   }
 
-  /** For how long this process has stood by, in milliseconds. */
+  /** How long this process has been the standby. */
   get standby_ms(): number {
     return this.standby ? this.#now_ms() - this.#standby_since_ms : 0;
   }
 
-  /** Whether the store may count this process as the holder: a Get that was cut off may have been granted. */
+  /** Whether the store may count this process as the session's holder. An aborted Get may have been granted. */
   get may_hold(): boolean {
     return (
       this.serving || (this.#unanswered_since_ms !== null && this.#last_ret === RetCode.OK && !this.#is_unsupported)
     );
   }
 
-  /** Whether a handler waits for the next Get. */
+  /** Whether a suspect's handler waits for the next Get to announce it. */
   get has_announcement(): boolean {
     return this.#unsent.length > 0;
   }
@@ -91,8 +91,8 @@ export class QueueSession {
     return { process_id: this.#process_id, session_state: this.#state, isolated_cursor_id: this.#isolated_cursor_id };
   }
 
-  /** Takes the outcome of the Get that `beginGet` began. `cut_off`: this process aborted the Get. */
-  endGet({ ret, response }: GetOutcome, cut_off: boolean): void {
+  /** Records the outcome of the Get that `beginGet` began. `aborted` means that this process aborted the Get. */
+  endGet({ ret, response }: GetOutcome, aborted: boolean): void {
     if (response !== undefined) {
       const { session } = response;
       if (session?.standby === true && !this.standby) this.#standby_since_ms = this.#now_ms();
@@ -102,12 +102,12 @@ export class QueueSession {
       this.#unanswered_since_ms = null;
       this.#was_answered = true;
     }
-    if (response !== undefined || !cut_off) this.#last_ret = ret;
+    if (response !== undefined || !aborted) this.#last_ret = ret;
     if (this.#sent.length === 0) return;
     for (const resolve of this.#sent.splice(0)) resolve(response !== undefined && !this.standby);
   }
 
-  /** Fails all present and future announcements, because no further Get is sent for them. */
+  /** Fails all pending and future announcements, because no further Get will carry them. */
   close(): void {
     this.#closed = true;
     for (const resolve of [...this.#sent.splice(0), ...this.#unsent.splice(0)]) resolve(false);

@@ -1,28 +1,28 @@
 import { assert } from '../../errors.js';
 import type { QItem } from '../../protocol/messages.js';
-import type { HandlingTally, Outcome } from './handling_counts.js';
+import type { HandlingCounts, Outcome } from './handling_counts.js';
 
-/** How much one queue may have in flight: fetched, and not to be acknowledged yet. */
+/** Limits on the items of one queue that are fetched but cannot be acknowledged yet. */
 export interface WindowLimits {
   readonly items_max: number;
-  /** Content of items; a fetch that begins below may go beyond by its own size. */
+  /** Limit on the total size of the items' buffers. The last fetch may exceed it. */
   readonly bytes_max: number;
 }
 
-/** All items of one cursor: one, except from servers that give one cursor to a whole batch. */
+/** The items of one cursor. That is one item, except with the C++ store, which gives a whole Add one cursor. */
 interface Entry {
   readonly cursor: bigint;
-  /** Number of the fetch that brought them. */
+  /** Sequence number of the fetch that returned the items. */
   readonly fetch: number;
   items: number;
   bytes: number;
-  /** Of those that are finished. */
+  /** One outcome for each finished item. */
   outcomes: readonly Outcome[];
 }
 
 const NO_OUTCOMES: readonly Outcome[] = [];
-/** What nearly every entry ends with: shared, as there are so many. */
-const ONLY: Readonly<Record<Outcome, readonly Outcome[]>> = {
+/** Shared outcome arrays, which save an allocation for each entry with a single item. */
+const SINGLE_OUTCOME: Readonly<Record<Outcome, readonly Outcome[]>> = {
   handled: ['handled'],
   retried: ['retried'],
   dead_lettered: ['dead_lettered'],
@@ -30,9 +30,9 @@ const ONLY: Readonly<Record<Outcome, readonly Outcome[]>> = {
 };
 
 /**
- * The items of a queue that are in flight, by cursor. They finish in any order; what may be acknowledged is what lies
- * in front of the first unfinished one. A server that starts again further back delivers items of the window once more:
- * those are known here.
+ * The in-flight items of a queue, ordered by cursor. They finish in any order, but only those before the first
+ * unfinished item can be acknowledged. If a store rewinds and redelivers items that are still in the window, `add`
+ * filters them out.
  */
 export class Window {
   readonly #limits: WindowLimits;
@@ -50,7 +50,7 @@ export class Window {
     return this.#entries.length === 0;
   }
 
-  /** The lowest cursor in flight, null if nothing is. */
+  /** The lowest cursor in flight, or null if the window is empty. */
   get first(): bigint | null {
     return this.#entries[0]?.cursor ?? null;
   }
@@ -61,13 +61,13 @@ export class Window {
   }
 
   /**
-   * How many more items may be fetched behind cursor `last`; 0 while the window is full. What lies beyond comes again from a server
-   * that started further back: it takes no more room then, and until then it must not keep anything from coming.
+   * Returns how many more items may be fetched after the cursor `last`, or 0 if the window is full. Entries after
+   * `last` exist only when the store has rewound. They do not count, or they could block their own redelivery.
    */
-  roomBehind(last: bigint): number {
+  capacityAfter(last: bigint): number {
     let [items, bytes] = [this.#items, this.#bytes];
-    for (let place = this.#entries.length - 1; place >= 0; place -= 1) {
-      const entry = this.#entries[place];
+    for (let index = this.#entries.length - 1; index >= 0; index -= 1) {
+      const entry = this.#entries[index];
       if (entry === undefined || entry.cursor <= last) break;
       items -= entry.items;
       bytes -= entry.bytes;
@@ -75,32 +75,32 @@ export class Window {
     return bytes >= this.#limits.bytes_max ? 0 : Math.max(0, this.#limits.items_max - items);
   }
 
-  /** Takes up the items of a fetch; returns those that were not in flight already, in their order. */
+  /** Adds the items of a fetch. Returns those that were not already in flight, in order. */
   add(items: readonly QItem[]): QItem[] {
     this.#fetches += 1;
     return items.filter((item) => this.#add(item));
   }
 
-  /** One item of this cursor needs nothing any more. */
+  /** Marks one item of this cursor as finished. */
   finish(cursor: bigint, outcome: Outcome): void {
-    const entry = this.#entries[this.#placeOf(cursor)];
+    const entry = this.#entries[this.#indexOf(cursor)];
     assert(entry?.cursor === cursor, 'an item stays in the window until it is finished');
     assert(entry.outcomes.length < entry.items, 'an item finishes once');
-    entry.outcomes = entry.items === 1 ? ONLY[outcome] : [...entry.outcomes, outcome];
+    entry.outcomes = entry.items === 1 ? SINGLE_OUTCOME[outcome] : [...entry.outcomes, outcome];
   }
 
   /**
-   * Lets go of the finished items at the front, through cursor `last`, and counts them in `tally`; returns the cursor of the
-   * last of them, or null.
+   * Removes the finished items at the front, up to and including the cursor `last`, and adds them to `counts`. Returns
+   * the last removed cursor, or null.
    */
-  takeFinished(last: bigint, tally: Pick<HandlingTally, 'add'>): bigint | null {
+  takeFinished(last: bigint, counts: Pick<HandlingCounts, 'add'>): bigint | null {
     let taken = 0;
     let through: bigint | null = null;
     for (const { cursor, outcomes, items, bytes } of this.#entries) {
       if (outcomes.length < items || cursor > last) break;
       taken += 1;
       through = cursor;
-      tally.add(cursor, outcomes);
+      counts.add(cursor, outcomes);
       this.#items -= items;
       this.#bytes -= bytes;
     }
@@ -108,15 +108,15 @@ export class Window {
     return through;
   }
 
-  /** Whether the item was not in flight already. */
+  /** Returns false if the item was already in flight. */
   #add({ cursor_id: cursor, buffer }: QItem): boolean {
-    const place = this.#placeOf(cursor);
-    const found = this.#entries[place];
+    const index = this.#indexOf(cursor);
+    const found = this.#entries[index];
     if (found?.cursor !== cursor) {
       const entry = { cursor, fetch: this.#fetches, items: 1, bytes: buffer.length, outcomes: NO_OUTCOMES };
-      // Only what a server delivers again from further back does not belong at the end.
+      // Only an item that is redelivered after a rewind belongs before the end.
       if (found === undefined) this.#entries.push(entry);
-      else this.#entries.splice(place, 0, entry);
+      else this.#entries.splice(index, 0, entry);
     } else if (found.fetch === this.#fetches) {
       found.items += 1;
       found.bytes += buffer.length;
@@ -126,14 +126,14 @@ export class Window {
     return true;
   }
 
-  /** Where the first entry is whose cursor is not below this one. */
-  #placeOf(cursor: bigint): number {
+  /** Returns the index of the first entry whose cursor is at least `cursor`. */
+  #indexOf(cursor: bigint): number {
     const entries = this.#entries;
     const [first] = entries;
     const newest = entries.at(-1);
     if (first === undefined || newest === undefined || cursor > newest.cursor) return entries.length;
     if (cursor <= first.cursor) return 0;
-    // Cursors mostly follow one by one. Where some are missing, the place is further in front.
+    // Cursors are usually consecutive, so try that index first. Gaps can only move the entry to a lower index.
     let high = Math.min(Number(cursor - first.cursor), entries.length - 1);
     if (entries[high]?.cursor === cursor) return high;
     for (let low = 0; ; ) {

@@ -1,6 +1,6 @@
 import type { ConsumedItem, HandlerContext, HandlerResult } from '../handler.js';
 
-/** Prints every item, on standard output and into the log. */
+/** Sample handler that prints every item to standard output and to the log. */
 export default async function echo(item: ConsumedItem, context: HandlerContext): Promise<HandlerResult> {
   const { consumer_group_id, store_id, queue_id } = context;
   const text = Buffer.from(item.buffer).toString('utf8');
@@ -13,8 +13,8 @@ export default async function echo(item: ConsumedItem, context: HandlerContext):
 }
 
 /**
- * Resolves once the text has left the process: what a killed process had still to write is lost, and OK is for what is done. A
- * reader that has gone is no reason to fail.
+ * Resolves once the text has left the process, so that a kill cannot lose the output of an acknowledged item. Write
+ * errors, such as a closed pipe, are ignored.
  */
 function print(text: string): Promise<void> {
   return new Promise((resolve) => {

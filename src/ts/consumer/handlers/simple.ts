@@ -1,6 +1,6 @@
 import type { HandlerResult } from '../handler.js';
 
-/** Takes every item. For load tests. */
+/** Sample handler that accepts every item, for load tests. */
 export default async function simple(): Promise<HandlerResult> {
   return 'OK';
 }

@@ -1,3 +1,9 @@
+/**
+ * Rate limits (the topic's `freq_infos`) apply to all consumers together. For each limit, the master of one queue keeps
+ * a token bucket, and a consumer takes one token per item before it calls the handler.
+ */
+
+import type { Logger } from '../../common/logger.js';
 import type { TopicFiles } from '../../config/global_config.js';
 import { servesPub } from '../../config/serves_pub.js';
 import type { FreqInfo } from '../../config/topic.js';
@@ -5,31 +11,31 @@ import { PhxError } from '../../errors.js';
 import type { QItem } from '../../protocol/messages.js';
 import { RetCode } from '../../protocol/ret_code.js';
 import type { Route, StoreClient } from '../../store_client/store_client.js';
-import { type AssignedQueue, type Log, queueKey } from '../assigned_queue.js';
+import { type AssignedQueue, queueKey } from '../assigned_queue.js';
 import { consumer_events } from '../events.js';
 import { type TokenAnswer, TokenSource } from './token_source.js';
 
-/** One limit as far as this process is concerned. */
+/** One rate limit, and this process's source of tokens for it. */
 interface Limit {
   readonly rule: FreqInfo;
   readonly source: TokenSource;
 }
 
-/**
- * Lets items through as the topic's freq_infos allow, over all consumers together: the master of one queue of the limit's
- * queue_info hands out tokens, one for each item.
- */
+/** The rate limits that apply to the queues of this process. A new instance replaces it on each reassignment. */
 export class RateLimits {
-  /** By the text of their rules. */
+  /** Keyed by the rule as JSON. */
   readonly #sources = new Map<string, TokenSource>();
   readonly #limits_of_queue = new Map<string, readonly Limit[]>();
 
-  /** `queues`: all that this process serves. Takes over the sources of `before` whose rules are the same, and closes the others. */
+  /**
+   * `queues` are all queues of this process. Reuses the token sources of `before` whose rules are unchanged, and closes
+   * the others.
+   */
   constructor(
     files: TopicFiles,
     queues: readonly AssignedQueue[],
     client: Pick<StoreClient, 'takeTokens'>,
-    log: Log,
+    logger: Logger,
     signal: AbortSignal,
     before: RateLimits | null,
   ) {
@@ -39,30 +45,31 @@ export class RateLimits {
     for (const rule of topic.freq_infos) {
       const route = routeOf(files, rule);
       if (rule.limit_per_min === 0 || route === null) continue;
-      const own = queues.filter((queue) => concerns(files, rule, queue));
+      const own = queues.filter((queue) => ruleAppliesTo(files, rule, queue));
       if (own.length === 0) continue;
-      const ask = (wanted: number): Promise<TokenAnswer> => askStore(client, route, rule, wanted, signal, log);
-      // The original divides a limit by all queues that it concerns.
+      const request = (wanted: number): Promise<TokenAnswer> =>
+        requestTokens(client, route, rule, wanted, signal, logger);
+      // The fallback share follows the C++ original, which divides a limit evenly among its queues.
       const share = own.length / (storesOf(files, rule).length * topic.queuesOf(rule.queue_info_id).length);
       const text = JSON.stringify(rule);
-      const source = known.get(text) ?? new TokenSource({ limit_per_min: rule.limit_per_min, share, ask });
-      source.use({ share, ask });
+      const source = known.get(text) ?? new TokenSource({ limit_per_min: rule.limit_per_min, share, request });
+      source.use({ share, request });
       this.#sources.set(text, source);
       limits.push({ rule, source });
     }
     for (const [text, source] of known) if (!this.#sources.has(text)) source.close();
     for (const queue of queues) {
-      const own = limits.filter(({ rule }) => concerns(files, rule, queue));
+      const own = limits.filter(({ rule }) => ruleAppliesTo(files, rule, queue));
       if (own.length > 0) this.#limits_of_queue.set(queueKey(queue), own);
     }
   }
 
-  /** Whether there are limits for items of the queue with this key. */
-  concern(queue_key: string): boolean {
+  /** Whether any limit applies to the queue. */
+  appliesTo(queue_key: string): boolean {
     return this.#limits_of_queue.has(queue_key);
   }
 
-  /** Resolves to true when the items may be handled, to false if `signal` fires before, or one of the limits is no more. */
+  /** Resolves to true when the items may be handled, or to false if `signal` fires or their limit is removed first. */
   async admit(items: readonly QItem[], queue: AssignedQueue, signal: AbortSignal): Promise<boolean> {
     for (const { rule, source } of this.#limits_of_queue.get(queueKey(queue)) ?? []) {
       const limited = items.filter(({ pub_id, meta }) => {
@@ -76,8 +83,8 @@ export class RateLimits {
   }
 }
 
-/** Whether a limit is for items of this queue. */
-function concerns({ topic }: TopicFiles, rule: FreqInfo, { consumer_group_id, queue_id }: AssignedQueue): boolean {
+/** Whether a limit applies to items of this queue. */
+function ruleAppliesTo({ topic }: TopicFiles, rule: FreqInfo, { consumer_group_id, queue_id }: AssignedQueue): boolean {
   return (
     rule.consumer_group_id === consumer_group_id &&
     rule.queue_info_id === topic.queueInfoByQueue(queue_id)?.queue_info_id &&
@@ -89,7 +96,7 @@ function storesOf({ stores }: TopicFiles, { pub_id }: FreqInfo): TopicFiles['sto
   return stores.filter((store) => servesPub(store, pub_id));
 }
 
-/** The queue whose master keeps the limit: the same for all consumers. */
+/** Returns the queue whose master keeps the limit's bucket. All consumers pick the same one. */
 function routeOf(files: TopicFiles, rule: FreqInfo): Route | null {
   const [store] = [...storesOf(files, rule)].sort((a, b) => a.store_id - b.store_id);
   const [queue_id] = files.topic.queuesOf(rule.queue_info_id);
@@ -97,23 +104,30 @@ function routeOf(files: TopicFiles, rule: FreqInfo): Route | null {
   return { topic_id: files.info.topic_id, store_id: store.store_id, queue_id, addrs: store.addrs };
 }
 
-async function askStore(
+async function requestTokens(
   client: Pick<StoreClient, 'takeTokens'>,
-  { addrs, ...place }: Route,
+  { addrs, ...location }: Route,
   { pub_id, consumer_group_id, queue_info_id, handle_id, limit_per_min }: FreqInfo,
   wanted: number,
   signal: AbortSignal,
-  log: Log,
+  logger: Logger,
 ): Promise<TokenAnswer> {
   const limit = { pub_id, consumer_group_id, queue_info_id, handle_id, limit_per_min };
   try {
-    const { ret, response } = await client.takeTokens({ addrs, ...place }, { ...place, ...limit, wanted }, signal);
+    const { ret, response } = await client.takeTokens(
+      { addrs, ...location },
+      { ...location, ...limit, wanted },
+      signal,
+    );
     if (response !== undefined) return response;
-    if (ret !== RetCode.SYS && ret !== RetCode.NO_IMPL) return 'no answer';
-    log('warn', `store ${place.store_id} does not hand out tokens: limits of pub ${pub_id} are divided by queues`);
-    return 'unknown';
+    if (ret !== RetCode.SYS && ret !== RetCode.NO_IMPL) return 'unavailable';
+    logger.warn(
+      { store: location.store_id, pub_id },
+      'store does not support rate tokens; dividing the limit among queues',
+    );
+    return 'unsupported';
   } catch (error) {
-    if (error instanceof PhxError) return 'no answer';
+    if (error instanceof PhxError) return 'unavailable';
     throw error;
   }
 }

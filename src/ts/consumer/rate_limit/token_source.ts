@@ -1,25 +1,26 @@
 import { pause } from '../../common/backoff.js';
 import { TokenBucket, type Tokens } from '../../common/token_bucket.js';
 
-/** Bounds of the waits between two questions while tokens are short, in milliseconds. */
+/** Bounds of the wait between two requests while tokens are scarce. */
 const WAIT_MIN_MS = 20;
 const WAIT_MAX_MS = 1_000;
-/** Most tokens of one question. */
+/** Maximum number of tokens in one request. */
 const WANTED_MAX = 10_000;
-/** For so long, in milliseconds, items wait for a store that does not answer; then the share that is theirs is used. */
-const PATIENCE_MS = 5_000;
-/** How often a store is asked again that does not know the question, in milliseconds. */
-const UNKNOWN_AGAIN_MS = 60_000;
+/** How long items wait for a store that does not answer, before the process falls back to its fixed share. */
+const FALLBACK_AFTER_MS = 5_000;
+/** How long a store that does not support rate tokens is skipped. */
+const UNSUPPORTED_RETRY_MS = 60_000;
 
-/** What a question came to: tokens, no answer for now, or a store that cannot be asked. */
-export type TokenAnswer = Tokens | 'no answer' | 'unknown';
+/** The outcome of a request for tokens. */
+export type TokenAnswer = Tokens | 'unavailable' | 'unsupported';
 
+/** Settings and dependencies of a `TokenSource`. */
 export interface TokenSourceOptions {
   readonly limit_per_min: number;
-  /** What part of the limit this process may use by itself, when nobody hands out tokens. */
+  /** The fraction of the limit that this process may use when the store grants no tokens. */
   readonly share: number;
-  /** Asks the store that keeps the limit. Never rejects. */
-  readonly ask: (wanted: number) => Promise<TokenAnswer>;
+  /** Requests tokens from the store that keeps the bucket. Never rejects. */
+  readonly request: (wanted: number) => Promise<TokenAnswer>;
   readonly random?: () => number;
   /** Monotonic clock. */
   readonly now_ms?: () => number;
@@ -32,9 +33,9 @@ interface Waiting {
 }
 
 /**
- * The tokens of one rate limit for one process. Those who wait are served in their order. As many tokens are asked for as
- * items wait, so none lies about unused while another process could use it. A store of the original hands out none, and one
- * that is away does not either: then the process keeps to its fixed share of the limit.
+ * Obtains the tokens of one rate limit for one process, and serves waiting items in order. It requests only as many
+ * tokens as items are waiting, so it never hoards tokens that another process could use. If the store is unavailable or
+ * is a C++ store, the process falls back to its fixed share of the limit.
  */
 export class TokenSource {
   #options: TokenSourceOptions;
@@ -43,32 +44,32 @@ export class TokenSource {
   readonly #pause: (wait_ms: number) => Promise<void>;
   #waiting: Waiting[] = [];
   #running = false;
-  /** Since when no question was answered; null: the last one was. */
-  #silent_since_ms: number | null = null;
-  #ask_again_at_ms: number;
-  #own: TokenBucket | null = null;
+  /** When the store became unavailable, or null if it has answered since. */
+  #unavailable_since_ms: number | null = null;
+  #retry_at_ms: number;
+  #local_bucket: TokenBucket | null = null;
 
   constructor(options: TokenSourceOptions) {
     this.#options = options;
     this.#random = options.random ?? Math.random;
     this.#now_ms = options.now_ms ?? (() => performance.now());
     this.#pause = options.pause ?? ((wait_ms) => pause(wait_ms));
-    this.#ask_again_at_ms = this.#now_ms();
+    this.#retry_at_ms = this.#now_ms();
   }
 
-  /** Others serve now, or this process has another share. */
-  use(changed: Pick<TokenSourceOptions, 'share' | 'ask'>): void {
+  /** Applies a changed share or store address. */
+  use(changed: Pick<TokenSourceOptions, 'share' | 'request'>): void {
     this.#options = { ...this.#options, ...changed };
   }
 
-  /** Nobody gets tokens any more. */
+  /** Resolves all waiting `take` calls to false. */
   close(): void {
     const waiting = this.#waiting;
     this.#waiting = [];
     for (const { resolve } of waiting) resolve(false);
   }
 
-  /** Resolves to true when `items` tokens are there, to false if `signal` fires or `close` is called before. */
+  /** Resolves to true once `items` tokens are granted, or to false if `signal` fires or `close` is called first. */
   take(items: number, signal: AbortSignal): Promise<boolean> {
     if (signal.aborted) return Promise.resolve(false);
     return new Promise((resolve) => {
@@ -91,7 +92,7 @@ export class TokenSource {
 
   async #run(): Promise<void> {
     this.#running = true;
-    // All that is to be handled in this turn is asked for at once.
+    // Wait one microtask, so that items that are dispatched together share a request.
     await Promise.resolve();
     while (this.#waiting.length > 0) {
       const wanted = Math.min(
@@ -101,9 +102,9 @@ export class TokenSource {
       const { granted, wait_ms } = await this.#tokens(wanted);
       this.#serve(granted);
       if (this.#waiting.length === 0) break;
-      const rest_ms = Math.min(WAIT_MAX_MS, Math.max(WAIT_MIN_MS, wait_ms));
-      // Those who ask at the same time now shall not do so again.
-      await this.#pause(rest_ms * (0.75 + this.#random() / 2));
+      const pause_ms = Math.min(WAIT_MAX_MS, Math.max(WAIT_MIN_MS, wait_ms));
+      // Jitter keeps processes from requesting in lockstep.
+      await this.#pause(pause_ms * (0.75 + this.#random() / 2));
     }
     this.#running = false;
   }
@@ -112,7 +113,7 @@ export class TokenSource {
     let left = granted;
     while (left > 0) {
       const first = this.#waiting[0];
-      // Who waited for the rest has been told to stop.
+      // The remaining tokens were requested for callers that have been aborted since.
       if (first === undefined) return;
       const given = Math.min(left, first.missing);
       first.missing -= given;
@@ -124,28 +125,28 @@ export class TokenSource {
   }
 
   async #tokens(wanted: number): Promise<Tokens> {
-    const { ask } = this.#options;
-    if (this.#now_ms() >= this.#ask_again_at_ms) {
-      const answer = await ask(wanted);
+    const { request } = this.#options;
+    if (this.#now_ms() >= this.#retry_at_ms) {
+      const answer = await request(wanted);
       const now_ms = this.#now_ms();
-      if (answer === 'unknown') {
-        this.#ask_again_at_ms = now_ms + UNKNOWN_AGAIN_MS;
-      } else if (answer === 'no answer') {
-        this.#silent_since_ms ??= now_ms;
-        if (now_ms - this.#silent_since_ms < PATIENCE_MS) return { granted: 0, wait_ms: WAIT_MIN_MS };
-        this.#ask_again_at_ms = now_ms + WAIT_MAX_MS;
+      if (answer === 'unsupported') {
+        this.#retry_at_ms = now_ms + UNSUPPORTED_RETRY_MS;
+      } else if (answer === 'unavailable') {
+        this.#unavailable_since_ms ??= now_ms;
+        if (now_ms - this.#unavailable_since_ms < FALLBACK_AFTER_MS) return { granted: 0, wait_ms: WAIT_MIN_MS };
+        this.#retry_at_ms = now_ms + WAIT_MAX_MS;
       } else {
-        this.#silent_since_ms = null;
-        this.#own = null;
+        this.#unavailable_since_ms = null;
+        this.#local_bucket = null;
         return answer;
       }
     }
-    return this.#takeOwn(wanted);
+    return this.#takeLocal(wanted);
   }
 
-  #takeOwn(wanted: number): Tokens {
+  #takeLocal(wanted: number): Tokens {
     const limit_per_min = this.#options.limit_per_min * this.#options.share;
-    this.#own ??= new TokenBucket(limit_per_min, this.#now_ms());
-    return this.#own.take(wanted, limit_per_min, this.#now_ms());
+    this.#local_bucket ??= new TokenBucket(limit_per_min, this.#now_ms());
+    return this.#local_bucket.take(wanted, limit_per_min, this.#now_ms());
   }
 }

@@ -5,7 +5,10 @@ import { PhxError } from '../../errors.js';
 
 const NEWLINE = 0x0a;
 
-/** Why an item left its retry chain, with all that is needed to enqueue it again by hand. One JSON line each. */
+/**
+ * A failed item with the reason, and the fields needed to enqueue it again by hand. The property names are the keys in
+ * the dead-letter file.
+ */
 export interface DeadLetter {
   readonly reason: string;
   readonly ret: number;
@@ -17,15 +20,15 @@ export interface DeadLetter {
   readonly pub_id: number;
   readonly handle_id: number;
   readonly uin: bigint;
-  /** How often it was enqueued again. */
+  /** Number of retries that the item has had. */
   readonly count: number;
   readonly client_id: string;
   readonly buffer_type: number;
   readonly buffer: Uint8Array;
 }
 
-function toLine(letter: DeadLetter): string {
-  const { buffer, cursor_id, uin, ...plain } = letter;
+function toLine(dead_letter: DeadLetter): string {
+  const { buffer, cursor_id, uin, ...plain } = dead_letter;
   return `${JSON.stringify({
     time: new Date().toISOString(),
     ...plain,
@@ -36,8 +39,8 @@ function toLine(letter: DeadLetter): string {
 }
 
 /**
- * The file that keeps items whose retry chain is exhausted, on the consumer's own disk: one line of JSON per item,
- * synced before the item is acknowledged. Several processes may append to the same file.
+ * The fallback store for dead letters, on the consumer's disk. Each item is one line of JSON, synced before the item is
+ * acknowledged. Several processes can append to the same file.
  */
 export class DeadLetterFile {
   readonly path: string;
@@ -48,9 +51,9 @@ export class DeadLetterFile {
     this.path = path;
   }
 
-  /** Appends and syncs. Throws PhxError (LOG_IO) if the letters may not be on the disk. */
-  async append(letters: readonly DeadLetter[]): Promise<void> {
-    const lines = letters.map(toLine).join('');
+  /** Appends and syncs the dead letters. Throws PhxError LOG_IO if they may not be durable. */
+  async append(dead_letters: readonly DeadLetter[]): Promise<void> {
+    const lines = dead_letters.map(toLine).join('');
     try {
       await mkdir(dirname(this.path), { recursive: true });
       const file = await open(this.path, 'a+');
@@ -60,7 +63,7 @@ export class DeadLetterFile {
         if (size === 0 || ino !== this.#synced_inode) await syncFolderAndAncestors(dirname(this.path));
         this.#synced_inode = ino;
         const bytes = Buffer.from((await endsWithinLine(file)) ? `\n${lines}` : lines, 'utf8');
-        // One write: with O_APPEND lines of different processes do not mix.
+        // A single write with O_APPEND does not interleave with the writes of other processes.
         const { bytesWritten } = await file.write(bytes);
         if (bytesWritten !== bytes.length) throw new Error(`wrote ${bytesWritten} of ${bytes.length} bytes`);
         await file.datasync();
@@ -68,7 +71,7 @@ export class DeadLetterFile {
         await file.close();
       }
     } catch (cause) {
-      throw new PhxError('LOG_IO', `cannot keep ${letters.length} dead letters in ${this.path}`, {
+      throw new PhxError('LOG_IO', `cannot write ${dead_letters.length} dead letters to ${this.path}`, {
         retryable: true,
         cause,
       });
@@ -76,7 +79,7 @@ export class DeadLetterFile {
   }
 }
 
-/** Whether the last write was cut short, by a disk without room for example: no letter may follow on the same line. */
+/** Whether the last write was torn, for example by a full disk. The next dead letter must then start a new line. */
 async function endsWithinLine(file: FileHandle): Promise<boolean> {
   const { size } = await file.stat();
   if (size === 0) return false;

@@ -1,7 +1,3 @@
-/**
- * Where items go whose retry chain is at its end: to the dead letters of their store, or, if it has no room or does not know of any,
- * to a file of the consumer. Either way they are durable before they are acknowledged.
- */
 import type { StoreConfig, TopicFiles } from '../../config/global_config.js';
 import { PhxError } from '../../errors.js';
 import { encodeFetchedItem } from '../../protocol/item_rewrite.js';
@@ -12,17 +8,28 @@ import type { DeadLetter, DeadLetterFile } from './dead_letter_file.js';
 
 const TIMEOUT_MS = 10_000;
 
-/** Answers after which trying again is in vain: no room, or a server without dead letters. */
-const NO_PLACE: ReadonlySet<number> = new Set([RetCode.SIZE_TOO_LARGE, RetCode.SYS, RetCode.ARG]);
+/** Codes for which a retry is useless: the store is out of capacity, or does not support dead letters. */
+const CANNOT_STORE: ReadonlySet<number> = new Set([RetCode.SIZE_TOO_LARGE, RetCode.SYS, RetCode.ARG]);
 
-/** An item of a queue, and what is known of its failure. */
-export interface DyingItem {
+/** A failed item, and its dead-letter record. */
+export interface FailedItem {
   readonly item: FetchedItem;
-  readonly letter: DeadLetter;
+  readonly dead_letter: DeadLetter;
 }
 
-/** See the head of this file. */
-export class DeadLetterHome {
+/** How many dead letters went to the store, and how many to the fallback file. */
+export interface DeadLetterDestinations {
+  readonly in_store: number;
+  readonly in_file: number;
+  /** The file's path, if it was used. */
+  readonly file?: string;
+}
+
+/**
+ * Makes dead letters durable. They go to their store, or to the consumer's fallback file if the store is out of
+ * capacity or does not support dead letters.
+ */
+export class DeadLetterSink {
   readonly #client: Pick<StoreClient, 'bury'>;
   readonly #file: DeadLetterFile;
 
@@ -32,44 +39,45 @@ export class DeadLetterHome {
   }
 
   /**
-   * Keeps items of one queue; resolves to where they are, for people. Throws PhxError if they are nowhere yet: to be tried again; no
-   * item is in the store twice because of that.
+   * Stores dead letters of one queue. Throws PhxError if some are not durable yet. The caller can then repeat the call,
+   * because the store ignores duplicates.
    */
-  async keep(files: TopicFiles, dying: readonly DyingItem[]): Promise<string> {
-    const store_id = dying[0]?.letter.store_id;
+  async save(files: TopicFiles, failed: readonly FailedItem[]): Promise<DeadLetterDestinations> {
+    const store_id = failed[0]?.dead_letter.store_id;
     let store = files.stores.find((each) => each.store_id === store_id);
-    const homeless: (DeadLetter & { readonly item_base64?: string })[] = [];
-    // One by one: an item may be as large as a request, and what is too much for the store must not keep others out of it.
-    for (const each of dying) {
+    const for_file: (DeadLetter & { readonly item_base64?: string })[] = [];
+    // Send them one by one: an item can fill a whole request, and a rejected item must not keep others out.
+    for (const each of failed) {
       const code = store === undefined ? RetCode.SYS : await this.#bury(files, store.addrs, each);
       if (code === RetCode.OK) continue;
-      if (!NO_PLACE.has(code)) {
-        const message = `the store answers ${code} (${retCodeName(code)}) to dead letters`;
+      if (!CANNOT_STORE.has(code)) {
+        const message = `the store rejected a dead letter with ${code} (${retCodeName(code)})`;
         throw new PhxError('RPC_RESULT', message, { retryable: true });
       }
-      // One that does not know of dead letters need not be asked again.
+      // The store does not support dead letters, so skip it for the remaining items.
       if (code !== RetCode.SIZE_TOO_LARGE) store = undefined;
-      const { item, letter } = each;
-      // The fields of a line cannot hold cookies or extension fields.
+      const { item, dead_letter } = each;
+      // The line's fields cannot hold cookies or extension fields, so such an item is also included whole.
       const has_more = item.original !== undefined || (item.meta?.user_cookies?.cookies.length ?? 0) > 0;
-      homeless.push(
-        has_more ? { item_base64: Buffer.from(encodeFetchedItem(item)).toString('base64'), ...letter } : letter,
+      for_file.push(
+        has_more
+          ? { item_base64: Buffer.from(encodeFetchedItem(item)).toString('base64'), ...dead_letter }
+          : dead_letter,
       );
     }
-    const in_store = `among the dead letters of store ${store_id}`;
-    if (homeless.length === 0) return in_store;
-    await this.#file.append(homeless);
-    const in_file = `in ${this.#file.path}`;
-    return homeless.length === dying.length ? in_file : `${in_store}, ${homeless.length} of them ${in_file}`;
+    const counts = { in_store: failed.length - for_file.length, in_file: for_file.length };
+    if (for_file.length === 0) return counts;
+    await this.#file.append(for_file);
+    return { ...counts, file: this.#file.path };
   }
 
-  /** Resolves to the code of the answer. */
-  #bury(files: TopicFiles, addrs: StoreConfig['addrs'], { item, letter }: DyingItem): Promise<number> {
-    const { store_id, queue_id, consumer_group_id, pub_id, reason, cursor_id } = letter;
+  /** Sends one dead letter to the store, and resolves to the return code. */
+  #bury(files: TopicFiles, addrs: StoreConfig['addrs'], { item, dead_letter }: FailedItem): Promise<number> {
+    const { store_id, queue_id, consumer_group_id, pub_id, reason, cursor_id } = dead_letter;
     const buried = { queue_id, consumer_group_id, pub_id, reason, cursor_id };
     return this.#client.bury(
       { topic_id: files.info.topic_id, store_id, queue_id, addrs },
-      [{ ...buried, attempts: letter.count + 1, item: encodeFetchedItem(item) }],
+      [{ ...buried, attempts: dead_letter.count + 1, item: encodeFetchedItem(item) }],
       AbortSignal.timeout(TIMEOUT_MS),
     );
   }

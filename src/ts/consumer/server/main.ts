@@ -1,4 +1,7 @@
-/** The program consumer_main: serves its queues with the handlers that its file names, or those of the samples. */
+/**
+ * The program consumer_main: a `Consumer` with worker processes, metrics and an admin port. It runs the handler modules
+ * of its configuration file, or the sample handlers if the file names none.
+ */
 import { type ConsumerConf, loadConsumerConf } from '../../config/server/server_conf.js';
 import { AdminServer } from '../../ops/admin.js';
 import { type RunningServer, runServer, type ServerContext } from '../../ops/lifecycle.js';
@@ -7,14 +10,14 @@ import { Consumer } from '../consumer.js';
 import { consumerMetrics } from './metrics.js';
 import { consumerStatus } from './status.js';
 
-/** Handlers of the samples by handle_id: 1 takes everything, 2 prints it. */
+/** The sample handlers by handle_id: 1 accepts every item, and 2 prints it. */
 const SAMPLES = {
   1: new URL('../handlers/simple.js', import.meta.url),
   2: new URL('../handlers/echo.js', import.meta.url),
 };
 
 /** Starts a consumer server. Throws PhxError CONFIG. */
-export async function startConsumer(conf: ConsumerConf, { logger, registry }: ServerContext): Promise<RunningServer> {
+async function startConsumer(conf: ConsumerConf, { logger, registry }: ServerContext): Promise<RunningServer> {
   const consumer = new Consumer({
     global_config_path: conf.global_config_path,
     topic: conf.topic,
@@ -24,9 +27,13 @@ export async function startConsumer(conf: ConsumerConf, { logger, registry }: Se
     handler_modules: Object.keys(conf.handler_modules).length === 0 ? SAMPLES : conf.handler_modules,
     handlers_concurrent_max: conf.handlers_concurrent_max,
     on_error: conf.on_error,
-    log: (level, line) => logger[level](line),
+    logger,
   });
   consumerMetrics(consumer, registry);
+  const ready = (): { ok: boolean; reason: string } => {
+    const reason = consumer.not_ready_reason;
+    return { ok: reason === null, reason: reason ?? '' };
+  };
   const admin =
     conf.admin === null
       ? null
@@ -35,14 +42,14 @@ export async function startConsumer(conf: ConsumerConf, { logger, registry }: Se
           port: conf.admin.port,
           registry,
           health: () => ({ ok: true, reason: '' }),
-          ready: () => ({ ok: consumer.obstacle === null, reason: consumer.obstacle ?? '' }),
+          ready,
           status: () => consumerStatus(consumer, conf),
         });
   consumer.start();
   const page = admin === null || conf.admin === null ? '' : `, admin port ${conf.admin.ip}:${admin.port}`;
   return {
     description: `serves ${consumer.queues.length} queues in ${conf.nproc} workers${page}`,
-    ready: () => ({ ok: consumer.obstacle === null, reason: consumer.obstacle ?? '' }),
+    ready,
     close: async () => {
       await consumer.stop();
       await admin?.close();

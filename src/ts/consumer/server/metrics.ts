@@ -6,31 +6,31 @@ import { STALLS, stalledQueues } from '../fetch/queue_watch.js';
 import type { Counts } from '../stats.js';
 
 const COUNTERS: Readonly<Record<keyof Counts, { readonly name: string; readonly help: string }>> = {
-  handled: { name: 'phxqueue_consumer_items_handled_total', help: 'Calls of handlers that have ended.' },
-  errors: { name: 'phxqueue_consumer_handler_errors_total', help: 'Calls of handlers that failed.' },
-  retries: { name: 'phxqueue_consumer_retries_total', help: 'Items enqueued again after a failure.' },
-  dead_letters: { name: 'phxqueue_consumer_dead_letters_total', help: 'Items that went to the dead letters.' },
+  handled: { name: 'phxqueue_consumer_items_handled_total', help: 'Items whose handler call has ended.' },
+  errors: { name: 'phxqueue_consumer_handler_errors_total', help: 'Items whose handler call failed.' },
+  retries: { name: 'phxqueue_consumer_retries_total', help: 'Failed items enqueued in a retry queue.' },
+  dead_letters: { name: 'phxqueue_consumer_dead_letters_total', help: 'Items stored as dead letters.' },
 };
 
-/** Puts a consumer's figures into a registry; they are read when the registry is. */
+/** Registers a consumer's metrics. Their values are read from the consumer on each scrape. */
 export function consumerMetrics(consumer: Consumer, registry: Registry): void {
   const { config_state } = consumer;
   if (config_state !== null) configMetrics(registry, () => consumer.config_state ?? config_state);
   const registers = [registry];
-  const totals = (): Counts => consumer.figures.counts;
+  const totals = (): Counts => consumer.stats.counts;
   addCounter('handled', totals, registers);
   addCounter('errors', totals, registers);
   addCounter('retries', totals, registers);
   addCounter('dead_letters', totals, registers);
   new Gauge({
     name: 'phxqueue_consumer_queue_lag_seconds',
-    help: 'Age of the newest item when it was fetched; 0 when the queue was found empty.',
+    help: 'Age of the newest item when it was fetched; 0 if the queue was empty.',
     labelNames: ['consumer_group', 'store', 'queue'],
     registers,
     collect() {
       this.reset();
       const served = new Set(consumer.queues.map(queueKey));
-      for (const lag of consumer.figures.lags) {
+      for (const lag of consumer.stats.lags) {
         if (!served.has(queueKey(lag))) continue;
         const { consumer_group_id, store_id, queue_id, lag_ms } = lag;
         this.set({ consumer_group: consumer_group_id, store: store_id, queue: queue_id }, lag_ms / 1000);
@@ -47,7 +47,7 @@ export function consumerMetrics(consumer: Consumer, registry: Registry): void {
   });
   new Gauge({
     name: 'phxqueue_consumer_stalled_queues',
-    help: 'Queues that fetch nothing: unserved (a server fails), standby (another process serves) or blocked (by a slow item).',
+    help: 'Queues that fetch nothing: unserved (server failure), standby (another process serves) or blocked (slow item).',
     labelNames: ['reason'],
     registers,
     collect() {
@@ -57,7 +57,7 @@ export function consumerMetrics(consumer: Consumer, registry: Registry): void {
   });
   new Gauge({
     name: 'phxqueue_consumer_in_flight_items',
-    help: 'Items that were fetched and are not done with.',
+    help: 'Items that are fetched but cannot be acknowledged yet.',
     registers,
     collect() {
       this.set(consumer.progress.reduce((sum, { in_flight }) => sum + in_flight, 0));
@@ -65,7 +65,7 @@ export function consumerMetrics(consumer: Consumer, registry: Registry): void {
   });
   new Gauge({
     name: 'phxqueue_consumer_workers',
-    help: 'Worker processes that run.',
+    help: 'Running worker processes.',
     registers,
     collect() {
       this.set(consumer.worker_pids.length);
@@ -73,13 +73,13 @@ export function consumerMetrics(consumer: Consumer, registry: Registry): void {
   });
 }
 
-function addCounter(what: keyof Counts, totals: () => Counts, registers: Registry[]): void {
+function addCounter(counter: keyof Counts, totals: () => Counts, registers: Registry[]): void {
   new Counter({
-    ...COUNTERS[what],
+    ...COUNTERS[counter],
     registers,
     collect() {
       this.reset();
-      this.inc(totals()[what]);
+      this.inc(totals()[counter]);
     },
   });
 }

@@ -1,14 +1,13 @@
-/** What a consumer does now, for people and their scripts: the page `/status`. */
 import type { ConsumerConf } from '../../config/server/server_conf.js';
 import { queueKey } from '../assigned_queue.js';
 import type { Consumer } from '../consumer.js';
 
-/** The whole, as JSON can show it. */
+/** Builds the JSON document of the admin port's `/status` page. */
 export function consumerStatus(
   consumer: Consumer,
   { ip, port, topic }: Pick<ConsumerConf, 'ip' | 'port' | 'topic'>,
 ): Readonly<Record<string, unknown>> {
-  const { counts, lags } = consumer.figures;
+  const { counts, lags } = consumer.stats;
   const lag_of = new Map(lags.map((lag) => [queueKey(lag), lag.lag_ms]));
   const progress_of = new Map(consumer.progress.map((progress) => [queueKey(progress), progress]));
   const state = consumer.config_state;

@@ -1,15 +1,15 @@
 import { PhxError } from '../../errors.js';
 import type { BatchHandler, BatchHandlers, Handler, Handlers } from '../handler.js';
 
-/** What the modules of a consumer bring. */
+/** The handlers that a consumer's modules export. */
 export interface LoadedHandlers {
   readonly handlers: Handlers;
   readonly batch_handlers: BatchHandlers;
 }
 
 /**
- * Imports handler modules by handle_id. Each exports a handler as its default, or a batch handler as `batch`. Throws
- * PhxError CONFIG.
+ * Imports handler modules by `handle_id`. Each exports a handler as its default export, or a batch handler as `batch`.
+ * Throws PhxError CONFIG.
  */
 export async function loadHandlers(modules: Readonly<Record<string, string>>): Promise<LoadedHandlers> {
   const handlers: Record<number, Handler> = {};
@@ -20,7 +20,7 @@ export async function loadHandlers(modules: Readonly<Record<string, string>>): P
     const batch = exportOf(module, 'batch');
     if (isBatchHandler(batch)) batch_handlers[Number(handle_id)] = batch;
     else if (isHandler(single)) handlers[Number(handle_id)] = single;
-    else throw new PhxError('CONFIG', `${url} has no function as its default export, and none that is named batch`);
+    else throw new PhxError('CONFIG', `${url} must export a function as its default export or as "batch"`);
   }
   return { handlers, batch_handlers };
 }

@@ -1,12 +1,12 @@
-/** The program of a worker process: serves the queues that its parent assigns to it, as long as the parent lives. */
+/** The entry point of a worker process. It serves the queues that its parent assigns, and exits with the parent. */
+import type { LogFields, Logger, LogLevel, LogMethod } from '../../common/logger.js';
 import { loadGlobalConfig, type TopicFiles } from '../../config/global_config.js';
 import type { Topic } from '../../config/schema.js';
 import { PhxError } from '../../errors.js';
-import type { Log } from '../assigned_queue.js';
 import { consumer_events } from '../events.js';
 import type { CrashBackup } from '../fetch/session.js';
-import { QueueServer } from '../runtime.js';
-import { Tally } from '../stats.js';
+import { ConsumerRuntime } from '../runtime.js';
+import { StatsCollector } from '../stats.js';
 import { loadHandlers } from './handler_modules.js';
 import { WorkerLimits } from './worker_limits.js';
 import { type ConfigTexts, type FromWorker, isToWorker, type ToWorker } from './worker_messages.js';
@@ -14,64 +14,76 @@ import { type ConfigTexts, type FromWorker, isToWorker, type ToWorker } from './
 type Start = Extract<ToWorker, { readonly kind: 'start' }>;
 type Assign = Extract<ToWorker, { readonly kind: 'assign' }>;
 
-/** How often the parent gets figures, in milliseconds. */
-const TALLY_MS = 1_000;
-/** How often memory and age are looked at, in milliseconds. */
+/** How often the worker reports its stats and progress. The reports also show the parent that it is responsive. */
+const REPORT_MS = 1_000;
+/** How often the worker checks its memory and age. */
 const LIMIT_CHECK_MS = 10_000;
 
-const tally = new Tally();
-const log: Log = (level, line) => tell({ kind: 'log', level, line });
-let server: QueueServer | undefined;
+const stats = new StatsCollector();
+const logger: Logger = { debug: relay('debug'), info: relay('info'), warn: relay('warn'), error: relay('error') };
+let runtime: ConsumerRuntime | undefined;
 let stopping = false;
-/** How long handlers may take to finish when the worker stops of its own accord, in milliseconds. */
+/** The handlers' grace when the worker stops without a request from its parent. */
 let own_grace_ms = 0;
 let loadFiles: ((config: ConfigTexts) => TopicFiles) | undefined;
-/** What was assigned while the handlers were being loaded. */
-let waiting: Assign | undefined;
+/** An assignment that arrived while the handler modules were loading. */
+let pending_assign: Assign | undefined;
 
-function tell(message: FromWorker, onSent: () => void = () => undefined): void {
+function send(message: FromWorker, onSent: () => void = () => undefined): void {
   if (process.send === undefined || !process.connected) onSent();
   else process.send(message, onSent);
+}
+
+/** Returns a log method that sends its message and fields to the parent. */
+function relay(level: LogLevel): LogMethod {
+  return (first: LogFields | string, message: string = ''): void => {
+    if (typeof first === 'string') send({ kind: 'log', level, message: first });
+    else send({ kind: 'log', level, message, fields: jsonFields(first) });
+  };
+}
+
+/** Converts bigints and errors, which JSON cannot carry, to strings. */
+function jsonFields(fields: LogFields): LogFields {
+  const plain = (value: unknown): unknown =>
+    typeof value === 'bigint' || value instanceof Error ? String(value) : value;
+  return Object.fromEntries(Object.entries(fields).map(([key, value]) => [key, plain(value)]));
 }
 
 async function start({ index, settings, config, queues, crashes }: Start): Promise<void> {
   own_grace_ms = settings.grace_ms;
   loadFiles = (config) => {
-    // The parent has shown the warnings.
+    // No `onWarning`: the parent has already logged the warnings.
     const loaded = loadGlobalConfig(settings.global_config_path, { texts: new Map(config) });
     return loaded.requireTopic(settings.topic_name, { file: settings.global_config_path, key: 'topic' });
   };
   const files = loadFiles(config);
-  tell({ kind: 'loading' });
+  send({ kind: 'loading' });
   const loaded = await loadHandlers(settings.handler_modules);
   if (stopping) return;
-  server = new QueueServer({
+  runtime = new ConsumerRuntime({
     files,
     queues,
     ...loaded,
     settings: settings.serving,
-    tally,
+    stats,
     crashBackupOf: crashBackups(crashes),
-    log,
-    onHung: (reason) => {
-      log(
-        'error',
-        `a handler hangs in worker ${index}, process ${process.pid}: ${reason}; another one takes its place`,
-      );
+    logger,
+    onHung: (item) => {
+      logger.error({ worker: index, worker_pid: process.pid, ...item }, 'a handler hangs; replacing its worker');
       stop(own_grace_ms);
     },
   });
-  if (waiting !== undefined) assign(waiting);
+  if (pending_assign !== undefined) assign(pending_assign);
   setInterval(() => {
-    tell({ kind: 'tally', report: tally.take() });
-    tell({ kind: 'progress', queues: server?.progress ?? [] });
-  }, TALLY_MS);
+    send({ kind: 'stats', report: stats.take() });
+    send({ kind: 'progress', queues: runtime?.progress ?? [] });
+  }, REPORT_MS);
   watchLimits(files.topic.topic, index);
   consumer_events.worker_run.publish({ pid: process.pid, queues: queues.length });
-  tell({ kind: 'ready' });
+  send({ kind: 'ready' });
 }
 
-/** Backups that begin with the previous worker's histories and are saved in the parent. */
+/** Creates crash backups that start from the previous worker's histories and are saved in the parent. */
 function crashBackups(crashes: Start['crashes']): (queue_key: string) => CrashBackup {
   const inherited = new Map(Object.entries(crashes));
   return (queue_key) => ({
@@ -81,7 +93,7 @@ function crashBackups(crashes: Start['crashes']): (queue_key: string) => CrashBa
       return saved.map(([cursor_id, isolated]) => ({ cursor_id: BigInt(cursor_id), isolated }));
     },
     save: (history) => {
-      tell({
+      send({
         kind: 'crashes',
         queue_key,
         crashes: history.map(({ cursor_id, isolated }) => [Number(cursor_id), isolated]),
@@ -91,18 +103,18 @@ function crashBackups(crashes: Start['crashes']): (queue_key: string) => CrashBa
 }
 
 function assign(assigned: Assign): void {
-  if (server === undefined || loadFiles === undefined) waiting = assigned;
-  else server.use(loadFiles(assigned.config), assigned.queues);
+  if (runtime === undefined || loadFiles === undefined) pending_assign = assigned;
+  else runtime.use(loadFiles(assigned.config), assigned.queues);
 }
 
-/** Leaves when the worker has grown too much or lived for too long, so that another one takes its place. */
+/** Stops the worker when it exceeds its memory or age limit. The parent then replaces it. */
 function watchLimits(topic: Topic, index: number): void {
   const limits = new WorkerLimits(topic, index);
   const check = (): void => {
     const memory_bytes = process.memoryUsage.rss();
     const reason = limits.exceeded(memory_bytes, process.uptime());
     if (reason === null) return;
-    log('warn', `worker ${index}, process ${process.pid}, ${reason}; another one takes its place`);
+    logger.warn({ worker: index, worker_pid: process.pid, reason }, 'worker exceeded a limit; replacing it');
     consumer_events.worker_limit.publish({ pid: process.pid, reason });
     stop(own_grace_ms, limits.exceeded(memory_bytes, 0) !== null);
   };
@@ -112,15 +124,15 @@ function watchLimits(topic: Topic, index: number): void {
 function stop(grace_ms: number, out_of_memory = false): void {
   if (stopping) return;
   stopping = true;
-  const stopped = server === undefined ? Promise.resolve() : server.stop(grace_ms, out_of_memory);
-  void stopped.then(() => tell({ kind: 'tally', report: tally.take() }, () => process.exit(0)));
+  const stopped = runtime === undefined ? Promise.resolve() : runtime.stop(grace_ms, out_of_memory);
+  void stopped.then(() => send({ kind: 'stats', report: stats.take() }, () => process.exit(0)));
 }
 
-/** The parent logs the reason, and starts another worker. */
+/** Reports a failed start and exits. The parent logs the reason and starts another worker. */
 function fail(error: unknown): void {
   const reason =
     error instanceof PhxError ? error.message : error instanceof Error ? String(error.stack) : String(error);
-  tell({ kind: 'failed', reason }, () => process.exit(1));
+  send({ kind: 'failed', reason }, () => process.exit(1));
 }
 
 process.on('message', (message) => {
@@ -129,10 +141,10 @@ process.on('message', (message) => {
   else if (message.kind === 'assign') assign(message);
   else start(message).catch(fail);
 });
-// Without the parent nobody knows who serves these queues next; what is not acknowledged is delivered again.
+// An orphan would miss reassignments, so it exits at once. Its unacknowledged items are redelivered.
 process.on('disconnect', () => process.exit(1));
-// These go to the whole group of processes; the parent hears them too and tells when to stop.
+// These signals reach the whole process group. The parent receives them too, and decides when workers stop.
 for (const signal of ['SIGINT', 'SIGHUP'] as const) process.on(signal, () => undefined);
 process.on('SIGTERM', () => stop(own_grace_ms));
-// Whoever read the output of handlers has gone; that is no reason to stop handling.
+// A closed standard output must not stop the handlers.
 process.stdout.on('error', () => undefined);

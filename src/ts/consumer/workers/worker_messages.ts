@@ -1,33 +1,34 @@
-/** What a consumer server and its worker processes tell each other. */
-import type { AssignedQueue, LogLevel, QueueProgress } from '../assigned_queue.js';
+/** The IPC messages between a consumer and its worker processes. */
+import type { LogFields, LogLevel } from '../../common/logger.js';
+import type { AssignedQueue, QueueProgress } from '../assigned_queue.js';
 import type { ServingSettings } from '../runtime.js';
-import type { TallyReport } from '../stats.js';
+import type { ConsumerStats } from '../stats.js';
 
-/** What a worker process needs to know once, when it starts. */
+/** The settings that a worker process receives at its start. */
 export interface WorkerSettings {
   readonly global_config_path: string;
   readonly topic_name: string;
   /** URLs of handler modules by handle_id. */
   readonly handler_modules: Readonly<Record<string, string>>;
   readonly serving: ServingSettings;
-  /** How long handlers may take to finish when the worker stops, in milliseconds. */
+  /** The handlers' grace when the worker stops without a request from its parent. */
   readonly grace_ms: number;
 }
 
 /**
- * The configuration that the parent goes by, as contents of files by their paths. What is on the disk may be half written, or
- * refused.
+ * The parent's configuration, as file contents by path. Workers do not read the files on disk, which may be half
+ * written or invalid.
  */
 export type ConfigTexts = readonly (readonly [path: string, text: string])[];
 
-/** A `Crash` as JSON can carry it. */
+/** A `Crash` in a form that JSON can carry. */
 export type SavedCrash = readonly [cursor_id: number, isolated: boolean];
 
-/** What the parent tells a worker. */
+/** A message from the parent to a worker. */
 export type ToWorker =
   | {
       readonly kind: 'start';
-      /** Which worker of the consumer it is, from 0. */
+      /** The worker's number within its consumer, starting at 0. */
       readonly index: number;
       readonly settings: WorkerSettings;
       readonly config: ConfigTexts;
@@ -35,19 +36,19 @@ export type ToWorker =
       /** The crash histories that the previous worker saved, by queue key. */
       readonly crashes: Readonly<Record<string, readonly SavedCrash[]>>;
     }
-  /** These are the queues and the configuration from now on. */
+  /** Replaces the worker's queues and configuration. */
   | { readonly kind: 'assign'; readonly config: ConfigTexts; readonly queues: readonly AssignedQueue[] }
   | { readonly kind: 'stop'; readonly grace_ms: number };
 
-/** What a worker tells its parent. */
+/** A message from a worker to its parent. */
 export type FromWorker =
-  /** The worker begins to import the handler modules. */
+  /** The worker has started to import the handler modules. */
   | { readonly kind: 'loading' }
   | { readonly kind: 'ready' }
   /** The crash history of a queue, as it would be if the worker died now. */
   | { readonly kind: 'crashes'; readonly queue_key: string; readonly crashes: readonly SavedCrash[] }
-  | { readonly kind: 'log'; readonly level: LogLevel; readonly line: string }
-  | { readonly kind: 'tally'; readonly report: TallyReport }
+  | { readonly kind: 'log'; readonly level: LogLevel; readonly message: string; readonly fields?: LogFields }
+  | { readonly kind: 'stats'; readonly report: ConsumerStats }
   | { readonly kind: 'progress'; readonly queues: readonly QueueProgress[] }
   | { readonly kind: 'failed'; readonly reason: string };
 
@@ -70,38 +71,13 @@ function isAssignedQueue(value: unknown): value is AssignedQueue {
   return value['taken_over_by'] === undefined || typeof value['taken_over_by'] === 'string';
 }
 
-function isServingSettings(value: unknown): value is ServingSettings {
-  return (
-    isRecord(value) &&
-    typeof value['dead_letter_path'] === 'string' &&
-    haveNumbers(value, ['handlers_concurrent_max']) &&
-    (value['on_error'] === 'retry' || value['on_error'] === 'hold') &&
-    isRecord(value['handler_limits']) &&
-    haveNumbers(value['handler_limits'], ['deadline_ms', 'grace_ms']) &&
-    isRecord(value['window_limits']) &&
-    haveNumbers(value['window_limits'], ['items_max', 'bytes_max'])
-  );
-}
-
 function isQueueProgress(value: unknown): value is QueueProgress {
   if (!isRecord(value) || !haveNumbers(value, ['consumer_group_id', 'store_id', 'queue_id', 'in_flight'])) return false;
   const isCursor = (name: string): boolean => value[name] === null || typeof value[name] === 'number';
   return isCursor('acknowledged') && isCursor('fetched');
 }
 
-function isWorkerSettings(value: unknown): value is WorkerSettings {
-  return (
-    isRecord(value) &&
-    typeof value['global_config_path'] === 'string' &&
-    typeof value['topic_name'] === 'string' &&
-    haveNumbers(value, ['grace_ms']) &&
-    isServingSettings(value['serving']) &&
-    isRecord(value['handler_modules']) &&
-    Object.values(value['handler_modules']).every((url) => typeof url === 'string')
-  );
-}
-
-function isTallyReport(value: unknown): value is TallyReport {
+function isStats(value: unknown): value is ConsumerStats {
   return (
     isRecord(value) &&
     isRecord(value['counts']) &&
@@ -114,34 +90,16 @@ function isSavedCrash(value: unknown): value is SavedCrash {
   return Array.isArray(value) && Number.isInteger(value[0]) && typeof value[1] === 'boolean';
 }
 
-function isText(value: unknown): value is ConfigTexts[number] {
-  return Array.isArray(value) && value.length === 2 && value.every((part) => typeof part === 'string');
-}
+const TO_WORKER_KINDS: readonly unknown[] = ['start', 'assign', 'stop'] satisfies ToWorker['kind'][];
 
-/** Tells whether a message that arrived over IPC is one that a worker understands. */
+/** Whether an IPC message is meant for the worker. Only `WorkerPool` sends these kinds, so their fields are trusted. */
 export function isToWorker(value: unknown): value is ToWorker {
-  if (!isRecord(value)) return false;
-  switch (value['kind']) {
-    case 'start':
-      return (
-        haveNumbers(value, ['index']) &&
-        isRecord(value['crashes']) &&
-        isWorkerSettings(value['settings']) &&
-        isListOf(value['config'], isText) &&
-        isListOf(value['queues'], isAssignedQueue)
-      );
-    case 'assign':
-      return isListOf(value['config'], isText) && isListOf(value['queues'], isAssignedQueue);
-    case 'stop':
-      return typeof value['grace_ms'] === 'number';
-    default:
-      return false;
-  }
+  return isRecord(value) && TO_WORKER_KINDS.includes(value['kind']);
 }
 
 const LOG_LEVELS: readonly unknown[] = ['debug', 'info', 'warn', 'error'] satisfies LogLevel[];
 
-/** Tells whether a message that arrived over IPC is one that a parent understands. */
+/** Validates an IPC message from a worker, whose handler modules can also call `process.send`. */
 export function isFromWorker(value: unknown): value is FromWorker {
   if (!isRecord(value)) return false;
   switch (value['kind']) {
@@ -151,13 +109,14 @@ export function isFromWorker(value: unknown): value is FromWorker {
     case 'crashes':
       return typeof value['queue_key'] === 'string' && isListOf(value['crashes'], isSavedCrash);
     case 'log':
-      return LOG_LEVELS.includes(value['level']) && typeof value['line'] === 'string';
+      if (value['fields'] !== undefined && !isRecord(value['fields'])) return false;
+      return LOG_LEVELS.includes(value['level']) && typeof value['message'] === 'string';
     case 'failed':
       return typeof value['reason'] === 'string';
     case 'progress':
       return isListOf(value['queues'], isQueueProgress);
-    case 'tally':
-      return isTallyReport(value['report']);
+    case 'stats':
+      return isStats(value['report']);
     default:
       return false;
   }

@@ -1,10 +1,16 @@
+/**
+ * Handler modules run in worker processes, so that they can use several cores and be replaced when they hang or crash.
+ * `WorkerPool` runs in the parent and supervises the workers, whose entry point is worker.ts.
+ */
+
 import { type ChildProcess, fork } from 'node:child_process';
 import { Backoff, type BackoffLimits } from '../../common/backoff.js';
+import type { LogFields, Logger } from '../../common/logger.js';
 import { startTimer } from '../../common/timers.js';
-import type { AssignedQueue, Log, QueueProgress } from '../assigned_queue.js';
+import type { AssignedQueue, QueueProgress } from '../assigned_queue.js';
 import { consumer_events } from '../events.js';
 import { STOP_MARGIN_MS } from '../runtime.js';
-import type { TallyReport } from '../stats.js';
+import type { ConsumerStats } from '../stats.js';
 import { workerLaunch } from './worker_launch.js';
 import {
   type ConfigTexts,
@@ -14,41 +20,38 @@ import {
   type WorkerSettings,
 } from './worker_messages.js';
 
-/** How soon a worker that died is replaced: the first time, and at most after dying again and again. */
-export const WORKER_RESTART: BackoffLimits = { first_ms: 100, longest_ms: 5_000 };
+/** Backoff for replacing a worker that exited. */
+const WORKER_RESTART: BackoffLimits = { first_ms: 100, longest_ms: 5_000 };
 
-/** A worker that lived this long is replaced as quickly as the first time. */
-const WORKER_SETTLED_MS = 10_000;
+/** A worker that has lived this long resets the restart backoff. */
+const WORKER_STABLE_MS = 10_000;
 
-/** How long beyond its grace a worker may take to leave before it is killed. */
+/** How long after its grace a stopping worker may take to exit before it is killed. */
 const WORKER_EXIT_MS = STOP_MARGIN_MS + 500;
 
 /**
- * How long a worker may take to start, and then to import its handler modules, in milliseconds. The limit doubles with each
- * worker in a row that exceeds it, so that a module that is merely slow loads in the end.
+ * How long a worker may take to start, and again to import its handler modules. The limit doubles with each consecutive
+ * worker that exceeds it, so that a module that is merely slow eventually loads.
  */
 const WORKER_START_MS = 60_000;
 
-/** How often workers are looked at that give no sign of life, in milliseconds. */
+/** How often the pool checks for unresponsive workers. */
 const SILENCE_CHECK_MS = 250;
 
-/** What a pool of workers is told. */
+/** Settings and dependencies of a `WorkerPool`. */
 export interface WorkerPoolOptions {
   /** The compiled module that a worker process runs. */
   readonly entry: URL;
   readonly settings: WorkerSettings;
-  /**
-   * A worker that says nothing for so many milliseconds is killed: its event loop stands still, and with it all of its
-   * handlers. 0: never.
-   */
+  /** A worker that sends nothing for this long is killed, because its event loop is blocked. 0 disables the check. */
   readonly silence_max_ms: number;
-  /** Receives the lines of all workers and of the pool. */
-  readonly log: Log;
-  /** Receives the figures of all workers. */
-  readonly onTally: (report: TallyReport) => void;
+  /** Receives the log of the pool and of all workers. */
+  readonly logger: Logger;
+  /** Receives each worker's stats since its previous report. */
+  readonly onStats: (report: ConsumerStats) => void;
 }
 
-/** One place in the pool: the process that fills it now, and what it serves. */
+/** One slot of the pool: a share of the queues, and the process that currently serves it. */
 class Worker {
   readonly #index: number;
   readonly #options: WorkerPoolOptions;
@@ -61,10 +64,10 @@ class Worker {
   #progress: readonly QueueProgress[] = [];
   #stopping = false;
   #exited: Promise<void> = Promise.resolve();
-  #heard_at_ms = 0;
-  /** The present step of the start: when it began, and its limit before doubling. */
+  #last_message_ms = 0;
+  /** When the current startup phase began, and its time limit before doubling. */
   #start_step = { since_ms: 0, limit_ms: WORKER_START_MS };
-  /** Workers in a row that were killed because they did not get ready. */
+  /** Number of consecutive processes that were killed because they started too slowly. */
   #slow_starts = 0;
   #killed = false;
   /** The crash histories for the next process, by queue key. */
@@ -82,44 +85,44 @@ class Worker {
     return this.#child?.pid;
   }
 
-  /** Where its queues stood about a second ago; empty while no process serves them. */
+  /** The last reported state of the worker's queues. Empty while no process serves them. */
   get progress(): readonly QueueProgress[] {
     return this.#progress;
   }
 
-  /** Whether a process serves the queues now. */
+  /** Whether a process is serving the queues. */
   get ready(): boolean {
     return this.#ready;
   }
 
-  /** Serves these queues, by this configuration. */
+  /** Replaces the worker's queues and configuration. */
   assign(queues: readonly AssignedQueue[], config: ConfigTexts): void {
     this.#queues = queues;
     this.#config = config;
     this.#send({ kind: 'assign', config, queues });
   }
 
-  /** Kills the process if it has been silent or starting for too long; another one follows. */
+  /** Kills the process if it has been silent or starting for too long. Its exit triggers the replacement. */
   checkSilence(): void {
     if (this.#child === undefined || this.#stopping || this.#killed) return;
     const now_ms = performance.now();
     const { silence_max_ms } = this.#options;
     if (this.#ready) {
-      const silent_ms = Math.round(now_ms - this.#heard_at_ms);
+      const silent_ms = Math.round(now_ms - this.#last_message_ms);
       if (silence_max_ms === 0 || silent_ms <= silence_max_ms) return;
-      this.#kill(`has said nothing for ${silent_ms} ms: a handler keeps its event loop`);
+      this.#kill({ silent_ms }, 'killed an unresponsive worker; a handler may be blocking its event loop');
       return;
     }
     const limit_ms = this.#start_step.limit_ms * 2 ** this.#slow_starts;
     if (now_ms - this.#start_step.since_ms <= limit_ms) return;
     this.#slow_starts += 1;
-    this.#kill(`has not loaded its handler modules within ${limit_ms} ms`);
+    this.#kill({ limit_ms }, 'killed a worker that did not load its handler modules in time');
   }
 
-  #kill(reason: string): void {
+  #kill(fields: LogFields, message: string): void {
     this.#killed = true;
     this.#child?.kill('SIGKILL');
-    this.#options.log('error', `worker ${this.#index} ${reason}; killed`);
+    this.#options.logger.error({ worker: this.#index, ...fields }, message);
   }
 
   async stop(grace_ms: number): Promise<void> {
@@ -145,20 +148,20 @@ class Worker {
     this.#start_step = { since_ms: started_at_ms, limit_ms: WORKER_START_MS };
     child.on('message', (message) => this.#onMessage(child, message));
     this.#exited = new Promise((resolve) => {
-      const onGone = (reason: string): void => {
+      const onExit = (reason: string): void => {
         if (this.#child !== child) return;
         this.#child = undefined;
         this.#ready = false;
         this.#progress = [];
         resolve();
-        this.#onGone(reason, performance.now() - started_at_ms);
+        this.#onExit(reason, performance.now() - started_at_ms);
       };
       // Without a pid the process never started, and no exit follows.
-      child.on('error', (cause) => child.pid === undefined && onGone(cause.message));
+      child.on('error', (cause) => child.pid === undefined && onExit(cause.message));
       child.once('exit', (code, signal) => {
         // The saved histories count this exit as a crash, which an orderly stop is not.
         if (code === 0) this.#crashes = {};
-        onGone(signal === null ? `exit code ${code}` : `signal ${signal}`);
+        onExit(signal === null ? `exit code ${code}` : `signal ${signal}`);
       });
     });
     const { settings } = this.#options;
@@ -172,55 +175,57 @@ class Worker {
     });
   }
 
-  /** Returns null, and schedules another try, if the system refuses to create the process. */
+  /** Returns null, and schedules another attempt, if the process cannot be created. */
   #fork(): ChildProcess | null {
     try {
       const launch = workerLaunch(process.execArgv, process.env);
       return fork(this.#options.entry, [], { stdio: ['ignore', 'inherit', 'inherit', 'ipc'], ...launch });
     } catch (cause) {
-      this.#onGone(`cannot start: ${String(cause)}`, 0);
+      this.#onExit(`cannot start: ${String(cause)}`, 0);
       return null;
     }
   }
 
-  #onGone(reason: string, lived_ms: number): void {
+  #onExit(reason: string, lived_ms: number): void {
     if (this.#stopping) return;
-    if (lived_ms >= WORKER_SETTLED_MS) this.#backoff.reset();
+    if (lived_ms >= WORKER_STABLE_MS) this.#backoff.reset();
     const wait_ms = Math.round(this.#backoff.next());
     // Set first, because a listener may stop the consumer.
     this.#restart_timer = setTimeout(() => this.#start(), wait_ms);
     consumer_events.worker_exit.publish({ worker: this.#index, reason });
-    this.#options.log('error', `worker ${this.#index} died (${reason}), a new one starts in ${wait_ms} ms`);
+    this.#options.logger.error({ worker: this.#index, reason, restart_in_ms: wait_ms }, 'worker exited');
   }
 
   #onMessage(child: ChildProcess, message: unknown): void {
     if (!isFromWorker(message)) return;
-    this.#heard_at_ms = performance.now();
+    this.#last_message_ms = performance.now();
+    const { logger } = this.#options;
     switch (message.kind) {
       case 'loading': {
         const limit_ms = Math.min(WORKER_START_MS, this.#options.silence_max_ms || WORKER_START_MS);
-        this.#start_step = { since_ms: this.#heard_at_ms, limit_ms };
+        this.#start_step = { since_ms: this.#last_message_ms, limit_ms };
         break;
       }
       case 'ready':
         this.#slow_starts = 0;
         this.#ready = this.#child === child;
-        this.#options.log('info', `worker ${this.#index}, process ${child.pid}, serves ${this.#queues.length} queues`);
+        logger.info({ worker: this.#index, worker_pid: child.pid, queues: this.#queues.length }, 'worker is ready');
         break;
       case 'crashes':
         this.#crashes[message.queue_key] = message.crashes;
         break;
       case 'log':
-        this.#options.log(message.level, message.line);
+        if (message.fields === undefined) logger[message.level](message.message);
+        else logger[message.level](message.fields, message.message);
         break;
       case 'failed':
-        this.#options.log('error', `worker ${this.#index} cannot start: ${message.reason}`);
+        logger.error({ worker: this.#index, error: message.reason }, 'worker cannot start');
         break;
       case 'progress':
         if (this.#child === child) this.#progress = message.queues;
         break;
-      case 'tally':
-        this.#options.onTally(message.report);
+      case 'stats':
+        this.#options.onStats(message.report);
         break;
     }
   }
@@ -228,28 +233,29 @@ class Worker {
   #send(message: ToWorker): void {
     // A process that could not be created, for lack of file descriptors for example, has no channel.
     if (this.#child?.connected !== true) return;
-    // A send to a process that just died fails; its exit is seen on its own and a new process gets the queues anew.
+    // A send to a process that just died fails. The exit handler then starts a replacement with the current queues.
     this.#child.send(message, (cause) => {
-      if (cause !== null) this.#options.log('debug', `worker ${this.#index} is gone: ${cause.message}`);
+      if (cause !== null)
+        this.#options.logger.debug({ worker: this.#index, error: cause.message }, 'cannot send to worker');
     });
   }
 }
 
 /**
- * The worker processes of a consumer server. Each serves the queues that are assigned to it; one that dies is replaced,
- * with growing waits, and its queues go to the replacement, which resumes behind the last acknowledgement.
+ * Supervises the worker processes of a consumer, each of which serves a share of the queues. A worker that exits is
+ * replaced after a backoff, and the replacement resumes after the last acknowledged item.
  */
 export class WorkerPool {
   readonly #workers: readonly Worker[];
   readonly #silence_timer: NodeJS.Timeout;
-  /** Since when no worker is ready. */
+  /** Since when no worker has been ready, or null while one is. */
   #idle_since_ms: number | null = performance.now();
 
-  /** Forks one process for each list of `shares`. */
+  /** Forks one process per share. */
   constructor(options: WorkerPoolOptions, shares: readonly (readonly AssignedQueue[])[], config: ConfigTexts) {
     this.#workers = shares.map((queues, index) => new Worker(index, options, queues, config));
     this.#silence_timer = setInterval(() => {
-      // What workers said while this process stood still itself is heard first.
+      // If this process was stalled itself, first receive the messages that workers sent meanwhile.
       setImmediate(() => {
         for (const worker of this.#workers) worker.checkSilence();
         if (this.missing < this.#workers.length) this.#idle_since_ms = null;
@@ -258,34 +264,34 @@ export class WorkerPool {
     }, SILENCE_CHECK_MS);
   }
 
-  /** Process ids of the workers that run now. */
+  /** Process ids of the running workers. */
   get pids(): number[] {
     return this.#workers.flatMap((worker) => worker.pid ?? []);
   }
 
-  /** Where the queues of all workers stood about a second ago. */
+  /** The last reported state of all queues, up to a second old. */
   get progress(): QueueProgress[] {
     return this.#workers.flatMap((worker) => worker.progress);
   }
 
-  /** How many workers do not serve their queues now: they start, or wait to be started. */
+  /** Number of workers that are starting or waiting for a restart. */
   get missing(): number {
     return this.#workers.filter((worker) => !worker.ready).length;
   }
 
-  /** For how long no worker has been ready, in milliseconds; 0 while one is. */
+  /** How long no worker has been ready, or 0 while one is. */
   get idle_ms(): number {
     return this.#idle_since_ms === null ? 0 : performance.now() - this.#idle_since_ms;
   }
 
-  /** Gives each worker its share anew, and the configuration to go by. */
+  /** Sends each worker its new share and the configuration. */
   assign(shares: readonly (readonly AssignedQueue[])[], config: ConfigTexts): void {
     for (const [index, worker] of this.#workers.entries()) worker.assign(shares[index] ?? [], config);
   }
 
   /**
-   * Lets each worker finish what it handles, for `grace_ms` milliseconds at most, and acknowledge; resolves when all
-   * processes are gone. A worker that does not leave is killed: what it did not acknowledge is delivered again.
+   * Gives each worker up to `grace_ms` to finish and acknowledge its items, and resolves when all have exited. A worker
+   * that does not exit is killed, and its unacknowledged items are redelivered.
    */
   async stop(grace_ms: number): Promise<void> {
     clearInterval(this.#silence_timer);

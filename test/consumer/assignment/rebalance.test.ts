@@ -5,7 +5,7 @@ import { Registry } from 'prom-client';
 import { freePorts } from '../../../harness/free_ports.js';
 import { SILENT_LOGGER } from '../../../src/ts/common/logger.js';
 import { loadSchedulerConf } from '../../../src/ts/config/server/server_conf.js';
-import { busyPercent } from '../../../src/ts/consumer/assignment/scheduled_weights.js';
+import { busyPercent } from '../../../src/ts/consumer/assignment/assignment.js';
 import { Consumer } from '../../../src/ts/consumer/consumer.js';
 import { startScheduler } from '../../../src/ts/scheduler/scheduler_server.js';
 import { deploy, quickQueue } from '../../support/deployment.js';
@@ -14,7 +14,7 @@ import { until } from '../../support/patience.js';
 const HOST = '127.0.0.1';
 const PORTS = [8001, 8002];
 
-test('the queues of a consumer that stops reporting go to the others, and back when it reports again', async (t) => {
+test('moves the queues of a consumer that stops reporting to the others, and back when it reports again', async (t) => {
   const quick = {
     scheduler_get_scale_interval_s: 1,
     scheduler_hash_keep_time_s: 2,
@@ -38,9 +38,8 @@ test('the queues of a consumer that stops reporting go to the others, and back w
   const conf_path = join(folder, 'scheduler_server.conf');
   const server = `[Server]\nBindIP = ${HOST}\nPort = ${port}\n[Scheduler]\nTopic = test\n`;
   writeFileSync(conf_path, `${server}PhxQueueGlobalConfigPath = ${global_config_path}\n`);
-  const quiet = SILENT_LOGGER;
   const scheduler = await startScheduler(loadSchedulerConf(conf_path), {
-    logger: quiet,
+    logger: SILENT_LOGGER,
     registry: new Registry(),
     onFatal: (error) => t.fail(String(error)),
   });
@@ -59,13 +58,16 @@ test('the queues of a consumer that stops reporting go to the others, and back w
   t.true(mine > 0 && others > 0);
   t.is(mine + others, 10);
   await second.stop();
-  await until('the first one has all queues', () => first.queues.length === 10);
+  await until('the first consumer has all queues', () => first.queues.length === 10);
   const again = consume(8002);
-  await until('each has its share again', () => first.queues.length === mine && again.queues.length === others);
+  await until(
+    'each consumer has its share again',
+    () => first.queues.length === mine && again.queues.length === others,
+  );
   t.pass();
 });
 
-test('how busy the workers are', (t) => {
+test('reports the percentage of workers that have items in flight', (t) => {
   const queue = (queue_id: number) => ({ consumer_group_id: 1, store_id: 1, queue_id });
   const at = (queue_id: number, in_flight: number) => {
     return {

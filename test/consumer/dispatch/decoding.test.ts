@@ -1,21 +1,20 @@
 import test from 'ava';
-import type { BatchHandler, Handler } from '../../../src/ts/consumer/handler.js';
-import { handlerOf } from '../../../src/ts/consumer/handler_of.js';
+import { type BatchHandler, type Handler, handlerOf } from '../../../src/ts/consumer/handler.js';
 import { gzip, identity } from '../../../src/ts/protocol/compression.js';
 import { json } from '../../../src/ts/protocol/content_codec.js';
-import { prepare, textOf, WITH_RETRIES } from '../../support/consumers.js';
+import { createConsumer, textOf, WITH_RETRIES } from '../../support/consumers.js';
 import { queueItem } from '../../support/items.js';
 
 const packed = (text: string) => ({ ...queueItem(''), buffer: gzip().compress(Buffer.from(text)), buffer_type: 1001 });
 
-test('a handler gets what was compressed as it was before, and what retries carry is compressed again', async (t) => {
+test('decompresses an item for its handler, and compresses the updated buffer for the retry', async (t) => {
   const seen: [string, number, number][] = [];
   const handler: Handler = async (item, context) => {
     seen.push([textOf(item), item.buffer_type, context.attempt]);
     context.updateBuffer(Buffer.from('again'));
     return context.attempt === 1 ? 'ERROR' : 'OK';
   };
-  const { consumer, store } = await prepare(t, handler, WITH_RETRIES);
+  const { consumer, store } = await createConsumer(t, handler, WITH_RETRIES);
   store.put(0, [packed('first')]);
   consumer.start();
   await store.until(() => store.acknowledged(1) === 1, 'the retry is handled');
@@ -28,23 +27,23 @@ test('a handler gets what was compressed as it was before, and what retries carr
   t.is(Buffer.from(gzip().decompress(retry?.buffer ?? Buffer.alloc(0))).toString(), 'again');
 });
 
-test('an item that cannot be decompressed fails, and those beside it in a batch do not', async (t) => {
+test('fails an item that cannot be decompressed, but not the rest of its batch', async (t) => {
   const batches: string[][] = [];
   const batch: BatchHandler = async (items) => {
     batches.push(items.map(textOf));
     return items.map(() => 'OK' as const);
   };
   const options = { handlers: {}, batch_handlers: { 1: batch } };
-  const { consumer, store, lines } = await prepare(t, async () => 'OK', WITH_RETRIES, options);
+  const { consumer, store, lines } = await createConsumer(t, async () => 'OK', WITH_RETRIES, options);
   store.put(0, [packed('a'), { ...packed('b'), buffer: Buffer.from('no gzip') }, packed('c')]);
   consumer.start();
-  await store.until(() => store.acknowledged(0) === 3 && store.items(1).length > 0, 'all are done with');
+  await store.until(() => store.acknowledged(0) === 3 && store.items(1).length > 0, 'all are acknowledged');
   t.deepEqual(batches.flat(), ['a', 'c']);
   t.true(lines.some((line) => line.includes('its buffer cannot be decompressed')));
   t.is(Buffer.from(store.items(1)[0]?.buffer ?? []).toString(), 'no gzip');
 });
 
-test('a buffer of a type that nobody knows comes as it is, one of the application as it was', async (t) => {
+test('decompresses with a custom compressor, and passes an unknown buffer_type through', async (t) => {
   const seen: [string, number][] = [];
   const reversed = (buffer: Uint8Array): Uint8Array => Uint8Array.from(buffer).reverse();
   const compressors = [{ ...identity, buffer_type: 7, decompress: reversed, compress: reversed }];
@@ -52,7 +51,7 @@ test('a buffer of a type that nobody knows comes as it is, one of the applicatio
     seen.push([textOf(item), item.buffer_type]);
     return 'OK';
   };
-  const { consumer, store } = await prepare(t, handler, {}, { compressors });
+  const { consumer, store } = await createConsumer(t, handler, {}, { compressors });
   store.put(
     0,
     [7, 8].map((buffer_type) => ({ ...queueItem('abc', 3n), buffer_type })),
@@ -65,7 +64,7 @@ test('a buffer of a type that nobody knows comes as it is, one of the applicatio
   ]);
 });
 
-test('a handler of objects gets objects, and cookies; what is none fails', async (t) => {
+test('handlerOf passes decoded objects and cookies, and fails an item that does not decode', async (t) => {
   const isAmount = (value: unknown): value is { readonly amount: number } =>
     typeof value === 'object' && value !== null && 'amount' in value && typeof value.amount === 'number';
   const seen: unknown[] = [];
@@ -73,12 +72,12 @@ test('a handler of objects gets objects, and cookies; what is none fails', async
     seen.push(amount, Buffer.from(user_cookies['trace'] ?? []).toString());
     return 'OK';
   });
-  const { consumer, store } = await prepare(t, handler, WITH_RETRIES);
+  const { consumer, store } = await createConsumer(t, handler, WITH_RETRIES);
   const good = queueItem('{"amount":3}', 1n);
   const cookies = [{ key: 'trace', val: Buffer.from('abc') }];
   const meta = good.meta === undefined ? undefined : { ...good.meta, user_cookies: { cookies } };
   store.put(0, [{ ...good, meta }, queueItem('{"amount":"3"}', 2n)]);
   consumer.start();
-  await store.until(() => store.acknowledged(0) === 2 && store.items(1).length > 0, 'both are done with');
+  await store.until(() => store.acknowledged(0) === 2 && store.items(1).length > 0, 'both are acknowledged');
   t.deepEqual(seen, [3, 'abc']);
 });

@@ -2,14 +2,14 @@ import { Backoff, type BackoffLimits, pause } from '../../common/backoff.js';
 import type { QItem } from '../../protocol/messages.js';
 import type { Outcome } from '../fetch/handling_counts.js';
 
-/** Waits between tries to hand failed items over. */
-const HAND_OVER_BACKOFF: BackoffLimits = { first_ms: 200, longest_ms: 2_000 };
+/** Waits between attempts to forward failed items. */
+const FORWARD_BACKOFF: BackoffLimits = { first_ms: 200, longest_ms: 2_000 };
 
 /**
- * One try to hand items over to their retry queues or to the dead letters: resolves to those that are left. `onDead` is told of
- * each that is a dead letter now.
+ * Makes one attempt to forward items to their retry queues or the dead letters. Calls `onDead` for each new dead
+ * letter, and resolves to the items that need another attempt.
  */
-export type HandOver = (
+export type ForwardFailed = (
   items: readonly QItem[],
   signal: AbortSignal,
   onDead: (item: QItem) => void,
@@ -21,22 +21,22 @@ interface Waiting {
 }
 
 /**
- * Failed items of one queue on their way into the next queues of their chains, in the order in which they failed: a try
- * takes all that wait, those left come first in the next, so that items of one key never overtake each other.
+ * Buffers the failed items of one queue until they are forwarded. Each attempt takes all buffered items in the order in
+ * which they failed, and leftovers stay at the front, so that items of one key never overtake each other.
  */
-export class RetryLine {
-  readonly #handOver: HandOver;
+export class RetryBuffer {
+  readonly #forward: ForwardFailed;
   readonly #signal: AbortSignal;
   #waiting: readonly Waiting[] = [];
   #running = false;
 
-  /** Gives up what is left when `signal` fires. */
-  constructor(handOver: HandOver, signal: AbortSignal) {
-    this.#handOver = handOver;
+  /** When `signal` fires, the buffered items are abandoned. */
+  constructor(forward: ForwardFailed, signal: AbortSignal) {
+    this.#forward = forward;
     this.#signal = signal;
   }
 
-  /** Resolves when the item is handed over, however often that has to be tried; to null if it was given up. */
+  /** Resolves when the item is forwarded, however many attempts that takes, or to null if it is abandoned. */
   push(item: QItem): Promise<Outcome | null> {
     return new Promise((resolve) => {
       this.#waiting = [...this.#waiting, { item, resolve }];
@@ -46,13 +46,13 @@ export class RetryLine {
 
   async #run(): Promise<void> {
     this.#running = true;
-    // What fails in the same turn goes together.
+    // Wait one microtask, so that items that fail together are sent together.
     await Promise.resolve();
-    const backoff = new Backoff(HAND_OVER_BACKOFF);
+    const backoff = new Backoff(FORWARD_BACKOFF);
     while (this.#waiting.length > 0 && !this.#signal.aborted) {
       const round = this.#waiting;
       const dead = new Set<QItem>();
-      const left = await this.#handOver(
+      const left = await this.#forward(
         round.map(({ item }) => item),
         this.#signal,
         (item) => dead.add(item),
