@@ -1,4 +1,3 @@
-/** What a store does with its queues, as it happens: channels of node:diagnostics_channel. Cursors are those of the queue. */
 import { EventChannel } from '../common/event_channel.js';
 import type { Finding } from './reconciliation/findings.js';
 
@@ -7,8 +6,9 @@ interface GroupQueue {
   readonly consumer_group_id: number;
 }
 
+/** Events that a store publishes on node:diagnostics_channel. Each cursor belongs to the event's queue. */
 export const store_events = {
-  /** Items are in their queue, the first one at `cursor`; `repeated_items` of the request were there already. */
+  /** An Add appended items, the first one at `cursor`. `repeated_items` counts its deduplicated items. */
   add: new EventChannel<{
     readonly queue_id: number;
     readonly cursor: number | null;
@@ -16,25 +16,29 @@ export const store_events = {
     readonly bytes: number;
     readonly repeated_items: number;
   }>('phxqueue:store:add'),
-  /** A Get is about to be answered: up to `acknowledged` the group is done, up to `handed_out` it got everything. */
+  /** A Get is about to be answered. */
   get: new EventChannel<
     GroupQueue & {
       readonly items: number;
       readonly bytes: number;
       readonly skipped_items: number;
+      /** The consumer group has acknowledged all items up to this cursor. */
       readonly acknowledged: number;
+      /** The consumer group has received all items up to this cursor. */
+      readonly delivered: number;
+      /** @deprecated Use `delivered`. */
       readonly handed_out: number;
       readonly waited_ms: number;
     }
   >('phxqueue:store:get'),
-  /** A request, or one of several in one, is refused: wrong, too large, for another replica, or there is no room. */
+  /** A request, or one part of an AddMany or GetMany, was refused with the return code `ret`. */
   refuse: new EventChannel<{ readonly method: string; readonly ret: number }>('phxqueue:store:refuse'),
-  /** Told every second of each queue that this replica leads: so many items the group has not acknowledged. */
+  /** The number of items that a consumer group has not acknowledged. The queue's master publishes it every second. */
   backlog: new EventChannel<GroupQueue & { readonly items: number }>('phxqueue:store:backlog'),
-  /** What followed a group's cursor is not kept any more: it goes on behind `to`. */
+  /** The items after a consumer group's cursor `from` were already deleted, so the group resumes after `to`. */
   cursor_jump: new EventChannel<GroupQueue & { readonly from: number; readonly to: number }>(
     'phxqueue:store:cursor_jump',
   ),
-  /** Reconciliation found that what went in is not what came out. */
+  /** Reconciliation found a difference between the appended items and the delivered items. */
   mismatch: new EventChannel<Finding>('phxqueue:store:mismatch'),
 };

@@ -1,4 +1,4 @@
-/** What a store measures. The names are an interface: people's dashboards use them. */
+/** The store's Prometheus metrics. Dashboards depend on their names, so a released name never changes. */
 import type { Registry } from 'prom-client';
 import { mirrorAsCounter } from '../ops/metrics.js';
 import type { PaxosNode } from '../paxos/node.js';
@@ -13,8 +13,8 @@ import type { StrandedItems } from './retention/stranded_items.js';
 import { sentBySite } from './site_traffic.js';
 import type { StoreStateMachine } from './state/state_machine.js';
 
-/** The parts of a running store that are asked when the metrics are read. */
-export interface MeasuredParts {
+/** The components of a running store that are read at each scrape. */
+export interface MetricSources {
   readonly node: PaxosNode;
   readonly machine: StoreStateMachine;
   readonly cursor_sync: CursorSync;
@@ -24,76 +24,87 @@ export interface MeasuredParts {
   readonly view: () => StoreView;
 }
 
-/** Counts requests as they end; everything else is read from the parts when somebody asks. */
+/** Counts items as requests finish, and reads all other metrics from `MetricSources` at each scrape. */
 export class StoreMetrics {
   readonly registry: Registry;
-  /** What a store measures as any replica does. */
+  /** The metrics that all replicated services share. */
   readonly replica: ReplicaMetrics;
   readonly #added = { items: 0, bytes: 0, repeated: 0 };
-  readonly #got = { items: 0, bytes: 0, skipped: 0 };
+  readonly #delivered = { items: 0, bytes: 0, skipped: 0 };
   #jumps = 0;
 
   constructor(registry: Registry) {
     this.registry = registry;
     this.replica = new ReplicaMetrics(registry, 'store');
-    for (const [name, help, read] of [
-      ['phxqueue_store_items_added_total', 'Items of acknowledged Adds', () => this.#added.items],
-      ['phxqueue_store_item_bytes_added_total', 'Bytes of the items of acknowledged Adds', () => this.#added.bytes],
-      [
-        'phxqueue_store_items_repeated_total',
-        'Items of acknowledged Adds that were there already, and were not added again',
-        () => this.#added.repeated,
-      ],
-      ['phxqueue_store_items_got_total', 'Items handed out', () => this.#got.items],
-      ['phxqueue_store_item_bytes_got_total', 'Bytes of the items handed out', () => this.#got.bytes],
-      ['phxqueue_store_items_skipped_total', 'Items that a group mask or skip rule held back', () => this.#got.skipped],
-      [
-        'phxqueue_store_cursor_jumps_total',
-        'Gets whose cursor was below what is retained: they went on with what is there',
-        () => this.#jumps,
-      ],
-    ] as const) {
+    const counter = (name: string, help: string, read: () => number, deprecated_name?: string): void => {
       this.replica.counter(name, help, [], (set) => set(read()));
-    }
+      if (deprecated_name !== undefined) counter(deprecated_name, `Deprecated: use ${name}`, read);
+    };
+    counter('phxqueue_store_items_added_total', 'Items appended by successful Adds', () => this.#added.items);
+    counter('phxqueue_store_item_bytes_added_total', 'Bytes of the appended items', () => this.#added.bytes);
+    counter(
+      'phxqueue_store_items_deduplicated_total',
+      'Items that successful Adds skipped as duplicates',
+      () => this.#added.repeated,
+      'phxqueue_store_items_repeated_total',
+    );
+    counter(
+      'phxqueue_store_items_delivered_total',
+      'Items delivered by Gets',
+      () => this.#delivered.items,
+      'phxqueue_store_items_got_total',
+    );
+    counter(
+      'phxqueue_store_item_bytes_delivered_total',
+      'Bytes of the delivered items',
+      () => this.#delivered.bytes,
+      'phxqueue_store_item_bytes_got_total',
+    );
+    counter(
+      'phxqueue_store_items_skipped_total',
+      'Items filtered out by a consumer group mask or a skip rule',
+      () => this.#delivered.skipped,
+    );
+    counter(
+      'phxqueue_store_cursor_jumps_total',
+      'Gets that skipped ahead because the items after their cursor were deleted',
+      () => this.#jumps,
+    );
   }
 
-  /** Counts a Get whose cursor was below what is retained. */
+  /** Counts a Get that skipped ahead because the items after its cursor were deleted. */
   jumped(): void {
     this.#jumps += 1;
   }
 
-  /** Counts a request that was answered with `result` after `elapsed_ms`. */
-  answered(method: string, result: number, elapsed_ms: number): void {
-    this.replica.answered(method, result, elapsed_ms);
-  }
-
-  /** Counts an Add: what was added, and how many items of it were there already. */
+  /** Counts the items of an Add. `repeated` is the number of deduplicated items. */
   added(items: number, bytes: number, repeated: number): void {
     this.#added.items += items;
     this.#added.bytes += bytes;
     this.#added.repeated += repeated;
   }
 
-  got(items: number, bytes: number, skipped: number): void {
-    this.#got.items += items;
-    this.#got.bytes += bytes;
-    this.#got.skipped += skipped;
+  /** Counts the items of a Get. */
+  delivered(items: number, bytes: number, skipped: number): void {
+    this.#delivered.items += items;
+    this.#delivered.bytes += bytes;
+    this.#delivered.skipped += skipped;
   }
 
-  /** Registers the gauges of a store whose parts are all there. */
-  observe(parts: MeasuredParts): void {
-    this.#observeQueues(parts);
-    this.#observeSites(parts);
-    observeReconciliation(this.registry, parts.machine, parts.reconciler);
+  /** Registers the metrics that are available only after the log is recovered. */
+  observe(sources: MetricSources): void {
+    this.#observeQueues(sources);
+    this.#observeSites(sources);
+    observeReconciliation(this.registry, sources.machine, sources.reconciler);
     for (const name of ['site_sent_bytes', 'reconciliation_rounds', 'reconciliation_compared_queues']) {
       mirrorAsCounter(this.registry, `phxqueue_store_${name}`);
     }
   }
 
-  #observeSites({ node, view }: MeasuredParts): void {
+  #observeSites({ node, view }: MetricSources): void {
     this.replica.gauge(
       'phxqueue_store_site_sent_bytes',
-      'Bytes sent to the replicas of a site since the start',
+      'Bytes sent to the replicas of a site since this process started',
       ['site'],
       (set) => {
         for (const [site, bytes] of sentBySite(node.router.stats(), node.replicas, view())) set(bytes, site);
@@ -101,13 +112,13 @@ export class StoreMetrics {
     );
   }
 
-  #observeQueues({ machine, cursor_sync, waiting_gets, stranded, view }: MeasuredParts): void {
-    this.replica.gauge('phxqueue_store_queue_items', 'Items of a queue that are kept', ['queue'], (set) => {
+  #observeQueues({ machine, cursor_sync, waiting_gets, stranded, view }: MetricSources): void {
+    this.replica.gauge('phxqueue_store_queue_items', 'Items retained in a queue', ['queue'], (set) => {
       for (const { queue_id, index } of machine.queues()) set(index.items, String(queue_id));
     });
     this.replica.gauge(
       'phxqueue_store_backlog_items',
-      'Items of a queue that a consumer group has not acknowledged; true on the master',
+      'Items of a queue that a consumer group has not acknowledged; accurate on the master',
       ['queue', 'consumer_group'],
       (set) => {
         for (const { queue_id, consumer_group_id, items } of backlogs(machine, view(), stranded)) {
@@ -126,27 +137,27 @@ export class StoreMetrics {
         }
       },
     );
-    this.replica.gauge('phxqueue_store_dead_letters', 'Items whose deliveries failed for good', [], (set) =>
+    this.replica.gauge('phxqueue_store_dead_letters', 'Stored dead letters', [], (set) =>
       set(machine.sum(({ dead_letters }) => dead_letters.count)),
     );
-    this.replica.gauge('phxqueue_store_dead_letter_bytes', 'Memory that dead letters take', [], (set) =>
+    this.replica.gauge('phxqueue_store_dead_letter_bytes', 'Memory used by dead letters', [], (set) =>
       set(machine.sum(({ dead_letters }) => dead_letters.bytes)),
     );
-    this.replica.gauge('phxqueue_store_delayed_items', 'Items that are kept aside until they are due', [], (set) =>
+    this.replica.gauge('phxqueue_store_delayed_items', 'Delayed items that are not in their queue yet', [], (set) =>
       set(machine.sum(({ delayed }) => delayed.count)),
     );
-    this.replica.gauge('phxqueue_store_delayed_bytes', 'Memory that they take', [], (set) =>
+    this.replica.gauge('phxqueue_store_delayed_bytes', 'Memory used by delayed items', [], (set) =>
       set(machine.sum(({ delayed }) => delayed.bytes)),
     );
-    this.replica.gauge('phxqueue_store_index_bytes', 'Memory of the queue indexes', [], (set) => {
+    this.replica.gauge('phxqueue_store_index_bytes', 'Memory used by the queue indexes', [], (set) => {
       let bytes = 0;
       for (const { index } of machine.queues()) bytes += index.memoryBytes;
       set(bytes);
     });
-    this.replica.gauge('phxqueue_store_cursors_waiting', 'Acknowledgements that wait to be replicated', [], (set) =>
+    this.replica.gauge('phxqueue_store_cursors_waiting', 'Acknowledged cursors not yet replicated', [], (set) =>
       set(cursor_sync.waiting),
     );
-    this.replica.gauge('phxqueue_store_gets_waiting', 'Gets that wait for items', [], (set) =>
+    this.replica.gauge('phxqueue_store_gets_waiting', 'Gets that are long-polling for items', [], (set) =>
       set(waiting_gets.waiting),
     );
   }

@@ -1,12 +1,12 @@
-/** The methods of the store's RPC service: bodies in, replies out, and what is counted and logged on the way. */
+/** The store's data-plane RPC methods. Operator methods are in admin/. */
 
 import { performance } from 'node:perf_hooks';
-import type { Logger } from '../common/logger.js';
+import type { LogFields, Logger } from '../common/logger.js';
 import { ThrottledLogger } from '../common/throttled_logger.js';
 import { PhxError } from '../errors.js';
 import type { ReplicatedLog } from '../paxos/replicated_log.js';
 import { scanAddRequest } from '../protocol/add_request.js';
-import { decode, encode, type GetRequest, type HandledReport } from '../protocol/messages.js';
+import { decode, encode, type GetRequest, type HandledReport, type TakeOverRequest, type TakeTokensRequest } from '../protocol/messages.js';
 import { RetCode, retCodeName, TransportResult } from '../protocol/ret_code.js';
 import type { RpcCaller } from '../rpc/server/connection.js';
 import type { RpcAnswer } from '../rpc/server/server.js';
@@ -35,12 +35,12 @@ import type { Reconciler } from './reconciliation/reconciler.js';
 import { reconciliationReport } from './reconciliation/report.js';
 import type { Replayer } from './replay/replayer.js';
 import { answerReplay } from './replay/service.js';
-import { type Destination, type Refusal, refusal } from './rpc/admission.js';
+import { checkStore, type Refusal, refusal } from './rpc/admission.js';
 import { addReply, getReply, refusalReply } from './rpc/reply.js';
 import type { QueueState, StoreStateMachine } from './state/state_machine.js';
 
-/** The cause and the remedy of the refusals that an operator can do something about. */
-const REFUSAL_CAUSES: ReadonlyMap<RetCode, string> = new Map([
+/** Logged with a refusal whose cause an operator can fix. */
+const REFUSAL_HINTS: ReadonlyMap<RetCode, string> = new Map([
   [
     RetCode.RANGE_TOPIC,
     'the request or the meta of an item names another topic: compare the configuration of client and store',
@@ -58,61 +58,68 @@ const REFUSAL_CAUSES: ReadonlyMap<RetCode, string> = new Map([
   ],
 ]);
 
-/** A consumer group's acknowledged cursor is ahead of the replicated one. */
-export type OnAcknowledged = (group: number, queue_id: number, consumer_group: number) => void;
-
-/** What a `StoreService` is made of. */
+/** Dependencies of {@link StoreService}. */
 export interface StoreServiceOptions {
   readonly view: StoreView;
-  readonly metrics: Pick<StoreMetrics, 'answered' | 'added' | 'got' | 'jumped'>;
+  readonly metrics: Pick<StoreMetrics, 'replica' | 'added' | 'delivered' | 'jumped'>;
   readonly logger: Logger;
 }
 
-/** What requests are served with. */
+/** The components that serve requests. They exist only after the log is recovered. */
 export interface Replication {
   readonly log: ReplicatedLog;
   readonly machine: StoreStateMachine;
   readonly waiting_gets: WaitingGets;
-  readonly onAcknowledged: OnAcknowledged;
+  /** Called when a consumer group's acknowledged cursor is ahead of its replicated cursor. */
+  readonly onAcknowledged: (group: number, queue_id: number, consumer_group: number) => void;
   readonly checkAdd: AddChecker;
   readonly reconciler: Reconciler;
   readonly replayer: Replayer;
-  /** Whether the disk has room for items. */
+  /** Whether the disks of a Paxos group have space for new items. */
   readonly hasSpace: (group: number) => boolean;
-  /** Whether retries or dead letters of this size fit, even if the disk has no room for new items. */
+  /** Whether retries or dead letters of this size fit, even if the disks have no space for new items. */
   readonly admitRetry: (group: number, bytes: number) => boolean;
-  /** Lets another replica lead a Paxos group, if it can. */
-  readonly leave: (group: number) => void;
+  /** Tries to transfer the leadership of a Paxos group to another replica. */
+  readonly transferLeadership: (group: number) => void;
   readonly gate: ProposeGate;
 }
 
-/** An answer, and how long it was held back because the client wanted to wait. */
+/** A reply, with the time that it spent long-polling. The latency metric excludes that time. */
 type TimedAnswer = RpcAnswer & { readonly waited_ms?: number };
 
-/** Add, Get and Reconcile. Until `serve` is called all answer that there is no master. */
+/**
+ * Decodes each request, calls its handler, encodes the reply, and records metrics, events and refusals. Until `serve`
+ * is called, every method replies NO_MASTER.
+ */
 export class StoreService {
-  /** The configuration that requests are judged by; a reload puts a new one here. */
+  /** The configuration that requests are validated against. A reload replaces it. */
   view: StoreView;
   readonly #dead_letters = new DeadLetterService(() => this.view);
   readonly methods = {
     ...this.#dead_letters.methods,
-    Add: (body: Uint8Array): Promise<RpcAnswer> => this.#answer('Add', () => this.#add(body)),
+    Add: (body: Uint8Array): Promise<RpcAnswer> => this.#dispatch('Add', () => body, this.#add),
     AddMany: (body: Uint8Array): Promise<RpcAnswer> => addMany(body, this.methods.Add),
     Get: (body: Uint8Array, caller: RpcCaller): Promise<RpcAnswer> =>
-      this.#answer('Get', () => this.#get(body, caller, ownRoom(this.view.items_byte_size_limit))),
+      this.#dispatchGet(body, caller, ownRoom(this.view.items_byte_size_limit)),
     GetMany: (body: Uint8Array, caller: RpcCaller): Promise<RpcAnswer> =>
-      getMany(body, caller, this.view.items_byte_size_limit, (...get) => this.#answer('Get', () => this.#get(...get))),
-    TakeTokens: (body: Uint8Array): Promise<RpcAnswer> => this.#answer('TakeTokens', () => this.#takeTokens(body)),
-    TakeOver: (body: Uint8Array): Promise<RpcAnswer> => this.#answer('TakeOver', () => this.#takeOver(body)),
-    Peek: (body: Uint8Array): Promise<RpcAnswer> => this.#answer('Peek', () => this.#peek(body)),
-    Replay: (body: Uint8Array): Promise<RpcAnswer> => this.#answer('Replay', () => this.#replay(body)),
-    ResetFences: (body: Uint8Array): Promise<RpcAnswer> => this.#answer('ResetFences', () => this.#resetFences(body)),
-    Reconcile: (body: Uint8Array): Promise<RpcAnswer> => this.#answer('Reconcile', () => this.#reconcile(body)),
+      getMany(body, caller, this.view.items_byte_size_limit, (...get) => this.#dispatchGet(...get)),
+    TakeTokens: (body: Uint8Array): Promise<RpcAnswer> =>
+      this.#dispatch('TakeTokens', () => decode('TakeTokensRequest', body), this.#takeTokens),
+    TakeOver: (body: Uint8Array): Promise<RpcAnswer> =>
+      this.#dispatch('TakeOver', () => decode('TakeOverRequest', body), this.#takeOver),
+    Peek: (body: Uint8Array): Promise<RpcAnswer> =>
+      this.#dispatch('Peek', () => decode('GetRequest', body), this.#peek),
+    Replay: this.#jsonMethod('Replay', (json, { replayer }) => answerReplay(json, replayer)),
+    ResetFences: this.#jsonMethod('ResetFences', (json, { log, machine }) => answerReset(json, log, machine)),
+    Reconcile: this.#jsonMethod('Reconcile', async (queue, { log, machine, reconciler }) => {
+      await reconciler.run();
+      return reconciliationReport(log, machine, reconciler, queue === '' ? null : Number(queue));
+    }),
   };
   readonly #options: StoreServiceOptions;
-  /** By method and code. */
+  /** Throttled per method and return code. */
   readonly #refusals: ThrottledLogger;
-  /** By queue. */
+  /** Throttled per queue. */
   readonly #jumps: ThrottledLogger;
   readonly #buckets = new TokenBuckets();
   readonly #takeovers = new Takeovers();
@@ -126,18 +133,28 @@ export class StoreService {
     this.#jumps = new ThrottledLogger(options.logger);
   }
 
-  /** From now on requests are served. */
+  /** Starts serving requests. */
   serve(replication: Replication): void {
     this.#replication = replication;
     this.#dead_letters.serve(replication);
   }
 
-  async #answer(method: string, work: () => Promise<TimedAnswer>): Promise<RpcAnswer> {
+  /** Parses a request, handles it and records its latency. `unavailable` replaces the refusal sent before `serve`. */
+  async #dispatch<Request>(
+    method: string,
+    parse: () => Request,
+    handle: (this: StoreService, request: Request, replication: Replication) => TimedAnswer | Promise<TimedAnswer>,
+    unavailable?: RpcAnswer,
+  ): Promise<RpcAnswer> {
     const began_ms = performance.now();
     let result: number = RetCode.SYS;
     let waited_ms = 0;
     try {
-      const reply = await work();
+      const request = parse();
+      const reply: TimedAnswer =
+        this.#replication === null
+          ? (unavailable ?? this.#refuse(method, refusal(RetCode.NO_MASTER)))
+          : await handle.call(this, request, this.#replication);
       result = reply.result;
       waited_ms = reply.waited_ms ?? 0;
       return reply;
@@ -145,19 +162,40 @@ export class StoreService {
       if (error instanceof PhxError && error.code === 'PROTOBUF_PARSE') result = TransportResult.BAD_REQUEST;
       throw error;
     } finally {
-      this.#options.metrics.answered(method, result, performance.now() - began_ms - waited_ms);
+      this.#options.metrics.replica.answered(method, result, performance.now() - began_ms - waited_ms);
     }
   }
 
-  async #add(body: Uint8Array): Promise<RpcAnswer> {
-    const about = (): string => placeOf(scanAddRequest(body));
-    if (this.#replication === null) return this.#refuse('Add', refusal(RetCode.NO_MASTER), about);
-    const { log, machine, checkAdd, hasSpace, admitRetry, gate } = this.#replication;
+  #dispatchGet(body: Uint8Array, caller: RpcCaller, budget: ReplyRoom): Promise<RpcAnswer> {
+    return this.#dispatch(
+      'Get',
+      () => decode('GetRequest', body),
+      (request, replication) =>
+        request.stale ? this.#getStale(request, replication) : this.#get(request, replication, caller, budget),
+    );
+  }
+
+  /** Builds a method that takes a string and returns JSON, each in a `StringValue`. A null result means ARG. */
+  #jsonMethod(
+    method: string,
+    handle: (argument: string, replication: Replication) => Promise<object | null>,
+  ): (body: Uint8Array) => Promise<RpcAnswer> {
+    const reply = async (argument: string, replication: Replication): Promise<RpcAnswer> => {
+      const result = await handle(argument, replication);
+      if (result === null) return { result: RetCode.ARG, body: [] };
+      return { result: RetCode.OK, body: [encode('StringValue', { value: JSON.stringify(result) })] };
+    };
+    return (body) =>
+      this.#dispatch(method, () => decode('StringValue', body).value, reply, { result: RetCode.NO_MASTER, body: [] });
+  }
+
+  async #add(body: Uint8Array, replication: Replication): Promise<RpcAnswer> {
+    const { log, machine, checkAdd, hasSpace, admitRetry, gate } = replication;
     const dependencies = { view: this.view, log, machine, checkAdd, hasSpace, admitRetry, gate, now_ms: Date.now };
     const added = await addItems(body, dependencies);
-    if ('redirect' in added) return this.#refuse('Add', added, about);
+    if ('redirect' in added) return this.#refuse('Add', added, body);
     if (added.first_cursor === null) {
-      const delayed = await this.#delay(body, dependencies, about);
+      const delayed = await this.#delay(body, dependencies);
       if (delayed !== null) return delayed;
     }
     const { queue_id, first_cursor: cursor, items, item_bytes: bytes, repeated_items } = added;
@@ -166,22 +204,23 @@ export class StoreService {
     return { result: RetCode.OK, body: addReply(added.first_cursor, added.cursors, added.sequenced) };
   }
 
-  /** Null: the request has no delayed items either. */
-  async #delay(body: Uint8Array, dependencies: DelayDependencies, about: () => string): Promise<RpcAnswer | null> {
+  /** Handles the delayed items of an Add. Returns null if it has none. */
+  async #delay(body: Uint8Array, dependencies: DelayDependencies): Promise<RpcAnswer | null> {
     const delayed = await delayItems(body, dependencies);
     if (delayed === null) return null;
-    if ('redirect' in delayed) return this.#refuse('Add', delayed, about);
+    if ('redirect' in delayed) return this.#refuse('Add', delayed, body);
     const { kept_items, kept_bytes, known_items } = delayed;
     this.#options.metrics.added(kept_items, kept_bytes, known_items - kept_items);
     return { result: RetCode.OK, body: delayReply(delayed) };
   }
 
-  async #get(body: Uint8Array, caller: RpcCaller, room: ReplyRoom): Promise<TimedAnswer> {
-    const request = decode('GetRequest', body);
-    const about = (): string => `${placeOf(request)}, consumer group ${request.consumer_group_id}`;
-    if (this.#replication === null) return this.#refuse('Get', refusal(RetCode.NO_MASTER), about);
-    if (request.stale) return this.#getStale(request, this.#replication);
-    const { log, machine, waiting_gets, onAcknowledged, reconciler } = this.#replication;
+  async #get(
+    request: GetRequest,
+    replication: Replication,
+    caller: RpcCaller,
+    budget: ReplyRoom,
+  ): Promise<TimedAnswer> {
+    const { log, machine, waiting_gets, onAcknowledged, reconciler } = replication;
     let report = handledCounts(request.handled_report);
     const got = await getItems(request, {
       view: this.view,
@@ -192,20 +231,20 @@ export class StoreService {
       sessions: this.#sessions,
       wall_ms: Date.now,
       caller,
-      room,
+      budget,
       now_ms: () => performance.now(),
       onAcknowledged,
       onJumped: (queue, consumer_group, from, to) => this.#jumped(queue, consumer_group, from, to),
-      onHandedOut: (queue, consumer_group, start, read) => {
+      onDelivered: (queue, consumer_group, start, read) => {
         reconciler.handedOut(queue, consumer_group, start, read, report);
         report = null;
       },
       markOf: (queue, consumer_group) => reconciler.markOf(queue, consumer_group),
       onUnreadable: (queue, error) => this.#unreadable(queue, error),
     });
-    if ('redirect' in got) return { ...this.#refuse('Get', got, about), waited_ms: got.waited_ms ?? 0 };
+    if ('redirect' in got) return { ...this.#refuse('Get', got, request), waited_ms: got.waited_ms ?? 0 };
     const { items, item_bytes: bytes, frames, cursors, skipped_items, waited_ms } = got;
-    this.#options.metrics.got(items, bytes, skipped_items);
+    this.#options.metrics.delivered(items, bytes, skipped_items);
     if (store_events.get.active) {
       store_events.get.publish({
         queue_id: request.queue_id,
@@ -214,6 +253,7 @@ export class StoreService {
         bytes,
         skipped_items,
         acknowledged: cursors.prev,
+        delivered: cursors.next,
         handed_out: cursors.next,
         waited_ms,
       });
@@ -229,76 +269,43 @@ export class StoreService {
       now_ms: () => performance.now(),
       onUnreadable: (queue, error) => this.#unreadable(queue, error),
     });
-    if ('redirect' in found) return this.#refuse('Get', found, () => placeOf(request));
+    if ('redirect' in found) return this.#refuse('Get', found, request);
     return { result: RetCode.OK, body: getReply(found.frames, found.end) };
   }
 
-  async #peek(body: Uint8Array): Promise<RpcAnswer> {
-    const request = decode('GetRequest', body);
-    const about = (): string => placeOf(request);
-    if (this.#replication === null) return this.#refuse('Peek', refusal(RetCode.NO_MASTER), about);
-    const { log, machine } = this.#replication;
+  async #peek(request: GetRequest, { log, machine }: Replication): Promise<RpcAnswer> {
     const found = await peekItems(request, this.view, log, machine);
-    if ('redirect' in found) return this.#refuse('Peek', found, about);
+    if ('redirect' in found) return this.#refuse('Peek', found, request);
     return { result: RetCode.OK, body: getReply(found.frames, found.end) };
   }
 
-  async #replay(body: Uint8Array): Promise<RpcAnswer> {
-    const { value } = decode('StringValue', body);
-    if (this.#replication === null) return { result: RetCode.NO_MASTER, body: [] };
-    const answer = await answerReplay(value, this.#replication.replayer);
-    if (answer === null) return { result: RetCode.ARG, body: [] };
-    return { result: RetCode.OK, body: [encode('StringValue', { value: JSON.stringify(answer) })] };
-  }
-
-  async #resetFences(body: Uint8Array): Promise<RpcAnswer> {
-    const { value } = decode('StringValue', body);
-    if (this.#replication === null) return { result: RetCode.NO_MASTER, body: [] };
-    const { log, machine } = this.#replication;
-    const answer = await answerReset(value, log, machine);
-    if (answer === null) return { result: RetCode.ARG, body: [] };
-    return { result: RetCode.OK, body: [encode('StringValue', { value: JSON.stringify(answer) })] };
-  }
-
-  async #reconcile(body: Uint8Array): Promise<RpcAnswer> {
-    const { value: queue } = decode('StringValue', body);
-    if (this.#replication === null) return { result: RetCode.NO_MASTER, body: [] };
-    const { machine, reconciler, log } = this.#replication;
-    await reconciler.run();
-    const report = reconciliationReport(log, machine, reconciler, queue === '' ? null : Number(queue));
-    return { result: RetCode.OK, body: [encode('StringValue', { value: JSON.stringify(report) })] };
-  }
-
-  async #takeTokens(body: Uint8Array): Promise<RpcAnswer> {
-    const request = decode('TakeTokensRequest', body);
-    const about = (): string => `${placeOf(request)}, consumer group ${request.consumer_group_id}`;
-    if (this.#replication === null) return this.#refuse('TakeTokens', refusal(RetCode.NO_MASTER), about);
-    const { log } = this.#replication;
+  #takeTokens(request: TakeTokensRequest, { log }: Replication): RpcAnswer {
     const now_ms = performance.now();
     const taken = takeTokens(request, { view: this.view, log, buckets: this.#buckets, now_ms });
-    if ('redirect' in taken) return this.#refuse('TakeTokens', taken, about);
+    if ('redirect' in taken) return this.#refuse('TakeTokens', taken, request);
     return { result: RetCode.OK, body: [encode('TakeTokensResponse', { ...taken, redirect_addr: {} })] };
   }
 
-  async #takeOver(body: Uint8Array): Promise<RpcAnswer> {
-    const request = decode('TakeOverRequest', body);
-    const { topic_id, store_id } = request;
-    const about = (): string => `topic ${topic_id}, store ${store_id}`;
-    if (this.#replication === null) return this.#refuse('TakeOver', refusal(RetCode.NO_MASTER), about);
-    if (topic_id !== this.view.topic_id) return this.#refuse('TakeOver', refusal(RetCode.RANGE_TOPIC), about);
-    if (store_id !== this.view.store_id) return this.#refuse('TakeOver', refusal(RetCode.RANGE_STORE), about);
-    const takeover = this.#takeovers.answer(request, this.view, this.#replication.log, performance.now());
-    if (takeover === null) return this.#refuse('TakeOver', refusal(RetCode.ARG), about);
+  #takeOver(request: TakeOverRequest, { log }: Replication): RpcAnswer {
+    const refused = checkStore(this.view, request);
+    if (refused !== null) return this.#refuse('TakeOver', refused, request);
+    const takeover = this.#takeovers.answer(request, this.view, log, performance.now());
+    if (takeover === null) return this.#refuse('TakeOver', refusal(RetCode.ARG), request);
     return { result: RetCode.OK, body: [encode('TakeOverResponse', takeover)] };
   }
 
-  #refuse(method: string, { code, redirect }: Refusal, detail: () => string): RpcAnswer {
+  #refuse(method: string, { code, redirect }: Refusal, request: LoggedRequest = {}): RpcAnswer {
     store_events.refuse.publish({ method, ret: code });
-    // Clients that look for the master are no news.
+    // These two codes are routine: clients receive them while they search for the master.
     if (code !== RetCode.NOT_MASTER && code !== RetCode.NO_MASTER) {
-      const cause = REFUSAL_CAUSES.get(code);
-      const line = `${method} refused with ${retCodeName(code)} (${code}): ${detail()}${cause === undefined ? '' : `; ${cause}`}`;
-      this.#refusals.warn(`${method} ${code}`, {}, line);
+      const fields = {
+        method,
+        code: retCodeName(code),
+        ret: code,
+        ...targetOf(request),
+        hint: REFUSAL_HINTS.get(code),
+      };
+      this.#refusals.warn(`${method} ${code}`, fields, 'request refused');
     }
     return { result: code, body: refusalReply(redirect) };
   }
@@ -306,25 +313,33 @@ export class StoreService {
   #jumped({ queue_id }: QueueState, consumer_group: number, from: number, to: number): void {
     this.#options.metrics.jumped();
     store_events.cursor_jump.publish({ queue_id, consumer_group_id: consumer_group, from, to });
-    this.#jumps.warn(
-      String(queue_id),
-      {},
-      `queue ${queue_id}: consumer group ${consumer_group} stood at cursor ${from}, below what is retained: ` +
-        `it goes on behind ${to}, what was in between is gone`,
-    );
+    const fields = { queue: queue_id, consumer_group, from, to };
+    this.#jumps.warn(String(queue_id), fields, 'consumer group skips items that were already deleted');
   }
 
-  /** Another replica can serve the group while this one repairs its log. */
+  /** If the log is corrupt, another replica should serve the Paxos group while this one repairs its log. */
   #unreadable({ queue_id, group }: QueueState, error: PhxError): void {
-    const hint = error.code === 'LOG_CORRUPT' ? '; the repair of the log has begun' : '';
-    const what = `queue ${queue_id} (group ${group}) cannot be read: ${error.code}: ${error.message}${hint}`;
-    this.#options.logger.error(what);
-    if (error.code === 'LOG_CORRUPT') this.#replication?.leave(group);
+    const is_corrupt = error.code === 'LOG_CORRUPT';
+    const hint = is_corrupt ? 'log repair has started' : undefined;
+    this.#options.logger.error(
+      { queue: queue_id, group, code: error.code, error: error.message, hint },
+      'cannot read queue',
+    );
+    if (is_corrupt) this.#replication?.transferLeadership(group);
   }
 }
 
-function placeOf({ topic_id, store_id, queue_id }: Destination): string {
-  return `topic ${topic_id}, store ${store_id}, queue ${queue_id}`;
+/** A decoded request, or the raw body of an Add, which is scanned only for refusals that are worth logging. */
+type LoggedRequest = Uint8Array | Partial<Pick<GetRequest, 'topic_id' | 'store_id' | 'queue_id' | 'consumer_group_id'>>;
+
+function targetOf(request: LoggedRequest): LogFields {
+  const target: Exclude<LoggedRequest, Uint8Array> = request instanceof Uint8Array ? scanAddRequest(request) : request;
+  return {
+    topic: target.topic_id,
+    store: target.store_id,
+    queue: target.queue_id,
+    consumer_group: target.consumer_group_id,
+  };
 }
 
 /** The handler outcomes that a Get reports, or null if the consumer sends none. */

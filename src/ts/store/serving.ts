@@ -1,8 +1,3 @@
-/**
- * What a store runs once its log is read: it replicates acknowledgements, reconciles, replays, appends what is due, lets go of
- * old items.
- */
-
 import { performance } from 'node:perf_hooks';
 import { getHeapStatistics } from 'node:v8';
 import type { Logger } from '../common/logger.js';
@@ -32,17 +27,17 @@ import type { Replication } from './service.js';
 import type { StoreStateMachine } from './state/state_machine.js';
 import { storeStatus } from './status.js';
 
-/** Longest time for which an acknowledgement is not replicated. */
+/** Maximum time between two rounds of cursor replication. */
 const CURSOR_SYNC_MAX_MS = 500;
 const MEMBERS_WATCH_MS = 1_000;
 const BACKLOG_MS = 1_000;
 const SPACE_WATCH_MS = 1_000;
 const RETENTION_WATCH_MS = 1_000;
-/** How long a group that was given away for damaged entries stays here if it comes back. */
-const LEAVE_AGAIN_MS = 300_000;
+/** Minimum time between two leadership transfers of one Paxos group because of a corrupt log. */
+const TRANSFER_INTERVAL_MS = 300_000;
 
-/** What the store had before its log was read. */
-export interface ServingParts {
+/** The components of a store that exist before its log is recovered. */
+export interface ServingOptions {
   readonly server: ServerSettings;
   readonly configuration: StoreConfiguration;
   readonly metrics: StoreMetrics;
@@ -51,10 +46,13 @@ export interface ServingParts {
   readonly logger: Logger;
 }
 
-/** See the head of this file. Runs from the start. */
+/**
+ * The background work of a store whose log is recovered: cursor replication, reconciliation, replays, the release of
+ * delayed items, and retention. The constructor starts all of it.
+ */
 export class StoreServing implements Serving {
   readonly replication: Replication;
-  readonly #parts: ServingParts;
+  readonly #options: ServingOptions;
   readonly #running: Running<StoreStateMachine>;
   readonly #cursor_sync: CursorSync;
   readonly #waiting_gets: WaitingGets;
@@ -64,13 +62,13 @@ export class StoreServing implements Serving {
   readonly #absent_groups: AbsentGroups;
   readonly #stranded: StrandedItems;
   readonly #timers: readonly { stop(): void }[];
-  /** By group: when it was given away for damaged entries. */
-  readonly #left_ms = new Map<number, number>();
+  /** The time of the last leadership transfer because of a corrupt log, by Paxos group. */
+  readonly #transferred_ms = new Map<number, number>();
 
-  constructor(running: Running<StoreStateMachine>, parts: ServingParts) {
+  constructor(running: Running<StoreStateMachine>, options: ServingOptions) {
     const { node, log, machine, fail } = running;
-    const { logger, configuration, members } = parts;
-    this.#parts = parts;
+    const { logger, configuration, members } = options;
+    this.#options = options;
     this.#running = running;
     this.#reconciler = new Reconciler({
       log: node,
@@ -90,7 +88,7 @@ export class StoreServing implements Serving {
     const reserve = new RetryReserve({
       log,
       groups: node.groups,
-      // Only a master knows which other replicas answer.
+      // Only a master knows which other replicas are reachable.
       hasSpace: (group) =>
         node.router.hasSpace(group) || (!log.low_on_space && node.mastership(group).role !== 'master'),
     });
@@ -111,16 +109,16 @@ export class StoreServing implements Serving {
       view: () => configuration.view,
       isDiskFull: () => log.low_on_space,
       now_ms: () => performance.now(),
-      onDropped: (...dropped) => parts.retention.strandedDropped(...dropped),
+      onDropped: (...dropped) => options.retention.strandedDropped(...dropped),
     });
-    this.#cursor_sync = this.#syncCursors();
-    this.#waiting_gets = this.#letGetsWait();
+    this.#cursor_sync = this.#createCursorSync();
+    this.#waiting_gets = this.#createLongPolls();
     members.serve(node);
-    const heap_keeper = this.#keepHeap();
+    const periodic_gc = this.#createPeriodicGc();
     this.#timers = [
-      ...(heap_keeper === null ? [] : [heap_keeper.start()]),
-      every(MEMBERS_WATCH_MS, () => members.watch((line) => logger.warn(line))),
-      every(BACKLOG_MS, () => this.#tellBacklogs()),
+      ...(periodic_gc === null ? [] : [periodic_gc.start()]),
+      every(MEMBERS_WATCH_MS, () => members.watch(logger)),
+      every(BACKLOG_MS, () => this.#publishBacklogs()),
       every(RETENTION_WATCH_MS, () => this.#watchRetention()),
       every(SPACE_WATCH_MS, () => reserve.watch()),
       repeat(
@@ -132,7 +130,7 @@ export class StoreServing implements Serving {
     this.#replayer.start();
     this.#releaser.start();
     const observed = { cursor_sync: this.#cursor_sync, waiting_gets: this.#waiting_gets, reconciler: this.#reconciler };
-    parts.metrics.observe({ node, machine, ...observed, stranded: this.#stranded, view: () => configuration.view });
+    options.metrics.observe({ node, machine, ...observed, stranded: this.#stranded, view: () => configuration.view });
     this.replication = {
       log: node,
       machine,
@@ -143,7 +141,7 @@ export class StoreServing implements Serving {
       checkAdd: (log.engine === 'native' ? nativeAddChecker() : null) ?? checkAddPortably,
       hasSpace,
       admitRetry: (group, bytes) => reserve.admit(group, bytes),
-      leave: (group) => this.#leave(group),
+      transferLeadership: (group) => this.#transferLeadership(group),
       gate: new ProposeGate({
         groups: node.groups,
         now_ms: () => performance.now(),
@@ -152,28 +150,28 @@ export class StoreServing implements Serving {
     };
   }
 
-  /** Not at once again: another replica may have damage of its own. */
-  #leave(group: number): void {
+  /** Rate-limited, because the other replica's log may be corrupt too, and leadership would bounce between them. */
+  #transferLeadership(group: number): void {
     const now_ms = performance.now();
-    if (now_ms - (this.#left_ms.get(group) ?? Number.NEGATIVE_INFINITY) < LEAVE_AGAIN_MS) return;
-    this.#left_ms.set(group, now_ms);
+    if (now_ms - (this.#transferred_ms.get(group) ?? Number.NEGATIVE_INFINITY) < TRANSFER_INTERVAL_MS) return;
+    this.#transferred_ms.set(group, now_ms);
     const { leader_transfers, fail } = this.#running;
     leader_transfers.transfer(group, null).catch(fail);
   }
 
-  /** Acknowledgements that are not replicated yet. */
+  /** Number of acknowledged cursors that are not replicated yet. */
   get cursors_waiting(): number {
     return this.#cursor_sync.waiting;
   }
 
-  /** Queues and acknowledgements, for people; see status.ts. */
+  /** The store's own fields of `/status`. */
   status(): Readonly<Record<string, unknown>> {
     const { machine } = this.#running;
-    const { view } = this.#parts.configuration;
+    const { view } = this.#options.configuration;
     return storeStatus({ machine, cursor_sync: this.#cursor_sync, view, stranded: this.#stranded });
   }
 
-  /** Replicates acknowledgements: only the master can. */
+  /** Replicates pending acknowledgements while this replica is still the master. */
   beforeHandOver(): Promise<void> {
     return this.#cursor_sync.flush();
   }
@@ -192,23 +190,24 @@ export class StoreServing implements Serving {
     else this.#cursor_sync.abandon();
   }
 
-  #syncCursors(): CursorSync {
+  #createCursorSync(): CursorSync {
     const { node, machine, fail } = this.#running;
-    const { configuration, logger } = this.#parts;
+    const { configuration, logger } = this.#options;
     return new CursorSync({
       log: node,
       readCursor: (queue_id, consumer_group) => machine.ensureQueue(queue_id).cursors.of(consumer_group),
       markOf: (queue_id, group) => this.#reconciler.markOf(machine.ensureQueue(queue_id), group),
       interval_ms: Math.min(CURSOR_SYNC_MAX_MS, Math.max(1, configuration.topic.store_sync_interval_s) * 1_000),
       timers: PROCESS_TIMERS,
-      onFailure: (group, error) => logger.warn(`group ${group}: acknowledgements not replicated yet: ${error.message}`),
-      onDefect: fail,
+      onFailure: (group, error) =>
+        logger.warn({ group, error: error.message }, 'cannot replicate acknowledgements; will retry'),
+      onFatal: fail,
     });
   }
 
-  #letGetsWait(): WaitingGets {
+  #createLongPolls(): WaitingGets {
     const { node, machine } = this.#running;
-    const { requests_max, socket_timeout_ms } = this.#parts.server;
+    const { requests_max, socket_timeout_ms } = this.#options.server;
     const waiting_gets = new WaitingGets({
       leads: (group) => node.mastership(group).role === 'master',
       ...waitLimits(requests_max, socket_timeout_ms),
@@ -217,8 +216,8 @@ export class StoreServing implements Serving {
     return waiting_gets;
   }
 
-  /** Null with the portable engine: it takes the addon. */
-  #keepHeap(): HeapKeeper | null {
+  /** Returns null with the portable log engine, because starting a collection needs the native addon. */
+  #createPeriodicGc(): HeapKeeper | null {
     const { log } = this.#running;
     const native = log.engine === 'native' ? loadNative() : null;
     if (native === null || 'reason' in native) return null;
@@ -229,35 +228,35 @@ export class StoreServing implements Serving {
     });
   }
 
-  #tellBacklogs(): void {
+  #publishBacklogs(): void {
     if (!store_events.backlog.active) return;
     const { node, machine } = this.#running;
     const isLed = (group: number): boolean => node.mastership(group).role === 'master';
-    for (const backlog of backlogs(machine, this.#parts.configuration.view, this.#stranded, isLed))
+    for (const backlog of backlogs(machine, this.#options.configuration.view, this.#stranded, isLed))
       store_events.backlog.publish(backlog);
   }
 
   #watchRetention(): void {
     const { machine, fail } = this.#running;
-    const { retention } = this.#parts;
-    this.#absent_groups.recordPolls(this.#retentionParts()).catch(fail);
+    const { retention } = this.#options;
+    this.#absent_groups.recordPolls(this.#retentionContext()).catch(fail);
     if (retention.isDueEarly(machine)) this.#trim();
     this.#stranded.review().then(() => retention.reportStranded(machine, this.#stranded), fail);
   }
 
-  /** Lets go of what everybody acknowledged: first in the index, then, behind a checkpoint, in the log. */
+  /** Deletes items that are no longer needed: first from the indexes, then, after a checkpoint, from the log. */
   #trim(): void {
     const { node, fail } = this.#running;
-    const parts = this.#retentionParts();
-    this.#parts.retention.run(parts);
-    this.#absent_groups.expire(parts).catch(fail);
-    // What fails in it goes to `onFailure` of the node.
+    const context = this.#retentionContext();
+    this.#options.retention.run(context);
+    this.#absent_groups.expire(context).catch(fail);
+    // The node reports checkpoint errors through its `onFailure`.
     void node.checkpoint();
   }
 
-  #retentionParts(): RetentionParts {
+  #retentionContext(): RetentionParts {
     const { node, log, machine } = this.#running;
-    const { view, topic } = this.#parts.configuration;
+    const { view, topic } = this.#options.configuration;
     return {
       machine,
       groupsOf: (queue_id) => view.groupsOf(queue_id),

@@ -2,10 +2,10 @@ import type { Replica } from '../paxos/replicated_log.js';
 import type { TransportStats } from '../paxos/transport/transport.js';
 import type { StoreView } from './config/store_view.js';
 
-/** The label of replicas that have none. */
+/** The label for replicas without a configured site. */
 const NO_SITE = 'none';
 
-/** Bytes that went to the replicas of each site, by its label in the configuration that is valid now. */
+/** Sums the bytes sent to each peer by the peer's site in the current configuration. */
 export function sentBySite(
   { sent_bytes_to }: Pick<TransportStats, 'sent_bytes_to'>,
   replicas: readonly Replica[],

@@ -1,4 +1,4 @@
-/** What a store does now, for people and their scripts: the page `/status`, and the tool. */
+/** The store's fields of the `/status` page, which `store_tool_main` also reads. */
 
 import type { StoreView } from './config/store_view.js';
 import type { CursorSync } from './get/cursor_sync.js';
@@ -8,31 +8,35 @@ import type { QueueState, StoreStateMachine } from './state/state_machine.js';
 
 type Stranded = Pick<StrandedItems, 'backlogs' | 'count'>;
 
-/** The parts of a running store that are asked. */
-export interface StatusParts {
+/** The components that the status is read from. */
+interface StatusSources {
   readonly machine: StoreStateMachine;
   readonly cursor_sync: CursorSync;
   readonly view: StoreView;
   readonly stranded: Stranded;
 }
 
-/** Where a consumer group stands in a queue; cursors are null where there is none. */
-export interface GroupLag {
+/** A consumer group's progress in a queue. A cursor that was never set is null. */
+interface GroupLag {
   readonly consumer_group: number;
-  /** Whether the configuration names it for the queue. */
+  /** Whether the configuration assigns the consumer group to the queue. */
   readonly configured: boolean;
   readonly acknowledged: number | null;
+  /** The cursor of the last item sent to the consumer group. */
+  readonly delivered: number | null;
+  /** @deprecated Use `delivered`. */
   readonly handed_out: number | null;
-  /** The acknowledgement that survives a change of master. */
+  /** The acknowledged cursor that survives a failover. */
   readonly replicated: number | null;
-  /** Items that it has not acknowledged. */
+  /** Number of unacknowledged items. */
   readonly lag_items: number;
 }
 
+/** The size of a queue, and the progress of its consumer groups. */
 export interface QueueDepth {
   readonly queue: number;
   readonly group: number;
-  /** Items that are kept. */
+  /** Number of retained items. */
   readonly items: number;
   /** Unacknowledged items whose consumer group is no longer configured for the queue. */
   readonly stranded_items: number;
@@ -41,7 +45,7 @@ export interface QueueDepth {
   readonly consumer_groups: readonly GroupLag[];
 }
 
-/** Depth and lag of a queue; true on the master of its Paxos group. */
+/** Returns the size of a queue and the lag of its consumer groups. Accurate on the queue's master. */
 export function queueDepth(queue: QueueState, view: StoreView, stranded: Stranded): QueueDepth {
   const { queue_id, group, index, cursors } = queue;
   const stranded_items = new Map(stranded.backlogs(queue).map(({ consumer_group, items }) => [consumer_group, items]));
@@ -61,6 +65,7 @@ export function queueDepth(queue: QueueState, view: StoreView, stranded: Strande
         consumer_group,
         configured: configured.includes(consumer_group),
         acknowledged: cursorOrNull(prev),
+        delivered: cursorOrNull(next),
         handed_out: cursorOrNull(next),
         replicated: cursorOrNull(replicated_prev),
         lag_items: stranded_items.get(consumer_group) ?? index.countAfter(prev),
@@ -69,15 +74,15 @@ export function queueDepth(queue: QueueState, view: StoreView, stranded: Strande
   };
 }
 
-/** All queues of which something is known, ascending. */
-export function queueDepths(machine: StoreStateMachine, view: StoreView, stranded: Stranded): QueueDepth[] {
-  return [...machine.queues()].map((queue) => queueDepth(queue, view, stranded)).sort((a, b) => a.queue - b.queue);
-}
-
-/** What a store adds to what every replica tells. */
-export function storeStatus({ machine, cursor_sync, view, stranded }: StatusParts): Readonly<Record<string, unknown>> {
+/** Returns the fields that a store adds to the status of every replica. Queues are sorted by id. */
+export function storeStatus({
+  machine,
+  cursor_sync,
+  view,
+  stranded,
+}: StatusSources): Readonly<Record<string, unknown>> {
   return {
-    queues: queueDepths(machine, view, stranded),
+    queues: [...machine.queues()].map((queue) => queueDepth(queue, view, stranded)).sort((a, b) => a.queue - b.queue),
     cursors_waiting: cursor_sync.waiting,
     delayed_items: machine.sum(({ delayed }) => delayed.count),
   };

@@ -1,4 +1,7 @@
-/** A replica of a store: the service on its state machine, as a replica runs. */
+/**
+ * The store is the replicated service that holds the queues. This file assembles one replica from its state machine
+ * (state/), its RPC methods (service.ts, admin/) and its background work (serving.ts).
+ */
 import { Registry } from 'prom-client';
 import type { StoreConf } from '../config/server/server_conf.js';
 import type { Condition } from '../ops/admin.js';
@@ -11,20 +14,23 @@ import { StoreConfiguration } from './config/configuration.js';
 import { findPlace, type ReplicaPlace } from './config/identity.js';
 import { addBodyBytesMax, coreOptions } from './config/paxos_options.js';
 import { StoreMetrics } from './metrics.js';
-import { RetentionWatch } from './retention/retention_watch.js';
+import { indexedItems, RetentionWatch } from './retention/retention_watch.js';
 import { StoreService } from './service.js';
 import { StoreServing } from './serving.js';
 import { StoreStateMachine } from './state/state_machine.js';
 
-/** What a store needs from the process around it. */
+/** Options of {@link startStore}. */
 export interface StoreOptions extends ProcessOptions {
-  /** Takes the store's metrics; a store without one has its own. */
+  /**
+   * The registry for the store's metrics.
+   * @default a new registry
+   */
   readonly registry?: Registry;
 }
 
 /**
- * Starts a replica; resolves once it listens and has read its log, without waiting for the other replicas. Throws
- * PhxError CONFIG or LOG_*; nothing is left running then.
+ * Starts a store replica. Resolves once it listens and has recovered its log, without waiting for its peers. Rejects
+ * with PhxError CONFIG or LOG_*, and leaves nothing running in that case.
  */
 export async function startStore(conf: StoreConf, options: StoreOptions): Promise<Store> {
   const store = new Store(conf, options);
@@ -32,11 +38,11 @@ export async function startStore(conf: StoreConf, options: StoreOptions): Promis
   return store;
 }
 
-/** A replica; made by `startStore`. */
+/** One replica of a store. Create it with {@link startStore}. */
 export class Store {
   readonly #conf: StoreConf;
   readonly #options: StoreOptions;
-  readonly #place: ReplicaPlace;
+  readonly #resolved: ReplicaPlace;
   readonly #configuration: StoreConfiguration;
   readonly #service: StoreService;
   readonly #metrics: StoreMetrics;
@@ -51,11 +57,11 @@ export class Store {
     const { logger } = options;
     this.#conf = conf;
     this.#options = options;
-    this.#place = findPlace(conf, (line) => logger.warn(line));
+    this.#resolved = findPlace(conf, (line) => logger.warn(line));
     this.#metrics = new StoreMetrics(options.registry ?? new Registry());
     this.#configuration = new StoreConfiguration({
-      global: this.#place.global,
-      files: this.#place.files,
+      global: this.#resolved.global,
+      files: this.#resolved.files,
       own: { ip: conf.server.bind_ip, port: conf.server.port },
       groups: conf.groups,
       logger,
@@ -73,15 +79,15 @@ export class Store {
     this.#members = new StoreMembers(view);
   }
 
-  /** See `startStore`. Called once. */
+  /** Called once, by {@link startStore}. */
   async start(): Promise<void> {
     const configuration = this.#configuration;
-    const { identity, replicas } = this.#place;
+    const { identity, replicas } = this.#resolved;
     try {
       this.#replica = await ReplicaServer.start<StoreStateMachine>(
         {
           service: 'store',
-          cluster: { topic_id: this.#place.files.info.topic_id, id: this.#place.store_id },
+          cluster: { topic_id: this.#resolved.files.info.topic_id, id: this.#resolved.store_id },
           conf: this.#conf,
           identity,
           replicas,
@@ -99,9 +105,9 @@ export class Store {
           },
           metrics: this.#metrics.replica,
           refused_when_full: 'Adds of new items',
-          without_master: 'nothing is added or handed out',
+          without_master: 'nothing is added or delivered',
           newMachine: () => new StoreStateMachine(identity.groups),
-          contentsOf: (machine) => `${itemsOf(machine)} items`,
+          contentsOf: (machine) => `${indexedItems(machine)} items`,
           serve: (running) => this.#serve(running),
           status: () => this.#status(),
         },
@@ -113,20 +119,20 @@ export class Store {
     }
   }
 
-  /** What it does, for people. */
+  /** Completes the start-up line "store_main ...". */
   get description(): string {
     const { bind_ip, port } = this.#conf.server;
-    const { files, identity, replicas, store_id } = this.#place;
+    const { files, identity, replicas, store_id } = this.#resolved;
     const replica = `replica ${identity.replica} of ${replicas.length}`;
     return `serves store ${store_id} of topic ${files.info.topic_name} on ${bind_ip}:${port} (${replica})`;
   }
 
-  /** Port of the admin pages, null if there are none. */
+  /** The port of the admin HTTP server, or null if it is disabled. */
   get admin_port(): number | null {
     return this.#replica?.admin_port ?? null;
   }
 
-  /** Acknowledgements that are not replicated yet. */
+  /** Number of acknowledged cursors that are not replicated yet. */
   get cursors_waiting(): number {
     return this.#serving?.cursors_waiting ?? 0;
   }
@@ -136,14 +142,14 @@ export class Store {
     return this.#replica?.health() ?? { ok: true, reason: '' };
   }
 
-  /** Whether it can serve, or says who does: it may vote, and every Paxos group has a master. */
+  /** Whether this replica can serve or redirect every request: it may vote, and every Paxos group has a master. */
   ready(): Condition {
     return this.#replica?.ready() ?? { ok: false, reason: 'the log is being read' };
   }
 
   /**
-   * Stops: replicates acknowledgements, hands the leadership of its groups over, finishes the requests in work, closes the
-   * log.
+   * Shuts down gracefully: replicates acknowledgements, transfers leadership, finishes the requests in flight and
+   * closes the log.
    */
   async close(): Promise<void> {
     try {
@@ -153,7 +159,7 @@ export class Store {
     }
   }
 
-  /** Stops at once: what is not durable yet is given up, as in a crash. */
+  /** Stops at once. Data that is not durable yet is lost, as in a crash. */
   async halt(): Promise<void> {
     try {
       await this.#replica?.halt();
@@ -173,7 +179,7 @@ export class Store {
     });
     this.#serving = serving;
     this.#running = running;
-    // The files may have changed while the log was read.
+    // The configuration may have changed during log recovery.
     this.#reconfigure();
     const { node, leader_transfers } = running;
     this.#operators.serve({ groups: node.groups, mastership: (group) => node.mastership(group), leader_transfers });
@@ -181,7 +187,7 @@ export class Store {
     return serving;
   }
 
-  /** A changed configuration is at work. */
+  /** Applies the current configuration. */
   #reconfigure(): void {
     this.#service.view = this.#configuration.view;
     const { replicas, is_listed } = this.#configuration;
@@ -189,14 +195,8 @@ export class Store {
   }
 
   #status(): Readonly<Record<string, unknown>> {
-    const { files, store_id } = this.#place;
+    const { files, store_id } = this.#resolved;
     const topic = { topic_id: files.info.topic_id, topic_name: files.info.topic_name };
     return { ...topic, store_id, config: configStatus(this.#configuration.state), ...this.#serving?.status() };
   }
-}
-
-function itemsOf(machine: StoreStateMachine): number {
-  let items = 0;
-  for (const { index } of machine.queues()) items += index.items;
-  return items;
 }

@@ -1,11 +1,14 @@
-/** Add: checks a request, replicates its bytes as they are, and answers with the cursor of its first item. */
+/**
+ * The write path. An Add is validated, its bytes are replicated unchanged, and the reply carries the cursor of its
+ * first item.
+ */
 import { assert, PhxError } from '../../errors.js';
 import type { ReplicatedLog } from '../../paxos/replicated_log.js';
 import { ItemScan, scanAddRequest } from '../../protocol/add_request.js';
 import { scanAddSequences } from '../../protocol/add_sequences.js';
 import { RetCode } from '../../protocol/ret_code.js';
 import { proposalRefusal } from '../../replica/leadership/mastership.js';
-import { type GroupMask, overlaps, type StoreView } from '../config/store_view.js';
+import { overlaps, type StoreView } from '../config/store_view.js';
 import { groupOfQueue } from '../queue/paxos_group.js';
 import { checkDestination, checkMaster, type Refusal, refusal } from '../rpc/admission.js';
 import { encodeAdd } from '../state/command.js';
@@ -13,12 +16,12 @@ import type { AddResult } from '../state/state_machine.js';
 import type { AddCheck, AddChecker } from './add_check.js';
 import type { ProposeGate } from './propose_gate.js';
 
-/** What `addItems` needs. */
+/** Dependencies of {@link addItems}. */
 export interface AddDependencies {
   readonly view: StoreView;
   readonly log: ReplicatedLog;
   readonly checkAdd: AddChecker;
-  /** False while disks of a Paxos group are full: what is left of them serves acknowledgements and retention, so that items can leave. */
+  /** False while a Paxos group's disks are full. The remaining space is for acknowledgements and retention. */
   readonly hasSpace: (group: number) => boolean;
   /** Whether retries of this size still fit while `hasSpace` is false; see retry_reserve.ts. */
   readonly admitRetry: (group: number, bytes: number) => boolean;
@@ -27,20 +30,20 @@ export interface AddDependencies {
   readonly now_ms: () => number;
 }
 
-/** An Add that was done. */
+/** The result of a successful Add. */
 export interface Added {
   readonly code: typeof RetCode.OK;
-  /** Null where the request had no items. */
+  /** Null if the request had no items. */
   readonly first_cursor: number | null;
-  /** The cursor of each item, where some were there already (state_machine.ts). */
+  /** The cursor of each item if some items were deduplicated, otherwise null. */
   readonly cursors: readonly number[] | null;
   readonly queue_id: number;
-  /** That were added. */
+  /** Number of items appended, and their total size. */
   readonly items: number;
   readonly item_bytes: number;
-  /** That were there already. */
+  /** Number of deduplicated items. */
   readonly repeated_items: number;
-  /** Whether the items had sequences. */
+  /** Whether the items had sequence numbers. */
   readonly sequenced: boolean;
 }
 
@@ -55,15 +58,16 @@ const NOTHING_ADDED = {
 } as const;
 
 /**
- * Adds the items of a request. `body` must not change until this resolves to `Added`; where it is refused or fails, never. Rejects with
- * PhxError PROTOBUF_PARSE if it is no Add request or holds a malformed item; nothing was proposed then.
+ * Appends the items of an Add request. The caller may reuse `body` only after this resolves to `Added`: after a refusal
+ * or an error, a pending proposal may still refer to it. Rejects with PhxError PROTOBUF_PARSE, before anything is
+ * proposed, if the request or one of its items is malformed.
  */
 export async function addItems(body: Uint8Array, dependencies: AddDependencies): Promise<Added | Refusal> {
   const { view, log, checkAdd, hasSpace, admitRetry, gate, now_ms } = dependencies;
   const check = checkAdd(body, view.topic_id);
   const { queue_id, items } = check;
   if (items === 0) return { ...NOTHING_ADDED, queue_id };
-  // A malformed item has to be found before a Get meets it.
+  // Reject a malformed item here, because it would break every Get that reads it.
   if (check.malformed_at !== null) throw new PhxError('PROTOBUF_PARSE', `malformed item at byte ${check.malformed_at}`);
   const refused = checkDestination(view, check) ?? checkItems(view, check) ?? checkRecipients(view, check, body);
   if (refused !== null) return refused;
@@ -75,11 +79,14 @@ export async function addItems(body: Uint8Array, dependencies: AddDependencies):
     return refusal(RetCode.PROPOSE_FAST_REJECT);
   }
   const sequenced = scanAddSequences(body) !== null;
-  const under_way = gate.begin(group);
+  const proposal = gate.begin(group);
   try {
     const { result } = await log.propose(group, encodeAdd(now_ms(), body, sequenced));
-    assert(isAddResult(result), 'an ADD is applied as it was proposed');
-    assert(result.items === items || (sequenced && result.items < items), 'only items with sequences are left out');
+    assert(isAddResult(result), 'applying an ADD returns an AddResult');
+    assert(
+      result.items === items || (sequenced && result.items < items),
+      'only items with sequence numbers are deduplicated',
+    );
     const { first_cursor, cursors, item_bytes, items: added } = result;
     const repeated_items = items - added;
     return { code: RetCode.OK, first_cursor, cursors, queue_id, items: added, item_bytes, repeated_items, sequenced };
@@ -87,7 +94,7 @@ export async function addItems(body: Uint8Array, dependencies: AddDependencies):
     if (!(error instanceof PhxError)) throw error;
     return proposalRefusal(error, () => checkMaster(view, log, group));
   } finally {
-    gate.end(group, under_way);
+    gate.end(group, proposal);
   }
 }
 
@@ -101,11 +108,8 @@ function checkItems(view: StoreView, check: AddCheck): Refusal | null {
 function checkRecipients(view: StoreView, check: AddCheck, body: Uint8Array): Refusal | null {
   const recipients = view.recipientsOf(check.queue_id);
   if (overlaps(recipients, check.common_groups_low, check.common_groups_high)) return null;
-  return allAddressedTo(recipients, body) ? null : refusal(RetCode.RANGE_CONSUMER_GROUP);
-}
-
-function allAddressedTo(recipients: GroupMask, body: Uint8Array): boolean {
-  return everyItem(body, (item) => overlaps(recipients, item.groups_low, item.groups_high));
+  const all_addressed = everyItem(body, (item) => overlaps(recipients, item.groups_low, item.groups_high));
+  return all_addressed ? null : refusal(RetCode.RANGE_CONSUMER_GROUP);
 }
 
 /** The consumers of this project and those of the C++ original both count an item's failed deliveries in `count`. */
@@ -114,12 +118,12 @@ function isRetry(item: ItemScan): boolean {
 }
 
 /** Scans the items of an Add again, for the rare cases that `AddCheck` cannot decide. */
-function everyItem(body: Uint8Array, holds: (item: ItemScan) => boolean): boolean {
+function everyItem(body: Uint8Array, predicate: (item: ItemScan) => boolean): boolean {
   const { items } = scanAddRequest(body);
   const item = new ItemScan();
   for (let i = 0; i < items.length; i += 1) {
     item.read(body, items.startOf(i), items.endOf(i));
-    if (!holds(item)) return false;
+    if (!predicate(item)) return false;
   }
   return true;
 }

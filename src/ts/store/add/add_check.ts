@@ -1,31 +1,34 @@
 /**
- * Looks through the body of an Add before it is proposed: the envelope, and every item in it. In the addon where there is
- * one, else in TypeScript; both give the same answers, and the addon takes about a tenth of the time (docs/performance.md).
+ * Validates the envelope and every item of an Add before it is proposed. The native and the TypeScript checker return
+ * the same results; the native one takes about a tenth of the time (docs/performance.md).
  */
 import { PhxError } from '../../errors.js';
 import { ItemScan, scanAddRequest } from '../../protocol/add_request.js';
 import { loadNative } from '../../wal/native_binding.js';
 
-/** What an Add asks for, and what its items add up to. */
+/** The destination of an Add, and a summary of its items. */
 export interface AddCheck {
   readonly topic_id: number;
   readonly store_id: number;
   readonly queue_id: number;
   readonly items: number;
   readonly item_bytes: number;
-  /** Items whose meta names another topic than `own_topic_id`; of no meaning where an item is malformed. */
+  /** Number of items whose meta names a topic other than `own_topic_id`. Meaningless if an item is malformed. */
   readonly strangers: number;
-  /** The consumer groups that all items are addressed to, as the int32 halves of a mask; of no meaning where an item is malformed. */
+  /**
+   * The consumer groups that every item is addressed to, as the int32 halves of a mask. Meaningless if an item is
+   * malformed.
+   */
   readonly common_groups_low: number;
   readonly common_groups_high: number;
-  /** Byte of the body at which the first malformed item begins, or null. */
+  /** The offset of the first malformed item in the body, or null. */
   readonly malformed_at: number | null;
 }
 
-/** Throws PhxError PROTOBUF_PARSE if the envelope is malformed. */
+/** Scans the body of an Add. Throws PhxError PROTOBUF_PARSE if the envelope is malformed. */
 export type AddChecker = (body: Uint8Array, own_topic_id: number) => AddCheck;
 
-/** In TypeScript. */
+/** The TypeScript checker, used when the native addon is not. */
 export const checkAddPortably: AddChecker = (body, own_topic_id) => {
   const { items: ranges, ...destination } = scanAddRequest(body);
   let item_bytes = 0;
@@ -59,11 +62,11 @@ export const checkAddPortably: AddChecker = (body, own_topic_id) => {
   };
 };
 
-/** Numbers that the addon fills in: topic, store and queue, items, their bytes, strangers, where an item is malformed, common groups. */
+/** Length of the array that the addon fills in. `nativeAddChecker` shows the order of its fields. */
 const RESULT_FIELDS = 9;
 const NONE = -1;
 
-/** In the addon, null where there is none. */
+/** Returns the native checker, or null if the addon is unavailable. */
 export function nativeAddChecker(): AddChecker | null {
   const native = loadNative();
   if ('reason' in native) return null;

@@ -1,37 +1,37 @@
-/**
- * Keeps Adds from queueing up behind a Paxos group that does not get on: a disk or a majority that is too slow for what comes. As
- * long as the oldest proposal has been under way for longer than the threshold, further ones are refused at once, so that their
- * clients hear of it while it matters, and can go elsewhere.
- */
 import { assert } from '../../errors.js';
 
-/** One proposal that is under way. */
-export interface UnderWay {
+/** A proposal that has not finished yet. */
+export interface InFlightProposal {
   readonly began_ms: number;
 }
 
+/** Options of {@link ProposeGate}. */
 export interface ProposeGateOptions {
   readonly groups: number;
   /** Monotonic clock. */
   readonly now_ms: () => number;
-  /** Added to the threshold of a group: on a starved machine slow proposals are normal. Default: 0. */
+  /** Extra time added to a Paxos group's threshold, because proposals are slow on a CPU-starved machine. Default: 0. */
   readonly extensionMs?: (group: number) => number;
 }
 
-/** See the head of this file. Bounded by what the replicated log takes upon itself. */
+/**
+ * Sheds load when a Paxos group cannot keep up, for example because of a slow disk or a slow majority. While its oldest
+ * proposal is older than a threshold, new Adds are refused at once, so that clients can try another store in time. The
+ * replicated log's limit on pending proposals bounds the memory used here.
+ */
 export class ProposeGate {
   readonly #now_ms: () => number;
   readonly #extensionMs: (group: number) => number;
-  /** Per Paxos group, the oldest first. */
-  readonly #under_way: readonly Set<UnderWay>[];
+  /** The proposals of each Paxos group, oldest first. */
+  readonly #in_flight: readonly Set<InFlightProposal>[];
 
   constructor({ groups, now_ms, extensionMs = () => 0 }: ProposeGateOptions) {
     this.#extensionMs = extensionMs;
     this.#now_ms = now_ms;
-    this.#under_way = Array.from({ length: groups }, () => new Set<UnderWay>());
+    this.#in_flight = Array.from({ length: groups }, () => new Set<InFlightProposal>());
   }
 
-  /** Whether a group is stuck: its oldest proposal is older than `threshold_ms`. 0: never. */
+  /** Whether the oldest proposal of a Paxos group is older than `threshold_ms`. A threshold of 0 disables the check. */
   isStuck(group: number, threshold_ms: number): boolean {
     if (threshold_ms <= 0) return false;
     for (const { began_ms } of this.#of(group)) {
@@ -41,20 +41,20 @@ export class ProposeGate {
     return false;
   }
 
-  /** A proposal begins. Its result has to be given to `end`, however it ends. */
-  begin(group: number): UnderWay {
+  /** Records the start of a proposal. Pass the result to `end`, whether the proposal succeeds or fails. */
+  begin(group: number): InFlightProposal {
     const proposal = { began_ms: this.#now_ms() };
     this.#of(group).add(proposal);
     return proposal;
   }
 
-  end(group: number, proposal: UnderWay): void {
+  end(group: number, proposal: InFlightProposal): void {
     this.#of(group).delete(proposal);
   }
 
-  #of(group: number): Set<UnderWay> {
-    const proposals = this.#under_way[group];
-    assert(proposals !== undefined, 'the group exists');
+  #of(group: number): Set<InFlightProposal> {
+    const proposals = this.#in_flight[group];
+    assert(proposals !== undefined, 'the Paxos group exists');
     return proposals;
   }
 }

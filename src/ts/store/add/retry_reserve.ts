@@ -1,26 +1,26 @@
 /**
- * Keeps room for retries and dead letters on a full disk. A consumer acknowledges a failed item only after it has stored the retry,
- * so refusing retries would stop the draining that frees the disk.
+ * Reserves space for retries and dead letters on a full disk. A consumer acknowledges a failed item only after it has
+ * stored the retry, so refusing retries would stop the draining that frees the disk.
  *
- * The log reports a full disk when it begins its last segment. Retries may use the first half of that segment; the second half is
- * left for acknowledgements and checkpoints.
+ * The log reports a full disk when it begins its last segment. Retries may use the first half of that segment; the
+ * second half is left for acknowledgements and checkpoints.
  */
 import type { LogEngine } from '../../wal/engine.js';
 import { SEGMENT_BYTES_DEFAULT } from '../../wal/format/format.js';
 
 /** Retries and dead letters are accepted until the log has grown by this much on a full disk. */
 export const RETRY_RESERVE_BYTES = SEGMENT_BYTES_DEFAULT / 2;
-/** The reserve of a replica that starts on a full disk, and so does not know how much of its last segment is left. */
+/** The reserve of a replica that starts on a full disk and cannot know how much of its last segment is left. */
 export const RESTART_RESERVE_BYTES = SEGMENT_BYTES_DEFAULT / 16;
 
-/** A log that grew by this much during a shortage has found room for another segment between two calls of `watch`. */
+/** If the log grew by this much during a shortage, it found space for another segment between two `watch` calls. */
 const NEXT_SEGMENT_BYTES = (SEGMENT_BYTES_DEFAULT * 7) / 8;
 
 /** Dependencies of {@link RetryReserve}. */
 export interface RetryReserveOptions {
   readonly log: Pick<LogEngine, 'low_on_space' | 'stats'>;
   readonly groups: number;
-  /** Whether the disks have room for ordinary Adds to a Paxos group. */
+  /** Whether the disks have space for ordinary Adds to a Paxos group. */
   readonly hasSpace: (group: number) => boolean;
 }
 
@@ -53,7 +53,7 @@ export class RetryReserve {
     }
   }
 
-  /** Whether there is room for ordinary Adds. Adds also notice the spells of free space that are too short for `watch`. */
+  /** Whether there is space for ordinary Adds. Also catches changes that are too brief for the periodic `watch`. */
   hasSpace(group: number): boolean {
     const has_space = this.#options.hasSpace(group);
     if (has_space === this.#shortages.has(group)) this.watch();

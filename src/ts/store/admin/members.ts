@@ -1,4 +1,4 @@
-/** The RPC method Members: says who takes part in the Paxos groups, and changes it for operators. */
+import type { Logger } from '../../common/logger.js';
 import { PhxError } from '../../errors.js';
 import { replicaNumberOf } from '../../paxos/core/member_ids.js';
 import type { ReconfigureOutcome, TargetRole } from '../../paxos/membership/reconfigure.js';
@@ -7,14 +7,16 @@ import { decode, encode, type Init, type MembersResponse } from '../../protocol/
 import { RetCode } from '../../protocol/ret_code.js';
 import type { RpcAnswer } from '../../rpc/server/server.js';
 import type { StoreView } from '../config/store_view.js';
+import { checkStore } from '../rpc/admission.js';
 
-/** Places of `MembersRequest.wanted`. */
-const WANTED: readonly (TargetRole | null)[] = [null, 'voter', 'learner', 'none'];
-/** Places of `GroupMembers.outcome`. */
+/** Indexed by the wire value of `MembersRequest.wanted`. Null requests no change. */
+const ROLES: readonly (TargetRole | null)[] = [null, 'voter', 'learner', 'none'];
+/** Indexed by the wire value of `GroupMembers.outcome`. */
 const OUTCOMES: readonly (ReconfigureOutcome['type'] | null)[] = [null, 'done', 'changed', 'waits', 'refused'];
 
-const NOTHING: readonly Uint8Array[] = [];
+const EMPTY_BODY: readonly Uint8Array[] = [];
 
+/** The Members RPC method: lists the members of the Paxos groups, and changes a replica's role for an operator. */
 export class StoreMembers {
   readonly #view: () => Pick<StoreView, 'topic_id' | 'store_id'>;
   #node: PaxosNode | null = null;
@@ -24,43 +26,45 @@ export class StoreMembers {
     this.#view = view;
   }
 
-  /** From now on there is something to tell. */
+  /** Starts serving requests. Until then, the method replies NO_MASTER. */
   serve(node: PaxosNode): void {
     this.#node = node;
   }
 
-  /** Calls `warn` when the configuration and the members begin to differ, or do in another way. To be called from time to time. */
-  watch(warn: (line: string) => void): void {
+  /**
+   * Logs a warning when the membership starts to differ from the configuration, or the difference changes. Call it
+   * periodically.
+   */
+  watch(logger: Logger): void {
     const mismatch = this.#node?.membership.config_drift ?? '';
     if (mismatch === this.#mismatch) return;
     this.#mismatch = mismatch;
-    if (mismatch !== '') warn(`the configuration and the members of the store differ: ${mismatch}`);
+    if (mismatch !== '') logger.warn({ mismatch }, 'the store membership differs from the configuration');
   }
 
-  /** Answers a request. Throws PhxError PROTOBUF_PARSE if it is none. */
+  /** Handles a Members request. Rejects with PhxError PROTOBUF_PARSE if it is malformed. */
   async answer(body: Uint8Array): Promise<RpcAnswer> {
-    const { topic_id, store_id, wanted: number, place } = decode('MembersRequest', body);
-    const view = this.#view();
-    if (topic_id !== view.topic_id) return { result: RetCode.RANGE_TOPIC, body: NOTHING };
-    if (store_id !== view.store_id) return { result: RetCode.RANGE_STORE, body: NOTHING };
-    const wanted = WANTED[number];
-    if (wanted === undefined) return { result: RetCode.RANGE_ADDR, body: NOTHING };
+    const request = decode('MembersRequest', body);
+    const refused = checkStore(this.#view(), request);
+    if (refused !== null) return { result: refused.code, body: EMPTY_BODY };
+    const wanted = ROLES[request.wanted];
+    if (wanted === undefined) return { result: RetCode.RANGE_ADDR, body: EMPTY_BODY };
     const node = this.#node;
-    if (node === null) return { result: RetCode.NO_MASTER, body: NOTHING };
-    const outcomes = wanted === null ? new Map<number, ReconfigureOutcome>() : await bring(node, place, wanted);
-    if (outcomes === null) return { result: RetCode.PROPOSE_FAST_REJECT, body: NOTHING };
+    if (node === null) return { result: RetCode.NO_MASTER, body: EMPTY_BODY };
+    const outcomes = wanted === null ? new Map<number, ReconfigureOutcome>() : await changeRole(node, request.place, wanted);
+    if (outcomes === null) return { result: RetCode.PROPOSE_FAST_REJECT, body: EMPTY_BODY };
     return { result: RetCode.OK, body: [encode('MembersResponse', responseOf(node, outcomes))] };
   }
 }
 
-/** Null while another request changes the members here. */
-async function bring(
+/** Returns the outcome for each Paxos group, or null while another membership change is in flight on this replica. */
+async function changeRole(
   node: PaxosNode,
-  place: number,
+  replica: number,
   wanted: TargetRole,
 ): Promise<ReadonlyMap<number, ReconfigureOutcome> | null> {
   try {
-    return await node.membership.reconfigure(place, wanted);
+    return await node.membership.reconfigure(replica, wanted);
   } catch (error) {
     if (error instanceof PhxError && error.code === 'MEMBERS_PENDING') return null;
     throw error;

@@ -1,4 +1,4 @@
-/** The configuration of a running store, and what follows from it. */
+/** This folder derives a store's settings from the configuration files, and keeps them current across reloads. */
 import type { Logger } from '../../common/logger.js';
 import type { GlobalConfig, TopicFiles } from '../../config/global_config.js';
 import type { StoreConfig, Topic } from '../../config/schema.js';
@@ -23,19 +23,20 @@ const STORES: ListedSets<StoreConfig> = {
   put: (files, sets) => ({ ...files, stores: sets }),
 };
 
+/** Options of {@link StoreConfiguration}. */
 export interface StoreConfigurationOptions {
-  /** What the store starts with. */
+  /** The configuration loaded at start-up. */
   readonly global: GlobalConfig;
   readonly files: TopicFiles;
-  /** Its own address, as the files list it. */
+  /** This replica's address, as the files list it. */
   readonly own: { readonly ip: string; readonly port: number };
   readonly groups: number;
   readonly logger: Logger;
-  /** A changed configuration is at work. */
+  /** Called after a reload has taken effect. */
   readonly onChange: () => void;
 }
 
-/** See the head of this file. */
+/** The live configuration of a store. It watches the files and rebuilds the derived settings after each reload. */
 export class StoreConfiguration {
   readonly #options: StoreConfigurationOptions;
   readonly #replica: ReplicaConfiguration<StoreConfig>;
@@ -49,13 +50,13 @@ export class StoreConfiguration {
       sets: STORES,
       fixedKeys,
       onChange: () => {
-        this.#view = this.#viewNow();
-        this.#mastership = this.#mastershipNow();
+        this.#view = this.#buildView();
+        this.#mastership = this.#buildMastership();
         options.onChange();
       },
     });
-    this.#view = this.#viewNow();
-    this.#mastership = this.#mastershipNow();
+    this.#view = this.#buildView();
+    this.#mastership = this.#buildMastership();
   }
 
   get topic(): Topic {
@@ -71,7 +72,7 @@ export class StoreConfiguration {
     return this.#replica.replicas;
   }
 
-  /** Whether the newest files list this replica. */
+  /** Whether the latest files list this replica. */
   get is_listed(): boolean {
     return this.#replica.is_listed;
   }
@@ -84,7 +85,7 @@ export class StoreConfiguration {
     return this.#replica.state;
   }
 
-  /** The options of checkpoints as they are whenever they are read. */
+  /** Returns checkpoint options whose `held_instances_max` follows reloads. */
   liveCheckpointOptions(): CheckpointOptions {
     const current = (): CheckpointOptions => checkpointOptions(this.topic, this.#options.groups);
     return {
@@ -99,16 +100,16 @@ export class StoreConfiguration {
     this.#replica.close();
   }
 
-  #viewNow(): StoreView {
+  #buildView(): StoreView {
     return new ConfiguredView(this.#replica.files, this.#options.own);
   }
 
-  #mastershipNow(): MastershipRules {
+  #buildMastership(): MastershipRules {
     return mastershipRules(mastershipSettings(this.topic, this.#replica.set), this.#options.groups);
   }
 }
 
-/** What the files say of who leads. `store` null: it is not in the configuration. */
+/** Collects the settings that choose the preferred leaders. `store` is null if the files do not list this store. */
 export function mastershipSettings(topic: Topic, store: StoreConfig | null): MastershipSettings {
   return {
     sites: (store?.addrs ?? []).map(({ site }) => site),
@@ -118,10 +119,12 @@ export function mastershipSettings(topic: Topic, store: StoreConfig | null): Mas
   };
 }
 
-/** Keys that the replication is built from; docs/configuration.md marks them. */
-const FIXED = ['store_paxos_master_lease', 'store_paxos_max_hold_threads', 'store_paxos_batch_count'] as const;
+/** Replication reads these keys only at start-up, so a change needs a restart (docs/reference/configuration.md). */
+const FIXED_KEYS = ['store_paxos_master_lease', 'store_paxos_max_hold_threads', 'store_paxos_batch_count'] as const;
 
-function fixedKeys(fresh: Topic, started: Topic): readonly (keyof Topic)[] {
-  const changed = FIXED.filter((key) => fresh[key] !== started[key]);
-  return fresh.items_byte_size_limit > started.items_byte_size_limit ? [...changed, 'items_byte_size_limit'] : changed;
+function fixedKeys(reloaded: Topic, started: Topic): readonly (keyof Topic)[] {
+  const changed = FIXED_KEYS.filter((key) => reloaded[key] !== started[key]);
+  return reloaded.items_byte_size_limit > started.items_byte_size_limit
+    ? [...changed, 'items_byte_size_limit']
+    : changed;
 }

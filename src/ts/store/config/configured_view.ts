@@ -6,10 +6,10 @@ import type { Replica } from '../../paxos/replicated_log.js';
 import type { ItemFields } from '../../protocol/add_request.js';
 import type { GroupMask, StoreAddress, StoreView } from './store_view.js';
 
-/** Items of one Add, unless the topic's `batch_limit` allows more. */
+/** Maximum number of items in one Add, unless the topic's `batch_limit` is higher. */
 const ADD_ITEMS_MAX = 10_000;
 
-/** The view of a store whose replica has the address `own`, from one load of the topic's files. */
+/** The {@link StoreView} of the replica at address `own`, built from one load of the topic's files. */
 export class ConfiguredView implements StoreView {
   readonly topic_id: number;
   readonly store_id: number | null;
@@ -39,7 +39,8 @@ export class ConfiguredView implements StoreView {
     this.get_loop_max_time_ms = topic.store_get_loop_max_time_ms;
     this.propose_wait_threshold_ms = topic.store_paxos_propose_wait_time_threshold_ms;
     const { queue_infos } = files.topic;
-    this.takeover_ms = topic.consumer_takeover_s === 0 ? 0 : topic.consumer_takeover_s * 1_000 + restMsMax(queue_infos);
+    this.takeover_ms =
+      topic.consumer_takeover_s === 0 ? 0 : topic.consumer_takeover_s * 1_000 + maxPauseMs(queue_infos);
     this.queue_ids = [...new Set(queue_infos.flatMap(({ queue_info_id }) => files.topic.queuesOf(queue_info_id)))];
   }
 
@@ -102,7 +103,7 @@ export class ConfiguredView implements StoreView {
 
   skips(item: ItemFields, queue_id: number, consumer_group_id: number): boolean {
     const { topic } = this.#files;
-    // Most topics have no rules, and asking for the uin makes a bigint for each item.
+    // Most topics have no skip rules, and reading `uin` allocates a bigint for each item.
     if (topic.skip_infos.length === 0) return false;
     return topic.isSkipped({
       uin: item.uin,
@@ -126,7 +127,7 @@ export class ConfiguredView implements StoreView {
     return { low: Number(BigInt.asIntN(32, mask)), high: Number(BigInt.asIntN(32, mask >> 32n)) };
   }
 
-  /** Consumers read a queue of this store only for groups of the pubs that it serves: the others never acknowledge here. */
+  /** Keeps only the consumer groups of the pubs that this store serves. Other groups never acknowledge here. */
   #findGroups(queue_id: number): readonly number[] {
     const { topic } = this.#files;
     const pub_ids = this.#store?.pub_ids ?? [];
@@ -136,12 +137,12 @@ export class ConfiguredView implements StoreView {
   }
 }
 
-/** How long a consumer may be told to rest between two Gets, in milliseconds; it stretches its pauses to twice their length. */
-function restMsMax(queue_infos: readonly QueueInfo[]): number {
-  const rests_us = queue_infos.map(
+/** The longest configured pause of a consumer between two Gets. Doubled, because a consumer may stretch its pauses. */
+function maxPauseMs(queue_infos: readonly QueueInfo[]): number {
+  const pauses_us = queue_infos.map(
     (info) =>
       info.sleep_us_per_get +
       Math.max(info.sleep_us_on_get_fail, info.sleep_us_on_get_no_item, info.sleep_us_on_get_size_too_small),
   );
-  return (2 * Math.max(0, ...rests_us)) / 1_000;
+  return (2 * Math.max(0, ...pauses_us)) / 1_000;
 }

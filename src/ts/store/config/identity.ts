@@ -1,4 +1,4 @@
-/** Which replica of which store a server is, by its own file and the global configuration. */
+/** Finds out which replica of which store a server is, from its own file and the global configuration. */
 import { type GlobalConfig, loadGlobalConfig, type TopicFiles } from '../../config/global_config.js';
 import { configError } from '../../config/report.js';
 import { findStore, ownStore } from '../../config/server/own_address.js';
@@ -7,7 +7,7 @@ import type { Identity } from '../../paxos/bootstrap/identity.js';
 import type { Replica } from '../../paxos/replicated_log.js';
 import { replicasOf } from '../../replica/configuration.js';
 
-/** The place of a replica. */
+/** A replica's identity and peers, with the configuration that they came from. */
 export interface ReplicaPlace {
   readonly global: GlobalConfig;
   readonly files: TopicFiles;
@@ -17,8 +17,8 @@ export interface ReplicaPlace {
 }
 
 /**
- * Loads the global configuration and finds the replica in it. Throws PhxError CONFIG if a file is wrong or does not list
- * the address; `onWarning` gets what is only odd, line by line.
+ * Loads the global configuration and finds this replica in it. Throws PhxError CONFIG if a file is invalid or does not
+ * list the replica's address. Passes each configuration warning to `onWarning`.
  */
 export function findPlace(conf: StoreConf, onWarning: (line: string) => void): ReplicaPlace {
   const { server, paxos_port, file, groups } = conf;
@@ -34,12 +34,12 @@ export function findPlace(conf: StoreConf, onWarning: (line: string) => void): R
   };
 }
 
-/** The topic that the file names; if it names none, the one whose stores have the server's address. */
+/** Returns the topic that the server's file names, or else the topic that has a store at the server's address. */
 function topicOf({ topic, server, file }: StoreConf, global: GlobalConfig): TopicFiles {
   const at = { file, key: 'Store.Topic' };
   if (topic !== '') return global.requireTopic(topic, at);
   const found = global.topics.find((files) => findStore(files, server.bind_ip, server.port) !== null);
   if (found !== undefined) return found;
-  const what = `is empty, and no topic of ${global.file} has a store at ${server.bind_ip}:${server.port}`;
-  throw configError(at, what, 'name the topic, or list the address in its store file');
+  const problem = `is empty, and no topic of ${global.file} has a store at ${server.bind_ip}:${server.port}`;
+  throw configError(at, problem, 'name the topic, or list the address in its store file');
 }

@@ -1,37 +1,39 @@
-/** How the topic's `store_paxos_*` keys steer the replication; docs/differences.md says what became of each of them. */
+/** Maps the topic's `store_paxos_*` keys to Paxos options. docs/reference/cpp-compatibility.md covers each key. */
 import { ITEMS_BYTES_MAX, type Topic } from '../../config/schema.js';
 import { type CheckpointOptions, DEFAULT_CHECKPOINT_OPTIONS } from '../../paxos/checkpoint/checkpointer.js';
 import type { CoreOptions } from '../../paxos/core/types.js';
 import { optionsFor } from '../../replica/core_options.js';
 
-/** Bytes of a request besides its items and their framing. */
+/** Maximum size of a request without its items and their framing. */
 const ENVELOPE_BYTES_MAX = 64 * 1024;
-/** Bytes of log that a store keeps for replicas that lag behind, all of its Paxos groups together. */
+/** Bytes of log that a store keeps for lagging replicas, summed over its Paxos groups. */
 const HELD_BYTES_MAX = 512 * 1024 * 1024;
 
-/** Largest body of an Add whose items take `items_byte_size_limit` bytes: framing is at most half of tiny items. */
+/**
+ * The largest body of an Add with `items_byte_size_limit` bytes of items. Framing adds at most half, for tiny items.
+ */
 export function addBodyBytesMax(items_byte_size_limit: number): number {
   return Math.ceil(1.5 * items_byte_size_limit) + ENVELOPE_BYTES_MAX;
 }
 
-/** Options of the protocol core. */
+/** Returns the options of the Paxos core for a topic. */
 export function coreOptions(topic: Topic, groups: number): CoreOptions {
   const { store_paxos_max_hold_threads, store_paxos_batch_count } = topic;
   const options = optionsFor(topic.store_paxos_master_lease, groups);
-  // Whatever the topic allows now: items that wait until they are due may be of a time when it allowed more.
+  // Use the absolute limit, not the topic's: delayed items may have been accepted under a higher topic limit.
   const command_bytes_max = addBodyBytesMax(ITEMS_BYTES_MAX) + ENVELOPE_BYTES_MAX;
   return {
     ...options,
     command_bytes_max,
-    // The original lets so many batches wait.
+    // The C++ original allows `store_paxos_max_hold_threads` batches to wait.
     waiting_max: Math.max(1, store_paxos_max_hold_threads) * Math.max(1, store_paxos_batch_count),
     waiting_bytes_max: Math.max(options.waiting_bytes_max, command_bytes_max),
   };
 }
 
 /**
- * When the Paxos groups get checkpoints, and what of their logs stays behind them. A replica that was away for longer is
- * brought a checkpoint instead.
+ * Returns the checkpoint policy, including how much log is kept before a checkpoint. A replica that lags further than
+ * that receives the checkpoint instead.
  */
 export function checkpointOptions(topic: Topic, groups: number): CheckpointOptions {
   return {

@@ -1,4 +1,3 @@
-/** What a store knows from the configuration at one moment. */
 import type { ReplayInfo } from '../../config/schema.js';
 import type { Replica } from '../../paxos/replicated_log.js';
 import type { ItemFields } from '../../protocol/add_request.js';
@@ -18,28 +17,28 @@ export function overlaps(mask: GroupMask, low: number, high: number): boolean {
   return ((mask.low & low) | (mask.high & high)) !== 0;
 }
 
-/** A snapshot of the configuration, as far as a store is concerned. A reload makes a new one. */
+/** An immutable view of the configuration that a store uses. A reload creates a new one. */
 export interface StoreView {
   readonly topic_id: number;
-  /** Null where the store's own address is not in the configuration (any more). */
+  /** Null if the configuration does not list this replica's address. */
   readonly store_id: number | null;
   readonly items_byte_size_limit: number;
-  /** Memory for dead letters, of all Paxos groups together. */
+  /** Memory limit for dead letters, summed over all Paxos groups. */
   readonly dead_letter_bytes_max: number;
-  /** Memory for items that are kept aside until they are due, of all Paxos groups together. */
+  /** Memory limit for delayed items, summed over all Paxos groups. */
   readonly delayed_bytes_max: number;
-  /** Items of one Add: many tiny ones cost every replica time, whatever their bytes. */
+  /** Maximum number of items in one Add. Each item costs every replica time, however small it is. */
   readonly items_max: number;
   readonly get_loop_max_time_ms: number;
-  /** Adds of a Paxos group are refused while its oldest proposal has been under way for longer; 0: never. */
+  /** Adds to a Paxos group are refused while its oldest proposal is older than this. 0 disables the check. */
   readonly propose_wait_threshold_ms: number;
-  /** A queue that its consumer did not poll for so long is taken over by another one; 0: by none. */
+  /** Another consumer takes over a queue that has not been polled for this long. 0 disables takeovers. */
   readonly takeover_ms: number;
-  /** All queues of the topic, each once. */
+  /** All queues of the topic, without duplicates. */
   readonly queue_ids: readonly number[];
   /** Whether some pub of the topic uses the queue. */
   isValidQueue(queue_id: number): boolean;
-  /** Consumer groups that must acknowledge the queue's items before the store may forget them, ascending. */
+  /** The consumer groups that must acknowledge the queue's items before the store may delete them, ascending. */
   groupsOf(queue_id: number): readonly number[];
   /** An item must be addressed to one of these groups: those that the queue's pubs list, or any if they list none. */
   recipientsOf(queue_id: number): GroupMask;
@@ -49,14 +48,14 @@ export interface StoreView {
   isSubscribed(consumer_group: number): boolean;
   /** Whether `consumer_ignore_consumer_group_ids` lists the consumer group. */
   isIgnored(consumer_group: number): boolean;
-  /** Whether a queue of one of these pubs (any, if empty) is for a consumer group. */
+  /** Whether the consumer group reads the queue through one of these pubs, or through any pub if the list is empty. */
   isFor(queue_id: number, consumer_group: number, pub_ids: readonly number[]): boolean;
-  /** What the configuration wants delivered again. */
+  /** The replays that the configuration requests. */
   readonly replay_infos: readonly ReplayInfo[];
   /** The configured address of a replica, null if the configuration has none with its host and Paxos port. */
   addressOf(replica: Replica): StoreAddress | null;
-  /** The label of the site where a replica is, empty if it has none. */
+  /** The site label of a replica, or '' if it has none. */
   siteOf(replica: Replica): string;
-  /** Whether a skip rule takes the item away from the consumer group. */
+  /** Whether a skip rule hides the item from the consumer group. */
   skips(item: ItemFields, queue_id: number, consumer_group: number): boolean;
 }

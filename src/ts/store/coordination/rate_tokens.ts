@@ -1,6 +1,6 @@
 /**
- * Rate limits: the master of a queue hands out tokens to all consumers that handle items under a limit. Buckets live in
- * memory; a new master begins with empty ones.
+ * Distributed rate limits: the master of a queue issues tokens to all consumers that share a limit. The buckets are in
+ * memory only, so a new master starts with empty ones.
  */
 
 import { TokenBucket, type Tokens } from '../../common/token_bucket.js';
@@ -11,12 +11,12 @@ import type { StoreView } from '../config/store_view.js';
 import { groupOfQueue } from '../queue/paxos_group.js';
 import { checkDestination, checkMaster, type Refusal, refusal } from '../rpc/admission.js';
 
-/** Limits at a time; further ones are refused. */
+/** Maximum number of buckets. Requests for further limits are refused. */
 const BUCKETS_MAX = 10_000;
-/** A bucket that nobody asked for so long is forgotten, in milliseconds. */
+/** A bucket that is unused for this long may be evicted. */
 const UNUSED_MS = 60_000;
 
-/** The buckets of one store. */
+/** The token buckets of one store replica, one for each rate limit. */
 export class TokenBuckets {
   readonly #buckets = new Map<string, TokenBucket>();
   readonly #buckets_max: number;
@@ -25,7 +25,7 @@ export class TokenBuckets {
     this.#buckets_max = buckets_max;
   }
 
-  /** Takes tokens of the limit `key`; null if there are too many limits. */
+  /** Takes tokens from the bucket `key`. Returns null if the bucket is new and there are too many buckets. */
   take(key: string, wanted: number, limit_per_min: number, now_ms: number): Tokens | null {
     let bucket = this.#buckets.get(key);
     if (bucket === undefined) {
@@ -44,7 +44,7 @@ export class TokenBuckets {
   }
 }
 
-/** Answers a TakeTokens. */
+/** Handles a TakeTokens request. */
 export function takeTokens(
   request: TakeTokensRequest,
   { view, log, buckets, now_ms }: { view: StoreView; log: ReplicatedLog; buckets: TokenBuckets; now_ms: number },

@@ -1,16 +1,19 @@
 /**
- * Consumer sessions: the master of a queue serves each consumer group through one process at a time, and counts the processes
- * that died with items in flight. The state is in memory only. A new master rebuilds it from the state that each Get reports.
+ * This folder holds the state with which a master coordinates consumers: sessions, takeovers and rate limits. All of it
+ * is in memory only.
+ *
+ * Sessions: the master of a queue serves each consumer group through one process at a time, and counts the processes
+ * that died with items in flight. A new master rebuilds the sessions from the state that each Get reports.
  */
 import { type Crash, type GetRequest, SessionState } from '../../protocol/messages.js';
 import type { RpcCaller } from '../../rpc/server/connection.js';
 import { CONSUMER_GROUP_MAX, cursorFromWire, type GroupCursor } from '../queue/cursors.js';
 
-/** A process that sends no Get for this long loses its session, in milliseconds. Consumers poll at least every 3 s. */
+/** A process that sends no Get for this long loses its session. Consumers poll at least every 3 s. */
 export const SESSION_TIMEOUT_MS = 10_000;
 /** How long a standby waits once the holder seems gone, in milliseconds. A live holder reconnects sooner. */
 export const RECONNECT_GRACE_MS = 250;
-/** How long a new master keeps a standby waiting for the process that served under the old master, in milliseconds. */
+/** How long a new master keeps a standby waiting for the process that served under the old master. */
 export const FAILOVER_GRACE_MS = 5_000;
 /** Crashes that are remembered for one queue and consumer group; the oldest one is dropped first. */
 export const CRASHES_MAX = 32;
@@ -29,7 +32,7 @@ interface Holder {
 }
 
 interface Session {
-  /** Null before the first Get, and after an orderly stop. */
+  /** Null before the first Get, and after a graceful shutdown. */
   holder: Holder | null;
   /** Another master may have granted the session since this replica did. */
   in_doubt: boolean;
@@ -42,7 +45,7 @@ interface Session {
 export class Sessions {
   readonly #sessions = new Map<number, Session>();
 
-  /** Grants or renews the session for the process that sent `request`. Returns false if that process must stand by. */
+  /** Grants or renews the session of the process that sent `request`. Returns false if that process must stand by. */
   admit(request: SessionRequest, connection: Pick<RpcCaller, 'gone'>, cursor: GroupCursor, now_ms: number): boolean {
     const session = this.#sessionOf(request);
     const { holder, crashes } = session;
@@ -70,7 +73,7 @@ export class Sessions {
     return holder === null || holder.request.process_id === request.process_id;
   }
 
-  /** Ends the session of a process that stops in order, so that the next process starts at once and no crash is counted. */
+  /** Ends a session on graceful shutdown, so that the next process starts at once and no crash is counted. */
   release(request: SessionRequest): void {
     if (this.holds(request)) this.#sessionOf(request).holder = null;
   }

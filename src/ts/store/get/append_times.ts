@@ -1,16 +1,18 @@
-/** When items were appended, by the clock of the store that proposed them: the value that holds an item says it. */
 import { assert } from '../../errors.js';
 import { commandsIn } from '../../paxos/driver/recovery.js';
 import type { Command } from '../../paxos/replicated_log.js';
 import { CommandKind, decodeCommand } from '../state/command.js';
 
-/** Looks items up in ascending order of their places, value by value; each value is taken apart once. */
+/**
+ * Looks up when items were appended, by the clock of the replica that proposed them. The time is in the ADD command
+ * that holds the item. Call `of` in log order: each value is parsed once, and the search only moves forward.
+ */
 export class AppendTimes {
   #value: Uint8Array | null = null;
   #commands: readonly Command[] = [];
   #at = 0;
 
-  /** Milliseconds since 1970. The item's bytes begin at `offset` of `value`. */
+  /** Returns the append time, in milliseconds since 1970, of the item that begins at `offset` of `value`. */
   of(value: Uint8Array, offset: number): number {
     if (value !== this.#value) {
       this.#value = value;

@@ -2,14 +2,14 @@ import type { StoreView } from '../config/store_view.js';
 import type { StrandedItems } from '../retention/stranded_items.js';
 import type { StoreStateMachine } from '../state/state_machine.js';
 
-/** What a consumer group has not acknowledged of a queue. */
-export interface Backlog {
+/** The number of items of a queue that a consumer group has not acknowledged. */
+interface Backlog {
   readonly queue_id: number;
   readonly consumer_group_id: number;
   readonly items: number;
 }
 
-/** The backlog of each configured consumer group in each queue, and the stranded backlogs. Accurate on a queue's master. */
+/** Lists the backlogs of all configured consumer groups, and the stranded backlogs. Accurate on a queue's master. */
 export function backlogs(
   machine: Pick<StoreStateMachine, 'queues'>,
   view: Pick<StoreView, 'groupsOf'>,

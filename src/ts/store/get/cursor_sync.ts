@@ -1,20 +1,15 @@
-/**
- * Replicates acknowledgements. A Get raises `prev` on the master only; here the master proposes what changed, at most
- * once per interval and Paxos group and never while nothing changed. After a failover at most one interval of
- * acknowledged work is handed out again.
- */
 import { PhxError } from '../../errors.js';
 import type { ReplicatedLog } from '../../paxos/replicated_log.js';
 import type { DeliveryMark } from '../reconciliation/consumer_ledger.js';
 import { CURSOR_UPDATES_MAX, type CursorUpdate, encodeCursors } from '../state/command.js';
 
-/** The timers that a `CursorSync` needs; tests pass their own. */
+/** The timer API of {@link CursorSync}. Tests replace it. */
 export interface Timers {
-  /** Calls `callback` once after `delay_ms`; returns a function that cancels. */
+  /** Calls `callback` once after `delay_ms`. Returns a function that cancels the call. */
   after(delay_ms: number, callback: () => void): () => void;
 }
 
-/** Timers of the process that do not keep it alive. */
+/** Real timers that do not keep the process alive. */
 export const PROCESS_TIMERS: Timers = {
   after(delay_ms, callback) {
     const timer = setTimeout(callback, delay_ms);
@@ -23,21 +18,19 @@ export const PROCESS_TIMERS: Timers = {
   },
 };
 
-/** Reads the acknowledged cursor of a consumer group, and what of it is replicated already. */
-export type ReadCursor = (queue_id: number, consumer_group: number) => { prev: number; replicated_prev: number };
-
-/** What `CursorSync` is made of. */
+/** Options of {@link CursorSync}. */
 export interface CursorSyncOptions {
   readonly log: Pick<ReplicatedLog, 'mastership' | 'propose'>;
-  readonly readCursor: ReadCursor;
-  /** What was handed out of a queue to a consumer group, up to an acknowledged cursor. */
+  /** Returns a consumer group's acknowledged cursor and its replicated cursor. */
+  readonly readCursor: (queue_id: number, consumer_group: number) => { prev: number; replicated_prev: number };
+  /** Returns the reconciliation digest of the items that a consumer group received up to its acknowledged cursor. */
   readonly markOf?: (queue_id: number, consumer_group: number) => DeliveryMark;
   readonly interval_ms: number;
   readonly timers: Timers;
-  /** A proposal failed and is tried again after the interval. */
+  /** Called when a proposal fails. It is retried after the interval. */
   readonly onFailure: (group: number, error: PhxError) => void;
-  /** An error that is not an operating error: a broken invariant. Must stop the process. */
-  readonly onDefect: (error: unknown) => void;
+  /** Called with any error other than a PhxError, which indicates a bug. It must stop the process. */
+  readonly onFatal: (error: unknown) => void;
 }
 
 interface DirtyCursor {
@@ -45,10 +38,15 @@ interface DirtyCursor {
   readonly consumer_group: number;
 }
 
-/** See the head of this file. Bounded by what is configured: one entry per queue and consumer group. */
+/**
+ * Replicates acknowledgements in batches. A Get advances the acknowledged cursor (`prev`) on the master only. This
+ * class proposes the changed cursors, at most once per interval and Paxos group, and proposes nothing while idle. A
+ * failover therefore redelivers at most one interval of acknowledged items. Memory is bounded by one entry per queue
+ * and consumer group.
+ */
 export class CursorSync {
   readonly #options: CursorSyncOptions;
-  /** Per Paxos group, by a key of queue and consumer group. */
+  /** The cursors to replicate, by Paxos group and then by "queue:consumer group". */
   readonly #dirty = new Map<number, Map<string, DirtyCursor>>();
   #cancel: (() => void) | null = null;
   #flushing: Promise<void> | null = null;
@@ -58,14 +56,14 @@ export class CursorSync {
     this.#options = options;
   }
 
-  /** Cursors that wait to be replicated. */
+  /** Number of cursors that are not replicated yet. */
   get waiting(): number {
     let waiting = 0;
     for (const cursors of this.#dirty.values()) waiting += cursors.size;
     return waiting;
   }
 
-  /** Notes that a consumer group acknowledged something that is not replicated yet. */
+  /** Schedules the replication of a consumer group's acknowledged cursor. */
   mark(group: number, queue_id: number, consumer_group: number): void {
     if (this.#closed) return;
     let cursors = this.#dirty.get(group);
@@ -77,7 +75,7 @@ export class CursorSync {
     this.#arm();
   }
 
-  /** Proposes what waits, once; operating errors leave it waiting. Concurrent calls share one round. */
+  /** Proposes the pending cursors once. They stay pending if the proposal fails. Concurrent calls share one round. */
   flush(): Promise<void> {
     this.#flushing ??= this.#round().finally(() => {
       this.#flushing = null;
@@ -85,7 +83,7 @@ export class CursorSync {
     return this.#flushing;
   }
 
-  /** Proposes what waits a last time and stops. */
+  /** Flushes one last time and stops. */
   async close(): Promise<void> {
     if (this.#closed) return;
     this.#disarm();
@@ -94,7 +92,7 @@ export class CursorSync {
     this.#dirty.clear();
   }
 
-  /** Stops at once; what waits is given up. */
+  /** Stops at once and discards the pending cursors. */
   abandon(): void {
     this.#disarm();
     this.#dirty.clear();
@@ -110,7 +108,7 @@ export class CursorSync {
     if (this.#cancel !== null || this.#closed || this.#dirty.size === 0) return;
     this.#cancel = this.#options.timers.after(this.#options.interval_ms, () => {
       this.#cancel = null;
-      this.flush().then(() => this.#arm(), this.#options.onDefect);
+      this.flush().then(() => this.#arm(), this.#options.onFatal);
     });
   }
 
@@ -120,9 +118,9 @@ export class CursorSync {
 
   async #sync(group: number, cursors: Map<string, DirtyCursor>): Promise<void> {
     const { role } = this.#options.log.mastership(group);
-    // The lease may have lapsed for a moment only, and nobody may ever acknowledge anything here again.
+    // Keep the cursors: the lease may have lapsed only briefly, and no later Get may come to mark them again.
     if (role === 'unknown') return;
-    // Another master hears the acknowledgements now; if this one leads again, the next Get marks what is missing.
+    // Another master receives the acknowledgements. If this replica leads again, the next Get marks the cursor again.
     if (role === 'follower') cursors.clear();
     const updates: CursorUpdate[] = [];
     for (const { queue_id, consumer_group } of cursors.values()) {

@@ -1,6 +1,7 @@
 /**
- * Get: acknowledges what the client handled, hands out the items that follow, and remembers where it stopped. A client may ask
- * to wait where nothing follows yet, and to be answered only once its acknowledgement is stored by a majority.
+ * The read path. A Get acknowledges the items up to its `prev` cursor, delivers the items after its `next` cursor, and
+ * records both cursors. A client can also ask to long-poll an empty queue (`wait_ms`), and to get the reply only after
+ * a majority has stored the acknowledgement (`durable`). A `random` Get reads without moving any cursor.
  */
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { PhxError } from '../../errors.js';
@@ -26,12 +27,12 @@ import { firstReadable } from './retained_range.js';
 
 const MS_PER_S = 1_000;
 
-/** The sender of a Get. Within a GetMany it is `gone` as soon as one Get is answered, while its `connection` stays open. */
+/** The sender of a Get. In a GetMany it is `gone` once any Get is answered, although `connection` stays open. */
 export interface GetCaller extends RpcCaller {
   readonly connection?: RpcCaller;
 }
 
-/** What `getItems` needs. */
+/** Dependencies of {@link getItems}. */
 export interface GetDependencies {
   readonly view: StoreView;
   readonly log: ReplicatedLog;
@@ -40,29 +41,29 @@ export interface GetDependencies {
   readonly takeovers: Pick<Takeovers, 'admit'>;
   readonly sessions: Sessions;
   readonly caller: GetCaller;
-  readonly room: ReplyRoom;
+  readonly budget: ReplyRoom;
   /** Monotonic clock. */
   readonly now_ms: () => number;
   /** The clock that stamps Adds, in milliseconds since 1970. */
   readonly wall_ms: () => number;
-  /** A consumer group's acknowledged cursor is ahead of the replicated one. */
+  /** Called when a consumer group's acknowledged cursor is ahead of its replicated cursor. */
   readonly onAcknowledged: (group: number, queue_id: number, consumer_group: number) => void;
-  /** A consumer group's cursor was below what is retained: it goes on behind `to`. */
+  /** Called when the items after a consumer group's cursor `from` were deleted, so that it resumes after `to`. */
   readonly onJumped: (queue: QueueState, consumer_group: number, from: number, to: number) => void;
-  /** These items are about to be handed out, in this very step, from behind where the Get started. */
-  readonly onHandedOut: (queue: QueueState, consumer_group: number, start: CursorPair, read: ReadResult) => void;
-  /** What was handed out up to the acknowledged cursor, to be stored with it. */
+  /** Called synchronously after the cursors have moved, with the items after `start` that will be delivered. */
+  readonly onDelivered: (queue: QueueState, consumer_group: number, start: CursorPair, read: ReadResult) => void;
+  /** Returns the reconciliation digest up to the acknowledged cursor, which is replicated with that cursor. */
   readonly markOf: (queue: QueueState, consumer_group: number) => DeliveryMark;
-  /** A value could not be read. */
+  /** Called when a value cannot be read from the log. */
   readonly onUnreadable: (queue: QueueState, error: PhxError) => void;
 }
 
-/** A Get that was done. */
+/** The result of a successful Get. */
 export interface Got extends Pick<ReadResult, 'items' | 'item_bytes' | 'frames'> {
   readonly code: typeof RetCode.OK;
   readonly cursors: CursorPair;
   readonly skipped_items: number;
-  /** How long it waited for items. */
+  /** Time spent long-polling. */
   readonly waited_ms: number;
   /** Present if the Get had a process id. */
   readonly session?: Init<Session>;
@@ -93,16 +94,16 @@ export async function getItems(request: GetRequest, dependencies: GetDependencie
   if (request.consumer_group_id < 1 || request.consumer_group_id > CONSUMER_GROUP_MAX) {
     return refusal(RetCode.GET_ADJUST_CURSOR_ID_FAIL);
   }
-  const getter = new Getter(request, dependencies);
-  // One that moves no cursor needs no lock, and says nothing of who consumes the queue.
-  if (request.random) return getter.run();
-  const given_back = dependencies.takeovers.admit(request, view, now_ms());
-  const fenced = given_back ?? (await passFence(request, log, machine, () => checkLeadership(request, dependencies)));
+  const operation = new GetOperation(request, dependencies);
+  // A random Get moves no cursor, so it needs no lock and does not count as a poll for takeovers.
+  if (request.random) return operation.run();
+  const displaced = dependencies.takeovers.admit(request, view, now_ms());
+  const fenced = displaced ?? (await passFence(request, log, machine, () => checkLeadership(request, dependencies)));
   if (fenced !== null) return fenced;
-  if (!hasSession(request)) return getter.run();
+  if (!hasSession(request)) return operation.run();
   const cursor = machine.ensureQueue(request.queue_id).cursors.of(request.consumer_group_id);
   if (!sessions.admit(request, caller.connection ?? caller, cursor, now_ms())) return STANDBY;
-  const got = await getter.run();
+  const got = await operation.run();
   // The session ends after the last acknowledgement, so that the next process does not get those items again.
   if (request.session_state === SessionState.LEAVING) sessions.release(request);
   return got;
@@ -119,12 +120,12 @@ function checkLeadership(request: GetRequest, { view, log, sessions }: GetDepend
   return elsewhere;
 }
 
-/** One Get that is in order. */
-class Getter {
+/** Runs one validated Get: reads, long-polls if there are no items, and reads again. */
+class GetOperation {
   readonly #request: GetRequest;
   readonly #dependencies: GetDependencies;
   readonly #group: number;
-  /** Until when it may wait for items. */
+  /** The end of the long poll, on the monotonic clock. */
   readonly #until_ms: number;
   #waited_ms = 0;
   #skipped_items = 0;
@@ -144,9 +145,9 @@ class Getter {
       this.#skipped_items += read.skipped_items;
       const left_ms = this.#until_ms - this.#dependencies.now_ms();
       if (read.items > 0 || left_ms <= 0 || !this.#holdsSession() || !(await this.#waitForMore(read, left_ms))) {
-        const lost = this.#lost();
+        const lost = this.#checkAuthority();
         if (lost !== null) return this.#refused(lost);
-        return this.#holdsSession() ? this.#got(read) : { ...STANDBY, waited_ms: this.#waited_ms };
+        return this.#holdsSession() ? this.#result(read) : { ...STANDBY, waited_ms: this.#waited_ms };
       }
       start = read.end;
     }
@@ -159,48 +160,49 @@ class Getter {
     const { prev, next } = random
       ? queue.cursors.reconcileRandom(consumer_group_id, asked)
       : queue.cursors.reconcile(consumer_group_id, asked);
-    const stood = Math.max(prev, next);
-    const start = { prev, next: firstReadable(queue, stood) };
-    if (start.next > stood) this.#dependencies.onJumped(queue, consumer_group_id, stood, start.next);
+    const current = Math.max(prev, next);
+    const start = { prev, next: firstReadable(queue, current) };
+    if (start.next > current) this.#dependencies.onJumped(queue, consumer_group_id, current, start.next);
     return start;
   }
 
-  /** Reads what follows `start`, and takes the acknowledgement: that must not wait for items to come. */
+  /** Reads the items after `start` and commits the cursors, so that a long poll does not delay the acknowledgement. */
   async #read(start: CursorPair): Promise<ReadResult | Refusal> {
     const { random, consumer_group_id, durable, limit } = this.#request;
     const queue = this.#queue();
     const read = await this.#readOrNull(queue, start);
     if (read === null) return refusal(RetCode.GET_ITEM_BY_CURSOR_ID);
-    // While values were read, or while this process stood still, another replica may have become master.
-    const lost = this.#lost();
+    // Another replica may have become master while values were read or while this process was stalled.
+    const lost = this.#checkAuthority();
     if (lost !== null || random || !this.#holdsSession()) return lost ?? read;
-    // Who asks for nothing and is not where the group stands served the queue before: that must not send back who serves it now.
+    // A Get with limit 0 and a different `next` cursor comes from the queue's previous consumer. It must not rewind the
+    // current one.
     if (limit <= 0 && read.end.next !== queue.cursors.of(consumer_group_id).next) return read;
     const is_ahead = queue.cursors.commit(consumer_group_id, read.end);
     if (is_ahead === null) return read;
-    this.#dependencies.onHandedOut(queue, consumer_group_id, start, read);
+    this.#dependencies.onDelivered(queue, consumer_group_id, start, read);
     if (!is_ahead) return read;
     this.#dependencies.onAcknowledged(this.#group, queue.queue_id, consumer_group_id);
     return (durable ? await this.#replicate(queue) : null) ?? read;
   }
 
   async #readOrNull(queue: QueueState, start: CursorPair): Promise<ReadResult | null> {
-    const { view, log, room, now_ms, onUnreadable } = this.#dependencies;
+    const { view, log, budget, now_ms, onUnreadable } = this.#dependencies;
     const { consumer_group_id, limit, delay_ms, process_id } = this.#request;
     const deadline_ms = now_ms() + view.get_loop_max_time_ms;
     try {
-      return await room.take((bytes_max) =>
+      return await budget.take((bytes_max) =>
         readQueue(queue.index, {
           start,
           items_max: limit,
           bytes_max,
-          youngest: this.#youngest(),
+          cutoff: this.#cutoff(),
           by_append_time: delay_ms > 0n,
           wants_append_time: process_id !== 0n,
           wants: (item) => item.isFor(consumer_group_id) && !view.skips(item, queue.queue_id, consumer_group_id),
           value: (instance) => log.value(queue.group, instance),
           expired: () => now_ms() > deadline_ms,
-          is_followed: true,
+          is_reconciled: true,
         }),
       );
     } catch (error) {
@@ -210,7 +212,7 @@ class Getter {
     }
   }
 
-  /** Stores the acknowledgement on a majority now; a refusal if that fails. */
+  /** Replicates the acknowledgement immediately. Returns a refusal if that fails. */
   async #replicate(queue: QueueState): Promise<Refusal | null> {
     const { consumer_group_id: consumer_group } = this.#request;
     const { queue_id } = queue;
@@ -221,36 +223,39 @@ class Getter {
       return null;
     } catch (error) {
       if (!(error instanceof PhxError)) throw error;
-      return proposalRefusal(error, () => this.#lost());
+      return proposalRefusal(error, () => this.#checkAuthority());
     }
   }
 
-  /** Waits until it is worth to look again; false if it is not any more. */
+  /** Waits until another read may find items. Returns false if the Get should be answered instead. */
   async #waitForMore({ end, ended_by }: ReadResult, left_ms: number): Promise<boolean> {
-    const { waiting_gets, caller, room, now_ms } = this.#dependencies;
-    // Others may be waiting for this answer: those whose Gets came with this one.
-    if (room.full || caller.gone) return false;
+    const { waiting_gets, caller, budget, now_ms } = this.#dependencies;
+    // Do not delay the reply to the other Gets of the same GetMany.
+    if (budget.full || caller.gone) return false;
     const { queue_id } = this.#request;
-    const came_meanwhile = ended_by === 'end_of_queue' && this.#queue().index.countAfter(end.next) > 0;
-    if (ended_by === 'limit' || came_meanwhile) {
+    const has_new_items = ended_by === 'end_of_queue' && this.#queue().index.countAfter(end.next) > 0;
+    if (ended_by === 'limit' || has_new_items) {
       await nextTurn();
       return true;
     }
     const wait_ms = ended_by === 'end_of_queue' ? left_ms : Math.min(left_ms, this.#untilDue_ms(ended_by));
     const began_ms = now_ms();
-    const woken = await waiting_gets.wait({ queue_id, group: this.#group, wait_ms, caller });
+    const reason = await waiting_gets.wait({ queue_id, group: this.#group, wait_ms, caller });
     this.#waited_ms += now_ms() - began_ms;
-    return woken !== 'ended' && this.#isWhereItStood(end);
+    return reason !== 'ended' && this.#isCursorUnchanged(end);
   }
 
-  /** Whether no other Get of the group moved its cursors: to go on would hand out what that one got. */
-  #isWhereItStood(end: CursorPair): boolean {
+  /** False if another Get of the consumer group moved the cursor. Reading on would deliver that Get's items again. */
+  #isCursorUnchanged(end: CursorPair): boolean {
     const { random, consumer_group_id } = this.#request;
     return random || end.next === CURSOR_NONE || this.#queue().cursors.of(consumer_group_id).next === end.next;
   }
 
-  /** The youngest item that is asked for: later by as much as the Get waited for items, and by nothing else that took time. */
-  #youngest(): Moment | null {
+  /**
+   * The time of the newest item that may be delivered, or null for no limit. A client's `atime` advances by the time
+   * spent long-polling, but not by any other delay.
+   */
+  #cutoff(): Moment | null {
     const { delay_ms } = this.#request;
     if (delay_ms > 0n) return momentOf(Math.max(0, this.#dependencies.wall_ms() - Number(delay_ms)));
     const seconds = Number(this.#request.atime);
@@ -259,19 +264,19 @@ class Getter {
     return { seconds: seconds + Math.floor(total_ms / MS_PER_S), milliseconds: total_ms % MS_PER_S };
   }
 
-  #untilDue_ms(moment: Moment): number {
-    const youngest = this.#youngest();
-    if (youngest === null) return 0;
-    return (moment.seconds - youngest.seconds) * MS_PER_S + moment.milliseconds - youngest.milliseconds;
+  #untilDue_ms(item_time: Moment): number {
+    const cutoff = this.#cutoff();
+    if (cutoff === null) return 0;
+    return (item_time.seconds - cutoff.seconds) * MS_PER_S + item_time.milliseconds - cutoff.milliseconds;
   }
 
-  /** A queue may get another state while a Get waits. */
+  /** Looks the queue up each time, because installing a checkpoint replaces its state while a Get waits. */
   #queue(): QueueState {
     return this.#dependencies.machine.ensureQueue(this.#request.queue_id);
   }
 
-  /** Another replica leads, another consumer has the lock, or the queue's own consumer is there again. */
-  #lost(): Refusal | null {
+  /** Returns a refusal if another replica leads, another consumer holds the lock, or the queue's owner polls again. */
+  #checkAuthority(): Refusal | null {
     const { view, log, machine, takeovers, now_ms } = this.#dependencies;
     const elsewhere = checkLeadership(this.#request, this.#dependencies);
     if (elsewhere !== null || this.#request.random) return elsewhere;
@@ -288,7 +293,7 @@ class Getter {
     return { ...refused, waited_ms: this.#waited_ms };
   }
 
-  #got({ items, item_bytes, frames, end, last_appended_ms }: ReadResult): Got {
+  #result({ items, item_bytes, frames, end, last_appended_ms }: ReadResult): Got {
     const got = {
       code: RetCode.OK,
       items,

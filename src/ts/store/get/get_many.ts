@@ -1,42 +1,42 @@
 /**
- * GetMany: several Gets in one body, for queues that mostly have nothing. Each is checked and served as one that comes by itself, but all
- * are answered together, as soon as one of them has items, is refused, or has waited for long enough.
+ * GetMany: several Gets in one request, for queues that are mostly empty. Each is validated and served like a separate
+ * Get. All are answered together, as soon as one of them has items, is refused or times out.
  */
 import { GETS_MAX } from '../../protocol/limits.js';
 import { decode, encode } from '../../protocol/messages.js';
 import { RetCode } from '../../protocol/ret_code.js';
 import type { RpcCaller } from '../../rpc/server/connection.js';
 import type { RpcAnswer } from '../../rpc/server/server.js';
-import { answerOf } from '../rpc/part_answer.js';
+import { partReply } from '../rpc/reply.js';
 import type { GetCaller } from './get.js';
 import { type ReplyRoom, SharedRoom } from './reply_budget.js';
 
-/** Serves one Get. It waits until it has something, or `caller` is gone. */
-export type GetOne = (body: Uint8Array, caller: GetCaller, room: ReplyRoom) => Promise<RpcAnswer>;
+/** Serves one Get. A long poll ends early when `caller` is gone. */
+export type GetOne = (body: Uint8Array, caller: GetCaller, budget: ReplyRoom) => Promise<RpcAnswer>;
 
 /**
- * Hands all Gets of a request to `get`; their items take about `bytes_max` bytes at most. Rejects with PhxError PROTOBUF_PARSE if the
- * request itself is malformed.
+ * Calls `get` for every Get in the request. Their items share a budget of about `bytes_max` bytes. Rejects with
+ * PhxError PROTOBUF_PARSE if the outer request is malformed.
  */
 export async function getMany(body: Uint8Array, caller: RpcCaller, bytes_max: number, get: GetOne): Promise<RpcAnswer> {
   const { gets } = decode('GetManyRequest', body);
   if (gets.length > GETS_MAX) return { result: RetCode.SIZE_TOO_LARGE, body: [] };
-  const together = new TogetherCaller(caller);
-  const forget = caller.onGone(() => together.leave());
-  const room = new SharedRoom(bytes_max);
+  const batch_caller = new BatchCaller(caller);
+  const unsubscribe = caller.onGone(() => batch_caller.leave());
+  const budget = new SharedRoom(bytes_max);
   const answers = await Promise.all(
     gets.map(async (each) => {
-      const answer = await answerOf(get(each, together, room));
-      together.leave();
+      const answer = await partReply(get(each, batch_caller, budget));
+      batch_caller.leave();
       return answer;
     }),
   );
-  forget();
+  unsubscribe();
   return { result: RetCode.OK, body: [encode('ManyResponse', { answers })] };
 }
 
-/** Whom the Gets of a request wait for: he leaves with the first answer. */
-class TogetherCaller implements GetCaller {
+/** The caller that the Gets of one GetMany share. It leaves at the first reply, which ends the other long polls. */
+class BatchCaller implements GetCaller {
   readonly connection: RpcCaller;
   readonly #on_gone = new Set<() => void>();
   #gone = false;

@@ -1,16 +1,13 @@
-/**
- * Gets that found nothing and wait for items, because their clients asked for that. While they wait nothing is done for them:
- * each is an entry here and a timer; one more timer looks after the mastership of all of them.
- */
 import type { RpcCaller } from '../../rpc/server/connection.js';
 
-/** Longest wait of one Get; the connection's own timeout may allow less. */
-const GET_WAIT_MAX_MS = 30_000;
-/** Gets that wait at a time; a further one is answered at once. */
-const WAITING_GETS_MAX = 10_000;
-/** How often it is looked whether this replica still leads the groups of those who wait. */
+/** Maximum duration of a long poll. The connection's idle timeout may lower it. */
+const WAIT_MAX_MS = 30_000;
+/** Maximum number of concurrent long polls. Further Gets are answered at once. */
+const WAITS_MAX = 10_000;
+/** Interval of the check that this replica still leads the Paxos groups with long polls. */
 const MASTERSHIP_CHECK_MS = 50;
 
+/** Options of {@link WaitingGets}. */
 export interface WaitingGetsOptions {
   /** Whether this replica leads the Paxos group. */
   readonly leads: (group: number) => boolean;
@@ -18,34 +15,37 @@ export interface WaitingGetsOptions {
   readonly wait_max_ms: number;
 }
 
-/** What a server can bear that has room for so many requests, and closes connections that rest for so long. */
+/** Limits long polls to half of the server's request capacity, and to half of its idle timeout. */
 export function waitLimits(
   requests_max: number,
   idle_timeout_ms: number,
 ): Pick<WaitingGetsOptions, 'waits_max' | 'wait_max_ms'> {
   return {
-    waits_max: Math.min(WAITING_GETS_MAX, Math.floor(requests_max / 2)),
-    wait_max_ms: Math.min(GET_WAIT_MAX_MS, Math.floor(idle_timeout_ms / 2)),
+    waits_max: Math.min(WAITS_MAX, Math.floor(requests_max / 2)),
+    wait_max_ms: Math.min(WAIT_MAX_MS, Math.floor(idle_timeout_ms / 2)),
   };
 }
 
-/** What a Get waits for. */
-export interface Wait {
+/** The parameters of one long poll. */
+interface Wait {
   readonly queue_id: number;
   readonly group: number;
   readonly wait_ms: number;
   readonly caller: RpcCaller;
 }
 
-/** Why a wait is over. `ended`: there is no point in looking again. */
+/** Why a long poll finished. After `ended`, the Get is answered without another read. */
 export type Woken = 'appended' | 'time' | 'ended';
 
 interface Waiter {
   readonly group: number;
-  readonly wake: (woken: Woken) => void;
+  readonly wake: (reason: Woken) => void;
 }
 
-/** See the head of this file. */
+/**
+ * The Gets that found no items and wait for some. A waiting Get costs only a map entry and a timer. One shared timer
+ * ends the waits in Paxos groups that this replica has stopped leading.
+ */
 export class WaitingGets {
   readonly #options: WaitingGetsOptions;
   readonly #by_queue = new Map<number, Set<Waiter>>();
@@ -57,46 +57,48 @@ export class WaitingGets {
     this.#options = options;
   }
 
-  /** Gets that wait now. */
+  /** Number of waiting Gets. */
   get waiting(): number {
     return this.#waiting;
   }
 
-  /** How long a Get waits that asks for `wait_ms`; 0 where none can wait. */
+  /** Caps a requested wait. Returns 0 if long polls are disabled or closed. */
   granted_ms(wait_ms: number): number {
     return this.#closed || this.#options.waits_max === 0 ? 0 : Math.min(wait_ms, this.#options.wait_max_ms);
   }
 
-  /** Waits until the queue gets items, the time is over, mastership or the caller is gone, or all of this is closed. */
+  /**
+   * Waits until the queue receives items, the time is up, leadership is lost, the caller is gone or `close` is called.
+   */
   wait({ queue_id, group, wait_ms, caller }: Wait): Promise<Woken> {
     if (this.#closed || this.#waiting >= this.#options.waits_max) return Promise.resolve('ended');
     return new Promise((resolve) => {
       const waiter: Waiter = {
         group,
-        wake: (woken) => {
+        wake: (reason) => {
           clearTimeout(timer);
-          forgetCaller();
+          unsubscribe();
           this.#remove(queue_id, waiter);
-          resolve(woken);
+          resolve(reason);
         },
       };
       const timer = setTimeout(() => waiter.wake('time'), Math.max(1, Math.ceil(wait_ms)));
       this.#insert(queue_id, waiter);
-      const forgetCaller = caller.onGone(() => waiter.wake('ended'));
+      const unsubscribe = caller.onGone(() => waiter.wake('ended'));
     });
   }
 
-  /** A queue got items. */
+  /** Wakes the Gets that wait for this queue. */
   appended(queue_id: number): void {
     const waiters = this.#by_queue.get(queue_id);
     if (waiters === undefined) return;
     for (const waiter of [...waiters]) waiter.wake('appended');
   }
 
-  /** Ends all waits, and lets nobody wait any more. */
+  /** Ends all waits. Later waits end immediately. */
   close(): void {
     this.#closed = true;
-    this.#endThose(() => true);
+    this.#endWhere(() => true);
   }
 
   #insert(queue_id: number, waiter: Waiter): void {
@@ -120,7 +122,7 @@ export class WaitingGets {
 
   #checkMastership(): void {
     const leads = new Map<number, boolean>();
-    this.#endThose(({ group }) => {
+    this.#endWhere(({ group }) => {
       let leading = leads.get(group);
       if (leading === undefined) {
         leading = this.#options.leads(group);
@@ -130,7 +132,7 @@ export class WaitingGets {
     });
   }
 
-  #endThose(isOver: (waiter: Waiter) => boolean): void {
+  #endWhere(isOver: (waiter: Waiter) => boolean): void {
     for (const waiters of [...this.#by_queue.values()]) {
       for (const waiter of [...waiters]) if (isOver(waiter)) waiter.wake('ended');
     }

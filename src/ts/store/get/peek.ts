@@ -1,26 +1,25 @@
 /**
- * Peek: reads items of any queue that has some, configured or not, on any replica, and moves nothing. For tools: what it gives
- * may be older than what the master has.
+ * Peek: lets tools read any existing queue, configured or not, on any replica, without moving a cursor. A follower may
+ * not have the newest items yet.
  */
 import type { ReplicatedLog } from '../../paxos/replicated_log.js';
 import type { GetRequest } from '../../protocol/messages.js';
 import { RetCode } from '../../protocol/ret_code.js';
 import type { StoreView } from '../config/store_view.js';
 import { startFromWire } from '../queue/cursors.js';
-import { type Destination, type Refusal, refusal } from '../rpc/admission.js';
+import { checkStore, type Refusal, refusal } from '../rpc/admission.js';
 import type { StoreStateMachine } from '../state/state_machine.js';
 import { type ReadResult, readQueue } from './read_queue.js';
 
-/** Reads up to `limit` items behind `next_cursor_id`, for all consumer groups. Rejects with LOG_CORRUPT. */
+/** Reads up to `limit` items after `next_cursor_id`, for any consumer group. Rejects with PhxError LOG_CORRUPT. */
 export async function peekItems(
   request: GetRequest,
   view: StoreView,
   log: Pick<ReplicatedLog, 'value'>,
   machine: StoreStateMachine,
 ): Promise<ReadResult | Refusal> {
-  const destination: Destination = request;
-  if (destination.topic_id !== view.topic_id) return refusal(RetCode.RANGE_TOPIC);
-  if (destination.store_id !== view.store_id) return refusal(RetCode.RANGE_STORE);
+  const refused = checkStore(view, request);
+  if (refused !== null) return refused;
   const queue = machine.queue(request.queue_id);
   if (queue === undefined) return refusal(RetCode.RANGE_QUEUE);
   const next = startFromWire(request.next_cursor_id);
@@ -28,10 +27,10 @@ export async function peekItems(
     start: { prev: 0, next },
     items_max: request.limit,
     bytes_max: view.items_byte_size_limit,
-    youngest: null,
+    cutoff: null,
     wants: () => true,
     value: (instance) => log.value(queue.group, instance),
     expired: () => false,
-    is_followed: false,
+    is_reconciled: false,
   });
 }

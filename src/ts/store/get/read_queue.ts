@@ -1,6 +1,6 @@
 /**
- * The part of a Get that reads: walks the index of a queue, looks into the stored bytes as far as the filters need, and copies the
- * items to hand out into the reply. Nothing is made for each item: a busy store would collect garbage most of the time.
+ * Reads items for a Get: walks the queue's index, parses the stored bytes as far as the filters need, and copies the
+ * matching items into the reply. It allocates nothing per item, because garbage collection would dominate a busy store.
  */
 
 import { WorkBudget } from '../../common/work_budget.js';
@@ -14,63 +14,63 @@ import { WalkedItems } from '../reconciliation/walked_items.js';
 import { frameItems } from '../rpc/reply.js';
 import { AppendTimes } from './append_times.js';
 
-/** Most values that one step holds: those of other queues travel along, so few values may be much memory. */
+/** Maximum number of Paxos values in one window. A value also holds other queues' items, so it can be large. */
 const WINDOW_VALUES_MAX = 16;
-/** A step ends once its items have so many bytes. */
+/** A window ends once its items reach this size. */
 const WINDOW_BYTES_MAX = 512 * 1024;
-/** Most items that one Get looks at; filters may skip most of them. */
+/** Maximum number of items that one Get scans, including those that the filters skip. */
 const SCANNED_ITEMS_MAX = 65_536;
-/** All Gets of the process together filter and frame one full window in a callback. */
+/** Limits all Gets of the process to one full window per event-loop callback, so that other work is not starved. */
 const budget = new WorkBudget(1);
 
-/** What a Get asks for, after its cursors were reconciled. */
+/** The parameters of {@link readQueue}. */
 export interface ReadRequest {
   readonly start: CursorPair;
   readonly items_max: number;
-  /** Reading stops once the items reach this; the last one may exceed it. */
+  /** Reading stops once the items reach this size. The last item may exceed it. */
   readonly bytes_max: number;
-  /** The first item that came later than this stays, and those behind it. Null: no limit. */
-  readonly youngest: Moment | null;
-  /** Compares only the append time with `youngest`, and ignores the `atime` that a client wrote into the item. */
+  /** Reading stops before the first item that is newer than this. Null means no limit. */
+  readonly cutoff: Moment | null;
+  /** Compares only the append time with `cutoff`, and ignores the `atime` that a client wrote into the item. */
   readonly by_append_time?: boolean;
   /** Asks for `last_appended_ms` in the result. */
   readonly wants_append_time?: boolean;
-  /** Whether the asking consumer group gets this item. The object is the same for all of them. */
+  /** Whether to deliver an item. The `item` object is reused, so do not keep it. */
   readonly wants: (item: ItemScan) => boolean;
   /** Reads the value of an instance of the queue's Paxos group. */
   readonly value: (instance: number) => Uint8Array | Promise<Uint8Array>;
-  /** Reading stops once this returns true; the first step is always taken. */
+  /** Reading stops once this returns true. The first window is always read. */
   readonly expired: () => boolean;
-  /** Whether the reconciliation follows what is read: the result's `walked` is empty otherwise. */
-  readonly is_followed: boolean;
+  /** Whether to fill in the result's `walked` for reconciliation. */
+  readonly is_reconciled: boolean;
 }
 
-/** A time as items carry it. */
+/** A wall-clock time in the format of an item's `atime` and `atime_ms`. */
 export interface Moment {
   readonly seconds: number;
   readonly milliseconds: number;
 }
 
-/** What a Get answers with. */
+/** The result of {@link readQueue}. */
 export interface ReadResult {
-  /** Items to hand out, */
+  /** Number of items to deliver. */
   readonly items: number;
-  /** their bytes as they are stored, */
+  /** Their total size as stored. */
   readonly item_bytes: number;
-  /** and as they begin the body of the reply. */
+  /** The items, encoded as the start of a GetResponse. */
   readonly frames: readonly Uint8Array[];
-  /** These items, as the frames have them, and those that the filters passed over. */
+  /** The delivered items as encoded in `frames`, and the skipped items, for reconciliation. */
   readonly walked: WalkedItems;
   readonly end: CursorPair;
-  /** Items that the filters passed over. */
+  /** Number of items that the filters skipped. */
   readonly skipped_items: number;
-  /** Why there are no more. A moment: that of the next item, which is younger than was asked for. */
+  /** Why reading stopped. A timestamp is the time of the next item, which is newer than `cutoff`. */
   readonly ended_by: 'end_of_queue' | 'limit' | Moment;
   /** When the last delivered item was appended, in milliseconds since 1970. Null without items, or unless requested. */
   readonly last_appended_ms: number | null;
 }
 
-/** Reads items after `start`. Rejects with what `value` rejects with. */
+/** Reads items after `request.start`. Rejects if `request.value` does. */
 export function readQueue(index: QueueIndex, request: ReadRequest): Promise<ReadResult> {
   return ReadWindow.with(async (window) => {
     const reader = new Reader(request);
@@ -80,14 +80,14 @@ export function readQueue(index: QueueIndex, request: ReadRequest): Promise<Read
       if (window.length === 0) return reader.result('end_of_queue');
       const values = await reader.valuesOf(window);
       await budget.spend(Math.max(window.length / ENTRIES_MAX, window.item_bytes / WINDOW_BYTES_MAX));
-      const younger = reader.take(window, values);
-      if (younger !== null) return reader.result(younger);
+      const blocked_at = reader.take(window, values);
+      if (blocked_at !== null) return reader.result(blocked_at);
     }
     return reader.result('limit');
   });
 }
 
-/** What a queue has behind `start` where it has nothing. */
+/** The result of reading a queue that has no items after `start`. */
 export function nothingRead(start: CursorPair): ReadResult {
   const nothing = { items: 0, item_bytes: 0, frames: [], walked: new WalkedItems(), skipped_items: 0 };
   return { end: start, ended_by: 'end_of_queue', last_appended_ms: null, ...nothing };
@@ -101,7 +101,7 @@ class Reader {
   readonly #walked = new WalkedItems();
   #scanned_items = 0;
   #last_appended_ms: number | null = null;
-  /** The last value of a window often goes on in the next one. */
+  /** The previous window's values, kept because its last value often continues in the next window. */
   #values: Values = new Map();
   readonly #item = new ItemScan();
   readonly #append_times = new AppendTimes();
@@ -109,7 +109,7 @@ class Reader {
 
   constructor(request: ReadRequest) {
     this.#request = request;
-    // Items up to `prev` were acknowledged: never hand them out again, wherever `next` stands.
+    // Items up to `prev` are acknowledged and must not be delivered again, even if `next` is lower.
     this.next = Math.max(request.start.next, request.start.prev);
   }
 
@@ -119,30 +119,30 @@ class Reader {
     return this.#scanned_items === 0 || (this.#scanned_items < SCANNED_ITEMS_MAX && !expired());
   }
 
-  /** The values that the items of `window` lie in; cuts it before there are too many. */
+  /** Loads the values that hold the window's items. Truncates the window at `WINDOW_VALUES_MAX` values. */
   valuesOf(window: ReadWindow): Values | Promise<Values> {
     const values = new Map<number, Uint8Array>();
-    const slow: Promise<void>[] = [];
-    let instance_before = -1;
+    const pending: Promise<void>[] = [];
+    let previous_instance = -1;
     for (let i = 0; i < window.length; i += 1) {
       const instance = window.instances[i] ?? 0;
-      if (instance === instance_before) continue;
-      instance_before = instance;
-      if (values.size + slow.length === WINDOW_VALUES_MAX) {
+      if (instance === previous_instance) continue;
+      previous_instance = instance;
+      if (values.size + pending.length === WINDOW_VALUES_MAX) {
         window.cutAt(i);
         break;
       }
       const value = this.#values.get(instance) ?? this.#request.value(instance);
       if (value instanceof Uint8Array) values.set(instance, value);
-      else slow.push(value.then((bytes) => void values.set(instance, bytes)));
+      else pending.push(value.then((bytes) => void values.set(instance, bytes)));
     }
-    return slow.length === 0 ? values : Promise.all(slow).then(() => values);
+    return pending.length === 0 ? values : Promise.all(pending).then(() => values);
   }
 
-  /** Takes the items of `window`. Reading ends before the one whose moment is returned; null: before none. */
+  /** Filters and frames a window. Returns the time of the first item that is newer than the cutoff, or null. */
   take(window: ReadWindow, values: Values): Moment | null {
     this.#values = values;
-    const younger = this.#filter(window, values);
+    const blocked_at = this.#filter(window, values);
     const frame = frameItems(window, values);
     if (frame.length > 0 && this.#request.wants_append_time === true) {
       const last = window.wanted.lastIndexOf(1, window.length - 1);
@@ -151,15 +151,15 @@ class Reader {
       this.#last_appended_ms = new AppendTimes().of(value, window.offsets[last] ?? 0);
     }
     if (frame.length > 0) this.#frames.push(frame);
-    if (this.#request.is_followed) walkFrame(window, values, frame, this.#walked);
+    if (this.#request.is_reconciled) walkFrame(window, values, frame, this.#walked);
     this.#scanned_items += window.length;
     if (window.length > 0) this.next = window.cursors[window.length - 1] ?? 0;
-    return younger;
+    return blocked_at;
   }
 
-  /** Marks the items that are wanted. Cuts the window before the first one that is too young, whose moment is returned. */
+  /** Marks the items to deliver. Truncates the window at the first item newer than the cutoff, and returns its time. */
   #filter(window: ReadWindow, values: Values): Moment | null {
-    const { youngest, wants } = this.#request;
+    const { cutoff, wants } = this.#request;
     const item = this.#item;
     for (let i = 0; i < window.length; i += 1) {
       const value = valueAt(values, window.instances[i]);
@@ -167,7 +167,7 @@ class Reader {
       const length = window.lengths[i] ?? 0;
       assert(offset + length <= value.length, 'an item lies within its value');
       item.read(value, offset, offset + length);
-      const later = youngest === null ? null : this.#laterThan(youngest, item, value, offset);
+      const later = cutoff === null ? null : this.#laterThan(cutoff, item, value, offset);
       if (later !== null) {
         window.cutAt(i);
         return later;
@@ -184,14 +184,14 @@ class Reader {
   }
 
   /**
-   * Where an item is too young, when it came: by its own atime or by the store's clock, whichever is earlier. A client whose
-   * clock is ahead would otherwise block the queue until then.
+   * Returns the item's time if it is later than `cutoff`, otherwise null. That time is the earlier of its `atime` and
+   * its append time, so that a producer whose clock runs ahead cannot block the queue.
    */
-  #laterThan(youngest: Moment, { atime, atime_ms }: ItemFields, value: Uint8Array, offset: number): Moment | null {
+  #laterThan(cutoff: Moment, { atime, atime_ms }: ItemFields, value: Uint8Array, offset: number): Moment | null {
     const { by_append_time = false } = this.#request;
-    if (!by_append_time && !isLater(atime, atime_ms, youngest)) return null;
+    if (!by_append_time && !isLater(atime, atime_ms, cutoff)) return null;
     const appended = momentOf(this.#append_times.of(value, offset));
-    if (!isLater(appended.seconds, appended.milliseconds, youngest)) return null;
+    if (!isLater(appended.seconds, appended.milliseconds, cutoff)) return null;
     return by_append_time || isLater(atime, atime_ms, appended) ? appended : { seconds: atime, milliseconds: atime_ms };
   }
 

@@ -1,23 +1,23 @@
 import type { ReadResult } from './read_queue.js';
 
-/** Room for the items of an answer. */
+/** Limits the total size of the items in one reply. */
 export interface ReplyRoom {
-  /** Nothing more fits in. */
+  /** Whether the budget is used up. */
   readonly full: boolean;
-  /** Lets `read` find items of about so many bytes. */
+  /** Calls `read` with the number of bytes that remain, and deducts the size of its result. */
   take(read: (bytes_max: number) => Promise<ReadResult>): Promise<ReadResult>;
 }
 
-/** The room of a Get that is answered by itself. */
+/** The budget of a Get that has its reply to itself. */
 export function ownRoom(bytes_max: number): ReplyRoom {
   return { full: false, take: (read) => read(bytes_max) };
 }
 
-/** Room that several Gets share, in the order in which they come: each has what those before it left. */
+/** The budget that the Gets of a GetMany share. Reads run one at a time, and each may use the bytes that remain. */
 export class SharedRoom implements ReplyRoom {
   #left_bytes: number;
-  /** The last read so far has ended. */
-  #turn: Promise<unknown> = Promise.resolve();
+  /** Settles when the latest read has finished. */
+  #last_read: Promise<unknown> = Promise.resolve();
 
   constructor(bytes_max: number) {
     this.#left_bytes = bytes_max;
@@ -28,8 +28,8 @@ export class SharedRoom implements ReplyRoom {
   }
 
   take(read: (bytes_max: number) => Promise<ReadResult>): Promise<ReadResult> {
-    const taken = this.#turn.then(() => this.#read(read));
-    this.#turn = taken.catch(() => undefined);
+    const taken = this.#last_read.then(() => this.#read(read));
+    this.#last_read = taken.catch(() => undefined);
     return taken;
   }
 

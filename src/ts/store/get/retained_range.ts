@@ -1,23 +1,21 @@
-/**
- * Where a Get goes on whose cursor lies below what the store still has: another group of the configuration let go of the
- * items in between, or they were dropped by a limit. Nothing can be handed out there, and nobody should take that for silence.
- */
 import { CURSOR_NONE } from '../queue/cursors.js';
 import type { QueueState } from '../state/state_machine.js';
 
 /**
- * The cursor behind which reading can go on: `cursor` itself, or that of the newest item that is gone. A group without a
- * cursor has missed nothing: it begins with what is there.
+ * Returns the cursor after which reading can resume: `cursor` itself, or the newest deleted item if retention has
+ * deleted items after `cursor`. Callers compare the two to report the gap. A consumer group without a cursor has missed
+ * nothing, and starts at the oldest retained item.
  */
 export function firstReadable({ index, cursors }: QueueState, cursor: number): number {
   if (cursor === CURSOR_NONE) return cursor;
   const { firstCursor, lastCursor } = index;
   if (firstCursor === null) return Math.max(cursor, lastCursor);
   if (cursor >= firstCursor - 1) return cursor;
-  // Cursors of other queues lie in between. After a restart only the acknowledgements say which was the last of this one.
-  let gone_through = index.trimmedThrough;
+  // A gap may consist of other queues' cursors. A restart forgets `trimmedThrough`, and then only the acknowledged
+  // cursors show which deleted item was this queue's last.
+  let deleted_through = index.trimmedThrough;
   for (const [, { prev }] of cursors.entries()) {
-    if (prev < firstCursor) gone_through = Math.max(gone_through, prev);
+    if (prev < firstCursor) deleted_through = Math.max(deleted_through, prev);
   }
-  return Math.max(cursor, gone_through);
+  return Math.max(cursor, deleted_through);
 }

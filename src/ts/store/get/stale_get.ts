@@ -1,6 +1,6 @@
 /**
- * A Get whose client takes what any replica has, the nearest one for example: answered from what this replica has applied, whoever
- * leads. It sees what the group would get, moves nothing and acknowledges nothing, and what it sees may be older than at the master.
+ * A stale Get is served by any replica, such as the nearest one, from the state that it has applied. It returns the
+ * items that the consumer group would receive, but moves no cursor. A follower may not have the newest items yet.
  */
 import { PhxError } from '../../errors.js';
 import type { ReplicatedLog } from '../../paxos/replicated_log.js';
@@ -13,18 +13,18 @@ import type { QueueState, StoreStateMachine } from '../state/state_machine.js';
 import { nothingRead, type ReadResult, readQueue } from './read_queue.js';
 import { firstReadable } from './retained_range.js';
 
-/** What `getStale` needs. */
+/** Dependencies of {@link getStale}. */
 export interface StaleGetDependencies {
   readonly view: StoreView;
   readonly log: Pick<ReplicatedLog, 'value'>;
   readonly machine: StoreStateMachine;
   /** Monotonic clock. */
   readonly now_ms: () => number;
-  /** A value could not be read. */
+  /** Called when a value cannot be read from the log. */
   readonly onUnreadable: (queue: QueueState, error: PhxError) => void;
 }
 
-/** Reads behind `next_cursor_id`, or behind what this replica knows to be acknowledged, which is the `prev` of the answer. */
+/** Reads after `next_cursor_id` or after this replica's acknowledged cursor, whichever is higher. */
 export async function getStale(
   request: GetRequest,
   { view, log, machine, now_ms, onUnreadable }: StaleGetDependencies,
@@ -42,15 +42,15 @@ export async function getStale(
   const deadline_ms = now_ms() + view.get_loop_max_time_ms;
   try {
     return await readQueue(queue.index, {
-      // Other than a client of the master, this one may have seen more than this replica knows.
+      // The client's cursor may be ahead of this replica's state, so it is not clamped as it is on the master.
       start: { prev, next: firstReadable(queue, Math.max(asked, prev)) },
       items_max: limit,
       bytes_max: view.items_byte_size_limit,
-      youngest: request.atime === 0n ? null : { seconds: Number(request.atime), milliseconds: request.atime_ms },
+      cutoff: request.atime === 0n ? null : { seconds: Number(request.atime), milliseconds: request.atime_ms },
       wants: (item) => item.isFor(consumer_group_id) && !view.skips(item, queue_id, consumer_group_id),
       value: (instance) => log.value(queue.group, instance),
       expired: () => now_ms() > deadline_ms,
-      is_followed: false,
+      is_reconciled: false,
     });
   } catch (error) {
     if (!(error instanceof PhxError)) throw error;

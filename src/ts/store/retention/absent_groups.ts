@@ -1,11 +1,12 @@
 /**
- * Applies `store_unconsumed_hold_s`: expires old items of consumer groups that have never come to this store.
+ * Applies `store_unconsumed_hold_s`: expires old items of absent consumer groups, which have never polled this store.
  *
- * Only a master sees polls, so only a master decides, and it replicates the decision by moving the group's cursor. Followers
- * trim by replicated cursors alone. Both facts are written as REPLAY commands, which every release can apply and checkpoint:
+ * Only a master sees polls, so only a master decides, and it replicates the decision by moving the group's cursor.
+ * Followers trim by replicated cursors alone. Both facts are written as REPLAY commands, which every release can apply
+ * and checkpoint:
  *
  *   the group has polled    a REPLAY without entries whose identity is `polled:<consumer group>`
- *   its items have expired  an entry that moves the cursor forward, with `through` 0 (a real replay only moves it back)
+ *   its items have expired  an entry that moves the cursor forward, with `through` 0 (a real replay moves it back)
  */
 import type { Logger } from '../../common/logger.js';
 import { PhxError } from '../../errors.js';
@@ -15,7 +16,7 @@ import { EMPTY_DIGEST } from '../queue/digest.js';
 import { encodeReplay, REPLAY_ENTRIES_MAX, type ReplayEntry } from '../replay/command.js';
 import { expirableThrough, isUnconsumed, type RetentionParts } from './retention.js';
 
-/** A new master waits this long for polls before it expires anything, or `store_unconsumed_hold_s` if that is shorter. */
+/** A new master waits this long for polls before it expires items, or `store_unconsumed_hold_s` if that is shorter. */
 const POLL_WAIT_MS_MAX = 300_000;
 
 /** Dependencies of {@link AbsentGroups}. */
@@ -26,7 +27,7 @@ export interface AbsentGroupsOptions {
   readonly logger: Logger;
 }
 
-/** Records which consumer groups have polled, and expires the items of the others, in the Paxos groups that this replica leads. */
+/** Records which consumer groups have polled, and expires the items of the others. Acts only on masters. */
 export class AbsentGroups {
   readonly #options: AbsentGroupsOptions;
   /** Start of this replica's leadership, by Paxos group. */
@@ -38,7 +39,7 @@ export class AbsentGroups {
     this.#options = options;
   }
 
-  /** Replicates the first poll of each consumer group, so that it outlives failovers and restarts. Call it every second. */
+  /** Replicates each consumer group's first poll, so that it survives failovers and restarts. Call it every second. */
   async recordPolls({ machine, limits }: RetentionParts): Promise<void> {
     const { log, now_ms } = this.#options;
     for (let group = 0; group < log.groups; group += 1) {
@@ -65,14 +66,14 @@ export class AbsentGroups {
   }
 
   /** Moves the cursors of absent consumer groups past the items that are too old. The next trim deletes those items. */
-  async expire(parts: RetentionParts): Promise<void> {
-    const { machine, limits, groupsOf } = parts;
+  async expire(context: RetentionParts): Promise<void> {
+    const { machine, limits, groupsOf } = context;
     if (limits.unconsumed_hold_s === 0) return;
     const now_ms = this.#options.now_ms();
     const wait_ms = Math.min(limits.unconsumed_hold_s * 1_000, POLL_WAIT_MS_MAX);
     const known = new Map<number, boolean>();
     const isAbsent = (consumer_group: number): boolean => {
-      const is_absent = known.get(consumer_group) ?? !this.#hasCome(consumer_group, parts);
+      const is_absent = known.get(consumer_group) ?? !this.#hasPolled(consumer_group, context);
       known.set(consumer_group, is_absent);
       return is_absent;
     };
@@ -82,7 +83,7 @@ export class AbsentGroups {
       if (now_ms - (this.#led_since_ms.get(group) ?? now_ms) < wait_ms) continue;
       const absent = groupsOf(queue_id).filter(isAbsent);
       if (absent.length === 0) continue;
-      const target = expirableThrough(queue, absent, parts);
+      const target = expirableThrough(queue, absent, context);
       for (const consumer_group of absent) {
         if (target <= cursors.of(consumer_group).replicated_prev) continue;
         const entries = expiries.get(group) ?? [];
@@ -98,7 +99,7 @@ export class AbsentGroups {
   }
 
   /** Whether the consumer group ever polled or acknowledged any queue of this store, in any Paxos group. */
-  #hasCome(consumer_group: number, { machine }: RetentionParts): boolean {
+  #hasPolled(consumer_group: number, { machine }: RetentionParts): boolean {
     const identity = pollIdentity(consumer_group);
     for (let group = 0; group < this.#options.log.groups; group += 1) {
       if (machine.features(group).replays.identities.has(identity)) return true;
@@ -118,7 +119,7 @@ export class AbsentGroups {
       await Promise.all(commands.map((command) => log.propose(group, command)));
     } catch (error) {
       if (!(error instanceof PhxError)) throw error;
-      logger.warn(`group ${group}: a retention update is not replicated yet and will be retried: ${error.message}`);
+      logger.warn({ group, error: error.message }, 'cannot replicate a retention update; will retry');
     } finally {
       this.#proposing.delete(group);
     }

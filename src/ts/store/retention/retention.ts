@@ -1,9 +1,10 @@
 /**
- * Lets go of index entries that nobody will ask for again. An item stays until every consumer group that is configured for its
- * queue acknowledged it in the log; after that it is history, for replays, and stays as long as it is within all three
- * limits: of instances, age and bytes. What the index no longer holds, the log may lose behind the next checkpoint.
+ * Retention decides which items a store may delete. An item stays until every consumer group of its queue has a
+ * replicated acknowledgement for it. It then becomes history, which replays can deliver again, and stays while it is
+ * within all three limits: instances, age and bytes. Retention trims only the queue indexes; the log frees the space
+ * after the next checkpoint.
  *
- * Only replicated acknowledgements count, so a replica that becomes master still has everything that it may have to hand out again.
+ * Only replicated acknowledgements count, so a new master still has every item that it may have to redeliver.
  */
 import { CURSOR_NONE } from '../queue/cursors.js';
 import type { QueueState, StoreStateMachine } from '../state/state_machine.js';
@@ -11,75 +12,76 @@ import type { StrandedItems } from './stranded_items.js';
 
 /** How much history is kept. */
 export interface RetentionLimits {
-  /** Newest instances of a Paxos group. */
+  /** Number of most recent instances of a Paxos group to keep. */
   readonly hold_instances: number;
-  /** Age in seconds; 0: any. */
+  /** Maximum age in seconds. 0 means no limit. */
   readonly hold_s: number;
-  /** Bytes of the newest items of a Paxos group. */
+  /** Maximum total size of the items, per Paxos group. */
   readonly hold_bytes: number;
-  /** A consumer group that has never polled this store holds items up to this age, in seconds; 0: any. */
+  /** Maximum age, in seconds, of items kept for a consumer group that has never polled. 0 means no limit. */
   readonly unconsumed_hold_s: number;
 }
 
-/** What everybody acknowledged goes at once. */
+/** Limits that delete an item as soon as all consumer groups have acknowledged it. */
 export const NO_HISTORY: RetentionLimits = { hold_instances: 0, hold_s: 0, hold_bytes: 0, unconsumed_hold_s: 0 };
 
-/** What a run found. */
+/** The result of one retention run. */
 export interface RetentionResult {
   readonly trimmed_items: number;
   /** Queues that keep everything because no consumer group is configured for them. */
   readonly unclaimed_queues: readonly number[];
-  /** Queues with items, and consumer groups that never acknowledged anything there. */
+  /** The consumer groups that have never acknowledged an item of a non-empty queue. */
   readonly never_consumed: readonly { readonly queue_id: number; readonly consumer_group: number }[];
   /** Trimmed items that had expired for an absent consumer group. */
   readonly dropped_items: number;
 }
 
+/** The inputs of one retention run. */
 export interface RetentionParts {
   readonly machine: StoreStateMachine;
   /** Consumer groups configured for a queue. */
   readonly groupsOf: (queue_id: number) => readonly number[];
-  /** Protects the items of groups that are no longer configured. Without it, only queues with no group at all keep them. */
+  /** Protects the items of consumer groups that were removed. Without it, only queues with no group keep such items. */
   readonly stranded?: Pick<StrandedItems, 'trimLimit' | 'count'>;
   readonly limits: RetentionLimits;
   /** Highest applied instance of a Paxos group. */
   readonly appliedThrough: (group: number) => number;
   /** Wall clock. */
   readonly now_ms: number;
-  /** The disk has no room: no history is kept. */
+  /** Whether the disk is full, in which case no history is kept. */
   readonly low_on_space: boolean;
 }
 
-/** Trims all queues. */
-export function retain(parts: RetentionParts): RetentionResult {
+/** Trims the indexes of all queues. */
+export function retain(context: RetentionParts): RetentionResult {
   const result = { trimmed_items: 0, dropped_items: 0 };
   const unclaimed_queues: number[] = [];
   const never_consumed: { queue_id: number; consumer_group: number }[] = [];
-  for (const queue of parts.machine.queues()) {
+  for (const queue of context.machine.queues()) {
     if (queue.index.items === 0) continue;
-    const groups = parts.groupsOf(queue.queue_id);
-    if (groups.length === 0 && parts.stranded?.count(queue) !== 0) {
+    const groups = context.groupsOf(queue.queue_id);
+    if (groups.length === 0 && context.stranded?.count(queue) !== 0) {
       unclaimed_queues.push(queue.queue_id);
       continue;
     }
-    const never = groups.filter((group) => isUnconsumed(queue, group, parts.machine));
+    const never = groups.filter((group) => isUnconsumed(queue, group, context.machine));
     for (const consumer_group of never) never_consumed.push({ queue_id: queue.queue_id, consumer_group });
-    const through = trimThrough(queue, groups, parts);
-    const replays = parts.machine.features(queue.group).replays;
+    const through = trimThrough(queue, groups, context);
+    const replays = context.machine.features(queue.group).replays;
     const expired_through = Math.max(0, ...groups.map((group) => replays.expiredThrough(queue.queue_id, group)));
     const dropped = queue.index.trim(Math.min(through, expired_through), 0);
     result.dropped_items += dropped;
     result.trimmed_items += dropped + queue.index.trim(through, 0);
   }
-  for (const group of new Set([...parts.machine.queues()].map((queue) => queue.group))) {
-    parts.machine.group(group).timeline.forgetBefore(parts.machine.firstNeeded(group));
+  for (const group of new Set([...context.machine.queues()].map((queue) => queue.group))) {
+    context.machine.group(group).timeline.forgetBefore(context.machine.firstNeeded(group));
   }
   return { unclaimed_queues, never_consumed, ...result };
 }
 
-/** Items of a group's instances before this one are no history. */
-export function historyFrom(group: number, parts: RetentionParts): number {
-  const { machine, limits, now_ms, low_on_space, appliedThrough } = parts;
+/** The first instance of a Paxos group whose items are still within the history limits. */
+function historyFrom(group: number, context: RetentionParts): number {
+  const { machine, limits, now_ms, low_on_space, appliedThrough } = context;
   if (low_on_space) return Number.POSITIVE_INFINITY;
   const timeline = machine.group(group).timeline;
   const by_count = appliedThrough(group) + 1 - limits.hold_instances;
@@ -88,11 +90,11 @@ export function historyFrom(group: number, parts: RetentionParts): number {
 }
 
 /** The cursor up to which a queue's items are older than `unconsumed_hold_s` and are kept for the `absent` groups alone. */
-export function expirableThrough(queue: QueueState, absent: readonly number[], parts: RetentionParts): number {
-  const { machine, limits, now_ms, groupsOf } = parts;
+export function expirableThrough(queue: QueueState, absent: readonly number[], context: RetentionParts): number {
+  const { machine, limits, now_ms, groupsOf } = context;
   const others = groupsOf(queue.queue_id).filter((group) => !absent.includes(group));
   const too_old_before = machine.group(queue.group).timeline.firstAfter(now_ms - limits.unconsumed_hold_s * 1_000);
-  return Math.min(trimThrough(queue, others, parts), queue.index.lastCursorBefore(too_old_before));
+  return Math.min(trimThrough(queue, others, context), queue.index.lastCursorBefore(too_old_before));
 }
 
 /** Whether a consumer group never acknowledged anything in a queue. A replay counts as an acknowledgement, an expiry does not. */
@@ -108,10 +110,10 @@ export function isUnconsumed(
 }
 
 /** The cursor up to which a queue's items are needed neither by `groups`, nor as history, nor as stranded items. */
-function trimThrough(queue: QueueState, groups: readonly number[], parts: RetentionParts): number {
+function trimThrough(queue: QueueState, groups: readonly number[], context: RetentionParts): number {
   return Math.min(
     ...groups.map((group) => queue.cursors.of(group).replicated_prev),
-    parts.stranded?.trimLimit(queue) ?? Number.POSITIVE_INFINITY,
-    queue.index.lastCursorBefore(historyFrom(queue.group, parts)),
+    context.stranded?.trimLimit(queue) ?? Number.POSITIVE_INFINITY,
+    queue.index.lastCursorBefore(historyFrom(queue.group, context)),
   );
 }

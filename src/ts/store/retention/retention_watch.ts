@@ -1,5 +1,3 @@
-/** Runs retention in a store, says what an operator has to know, and measures it. */
-
 import { Counter, Gauge, type Registry } from 'prom-client';
 import type { Logger } from '../../common/logger.js';
 import type { Topic } from '../../config/schema.js';
@@ -8,12 +6,12 @@ import type { StoreStateMachine } from '../state/state_machine.js';
 import { type RetentionLimits, type RetentionParts, type RetentionResult, retain } from './retention.js';
 import type { StrandedItems } from './stranded_items.js';
 
-/** Queues that one line names. */
-const NAMED_MAX = 20;
-/** So many new entries of the indexes, about 11 MiB, do not wait for the end of the interval between two runs. */
+/** Maximum number of queues listed in one log line. */
+const LISTED_MAX = 20;
+/** Retention runs early once the indexes have grown by this many entries (about 11 MiB). */
 export const GROWTH_ITEMS_MAX = 1_000_000;
 
-/** The limits of a topic, for a store of so many Paxos groups. */
+/** Returns the topic's retention limits for each of a store's `groups` Paxos groups. */
 export function retentionLimits(topic: Topic, groups: number): RetentionLimits {
   return {
     hold_instances: Math.max(0, topic.store_paxos_hold_log_count),
@@ -23,60 +21,60 @@ export function retentionLimits(topic: Topic, groups: number): RetentionLimits {
   };
 }
 
-/** See the head of this file. */
+/** Runs retention, logs the conditions that need an operator's attention, and exports the retention metrics. */
 export class RetentionWatch {
   readonly #logger: Logger;
   #last: RetentionResult = { trimmed_items: 0, unclaimed_queues: [], never_consumed: [], dropped_items: 0 };
-  #said = '';
-  #said_stranded = '';
+  #logged_unconsumed = '';
+  #logged_stranded = '';
   readonly #dropped_stranded: Counter;
   #dropped_items = 0;
-  /** Entries of all indexes after the last run. */
+  /** Total number of index entries after the last run. */
   #kept_items = 0;
 
   constructor(logger: Logger, registry: Registry) {
     this.#logger = logger;
     this.#dropped_stranded = new Counter({
       name: 'phxqueue_store_dropped_stranded_items_total',
-      help: 'Unacknowledged items that are no longer kept for a consumer group that was taken off their queue',
+      help: 'Unacknowledged items given up because their consumer group was removed from their queue',
       registers: [registry],
     });
     const gauge = (name: string, help: string, read: () => number): void => {
-      const made: Gauge = new Gauge({ name, help, registers: [registry], collect: () => made.set(read()) });
+      const created: Gauge = new Gauge({ name, help, registers: [registry], collect: () => created.set(read()) });
     };
     gauge(
       'phxqueue_store_unclaimed_queues',
-      'Queues that hold items, and no consumer group is configured for them',
+      'Queues that hold items but have no configured consumer group',
       () => this.#last.unclaimed_queues.length,
     );
     gauge(
       'phxqueue_store_never_consumed',
-      'Pairs of a queue with items and a configured consumer group that never acknowledged anything there',
+      'Pairs of a non-empty queue and a configured consumer group that has never acknowledged an item in it',
       () => this.#last.never_consumed.length,
     );
     gauge(
       'phxqueue_store_dropped_unconsumed_items',
-      'Items deleted since the start that had expired for a consumer group that never polled',
+      'Items deleted since this process started because they expired for a consumer group that never polled',
       () => this.#dropped_items,
     );
     mirrorAsCounter(registry, 'phxqueue_store_dropped_unconsumed_items');
   }
 
-  /** Whether so much was added since the last run that the next one should come now: memory would grow with the rate otherwise. */
+  /** Whether the next run should start early. With a fixed interval, index memory would grow with the Add rate. */
   isDueEarly(machine: StoreStateMachine): boolean {
     return indexedItems(machine) - this.#kept_items >= GROWTH_ITEMS_MAX;
   }
 
-  run(parts: RetentionParts): void {
-    const result = retain(parts);
-    this.#kept_items = indexedItems(parts.machine);
+  run(context: RetentionParts): void {
+    const result = retain(context);
+    this.#kept_items = indexedItems(context.machine);
     this.#last = result;
     this.#dropped_items += result.dropped_items;
-    this.#warn(result);
+    this.#reportUnconsumed(result);
     if (result.dropped_items > 0) {
       this.#logger.warn(
-        `deleted ${result.dropped_items} items that are older than store_unconsumed_hold_s and were kept only for a ` +
-          'consumer group that had never polled this store; start its consumers, or remove it from the pub',
+        { items: result.dropped_items, hint: 'start the consumers of that group, or remove it from the pub' },
+        'deleted items older than store_unconsumed_hold_s that were kept only for a consumer group that never polled',
       );
     }
   }
@@ -89,45 +87,51 @@ export class RetentionWatch {
         const groups = stranded.backlogs(queue).map(({ consumer_group }) => consumer_group);
         return groups.length === 0 ? `${queue.queue_id}` : `${queue.queue_id} (consumer group ${groups.join(', ')})`;
       });
-    const said = names.join();
-    if (said === this.#said_stranded) return;
-    this.#said_stranded = said;
+    const summary = names.join();
+    if (summary === this.#logged_stranded) return;
+    this.#logged_stranded = summary;
     if (names.length === 0) return;
+    const hint =
+      'list them with `store_tool_main queues --lagging`, and restore the configuration to drain them; ' +
+      'docs/operations/maintenance.md says how long they are kept';
     this.#logger.warn(
-      `stranded items in queue ${list(names)}: the configuration no longer assigns their consumer groups to these queues. ` +
-        'List them with "store_tool_main queues --lagging" and restore the configuration to drain them; ' +
-        'see "Stranded items" in docs/operations.md for how long they are kept',
+      { queues: list(names), hint },
+      'stranded items: their consumer groups were removed from these queues',
     );
   }
 
   /** Counts and logs stranded items that are given up. */
   strandedDropped(queue_id: number, consumer_group: number, items: number, reason: string): void {
     this.#dropped_stranded.inc(items);
-    this.#logger.warn(
-      `queue ${queue_id}: ${items} unacknowledged items are no longer kept for consumer group ${consumer_group}, because ${reason}`,
-    );
+    this.#logger.warn({ queue: queue_id, consumer_group, items, reason }, 'gave up stranded items');
   }
 
-  /** Says it again only when it changes. */
-  #warn({ never_consumed }: RetentionResult): void {
-    const said = list(never_consumed.map(({ queue_id, consumer_group }) => `${queue_id} by group ${consumer_group}`));
-    if (said === this.#said) return;
-    this.#said = said;
-    if (said === '') return;
+  /** Logs the consumer groups that have never acknowledged an item, whenever that set changes. */
+  #reportUnconsumed({ never_consumed }: RetentionResult): void {
+    const summary = list(
+      never_consumed.map(({ queue_id, consumer_group }) => `${queue_id} (consumer group ${consumer_group})`),
+    );
+    if (summary === this.#logged_unconsumed) return;
+    this.#logged_unconsumed = summary;
+    if (summary === '') return;
+    const hint =
+      'the items are kept; check that the consumers are running. ' +
+      'store_unconsumed_hold_s applies only to a consumer group that has never polled this store';
     this.#logger.warn(
-      `queues with items that a configured consumer group never acknowledged: ${said}. The items are kept; check that ` +
-        'the consumers of the group run. store_unconsumed_hold_s applies only to a group that has never polled this store',
+      { queues: summary, hint },
+      'a configured consumer group has never acknowledged an item in these queues',
     );
   }
 }
 
-function indexedItems(machine: StoreStateMachine): number {
+/** Returns the number of items in all queue indexes. */
+export function indexedItems(machine: StoreStateMachine): number {
   let items = 0;
   for (const { index } of machine.queues()) items += index.items;
   return items;
 }
 
 function list(names: readonly string[]): string {
-  const more = names.length > NAMED_MAX ? ` and ${names.length - NAMED_MAX} more` : '';
-  return names.slice(0, NAMED_MAX).join(', ') + more;
+  const more = names.length > LISTED_MAX ? ` and ${names.length - LISTED_MAX} more` : '';
+  return names.slice(0, LISTED_MAX).join(', ') + more;
 }

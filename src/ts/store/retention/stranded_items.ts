@@ -1,11 +1,11 @@
 /**
- * Finds stranded items: unacknowledged items of a consumer group that the configuration no longer assigns to their queue.
- * Retention keeps them, and metrics and tools report them. Each replica works this out for itself, from its own configuration.
+ * Finds stranded items: unacknowledged items of a consumer group that the configuration no longer assigns to their
+ * queue. Retention keeps them, and metrics and tools report them. Each replica finds them from its own configuration.
  *
- * An item's mask usually names all 64 groups, so the item's pub decides how long it is kept:
+ * An item's mask usually names all 64 consumer groups, so the item's pub decides how long it is kept:
  *
- *   the group still subscribes to the pub, or the pub is gone and the group consumes others    until it is delivered
- *   the group has left the pub                                                                  a day, or until the disk is full
+ *   - Until it is delivered, if the group still subscribes to the pub, or the pub is gone and the group has others.
+ *   - For a day, or until the disk is full, if the group has left the pub.
  *
  * A queue with no consumer group at all keeps both kinds.
  */
@@ -18,13 +18,13 @@ import { firstReadable } from '../get/retained_range.js';
 import { CONSUMER_GROUP_MAX, CURSOR_NONE } from '../queue/cursors.js';
 import type { QueueState, StoreStateMachine } from '../state/state_machine.js';
 
-/** How long the backlog of a group that left a pub is kept: long enough to undo a mistake, without filling the disk for good. */
+/** How long the backlog of a consumer group that left a pub is kept: long enough to undo a mistake, but not forever. */
 export const UNSUBSCRIBED_HOLD_MS = 24 * 3_600_000;
 /** Items that one step of a scan reads from the index. */
 const SCAN_ITEMS_MAX = 1_024;
 /** After this time, a review takes only one step per queue in the search for former groups. */
 const SEARCH_MS_MAX = 250;
-/** Failed reads that end the search in a queue, so that a damaged item cannot block trimming for good. */
+/** The search in a queue ends after this many failed reads, so that a damaged item cannot block trimming forever. */
 const SEARCH_FAILURES_MAX = 60;
 /** Every possible consumer group id. */
 const ALL_GROUPS: readonly number[] = Array.from({ length: CONSUMER_GROUP_MAX }, (_, i) => i + 1);
@@ -65,7 +65,7 @@ interface FormerGroup {
 }
 
 interface QueueWatch {
-  /** Installing a checkpoint replaces this object. */
+  /** Used to detect a checkpoint install, which replaces the queue's state object. */
   readonly queue: QueueState;
   /** The configuration of the last review. */
   view: View | null;
@@ -142,7 +142,7 @@ export class StrandedItems {
       if (watch.view !== view) this.#reconfigure(queue, watch, view);
       for (const [consumer_group, { replicated_prev }] of queue.cursors.entries()) {
         if (replicated_prev === CURSOR_NONE) continue;
-        // A replica that catches up learns old cursors late. A reader whose group no pub lists holds nothing.
+        // A replica that is catching up learns old cursors late. A group that no pub lists keeps no items.
         if (view.isSubscribed(consumer_group) || watch.former.has(consumer_group)) {
           this.#track(queue, watch, view, consumer_group);
         }
@@ -187,7 +187,12 @@ export class StrandedItems {
         watch.former.delete(consumer_group);
         const items = former === undefined ? index.countAfter(cursors.of(consumer_group).prev) : itemsOf(former);
         if (items === 0 || configured.length === 0) continue;
-        this.#options.onDropped(queue_id, consumer_group, items, 'it is in consumer_ignore_consumer_group_ids');
+        this.#options.onDropped(
+          queue_id,
+          consumer_group,
+          items,
+          'the consumer group is in consumer_ignore_consumer_group_ids',
+        );
       } else if (former === undefined) {
         this.#track(queue, watch, view, consumer_group);
       } else {
@@ -264,7 +269,7 @@ export class StrandedItems {
     const { isDiskFull, now_ms, onDropped } = this.#options;
     const is_due = now_ms() - former.noticed_ms >= UNSUBSCRIBED_HOLD_MS;
     if (former.subscribed_items === 0 && former.unsubscribed_items > 0 && (is_due || isDiskFull())) {
-      const reason = is_due ? 'it left the queue a day ago' : 'it left the queue and the disk is full';
+      const reason = `the consumer group left the queue ${is_due ? 'a day ago' : 'and the disk is full'}`;
       onDropped(queue_id, consumer_group, former.unsubscribed_items, reason);
       former.unsubscribed_items = 0;
       former.left_at = CURSOR_NONE;
@@ -279,14 +284,14 @@ export class StrandedItems {
         start: { prev: CURSOR_NONE, next: from },
         items_max,
         bytes_max: Number.POSITIVE_INFINITY,
-        youngest: null,
+        cutoff: null,
         wants: (item) => {
           visit(item);
           return false;
         },
         value: (instance) => this.#options.log.value(queue.group, instance),
         expired: () => true,
-        is_followed: false,
+        is_reconciled: false,
       });
       return end.next;
     } catch (error) {

@@ -1,22 +1,30 @@
-/** The checks that an Add and a Get have in common: is the request for this store, and does this store lead the queue? */
+/**
+ * This folder holds the code that the RPC methods share. This file checks that a request is addressed to this store.
+ */
 import { RetCode } from '../../protocol/ret_code.js';
 import { type Refusal, refusal } from '../../replica/leadership/mastership.js';
 import type { StoreView } from '../config/store_view.js';
 
 export { checkMaster, type Refusal, refusal } from '../../replica/leadership/mastership.js';
 
-/** The part of a request that says where it belongs. */
+/** The address of a queue, as a request gives it. */
 export interface Destination {
   readonly topic_id: number;
   readonly store_id: number;
   readonly queue_id: number;
 }
 
-/** Checks topic, store and queue. Returns null if all are this store's. */
+/** Returns a refusal unless the request names this topic and store. */
+export function checkStore(
+  view: Pick<StoreView, 'topic_id' | 'store_id'>,
+  { topic_id, store_id }: Omit<Destination, 'queue_id'>,
+): Refusal | null {
+  if (topic_id !== view.topic_id) return refusal(RetCode.RANGE_TOPIC);
+  return store_id === view.store_id ? null : refusal(RetCode.RANGE_STORE);
+}
+
+/** Returns a refusal unless the request names this topic, this store and a configured queue. */
 export function checkDestination(view: StoreView, destination: Destination): Refusal | null {
   if (view.store_id === null) return refusal(RetCode.RANGE_ADDR);
-  if (destination.topic_id !== view.topic_id) return refusal(RetCode.RANGE_TOPIC);
-  if (destination.store_id !== view.store_id) return refusal(RetCode.RANGE_STORE);
-  if (!view.isValidQueue(destination.queue_id)) return refusal(RetCode.RANGE_PUB);
-  return null;
+  return checkStore(view, destination) ?? (view.isValidQueue(destination.queue_id) ? null : refusal(RetCode.RANGE_PUB));
 }

@@ -1,13 +1,17 @@
 /**
- * The bodies of the store's replies. A GetResponse is framed by hand: its items are copied once, from the stored bytes
- * into the reply, with only their cursor_id replaced.
+ * Encodes the store's replies. A GetResponse is framed by hand, so that each item is copied only once, from the stored
+ * bytes into the reply, with only its cursor_id replaced.
  *
  *   AddResponse  cursor_id 1 varint | redirect_addr 101 | cursor_runs 1000 repeated | sequenced 1001
  *   GetResponse  items 1 repeated   | prev_cursor_id 11 | next_cursor_id 12 | redirect_addr 101 | session 1000
  *
- * Every reply has a redirect_addr, empty if there is nowhere to go, as those of the original have.
+ * As in the C++ original, every reply has a redirect_addr, which is empty unless the client is redirected.
  */
-import { type CursorRun, encode, type Init, type Session } from '../../protocol/messages.js';
+import { PhxError } from '../../errors.js';
+import { type CursorRun, encode, type Init, type PartAnswer, type Session } from '../../protocol/messages.js';
+import { RetCode, TransportResult } from '../../protocol/ret_code.js';
+import { varintBytes, writeVarint } from '../../protocol/varint.js';
+import type { RpcAnswer } from '../../rpc/server/server.js';
 import type { StoreAddress } from '../config/store_view.js';
 import { copyBytes } from '../queue/copy_bytes.js';
 import { CURSOR_NONE, type CursorPair, cursorToWire } from '../queue/cursors.js';
@@ -18,24 +22,24 @@ const FIRST_CURSOR_TAG = 0x08;
 /** An empty redirect_addr, with its tag. */
 const NO_REDIRECT = Uint8Array.of(0xaa, 0x06, 0x00);
 const ITEM_TAG = 0x0a;
-/** Field 101 of a QItem as a varint: its tag takes two bytes. */
+/** The two-byte tag of cursor_id, which is varint field 101 of a QItem. */
 const CURSOR_TAG = [0xa8, 0x06] as const;
 const CURSOR_TAG_BYTES = 2;
 
-/** Body of the answer to an Add. `cursors` are those of all items, where they do not follow the first one by one. */
+/** Encodes the reply to an Add. `cursors` lists the cursor of every item, and is null if they are consecutive. */
 export function addReply(
   first_cursor: number | null,
   cursors: readonly number[] | null = null,
   sequenced = false,
 ): Uint8Array[] {
   const start = addReplyStart(first_cursor);
-  // What follows has higher field numbers.
+  // The second part has higher field numbers, so the concatenation is in field order.
   return cursors === null && !sequenced
     ? [start]
     : [start, encode('AddResponse', { cursor_runs: runsOf(cursors ?? []), sequenced: sequenced || undefined })];
 }
 
-/** The fields that every answer has, by hand: there is one for each Add. */
+/** Encodes the fields that every AddResponse has. The common case is written by hand, because it runs for each Add. */
 function addReplyStart(first_cursor: number | null): Uint8Array {
   if (first_cursor === null) return encode('AddResponse', { redirect_addr: {} });
   if (first_cursor === CURSOR_NONE) {
@@ -59,12 +63,12 @@ function runsOf(cursors: readonly number[]): CursorRun[] {
   return runs;
 }
 
-/** Body of a refusal, of an Add or of a Get. */
+/** Encodes a refusal. It has only redirect_addr, whose field number is the same in AddResponse and GetResponse. */
 export function refusalReply(redirect: StoreAddress | null): Uint8Array[] {
   return [encode('AddResponse', { redirect_addr: redirect ?? {} })];
 }
 
-/** Body of the answer to a Get; `frames` are from `frameItems`. */
+/** Encodes the reply to a Get. `frames` come from `frameItems`. */
 export function getReply(frames: readonly Uint8Array[], cursors: CursorPair, session?: Init<Session>): Uint8Array[] {
   const tail = encode('GetResponse', {
     prev_cursor_id: cursorToWire(cursors.prev),
@@ -75,7 +79,19 @@ export function getReply(frames: readonly Uint8Array[], cursors: CursorPair, ses
   return [...frames, tail];
 }
 
-/** The wanted items of a window, as a reply has them. */
+/** Converts the outcome of one part of an AddMany or GetMany, so that its failure does not fail the other parts. */
+export async function partReply(outcome: Promise<RpcAnswer>): Promise<PartAnswer> {
+  try {
+    const { result, body } = await outcome;
+    return { result, response: Buffer.concat(body) };
+  } catch (error) {
+    if (!(error instanceof PhxError)) throw error;
+    const result = error.code === 'PROTOBUF_PARSE' ? TransportResult.BAD_REQUEST : RetCode.SYS;
+    return { result, response: new Uint8Array() };
+  }
+}
+
+/** Encodes the items of a window that passed the filters as the `items` field of a GetResponse. */
 export function frameItems(window: ReadWindow, values: Values): Uint8Array {
   let total = 0;
   for (let i = 0; i < window.length; i += 1) {
@@ -102,26 +118,8 @@ export function frameItems(window: ReadWindow, values: Values): Uint8Array {
   return frame;
 }
 
-/** Bytes of an item once its cursor_id is replaced (or appended, where the sender gave none). */
+/** The size of an item after its cursor_id is replaced, or appended if the producer set none. */
 function stampedBytes({ lengths, cursors, cursor_starts, cursor_ends }: ReadWindow, i: number): number {
   const own_cursor_bytes = (cursor_ends[i] ?? 0) - (cursor_starts[i] ?? 0);
   return (lengths[i] ?? 0) - own_cursor_bytes + CURSOR_TAG_BYTES + varintBytes(cursors[i] ?? 0);
-}
-
-function varintBytes(value: number): number {
-  let bytes = 1;
-  for (let rest = value; rest >= 128; rest = Math.floor(rest / 128)) bytes += 1;
-  return bytes;
-}
-
-function writeVarint(target: Uint8Array, at: number, value: number): number {
-  let end = at;
-  let rest = value;
-  while (rest >= 128) {
-    target[end] = (rest % 128) | 0x80;
-    rest = Math.floor(rest / 128);
-    end += 1;
-  }
-  target[end] = rest;
-  return end + 1;
 }
