@@ -1,4 +1,4 @@
-/** Damage to a store's log that the log is certain to notice, and that no checksum can correct. */
+/** Damages a store's log in ways that the log always detects and that no checksum can correct. */
 import { open, readdir, readFile, rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { type Identity, logIdentity } from '../../src/ts/paxos/bootstrap/identity.js';
@@ -15,6 +15,7 @@ import {
 import { MARKS_NAME } from '../../src/ts/wal/format/marks.js';
 import { type ScannedRecord, scanSegment } from '../../src/ts/wal/format/segment_scan.js';
 
+/** The parts of a log that `rot` can damage. */
 export const ROTS = [
   'an entry',
   'a promise',
@@ -29,13 +30,13 @@ export type Rot = (typeof ROTS)[number];
 
 const GROUP = 0;
 
-interface Found extends ScannedRecord {
+interface LocatedRecord extends ScannedRecord {
   readonly segment: number;
 }
 
-/** Brings it about in the log of a store that does not run. Throws if there is nothing of the kind. */
-export async function rot(folder: string, identity: Identity, what: Rot): Promise<void> {
-  switch (what) {
+/** Damages one part of a stopped store's log. Throws if the log has no such part. */
+export async function rot(folder: string, identity: Identity, damage: Rot): Promise<void> {
+  switch (damage) {
     case 'an entry':
       return rotRecord(folder, identity, ({ kind, group }) => kind === RecordKind.entry && group === GROUP);
     case 'a promise':
@@ -66,7 +67,10 @@ export async function rot(folder: string, identity: Identity, what: Rot): Promis
   }
 }
 
-/** Flips the bits of `mask` in one byte of a file: two by default, which a checksum cannot correct. A second call undoes it. */
+/**
+ * Flips the bits of `mask` in one byte of a file. A checksum cannot correct the default, two bits. A second call undoes
+ * the first.
+ */
 export async function flip(path: string, at: number, mask = 0b11): Promise<void> {
   const file = await open(path, 'r');
   const { buffer } = await file.read(Buffer.alloc(1), 0, 1, at).finally(() => file.close());
@@ -79,13 +83,13 @@ export async function overwrite(path: string, at: number, bytes: Uint8Array): Pr
   await file.write(bytes, 0, bytes.length, at).finally(() => file.close());
 }
 
-/** Where the newest record is for which `wanted` holds: path, and the place of its first byte behind the header. */
-export async function placeOf(
+/** Returns the file and the body offset of the newest record that matches. */
+export async function findRecord(
   folder: string,
   identity: Identity,
-  wanted: (record: ScannedRecord) => boolean,
+  matches: (record: ScannedRecord) => boolean,
 ): Promise<{ path: string; at: number }> {
-  const found = (await recordsIn(folder, identity)).filter(wanted).at(-1);
+  const found = (await recordsIn(folder, identity)).filter(matches).at(-1);
   if (found === undefined) throw new Error('the log has no such record');
   return { path: join(folder, segmentName(found.segment)), at: found.offset + RECORD_HEADER_BYTES };
 }
@@ -93,11 +97,11 @@ export async function placeOf(
 async function rotRecord(
   folder: string,
   identity: Identity,
-  wanted: (record: ScannedRecord) => boolean,
+  matches: (record: ScannedRecord) => boolean,
   at = RECORD_HEADER_BYTES,
 ): Promise<void> {
-  const place = await placeOf(folder, identity, wanted);
-  await flip(place.path, place.at - RECORD_HEADER_BYTES + at);
+  const found = await findRecord(folder, identity, matches);
+  await flip(found.path, found.at - RECORD_HEADER_BYTES + at);
 }
 
 async function segmentsIn(folder: string): Promise<number[]> {
@@ -111,8 +115,8 @@ async function firstSegment(folder: string): Promise<number> {
   return first;
 }
 
-async function recordsIn(folder: string, identity: Identity): Promise<Found[]> {
-  const records: Found[] = [];
+async function recordsIn(folder: string, identity: Identity): Promise<LocatedRecord[]> {
+  const records: LocatedRecord[] = [];
   for (const segment of await segmentsIn(folder)) {
     const bytes = await readFile(join(folder, segmentName(segment)));
     const seed = segmentSeed(logIdentity(identity), segment);

@@ -13,10 +13,10 @@ import { RpcClient } from '../../src/ts/rpc/client/client.js';
 import { addBody, NO_CURSOR, STORE_ID, TOPIC_ID, testItem } from './requests.js';
 import type { StoreCluster } from './store_fixture.js';
 
-/** Answers of a replica that did nothing. */
-const NOTHING_HAPPENED: readonly number[] = [RetCode.NOT_MASTER, RetCode.NO_MASTER, RetCode.PROPOSE_FAST_REJECT];
+/** Return codes that guarantee that the request had no effect. */
+const RETRYABLE_CODES: readonly number[] = [RetCode.NOT_MASTER, RetCode.NO_MASTER, RetCode.PROPOSE_FAST_REJECT];
 
-/** Calls whichever replica is master. */
+/** A test client that sends each request to the current master of a cluster. */
 export class Caller {
   readonly #cluster: StoreCluster;
   readonly #client = new RpcClient();
@@ -31,7 +31,7 @@ export class Caller {
     return decode('AddResponse', await this.#call('Add', addBody(queue_id, items))).cursor_id;
   }
 
-  /** Makes the same Add so many times. */
+  /** Sends the same Add `times` times. */
   async addRepeatedly(body: Uint8Array, times: number): Promise<void> {
     for (let time = 0; time < times; time += 1) await this.#call('Add', body);
   }
@@ -42,7 +42,7 @@ export class Caller {
     return decode('GetResponse', await this.#call('Get', body));
   }
 
-  /** Everything that is not acknowledged: one Get may stop early, at its time limit. */
+  /** Returns all unacknowledged items. It loops because one Get may stop early at its time limit. */
   async getAll(queue_id: number): Promise<{ prev: bigint; items: [bigint, string][] }> {
     const first = await this.get(queue_id, NO_CURSOR, NO_CURSOR);
     const items = delivered(first);
@@ -54,35 +54,35 @@ export class Caller {
   }
 
   /**
-   * Asks whoever leads to let another replica lead, that at `place` (from 1) or any; resolves to how many Paxos groups are led by
-   * others now.
+   * Asks every master to transfer leadership to `replica` (numbered from 1; 0 means any). Returns the number of Paxos
+   * groups that moved.
    */
-  async handOver(place = 0): Promise<number> {
-    const body = encode('HandOverRequest', { topic_id: TOPIC_ID, store_id: STORE_ID, group_ids: [], place });
+  async handOver(replica = 0): Promise<number> {
+    const body = encode('HandOverRequest', { topic_id: TOPIC_ID, store_id: STORE_ID, group_ids: [], place: replica });
     let handed_over = 0;
     for (const address of this.#cluster.addresses) {
-      const answer = await this.#tryAt(address, 'HandOver', body);
-      if (answer !== null) handed_over += decode('HandOverResponse', answer).handed_over.length;
+      const reply = await this.#tryAt(address, 'HandOver', body);
+      if (reply !== null) handed_over += decode('HandOverResponse', reply).handed_over.length;
     }
     return handed_over;
   }
 
   async #call(method: string, body: Uint8Array): Promise<Uint8Array> {
-    let answer: Uint8Array | null = null;
+    let reply: Uint8Array | null = null;
     await this.#cluster.until(`${method} is answered`, async () => {
-      for (const address of this.#cluster.addresses) answer ??= await this.#tryAt(address, method, body);
-      return answer !== null;
+      for (const address of this.#cluster.addresses) reply ??= await this.#tryAt(address, method, body);
+      return reply !== null;
     });
-    return answer ?? Buffer.alloc(0);
+    return reply ?? Buffer.alloc(0);
   }
 
-  /** Null if this replica is not master, has too much to do or does not run; nothing has happened then. */
+  /** Returns null if the replica is not master, is overloaded or is down. The request had no effect in those cases. */
   async #tryAt(address: Addr, method: string, body: Uint8Array): Promise<Uint8Array | null> {
     try {
-      const { result, body: answer } = await this.#client.call(address, 'store', method, body);
-      if (NOTHING_HAPPENED.includes(result)) return null;
+      const { result, body: reply } = await this.#client.call(address, 'store', method, body);
+      if (RETRYABLE_CODES.includes(result)) return null;
       if (result !== RetCode.OK) throw new Error(`${method}: ${result}`);
-      return answer;
+      return reply;
     } catch (error) {
       if (error instanceof PhxError && error.code === 'RPC_CONNECT') return null;
       throw error;
@@ -90,14 +90,14 @@ export class Caller {
   }
 }
 
-function delivered(answer: GetResponse): [bigint, string][] {
-  return answer.items.map((item) => [item.cursor_id, Buffer.from(item.buffer).toString()]);
+function delivered(reply: GetResponse): [bigint, string][] {
+  return reply.items.map((item) => [item.cursor_id, Buffer.from(item.buffer).toString()]);
 }
 
-/** Adds more than is worth a checkpoint, and acknowledges all but the last item; its cursor. */
-export async function consumed(caller: Caller): Promise<bigint> {
-  // The feature level record is never needed again. In a very short log, dropping it would justify a checkpoint before the
-  // acknowledgement, and too little would follow for another one.
+/** Adds enough data to trigger a checkpoint, acknowledges all but the last item, and returns that item's cursor. */
+export async function fillAndConsume(caller: Caller): Promise<bigint> {
+  // The feature level record is never needed again. In a very short log, dropping it alone would trigger a checkpoint
+  // before the acknowledgement, and too little data would follow to trigger a second one.
   for (let i = 0; i < 24; i += 1) await caller.add(0, ['small']);
   const megabyte = 'x'.repeat(1024 * 1024);
   for (let i = 0; i < 10; i += 1) await caller.add(0, [`${i} ${megabyte}`]);
@@ -108,6 +108,7 @@ export async function consumed(caller: Caller): Promise<bigint> {
   return last;
 }
 
+/** The first instance of Paxos group 0 that a replica's log still holds. */
 export async function firstRetained(cluster: StoreCluster, replica: number): Promise<number> {
   const page = await fetch(`http://127.0.0.1:${cluster.store(replica).admin_port}/metrics`);
   return Number(/^phxqueue_paxos_first_retained_instance\{group="0"\} (\d+)$/m.exec(await page.text())?.[1]);

@@ -1,4 +1,4 @@
-/** Stores whose logs are damaged while they do not run, with real files. One test at a time: they wait for many syncs. */
+/** Damages the log files of stopped stores. The tests are serial because they wait for many disk syncs. */
 import { readdir, rename, rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import test, { type ExecutionContext } from 'ava';
@@ -8,8 +8,8 @@ import { NODE_GROUP } from '../../src/ts/paxos/bootstrap/node_records.js';
 import { RecordKind } from '../../src/ts/wal/engine.js';
 import { openPortable } from '../../src/ts/wal/portable.js';
 import { append } from '../wal/fixture.js';
-import { flip, placeOf, ROTS, type Rot, rot } from './bit_rot.js';
-import { Caller, consumed, firstRetained } from './caller.js';
+import { findRecord, flip, ROTS, type Rot, rot } from './bit_rot.js';
+import { Caller, fillAndConsume, firstRetained } from './caller.js';
 import { StoreCluster } from './store_fixture.js';
 
 function identityOf(replica: number): Identity {
@@ -20,7 +20,7 @@ function logOf(cluster: StoreCluster, replica: number): string {
   return join(cluster.dataFolder(replica), 'log');
 }
 
-async function setAside(cluster: StoreCluster, replica: number): Promise<string[]> {
+async function quarantinedLogs(cluster: StoreCluster, replica: number): Promise<string[]> {
   const names = await readdir(cluster.dataFolder(replica));
   return names.filter((name) => name.startsWith('log.damaged-')).map((name) => join(cluster.dataFolder(replica), name));
 }
@@ -29,38 +29,38 @@ async function page(cluster: StoreCluster, replica: number, path: string): Promi
   return (await fetch(`http://127.0.0.1:${cluster.store(replica).admin_port}${path}`)).text();
 }
 
-async function damage(cluster: StoreCluster, replica: number, what: Rot): Promise<void> {
+async function damage(cluster: StoreCluster, replica: number, part: Rot): Promise<void> {
   await cluster.store(replica).close();
-  await rot(logOf(cluster, replica), identityOf(replica), what);
+  await rot(logOf(cluster, replica), identityOf(replica), part);
 }
 
-/** It comes back with another log, votes, and the damaged one is there still. */
-async function comesBack(t: ExecutionContext, cluster: StoreCluster, replica: number, what: string): Promise<void> {
+/** Asserts that a replica quarantines its damaged log, starts a new one and becomes a voter again. */
+async function assertRejoins(t: ExecutionContext, cluster: StoreCluster, replica: number, part: string): Promise<void> {
   const store = await cluster.startOne(replica);
-  const [folder] = await setAside(cluster, replica);
-  t.truthy(folder, what);
-  await cluster.until(`replica ${replica} is ready after damage of ${what}`, () => store.ready().ok);
+  const [folder] = await quarantinedLogs(cluster, replica);
+  t.truthy(folder, part);
+  await cluster.until(`replica ${replica} is ready after damage of ${part}`, () => store.ready().ok);
   t.regex(cluster.lines.join('\n'), new RegExp(`${replica} ERROR THE LOG WAS DAMAGED .* set aside as ${folder}`));
   t.regex(await page(cluster, replica, '/metrics'), /^phxqueue_log_set_aside 1$/m);
   await rm(folder ?? '', { recursive: true });
   t.regex(await page(cluster, replica, '/metrics'), /^phxqueue_log_set_aside 0$/m);
 }
 
-test.serial('a store comes back as a voter after any damage of its log, and nothing is lost', async (t) => {
+test.serial('a replica rejoins as a voter after each kind of log damage, and no item is lost', async (t) => {
   const topic = { store_make_cp_interval_s: 1, store_paxos_hold_log_count: 0 };
   const cluster = await StoreCluster.start(t, { replicas: 3, topic });
   const caller = new Caller(t, cluster);
-  await consumed(caller);
+  await fillAndConsume(caller);
   const texts = ['kept'];
-  for (const [index, what] of ROTS.entries()) {
+  for (const [index, part] of ROTS.entries()) {
     const replica = index % 3;
-    if (what === 'a checkpoint') {
-      await cluster.until('it has one', async () => (await firstRetained(cluster, replica)) > 1);
+    if (part === 'a checkpoint') {
+      await cluster.until('the replica has a checkpoint', async () => (await firstRetained(cluster, replica)) > 1);
     }
-    await damage(cluster, replica, what);
-    texts.push(what);
-    await caller.add(0, [what]);
-    await comesBack(t, cluster, replica, what);
+    await damage(cluster, replica, part);
+    texts.push(part);
+    await caller.add(0, [part]);
+    await assertRejoins(t, cluster, replica, part);
   }
   await cluster.store(0).close();
   t.deepEqual(
@@ -70,42 +70,45 @@ test.serial('a store comes back as a voter after any damage of its log, and noth
   t.deepEqual(cluster.fatal, []);
 });
 
-test.serial('entries that are known to be chosen are fetched again, on two of three stores at once', async (t) => {
-  const cluster = await StoreCluster.start(t, { replicas: 3 });
-  const caller = new Caller(t, cluster);
-  const texts = Array.from({ length: 40 }, (_, i) => `item ${i}`);
-  for (const text of texts) await caller.add(0, [text]);
-  await cluster.close();
-  for (const [replica, instances] of [
-    [0, [20, 21, 25]],
-    [1, [18, 20]],
-  ] as const) {
-    for (const instance of instances) {
-      const { path, at } = await placeOf(logOf(cluster, replica), identityOf(replica), (record) => {
-        return record.kind === RecordKind.entry && record.group === 0 && record.instance === instance;
-      });
-      await flip(path, at);
+test.serial(
+  'damaged entries that are known to be chosen are fetched again, on two of three replicas at once',
+  async (t) => {
+    const cluster = await StoreCluster.start(t, { replicas: 3 });
+    const caller = new Caller(t, cluster);
+    const texts = Array.from({ length: 40 }, (_, i) => `item ${i}`);
+    for (const text of texts) await caller.add(0, [text]);
+    await cluster.close();
+    for (const [replica, instances] of [
+      [0, [20, 21, 25]],
+      [1, [18, 20]],
+    ] as const) {
+      for (const instance of instances) {
+        const { path, at } = await findRecord(logOf(cluster, replica), identityOf(replica), (record) => {
+          return record.kind === RecordKind.entry && record.group === 0 && record.instance === instance;
+        });
+        await flip(path, at);
+      }
     }
-  }
-  await cluster.startAll();
-  const lines = cluster.lines.join('\n');
-  for (const line of [/0 INFO group 0: instances 20 to 21,/, /0 INFO .* 25 to 25,/, /1 INFO .* 18 to 18,/]) {
-    t.regex(lines, line);
-  }
-  for (const replica of [0, 1]) t.deepEqual(await setAside(cluster, replica), []);
-  // The third one goes: what was fetched is as good as any, also after another start.
-  await cluster.store(2).close();
-  const held = async (): Promise<string[]> => (await caller.getAll(0)).items.map(([, text]) => text);
-  t.deepEqual(await held(), texts);
-  await cluster.close();
-  cluster.lines.length = 0;
-  await cluster.startAll();
-  t.false(cluster.lines.some((line) => /damaged/.test(line)));
-  t.deepEqual(await held(), texts);
-});
+    await cluster.startAll();
+    const lines = cluster.lines.join('\n');
+    for (const line of [/0 INFO group 0: instances 20 to 21,/, /0 INFO .* 25 to 25,/, /1 INFO .* 18 to 18,/]) {
+      t.regex(lines, line);
+    }
+    for (const replica of [0, 1]) t.deepEqual(await quarantinedLogs(cluster, replica), []);
+    // The fetched entries must suffice without the undamaged replica, even after another restart.
+    await cluster.store(2).close();
+    const storedTexts = async (): Promise<string[]> => (await caller.getAll(0)).items.map(([, text]) => text);
+    t.deepEqual(await storedTexts(), texts);
+    await cluster.close();
+    cluster.lines.length = 0;
+    await cluster.startAll();
+    t.false(cluster.lines.some((line) => /damaged/.test(line)));
+    t.deepEqual(await storedTexts(), texts);
+  },
+);
 
 test.serial(
-  'three stores that each lack another entry fetch them from each other, and all votes are given again',
+  'three replicas with different damaged entries fetch them from each other, and all vote again',
   async (t) => {
     const cluster = await StoreCluster.start(t, { replicas: 3 });
     const caller = new Caller(t, cluster);
@@ -119,7 +122,7 @@ test.serial(
       [1, 23],
       [2, 21],
     ] as const) {
-      const { path, at } = await placeOf(logOf(cluster, replica), identityOf(replica), (record) => {
+      const { path, at } = await findRecord(logOf(cluster, replica), identityOf(replica), (record) => {
         return record.kind === RecordKind.entry && record.group === 0 && record.instance === instance;
       });
       await flip(path, at);
@@ -130,12 +133,12 @@ test.serial(
       (await caller.getAll(0)).items.map(([, text]) => text),
       [...texts, 'after that'],
     );
-    for (const replica of [0, 1, 2]) t.deepEqual(await setAside(cluster, replica), []);
+    for (const replica of [0, 1, 2]) t.deepEqual(await quarantinedLogs(cluster, replica), []);
   },
 );
 
 test.serial(
-  'stores whose logs were all damaged wait, and form nothing; with their logs back all is there',
+  'replicas whose logs are all damaged do not bootstrap a new cluster, and recover once the logs are restored',
   async (t) => {
     const cluster = await StoreCluster.start(t, { replicas: 3 });
     await new Caller(t, cluster).add(0, ['one', 'two']);
@@ -143,27 +146,27 @@ test.serial(
     const isEntry = ({ kind, group }: { kind: number; group: number }): boolean => {
       return kind === RecordKind.entry && group === 0;
     };
-    const places = await Promise.all([0, 1, 2].map((i) => placeOf(logOf(cluster, i), identityOf(i), isEntry)));
-    for (const { path, at } of places) await flip(path, at);
+    const records = await Promise.all([0, 1, 2].map((i) => findRecord(logOf(cluster, i), identityOf(i), isEntry)));
+    for (const { path, at } of records) await flip(path, at);
     for (const replica of [0, 1, 2]) await cluster.startOne(replica);
     for (const replica of [0, 1, 2]) {
-      await cluster.until('all have met', () =>
+      await cluster.until('all replicas have connected', () =>
         /in: it joins that one, and never/.test(cluster.store(replica).ready().reason),
       );
-      const [folder] = await setAside(cluster, replica);
+      const [folder] = await quarantinedLogs(cluster, replica);
       t.regex(await page(cluster, replica, '/readyz'), new RegExp(`a damaged log was set aside as ${folder}`));
     }
     await cluster.haltAll();
-    // Started again they go on waiting.
+    // They keep waiting after a restart.
     for (const replica of [0, 1, 2]) await cluster.startOne(replica);
     for (const replica of [0, 1, 2]) {
-      await cluster.until('all have met', () =>
+      await cluster.until('all replicas have connected', () =>
         /in: it joins that one, and never/.test(cluster.store(replica).ready().reason),
       );
     }
     await cluster.close();
-    for (const [replica, { path, at }] of places.entries()) {
-      const [folder = ''] = await setAside(cluster, replica);
+    for (const [replica, { path, at }] of records.entries()) {
+      const [folder = ''] = await quarantinedLogs(cluster, replica);
       await rm(logOf(cluster, replica), { recursive: true });
       await rename(folder, logOf(cluster, replica));
       await flip(path, at);
@@ -177,24 +180,25 @@ test.serial(
   },
 );
 
-test.serial('a second damaged log is not set aside while the first one is there', async (t) => {
+test.serial('a second damaged log is not quarantined while the first one still exists', async (t) => {
   const cluster = await StoreCluster.start(t, { replicas: 3 });
   await new Caller(t, cluster).add(0, ['one']);
   await damage(cluster, 2, 'an entry');
   const joined = await cluster.startOne(2);
-  await cluster.until('it is ready', () => joined.ready().ok);
+  await cluster.until('the replica is ready', () => joined.ready().ok);
   await damage(cluster, 2, 'an entry');
-  const before = await setAside(cluster, 2);
+  const before = await quarantinedLogs(cluster, 2);
   await t.throwsAsync(cluster.startOne(2), {
     code: 'LOG_CORRUPT',
-    message: /may have held a vote; it is not set aside, because .*log\.damaged-.* is still there.* delete that folder/,
+    message:
+      /may have storedTexts a vote; it is not set aside, because .*log\.damaged-.* is still there.* delete that folder/,
   });
-  t.deepEqual(await setAside(cluster, 2), before);
+  t.deepEqual(await quarantinedLogs(cluster, 2), before);
   await rm(before[0] ?? '', { recursive: true });
-  await comesBack(t, cluster, 2, 'an entry');
+  await assertRejoins(t, cluster, 2, 'an entry');
 });
 
-test.serial('where it is switched off, or the store is alone, a damaged log is refused as it is', async (t) => {
+test.serial('a replica refuses to start with a damaged log if quarantine is disabled or it has no peers', async (t) => {
   for (const [replicas, store_keys] of [
     [1, ''],
     [3, 'SetAsideDamage = 0'],
@@ -202,12 +206,12 @@ test.serial('where it is switched off, or the store is alone, a damaged log is r
     const cluster = await StoreCluster.start(t, { replicas, store_keys });
     await new Caller(t, cluster).add(0, ['one']);
     await damage(cluster, 0, 'an entry');
-    await t.throwsAsync(cluster.startOne(0), { code: 'LOG_CORRUPT', message: /may have held a vote$/ });
+    await t.throwsAsync(cluster.startOne(0), { code: 'LOG_CORRUPT', message: /may have storedTexts a vote$/ });
     t.deepEqual((await readdir(cluster.dataFolder(0))).sort(), ['identity.json', 'log']);
   }
 });
 
-test.serial('a log of newer software is not damaged', async (t) => {
+test.serial('a log written by a newer release is not treated as damaged', async (t) => {
   const cluster = await StoreCluster.start(t, { replicas: 3 });
   await cluster.close();
   const log = await openPortable({ folder: logOf(cluster, 0), identity: logIdentity(identityOf(0)) });

@@ -4,9 +4,9 @@ import type { InstanceBounds, LogEngine, LogEntry, LogRecord, LogStats } from '.
 /** A log whose disk can be made to fail. */
 export class FailingLog implements LogEngine {
   readonly #log: LogEngine;
-  /** True: every write fails from now on. */
+  /** While true, every write fails. */
   broken = false;
-  /** True: the log reports that it has no room for another segment. */
+  /** While true, the log reports that it has no space for another segment. */
   is_full = false;
 
   constructor(log: LogEngine) {

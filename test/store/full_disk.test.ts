@@ -42,22 +42,22 @@ test('a full disk refuses new items and accepts retries', async (t) => {
   };
   log.is_full = true;
   t.is(await add(0), RetCode.PROPOSE_FAST_REJECT);
-  t.is(await add(1, 0), RetCode.PROPOSE_FAST_REJECT, 'a new item cannot travel with a retry');
+  t.is(await add(1, 0), RetCode.PROPOSE_FAST_REJECT, 'a new item is refused even together with a retry');
   t.is(await add(1, 2), RetCode.OK);
   log.is_full = false;
   t.is(await add(0), RetCode.OK);
 });
 
-test('one full disk of three hands its group over, Adds go on, and the group returns with the space', async (t) => {
+test('a master with a full disk transfers leadership, Adds continue, and leadership returns once space is free', async (t) => {
   const { cluster, logs } = await start(t, 3);
-  const [home] = logs;
-  if (home === undefined) return t.fail('the cluster has a replica');
-  home.is_full = true;
+  const [preferred_leader_log] = logs;
+  if (preferred_leader_log === undefined) return t.fail('the cluster has a replica');
+  preferred_leader_log.is_full = true;
   t.is(await new Caller(t, cluster).add(0, ['accepted by another master']), 1n);
   t.false(await leads(cluster, 0));
   await cluster.until('the log names the cause', () =>
     cluster.lines.some((line) => /^0 INFO mastership: handed group 0 .* disk of this replica is full/.test(line)),
   );
-  home.is_full = false;
-  await cluster.until('the group is home again', () => leads(cluster, 0));
+  preferred_leader_log.is_full = false;
+  await cluster.until('the preferred leader leads again', () => leads(cluster, 0));
 });

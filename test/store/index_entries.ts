@@ -1,7 +1,7 @@
 import type { IndexEntry, QueueIndex } from '../../src/ts/store/queue/queue_index.js';
 import { ReadWindow } from '../../src/ts/store/queue/read_window.js';
 
-/** Up to `items_max` entries with a cursor above `cursor`, until their items reach `bytes_max`, read in windows as Gets do. */
+/** Reads the index entries after `cursor` in windows, as a Get does, until `items_max` or `bytes_max` is reached. */
 export function entriesAfter(
   index: QueueIndex,
   cursor = 0,

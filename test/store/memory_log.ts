@@ -4,22 +4,22 @@ import { batchValue } from '../../src/ts/paxos/core/value.js';
 import { commandsIn } from '../../src/ts/paxos/driver/recovery.js';
 import type { Applied, Mastership, Replica, ReplicatedLog, StateMachine } from '../../src/ts/paxos/replicated_log.js';
 
-interface Waiting {
+interface PendingProposal {
   readonly bytes: Buffer;
   readonly resolve: (applied: Applied) => void;
 }
 
 /**
- * A replicated log of one replica in memory. As the real one does, it puts all proposals that wait into one instance,
- * behind bytes of its own, and applies them at once. Knobs play followers, lost leases and failed proposals.
+ * An in-memory replicated log with one replica. Like the real log, it batches all pending proposals into one value,
+ * after a header, and applies them together. Its public fields simulate followers, lost leases and failed proposals.
  */
 export class MemoryLog implements ReplicatedLog {
   readonly self = 1;
   readonly replicas: readonly Replica[];
   readonly groups: number;
-  /** What `mastership` says; a function can count calls or change its mind. */
+  /** Supplies the result of `mastership`. It is a function so that a test can change the role between calls. */
   role: () => Mastership = () => ({ role: 'master' });
-  /** What the next proposals fail with. */
+  /** While set, every proposal is rejected with this error. */
   failure: PhxError | null = null;
   /** True makes reads asynchronous, as those from disk are. */
   slow_reads = false;
@@ -28,7 +28,7 @@ export class MemoryLog implements ReplicatedLog {
   proposals = 0;
   readonly #machine: StateMachine;
   readonly #values: Map<number, Buffer>[];
-  readonly #waiting: Waiting[][];
+  readonly #waiting: PendingProposal[][];
 
   constructor(machine: StateMachine, groups: number, replicas: readonly Replica[]) {
     this.#machine = machine;

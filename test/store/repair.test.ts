@@ -1,4 +1,7 @@
-/** Stores that repair damage in two of three logs at once, with real files. One test at a time: they wait for many syncs. */
+/**
+ * Repairs damage in the log files of two of three replicas at once. The tests are serial because they wait for many
+ * disk syncs.
+ */
 import { readdir, readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import test, { type ExecutionContext } from 'ava';
@@ -9,28 +12,28 @@ import { RECORD_HEADER_BYTES } from '../../src/ts/wal/format/format.js';
 import type { ScannedRecord } from '../../src/ts/wal/format/segment_scan.js';
 import { walTool } from '../cli/wal_tool/fixture.js';
 import { type EngineName, engines } from '../wal/fixture.js';
-import { flip, overwrite, placeOf } from './bit_rot.js';
-import { Caller, consumed, firstRetained } from './caller.js';
+import { findRecord, flip, overwrite } from './bit_rot.js';
+import { Caller, fillAndConsume, firstRetained } from './caller.js';
 import { StoreCluster } from './store_fixture.js';
 
 const ONE_BIT = 0x10;
-const TWO = [0, 1];
+const DAMAGED_REPLICAS = [0, 1];
 const LARGE_ITEM = 'large '.repeat(2_000);
 
-type Wanted = (record: ScannedRecord) => boolean;
+type RecordFilter = (record: ScannedRecord) => boolean;
 
-const isEntry: Wanted = ({ kind, group }) => kind === RecordKind.entry && group === 0;
-const isLarge: Wanted = (record) => isEntry(record) && record.body_bytes > LARGE_ITEM.length;
-const isChunk: Wanted = ({ group }) => group === shadowGroupOf(0);
+const isEntry: RecordFilter = ({ kind, group }) => kind === RecordKind.entry && group === 0;
+const isLarge: RecordFilter = (record) => isEntry(record) && record.body_bytes > LARGE_ITEM.length;
+const isChunk: RecordFilter = ({ group }) => group === shadowGroupOf(0);
 
-function isState(of_group: number, slot: number): Wanted {
+function isState(of_group: number, slot: number): RecordFilter {
   return ({ kind, group, instance }) => kind === RecordKind.state && group === of_group && instance === slot;
 }
 
-/** The path of the newest such record, and the offset of its body. */
-function find(cluster: StoreCluster, replica: number, wanted: Wanted): Promise<{ path: string; at: number }> {
+/** Returns the file and the body offset of the newest record that matches. */
+function find(cluster: StoreCluster, replica: number, matches: RecordFilter): Promise<{ path: string; at: number }> {
   const identity = { cluster: 'test/store/1', replica: replica + 1, groups: 1 };
-  return placeOf(join(cluster.dataFolder(replica), 'log'), identity, wanted);
+  return findRecord(join(cluster.dataFolder(replica), 'log'), identity, matches);
 }
 
 async function start(t: ExecutionContext, engine: EngineName, replicas = 3, topic = {}): Promise<StoreCluster> {
@@ -53,7 +56,7 @@ async function metric(cluster: StoreCluster, replica: number, name: string): Pro
   );
 }
 
-/** The store serves exactly these items, and no replica has given its log up. */
+/** Asserts that the store serves exactly these items, and that no replica has quarantined its log. */
 async function assertServes(t: ExecutionContext, cluster: StoreCluster, texts: readonly string[]): Promise<void> {
   const { items } = await new Caller(t, cluster).getAll(0);
   t.deepEqual(
@@ -71,9 +74,9 @@ async function assertServes(t: ExecutionContext, cluster: StoreCluster, texts: r
 
 async function withCheckpoint(t: ExecutionContext, engine: EngineName): Promise<StoreCluster> {
   const cluster = await start(t, engine, 3, { store_make_cp_interval_s: 1, store_paxos_hold_log_count: 0 });
-  await consumed(new Caller(t, cluster));
-  for (const replica of TWO)
-    await cluster.until('it has a checkpoint', async () => (await firstRetained(cluster, replica)) > 1);
+  await fillAndConsume(new Caller(t, cluster));
+  for (const replica of DAMAGED_REPLICAS)
+    await cluster.until('the replica has a checkpoint', async () => (await firstRetained(cluster, replica)) > 1);
   return cluster;
 }
 
@@ -91,14 +94,14 @@ for (const engine of engines) {
     ];
     for (const in_header of [true, false]) {
       await cluster.close();
-      for (const replica of TWO) {
-        const places = await Promise.all(kinds.map((wanted) => find(cluster, replica, wanted)));
-        for (const [index, { path, at }] of places.entries()) {
+      for (const replica of DAMAGED_REPLICAS) {
+        const records = await Promise.all(kinds.map((matches) => find(cluster, replica, matches)));
+        for (const [index, { path, at }] of records.entries()) {
           await flip(path, in_header ? at - RECORD_HEADER_BYTES + 6 * index + replica : at + replica, ONE_BIT);
         }
       }
       await cluster.startAll();
-      for (const replica of TWO)
+      for (const replica of DAMAGED_REPLICAS)
         t.is(await metric(cluster, replica, 'phxqueue_log_repairs_total{source="checksum"}'), kinds.length);
       await assertServes(t, cluster, ['kept']);
     }
@@ -109,18 +112,18 @@ for (const engine of engines) {
     const caller = new Caller(t, cluster);
     const texts = Array.from({ length: 30 }, (_, index) => `item ${index}`);
     for (const text of texts) await caller.add(0, [text]);
-    // After a restart the marks cover all of these records, and no value is in memory.
+    // After a restart, the high-water marks cover all of these records and no value is cached.
     await cluster.close();
     await cluster.startAll();
-    for (const replica of TWO) {
+    for (const replica of DAMAGED_REPLICAS) {
       const applied = await metric(cluster, replica, 'phxqueue_paxos_applied_instance{group="0"}');
       const item = await find(cluster, replica, (record) => isEntry(record) && record.instance === applied - 15);
       const chunk = await find(cluster, replica, isChunk);
       await overwrite(item.path, item.at - (item.at % 512), Buffer.alloc(512));
       await overwrite(chunk.path, chunk.at - RECORD_HEADER_BYTES, Buffer.alloc(64));
     }
-    for (const replica of TWO) {
-      await cluster.until('a pass is over and left nothing', async () => {
+    for (const replica of DAMAGED_REPLICAS) {
+      await cluster.until('a scrub pass has finished and no damage remains', async () => {
         const passes = await metric(cluster, replica, 'phxqueue_log_scrub_passes_total');
         return passes > 0 && (await metric(cluster, replica, 'phxqueue_log_unrepaired_damage')) === 0;
       });
@@ -131,7 +134,7 @@ for (const engine of engines) {
       );
     }
     await cluster.haltAll();
-    for (const replica of TWO) t.is((await walTool('verify', cluster.dataFolder(replica))).status, 0);
+    for (const replica of DAMAGED_REPLICAS) t.is((await walTool('verify', cluster.dataFolder(replica))).status, 0);
     await cluster.startAll();
     await assertServes(t, cluster, ['kept', ...texts]);
   });
@@ -143,7 +146,7 @@ test.serial('a large entry is fetched if it is known to be chosen, and corrected
   const texts = [LARGE_ITEM, 'small', `${LARGE_ITEM}last`];
   for (const text of texts) await caller.add(0, [text]);
   await cluster.close();
-  for (const replica of TWO) {
+  for (const replica of DAMAGED_REPLICAS) {
     const last = await find(cluster, replica, isLarge);
     const first = await find(
       cluster,
@@ -153,7 +156,7 @@ test.serial('a large entry is fetched if it is known to be chosen, and corrected
     for (const { path, at } of [first, last]) await flip(path, at + 5_000, ONE_BIT);
   }
   await cluster.startAll();
-  for (const replica of TWO)
+  for (const replica of DAMAGED_REPLICAS)
     t.regex(cluster.lines.join('\n'), new RegExp(`${replica} INFO .* which are damaged, are fetched`));
   await assertServes(t, cluster, texts);
 });
@@ -175,7 +178,7 @@ test.serial(
   },
 );
 
-test.serial('a store without peers corrects a large entry, at its start and when a Get meets it', async (t) => {
+test.serial('a store without peers corrects a large entry, both at start-up and when a Get reads it', async (t) => {
   const cluster = await start(t, 'portable', 1);
   const caller = new Caller(t, cluster);
   const texts = [LARGE_ITEM, 'a', 'b', 'c'];
@@ -187,7 +190,7 @@ test.serial('a store without peers corrects a large entry, at its start and when
   await flip(path, at + 200, ONE_BIT);
   await t.throwsAsync(caller.getAll(0), { message: 'Get: -10320' });
   await cluster.until(
-    'both are corrected',
+    'both bit flips are corrected',
     async () => (await metric(cluster, 0, 'phxqueue_log_repairs_total{source="checksum"}')) === 2,
   );
   await assertServes(t, cluster, texts);

@@ -1,5 +1,3 @@
-/** Three replicas with the state machine of a store in this process, over real sockets and files. */
-
 import { cpSync, mkdtempSync, renameSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { basename, join } from 'node:path';
@@ -34,9 +32,10 @@ interface Running {
   readonly machine: StoreStateMachine;
 }
 
-/** What becomes of a message; null: it is lost. */
+/** Intercepts a message between replicas. It returns the message to deliver, or null to drop it. */
 export type Filter = (from: number, to: number, received: GroupMessage) => GroupMessage | null;
 
+/** Three in-process Paxos nodes with the store's state machine, over real sockets and files. */
 export class Replicas {
   readonly #folder: string;
   readonly #replicas: readonly Replica[];
@@ -54,23 +53,23 @@ export class Replicas {
   static async start(t: ExecutionContext): Promise<Replicas> {
     const folder = mkdtempSync(join(tmpdir(), 'phxqueue-replicas-'));
     const ports = await freePorts(3);
-    const made = new Replicas(
+    const cluster = new Replicas(
       folder,
       ports.map((paxos_port, index) => ({ id: index + 1, host: HOST, paxos_port })),
     );
     t.teardown(async () => {
-      if (!t.passed) t.log(made.#account());
-      for (const id of [...made.running.keys()]) await made.stop(id);
+      if (!t.passed) t.log(cluster.#diagnostics());
+      for (const id of [...cluster.running.keys()]) await cluster.stop(id);
       rmSync(folder, { recursive: true, force: true });
-      if (made.failures.length > 0) throw new Error(`failures: ${made.failures.join('; ')}`);
+      if (cluster.failures.length > 0) throw new Error(`failures: ${cluster.failures.join('; ')}`);
     });
-    for (const id of [1, 2, 3]) await made.start(id);
-    return made;
+    for (const id of [1, 2, 3]) await cluster.start(id);
+    return cluster;
   }
 
   at(id: number): Running {
     const running = this.running.get(id);
-    if (running === undefined) throw new Error(`replica ${id} does not run`);
+    if (running === undefined) throw new Error(`replica ${id} is not running`);
     return running;
   }
 
@@ -88,7 +87,7 @@ export class Replicas {
       checkpoints: { instances_min: 1, bytes_min: 1, held_instances_max: 0, held_bytes_max: 0 },
       propose_timeout_ms: 20_000,
       logger: lineLogger((_level, line) => this.lines.push(`${id} ${line}`)),
-      // Small, so that there are several of each.
+      // Small limits split each transfer into several messages.
       limits: {
         value_cache_bytes_max: 100_000,
         learn_bytes_max: 10_000,
@@ -117,7 +116,7 @@ export class Replicas {
     await log.close();
   }
 
-  /** The process dies: what is found at the next start was never closed. */
+  /** Simulates a crash by restoring a copy of the log that was taken before it was closed. */
   async crash(id: number): Promise<void> {
     const { node, log } = this.at(id);
     this.running.delete(id);
@@ -129,40 +128,40 @@ export class Replicas {
     renameSync(`${folder}.crashed`, folder);
   }
 
-  /** Its disk is lost while it is down. */
+  /** Deletes the data of a stopped replica. */
   wipe(id: number): void {
     rmSync(this.#folderOf(id), { recursive: true });
   }
 
   master(): Promise<number> {
     return untilFound(
-      'one is master',
+      'a replica is master',
       () => [...this.running].find(([, { node }]) => node.mastership(0).role === 'master')?.[0],
     );
   }
 
-  /** Adds an item to a queue, with whoever leads. */
+  /** Adds one item through the current master. */
   async add(): Promise<void> {
     this.#added += 1;
     const queue_id = this.#added % QUEUES;
     await this.#propose(encodeAdd(1, addBody(queue_id, [testItem(`item ${this.#added} ${'x'.repeat(100)}`)])));
   }
 
-  /** One after the other, so that each is an instance. */
+  /** Adds items one at a time, so that each gets its own instance. */
   async addAll(count: number): Promise<void> {
     for (let added = 0; added < count; added += 1) await this.add();
   }
 
-  /** All consumers acknowledge all but the newest `but` items. */
-  async acknowledge(but: number): Promise<void> {
+  /** Acknowledges all items of all queues, except the newest ones. */
+  async acknowledge(except_newest: number): Promise<void> {
     const { machine } = this.at(await this.master());
-    const prev = machine.lastCursor(0) - but;
+    const prev = machine.lastCursor(0) - except_newest;
     const queues = Array.from({ length: QUEUES }, (_, queue_id) => queue_id);
     const updates = queues.map((queue_id) => ({ queue_id, consumer_group: CONSUMER_GROUP, prev }));
     if (prev > 0) await this.#propose(encodeCursors(updates));
   }
 
-  /** All that run let go of what was acknowledged, and make a checkpoint. */
+  /** Trims the acknowledged items and writes a checkpoint on every running replica. */
   async checkpoint(): Promise<void> {
     for (const { node, machine } of [...this.running.values()]) {
       trim(machine);
@@ -170,11 +169,11 @@ export class Replicas {
     }
   }
 
-  /** Adds, acknowledges and makes checkpoints until the result is called. */
+  /** Adds, acknowledges and checkpoints continuously until the returned function is called. */
   load(): () => Promise<void> {
-    let ends = false;
+    let is_stopped = false;
     const repeat = async (work: () => Promise<void>): Promise<void> => {
-      while (!ends) await work();
+      while (!is_stopped) await work();
     };
     const adding = [1, 2, 3, 4].map(() => repeat(() => this.add()));
     const others = [
@@ -182,22 +181,22 @@ export class Replicas {
       repeat(() => this.checkpoint().then(() => delay(CHECKPOINT_MS))),
     ];
     return async () => {
-      ends = true;
+      is_stopped = true;
       await Promise.all([...adding, ...others]);
     };
   }
 
-  /** Until those that run applied the same. */
+  /** Waits until all running replicas have applied the same instances and none is suspended. */
   async settled(): Promise<void> {
-    await until('all have applied the same', () => {
+    await until('all replicas have applied the same instances', () => {
       const applied = new Set([...this.running.values()].map(({ node }) => node.appliedThrough(0)));
-      const still = [...this.running.values()].some(({ node }) => node.status(0).stands_still);
-      return applied.size === 1 && !still;
+      const is_suspended = [...this.running.values()].some(({ node }) => node.status(0).stands_still);
+      return applied.size === 1 && !is_suspended;
     });
   }
 
-  /** What they logged, and how each stands now. */
-  #account(): string {
+  /** The log lines and the current status of all replicas, for a failed test. */
+  #diagnostics(): string {
     const states = [...this.running].map(([id, { node }]) => {
       return `${id} ${JSON.stringify({ applied: node.appliedThrough(0), obstacle: node.not_ready_reason, ...node.status(0) })}`;
     });

@@ -1,14 +1,16 @@
+import { WIRE_CURSOR_NONE as NO_CURSOR, UINT64_MAX } from '../../src/ts/protocol/limits.js';
 import { encode, type Init, type QItem } from '../../src/ts/protocol/messages.js';
 import { checkAddPortably } from '../../src/ts/store/add/add_check.js';
 import { ProposeGate } from '../../src/ts/store/add/propose_gate.js';
 import type { StoreView } from '../../src/ts/store/config/store_view.js';
 
+export { NO_CURSOR };
+
 export const TOPIC_ID = 1000;
 export const STORE_ID = 1;
-export const NO_CURSOR = 0xffff_ffff_ffff_ffffn;
-export const ALL_GROUPS = 0xffff_ffff_ffff_ffffn;
+export const ALL_GROUPS = UINT64_MAX;
 
-/** A store of topic 1000 that takes every queue from 0 to 9 and knows three replicas. */
+/** The view of a store of topic 1000 with queues 0 to 9 and three replicas. */
 export function testView(changes: Partial<StoreView> = {}): StoreView {
   return {
     topic_id: TOPIC_ID,
@@ -36,7 +38,7 @@ export function testView(changes: Partial<StoreView> = {}): StoreView {
   };
 }
 
-/** How Adds are checked and taken where a test says nothing else. */
+/** Default dependencies of `addItems` in tests. */
 export const test_add_settings = {
   checkAdd: checkAddPortably,
   hasSpace: () => true,
@@ -65,7 +67,7 @@ export function testItem(text: string, changes: Init<QItem> = {}): Init<QItem> {
   };
 }
 
-/** Body of an Add. */
+/** Encodes an Add request. */
 export function addBody(queue_id: number, items: readonly Init<QItem>[], topic_id = TOPIC_ID): Uint8Array {
   return encode('AddRequest', { topic_id, store_id: STORE_ID, queue_id, items });
 }

@@ -2,11 +2,11 @@ import { readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import test from 'ava';
 import { GROWTH_ITEMS_MAX } from '../../src/ts/store/retention/retention_watch.js';
-import { Caller, consumed, firstRetained } from './caller.js';
+import { Caller, fillAndConsume, firstRetained } from './caller.js';
 import { addBody, NO_CURSOR, testItem } from './requests.js';
 import { StoreCluster } from './store_fixture.js';
 
-test('after all replicas stopped abruptly every acknowledged item is back under its cursor', async (t) => {
+test('after all replicas crash, every successfully added item keeps its cursor', async (t) => {
   const cluster = await StoreCluster.start(t, { replicas: 3, groups: 3 });
   const before = new Caller(t, cluster);
   const queues = [0, 1, 2, 3];
@@ -26,21 +26,21 @@ test('after all replicas stopped abruptly every acknowledged item is back under 
   for (const queue_id of queues) {
     t.deepEqual((await after.getAll(queue_id)).items, expected.get(queue_id));
   }
-  // The counter goes on where it was.
+  // Cursors continue from their previous value.
   const [last] = (expected.get(0) ?? []).slice(-1);
   t.true((await after.add(0, ['one more'])) > (last?.[0] ?? 0n));
   t.deepEqual(cluster.fatal, []);
 });
 
-test('replicated acknowledgements survive an abrupt stop', async (t) => {
+test('replicated acknowledgements survive a crash', async (t) => {
   const cluster = await StoreCluster.start(t, { replicas: 3 });
   const before = new Caller(t, cluster);
   await before.add(0, ['a', 'b', 'c', 'd']);
   const first = await before.get(0, NO_CURSOR, NO_CURSOR);
   t.is(first.next_cursor_id, 4n);
-  // Two of the four are acknowledged: the client comes back for the rest.
+  // Acknowledge two of the four items.
   await cluster.until('acknowledgements are replicated', async () => {
-    // One that is replicated already waits for nothing; with another master it may have to be given once more.
+    // Repeating the acknowledgement is harmless, and necessary if the master has changed.
     await before.get(0, 2n, 4n);
     return [0, 1, 2].every((i) => cluster.store(i).cursors_waiting === 0);
   });
@@ -56,7 +56,7 @@ test('replicated acknowledgements survive an abrupt stop', async (t) => {
   });
 });
 
-test('a graceful stop keeps the acknowledgements of the last moment', async (t) => {
+test('a graceful shutdown replicates the pending acknowledgements', async (t) => {
   const cluster = await StoreCluster.start(t, { replicas: 1 });
   const before = new Caller(t, cluster);
   await before.add(0, ['a', 'b']);
@@ -68,55 +68,57 @@ test('a graceful stop keeps the acknowledgements of the last moment', async (t) 
   t.deepEqual(await new Caller(t, cluster).getAll(0), { prev: 2n, items: [] });
 });
 
-test('with one replica stopped the others go on, and it catches up when it returns', async (t) => {
+test('two replicas keep serving while the third is down, and it catches up when it returns', async (t) => {
   const cluster = await StoreCluster.start(t, { replicas: 3 });
   const caller = new Caller(t, cluster);
   await caller.add(0, ['first']);
   await cluster.store(2).close();
   for (let i = 0; i < 20; i += 1) await caller.add(0, [`while it is away ${i}`]);
-  const back = await cluster.startOne(2);
-  await cluster.until('the third replica is ready', () => back.ready().ok);
+  const restarted = await cluster.startOne(2);
+  await cluster.until('the third replica is ready', () => restarted.ready().ok);
   await cluster.store(0).close();
-  // Whichever of the two leads now has everything.
+  // Either remaining replica may lead, and both must have every item.
   t.is((await caller.getAll(0)).items.length, 21);
 });
 
-test('what was acknowledged just before a hand-over, the next master knows', async (t) => {
-  // So long that no master loses its lease, and an acknowledgement with it, for want of a processor.
+test('the next master knows an acknowledgement made just before a leadership transfer', async (t) => {
+  // A long lease, so that CPU starvation cannot cause a failover that loses an acknowledgement.
   const cluster = await StoreCluster.start(t, { replicas: 3, topic: { store_paxos_master_lease: 5_000 } });
   const caller = new Caller(t, cluster);
   for (let turn = 0; turn < 5; turn += 1) {
     const last = await caller.add(0, ['a', 'b']);
     const { items } = await caller.getAll(0);
     t.is(items.length, 2);
-    // Nobody comes back after this.
+    // No later Get repeats this acknowledgement.
     await caller.get(0, last + 1n, last + 1n, { limit: 0 });
-    await cluster.until('another one leads', async () => (await caller.handOver()) > 0);
+    await cluster.until('another replica leads', async () => (await caller.handOver()) > 0);
     t.is((await caller.get(0, NO_CURSOR, NO_CURSOR)).prev_cursor_id, last + 1n);
   }
 });
 
-test('a replica that was away while the log was truncated is brought a checkpoint, and can serve', async (t) => {
+test('a replica that was down while the log was truncated receives a checkpoint and can serve', async (t) => {
   const topic = { store_make_cp_interval_s: 1, store_paxos_hold_log_count: 0 };
   const cluster = await StoreCluster.start(t, { replicas: 3, topic });
   const caller = new Caller(t, cluster);
   await caller.add(0, ['first']);
   await cluster.store(2).close();
-  const last = await consumed(caller);
+  const last = await fillAndConsume(caller);
   for (const replica of [0, 1]) {
     await cluster.until('the log is truncated', async () => (await firstRetained(cluster, replica)) > 10);
   }
-  const back = await cluster.startOne(2);
-  await cluster.until('it has a state', () => cluster.lines.some((line) => /goes on behind the checkpoint/.test(line)));
-  await cluster.until('it is ready', () => back.ready().ok);
+  const restarted = await cluster.startOne(2);
+  await cluster.until('the replica has installed a checkpoint', () =>
+    cluster.lines.some((line) => /goes on behind the checkpoint/.test(line)),
+  );
+  await cluster.until('the replica is ready', () => restarted.ready().ok);
   await cluster.store(0).close();
   t.deepEqual(await caller.getAll(0), { prev: last - 1n, items: [[last, 'kept']] });
 });
 
-test('items that all acknowledged before the checkpoint are not read again, the others are', async (t) => {
+test('recovery reads only the items that were unacknowledged at the checkpoint', async (t) => {
   const topic = { store_make_cp_interval_s: 1, store_paxos_hold_log_count: 0 };
   const cluster = await StoreCluster.start(t, { replicas: 1, topic });
-  const last = await consumed(new Caller(t, cluster));
+  const last = await fillAndConsume(new Caller(t, cluster));
   await cluster.until('the log is truncated', async () => (await firstRetained(cluster, 0)) > 10);
   await cluster.haltAll();
   await cluster.startAll();
@@ -125,13 +127,13 @@ test('items that all acknowledged before the checkpoint are not read again, the 
   t.deepEqual(after, { prev: last - 1n, items: [[last, 'kept']] });
 });
 
-test('after a million items what all acknowledged is let go of before the interval is over', async (t) => {
+test('retention runs before its interval ends once a million items have been added', async (t) => {
   const topic = { store_make_cp_interval_s: 3_600, store_paxos_hold_log_count: 0 };
   const cluster = await StoreCluster.start(t, { replicas: 1, topic });
   const caller = new Caller(t, cluster);
-  // A checkpoint has to let go of a good share of the instances.
+  // A checkpoint is written only if it frees a large enough share of the instances.
   await caller.addRepeatedly(addBody(0, [testItem('')]), 100);
-  await consumed(caller);
+  await fillAndConsume(caller);
   const items = Array.from({ length: 5_000 }, () => testItem(''));
   await caller.addRepeatedly(addBody(1, items), GROWTH_ITEMS_MAX / items.length - 1);
   t.is(await firstRetained(cluster, 0), 1);
@@ -139,7 +141,7 @@ test('after a million items what all acknowledged is let go of before the interv
   await cluster.until('the log is truncated', async () => (await firstRetained(cluster, 0)) > 10);
 });
 
-test('a copy of the high-water marks that was lost while the store was down is told', async (t) => {
+test('a store warns at start-up if one copy of the high-water marks is damaged', async (t) => {
   const cluster = await StoreCluster.start(t, { replicas: 1 });
   await cluster.close();
   const path = join(cluster.dataFolder(0), 'log', 'marks');

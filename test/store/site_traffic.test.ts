@@ -2,14 +2,14 @@ import test from 'ava';
 import { sentBySite } from '../../src/ts/store/site_traffic.js';
 import { test_replicas } from './requests.js';
 
-test('bytes are counted by the site of the replica that they go to', (t) => {
+test('sums the sent bytes by the site of the receiving replica', (t) => {
   const stats = {
     sent_bytes_to: new Map([
       [2, 10],
       [3, 5],
     ]),
   };
-  const sites = ['home', 'far', 'far'];
+  const sites = ['near', 'far', 'far'];
   const siteOf = ({ id }: { id: number }): string => sites[id - 1] ?? '';
   t.deepEqual([...sentBySite(stats, test_replicas, { siteOf })], [['far', 15]]);
   t.deepEqual(

@@ -3,11 +3,11 @@ import { Caller } from './caller.js';
 import { NO_CURSOR } from './requests.js';
 import { StoreCluster } from './store_fixture.js';
 
-test('the status page of a store says who leads, what is queued, and how far consumer groups are', async (t) => {
+test('the status page shows the masters, the queue sizes and the progress of each consumer group', async (t) => {
   const cluster = await StoreCluster.start(t, {
     replicas: 3,
     groups: 2,
-    // So long that no replica loses its lease for want of a processor.
+    // A long lease, so that CPU starvation cannot cause a failover.
     topic: { store_paxos_master_lease: 3_000 },
   });
   const caller = new Caller(t, cluster);
@@ -55,6 +55,7 @@ test('the status page of a store says who leads, what is queued, and how far con
     consumer_group: 1,
     configured: true,
     acknowledged: cursor,
+    delivered: cursor + 2,
     handed_out: cursor + 2,
     lag_items: 2,
   });

@@ -5,11 +5,12 @@ import { loadStoreConf } from '../../src/ts/config/server/server_conf.js';
 import { findPlace } from '../../src/ts/store/config/identity.js';
 import { openLog } from '../../src/ts/wal/open.js';
 import { RawConnection } from '../support/raw_connection.js';
+import { Caller } from './caller.js';
 import { FailingLog } from './failing_log.js';
 import { addBody, testItem } from './requests.js';
 import { StoreCluster } from './store_fixture.js';
 
-/** Changes a replica's file. */
+/** Edits a replica's server configuration file. */
 async function edit(cluster: StoreCluster, replica: number, from: string | RegExp, to: string): Promise<void> {
   const path = cluster.confPath(replica);
   await writeFile(path, (await readFile(path, 'utf8')).replace(from, to));
@@ -20,7 +21,7 @@ async function page(port: number | null, path: string): Promise<{ status: number
   return { status: response.status, text: await response.text() };
 }
 
-test('a data folder that is missing is made, with its parents, and the log says so', async (t) => {
+test('creates a missing data folder with its parents, and logs that', async (t) => {
   const cluster = await StoreCluster.prepare(t, { replicas: 1 });
   await edit(cluster, 0, cluster.dataFolder(0), `${cluster.dataFolder(0)}/deeper/still`);
   await cluster.startAll();
@@ -30,7 +31,7 @@ test('a data folder that is missing is made, with its parents, and the log says 
   t.regex(cluster.store(0).description, /^serves store 1 of topic test on 127\.0\.0\.1:\d+ \(replica 1 of 1\)$/);
 });
 
-test('what keeps a store from starting is one CONFIG line, and nothing is left running', async (t) => {
+test('a start-up error is a CONFIG error, and leaves nothing running', async (t) => {
   const cluster = await StoreCluster.prepare(t, { replicas: 3 });
   const [first, second] = cluster.addresses;
   await edit(cluster, 0, `Port = ${first?.port}`, 'Port = 9');
@@ -55,16 +56,16 @@ test('what keeps a store from starting is one CONFIG line, and nothing is left r
   t.deepEqual(cluster.fatal, []);
 });
 
-test('an embedded store that names no topic is found by its address', async (t) => {
+test('a store without a configured topic finds its topic by its address', async (t) => {
   const cluster = await StoreCluster.prepare(t, { replicas: 1 });
   const warn = (line: string): void => t.fail(line);
   const conf = { ...loadStoreConf(cluster.confPath(0)), topic: '' };
   t.is(findPlace(conf, warn).identity.cluster, 'test/store/1');
-  const stray = { ...conf, server: { ...conf.server, port: 9 } };
-  t.throws(() => findPlace(stray, warn), { code: 'CONFIG', message: /Store\.Topic: is empty, and no topic of/ });
+  const unlisted = { ...conf, server: { ...conf.server, port: 9 } };
+  t.throws(() => findPlace(unlisted, warn), { code: 'CONFIG', message: /Store\.Topic: is empty, and no topic of/ });
 });
 
-test('a data folder of another cluster shape is refused', async (t) => {
+test('refuses a data folder that was created with another number of Paxos groups', async (t) => {
   const cluster = await StoreCluster.start(t, { replicas: 1, groups: 2 });
   await cluster.close();
   await edit(cluster, 0, 'NGroup = 2', 'NGroup = 3');
@@ -80,7 +81,7 @@ test('two processes cannot share a data folder', async (t) => {
   t.true(cluster.store(0).ready().ok);
 });
 
-test('the admin pages tell health, readiness and figures', async (t) => {
+test('the admin pages report health, readiness and metrics', async (t) => {
   const cluster = await StoreCluster.start(t, { replicas: 1, groups: 2 });
   const { admin_port } = cluster.store(0);
   t.deepEqual(await page(admin_port, '/healthz'), { status: 200, text: 'ok\n' });
@@ -100,7 +101,20 @@ test('the admin pages tell health, readiness and figures', async (t) => {
   }
 });
 
-test('a replica without a majority is healthy, not ready, and says why', async (t) => {
+test('each deprecated counter has the value of its replacement', async (t) => {
+  const cluster = await StoreCluster.start(t, { replicas: 1 });
+  const caller = new Caller(t, cluster);
+  await caller.add(0, ['a', 'b']);
+  await caller.getAll(0);
+  const counter = (name: string): Promise<number> => cluster.metric(0, `phxqueue_store_${name}_total`);
+  t.deepEqual([await counter('items_delivered'), await counter('items_got')], [2, 2]);
+  const bytes = await counter('item_bytes_added');
+  t.deepEqual([await counter('item_bytes_delivered'), await counter('item_bytes_got')], [bytes, bytes]);
+  const { text } = await page(cluster.store(0).admin_port, '/metrics');
+  for (const name of ['deduplicated', 'repeated']) t.true(text.includes(`phxqueue_store_items_${name}_total 0\n`));
+});
+
+test('a replica without a majority is healthy but not ready, and reports the reason', async (t) => {
   const cluster = await StoreCluster.start(t, { replicas: 3, groups: 4 });
   const store = cluster.store(0);
   await Promise.all([cluster.store(1).halt(), cluster.store(2).halt()]);
@@ -109,7 +123,7 @@ test('a replica without a majority is healthy, not ready, and says why', async (
   t.deepEqual(await page(store.admin_port, '/readyz'), { status: 503, text: 'groups 0-3 without a master\n' });
 });
 
-test('a new replica whose peers have never been there says whom it waits for, without an error', async (t) => {
+test('a new replica names the peers that it waits for, and logs no error', async (t) => {
   const cluster = await StoreCluster.prepare(t, { replicas: 3 });
   const { admin_port } = await cluster.startOne(0);
   const [, second, third] = cluster.addresses.map(({ paxos_port }, i) => `replica ${i + 1} (127.0.0.1:${paxos_port})`);
@@ -118,14 +132,14 @@ test('a new replica whose peers have never been there says whom it waits for, wi
     'a new cluster forms only when all 3 replicas have been up together';
   t.deepEqual(await page(admin_port, '/readyz'), { status: 503, text: `${sentence}\n` });
   const line = `0 INFO this replica is new and does not serve yet: ${sentence}; until then `;
-  await cluster.until('the log says so', () => cluster.lines.some((logged) => logged.startsWith(line)));
+  await cluster.until('the reason is logged', () => cluster.lines.some((logged) => logged.startsWith(line)));
   t.deepEqual(
     cluster.lines.filter((logged) => logged.startsWith('0 ERROR')),
     [],
   );
 });
 
-test('after a failed write a replica says so, answers nothing any more and asks to be ended, once', async (t) => {
+test('after a failed write, a replica logs the error, stops answering and calls onFatal once', async (t) => {
   const cluster = await StoreCluster.prepare(t, { replicas: 1 });
   const logs: FailingLog[] = [];
   const store = await cluster.startOne(0, {
@@ -141,7 +155,7 @@ test('after a failed write a replica says so, answers nothing any more and asks 
   const body = addBody(0, [testItem('never acknowledged')]);
   const head = `POST /phxqueue_phxrpc/store/Add HTTP/1.0\r\nContent-Length: ${body.length}\r\n\r\n`;
   await t.throwsAsync(connection.exchange(Buffer.from(head), body));
-  await cluster.until('the process is asked to end', () => cluster.fatal.length > 0);
+  await cluster.until('onFatal is called', () => cluster.fatal.length > 0);
   t.like(cluster.fatal, [{ code: 'LOG_POISONED' }]);
   t.is(cluster.fatal.length, 1);
   t.deepEqual(store.health(), { ok: false, reason: 'LOG_POISONED: the disk is gone' });
@@ -149,7 +163,7 @@ test('after a failed write a replica says so, answers nothing any more and asks 
   await t.throwsAsync(RawConnection.open(cluster.addresses[0]?.port ?? 0));
 });
 
-test('closing twice is fine', async (t) => {
+test('closing a store twice is harmless', async (t) => {
   const cluster = await StoreCluster.start(t, { replicas: 1 });
   const store = cluster.store(0);
   await t.notThrowsAsync(Promise.all([store.close(), store.close(), store.halt()]));

@@ -11,20 +11,21 @@ import { PATIENCE_MS } from '../support/patience.js';
 import { STORE_ID, TOPIC_ID } from './requests.js';
 
 const HOST = '127.0.0.1';
-/** A busy machine is no reason to lose track of what became of an Add. */
-const PATIENT = { store_paxos_master_lease: 1_000, store_paxos_propose_timeout_ms: 10_000 };
+/** Long timeouts, so that a busy machine does not leave the outcome of an Add unknown. */
+const LONG_TIMEOUTS = { store_paxos_master_lease: 1_000, store_paxos_propose_timeout_ms: 10_000 };
 const POLL_MS = 10;
 
+/** The configuration of a {@link StoreCluster}. */
 export interface StoreClusterOptions {
   readonly replicas: number;
   readonly groups?: number;
-  /** More keys of the topic. */
+  /** Additional topic settings. */
   readonly topic?: Readonly<Record<string, unknown>>;
   /** Replaces `queue_infos`, `pubs` or `consumer_groups` of the topic's file. */
   readonly layout?: Readonly<Record<string, unknown>>;
   /** The log engine; portable by default. */
   readonly engine?: 'portable' | 'auto';
-  /** More lines of the section [Store]. */
+  /** Additional lines for the [Store] section. */
   readonly store_keys?: string;
 }
 
@@ -34,11 +35,11 @@ interface Address {
   readonly paxos_port: number;
 }
 
-/** Replicas of one store within this process, on loopback, with real files. Stopped and removed when the test ends. */
+/** The replicas of one store, in this process, on loopback and with real files. Cleaned up when the test ends. */
 export class StoreCluster {
   readonly folder: string;
   readonly addresses: readonly Address[];
-  /** What the replicas logged, e.g. `0 WARN ...`. */
+  /** The log lines of all replicas, each prefixed with the replica's index and the level: `0 WARN ...`. */
   readonly lines: string[] = [];
   readonly fatal: unknown[] = [];
   readonly #stores = new Map<number, Store>();
@@ -48,7 +49,7 @@ export class StoreCluster {
     this.addresses = addresses;
   }
 
-  /** Writes the configuration; nothing runs yet. Topic 1000 has queues 0 to 9, pub 1 and consumer group 1. */
+  /** Writes the configuration and starts nothing. Topic 1000 has queues 0 to 9, pub 1 and consumer group 1. */
   static async prepare(t: ExecutionContext, options: StoreClusterOptions): Promise<StoreCluster> {
     const folder = await mkdtemp(join(tmpdir(), 'phxqueue-store-'));
     const ports = await freePorts(2 * options.replicas);
@@ -66,7 +67,7 @@ export class StoreCluster {
     return cluster;
   }
 
-  /** Prepares and starts all replicas; resolves when each knows the master of each group. */
+  /** Prepares and starts all replicas. Resolves when every replica is ready. */
   static async start(t: ExecutionContext, options: StoreClusterOptions): Promise<StoreCluster> {
     const cluster = await StoreCluster.prepare(t, options);
     await cluster.startAll();
@@ -88,7 +89,7 @@ export class StoreCluster {
 
   store(replica: number): Store {
     const store = this.#stores.get(replica);
-    if (store === undefined) throw new Error(`replica ${replica} does not run`);
+    if (store === undefined) throw new Error(`replica ${replica} is not running`);
     return store;
   }
 
@@ -113,22 +114,22 @@ export class StoreCluster {
     await Promise.all(stores.map((store) => store.close()));
   }
 
-  /** Waits until something holds. */
-  async until(what: string, holds: () => boolean | Promise<boolean>): Promise<void> {
+  /** Polls until `condition` is true. On timeout, it throws an error with `what` and all log lines. */
+  async until(what: string, condition: () => boolean | Promise<boolean>): Promise<void> {
     const deadline_ms = performance.now() + PATIENCE_MS;
-    while (!(await holds())) {
+    while (!(await condition())) {
       if (performance.now() > deadline_ms) throw new Error(`gave up waiting until ${what}\n${this.lines.join('\n')}`);
       await delay(POLL_MS);
     }
   }
 
-  /** Writes the topic's file anew, with these keys of its own and these queues. */
+  /** Rewrites the topic's file with these settings and queue ranges. */
   async changeTopic(topic: Readonly<Record<string, unknown>>, ranges = '0-9'): Promise<void> {
     const path = join(this.folder, 'topic.conf');
     await writeFile(path, JSON.stringify(topicFile(topic, ranges)));
   }
 
-  /** Writes the topic's file anew, with other `queue_infos`, `pubs` or `consumer_groups`. */
+  /** Rewrites the topic's file with other `queue_infos`, `pubs` or `consumer_groups`. */
   async changeLayout({ topic, layout }: Pick<StoreClusterOptions, 'topic' | 'layout'>): Promise<void> {
     await writeFile(join(this.folder, 'topic.conf'), JSON.stringify(topicFile(topic, '0-9', layout)));
   }
@@ -188,7 +189,7 @@ function topicFile(
   layout: StoreClusterOptions['layout'] = {},
 ): unknown {
   return {
-    topic: { topic_id: TOPIC_ID, handle_ids: [1, 2], ...PATIENT, ...topic },
+    topic: { topic_id: TOPIC_ID, handle_ids: [1, 2], ...LONG_TIMEOUTS, ...topic },
     queue_infos: [{ queue_info_id: 1, ranges: [ranges] }],
     pubs: [{ pub_id: 1, consumer_group_ids: [1], queue_info_ids: [1] }],
     consumer_groups: [{ consumer_group_id: 1 }],

@@ -1,4 +1,4 @@
-// A group of a store on its way to a replica that knows nothing of it: checkpoint, transfer, entries, restored machine.
+// Transfers a Paxos group to an empty replica step by step: checkpoint, transfer, missing entries, restore.
 import test from 'ava';
 import { Checkpointer } from '../../src/ts/paxos/checkpoint/checkpointer.js';
 import { decodeConfigurations } from '../../src/ts/paxos/checkpoint/members_format.js';
@@ -27,7 +27,7 @@ import { trimAll } from './trim_all.js';
 const GROUP = 0;
 const BALLOT = ballotFrom(257);
 const INSTANCES = 60;
-/** Small portions, so that there are several. */
+/** Small enough that the entries need several batches. */
 const LEARN_BYTES_MAX = 2_000;
 
 function commandsIn(value: Uint8Array): Command[] {
@@ -43,7 +43,7 @@ function restored(log: LogEngine, store: CheckpointStore, machine: StoreStateMac
   });
 }
 
-/** Adds to two queues in each instance; all but the newest items are acknowledged in the end. */
+/** Adds items to two queues in each instance, and acknowledges all but the newest ones. */
 async function fill(log: LogEngine, machine: StoreStateMachine, checkpointer: Checkpointer): Promise<void> {
   for (let instance = 1; instance <= INSTANCES; instance += 1) {
     const items = Array.from({ length: instance % 4 }, (_, i) => testItem(`${instance} ${i}`));
@@ -59,7 +59,7 @@ async function fill(log: LogEngine, machine: StoreStateMachine, checkpointer: Ch
   }
 }
 
-test('a replica that knows nothing of a group gets its checkpoint and its entries, and has the same state', async (t) => {
+test('an empty replica receives a checkpoint and its entries, and reaches the same state', async (t) => {
   const log = await open(t, 'portable', folderInMemory(t));
   const store = new CheckpointStore(log);
   const machine = new StoreStateMachine(1);
@@ -78,9 +78,9 @@ test('a replica that knows nothing of a group gets its checkpoint and its entrie
   const record = store.record(GROUP);
   t.true(record !== null && record.first_needed > 10 && record.first_needed < INSTANCES - 5);
 
-  const own_log = await open(t, 'portable', folderInMemory(t));
-  const own_store = new CheckpointStore(own_log);
-  const own_machine = new StoreStateMachine(1);
+  const receiver_log = await open(t, 'portable', folderInMemory(t));
+  const receiver_store = new CheckpointStore(receiver_log);
+  const receiver_machine = new StoreStateMachine(1);
   let installed = false;
   const wire: [number, Uint8Array][] = [];
   const send = (to: number, _group: number, message: SnapshotMessage): void => {
@@ -88,7 +88,7 @@ test('a replica that knows nothing of a group gets its checkpoint and its entrie
   };
   const sender = new SnapshotSender(store, send, (_group, error) => t.fail(String(error)));
   const receiver = new SnapshotReceiver({
-    store: own_store,
+    store: receiver_store,
     send,
     appliedThrough: () => 0,
     warn: (line) => t.fail(line),
@@ -102,7 +102,7 @@ test('a replica that knows nothing of a group gets its checkpoint and its entrie
   });
   sender.offer(2, GROUP, 0);
   await until(
-    'it is installed and the stream has ended',
+    'the checkpoint is installed and the stream has ended',
     () => {
       for (const [, bytes] of wire.splice(0)) {
         const message = decodeSnapshotMessage(bytes);
@@ -115,30 +115,30 @@ test('a replica that knows nothing of a group gets its checkpoint and its entrie
     SHORT_POLL_MS,
   );
 
-  const { gap, checkpoint } = await restored(own_log, own_store, own_machine);
+  const { gap, checkpoint } = await restored(receiver_log, receiver_store, receiver_machine);
   t.deepEqual(gap, { from: record?.first_needed, through: INSTANCES });
   t.deepEqual(decodeConfigurations(checkpoint?.payload.configurations ?? new Uint8Array()), [INITIAL_CONFIGURATION]);
   if (gap === null) return;
-  let portions = 0;
+  let batches = 0;
   await new Promise<void>((resolve, reject) => {
     const ask = (from: number, through: number): void => {
-      portions += 1;
+      batches += 1;
       log.readRange(GROUP, from, through, LEARN_BYTES_MAX).then((entries) => {
         const learned = entries.map(({ instance, body }) => entryOf(instance, body));
         backfill.onLearn(learned, 0);
       }, reject);
     };
-    const writing = { log: own_log, group: GROUP, gap, shouldWrite: () => true };
+    const writing = { log: receiver_log, group: GROUP, gap, shouldWrite: () => true };
     const backfill = new Backfill({ ...writing, ask, onDone: resolve, onFailure: reject });
     backfill.tick(0);
   });
-  t.true(portions > 2);
-  const { core, gap: left } = await restored(own_log, own_store, own_machine);
+  t.true(batches > 2);
+  const { core, gap: left } = await restored(receiver_log, receiver_store, receiver_machine);
   t.is(left, null);
   t.is(core.chosen_through, INSTANCES);
-  t.deepEqual(own_machine.snapshot(GROUP), machine.snapshot(GROUP));
+  t.deepEqual(receiver_machine.snapshot(GROUP), machine.snapshot(GROUP));
   for (const queue_id of [3, 8]) {
-    const [own, other] = [own_machine, machine].map((each) => entriesAfter(each.ensureQueue(queue_id).index));
+    const [own, other] = [receiver_machine, machine].map((each) => entriesAfter(each.ensureQueue(queue_id).index));
     t.true((own?.length ?? 0) > 0);
     t.deepEqual(own, other);
   }

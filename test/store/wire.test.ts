@@ -6,15 +6,15 @@ import { parseReply, RawConnection, type RawReply } from '../support/raw_connect
 import { ALL_GROUPS, addBody, NO_CURSOR, STORE_ID, TOPIC_ID, testItem } from './requests.js';
 import { StoreCluster } from './store_fixture.js';
 
-const prefix = '/phxqueue_phxrpc/store/';
-/** A busy machine must not cost mastership here: nobody asks twice. */
-const patient = { store_paxos_master_lease: 5_000 };
+const PATH_PREFIX = '/phxqueue_phxrpc/store/';
+/** These tests do not retry, so a busy machine must not cause a failover. */
+const LONG_LEASE = { store_paxos_master_lease: 5_000 };
 
-/** An exchange of unmodified C++ clients with C++ stores. */
+/** Finds an exchange that was captured between an unmodified C++ client and a C++ store. */
 function captured(method: string, result: number, body_bytes_min = 0): { request: Buffer; reply: RawReply } {
   const found = capturedExchanges().find(
     (exchange) =>
-      exchange.uri === `${prefix}${method}` &&
+      exchange.uri === `${PATH_PREFIX}${method}` &&
       exchange.result === result &&
       exchange.response_body.length >= body_bytes_min,
   );
@@ -24,7 +24,7 @@ function captured(method: string, result: number, body_bytes_min = 0): { request
 }
 
 function requestOf(method: string, body: Uint8Array): Buffer {
-  const head = `POST ${prefix}${method} HTTP/1.0\r\nConnection: Keep-Alive\r\nContent-Length: ${body.length}\r\n\r\n`;
+  const head = `POST ${PATH_PREFIX}${method} HTTP/1.0\r\nConnection: Keep-Alive\r\nContent-Length: ${body.length}\r\n\r\n`;
   return Buffer.concat([Buffer.from(head), body]);
 }
 
@@ -36,7 +36,7 @@ function resultOf(reply: RawReply): string | undefined {
   return reply.headers.get('x-phxrpc-result');
 }
 
-/** As one store of the original answers: status 200, a result, a length that is that of the body. */
+/** Asserts that a reply has HTTP status 200, the captured result code and a correct Content-Length. */
 function assertReplies(t: ExecutionContext, reply: RawReply, expected: RawReply): void {
   t.regex(reply.status_line, /^HTTP\/1\.[01] 200 /);
   t.regex(expected.status_line, /^HTTP\/1\.[01] 200 /);
@@ -49,15 +49,15 @@ async function openMaster(cluster: StoreCluster): Promise<RawConnection> {
   return RawConnection.open(address?.port ?? 0);
 }
 
-test('the captured Add and Get of a C++ client get the captured answers', async (t) => {
-  const cluster = await StoreCluster.start(t, { replicas: 1, topic: patient });
+test('the captured Add and Get of a C++ client receive the captured replies', async (t) => {
+  const cluster = await StoreCluster.start(t, { replicas: 1, topic: LONG_LEASE });
   const connection = await openMaster(cluster);
   t.teardown(() => connection.close());
 
   const idle = captured('Get', 0);
   const before = await connection.exchange(idle.request);
   assertReplies(t, before, idle.reply);
-  // The captured client resumes at cursor 192, where this store never was: it is told to start at the beginning.
+  // The captured client resumes at cursor 192, which this store never delivered, so it is rewound to the start.
   t.deepEqual(decode('GetResponse', before.body), {
     items: [],
     prev_cursor_id: NO_CURSOR,
@@ -68,7 +68,7 @@ test('the captured Add and Get of a C++ client get the captured answers', async 
   const add = captured('Add', 0);
   const added = await connection.exchange(add.request);
   assertReplies(t, added, add.reply);
-  // The cursor is the number of the item; in the original, that of a Paxos instance.
+  // Cursors number items here. In the C++ original they number Paxos instances.
   t.is(decode('AddResponse', added.body).cursor_id, 1n);
   t.is(added.body.toString('hex'), add.reply.body.toString('hex').replace('08f001', '0801'));
 
@@ -80,7 +80,7 @@ test('the captured Add and Get of a C++ client get the captured answers', async 
   t.is(items.length, 1);
   t.deepEqual(items[0], captured_item && { ...captured_item, cursor_id: 1n });
 
-  // The item, prev, next and redirect_addr stand in the captured order, the cursors apart byte for byte.
+  // Apart from the cursor values, the reply equals the captured one byte for byte.
   const expected_hex = get.reply.body.toString('hex').replace('0a5e', '0a5d').replace('a806f001', 'a80601');
   t.is(got.body.toString('hex'), expected_hex.replace('58e70160f001', '58ffffffffffffffffff016001'));
 
@@ -92,7 +92,7 @@ test('the captured Add and Get of a C++ client get the captured answers', async 
 });
 
 test('PHXEcho is answered as captured', async (t) => {
-  const cluster = await StoreCluster.start(t, { replicas: 1, topic: patient });
+  const cluster = await StoreCluster.start(t, { replicas: 1, topic: LONG_LEASE });
   const connection = await openMaster(cluster);
   t.teardown(() => connection.close());
   const echo = captured('PHXEcho', 0);
@@ -101,8 +101,8 @@ test('PHXEcho is answered as captured', async (t) => {
   t.is(reply.body.toString('hex'), echo.reply.body.toString('hex'));
 });
 
-test('one connection takes request after request, in whatever pieces they come', async (t) => {
-  const cluster = await StoreCluster.start(t, { replicas: 1, topic: patient });
+test('one connection serves many requests, however they are fragmented', async (t) => {
+  const cluster = await StoreCluster.start(t, { replicas: 1, topic: LONG_LEASE });
   const connection = await openMaster(cluster);
   t.teardown(() => connection.close());
   const large = testItem('x'.repeat(5_000));
@@ -117,8 +117,8 @@ test('one connection takes request after request, in whatever pieces they come',
   }
 });
 
-test('a follower sends the client to the master, with the captured bytes', async (t) => {
-  const cluster = await StoreCluster.start(t, { replicas: 3, topic: patient });
+test('a follower redirects the client to the master with the captured reply format', async (t) => {
+  const cluster = await StoreCluster.start(t, { replicas: 3, topic: LONG_LEASE });
   const add = captured('Add', RetCode.NOT_MASTER);
   const replies = await Promise.all(
     cluster.addresses.map(async ({ port }) => {
@@ -140,12 +140,12 @@ test('a follower sends the client to the master, with the captured bytes', async
       cursor_runs: [],
       sequenced: false,
     });
-    // The captured addresses have shorter ports; all else is the same.
+    // Only the ports differ from the captured reply.
     t.is(hex(reply.body), hex(encode('AddResponse', { redirect_addr: masters[0] })));
   }
 });
 
-test('without a majority the answer is 10105, and the log says what that means', async (t) => {
+test('without a majority the reply is 10105 (NO_MASTER), and the reason is logged', async (t) => {
   const cluster = await StoreCluster.prepare(t, { replicas: 3 });
   const store = await cluster.startOne(0);
   const connection = await openMaster(cluster);
@@ -162,8 +162,8 @@ test('without a majority the answer is 10105, and the log says what that means',
   );
 });
 
-test('refusals carry a result and a length', async (t) => {
-  const cluster = await StoreCluster.start(t, { replicas: 1, topic: { ...patient, items_byte_size_limit: 1_000 } });
+test('each refusal carries its result code', async (t) => {
+  const cluster = await StoreCluster.start(t, { replicas: 1, topic: { ...LONG_LEASE, items_byte_size_limit: 1_000 } });
   const connection = await openMaster(cluster);
   t.teardown(() => connection.close());
   const item = testItem('x');
@@ -174,7 +174,7 @@ test('refusals carry a result and a length', async (t) => {
     ['another topic', requestOf('Add', addBody(0, [item], TOPIC_ID + 1)), RetCode.RANGE_TOPIC],
     ['an unknown queue', requestOf('Add', addBody(4711, [item])), RetCode.RANGE_PUB],
     ['too many bytes', requestOf('Add', addBody(0, [testItem('x'.repeat(1_000))])), RetCode.SIZE_TOO_LARGE],
-    ['nothing', requestOf('Add', addBody(0, [])), RetCode.OK],
+    ['no items', requestOf('Add', addBody(0, [])), RetCode.OK],
   ];
   for (const [what, request, result] of cases) {
     const reply = await connection.exchange(request);

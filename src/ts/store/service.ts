@@ -6,7 +6,14 @@ import { ThrottledLogger } from '../common/throttled_logger.js';
 import { PhxError } from '../errors.js';
 import type { ReplicatedLog } from '../paxos/replicated_log.js';
 import { scanAddRequest } from '../protocol/add_request.js';
-import { decode, encode, type GetRequest, type HandledReport, type TakeOverRequest, type TakeTokensRequest } from '../protocol/messages.js';
+import {
+  decode,
+  encode,
+  type GetRequest,
+  type HandledReport,
+  type TakeOverRequest,
+  type TakeTokensRequest,
+} from '../protocol/messages.js';
 import { RetCode, retCodeName, TransportResult } from '../protocol/ret_code.js';
 import type { RpcCaller } from '../rpc/server/connection.js';
 import type { RpcAnswer } from '../rpc/server/server.js';

@@ -15,7 +15,7 @@ function setUp(view = testView()): { log: MemoryLog; machine: StoreStateMachine;
   return { log, machine, dependencies: { view, log, ...test_add_settings, now_ms: () => 1_700_000_000_000 } };
 }
 
-test('the items of one Add get consecutive cursors, the reply has the first', async (t) => {
+test('the items of one Add get consecutive cursors, and the reply has the first', async (t) => {
   const { machine, dependencies } = setUp();
   const three = addBody(
     0,
@@ -31,7 +31,7 @@ test('the items of one Add get consecutive cursors, the reply has the first', as
   t.is(machine.queue(0)?.added_items, 4);
 });
 
-test('queues of one Paxos group share the counter, other groups have their own', async (t) => {
+test('queues share a cursor counter only within one Paxos group', async (t) => {
   const { dependencies } = setUp();
   const first = async (queue_id: number): Promise<unknown> =>
     addItems(addBody(queue_id, [testItem('x')]), dependencies);
@@ -40,7 +40,7 @@ test('queues of one Paxos group share the counter, other groups have their own',
   t.like(await first(1), { first_cursor: 1 });
 });
 
-test('an Add without items is fine and proposes nothing, even for an unknown topic', async (t) => {
+test('an Add without items succeeds and proposes nothing, even for an unknown topic', async (t) => {
   const { log, dependencies } = setUp();
   const added = await addItems(addBody(0, [], 4711), dependencies);
   t.like(added, { code: RetCode.OK, first_cursor: null, queue_id: 0, items: 0, item_bytes: 0 });
@@ -58,12 +58,12 @@ test('while the disk is full an Add is refused and proposes nothing', async (t) 
   t.like(await addItems(body, filling), { code: RetCode.OK, first_cursor: 1 });
 });
 
-test('what does not belong here is refused and proposes nothing', async (t) => {
+test('refuses an Add for another topic, store or queue, and proposes nothing', async (t) => {
   const { log, dependencies } = setUp();
   const codeOf = async (body: Uint8Array): Promise<number> => (await addItems(body, dependencies)).code;
   t.is(await codeOf(addBody(0, [testItem('x')], TOPIC_ID + 1)), RetCode.RANGE_TOPIC);
-  const stranger = testItem('x', { meta: { topic_id: TOPIC_ID + 1 } });
-  t.is(await codeOf(addBody(0, [testItem('x'), stranger])), RetCode.RANGE_TOPIC);
+  const foreign_item = testItem('x', { meta: { topic_id: TOPIC_ID + 1 } });
+  t.is(await codeOf(addBody(0, [testItem('x'), foreign_item])), RetCode.RANGE_TOPIC);
   t.is(await codeOf(addBody(0, [testItem('x', { meta: undefined })])), RetCode.RANGE_TOPIC);
   const other_store = { topic_id: TOPIC_ID, store_id: STORE_ID + 1, queue_id: 0, items: [testItem('x')] };
   t.is(await codeOf(encode('AddRequest', other_store)), RetCode.RANGE_STORE);
@@ -72,12 +72,12 @@ test('what does not belong here is refused and proposes nothing', async (t) => {
   t.is(log.proposals, 0);
 });
 
-test('a store that left the configuration refuses everything', async (t) => {
+test('a store that is missing from the configuration refuses Adds', async (t) => {
   const { dependencies } = setUp(testView({ store_id: null }));
   t.is((await addItems(addBody(0, [testItem('x')]), dependencies)).code, RetCode.RANGE_ADDR);
 });
 
-test('items may take exactly the limit, not a byte more', async (t) => {
+test('accepts items of exactly the size limit, and refuses one byte more', async (t) => {
   const body = addBody(0, [testItem('1234'), testItem('5678')]);
   const added = await addItems(body, setUp().dependencies);
   t.is(added.code, RetCode.OK);
@@ -100,7 +100,7 @@ test('an Add has a limit on the number of its items', async (t) => {
 test('a malformed request or item is rejected before anything is proposed', async (t) => {
   const { log, dependencies } = setUp();
   const broken_item = addBody(0, [testItem('abc')]);
-  // The last byte belongs to the item's meta: with a continuation bit it is no varint any more.
+  // The last byte belongs to the item's meta. A continuation bit there makes the varint invalid.
   broken_item[broken_item.length - 1] = 0xff;
   for (const body of [broken_item, Buffer.from('ffff', 'hex'), addBody(0, [testItem('abc')]).subarray(0, -1)]) {
     await t.throwsAsync(addItems(body, dependencies), { instanceOf: PhxError, code: 'PROTOBUF_PARSE' });
@@ -108,7 +108,7 @@ test('a malformed request or item is rejected before anything is proposed', asyn
   t.is(log.proposals, 0);
 });
 
-test('without mastership the answer says where to go', async (t) => {
+test('a replica that is not master refuses an Add, with a redirect if it knows the master', async (t) => {
   const { log, dependencies } = setUp();
   const body = addBody(0, [testItem('x')]);
   log.role = () => ({ role: 'follower', master: 2 });
@@ -123,7 +123,7 @@ test('without mastership the answer says where to go', async (t) => {
   t.is(log.proposals, 0);
 });
 
-test('failures of a proposal have their codes, and do not leave the group stuck', async (t) => {
+test('maps each proposal error to its return code, and does not leave the Paxos group stuck', async (t) => {
   const { log, dependencies } = setUp();
   let now_ms = 0;
   const gate = new ProposeGate({ groups: 2, now_ms: () => now_ms });
@@ -132,11 +132,11 @@ test('failures of a proposal have their codes, and do not leave the group stuck'
     PROPOSE_FAST_REJECT: RetCode.PROPOSE_FAST_REJECT,
     SIZE_TOO_LARGE: RetCode.SIZE_TOO_LARGE,
     CLOSED: RetCode.PROPOSE,
-    // This replica leads again by the time the answer is made.
+    // The replica is master again when it builds the reply, so there is no address to redirect to.
     NOT_MASTER: RetCode.NO_MASTER,
   } as const;
   for (const [code, result] of Object.entries(expected)) {
-    log.failure = new PhxError(code as keyof typeof expected, 'as told');
+    log.failure = new PhxError(code as keyof typeof expected, 'injected failure');
     t.is((await addItems(addBody(0, [testItem('x')]), { ...dependencies, gate })).code, result, code);
     now_ms += 1_000;
     t.false(gate.isStuck(0, 1), code);

@@ -1,4 +1,4 @@
-// Goal: the addon and TypeScript judge every body alike. Method: valid and damaged requests through both.
+// Runs valid and damaged requests through the native and the TypeScript checker, which must agree.
 import test from 'ava';
 import fc from 'fast-check';
 import { PhxError } from '../../../src/ts/errors.js';
@@ -13,14 +13,14 @@ import { capturedExchanges } from '../../fixtures/wire.js';
 import { damaged, request_bytes } from '../../protocol/arbitrary_adds.js';
 import { addBody, TOPIC_ID, testItem } from '../requests.js';
 
-const native = nativeAddChecker();
-if (native === null) console.log(`tests of the native check are skipped: ${nativeAvailable().reason}`);
-const checkers: [string, AddChecker][] = [
+const NATIVE_CHECKER = nativeAddChecker();
+if (NATIVE_CHECKER === null) console.log(`tests of the NATIVE_CHECKER check are skipped: ${nativeAvailable().reason}`);
+const CHECKERS: [string, AddChecker][] = [
   ['portable', checkAddPortably],
-  ...(native === null ? [] : [['native', native] satisfies [string, AddChecker]]),
+  ...(NATIVE_CHECKER === null ? [] : [['native', NATIVE_CHECKER] satisfies [string, AddChecker]]),
 ];
 
-function verdict(check: AddChecker, body: Uint8Array): AddCheck | 'malformed' {
+function resultOf(check: AddChecker, body: Uint8Array): AddCheck | 'malformed' {
   try {
     const found = check(body, TOPIC_ID);
     return found.malformed_at === null
@@ -32,15 +32,15 @@ function verdict(check: AddChecker, body: Uint8Array): AddCheck | 'malformed' {
   }
 }
 
-for (const [name, check] of checkers) {
-  test(`${name}: items are counted, strangers told apart`, (t) => {
-    const stranger = testItem('c', { meta: { topic_id: TOPIC_ID + 1 } });
-    const body = addBody(3, [testItem('a'), testItem('b'), stranger, testItem('d', { meta: undefined })]);
+for (const [name, check] of CHECKERS) {
+  test(`${name}: counts all items, and the items of other topics`, (t) => {
+    const foreign_item = testItem('c', { meta: { topic_id: TOPIC_ID + 1 } });
+    const body = addBody(3, [testItem('a'), testItem('b'), foreign_item, testItem('d', { meta: undefined })]);
     t.like(check(body, TOPIC_ID), { topic_id: TOPIC_ID, queue_id: 3, items: 4, strangers: 2, malformed_at: null });
     t.like(check(body, TOPIC_ID + 1), { items: 4, strangers: 3 });
   });
 
-  test(`${name}: the groups that all items share are found, also among items of one shape`, (t) => {
+  test(`${name}: finds the consumer groups common to all items, even if the items have the same layout`, (t) => {
     const masks = [0b111n, 0b111n, 0b111n, 0b101n].map((low) => (1n << 63n) | low);
     const items = masks.map((consumer_group_ids) => testItem('a', { consumer_group_ids }));
     t.like(check(addBody(0, items), TOPIC_ID), { common_groups_low: 0b101, common_groups_high: 1 << 31 });
@@ -48,13 +48,13 @@ for (const [name, check] of checkers) {
     t.like(check(without, TOPIC_ID), { common_groups_low: 0, common_groups_high: 0 });
   });
 
-  test(`${name}: a malformed item is told by its place, a malformed envelope is thrown`, (t) => {
+  test(`${name}: reports the offset of a malformed item, and throws for a malformed envelope`, (t) => {
     const body = Buffer.concat([addBody(0, [testItem('a')]), Buffer.from([0x92, 0x03, 1, 0xff])]);
     t.like(check(body, TOPIC_ID), { items: 2, malformed_at: body.length - 1 });
     t.throws(() => check(body.subarray(0, body.length - 1), TOPIC_ID), { code: 'PROTOBUF_PARSE' });
   });
 
-  test(`${name}: the captured Adds of C++ producers are sound`, (t) => {
+  test(`${name}: accepts the captured Adds of C++ producers`, (t) => {
     const adds = capturedExchanges().filter(({ uri, result }) => uri.endsWith('/Add') && result === 0);
     t.true(adds.length > 0);
     for (const { request_body } of adds) {
@@ -63,14 +63,14 @@ for (const [name, check] of checkers) {
   });
 }
 
-if (native !== null) {
-  test('both judge valid and damaged requests alike', (t) => {
+if (NATIVE_CHECKER !== null) {
+  test('both checkers return the same results for valid and damaged requests', (t) => {
     let accepted = 0;
     fc.assert(
       fc.property(fc.oneof(request_bytes, damaged(request_bytes)), (body) => {
-        const portable = verdict(checkAddPortably, body);
+        const portable = resultOf(checkAddPortably, body);
         if (portable !== 'malformed') accepted += 1;
-        t.deepEqual(verdict(native, body), portable);
+        t.deepEqual(resultOf(NATIVE_CHECKER, body), portable);
       }),
       { numRuns: 5000 },
     );

@@ -12,10 +12,10 @@ test('a group is stuck while its oldest proposal is older than the threshold', (
   t.false(gate.isStuck(0, 100));
   now_ms = 101;
   t.true(gate.isStuck(0, 100));
-  t.false(gate.isStuck(1, 100), 'other groups get on');
-  t.false(gate.isStuck(0, 0), '0 switches it off');
+  t.false(gate.isStuck(1, 100), 'other Paxos groups are unaffected');
+  t.false(gate.isStuck(0, 0), 'a threshold of 0 disables the check');
   gate.end(0, first);
-  t.false(gate.isStuck(0, 100), 'the next one is younger');
+  t.false(gate.isStuck(0, 100), 'the next proposal is within the threshold');
   now_ms = 200;
   t.true(gate.isStuck(0, 100));
   gate.end(0, second);

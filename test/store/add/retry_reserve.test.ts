@@ -62,7 +62,7 @@ test('the reserve is renewed for all groups when an Add sees free space, however
   t.true(disk.reserve.admit(1, RETRY_RESERVE_BYTES));
 });
 
-test('the reserve is renewed when a follower has moved on to another segment unnoticed', (t) => {
+test('the reserve is renewed when the log has started a new segment between two checks', (t) => {
   const disk = new Disk(false);
   disk.fill();
   disk.appended_bytes += 2 * RETRY_RESERVE_BYTES;

@@ -8,11 +8,11 @@ import { encode } from '../../../src/ts/protocol/messages.js';
 import { ConfiguredView } from '../../../src/ts/store/config/configured_view.js';
 import { TOPIC_ID, testItem } from '../requests.js';
 
-const own = { ip: '127.0.0.1', port: 5200 };
-const addrs = [5100, 5200, 5300].map((port) => ({ ip: own.ip, port, paxos_port: port + 1 }));
+const OWN_ADDRESS = { ip: '127.0.0.1', port: 5200 };
+const addrs = [5100, 5200, 5300].map((port) => ({ ip: OWN_ADDRESS.ip, port, paxos_port: port + 1 }));
 
 /** Pub 1 (groups 1, 2) and pub 2 (group 3) share queues 0-9; pub 2 alone has 20-29. Group 2 is ignored. */
-async function viewOf(t: ExecutionContext, pub_ids: readonly number[], address = own): Promise<ConfiguredView> {
+async function viewOf(t: ExecutionContext, pub_ids: readonly number[], address = OWN_ADDRESS): Promise<ConfiguredView> {
   const folder = await mkdtemp(join(tmpdir(), 'phxqueue-view-'));
   t.teardown(() => rm(folder, { recursive: true, force: true }));
   const json = (name: string, value: unknown): Promise<void> => writeFile(join(folder, name), JSON.stringify(value));
@@ -46,7 +46,7 @@ async function viewOf(t: ExecutionContext, pub_ids: readonly number[], address =
   return new ConfiguredView(files, address);
 }
 
-test('takes the numbers of the topic and the id of the own store', async (t) => {
+test("exposes the topic's limits and the id of its store", async (t) => {
   const view = await viewOf(t, []);
   t.is(view.topic_id, TOPIC_ID);
   t.is(view.store_id, 4);
@@ -55,9 +55,9 @@ test('takes the numbers of the topic and the id of the own store', async (t) => 
 });
 
 test('a store whose address is not listed has no id and knows no replica', async (t) => {
-  const view = await viewOf(t, [], { ip: own.ip, port: 4711 });
+  const view = await viewOf(t, [], { ip: OWN_ADDRESS.ip, port: 4711 });
   t.is(view.store_id, null);
-  t.is(view.addressOf({ id: 1, host: own.ip, paxos_port: 5101 }), null);
+  t.is(view.addressOf({ id: 1, host: OWN_ADDRESS.ip, paxos_port: 5101 }), null);
 });
 
 test('a queue is valid if any pub uses it, whichever pubs the store serves', async (t) => {
@@ -68,7 +68,7 @@ test('a queue is valid if any pub uses it, whichever pubs the store serves', asy
   );
 });
 
-test('only groups of the served pubs have to acknowledge, without the ignored ones', async (t) => {
+test('only non-ignored consumer groups of the served pubs must acknowledge', async (t) => {
   const all = await viewOf(t, []);
   t.deepEqual(all.groupsOf(0), [1, 3]);
   t.deepEqual(all.groupsOf(20), [3]);
@@ -78,14 +78,14 @@ test('only groups of the served pubs have to acknowledge, without the ignored on
   t.deepEqual(first.groupsOf(4711), []);
 });
 
-test('replicas have the addresses of the store file', async (t) => {
+test('finds the address of a replica in the store file', async (t) => {
   const view = await viewOf(t, []);
-  t.deepEqual(view.addressOf({ id: 3, host: own.ip, paxos_port: 5301 }), addrs[2]);
-  t.is(view.addressOf({ id: 3, host: own.ip, paxos_port: 5302 }), null);
+  t.deepEqual(view.addressOf({ id: 3, host: OWN_ADDRESS.ip, paxos_port: 5301 }), addrs[2]);
+  t.is(view.addressOf({ id: 3, host: OWN_ADDRESS.ip, paxos_port: 5302 }), null);
   t.is(view.addressOf({ id: 3, host: '10.0.0.1', paxos_port: 5301 }), null);
 });
 
-test('skip rules take what an item says', async (t) => {
+test('skip rules match on the uin, the queue and the consumer group', async (t) => {
   const view = await viewOf(t, []);
   const fields = (uin: bigint) =>
     scanItem(encode('QItem', testItem('x', { meta: { topic_id: TOPIC_ID, handle_id: 2, uin } })));
@@ -95,7 +95,7 @@ test('skip rules take what an item says', async (t) => {
   t.false(view.skips(fields(7n), 0, 3));
 });
 
-test('a queue is missed only after its consumer may have rested for as long as it is told to', async (t) => {
-  // 10 s, and twice the longest pause of the defaults, 0.2 s.
+test('the takeover time includes the longest configured pause of a consumer', async (t) => {
+  // 10 s, plus twice the longest default pause of 0.2 s.
   t.is((await viewOf(t, [])).takeover_ms, 10_400);
 });

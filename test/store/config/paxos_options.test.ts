@@ -9,14 +9,14 @@ function topicOf(keys: Readonly<Record<string, number>>): Topic {
   return topic_config.read({ topic: { topic_id: 1, ...keys } }, { file: 'topic.conf', key: '', report }).topic;
 }
 
-test('a topic that says nothing gets the usual timing', (t) => {
+test('a topic without Paxos settings gets the default timing', (t) => {
   const options = coreOptions(topicOf({}), 1);
   const { lease_ms, lease_margin_ms, heartbeat_ms, election_timeout_ms, retransmit_ms } = DEFAULT_CORE_OPTIONS;
   t.like(options, { lease_ms, lease_margin_ms, heartbeat_ms, election_timeout_ms, retransmit_ms });
   t.is(options.waiting_max, 200 * 20);
 });
 
-test('a long lease stretches the waits, within bounds, and is renewed three times', (t) => {
+test('a long lease lengthens the timeouts within bounds, and has three heartbeats', (t) => {
   const options = coreOptions(topicOf({ store_paxos_master_lease: 5_000 }), 1);
   t.is(options.lease_ms, 5_000);
   t.is(options.heartbeat_ms, 1_667);
@@ -30,7 +30,7 @@ test('a short lease keeps a usable margin', (t) => {
   t.is(options.lease_margin_ms, DEFAULT_CORE_OPTIONS.lease_margin_ms);
 });
 
-test('any Add within the largest size limit fits into a command, as the items of one may come when the limit is lower', (t) => {
+test("a command fits the largest possible Add, whatever the topic's current size limit", (t) => {
   for (const items_byte_size_limit of [1, 2_097_152, ITEMS_BYTES_MAX]) {
     const options = coreOptions(topicOf({ items_byte_size_limit }), 1);
     t.true(options.command_bytes_max > addBodyBytesMax(ITEMS_BYTES_MAX));
@@ -38,7 +38,7 @@ test('any Add within the largest size limit fits into a command, as the items of
   }
 });
 
-test('many groups hold less each, and each as much as it has in flight', (t) => {
+test('the accept-ahead limit per Paxos group shrinks with more groups, down to a minimum', (t) => {
   const held = [1, 8, 16, 100, 1_000].map((groups) => coreOptions(topicOf({}), groups).accepted_ahead_bytes_max);
   t.deepEqual(
     held.map((bytes) => bytes / 2 ** 20),
@@ -46,7 +46,7 @@ test('many groups hold less each, and each as much as it has in flight', (t) => 
   );
 });
 
-test('the log that is held for others is bounded in entries by the topic, in bytes for all groups together', (t) => {
+test('the retained log is limited in instances per Paxos group, and in bytes for all groups together', (t) => {
   t.like(checkpointOptions(topicOf({}), 1), { held_instances_max: 100_000, held_bytes_max: 512 * 1024 * 1024 });
   t.is(checkpointOptions(topicOf({}), 100).held_bytes_max * 100, 512 * 1024 * 1024);
   t.is(checkpointOptions(topicOf({ store_paxos_hold_log_count: 5 }), 1).held_instances_max, 5);

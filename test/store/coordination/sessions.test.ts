@@ -1,4 +1,4 @@
-/** Consumer sessions and `delay_ms`, through the store's Get with a log in memory and clocks that the test moves. */
+/** Tests consumer sessions and `delay_ms` through Get, with an in-memory log and fake clocks. */
 import test from 'ava';
 import { type GetRequest, type Init, SessionState } from '../../../src/ts/protocol/messages.js';
 import { RetCode } from '../../../src/ts/protocol/ret_code.js';
@@ -33,12 +33,12 @@ async function setUp() {
       return answer;
     };
     /** Takes the session from a process that is gone. */
-    const succeed = async (): Promise<Got> => {
+    const takeSession = async (): Promise<Got> => {
       await get();
       advance(RECONNECT_GRACE_MS);
       return get();
     };
-    return { get, succeed, die: () => connection.leave() };
+    return { get, takeSession, die: () => connection.leave() };
   };
   return { store, advance, spawn };
 }
@@ -62,7 +62,7 @@ test('a second process stands by and moves no cursor while the first one polls',
   }
 });
 
-test('an orderly stop passes the queue on at once and counts no crash', async (t) => {
+test('a graceful shutdown frees the session at once and counts no crash', async (t) => {
   const { spawn } = await setUp();
   const [first, second] = [spawn(), spawn()];
   const got = await first.get();
@@ -79,11 +79,11 @@ test('a closed connection ends the session, and the crash is reported until its 
   const [first, second, third] = [spawn(), spawn(), spawn()];
   await first.get({ limit: 2 });
   first.die();
-  const again = await second.succeed();
+  const again = await second.takeSession();
   t.deepEqual([texts(again), crashesOf(again)], [['a', 'b', 'c'], ['through 2']]);
   await second.get({ limit: 0, isolated_cursor_id: 3n, ...acknowledging(1, again) });
   second.die();
-  const last = await third.succeed();
+  const last = await third.takeSession();
   t.deepEqual(crashesOf(last), ['through 2', 'only 3']);
   await third.get(acknowledging(3, last));
   t.deepEqual(crashesOf(await third.get(acknowledging(3, last))), []);
@@ -94,16 +94,16 @@ test('a silent process loses its session, and its crash is withdrawn when it ret
   const [first, second] = [spawn(), spawn()];
   await first.get();
   advance(SESSION_TIMEOUT_MS);
-  t.deepEqual(crashesOf(await second.succeed()), ['through 3']);
+  t.deepEqual(crashesOf(await second.takeSession()), ['through 3']);
   t.true((await first.get({ session_state: SessionState.SERVING })).session?.standby);
   t.deepEqual(crashesOf(await second.get()), []);
 });
 
-test('a crash loop fills no more than the limit', async (t) => {
+test('a crash loop records at most CRASHES_MAX crashes', async (t) => {
   const { spawn } = await setUp();
   for (let round = 0; round < CRASHES_MAX + 3; round += 1) {
     const process = spawn();
-    t.is(crashesOf(await process.succeed()).length, Math.min(round, CRASHES_MAX));
+    t.is(crashesOf(await process.takeSession()).length, Math.min(round, CRASHES_MAX));
     process.die();
   }
 });
@@ -156,7 +156,7 @@ test('a newer lock holder and a client without a process id are served at once',
   t.like(await store.got(), { items: 3, session: undefined });
 });
 
-test('delay_ms and the lag count from the append time, whatever the clients say', async (t) => {
+test("delay_ms and the lag count from the append time, and ignore the clients' clocks", async (t) => {
   const store = new GetFixture();
   await store.add({ ...testItem('clock behind'), atime: 1n }, { ...testItem('clock ahead'), atime: 2n ** 40n });
   const request = { process_id: 1n, delay_ms: 3_000n };

@@ -17,22 +17,22 @@ class Fixture {
   now_ms = 0;
   role: Mastership = { role: 'master' };
 
-  ask(port: number, changes: Partial<TakeOverRequest> = {}) {
+  sendTakeOver(port: number, changes: Partial<TakeOverRequest> = {}) {
     const consumer = { addr: { ip: IP, port, paxos_port: 0 }, scale: 100 };
     const groups = { consumer_group_ids: [1], taken_over: [] };
     const request = { topic_id: TOPIC_ID, store_id: STORE_ID, consumer, ...groups, ...changes };
     return this.takeovers.answer(request, this.view, { groups: 1, mastership: () => this.role }, this.now_ms);
   }
 
-  /** The queues that a consumer is to serve in place of others. */
-  taken(port: number, changes?: Partial<TakeOverRequest>): number[] {
-    return queuesOf(this.ask(port, changes)?.taken_over ?? []);
+  /** The queues that the consumer on `port` must serve as a substitute. */
+  assignedTo(port: number, changes?: Partial<TakeOverRequest>): number[] {
+    return queuesOf(this.sendTakeOver(port, changes)?.taken_over ?? []);
   }
 
-  /** Consumers 1 and 2 ask until the replica knows who polls; `polled` are polled all the time. */
+  /** Lets the takeover time pass while consumers 1 and 2 send TakeOver and the owners poll the `polled` queues. */
   watch(polled: readonly number[]): void {
     for (const end_ms = this.now_ms + 1_000; this.now_ms < end_ms; this.now_ms += 250) {
-      for (const port of [1, 2]) this.ask(port);
+      for (const port of [1, 2]) this.sendTakeOver(port);
       for (const queue_id of polled) this.poll(queue_id);
     }
   }
@@ -47,74 +47,74 @@ function queuesOf(queues: readonly GroupQueue[]): number[] {
   return queues.map(({ queue_id }) => queue_id);
 }
 
-test('queues that nobody polls are divided among those who ask, once they would have been polled', (t) => {
+test('unpolled queues are divided among the candidates after the takeover time', (t) => {
   const store = new Fixture();
-  t.deepEqual(store.taken(1), [], 'nobody can be missed yet');
+  t.deepEqual(store.assignedTo(1), [], 'the takeover time has not passed yet');
   store.watch([0, 1, 2]);
-  const [one, two] = [store.taken(1), store.taken(2)];
+  const [one, two] = [store.assignedTo(1), store.assignedTo(2)];
   t.deepEqual([...one, ...two].sort(), QUEUES.slice(3));
   t.true(one.length > 0 && two.length > 0);
-  t.deepEqual(store.taken(3), [], 'who comes later takes nothing away');
-  t.deepEqual(store.taken(1), one, 'what an answer that got lost said is said again');
+  t.deepEqual(store.assignedTo(3), [], 'a later candidate takes no queue from the others');
+  t.deepEqual(store.assignedTo(1), one, 'the assignment is repeated, in case a reply was lost');
 });
 
-test('a queue goes back as soon as its own consumer polls, and is refused to the other one', (t) => {
+test('a queue returns to its owner as soon as the owner polls, and the substitute is refused', (t) => {
   const store = new Fixture();
   store.watch(QUEUES.slice(1));
-  const [port, other] = store.taken(1).length > 0 ? [1, 2] : [2, 1];
+  const [port, other] = store.assignedTo(1).length > 0 ? [1, 2] : [2, 1];
   const serving = { taken_over: [{ queue_id: 0, consumer_group_id: 1 }] };
   t.is(store.poll(0, `${IP}:${port}`), RetCode.OK);
   t.is(store.poll(0, `${IP}:${other}`), RetCode.ACQUIRE_LOCK_FAIL);
-  t.deepEqual(store.ask(port, serving)?.given_back, []);
+  t.deepEqual(store.sendTakeOver(port, serving)?.given_back, []);
   store.poll(0);
   t.is(store.poll(0, `${IP}:${port}`), RetCode.ACQUIRE_LOCK_FAIL);
-  t.deepEqual(store.ask(port, serving), { taken_over: [], given_back: serving.taken_over });
+  t.deepEqual(store.sendTakeOver(port, serving), { taken_over: [], given_back: serving.taken_over });
 });
 
-test('a new master waits as long, and leaves queues to who serves them', (t) => {
+test('a new master waits for the takeover time, and keeps the existing substitutes', (t) => {
   const store = new Fixture();
   store.watch([]);
   store.role = { role: 'follower', master: 2 };
   const serving = { taken_over: [{ queue_id: 0, consumer_group_id: 1 }] };
-  t.deepEqual(store.ask(1, serving), { taken_over: [], given_back: [] });
+  t.deepEqual(store.sendTakeOver(1, serving), { taken_over: [], given_back: [] });
   const next = new Fixture();
-  t.deepEqual(next.ask(2, serving), { taken_over: [], given_back: [] });
+  t.deepEqual(next.sendTakeOver(2, serving), { taken_over: [], given_back: [] });
   next.watch(QUEUES.slice(1));
-  t.deepEqual(next.taken(1), []);
-  t.deepEqual(next.taken(2), [0]);
+  t.deepEqual(next.assignedTo(1), []);
+  t.deepEqual(next.assignedTo(2), [0]);
 });
 
-test('a lease that lapses for a moment does not make the others wait anew', (t) => {
+test('a brief lapse of the lease does not restart the takeover time', (t) => {
   const store = new Fixture();
   store.watch([0, 1, 2]);
   store.role = { role: 'unknown' };
-  t.deepEqual(store.taken(1), []);
+  t.deepEqual(store.assignedTo(1), []);
   store.role = { role: 'master' };
-  t.deepEqual([...store.taken(1), ...store.taken(2)].sort(), QUEUES.slice(3));
+  t.deepEqual([...store.assignedTo(1), ...store.assignedTo(2)].sort(), QUEUES.slice(3));
 });
 
-test('what a consumer took over goes to others when it asks no more, or takes no more', (t) => {
+test('queues are reassigned when their substitute drops the consumer group or stops sending TakeOver', (t) => {
   const store = new Fixture();
   store.watch([]);
-  const taken = store.taken(1);
-  t.true(taken.length > 0);
-  t.deepEqual(store.taken(1, { consumer_group_ids: [] }), []);
-  t.deepEqual(store.taken(2), QUEUES);
-  for (const end_ms = store.now_ms + 1_000; store.now_ms <= end_ms; store.now_ms += 250) store.ask(3);
-  t.deepEqual(store.taken(3), QUEUES);
+  const assignedTo = store.assignedTo(1);
+  t.true(assignedTo.length > 0);
+  t.deepEqual(store.assignedTo(1, { consumer_group_ids: [] }), []);
+  t.deepEqual(store.assignedTo(2), QUEUES);
+  for (const end_ms = store.now_ms + 1_000; store.now_ms <= end_ms; store.now_ms += 250) store.sendTakeOver(3);
+  t.deepEqual(store.assignedTo(3), QUEUES);
 });
 
-test('nothing is taken over where that is switched off; who does not say who it is gets no answer', (t) => {
+test('assigns no queue if takeovers are disabled, and refuses a request without a valid address', (t) => {
   const store = new Fixture();
   store.watch([]);
   store.view = testView({ takeover_ms: 0 });
   const taken_over = [{ queue_id: 0, consumer_group_id: 1 }];
-  t.deepEqual(store.ask(1, { taken_over }), { taken_over: [], given_back: taken_over });
-  t.is(store.ask(1, { consumer: undefined }), null);
-  t.is(store.ask(1, { consumer: { addr: { ip: 'somewhere', port: 1, paxos_port: 0 }, scale: 1 } }), null);
+  t.deepEqual(store.sendTakeOver(1, { taken_over }), { taken_over: [], given_back: taken_over });
+  t.is(store.sendTakeOver(1, { consumer: undefined }), null);
+  t.is(store.sendTakeOver(1, { consumer: { addr: { ip: 'somewhere', port: 1, paxos_port: 0 }, scale: 1 } }), null);
 });
 
-test('a Get of who took the queue over is refused what comes after its own consumer is back', async (t) => {
+test("a substitute's long poll is refused once the owner polls again", async (t) => {
   const store = new GetFixture();
   const taken_over_by = `${IP}:1`;
   await store.add('a');
@@ -127,12 +127,12 @@ test('a Get of who took the queue over is refused what comes after its own consu
   t.deepEqual(texts(await store.got()), ['b']);
 });
 
-test('who leads again takes over nothing of what it said before: another master said something else since', (t) => {
+test('a replica that leads again has forgotten its earlier substitutes', (t) => {
   const store = new Fixture();
   store.watch([]);
-  t.true(store.taken(1).includes(0) || store.taken(2).includes(0));
+  t.true(store.assignedTo(1).includes(0) || store.assignedTo(2).includes(0));
   store.role = { role: 'follower', master: 2 };
-  store.ask(3);
+  store.sendTakeOver(3);
   store.role = { role: 'master' };
   t.is(store.poll(0, `${IP}:9`), RetCode.OK);
 });

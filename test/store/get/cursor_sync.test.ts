@@ -10,7 +10,7 @@ class Fixture {
   readonly cursors = new Map<string, { prev: number; replicated_prev: number }>();
   readonly proposed: (readonly CursorUpdate[])[] = [];
   readonly failures: string[] = [];
-  readonly defects: unknown[] = [];
+  readonly fatal_errors: unknown[] = [];
   readonly delays_ms: number[] = [];
   #timer: (() => void) | null = null;
 
@@ -28,7 +28,7 @@ class Fixture {
       },
     },
     onFailure: (_group, error) => this.failures.push(error.code),
-    onDefect: (error) => this.defects.push(error),
+    onFatal: (error) => this.fatal_errors.push(error),
   });
 
   acknowledge(queue_id: number, prev: number): void {
@@ -41,7 +41,7 @@ class Fixture {
     return this.#timer !== null;
   }
 
-  /** Lets the interval pass and waits for the round that starts. */
+  /** Fires the timer and waits for the round that it starts. */
   async tick(): Promise<void> {
     const timer = this.#timer;
     this.#timer = null;
@@ -87,7 +87,7 @@ test('changes of one interval go into one command with the latest prev', async (
   t.false(fixture.armed);
 });
 
-test('a failed proposal is reported and tried again after the interval', async (t) => {
+test('a failed proposal is reported and retried after the interval', async (t) => {
   const fixture = new Fixture();
   fixture.fail = new PhxError('PROPOSE_TIMEOUT', 'not chosen in time');
   fixture.acknowledge(0, 10);
@@ -100,7 +100,7 @@ test('a failed proposal is reported and tried again after the interval', async (
   t.false(fixture.armed);
 });
 
-test('a replica that does not lead proposes nothing and forgets', async (t) => {
+test('a follower proposes nothing and drops its pending cursors', async (t) => {
   const fixture = new Fixture();
   fixture.role = { role: 'follower', master: 2 };
   fixture.acknowledge(0, 10);
@@ -110,7 +110,7 @@ test('a replica that does not lead proposes nothing and forgets', async (t) => {
   t.false(fixture.armed);
 });
 
-test('a lease that lapses for a moment costs no acknowledgement', async (t) => {
+test('a brief lapse of the lease loses no acknowledgement', async (t) => {
   const fixture = new Fixture();
   fixture.acknowledge(0, 10);
   fixture.role = { role: 'unknown' };
@@ -121,16 +121,16 @@ test('a lease that lapses for a moment costs no acknowledgement', async (t) => {
   t.is(fixture.proposed.length, 1);
 });
 
-test('close proposes what waits', async (t) => {
+test('close proposes the pending cursors', async (t) => {
   const fixture = new Fixture();
   fixture.acknowledge(0, 10);
   await fixture.sync.close();
   t.is(fixture.proposed.length, 1);
   t.false(fixture.armed);
-  t.deepEqual(fixture.defects, []);
+  t.deepEqual(fixture.fatal_errors, []);
 });
 
-test('abandon gives up what waits', async (t) => {
+test('abandon discards the pending cursors', async (t) => {
   const fixture = new Fixture();
   fixture.acknowledge(0, 10);
   fixture.sync.abandon();

@@ -8,7 +8,7 @@ import { entriesAfter } from '../index_entries.js';
 import { TOPIC_ID, testItem, testView } from '../requests.js';
 import { GetFixture, texts } from './get_fixture.js';
 
-test('items come in order, the limit holds exactly, the next Get acknowledges', async (t) => {
+test('delivers items in order up to the limit, and the next Get acknowledges them', async (t) => {
   const fixture = new GetFixture();
   await fixture.add('a', 'b', 'c');
   const first = await fixture.got({ limit: 2 });
@@ -24,7 +24,7 @@ test('items come in order, the limit holds exactly, the next Get acknowledges', 
   t.deepEqual(idle.cursors, { prev: 3, next: 3 });
 });
 
-test('a client that lost its place starts after the last acknowledgement', async (t) => {
+test('a client with missing or wrong cursors restarts after the last acknowledgement', async (t) => {
   const fixture = new GetFixture();
   await fixture.add('a', 'b', 'c');
   await fixture.got({ limit: 1 });
@@ -33,7 +33,7 @@ test('a client that lost its place starts after the last acknowledgement', async
   t.deepEqual(texts(await fixture.got({ prev_cursor_id: 77n, next_cursor_id: 77n })), ['b', 'c']);
 });
 
-test('limit 0 acknowledges and hands out nothing', async (t) => {
+test('a Get with limit 0 acknowledges and delivers nothing', async (t) => {
   const fixture = new GetFixture();
   await fixture.add('a', 'b');
   await fixture.got();
@@ -44,7 +44,7 @@ test('limit 0 acknowledges and hands out nothing', async (t) => {
   t.is(negative.items, 0);
 });
 
-test('consumer groups stand apart, and a mask keeps items from the others', async (t) => {
+test('consumer groups have separate cursors, and receive only the items addressed to them', async (t) => {
   const fixture = new GetFixture();
   await fixture.add(
     'all',
@@ -69,7 +69,7 @@ test('skip rules see the item, the queue and the group', async (t) => {
   t.deepEqual(texts(await fixture.got({ consumer_group_id: 2 })), ['skipped', 'kept']);
 });
 
-test('reading stops before the first item that is too young', async (t) => {
+test('reading stops before the first item that is newer than the requested atime', async (t) => {
   const fixture = new GetFixture();
   await fixture.add(
     testItem('old', { atime: 100n, atime_ms: 1 }),
@@ -82,7 +82,7 @@ test('reading stops before the first item that is too young', async (t) => {
   t.is(got.cursors.next, 2);
 });
 
-test('what is too young does not depend on how long the store takes to read', async (t) => {
+test('the atime cutoff does not depend on how long the store takes to read', async (t) => {
   const fixture = new GetFixture();
   let now_ms = 0;
   fixture.now_ms = () => {
@@ -103,9 +103,9 @@ test('a Get stops after the item that reaches the size limit', async (t) => {
   t.deepEqual(texts(await fixture.got()), ['a']);
 });
 
-test('the time limit ends a long scan, after one step at least', async (t) => {
+test('the time limit ends a long scan, after at least one window', async (t) => {
   const fixture = new GetFixture();
-  // More items than one step takes, none of them for group 1.
+  // More items than fit in one window, none of them for consumer group 1.
   const others = Array.from({ length: 300 }, (_, i) => testItem(String(i), { consumer_group_ids: 2n }));
   await fixture.add(...others);
   let time_ms = 0;
@@ -126,7 +126,7 @@ test('the time limit ends a long scan, after one step at least', async (t) => {
   t.is(next, 300);
 });
 
-test('random reading moves no cursor', async (t) => {
+test('a random Get moves no cursor', async (t) => {
   const fixture = new GetFixture();
   await fixture.add('a', 'b', 'c');
   await fixture.got({ limit: 1 });
@@ -135,7 +135,7 @@ test('random reading moves no cursor', async (t) => {
   t.deepEqual(fixture.machine.queue(0)?.cursors.of(1), { prev: 0, next: 1, replicated_prev: 0 });
 });
 
-test('values from disk are as good as those from memory', async (t) => {
+test('delivers the same items when values are read asynchronously', async (t) => {
   const fixture = new GetFixture();
   fixture.log.slow_reads = true;
   const expected: string[] = [];
@@ -156,7 +156,7 @@ test('a value that cannot be read is an error and moves no cursor', async (t) =>
   t.is(fixture.machine.queue(0)?.cursors.of(1).next, 0);
 });
 
-test('mastership lost while reading moves no cursor', async (t) => {
+test('a Get moves no cursor if leadership is lost while it reads', async (t) => {
   const fixture = new GetFixture();
   await fixture.add('a');
   let calls = 0;
@@ -168,7 +168,7 @@ test('mastership lost while reading moves no cursor', async (t) => {
   t.is(fixture.machine.queue(0)?.cursors.of(1).next, 0);
 });
 
-test('what does not belong here is refused', async (t) => {
+test('refuses a Get with a wrong topic, store, queue or consumer group, or on a follower', async (t) => {
   const fixture = new GetFixture();
   const cases: [Init<GetRequest>, number][] = [
     [{ topic_id: 1 }, RetCode.RANGE_TOPIC],
@@ -192,12 +192,12 @@ test('a restarted replica has the same items under the same cursors', async (t) 
   t.is(machine.lastCursor(0), 4);
 });
 
-test('a cursor below what is retained jumps to it, once, and says so', async (t) => {
+test('a cursor before the retained items jumps to them, and the jump is reported once', async (t) => {
   const fixture = new GetFixture();
   await fixture.add('a', 'b', 'c', 'd');
   const first = await fixture.got({ limit: 1, consumer_group_id: 2 });
   await fixture.got({ limit: 0, consumer_group_id: 2, prev_cursor_id: 1n, next_cursor_id: 1n });
-  // Group 2 leaves the configuration, and the others are through with three items.
+  // Simulate retention deleting three items while consumer group 2 is not configured.
   fixture.machine.queue(0)?.index.trim(3, 0);
   t.is(first.cursors.next, 1);
   const again = await fixture.got({ consumer_group_id: 2 });
@@ -209,7 +209,7 @@ test('a cursor below what is retained jumps to it, once, and says so', async (t)
   t.is(fixture.jumps.length, 1);
 });
 
-test('a cursor below a queue of which nothing is retained goes to its end', async (t) => {
+test('a cursor jumps to the end of a queue whose items were all deleted', async (t) => {
   const fixture = new GetFixture();
   await fixture.add('a', 'b', 'c');
   await fixture.got({ limit: 1 });
@@ -221,7 +221,7 @@ test('a cursor below a queue of which nothing is retained goes to its end', asyn
   t.is(fixture.jumps.length, 1);
 });
 
-test('items of other queues between the cursor and what is retained are not missed', async (t) => {
+test("a gap that consists of other queues' cursors is not a jump", async (t) => {
   const fixture = new GetFixture();
   const { machine } = fixture;
   const queue = machine.ensureQueue(0);
@@ -231,14 +231,14 @@ test('items of other queues between the cursor and what is retained are not miss
   queue.index.trim(3, 0);
   t.is(firstReadable(queue, 3), 3);
   t.is(firstReadable(queue, 2), 3);
-  // After a restart the index knows nothing of what went before; the acknowledgement does.
+  // After a restart the index has forgotten the deleted items, so the acknowledged cursor is used.
   const restarted = { ...queue, index: new QueueIndex(8) };
   restarted.index.append(9, 2, 0, 1);
   t.is(firstReadable(restarted, 3), 3);
   t.is(firstReadable(restarted, 2), 3);
 });
 
-test('an item is as old as its atime or its place in the log, whichever is earlier', async (t) => {
+test("an item's time is the earlier of its atime and its append time", async (t) => {
   const fixture = new GetFixture();
   fixture.wall_ms = 100_500;
   const ahead = { atime: 9_999n, atime_ms: 0 };
@@ -254,27 +254,27 @@ test('an item is as old as its atime or its place in the log, whichever is earli
   t.deepEqual(texts(await fixture.got({ atime: 101n })), ['usual', 'ahead', 'ahead too', 'behind']);
 });
 
-test('who served a queue before, and only acknowledges now, does not send back who serves it', async (t) => {
+test('a late acknowledgement from the previous consumer does not rewind the current one', async (t) => {
   const fixture = new GetFixture();
   await fixture.add('a', 'b');
   t.deepEqual(texts(await fixture.got({ limit: 1 })), ['a']);
-  t.deepEqual(texts(await fixture.got()), ['a', 'b'], 'another consumer begins behind what is acknowledged');
+  t.deepEqual(texts(await fixture.got()), ['a', 'b'], 'a new consumer starts after the acknowledged cursor');
   await fixture.got({ limit: 0, prev_cursor_id: 1n, next_cursor_id: 1n });
   const rest = await fixture.got({ prev_cursor_id: 2n, next_cursor_id: 2n });
   t.deepEqual([texts(rest), rest.cursors], [[], { prev: 2, next: 2 }]);
 });
 
-test('a Get during which its group is sent back moves nothing, and its items are not followed', async (t) => {
+test('a Get that overlaps a replay moves no cursor, and reconciliation ignores its items', async (t) => {
   const fixture = new GetFixture();
   await fixture.add('a', 'b', 'c');
   await fixture.got();
   await fixture.add('d');
   fixture.log.slow_reads = true;
   const answer = fixture.got({ prev_cursor_id: 3n, next_cursor_id: 3n });
-  // By then it has begun, and waits for the disk.
+  // After this tick the Get has started and is waiting for the disk.
   await new Promise((resolve) => process.nextTick(resolve));
   fixture.machine.ensureQueue(0).cursors.replay(1, 1);
   t.deepEqual(texts(await answer), ['d']);
-  t.deepEqual(fixture.followed, [0]);
+  t.deepEqual(fixture.reconciled, [0]);
   t.deepEqual(fixture.machine.ensureQueue(0).cursors.of(1), { prev: 1, next: 1, replicated_prev: 1 });
 });

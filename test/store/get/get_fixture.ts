@@ -22,7 +22,7 @@ import {
   testView,
 } from '../requests.js';
 
-/** A client that can go away. */
+/** A client connection that a test can close. */
 export class TestCaller {
   readonly #callbacks = new Set<() => void>();
 
@@ -38,19 +38,19 @@ export class TestCaller {
     for (const callback of this.#callbacks) callback();
   }
 
-  get listened_to(): number {
+  get listeners(): number {
     return this.#callbacks.size;
   }
 }
 
-/** Adds and Gets of queue 0 by consumer group 1, with a log in memory. */
+/** Runs Adds and Gets against an in-memory log. They default to queue 0 and consumer group 1. */
 export class GetFixture {
   readonly machine = new StoreStateMachine(1);
   readonly log = new MemoryLog(this.machine, 1, test_replicas);
   readonly acknowledged: string[] = [];
   readonly unreadable: string[] = [];
-  /** Where the Gets began whose items are followed. */
-  readonly followed: number[] = [];
+  /** The start cursor of each Get that was reported to reconciliation. */
+  readonly reconciled: number[] = [];
   readonly waiting_gets: WaitingGets;
   readonly caller = new TestCaller();
   readonly takeovers = new Takeovers();
@@ -102,7 +102,7 @@ export class GetFixture {
   serve(
     request: Uint8Array,
     caller: RpcCaller = this.caller,
-    room: ReplyRoom = ownRoom(this.view.items_byte_size_limit),
+    budget: ReplyRoom = ownRoom(this.view.items_byte_size_limit),
   ): ReturnType<typeof getItems> {
     const dependencies: GetDependencies = {
       view: this.view,
@@ -113,12 +113,12 @@ export class GetFixture {
       sessions: this.sessions,
       wall_ms: () => this.wall_ms,
       caller,
-      room,
+      budget,
       now_ms: () => this.now_ms(),
       onAcknowledged: (group, queue_id, consumer_group) =>
         this.acknowledged.push(`${group} ${queue_id} ${consumer_group}`),
       onJumped: (_queue, consumer_group, from, to) => this.jumps.push([consumer_group, from, to]),
-      onHandedOut: (_queue, _consumer_group, start) => this.followed.push(start.next),
+      onDelivered: (_queue, _consumer_group, start) => this.reconciled.push(start.next),
       markOf: () => NO_MARK,
       onUnreadable: (_queue, error: PhxError) => this.unreadable.push(error.code),
     };

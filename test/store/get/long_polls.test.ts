@@ -13,7 +13,7 @@ async function untilWaiting({ waiting_gets }: GetFixture, waiting = 1): Promise<
   while (waiting_gets.waiting !== waiting) await turn();
 }
 
-test('a Get that finds nothing is answered when something is appended', async (t) => {
+test('a long poll is answered when items are appended', async (t) => {
   const fixture = new GetFixture();
   const answer = fixture.got({ wait_ms: WAIT_MS });
   await untilWaiting(fixture);
@@ -21,10 +21,10 @@ test('a Get that finds nothing is answered when something is appended', async (t
   const got = await answer;
   t.deepEqual(texts(got), ['a', 'b']);
   t.is(fixture.waiting_gets.waiting, 0);
-  t.is(fixture.caller.listened_to, 0, 'nothing is left behind at the connection');
+  t.is(fixture.caller.listeners, 0, 'no listener remains on the connection');
 });
 
-test('a Get that finds something does not wait, nor does one that only acknowledges', async (t) => {
+test('a Get does not wait if it finds items or has limit 0', async (t) => {
   const fixture = new GetFixture();
   await fixture.add('a');
   t.deepEqual(texts(await fixture.got({ wait_ms: WAIT_MS })), ['a']);
@@ -43,7 +43,7 @@ test('a Get acknowledges before it waits', async (t) => {
   t.deepEqual((await answer).cursors, { prev: 1, next: 1 });
 });
 
-test('items for others do not end a wait, but are passed over', async (t) => {
+test('items for other consumer groups are skipped and do not end a long poll', async (t) => {
   const fixture = new GetFixture();
   const answer = fixture.got({ wait_ms: WAIT_MS });
   await untilWaiting(fixture);
@@ -56,7 +56,7 @@ test('items for others do not end a wait, but are passed over', async (t) => {
   t.is(got.skipped_items, 1);
 });
 
-test('items of other queues wake nobody', async (t) => {
+test('items in other queues do not end a long poll', async (t) => {
   const fixture = new GetFixture();
   const answer = fixture.got({ wait_ms: WAIT_MS });
   await untilWaiting(fixture);
@@ -66,7 +66,7 @@ test('items of other queues wake nobody', async (t) => {
   t.is((await answer).items, 0);
 });
 
-test('a wait ends when its time is over, when the client goes away, and when all is closed', async (t) => {
+test('a long poll ends on timeout, when the client disconnects, and on close', async (t) => {
   const fixture = new GetFixture();
   fixture.now_ms = () => performance.now();
   t.is((await fixture.got({ wait_ms: 20 })).items, 0);
@@ -79,10 +79,10 @@ test('a wait ends when its time is over, when the client goes away, and when all
   await untilWaiting(fixture);
   fixture.waiting_gets.close();
   t.is((await closed).items, 0);
-  t.is((await fixture.got({ wait_ms: WAIT_MS })).items, 0, 'nobody waits any more');
+  t.is((await fixture.got({ wait_ms: WAIT_MS })).items, 0, 'a Get does not wait after close');
 });
 
-test('a wait ends with where to go when mastership is lost', async (t) => {
+test('a long poll ends with a redirect when leadership is lost', async (t) => {
   const fixture = new GetFixture();
   let now_ms = 0;
   fixture.now_ms = () => now_ms;
@@ -93,7 +93,7 @@ test('a wait ends with where to go when mastership is lost', async (t) => {
   t.like(await answer, { code: RetCode.NOT_MASTER, redirect: { port: 5300 }, waited_ms: 70 });
 });
 
-test('there is a limit on those who wait: a further one is answered at once', async (t) => {
+test('a Get is answered at once when the limit of long polls is reached', async (t) => {
   const fixture = new GetFixture();
   const waiting = [fixture.got({ wait_ms: WAIT_MS }), fixture.got({ wait_ms: WAIT_MS, consumer_group_id: 2 })];
   await untilWaiting(fixture, 2);
@@ -102,7 +102,7 @@ test('there is a limit on those who wait: a further one is answered at once', as
   await Promise.all(waiting);
 });
 
-test('an item that becomes due ends a wait, without anything being appended', async (t) => {
+test('an item that becomes due ends a long poll, without a new append', async (t) => {
   const fixture = new GetFixture();
   let now_ms = 0;
   fixture.now_ms = () => now_ms;
@@ -115,7 +115,7 @@ test('an item that becomes due ends a wait, without anything being appended', as
   t.is(got.waited_ms, 50);
 });
 
-test('two Gets of one group: the one that waited does not hand out what the other got', async (t) => {
+test('a long poll does not deliver items that another Get of its consumer group has received', async (t) => {
   const fixture = new GetFixture();
   await fixture.add('a');
   await fixture.got();
@@ -128,7 +128,7 @@ test('two Gets of one group: the one that waited does not hand out what the othe
   t.deepEqual(queue.cursors.of(1), { prev: 1, next: 2, replicated_prev: 0 });
 });
 
-test('a queue of which everything was forgotten keeps nobody busy', async (t) => {
+test('a Get long-polls on a queue whose items were all deleted, instead of spinning', async (t) => {
   const fixture = new GetFixture();
   await fixture.add('a');
   fixture.machine.queue(0)?.index.trim(1, 0);
@@ -138,7 +138,7 @@ test('a queue of which everything was forgotten keeps nobody busy', async (t) =>
   t.deepEqual(texts(await answer), ['b']);
 });
 
-test('durable: the answer comes once the acknowledgement is replicated', async (t) => {
+test('durable: the reply is sent after the acknowledgement is replicated', async (t) => {
   const fixture = new GetFixture();
   await fixture.add('a', 'b');
   await fixture.got({ limit: 1 });
@@ -148,7 +148,7 @@ test('durable: the answer comes once the acknowledgement is replicated', async (
   t.is(fixture.log.proposals, proposals + 1);
   t.is(fixture.machine.queue(0)?.cursors.of(1).replicated_prev, 1);
   await fixture.got({ durable: true, prev_cursor_id: 1n, next_cursor_id: 2n });
-  t.is(fixture.log.proposals, proposals + 1, 'what is replicated already is not proposed again');
+  t.is(fixture.log.proposals, proposals + 1, 'a replicated cursor is not proposed again');
 });
 
 test('durable: an acknowledgement that cannot be replicated is an error', async (t) => {
@@ -161,7 +161,7 @@ test('durable: an acknowledgement that cannot be replicated is an error', async 
     ['PROPOSE_FAST_REJECT', RetCode.PROPOSE_FAST_REJECT],
     ['CLOSED', RetCode.PROPOSE],
   ] as const) {
-    fixture.log.failure = new PhxError(code, 'as the test wants it');
+    fixture.log.failure = new PhxError(code, 'injected failure');
     t.like(await fixture.get(asked), { code: result, redirect: null });
   }
   fixture.log.failure = null;
@@ -169,18 +169,18 @@ test('durable: an acknowledgement that cannot be replicated is an error', async 
   t.is(fixture.machine.queue(0)?.cursors.of(1).replicated_prev, 1);
 });
 
-test('waits fit into what a server can bear', (t) => {
+test("the long-poll limits follow the server's request capacity and idle timeout", (t) => {
   t.deepEqual(waitLimits(20_480, 120_000), { waits_max: 10_000, wait_max_ms: 30_000 });
   t.deepEqual(waitLimits(100, 10_000), { waits_max: 50, wait_max_ms: 5_000 });
   t.deepEqual(waitLimits(1, 1), { waits_max: 0, wait_max_ms: 0 });
 });
 
-test('where no Get may wait, all are answered at once', async (t) => {
+test('Gets are answered at once if long polls are disabled', async (t) => {
   const fixture = new GetFixture({ waits_max: 0 });
   t.is((await fixture.got({ wait_ms: WAIT_MS })).items, 0);
 });
 
-test('an item of a client whose clock is ahead ends a wait when the store has had it for long enough', async (t) => {
+test('an item with a future atime ends a long poll once its append time is due', async (t) => {
   const fixture = new GetFixture();
   let now_ms = 0;
   fixture.now_ms = () => now_ms;

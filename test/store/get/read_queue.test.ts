@@ -7,7 +7,7 @@ import { QueueIndex } from '../../../src/ts/store/queue/queue_index.js';
 import { CallbackWork } from '../../support/callback_work.js';
 import { testItem } from '../requests.js';
 
-/** A queue whose n-th value holds `sizes[n]` items; the cursor of each is in its buffer. */
+/** Builds a queue whose n-th value holds `sizes[n]` items. Each item's text contains its cursor. */
 function queueOf(
   sizes: readonly number[],
   buffer_bytes_min = 0,
@@ -46,15 +46,15 @@ function request(changes: Partial<ReadRequest> & Pick<ReadRequest, 'value'>): Re
     start: { prev: 0, next: 0 },
     items_max: 1_000_000,
     bytes_max: 1_000_000_000,
-    youngest: null,
+    cutoff: null,
     wants: () => true,
     expired: () => false,
-    is_followed: true,
+    is_reconciled: true,
     ...changes,
   };
 }
 
-test('reading in pieces gives every wanted item once, in order, within the limits', async (t) => {
+test('successive reads return every matching item once, in order and within the limit', async (t) => {
   const sizes = fc.array(fc.nat(40), { maxLength: 60 });
   await fc.assert(
     fc.asyncProperty(sizes, fc.integer({ min: 1, max: 50 }), fc.boolean(), async (queue_sizes, items_max, slow) => {
@@ -83,7 +83,7 @@ test('reading in pieces gives every wanted item once, in order, within the limit
   );
 });
 
-test('a value is read once, however many of its items are handed out', async (t) => {
+test('reads a value once, however many of its items are delivered', async (t) => {
   const { index, value } = queueOf([1_000, 300]);
   const reads: number[] = [];
   const read = await readQueue(
@@ -100,20 +100,20 @@ test('a value is read once, however many of its items are handed out', async (t)
   t.deepEqual(reads, [0, 1]);
 });
 
-test('what is acknowledged is not handed out, even where next is behind', async (t) => {
+test('does not deliver acknowledged items, even if next is lower than prev', async (t) => {
   const { index, value } = queueOf([5]);
   const read = await readQueue(index, request({ value, start: { prev: 3, next: 1 } }));
   t.deepEqual(cursorsIn(read), [4, 5]);
 });
 
-test('items of many large values are read, a few values at a time', async (t) => {
+test('loads at most 16 values at a time', async (t) => {
   const { index, value } = queueOf(new Array<number>(40).fill(1));
-  let [under_way, most] = [0, 0];
+  let [in_flight, most] = [0, 0];
   const slow = async (instance: number): Promise<Uint8Array> => {
-    under_way += 1;
-    most = Math.max(most, under_way);
+    in_flight += 1;
+    most = Math.max(most, in_flight);
     await nextTurn();
-    under_way -= 1;
+    in_flight -= 1;
     return value(instance);
   };
   const read = await readQueue(index, request({ value: slow }));
@@ -124,7 +124,7 @@ test('items of many large values are read, a few values at a time', async (t) =>
   t.is(most, 16);
 });
 
-test('Gets that read at the same time do not disturb each other', async (t) => {
+test('concurrent reads do not interfere with each other', async (t) => {
   const { index, value } = queueOf([5, 700, 3, 900, 1, 2]);
   const slow = async (instance: number): Promise<Uint8Array> => {
     await nextTurn();
@@ -141,8 +141,8 @@ test('Gets that read at the same time do not disturb each other', async (t) => {
   }
 });
 
-/** The most items that one callback looks at, while so many Gets read all of a queue at the same time. */
-async function mostInOneCallback({ index, value, items }: ReturnType<typeof queueOf>, gets: number): Promise<number> {
+/** Runs `gets` concurrent reads of a whole queue, and returns the most items scanned in one event-loop callback. */
+async function maxItemsPerCallback({ index, value, items }: ReturnType<typeof queueOf>, gets: number): Promise<number> {
   const work = new CallbackWork();
   const wants = (): boolean => {
     work.add(1);
@@ -152,16 +152,16 @@ async function mostInOneCallback({ index, value, items }: ReturnType<typeof queu
   return reads.every(({ skipped_items }) => skipped_items === items) ? work.most : Number.NaN;
 }
 
-test.serial('a callback looks at 1,024 items at most, however many Gets there are', async (t) => {
-  t.is(await mostInOneCallback(queueOf(new Array<number>(200).fill(64)), 1), 1_024);
-  t.is(await mostInOneCallback(queueOf([1_000]), 10), 1_000);
+test.serial('one callback scans at most 1,024 items, however many Gets run', async (t) => {
+  t.is(await maxItemsPerCallback(queueOf(new Array<number>(200).fill(64)), 1), 1_024);
+  t.is(await maxItemsPerCallback(queueOf([1_000]), 10), 1_000);
 });
 
-test.serial('a callback looks at fewer items if they are large', async (t) => {
-  t.is(await mostInOneCallback(queueOf([40], 64 * 1_024), 2), 8);
+test.serial('one callback scans fewer items if they are large', async (t) => {
+  t.is(await maxItemsPerCallback(queueOf([40], 64 * 1_024), 2), 8);
 });
 
-test('a failed read rejects', async (t) => {
+test('rejects if a value cannot be read', async (t) => {
   const { index } = queueOf([1]);
   const value = (): Promise<Uint8Array> => Promise.reject(new Error('disk'));
   await t.throwsAsync(readQueue(index, request({ value })), { message: 'disk' });

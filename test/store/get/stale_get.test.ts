@@ -6,12 +6,12 @@ import { getStale } from '../../../src/ts/store/get/stale_get.js';
 import { NO_CURSOR, STORE_ID, TOPIC_ID, testItem } from '../requests.js';
 import { GetFixture, texts } from './get_fixture.js';
 
-/** A replica that follows, with what it applied so far. */
+/** A replica that acts as a follower during stale Gets. */
 class Follower extends GetFixture {
   async stale(changes: Init<GetRequest> = {}): Promise<ReadResult | number> {
-    const place = { topic_id: TOPIC_ID, store_id: STORE_ID, queue_id: 0, consumer_group_id: 1 };
+    const destination = { topic_id: TOPIC_ID, store_id: STORE_ID, queue_id: 0, consumer_group_id: 1 };
     const cursors = { prev_cursor_id: NO_CURSOR, next_cursor_id: NO_CURSOR };
-    const request = decode('GetRequest', encode('GetRequest', { ...place, ...cursors, limit: 100, ...changes }));
+    const request = decode('GetRequest', encode('GetRequest', { ...destination, ...cursors, limit: 100, ...changes }));
     const { view, log, machine, now_ms, unreadable } = this;
     log.role = () => ({ role: 'follower', master: 2 });
     const onUnreadable = (_queue: unknown, { code }: { code: string }): number => unreadable.push(code);
@@ -27,7 +27,7 @@ class Follower extends GetFixture {
   }
 }
 
-test('a replica that follows answers, and no cursor moves', async (t) => {
+test('a follower serves a stale Get, and no cursor moves', async (t) => {
   const replica = new Follower();
   await replica.add('a', 'b', 'c');
   t.deepEqual(await replica.staleTexts({ limit: 2, prev_cursor_id: 2n, next_cursor_id: NO_CURSOR }), ['a', 'b']);
@@ -36,7 +36,7 @@ test('a replica that follows answers, and no cursor moves', async (t) => {
   t.like((await replica.got()).cursors, { prev: 0 }, 'nothing was acknowledged');
 });
 
-test('it begins behind what is acknowledged, and says up to where that is', async (t) => {
+test('a stale Get starts after the acknowledged cursor, and returns that cursor', async (t) => {
   const replica = new Follower();
   await replica.add('a', 'b', 'c');
   await replica.got({ limit: 2 });
@@ -45,7 +45,7 @@ test('it begins behind what is acknowledged, and says up to where that is', asyn
   t.like(found, { end: { prev: 2, next: 3 } });
 });
 
-test('it filters as the master does', async (t) => {
+test('a stale Get applies the same filters as the master', async (t) => {
   const replica = new Follower();
   await replica.add(
     'a',
@@ -56,7 +56,7 @@ test('it filters as the master does', async (t) => {
   t.deepEqual(await replica.staleTexts({ consumer_group_id: 2 }), ['a', 'for others', 'young']);
 });
 
-test('a queue without items is empty, and what is not of this store is refused', async (t) => {
+test('a stale Get returns nothing for an unused queue, and refuses a wrong destination', async (t) => {
   const replica = new Follower();
   t.like(await replica.stale({ next_cursor_id: 7n }), { items: 0, end: { prev: 0, next: 7 } });
   t.is(await replica.stale({ topic_id: 7 }), RetCode.RANGE_TOPIC);
@@ -64,7 +64,7 @@ test('a queue without items is empty, and what is not of this store is refused',
   t.is(await replica.stale({ consumer_group_id: 65 }), RetCode.GET_ADJUST_CURSOR_ID_FAIL);
 });
 
-test('a cursor that no item can have is none: an answer can be written', async (t) => {
+test('a stale Get treats an out-of-range cursor as no cursor', async (t) => {
   const replica = new Follower();
   const absurd = { next_cursor_id: 2n ** 63n };
   t.like(await replica.stale(absurd), { items: 0, end: { prev: 0, next: 0 } });

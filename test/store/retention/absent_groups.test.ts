@@ -49,12 +49,12 @@ class Master {
     this.machine.ensureQueue(queue_id).cursors.commit(consumer_group, { prev: 0, next: 0 });
   }
 
-  /** Lets time pass between two rounds, trims, and returns the first cursor that is left. */
+  /** Records polls, advances the clock, expires and trims. Returns the first cursor that remains. */
   async pass(seconds: number): Promise<number | null> {
-    await this.#absent.recordPolls(this.parts());
+    await this.#absent.recordPolls(this.context());
     this.now_ms += seconds * 1_000;
-    await this.#absent.expire(this.parts());
-    retain(this.parts());
+    await this.#absent.expire(this.context());
+    retain(this.context());
     return this.machine.ensureQueue(QUEUE).index.firstCursor;
   }
 
@@ -71,7 +71,7 @@ class Master {
     return next;
   }
 
-  parts(): RetentionParts {
+  context(): RetentionParts {
     return {
       machine: this.machine,
       groupsOf: () => [1, 2],
@@ -83,7 +83,7 @@ class Master {
   }
 }
 
-test('items expire for a group that never came, up to what the other groups still need', async (t) => {
+test('items expire for a consumer group that never polled, except those that other groups still need', async (t) => {
   const master = await Master.withItems();
   t.is(await master.pass(HOLD_S - 1), 1, 'a new master first waits for polls');
   t.is(await master.pass(1), 9);
@@ -91,18 +91,18 @@ test('items expire for a group that never came, up to what the other groups stil
   t.is(await master.pass(1), 10, 'an expiry does not count as consumption');
 });
 
-test('items younger than the hold do not expire', async (t) => {
+test('items newer than store_unconsumed_hold_s do not expire', async (t) => {
   const master = await Master.withItems();
   master.now_ms = 40_000;
   t.is(await master.pass(HOLD_S), 4);
 });
 
-test('a follower deletes and counts what the master has expired', async (t) => {
+test('a follower deletes and counts the items that the master has expired', async (t) => {
   const master = await Master.withItems();
   await master.pass(HOLD_S);
   const follower = await master.successor();
   const never_consumed = [{ queue_id: QUEUE, consumer_group: 2 }];
-  t.like(retain(follower.parts()), { trimmed_items: 8, dropped_items: 8, never_consumed });
+  t.like(retain(follower.context()), { trimmed_items: 8, dropped_items: 8, never_consumed });
 });
 
 test('a follower expires nothing', async (t) => {
@@ -132,18 +132,18 @@ for (const queue_id of [QUEUE, OTHER_QUEUE]) {
   });
 }
 
-test('a poll whose record failed is recorded later', async (t) => {
+test('a poll is recorded later if its first proposal fails', async (t) => {
   const master = await Master.withItems();
   master.poll(QUEUE, 2);
   master.log.failure = new PhxError('PROPOSE_TIMEOUT', 'no majority');
   t.is(await master.pass(10 * HOLD_S), 1);
-  t.regex(master.warnings.join(), /will be retried/);
+  t.regex(master.warnings.join(), /cannot replicate a retention update; will retry/);
   master.log.failure = null;
   await master.pass(1);
   t.is(await (await master.successor()).pass(10 * HOLD_S), 1);
 });
 
-test('a group that arrives after an expiry keeps everything that is left', async (t) => {
+test('a consumer group that first polls after an expiry keeps all remaining items', async (t) => {
   const master = await Master.withItems();
   await master.pass(HOLD_S);
   master.poll(QUEUE, 2);

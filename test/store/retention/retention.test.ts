@@ -24,7 +24,7 @@ class Store {
     this.#apply(Buffer.concat(encodeCursors([{ queue_id: QUEUE, consumer_group, prev }])));
   }
 
-  /** What is left of the queue, and what was said of it. */
+  /** Runs retention. Returns its result and the first cursor that remains. */
   retain(limits: RetentionLimits, groups = [1, 2], now_ms = 100_000, low_on_space = false) {
     const appliedThrough = (): number => 10;
     const result = retain({
@@ -44,14 +44,14 @@ class Store {
   }
 }
 
-test('what a configured group has not acknowledged stays, whatever the limits say', (t) => {
+test('keeps the items that a configured consumer group has not acknowledged, whatever the limits', (t) => {
   const store = new Store();
   store.acknowledge(1, 20);
   store.acknowledge(2, 7);
   t.like(store.retain(NO_HISTORY), { first: 8, trimmed_items: 7, dropped_items: 0, never_consumed: [] });
 });
 
-test('what all acknowledged stays within a number of instances, an age and a number of bytes', (t) => {
+test('keeps acknowledged items within the limits on instances, age and bytes', (t) => {
   for (const [limits, first] of [
     [{ hold_instances: 3 }, 15],
     [{ hold_s: 25 }, 13],
@@ -65,13 +65,13 @@ test('what all acknowledged stays within a number of instances, an age and a num
   }
 });
 
-test('no history stays while the disk is full', (t) => {
+test('keeps no history while the disk is full', (t) => {
   const store = new Store();
   for (const group of [1, 2]) store.acknowledge(group, 19);
   t.is(store.retain(UNLIMITED, [1, 2], 100_000, true).first, 20);
 });
 
-test('a configured group that never consumed holds everything, and is named', (t) => {
+test('keeps all items for a consumer group that never acknowledged, and reports the group', (t) => {
   const store = new Store();
   store.acknowledge(1, 20);
   const never_consumed = [{ queue_id: QUEUE, consumer_group: 2 }];
@@ -84,20 +84,20 @@ test('a replica never deletes unacknowledged items on its own, however old they 
   t.like(store.retain({ ...NO_HISTORY, unconsumed_hold_s: 60 }, [1, 2], 1_000_000), { first: 1, dropped_items: 0 });
 });
 
-test('a queue that the configuration no longer has keeps its items, and is named', (t) => {
+test('keeps the items of a queue without consumer groups, and reports the queue', (t) => {
   const store = new Store();
   store.acknowledge(1, 20);
   t.like(store.retain(NO_HISTORY, []), { first: 1, unclaimed_queues: [QUEUE] });
 });
 
-test('a timeline stays small, and right, however long it grows', (t) => {
+test('a timeline stays small and accurate over many appends', (t) => {
   const timeline = new Timeline();
   for (let i = 1; i <= 50_000; i += 1) timeline.note(i, i * 1_000, 100);
-  t.true(timeline.marks <= 8_192);
+  t.true(timeline.samples <= 8_192);
   for (const seconds of [5_000, 30_000, 49_000]) {
     const first = timeline.firstAfter(seconds * 1_000);
-    t.true(first <= seconds + 1, 'nothing younger is left out');
-    t.true(first > seconds - 0.03 * 50_000, 'and what is older is in it for a small share of all at most');
+    t.true(first <= seconds + 1, 'the range includes every newer item');
+    t.true(first > seconds - 0.03 * 50_000, 'the range includes older items for at most 3% of the span');
   }
   t.is(timeline.firstAfter(0), 0);
   t.is(timeline.firstOfNewest(50_000 * 100 + 1), 0);
@@ -108,7 +108,7 @@ test('a timeline stays small, and right, however long it grows', (t) => {
   t.true(timeline.firstAfter(45_000_000) > 44_960);
 });
 
-test('a group that was sent back to the beginning has consumed all the same, and holds everything', (t) => {
+test('a consumer group replayed to the start keeps all items, and counts as having consumed', (t) => {
   const store = new Store();
   for (const group of [1, 2]) store.acknowledge(group, 20);
   const replay = { queue_id: QUEUE, consumer_group: 1, target: 0, through: 20 };

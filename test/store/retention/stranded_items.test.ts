@@ -78,7 +78,7 @@ class Replica {
     await this.log.propose(0, encodeCursors([{ queue_id: QUEUE, consumer_group, prev }]));
   }
 
-  /** Returns the number of items that are left. */
+  /** Runs retention and returns the number of items that remain. */
   trim(): number {
     retain({
       machine: this.machine,
@@ -92,6 +92,7 @@ class Replica {
     return this.queue.index.items;
   }
 
+  /** Reviews and trims. Returns the number of items that remain, and how many of them are stranded. */
   async review(): Promise<{ kept: number; stranded: number }> {
     await this.stranded.review();
     return { kept: this.trim(), stranded: this.stranded.count(this.queue) };
@@ -123,11 +124,11 @@ test('the backlog of a group that left its pub is kept for a day, then counted a
   await replica.add(1, 1);
   await replica.acknowledge(1, 16);
   replica.restart();
-  t.deepEqual(await replica.review(), { kept: 0, stranded: 0 }, 'its old cursor holds nothing after a restart');
-  t.deepEqual(replica.dropped, ['6 of group 2: it left the queue a day ago']);
+  t.deepEqual(await replica.review(), { kept: 0, stranded: 0 }, 'its old cursor keeps no items after a restart');
+  t.deepEqual(replica.dropped, ['6 of group 2: the consumer group left the queue a day ago']);
 });
 
-test('a reader whose group was never configured holds nothing', async (t) => {
+test('a reader whose consumer group was never configured keeps no items', async (t) => {
   const replica = await withLaggingGroup();
   await replica.acknowledge(40, 5);
   await replica.acknowledge(2, 10);
@@ -141,22 +142,22 @@ test('a group that left while the store was down keeps its backlog', async (t) =
   t.deepEqual(await replica.review(), { kept: 6, stranded: 6 });
 });
 
-test('a full disk ends that day early', async (t) => {
+test('the backlog of a group that left its pub is deleted early on a full disk', async (t) => {
   const replica = await withLaggingGroup();
   replica.view = layout({ 1: [1] }, [1]);
   replica.is_full = true;
   t.deepEqual(await replica.review(), { kept: 0, stranded: 0 });
-  t.deepEqual(replica.dropped, ['6 of group 2: it left the queue and the disk is full']);
+  t.deepEqual(replica.dropped, ['6 of group 2: the consumer group left the queue and the disk is full']);
 });
 
 test('the backlog of an ignored group is counted and deleted at once', async (t) => {
   const replica = await withLaggingGroup();
   replica.view = layout({ 1: [1, 2] }, [1], [2]);
   t.deepEqual(await replica.review(), { kept: 0, stranded: 0 });
-  t.deepEqual(replica.dropped, ['6 of group 2: it is in consumer_ignore_consumer_group_ids']);
+  t.deepEqual(replica.dropped, ['6 of group 2: the consumer group is in consumer_ignore_consumer_group_ids']);
 });
 
-test('a group that was caught up when it left holds nothing', async (t) => {
+test('a group that was caught up when it left keeps no items', async (t) => {
   const replica = await withLaggingGroup();
   await replica.acknowledge(2, 10);
   replica.view = layout({ 1: [1] }, [1]);
@@ -198,7 +199,7 @@ test('a queue that moved while the store was down keeps the items of a group wit
   t.deepEqual(replica.stranded.backlogs(replica.queue), [{ consumer_group: 1, items: 10 }]);
 });
 
-test('a removed queue keeps its backlog for good, and nothing once it is drained', async (t) => {
+test('a removed queue keeps its backlog indefinitely, and nothing once it is drained', async (t) => {
   const replica = await withLaggingGroup();
   replica.view = layout({}, []);
   replica.is_full = true;
@@ -289,7 +290,7 @@ async function withUncheckedItems(): Promise<Replica> {
   return replica;
 }
 
-test('a group without a cursor is found behind the items of another pub, and trimming follows the search', async (t) => {
+test('the search finds a group without a cursor after the items of another pub, and limits trimming meanwhile', async (t) => {
   const replica = await withUncheckedItems();
   await replica.add(2, 5);
   await replica.acknowledge(1, 3_005);
@@ -347,7 +348,7 @@ test('a store counts, logs, lists and shows the items of a removed queue, and a 
   await caller.get(7, 1n, 3n, { durable: true });
   await cluster.changeTopic(topic, '0-4');
   await cluster.until('the store warns', () =>
-    cluster.lines.some((line) => line.includes('stranded items in queue 7 (consumer group 1)')),
+    cluster.lines.some((line) => /stranded items: .* queues="7 \(consumer group 1\)"/.test(line)),
   );
   t.is(await cluster.metric(0, 'phxqueue_store_backlog_items'), 2);
   t.is(await cluster.metric(0, 'phxqueue_store_stranded_items'), 2);

@@ -13,7 +13,7 @@ function stored(item: Init<QItem>, cursor: number): StoredItem {
   return { cursor, bytes: encode('QItem', item) };
 }
 
-test('replies are byte for byte those of the original', (t) => {
+test('replies match those of the C++ original byte for byte', (t) => {
   t.is(Buffer.concat(addReply(240)).toString('hex'), '08f001aa0600');
   t.is(Buffer.concat(addReply(null)).toString('hex'), 'aa0600');
   t.is(Buffer.concat(refusalReply(null)).toString('hex'), 'aa0600');
@@ -22,7 +22,7 @@ test('replies are byte for byte those of the original', (t) => {
   t.is(Buffer.from(getBody([], 192, 192)).toString('hex'), '58c00160c001aa0600');
 });
 
-test('each item carries its own cursor, whatever it carried before', (t) => {
+test('each item gets its own cursor, whichever cursor_id the producer sent', (t) => {
   const cursors = [1, 127, 128, 2 ** 32 + 1, Number.MAX_SAFE_INTEGER];
   const items = cursors.flatMap((cursor) => [
     stored(testItem('none'), cursor),
@@ -42,7 +42,7 @@ test('each item carries its own cursor, whatever it carried before', (t) => {
   t.is(answer.next_cursor_id, 9n);
 });
 
-test('fields that this program does not know stay', (t) => {
+test('preserves unknown fields of an item', (t) => {
   const unknown = Buffer.from('c23e03616263', 'hex');
   const bytes = Buffer.concat([encode('QItem', testItem('x')), unknown]);
   const body = getBody([{ cursor: 1, bytes }], 0, 1);
@@ -50,7 +50,7 @@ test('fields that this program does not know stay', (t) => {
   t.is(decode('GetResponse', body).items[0]?.cursor_id, 1n);
 });
 
-test('no cursor is all ones', (t) => {
+test('encodes "no cursor" as 2^64 - 1', (t) => {
   const answer = decode('GetResponse', getBody([], 0, 0));
   t.is(answer.prev_cursor_id, NO_CURSOR);
   t.is(answer.next_cursor_id, NO_CURSOR);

@@ -51,7 +51,8 @@ export class StoreMembers {
     if (wanted === undefined) return { result: RetCode.RANGE_ADDR, body: EMPTY_BODY };
     const node = this.#node;
     if (node === null) return { result: RetCode.NO_MASTER, body: EMPTY_BODY };
-    const outcomes = wanted === null ? new Map<number, ReconfigureOutcome>() : await changeRole(node, request.place, wanted);
+    const outcomes =
+      wanted === null ? new Map<number, ReconfigureOutcome>() : await changeRole(node, request.place, wanted);
     if (outcomes === null) return { result: RetCode.PROPOSE_FAST_REJECT, body: EMPTY_BODY };
     return { result: RetCode.OK, body: [encode('MembersResponse', responseOf(node, outcomes))] };
   }
