@@ -75,7 +75,7 @@ export class LogUnderTest {
       const body = bodies[this.last % ADD_BODIES];
       assert(body !== undefined, 'there is a body');
       const scanned = this.check(body[0], TOPIC_ID);
-      assert(scanned.items === items && scanned.strangers === 0, 'the scan finds the items');
+      assert(scanned.items === items && scanned.foreign_items === 0, 'the scan finds the items');
       this.append(body, done);
     });
   }

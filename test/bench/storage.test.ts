@@ -73,9 +73,9 @@ test('Add bodies hold their items, and every engine finds them', (t) => {
     const [body, other] = makeAddBodies(2, 50, 100);
     const scanned = checkerOf(engine)(body ?? new Uint8Array(), TOPIC_ID);
     t.is(scanned.items, 50);
-    t.is(scanned.strangers, 0);
+    t.is(scanned.foreign_items, 0);
     t.true(scanned.item_bytes > 50 * 100);
-    t.is(checkerOf(engine)(other ?? new Uint8Array(), TOPIC_ID + 1).strangers, 50);
+    t.is(checkerOf(engine)(other ?? new Uint8Array(), TOPIC_ID + 1).foreign_items, 50);
   }
 });
 

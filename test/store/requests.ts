@@ -39,7 +39,7 @@ export function testView(changes: Partial<StoreView> = {}): StoreView {
 }
 
 /** Default dependencies of `addItems` in tests. */
-export const test_add_settings = {
+export const TEST_ADD_SETTINGS = {
   checkAdd: checkAddPortably,
   hasSpace: () => true,
   admitRetry: () => true,
@@ -47,7 +47,7 @@ export const test_add_settings = {
 };
 
 /** The replicas that `testView` knows. */
-export const test_replicas = [1, 2, 3].map((id) => ({ id, host: '127.0.0.1', paxos_port: 5001 + 100 * id }));
+export const TEST_REPLICAS = [1, 2, 3].map((id) => ({ id, host: '127.0.0.1', paxos_port: 5001 + 100 * id }));
 
 /** An item as a producer sends it. */
 export function testItem(text: string, changes: Init<QItem> = {}): Init<QItem> {

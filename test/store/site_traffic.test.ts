@@ -1,6 +1,6 @@
 import test from 'ava';
 import { sentBySite } from '../../src/ts/store/site_traffic.js';
-import { test_replicas } from './requests.js';
+import { TEST_REPLICAS } from './requests.js';
 
 test('sums the sent bytes by the site of the receiving replica', (t) => {
   const stats = {
@@ -11,9 +11,9 @@ test('sums the sent bytes by the site of the receiving replica', (t) => {
   };
   const sites = ['near', 'far', 'far'];
   const siteOf = ({ id }: { id: number }): string => sites[id - 1] ?? '';
-  t.deepEqual([...sentBySite(stats, test_replicas, { siteOf })], [['far', 15]]);
+  t.deepEqual([...sentBySite(stats, TEST_REPLICAS, { siteOf })], [['far', 15]]);
   t.deepEqual(
-    [...sentBySite(stats, test_replicas, { siteOf: ({ id }) => (id === 2 ? '' : 'far') })],
+    [...sentBySite(stats, TEST_REPLICAS, { siteOf: ({ id }) => (id === 2 ? '' : 'far') })],
     [
       ['none', 10],
       ['far', 5],

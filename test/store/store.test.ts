@@ -2,7 +2,7 @@ import { mkdir, readFile, rm, writeFile } from 'node:fs/promises';
 import { createServer } from 'node:net';
 import test from 'ava';
 import { loadStoreConf } from '../../src/ts/config/server/server_conf.js';
-import { findPlace } from '../../src/ts/store/config/identity.js';
+import { resolveReplica } from '../../src/ts/store/config/identity.js';
 import { openLog } from '../../src/ts/wal/open.js';
 import { RawConnection } from '../support/raw_connection.js';
 import { Caller } from './caller.js';
@@ -60,9 +60,12 @@ test('a store without a configured topic finds its topic by its address', async 
   const cluster = await StoreCluster.prepare(t, { replicas: 1 });
   const warn = (line: string): void => t.fail(line);
   const conf = { ...loadStoreConf(cluster.confPath(0)), topic: '' };
-  t.is(findPlace(conf, warn).identity.cluster, 'test/store/1');
+  t.is(resolveReplica(conf, warn).identity.cluster, 'test/store/1');
   const unlisted = { ...conf, server: { ...conf.server, port: 9 } };
-  t.throws(() => findPlace(unlisted, warn), { code: 'CONFIG', message: /Store\.Topic: is empty, and no topic of/ });
+  t.throws(() => resolveReplica(unlisted, warn), {
+    code: 'CONFIG',
+    message: /Store\.Topic: is empty, and no topic of/,
+  });
 });
 
 test('refuses a data folder that was created with another number of Paxos groups', async (t) => {

@@ -3,7 +3,7 @@ import { loadStoreConf } from '../config/server/server_conf.js';
 import { runServer } from '../ops/lifecycle.js';
 import { SERVERS } from '../ops/server_commands.js';
 import { confirmConf } from '../replica/confirm_conf.js';
-import { findPlace } from './config/identity.js';
+import { resolveReplica } from './config/identity.js';
 import { startStore } from './store.js';
 
 export { type Store, type StoreOptions, startStore } from './store.js';
@@ -17,7 +17,7 @@ export async function main(argv: readonly string[]): Promise<void> {
       ...SERVERS.store,
       loadConf: (path, onWarning) => loadStoreConf(path, { onWarning }),
       start: async (conf, { logger, registry, switches, fail }) =>
-        startStore(await confirmConf(conf, 'Store.NGroup', findPlace, logger), {
+        startStore(await confirmConf(conf, 'Store.NGroup', resolveReplica, logger), {
           logger,
           registry,
           form_with_majority: switches.has(FORM_WITH_MAJORITY),

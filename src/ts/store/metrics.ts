@@ -6,7 +6,7 @@ import { ReplicaMetrics } from '../replica/metrics.js';
 import type { StoreView } from './config/store_view.js';
 import { backlogs } from './get/backlogs.js';
 import type { CursorSync } from './get/cursor_sync.js';
-import type { WaitingGets } from './get/long_polls.js';
+import type { LongPolls } from './get/long_polls.js';
 import { observeReconciliation } from './reconciliation/metrics.js';
 import type { Reconciler } from './reconciliation/reconciler.js';
 import type { StrandedItems } from './retention/stranded_items.js';
@@ -18,7 +18,7 @@ export interface MetricSources {
   readonly node: PaxosNode;
   readonly machine: StoreStateMachine;
   readonly cursor_sync: CursorSync;
-  readonly waiting_gets: WaitingGets;
+  readonly long_polls: LongPolls;
   readonly reconciler: Reconciler;
   readonly stranded: StrandedItems;
   readonly view: () => StoreView;
@@ -112,7 +112,7 @@ export class StoreMetrics {
     );
   }
 
-  #observeQueues({ machine, cursor_sync, waiting_gets, stranded, view }: MetricSources): void {
+  #observeQueues({ machine, cursor_sync, long_polls, stranded, view }: MetricSources): void {
     this.replica.gauge('phxqueue_store_queue_items', 'Items retained in a queue', ['queue'], (set) => {
       for (const { queue_id, index } of machine.queues()) set(index.items, String(queue_id));
     });
@@ -158,7 +158,7 @@ export class StoreMetrics {
       set(cursor_sync.waiting),
     );
     this.replica.gauge('phxqueue_store_gets_waiting', 'Gets that are long-polling for items', [], (set) =>
-      set(waiting_gets.waiting),
+      set(long_polls.waiting),
     );
   }
 }

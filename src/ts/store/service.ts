@@ -31,9 +31,9 @@ import { store_events } from './events.js';
 import { answerReset } from './fences/service.js';
 import { getItems } from './get/get.js';
 import { getMany } from './get/get_many.js';
-import type { WaitingGets } from './get/long_polls.js';
+import type { LongPolls } from './get/long_polls.js';
 import { peekItems } from './get/peek.js';
-import { ownRoom, type ReplyRoom } from './get/reply_budget.js';
+import { type ReplyBudget, singleBudget } from './get/reply_budget.js';
 import { getStale } from './get/stale_get.js';
 import type { StoreMetrics } from './metrics.js';
 import { cursorFromWire } from './queue/cursors.js';
@@ -76,7 +76,7 @@ export interface StoreServiceOptions {
 export interface Replication {
   readonly log: ReplicatedLog;
   readonly machine: StoreStateMachine;
-  readonly waiting_gets: WaitingGets;
+  readonly long_polls: LongPolls;
   /** Called when a consumer group's acknowledged cursor is ahead of its replicated cursor. */
   readonly onAcknowledged: (group: number, queue_id: number, consumer_group: number) => void;
   readonly checkAdd: AddChecker;
@@ -107,7 +107,7 @@ export class StoreService {
     Add: (body: Uint8Array): Promise<RpcAnswer> => this.#dispatch('Add', () => body, this.#add),
     AddMany: (body: Uint8Array): Promise<RpcAnswer> => addMany(body, this.methods.Add),
     Get: (body: Uint8Array, caller: RpcCaller): Promise<RpcAnswer> =>
-      this.#dispatchGet(body, caller, ownRoom(this.view.items_byte_size_limit)),
+      this.#dispatchGet(body, caller, singleBudget(this.view.items_byte_size_limit)),
     GetMany: (body: Uint8Array, caller: RpcCaller): Promise<RpcAnswer> =>
       getMany(body, caller, this.view.items_byte_size_limit, (...get) => this.#dispatchGet(...get)),
     TakeTokens: (body: Uint8Array): Promise<RpcAnswer> =>
@@ -173,7 +173,7 @@ export class StoreService {
     }
   }
 
-  #dispatchGet(body: Uint8Array, caller: RpcCaller, budget: ReplyRoom): Promise<RpcAnswer> {
+  #dispatchGet(body: Uint8Array, caller: RpcCaller, budget: ReplyBudget): Promise<RpcAnswer> {
     return this.#dispatch(
       'Get',
       () => decode('GetRequest', body),
@@ -225,15 +225,15 @@ export class StoreService {
     request: GetRequest,
     replication: Replication,
     caller: RpcCaller,
-    budget: ReplyRoom,
+    budget: ReplyBudget,
   ): Promise<TimedAnswer> {
-    const { log, machine, waiting_gets, onAcknowledged, reconciler } = replication;
+    const { log, machine, long_polls, onAcknowledged, reconciler } = replication;
     let report = handledCounts(request.handled_report);
     const got = await getItems(request, {
       view: this.view,
       log,
       machine,
-      waiting_gets,
+      long_polls,
       takeovers: this.#takeovers,
       sessions: this.#sessions,
       wall_ms: Date.now,

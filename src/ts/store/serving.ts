@@ -9,18 +9,18 @@ import { loadNative } from '../wal/native_binding.js';
 import { checkAddPortably, nativeAddChecker } from './add/add_check.js';
 import { ProposeGate } from './add/propose_gate.js';
 import { RetryReserve } from './add/retry_reserve.js';
-import type { StoreMembers } from './admin/members.js';
+import type { MembersService } from './admin/members.js';
 import type { StoreConfiguration } from './config/configuration.js';
 import { Releaser } from './delayed/releaser.js';
 import { store_events } from './events.js';
 import { backlogs } from './get/backlogs.js';
 import { CursorSync, PROCESS_TIMERS } from './get/cursor_sync.js';
-import { WaitingGets, waitLimits } from './get/long_polls.js';
+import { LongPolls, waitLimits } from './get/long_polls.js';
 import type { StoreMetrics } from './metrics.js';
 import { Reconciler } from './reconciliation/reconciler.js';
 import { Replayer } from './replay/replayer.js';
 import { AbsentGroups } from './retention/absent_groups.js';
-import type { RetentionParts } from './retention/retention.js';
+import type { RetentionContext } from './retention/retention.js';
 import { type RetentionWatch, retentionLimits } from './retention/retention_watch.js';
 import { StrandedItems } from './retention/stranded_items.js';
 import type { Replication } from './service.js';
@@ -41,7 +41,7 @@ export interface ServingOptions {
   readonly server: ServerSettings;
   readonly configuration: StoreConfiguration;
   readonly metrics: StoreMetrics;
-  readonly members: StoreMembers;
+  readonly members: MembersService;
   readonly retention: RetentionWatch;
   readonly logger: Logger;
 }
@@ -55,7 +55,7 @@ export class StoreServing implements Serving {
   readonly #options: ServingOptions;
   readonly #running: Running<StoreStateMachine>;
   readonly #cursor_sync: CursorSync;
-  readonly #waiting_gets: WaitingGets;
+  readonly #long_polls: LongPolls;
   readonly #reconciler: Reconciler;
   readonly #replayer: Replayer;
   readonly #releaser: Releaser;
@@ -112,7 +112,7 @@ export class StoreServing implements Serving {
       onDropped: (...dropped) => options.retention.strandedDropped(...dropped),
     });
     this.#cursor_sync = this.#createCursorSync();
-    this.#waiting_gets = this.#createLongPolls();
+    this.#long_polls = this.#createLongPolls();
     members.serve(node);
     const periodic_gc = this.#createPeriodicGc();
     this.#timers = [
@@ -129,12 +129,12 @@ export class StoreServing implements Serving {
     this.#reconciler.start();
     this.#replayer.start();
     this.#releaser.start();
-    const observed = { cursor_sync: this.#cursor_sync, waiting_gets: this.#waiting_gets, reconciler: this.#reconciler };
+    const observed = { cursor_sync: this.#cursor_sync, long_polls: this.#long_polls, reconciler: this.#reconciler };
     options.metrics.observe({ node, machine, ...observed, stranded: this.#stranded, view: () => configuration.view });
     this.replication = {
       log: node,
       machine,
-      waiting_gets: this.#waiting_gets,
+      long_polls: this.#long_polls,
       onAcknowledged: (group, queue_id, consumer_group) => this.#cursor_sync.mark(group, queue_id, consumer_group),
       reconciler: this.#reconciler,
       replayer: this.#replayer,
@@ -177,7 +177,7 @@ export class StoreServing implements Serving {
   }
 
   release(): void {
-    this.#waiting_gets.close();
+    this.#long_polls.close();
   }
 
   async stop(graceful: boolean): Promise<void> {
@@ -205,15 +205,15 @@ export class StoreServing implements Serving {
     });
   }
 
-  #createLongPolls(): WaitingGets {
+  #createLongPolls(): LongPolls {
     const { node, machine } = this.#running;
     const { requests_max, socket_timeout_ms } = this.#options.server;
-    const waiting_gets = new WaitingGets({
+    const long_polls = new LongPolls({
       leads: (group) => node.mastership(group).role === 'master',
       ...waitLimits(requests_max, socket_timeout_ms),
     });
-    machine.onAppended = (queue_id) => waiting_gets.appended(queue_id);
-    return waiting_gets;
+    machine.onAppended = (queue_id) => long_polls.appended(queue_id);
+    return long_polls;
   }
 
   /** Returns null with the portable log engine, because starting a collection needs the native addon. */
@@ -254,7 +254,7 @@ export class StoreServing implements Serving {
     void node.checkpoint();
   }
 
-  #retentionContext(): RetentionParts {
+  #retentionContext(): RetentionContext {
     const { node, log, machine } = this.#running;
     const { view, topic } = this.#options.configuration;
     return {

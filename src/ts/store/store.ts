@@ -8,10 +8,10 @@ import type { Condition } from '../ops/admin.js';
 import { configMetrics } from '../ops/config_metrics.js';
 import { type ProcessOptions, ReplicaServer, type Running } from '../replica/replica_server.js';
 import { configStatus } from '../replica/status.js';
-import { StoreMembers } from './admin/members.js';
+import { MembersService } from './admin/members.js';
 import { OperatorService } from './admin/operator_service.js';
 import { StoreConfiguration } from './config/configuration.js';
-import { findPlace, type ReplicaPlace } from './config/identity.js';
+import { type ResolvedReplica, resolveReplica } from './config/identity.js';
 import { addBodyBytesMax, coreOptions } from './config/paxos_options.js';
 import { StoreMetrics } from './metrics.js';
 import { indexedItems, RetentionWatch } from './retention/retention_watch.js';
@@ -42,11 +42,11 @@ export async function startStore(conf: StoreConf, options: StoreOptions): Promis
 export class Store {
   readonly #conf: StoreConf;
   readonly #options: StoreOptions;
-  readonly #resolved: ReplicaPlace;
+  readonly #resolved: ResolvedReplica;
   readonly #configuration: StoreConfiguration;
   readonly #service: StoreService;
   readonly #metrics: StoreMetrics;
-  readonly #members: StoreMembers;
+  readonly #members: MembersService;
   readonly #operators: OperatorService;
   readonly #retention: RetentionWatch;
   #replica: ReplicaServer<StoreStateMachine> | null = null;
@@ -57,7 +57,7 @@ export class Store {
     const { logger } = options;
     this.#conf = conf;
     this.#options = options;
-    this.#resolved = findPlace(conf, (line) => logger.warn(line));
+    this.#resolved = resolveReplica(conf, (line) => logger.warn(line));
     this.#metrics = new StoreMetrics(options.registry ?? new Registry());
     this.#configuration = new StoreConfiguration({
       global: this.#resolved.global,
@@ -76,7 +76,7 @@ export class Store {
       logger,
     });
     this.#retention = new RetentionWatch(logger, this.#metrics.registry);
-    this.#members = new StoreMembers(view);
+    this.#members = new MembersService(view);
   }
 
   /** Called once, by {@link startStore}. */

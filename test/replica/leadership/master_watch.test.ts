@@ -1,14 +1,14 @@
 import test from 'ava';
 import type { Mastership } from '../../../src/ts/paxos/replicated_log.js';
 import { groupList, MasterWatch } from '../../../src/ts/replica/leadership/master_watch.js';
-import { test_replicas } from '../../store/requests.js';
+import { TEST_REPLICAS } from '../../store/requests.js';
 
 test('says what changed, once, with the groups that changed alike in one line', (t) => {
   const masters = new Map<number, Mastership>();
   const lines: string[] = [];
   const log = {
     groups: 5,
-    replicas: test_replicas,
+    replicas: TEST_REPLICAS,
     mastership: (group: number): Mastership => masters.get(group) ?? { role: 'unknown' },
   };
   const watch = new MasterWatch(log, (line) => lines.push(line));

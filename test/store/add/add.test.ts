@@ -7,12 +7,12 @@ import { ProposeGate } from '../../../src/ts/store/add/propose_gate.js';
 import { StoreStateMachine } from '../../../src/ts/store/state/state_machine.js';
 import { entriesAfter } from '../index_entries.js';
 import { MemoryLog } from '../memory_log.js';
-import { addBody, STORE_ID, TOPIC_ID, test_add_settings, test_replicas, testItem, testView } from '../requests.js';
+import { addBody, STORE_ID, TEST_ADD_SETTINGS, TEST_REPLICAS, TOPIC_ID, testItem, testView } from '../requests.js';
 
 function setUp(view = testView()): { log: MemoryLog; machine: StoreStateMachine; dependencies: AddDependencies } {
   const machine = new StoreStateMachine(2);
-  const log = new MemoryLog(machine, 2, test_replicas);
-  return { log, machine, dependencies: { view, log, ...test_add_settings, now_ms: () => 1_700_000_000_000 } };
+  const log = new MemoryLog(machine, 2, TEST_REPLICAS);
+  return { log, machine, dependencies: { view, log, ...TEST_ADD_SETTINGS, now_ms: () => 1_700_000_000_000 } };
 }
 
 test('the items of one Add get consecutive cursors, and the reply has the first', async (t) => {

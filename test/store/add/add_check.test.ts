@@ -25,7 +25,7 @@ function resultOf(check: AddChecker, body: Uint8Array): AddCheck | 'malformed' {
     const found = check(body, TOPIC_ID);
     return found.malformed_at === null
       ? found
-      : { ...found, strangers: 0, common_groups_low: 0, common_groups_high: 0 };
+      : { ...found, foreign_items: 0, common_groups_low: 0, common_groups_high: 0 };
   } catch (error) {
     if (error instanceof PhxError && error.code === 'PROTOBUF_PARSE') return 'malformed';
     throw error;
@@ -36,8 +36,8 @@ for (const [name, check] of CHECKERS) {
   test(`${name}: counts all items, and the items of other topics`, (t) => {
     const foreign_item = testItem('c', { meta: { topic_id: TOPIC_ID + 1 } });
     const body = addBody(3, [testItem('a'), testItem('b'), foreign_item, testItem('d', { meta: undefined })]);
-    t.like(check(body, TOPIC_ID), { topic_id: TOPIC_ID, queue_id: 3, items: 4, strangers: 2, malformed_at: null });
-    t.like(check(body, TOPIC_ID + 1), { items: 4, strangers: 3 });
+    t.like(check(body, TOPIC_ID), { topic_id: TOPIC_ID, queue_id: 3, items: 4, foreign_items: 2, malformed_at: null });
+    t.like(check(body, TOPIC_ID + 1), { items: 4, foreign_items: 3 });
   });
 
   test(`${name}: finds the consumer groups common to all items, even if the items have the same layout`, (t) => {
@@ -58,7 +58,7 @@ for (const [name, check] of CHECKERS) {
     const adds = capturedExchanges().filter(({ uri, result }) => uri.endsWith('/Add') && result === 0);
     t.true(adds.length > 0);
     for (const { request_body } of adds) {
-      t.like(check(request_body, 1000), { topic_id: 1000, strangers: 0, malformed_at: null });
+      t.like(check(request_body, 1000), { topic_id: 1000, foreign_items: 0, malformed_at: null });
     }
   });
 }

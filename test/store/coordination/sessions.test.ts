@@ -8,7 +8,7 @@ import {
   RECONNECT_GRACE_MS,
   SESSION_TIMEOUT_MS,
 } from '../../../src/ts/store/coordination/sessions.js';
-import type { Got } from '../../../src/ts/store/get/get.js';
+import type { GetResult } from '../../../src/ts/store/get/get.js';
 import { cursorToWire } from '../../../src/ts/store/queue/cursors.js';
 import { GetFixture, TestCaller, texts } from '../get/get_fixture.js';
 import { testItem } from '../requests.js';
@@ -27,13 +27,13 @@ async function setUp() {
     last_id += 1n;
     const process_id = last_id;
     const connection = new TestCaller();
-    const get = async (changes: Init<GetRequest> = {}): Promise<Got> => {
+    const get = async (changes: Init<GetRequest> = {}): Promise<GetResult> => {
       const answer = await store.serve(store.body({ process_id, ...changes }), connection);
       if (!('items' in answer)) throw new Error(`refused with ${answer.code}`);
       return answer;
     };
     /** Takes the session from a process that is gone. */
-    const takeSession = async (): Promise<Got> => {
+    const takeSession = async (): Promise<GetResult> => {
       await get();
       advance(RECONNECT_GRACE_MS);
       return get();
@@ -43,11 +43,11 @@ async function setUp() {
   return { store, advance, spawn };
 }
 
-function crashesOf({ session }: Got): string[] {
+function crashesOf({ session }: GetResult): string[] {
   return (session?.crashes ?? []).map(({ cursor_id, isolated }) => `${isolated ? 'only' : 'through'} ${cursor_id}`);
 }
 
-function acknowledging(prev: number, { cursors }: Got): Init<GetRequest> {
+function acknowledging(prev: number, { cursors }: GetResult): Init<GetRequest> {
   return { prev_cursor_id: cursorToWire(prev), next_cursor_id: cursorToWire(cursors.next) };
 }
 

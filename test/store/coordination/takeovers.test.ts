@@ -120,7 +120,7 @@ test("a substitute's long poll is refused once the owner polls again", async (t)
   await store.add('a');
   t.deepEqual(texts(await store.got({ taken_over_by })), ['a']);
   const waiting = store.get({ taken_over_by, next_cursor_id: 1n, prev_cursor_id: 1n, wait_ms: 30_000 });
-  while (store.waiting_gets.waiting === 0) await nextTurn();
+  while (store.long_polls.waiting === 0) await nextTurn();
   t.deepEqual(texts(await store.got()), []);
   await store.add('b');
   t.like(await waiting, { code: RetCode.ACQUIRE_LOCK_FAIL });

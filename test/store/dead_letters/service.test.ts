@@ -5,18 +5,18 @@ import { addItems } from '../../../src/ts/store/add/add.js';
 import { DeadLetterService } from '../../../src/ts/store/dead_letters/service.js';
 import { StoreStateMachine } from '../../../src/ts/store/state/state_machine.js';
 import { MemoryLog } from '../memory_log.js';
-import { addBody, STORE_ID, TOPIC_ID, test_add_settings, test_replicas, testItem, testView } from '../requests.js';
+import { addBody, STORE_ID, TEST_ADD_SETTINGS, TEST_REPLICAS, TOPIC_ID, testItem, testView } from '../requests.js';
 
 const item = encode('QItem', testItem('a'));
 
 async function setUp(view = testView(), admitRetry = (): boolean => true) {
   const machine = new StoreStateMachine(2);
-  const log = new MemoryLog(machine, 2, test_replicas);
+  const log = new MemoryLog(machine, 2, TEST_REPLICAS);
   for (const queue_id of [0, 1]) {
     await addItems(addBody(queue_id, [testItem('a'), testItem('b')]), {
       view,
       log,
-      ...test_add_settings,
+      ...TEST_ADD_SETTINGS,
       now_ms: () => 1,
     });
   }

@@ -8,13 +8,13 @@ import { Releaser } from '../../../src/ts/store/delayed/releaser.js';
 import { StoreStateMachine } from '../../../src/ts/store/state/state_machine.js';
 import { until } from '../../support/patience.js';
 import { MemoryLog } from '../memory_log.js';
-import { test_replicas, testItem, testView } from '../requests.js';
+import { TEST_REPLICAS, testItem, testView } from '../requests.js';
 
 const QUEUES = [0, 1, 2, 3, 4];
 
 test('what is due in several queues goes into them together, not one after the other', async (t) => {
   const machine = new StoreStateMachine(1);
-  const log = new MemoryLog(machine, 1, test_replicas);
+  const log = new MemoryLog(machine, 1, TEST_REPLICAS);
   const items = [{ due_ms: 10, sequence: 0, item: encode('QItem', testItem('a')) }];
   for (const queue_id of QUEUES) {
     await log.propose(0, encodeDelay({ time_ms: 1, queue_id, producer: null, settled_below: 0, items }));

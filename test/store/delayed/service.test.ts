@@ -6,14 +6,14 @@ import { ProposeGate } from '../../../src/ts/store/add/propose_gate.js';
 import { DELAY_MS_MAX, delayItems } from '../../../src/ts/store/delayed/service.js';
 import { StoreStateMachine } from '../../../src/ts/store/state/state_machine.js';
 import { MemoryLog } from '../memory_log.js';
-import { STORE_ID, TOPIC_ID, test_add_settings, test_replicas, testItem, testView } from '../requests.js';
+import { STORE_ID, TEST_ADD_SETTINGS, TEST_REPLICAS, TOPIC_ID, testItem, testView } from '../requests.js';
 
 const NOW_MS = 1_700_000_000_000;
 
 function setUp(view = testView()) {
   const machine = new StoreStateMachine(2);
-  const log = new MemoryLog(machine, 2, test_replicas);
-  const dependencies = { view, log, machine, ...test_add_settings, now_ms: () => NOW_MS };
+  const log = new MemoryLog(machine, 2, TEST_REPLICAS);
+  const dependencies = { view, log, machine, ...TEST_ADD_SETTINGS, now_ms: () => NOW_MS };
   const send = (delayed_items: readonly Init<DelayedItem>[], more: Init<AddRequest> = {}, changes = {}) => {
     const body = encode('AddRequest', { topic_id: TOPIC_ID, store_id: STORE_ID, queue_id: 3, delayed_items, ...more });
     return delayItems(body, { ...dependencies, ...changes });

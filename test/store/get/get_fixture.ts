@@ -5,9 +5,9 @@ import { addItems } from '../../../src/ts/store/add/add.js';
 import type { StoreView } from '../../../src/ts/store/config/store_view.js';
 import { Sessions } from '../../../src/ts/store/coordination/sessions.js';
 import { Takeovers } from '../../../src/ts/store/coordination/takeovers.js';
-import { type GetDependencies, type Got, getItems } from '../../../src/ts/store/get/get.js';
-import { WaitingGets } from '../../../src/ts/store/get/long_polls.js';
-import { ownRoom, type ReplyRoom } from '../../../src/ts/store/get/reply_budget.js';
+import { type GetDependencies, type GetResult, getItems } from '../../../src/ts/store/get/get.js';
+import { LongPolls } from '../../../src/ts/store/get/long_polls.js';
+import { type ReplyBudget, singleBudget } from '../../../src/ts/store/get/reply_budget.js';
 import { NO_MARK } from '../../../src/ts/store/reconciliation/consumer_ledger.js';
 import { StoreStateMachine } from '../../../src/ts/store/state/state_machine.js';
 import { MemoryLog } from '../memory_log.js';
@@ -15,9 +15,9 @@ import {
   addBody,
   NO_CURSOR,
   STORE_ID,
+  TEST_ADD_SETTINGS,
+  TEST_REPLICAS,
   TOPIC_ID,
-  test_add_settings,
-  test_replicas,
   testItem,
   testView,
 } from '../requests.js';
@@ -46,12 +46,12 @@ export class TestCaller {
 /** Runs Adds and Gets against an in-memory log. They default to queue 0 and consumer group 1. */
 export class GetFixture {
   readonly machine = new StoreStateMachine(1);
-  readonly log = new MemoryLog(this.machine, 1, test_replicas);
+  readonly log = new MemoryLog(this.machine, 1, TEST_REPLICAS);
   readonly acknowledged: string[] = [];
   readonly unreadable: string[] = [];
   /** The start cursor of each Get that was reported to reconciliation. */
   readonly reconciled: number[] = [];
-  readonly waiting_gets: WaitingGets;
+  readonly long_polls: LongPolls;
   readonly caller = new TestCaller();
   readonly takeovers = new Takeovers();
   readonly sessions = new Sessions();
@@ -62,12 +62,12 @@ export class GetFixture {
   wall_ms = 2_000_000_000_000;
 
   constructor({ waits_max = 2 } = {}) {
-    this.waiting_gets = new WaitingGets({
+    this.long_polls = new LongPolls({
       leads: () => this.log.mastership().role === 'master',
       waits_max,
       wait_max_ms: 60_000,
     });
-    this.machine.onAppended = (queue_id) => this.waiting_gets.appended(queue_id);
+    this.machine.onAppended = (queue_id) => this.long_polls.appended(queue_id);
   }
 
   add(...items: (string | Init<QItem>)[]): Promise<void> {
@@ -79,7 +79,7 @@ export class GetFixture {
       queue_id,
       items.map((item) => (typeof item === 'string' ? testItem(item) : item)),
     );
-    await addItems(body, { view: this.view, log: this.log, ...test_add_settings, now_ms: () => this.wall_ms });
+    await addItems(body, { view: this.view, log: this.log, ...TEST_ADD_SETTINGS, now_ms: () => this.wall_ms });
   }
 
   body(changes: Init<GetRequest> = {}): Uint8Array {
@@ -102,13 +102,13 @@ export class GetFixture {
   serve(
     request: Uint8Array,
     caller: RpcCaller = this.caller,
-    budget: ReplyRoom = ownRoom(this.view.items_byte_size_limit),
+    budget: ReplyBudget = singleBudget(this.view.items_byte_size_limit),
   ): ReturnType<typeof getItems> {
     const dependencies: GetDependencies = {
       view: this.view,
       log: this.log,
       machine: this.machine,
-      waiting_gets: this.waiting_gets,
+      long_polls: this.long_polls,
       takeovers: this.takeovers,
       sessions: this.sessions,
       wall_ms: () => this.wall_ms,
@@ -125,14 +125,14 @@ export class GetFixture {
     return getItems(decode('GetRequest', request), dependencies);
   }
 
-  async got(changes: Init<GetRequest> = {}): Promise<Got> {
+  async got(changes: Init<GetRequest> = {}): Promise<GetResult> {
     const answer = await this.get(changes);
     if (!('items' in answer)) throw new Error(`refused with ${answer.code}`);
     return answer;
   }
 }
 
-export function texts({ frames }: Pick<Got, 'frames'>): string[] {
+export function texts({ frames }: Pick<GetResult, 'frames'>): string[] {
   const { items } = decode('GetResponse', Buffer.concat(frames));
   return items.map(({ buffer }) => Buffer.from(buffer).toString());
 }

@@ -32,8 +32,8 @@ function repliesIn({ result, body }: RpcAnswer, t: ExecutionContext): (string | 
   ]);
 }
 
-async function untilWaiting({ waiting_gets }: GetFixture, waiting: number): Promise<void> {
-  while (waiting_gets.waiting !== waiting) await turn();
+async function untilWaiting({ long_polls }: GetFixture, waiting: number): Promise<void> {
+  while (long_polls.waiting !== waiting) await turn();
 }
 
 test('answers all Gets, in order, as soon as one has items', async (t) => {
@@ -42,7 +42,7 @@ test('answers all Gets, in order, as soon as one has items', async (t) => {
   await untilWaiting(fixture, 3);
   await fixture.addTo(1, 'a', 'b');
   t.deepEqual(repliesIn(await answer, t), [[0], [0, 'a', 'b'], [0]]);
-  t.is(fixture.waiting_gets.waiting, 0);
+  t.is(fixture.long_polls.waiting, 0);
   t.is(fixture.caller.listeners, 0, 'no listener remains on the connection');
   t.deepEqual(
     repliesIn(await sendGets(fixture, [{ queue_id: 1, prev_cursor_id: 2n, next_cursor_id: 2n, limit: 0 }]), t),

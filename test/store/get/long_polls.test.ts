@@ -9,8 +9,8 @@ import { GetFixture, TestCaller, texts } from './get_fixture.js';
 /** Longer than any test. */
 const WAIT_MS = 50_000;
 
-async function untilWaiting({ waiting_gets }: GetFixture, waiting = 1): Promise<void> {
-  while (waiting_gets.waiting !== waiting) await turn();
+async function untilWaiting({ long_polls }: GetFixture, waiting = 1): Promise<void> {
+  while (long_polls.waiting !== waiting) await turn();
 }
 
 test('a long poll is answered when items are appended', async (t) => {
@@ -20,7 +20,7 @@ test('a long poll is answered when items are appended', async (t) => {
   await fixture.add('a', 'b');
   const got = await answer;
   t.deepEqual(texts(got), ['a', 'b']);
-  t.is(fixture.waiting_gets.waiting, 0);
+  t.is(fixture.long_polls.waiting, 0);
   t.is(fixture.caller.listeners, 0, 'no listener remains on the connection');
 });
 
@@ -39,7 +39,7 @@ test('a Get acknowledges before it waits', async (t) => {
   await untilWaiting(fixture);
   t.is(fixture.machine.queue(0)?.cursors.of(1).prev, 1);
   t.deepEqual(fixture.acknowledged, ['0 0 1']);
-  fixture.waiting_gets.close();
+  fixture.long_polls.close();
   t.deepEqual((await answer).cursors, { prev: 1, next: 1 });
 });
 
@@ -60,9 +60,9 @@ test('items in other queues do not end a long poll', async (t) => {
   const fixture = new GetFixture();
   const answer = fixture.got({ wait_ms: WAIT_MS });
   await untilWaiting(fixture);
-  fixture.waiting_gets.appended(7);
-  t.is(fixture.waiting_gets.waiting, 1);
-  fixture.waiting_gets.close();
+  fixture.long_polls.appended(7);
+  t.is(fixture.long_polls.waiting, 1);
+  fixture.long_polls.close();
   t.is((await answer).items, 0);
 });
 
@@ -77,7 +77,7 @@ test('a long poll ends on timeout, when the client disconnects, and on close', a
   t.like(await left, { items: 0 });
   const closed = fixture.got({ wait_ms: WAIT_MS });
   await untilWaiting(fixture);
-  fixture.waiting_gets.close();
+  fixture.long_polls.close();
   t.is((await closed).items, 0);
   t.is((await fixture.got({ wait_ms: WAIT_MS })).items, 0, 'a Get does not wait after close');
 });
@@ -98,7 +98,7 @@ test('a Get is answered at once when the limit of long polls is reached', async 
   const waiting = [fixture.got({ wait_ms: WAIT_MS }), fixture.got({ wait_ms: WAIT_MS, consumer_group_id: 2 })];
   await untilWaiting(fixture, 2);
   t.is((await fixture.got({ wait_ms: WAIT_MS, consumer_group_id: 3 })).items, 0);
-  fixture.waiting_gets.close();
+  fixture.long_polls.close();
   await Promise.all(waiting);
 });
 

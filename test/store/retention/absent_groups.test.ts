@@ -4,13 +4,13 @@ import { PhxError } from '../../../src/ts/errors.js';
 import { commandsIn } from '../../../src/ts/paxos/driver/recovery.js';
 import { Replayer } from '../../../src/ts/store/replay/replayer.js';
 import { AbsentGroups } from '../../../src/ts/store/retention/absent_groups.js';
-import { NO_HISTORY, type RetentionParts, retain } from '../../../src/ts/store/retention/retention.js';
+import { NO_HISTORY, type RetentionContext, retain } from '../../../src/ts/store/retention/retention.js';
 import { encodeAdd, encodeCursors } from '../../../src/ts/store/state/command.js';
 import { decodeSnapshot } from '../../../src/ts/store/state/snapshot.js';
 import { StoreStateMachine } from '../../../src/ts/store/state/state_machine.js';
 import { Caller } from '../caller.js';
 import { MemoryLog } from '../memory_log.js';
-import { addBody, NO_CURSOR, test_replicas, testItem } from '../requests.js';
+import { addBody, NO_CURSOR, TEST_REPLICAS, testItem } from '../requests.js';
 import { StoreCluster } from '../store_fixture.js';
 
 const HOLD_S = 60;
@@ -22,7 +22,7 @@ const OTHER_QUEUE = 1;
 /** A master whose queues are configured for consumer groups 1 and 2. */
 class Master {
   readonly machine = new StoreStateMachine(GROUPS);
-  readonly log = new MemoryLog(this.machine, GROUPS, test_replicas);
+  readonly log = new MemoryLog(this.machine, GROUPS, TEST_REPLICAS);
   readonly warnings: string[] = [];
   now_ms = 100_000;
   readonly #absent = new AbsentGroups({
@@ -71,7 +71,7 @@ class Master {
     return next;
   }
 
-  context(): RetentionParts {
+  context(): RetentionContext {
     return {
       machine: this.machine,
       groupsOf: () => [1, 2],

@@ -9,7 +9,7 @@ import { encodeAdd, encodeCursors } from '../../../src/ts/store/state/command.js
 import { type QueueState, StoreStateMachine } from '../../../src/ts/store/state/state_machine.js';
 import { Caller } from '../caller.js';
 import { MemoryLog } from '../memory_log.js';
-import { addBody, NO_CURSOR, test_replicas, testItem, testView } from '../requests.js';
+import { addBody, NO_CURSOR, TEST_REPLICAS, testItem, testView } from '../requests.js';
 import { StoreCluster } from '../store_fixture.js';
 
 const QUEUE = 0;
@@ -26,7 +26,7 @@ function layout(pubs: Record<number, number[]>, on_queue: number[], ignored: num
 
 class Replica {
   readonly machine = new StoreStateMachine(1);
-  readonly log = new MemoryLog(this.machine, 1, test_replicas);
+  readonly log = new MemoryLog(this.machine, 1, TEST_REPLICAS);
   readonly dropped: string[] = [];
   view: StoreView;
   now_ms = 0;

@@ -99,9 +99,9 @@ export async function addItems(body: Uint8Array, dependencies: AddDependencies):
 }
 
 function checkItems(view: StoreView, check: AddCheck): Refusal | null {
-  const { items, item_bytes, strangers } = check;
+  const { items, item_bytes, foreign_items } = check;
   if (items > view.items_max || item_bytes > view.items_byte_size_limit) return refusal(RetCode.SIZE_TOO_LARGE);
-  return strangers === 0 ? null : refusal(RetCode.RANGE_TOPIC);
+  return foreign_items === 0 ? null : refusal(RetCode.RANGE_TOPIC);
 }
 
 /** Refuses an item that no consumer group of the queue would receive. */

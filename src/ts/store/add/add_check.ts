@@ -14,7 +14,7 @@ export interface AddCheck {
   readonly items: number;
   readonly item_bytes: number;
   /** Number of items whose meta names a topic other than `own_topic_id`. Meaningless if an item is malformed. */
-  readonly strangers: number;
+  readonly foreign_items: number;
   /**
    * The consumer groups that every item is addressed to, as the int32 halves of a mask. Meaningless if an item is
    * malformed.
@@ -32,7 +32,7 @@ export type AddChecker = (body: Uint8Array, own_topic_id: number) => AddCheck;
 export const checkAddPortably: AddChecker = (body, own_topic_id) => {
   const { items: ranges, ...destination } = scanAddRequest(body);
   let item_bytes = 0;
-  let strangers = 0;
+  let foreign_items = 0;
   let common_groups_low = -1;
   let common_groups_high = -1;
   let malformed_at: number | null = null;
@@ -43,7 +43,7 @@ export const checkAddPortably: AddChecker = (body, own_topic_id) => {
     item_bytes += end - start;
     try {
       item.read(body, start, end);
-      if (item.topic_id !== own_topic_id) strangers += 1;
+      if (item.topic_id !== own_topic_id) foreign_items += 1;
       common_groups_low &= item.groups_low;
       common_groups_high &= item.groups_high;
     } catch (error) {
@@ -54,7 +54,7 @@ export const checkAddPortably: AddChecker = (body, own_topic_id) => {
   return {
     items: ranges.length,
     item_bytes,
-    strangers,
+    foreign_items,
     common_groups_low,
     common_groups_high,
     malformed_at,
@@ -84,7 +84,7 @@ export function nativeAddChecker(): AddChecker | null {
       queue_id: result[2] ?? 0,
       items: result[3] ?? 0,
       item_bytes: result[4] ?? 0,
-      strangers: result[5] ?? 0,
+      foreign_items: result[5] ?? 0,
       common_groups_low: result[7] ?? 0,
       common_groups_high: result[8] ?? 0,
       malformed_at: malformed_at === NONE ? null : malformed_at,

@@ -17,7 +17,7 @@ const OUTCOMES: readonly (ReconfigureOutcome['type'] | null)[] = [null, 'done', 
 const EMPTY_BODY: readonly Uint8Array[] = [];
 
 /** The Members RPC method: lists the members of the Paxos groups, and changes a replica's role for an operator. */
-export class StoreMembers {
+export class MembersService {
   readonly #view: () => Pick<StoreView, 'topic_id' | 'store_id'>;
   #node: PaxosNode | null = null;
   #mismatch = '';

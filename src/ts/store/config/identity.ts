@@ -8,7 +8,7 @@ import type { Replica } from '../../paxos/replicated_log.js';
 import { replicasOf } from '../../replica/configuration.js';
 
 /** A replica's identity and peers, with the configuration that they came from. */
-export interface ReplicaPlace {
+export interface ResolvedReplica {
   readonly global: GlobalConfig;
   readonly files: TopicFiles;
   readonly store_id: number;
@@ -20,7 +20,7 @@ export interface ReplicaPlace {
  * Loads the global configuration and finds this replica in it. Throws PhxError CONFIG if a file is invalid or does not
  * list the replica's address. Passes each configuration warning to `onWarning`.
  */
-export function findPlace(conf: StoreConf, onWarning: (line: string) => void): ReplicaPlace {
+export function resolveReplica(conf: StoreConf, onWarning: (line: string) => void): ResolvedReplica {
   const { server, paxos_port, file, groups } = conf;
   const global = loadGlobalConfig(conf.global_config_path, { onWarning });
   const files = topicOf(conf, global);

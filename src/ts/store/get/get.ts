@@ -20,9 +20,9 @@ import type { DeliveryMark } from '../reconciliation/consumer_ledger.js';
 import { checkDestination, checkMaster, type Refusal, refusal } from '../rpc/admission.js';
 import { encodeCursors } from '../state/command.js';
 import type { QueueState, StoreStateMachine } from '../state/state_machine.js';
-import type { WaitingGets } from './long_polls.js';
-import { type Moment, momentOf, type ReadResult, readQueue } from './read_queue.js';
-import type { ReplyRoom } from './reply_budget.js';
+import type { LongPolls } from './long_polls.js';
+import { type ReadResult, readQueue, type Timestamp, toTimestamp } from './read_queue.js';
+import type { ReplyBudget } from './reply_budget.js';
 import { firstReadable } from './retained_range.js';
 
 const MS_PER_S = 1_000;
@@ -37,11 +37,11 @@ export interface GetDependencies {
   readonly view: StoreView;
   readonly log: ReplicatedLog;
   readonly machine: StoreStateMachine;
-  readonly waiting_gets: WaitingGets;
+  readonly long_polls: LongPolls;
   readonly takeovers: Pick<Takeovers, 'admit'>;
   readonly sessions: Sessions;
   readonly caller: GetCaller;
-  readonly budget: ReplyRoom;
+  readonly budget: ReplyBudget;
   /** Monotonic clock. */
   readonly now_ms: () => number;
   /** The clock that stamps Adds, in milliseconds since 1970. */
@@ -59,7 +59,7 @@ export interface GetDependencies {
 }
 
 /** The result of a successful Get. */
-export interface Got extends Pick<ReadResult, 'items' | 'item_bytes' | 'frames'> {
+export interface GetResult extends Pick<ReadResult, 'items' | 'item_bytes' | 'frames'> {
   readonly code: typeof RetCode.OK;
   readonly cursors: CursorPair;
   readonly skipped_items: number;
@@ -70,7 +70,7 @@ export interface Got extends Pick<ReadResult, 'items' | 'item_bytes' | 'frames'>
 }
 
 /** The answer to a process that must stand by, because another process serves the queue. */
-const STANDBY: Got = {
+const STANDBY: GetResult = {
   code: RetCode.OK,
   items: 0,
   item_bytes: 0,
@@ -82,10 +82,10 @@ const STANDBY: Got = {
 };
 
 /** A Get that was refused, perhaps after it had waited for items. */
-export type RefusedGet = Refusal & Partial<Pick<Got, 'waited_ms'>>;
+export type RefusedGet = Refusal & Partial<Pick<GetResult, 'waited_ms'>>;
 
 /** Answers a Get. Cursors move only if it succeeds. */
-export async function getItems(request: GetRequest, dependencies: GetDependencies): Promise<Got | RefusedGet> {
+export async function getItems(request: GetRequest, dependencies: GetDependencies): Promise<GetResult | RefusedGet> {
   const { view, log, machine, sessions, caller, now_ms } = dependencies;
   const refused = checkDestination(view, request);
   if (refused !== null) return refused;
@@ -135,10 +135,10 @@ class GetOperation {
     this.#dependencies = dependencies;
     this.#group = groupOfQueue(request.queue_id, dependencies.log.groups);
     const { limit, wait_ms } = request;
-    this.#until_ms = dependencies.now_ms() + (limit > 0 ? dependencies.waiting_gets.granted_ms(wait_ms) : 0);
+    this.#until_ms = dependencies.now_ms() + (limit > 0 ? dependencies.long_polls.granted_ms(wait_ms) : 0);
   }
 
-  async run(): Promise<Got | RefusedGet> {
+  async run(): Promise<GetResult | RefusedGet> {
     for (let start = this.#start(); ; ) {
       const read = await this.#read(start);
       if ('code' in read) return this.#refused(read);
@@ -229,7 +229,7 @@ class GetOperation {
 
   /** Waits until another read may find items. Returns false if the Get should be answered instead. */
   async #waitForMore({ end, ended_by }: ReadResult, left_ms: number): Promise<boolean> {
-    const { waiting_gets, caller, budget, now_ms } = this.#dependencies;
+    const { long_polls, caller, budget, now_ms } = this.#dependencies;
     // Do not delay the reply to the other Gets of the same GetMany.
     if (budget.full || caller.gone) return false;
     const { queue_id } = this.#request;
@@ -240,7 +240,7 @@ class GetOperation {
     }
     const wait_ms = ended_by === 'end_of_queue' ? left_ms : Math.min(left_ms, this.#untilDue_ms(ended_by));
     const began_ms = now_ms();
-    const reason = await waiting_gets.wait({ queue_id, group: this.#group, wait_ms, caller });
+    const reason = await long_polls.wait({ queue_id, group: this.#group, wait_ms, caller });
     this.#waited_ms += now_ms() - began_ms;
     return reason !== 'ended' && this.#isCursorUnchanged(end);
   }
@@ -255,16 +255,16 @@ class GetOperation {
    * The time of the newest item that may be delivered, or null for no limit. A client's `atime` advances by the time
    * spent long-polling, but not by any other delay.
    */
-  #cutoff(): Moment | null {
+  #cutoff(): Timestamp | null {
     const { delay_ms } = this.#request;
-    if (delay_ms > 0n) return momentOf(Math.max(0, this.#dependencies.wall_ms() - Number(delay_ms)));
+    if (delay_ms > 0n) return toTimestamp(Math.max(0, this.#dependencies.wall_ms() - Number(delay_ms)));
     const seconds = Number(this.#request.atime);
     if (seconds === 0) return null;
     const total_ms = this.#request.atime_ms + Math.floor(this.#waited_ms);
     return { seconds: seconds + Math.floor(total_ms / MS_PER_S), milliseconds: total_ms % MS_PER_S };
   }
 
-  #untilDue_ms(item_time: Moment): number {
+  #untilDue_ms(item_time: Timestamp): number {
     const cutoff = this.#cutoff();
     if (cutoff === null) return 0;
     return (item_time.seconds - cutoff.seconds) * MS_PER_S + item_time.milliseconds - cutoff.milliseconds;
@@ -293,7 +293,7 @@ class GetOperation {
     return { ...refused, waited_ms: this.#waited_ms };
   }
 
-  #result({ items, item_bytes, frames, end, last_appended_ms }: ReadResult): Got {
+  #result({ items, item_bytes, frames, end, last_appended_ms }: ReadResult): GetResult {
     const got = {
       code: RetCode.OK,
       items,

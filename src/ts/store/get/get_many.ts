@@ -9,10 +9,10 @@ import type { RpcCaller } from '../../rpc/server/connection.js';
 import type { RpcAnswer } from '../../rpc/server/server.js';
 import { partReply } from '../rpc/reply.js';
 import type { GetCaller } from './get.js';
-import { type ReplyRoom, SharedRoom } from './reply_budget.js';
+import { type ReplyBudget, SharedBudget } from './reply_budget.js';
 
 /** Serves one Get. A long poll ends early when `caller` is gone. */
-export type GetOne = (body: Uint8Array, caller: GetCaller, budget: ReplyRoom) => Promise<RpcAnswer>;
+export type GetOne = (body: Uint8Array, caller: GetCaller, budget: ReplyBudget) => Promise<RpcAnswer>;
 
 /**
  * Calls `get` for every Get in the request. Their items share a budget of about `bytes_max` bytes. Rejects with
@@ -23,7 +23,7 @@ export async function getMany(body: Uint8Array, caller: RpcCaller, bytes_max: nu
   if (gets.length > GETS_MAX) return { result: RetCode.SIZE_TOO_LARGE, body: [] };
   const batch_caller = new BatchCaller(caller);
   const unsubscribe = caller.onGone(() => batch_caller.leave());
-  const budget = new SharedRoom(bytes_max);
+  const budget = new SharedBudget(bytes_max);
   const answers = await Promise.all(
     gets.map(async (each) => {
       const answer = await partReply(get(each, batch_caller, budget));

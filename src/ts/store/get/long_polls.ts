@@ -7,8 +7,8 @@ const WAITS_MAX = 10_000;
 /** Interval of the check that this replica still leads the Paxos groups with long polls. */
 const MASTERSHIP_CHECK_MS = 50;
 
-/** Options of {@link WaitingGets}. */
-export interface WaitingGetsOptions {
+/** Options of {@link LongPolls}. */
+export interface LongPollsOptions {
   /** Whether this replica leads the Paxos group. */
   readonly leads: (group: number) => boolean;
   readonly waits_max: number;
@@ -19,7 +19,7 @@ export interface WaitingGetsOptions {
 export function waitLimits(
   requests_max: number,
   idle_timeout_ms: number,
-): Pick<WaitingGetsOptions, 'waits_max' | 'wait_max_ms'> {
+): Pick<LongPollsOptions, 'waits_max' | 'wait_max_ms'> {
   return {
     waits_max: Math.min(WAITS_MAX, Math.floor(requests_max / 2)),
     wait_max_ms: Math.min(WAIT_MAX_MS, Math.floor(idle_timeout_ms / 2)),
@@ -35,25 +35,25 @@ interface Wait {
 }
 
 /** Why a long poll finished. After `ended`, the Get is answered without another read. */
-export type Woken = 'appended' | 'time' | 'ended';
+export type WakeReason = 'appended' | 'time' | 'ended';
 
 interface Waiter {
   readonly group: number;
-  readonly wake: (reason: Woken) => void;
+  readonly wake: (reason: WakeReason) => void;
 }
 
 /**
  * The Gets that found no items and wait for some. A waiting Get costs only a map entry and a timer. One shared timer
  * ends the waits in Paxos groups that this replica has stopped leading.
  */
-export class WaitingGets {
-  readonly #options: WaitingGetsOptions;
+export class LongPolls {
+  readonly #options: LongPollsOptions;
   readonly #by_queue = new Map<number, Set<Waiter>>();
   #waiting = 0;
   #mastership_timer: NodeJS.Timeout | null = null;
   #closed = false;
 
-  constructor(options: WaitingGetsOptions) {
+  constructor(options: LongPollsOptions) {
     this.#options = options;
   }
 
@@ -70,7 +70,7 @@ export class WaitingGets {
   /**
    * Waits until the queue receives items, the time is up, leadership is lost, the caller is gone or `close` is called.
    */
-  wait({ queue_id, group, wait_ms, caller }: Wait): Promise<Woken> {
+  wait({ queue_id, group, wait_ms, caller }: Wait): Promise<WakeReason> {
     if (this.#closed || this.#waiting >= this.#options.waits_max) return Promise.resolve('ended');
     return new Promise((resolve) => {
       const waiter: Waiter = {

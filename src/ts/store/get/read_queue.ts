@@ -30,7 +30,7 @@ export interface ReadRequest {
   /** Reading stops once the items reach this size. The last item may exceed it. */
   readonly bytes_max: number;
   /** Reading stops before the first item that is newer than this. Null means no limit. */
-  readonly cutoff: Moment | null;
+  readonly cutoff: Timestamp | null;
   /** Compares only the append time with `cutoff`, and ignores the `atime` that a client wrote into the item. */
   readonly by_append_time?: boolean;
   /** Asks for `last_appended_ms` in the result. */
@@ -46,7 +46,7 @@ export interface ReadRequest {
 }
 
 /** A wall-clock time in the format of an item's `atime` and `atime_ms`. */
-export interface Moment {
+export interface Timestamp {
   readonly seconds: number;
   readonly milliseconds: number;
 }
@@ -65,7 +65,7 @@ export interface ReadResult {
   /** Number of items that the filters skipped. */
   readonly skipped_items: number;
   /** Why reading stopped. A timestamp is the time of the next item, which is newer than `cutoff`. */
-  readonly ended_by: 'end_of_queue' | 'limit' | Moment;
+  readonly ended_by: 'end_of_queue' | 'limit' | Timestamp;
   /** When the last delivered item was appended, in milliseconds since 1970. Null without items, or unless requested. */
   readonly last_appended_ms: number | null;
 }
@@ -88,7 +88,7 @@ export function readQueue(index: QueueIndex, request: ReadRequest): Promise<Read
 }
 
 /** The result of reading a queue that has no items after `start`. */
-export function nothingRead(start: CursorPair): ReadResult {
+export function emptyReadResult(start: CursorPair): ReadResult {
   const nothing = { items: 0, item_bytes: 0, frames: [], walked: new WalkedItems(), skipped_items: 0 };
   return { end: start, ended_by: 'end_of_queue', last_appended_ms: null, ...nothing };
 }
@@ -140,7 +140,7 @@ class Reader {
   }
 
   /** Filters and frames a window. Returns the time of the first item that is newer than the cutoff, or null. */
-  take(window: ReadWindow, values: Values): Moment | null {
+  take(window: ReadWindow, values: Values): Timestamp | null {
     this.#values = values;
     const blocked_at = this.#filter(window, values);
     const frame = frameItems(window, values);
@@ -158,7 +158,7 @@ class Reader {
   }
 
   /** Marks the items to deliver. Truncates the window at the first item newer than the cutoff, and returns its time. */
-  #filter(window: ReadWindow, values: Values): Moment | null {
+  #filter(window: ReadWindow, values: Values): Timestamp | null {
     const { cutoff, wants } = this.#request;
     const item = this.#item;
     for (let i = 0; i < window.length; i += 1) {
@@ -187,10 +187,10 @@ class Reader {
    * Returns the item's time if it is later than `cutoff`, otherwise null. That time is the earlier of its `atime` and
    * its append time, so that a producer whose clock runs ahead cannot block the queue.
    */
-  #laterThan(cutoff: Moment, { atime, atime_ms }: ItemFields, value: Uint8Array, offset: number): Moment | null {
+  #laterThan(cutoff: Timestamp, { atime, atime_ms }: ItemFields, value: Uint8Array, offset: number): Timestamp | null {
     const { by_append_time = false } = this.#request;
     if (!by_append_time && !isLater(atime, atime_ms, cutoff)) return null;
-    const appended = momentOf(this.#append_times.of(value, offset));
+    const appended = toTimestamp(this.#append_times.of(value, offset));
     if (!isLater(appended.seconds, appended.milliseconds, cutoff)) return null;
     return by_append_time || isLater(atime, atime_ms, appended) ? appended : { seconds: atime, milliseconds: atime_ms };
   }
@@ -210,10 +210,10 @@ class Reader {
 }
 
 /** Converts milliseconds since 1970. */
-export function momentOf(time_ms: number): Moment {
+export function toTimestamp(time_ms: number): Timestamp {
   return { seconds: Math.floor(time_ms / 1_000), milliseconds: time_ms % 1_000 };
 }
 
-function isLater(seconds: number, milliseconds: number, than: Moment): boolean {
+function isLater(seconds: number, milliseconds: number, than: Timestamp): boolean {
   return seconds === than.seconds ? milliseconds > than.milliseconds : seconds > than.seconds;
 }

@@ -1,7 +1,7 @@
 import type { ReadResult } from './read_queue.js';
 
 /** Limits the total size of the items in one reply. */
-export interface ReplyRoom {
+export interface ReplyBudget {
   /** Whether the budget is used up. */
   readonly full: boolean;
   /** Calls `read` with the number of bytes that remain, and deducts the size of its result. */
@@ -9,12 +9,12 @@ export interface ReplyRoom {
 }
 
 /** The budget of a Get that has its reply to itself. */
-export function ownRoom(bytes_max: number): ReplyRoom {
+export function singleBudget(bytes_max: number): ReplyBudget {
   return { full: false, take: (read) => read(bytes_max) };
 }
 
 /** The budget that the Gets of a GetMany share. Reads run one at a time, and each may use the bytes that remain. */
-export class SharedRoom implements ReplyRoom {
+export class SharedBudget implements ReplyBudget {
   #left_bytes: number;
   /** Settles when the latest read has finished. */
   #last_read: Promise<unknown> = Promise.resolve();

@@ -10,7 +10,7 @@ import type { StoreView } from '../config/store_view.js';
 import { CONSUMER_GROUP_MAX, CURSOR_NONE, startFromWire } from '../queue/cursors.js';
 import { checkDestination, type Refusal, refusal } from '../rpc/admission.js';
 import type { QueueState, StoreStateMachine } from '../state/state_machine.js';
-import { nothingRead, type ReadResult, readQueue } from './read_queue.js';
+import { emptyReadResult, type ReadResult, readQueue } from './read_queue.js';
 import { firstReadable } from './retained_range.js';
 
 /** Dependencies of {@link getStale}. */
@@ -37,7 +37,7 @@ export async function getStale(
   }
   const asked = startFromWire(request.next_cursor_id);
   const queue = machine.queue(queue_id);
-  if (queue === undefined) return nothingRead({ prev: CURSOR_NONE, next: asked });
+  if (queue === undefined) return emptyReadResult({ prev: CURSOR_NONE, next: asked });
   const { prev } = queue.cursors.of(consumer_group_id);
   const deadline_ms = now_ms() + view.get_loop_max_time_ms;
   try {

@@ -14,7 +14,7 @@ import type { ReplicatedLog } from '../../paxos/replicated_log.js';
 import { CURSOR_NONE } from '../queue/cursors.js';
 import { EMPTY_DIGEST } from '../queue/digest.js';
 import { encodeReplay, REPLAY_ENTRIES_MAX, type ReplayEntry } from '../replay/command.js';
-import { expirableThrough, isUnconsumed, type RetentionParts } from './retention.js';
+import { expirableThrough, isUnconsumed, type RetentionContext } from './retention.js';
 
 /** A new master waits this long for polls before it expires items, or `store_unconsumed_hold_s` if that is shorter. */
 const POLL_WAIT_MS_MAX = 300_000;
@@ -40,7 +40,7 @@ export class AbsentGroups {
   }
 
   /** Replicates each consumer group's first poll, so that it survives failovers and restarts. Call it every second. */
-  async recordPolls({ machine, limits }: RetentionParts): Promise<void> {
+  async recordPolls({ machine, limits }: RetentionContext): Promise<void> {
     const { log, now_ms } = this.#options;
     for (let group = 0; group < log.groups; group += 1) {
       if (log.mastership(group).role !== 'master') this.#led_since_ms.delete(group);
@@ -66,7 +66,7 @@ export class AbsentGroups {
   }
 
   /** Moves the cursors of absent consumer groups past the items that are too old. The next trim deletes those items. */
-  async expire(context: RetentionParts): Promise<void> {
+  async expire(context: RetentionContext): Promise<void> {
     const { machine, limits, groupsOf } = context;
     if (limits.unconsumed_hold_s === 0) return;
     const now_ms = this.#options.now_ms();
@@ -99,7 +99,7 @@ export class AbsentGroups {
   }
 
   /** Whether the consumer group ever polled or acknowledged any queue of this store, in any Paxos group. */
-  #hasPolled(consumer_group: number, { machine }: RetentionParts): boolean {
+  #hasPolled(consumer_group: number, { machine }: RetentionContext): boolean {
     const identity = pollIdentity(consumer_group);
     for (let group = 0; group < this.#options.log.groups; group += 1) {
       if (machine.features(group).replays.identities.has(identity)) return true;

@@ -37,7 +37,7 @@ export interface RetentionResult {
 }
 
 /** The inputs of one retention run. */
-export interface RetentionParts {
+export interface RetentionContext {
   readonly machine: StoreStateMachine;
   /** Consumer groups configured for a queue. */
   readonly groupsOf: (queue_id: number) => readonly number[];
@@ -53,7 +53,7 @@ export interface RetentionParts {
 }
 
 /** Trims the indexes of all queues. */
-export function retain(context: RetentionParts): RetentionResult {
+export function retain(context: RetentionContext): RetentionResult {
   const result = { trimmed_items: 0, dropped_items: 0 };
   const unclaimed_queues: number[] = [];
   const never_consumed: { queue_id: number; consumer_group: number }[] = [];
@@ -80,7 +80,7 @@ export function retain(context: RetentionParts): RetentionResult {
 }
 
 /** The first instance of a Paxos group whose items are still within the history limits. */
-function historyFrom(group: number, context: RetentionParts): number {
+function historyFrom(group: number, context: RetentionContext): number {
   const { machine, limits, now_ms, low_on_space, appliedThrough } = context;
   if (low_on_space) return Number.POSITIVE_INFINITY;
   const timeline = machine.group(group).timeline;
@@ -90,7 +90,7 @@ function historyFrom(group: number, context: RetentionParts): number {
 }
 
 /** The cursor up to which a queue's items are older than `unconsumed_hold_s` and are kept for the `absent` groups alone. */
-export function expirableThrough(queue: QueueState, absent: readonly number[], context: RetentionParts): number {
+export function expirableThrough(queue: QueueState, absent: readonly number[], context: RetentionContext): number {
   const { machine, limits, now_ms, groupsOf } = context;
   const others = groupsOf(queue.queue_id).filter((group) => !absent.includes(group));
   const too_old_before = machine.group(queue.group).timeline.firstAfter(now_ms - limits.unconsumed_hold_s * 1_000);
@@ -110,7 +110,7 @@ export function isUnconsumed(
 }
 
 /** The cursor up to which a queue's items are needed neither by `groups`, nor as history, nor as stranded items. */
-function trimThrough(queue: QueueState, groups: readonly number[], context: RetentionParts): number {
+function trimThrough(queue: QueueState, groups: readonly number[], context: RetentionContext): number {
   return Math.min(
     ...groups.map((group) => queue.cursors.of(group).replicated_prev),
     context.stranded?.trimLimit(queue) ?? Number.POSITIVE_INFINITY,

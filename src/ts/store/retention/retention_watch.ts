@@ -3,7 +3,7 @@ import type { Logger } from '../../common/logger.js';
 import type { Topic } from '../../config/schema.js';
 import { mirrorAsCounter } from '../../ops/metrics.js';
 import type { StoreStateMachine } from '../state/state_machine.js';
-import { type RetentionLimits, type RetentionParts, type RetentionResult, retain } from './retention.js';
+import { type RetentionContext, type RetentionLimits, type RetentionResult, retain } from './retention.js';
 import type { StrandedItems } from './stranded_items.js';
 
 /** Maximum number of queues listed in one log line. */
@@ -65,7 +65,7 @@ export class RetentionWatch {
     return indexedItems(machine) - this.#kept_items >= GROWTH_ITEMS_MAX;
   }
 
-  run(context: RetentionParts): void {
+  run(context: RetentionContext): void {
     const result = retain(context);
     this.#kept_items = indexedItems(context.machine);
     this.#last = result;
