@@ -22,7 +22,7 @@ interface Scenario {
   readonly pause_ms: number;
   /** If true, handlers finish only when the loop stops. Otherwise they finish at once. */
   readonly slow?: boolean;
-  /** A stop finishes the handlers only after this. */
+  /** On stop, the handlers finish only when this function's promise resolves. */
   readonly draining?: () => Promise<unknown>;
   /**
    * If set, the last Get returns right after the handlers finish, and skips other consumer groups' items up to here.

@@ -221,7 +221,7 @@ export class PullLoop implements ServedQueue {
   get #capacity(): number {
     const { first } = this.#window;
     const fetched = comparable(this.#next_cursor_id);
-    // A new master may have gone back before the suspects. They cannot be acknowledged until they are fetched again.
+    // A new master may have rewound to before the suspects, which must then be fetched again to be acknowledged.
     if (first !== null && first <= fetched && this.#options.session.isolation.isSearching(first)) return 0;
     return this.#window.capacityAfter(fetched);
   }

@@ -12,7 +12,7 @@ const SAVED_CRASHES_MAX = 32;
 
 /** A copy of a queue's crash history that outlives this process, because a new master of the store has none. */
 export interface CrashBackup {
-  /** Returns the history that the previous process saved, once. */
+  /** Returns the history that the previous process saved. Later calls return an empty one. */
   take(): readonly Crash[];
   /** Saves the history as it would be if this process died now. */
   save(crashes: readonly Crash[]): void;
@@ -21,7 +21,7 @@ export interface CrashBackup {
 /** Tracks whether this process serves a queue or stands by, whether the store answers, and which item runs alone. */
 export class QueueSession {
   readonly isolation = new Isolation((cursor_id) => this.#announce(cursor_id));
-  /** Called when an announcement needs a Get. */
+  /** Called when a suspect item must be announced to the store with a Get (see dispatch/isolation.ts). */
   onAnnounce: (() => void) | null = null;
   readonly #process_id: bigint;
   readonly #now_ms: () => number;

@@ -1,6 +1,7 @@
 /**
  * The Node.js options and environment of a worker process. A worker inherits options such as `--import` and
- * `--max-old-space-size`, but not those that choose the parent's program or attach a debugger, a watcher or the test runner.
+ * `--max-old-space-size`, but not those that choose the parent's program or attach a debugger, a watcher or the
+ * test runner.
  */
 
 const PARENT_ONLY_OPTION = /^(-[ceip]|-pe|--(eval|print|check|interactive|input-type|entry-url|run|debug-port))$/;
@@ -27,7 +28,7 @@ export function workerLaunch(exec_argv: readonly string[], parent_env: NodeJS.Pr
   return { execArgv: inherited(exec_argv), env };
 }
 
-/** An argument without a leading dash is the value of the option before it, and is kept or dropped with that option. */
+/** An argument without a leading dash is the value of the previous option, and is kept or dropped with it. */
 function inherited(args: readonly string[]): string[] {
   let keep = true;
   return args.filter((arg) => {

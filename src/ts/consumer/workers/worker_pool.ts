@@ -159,7 +159,7 @@ class Worker {
       // Without a pid the process never started, and no exit follows.
       child.on('error', (cause) => child.pid === undefined && onExit(cause.message));
       child.once('exit', (code, signal) => {
-        // The saved histories count this exit as a crash, which an orderly stop is not.
+        // The saved histories assume that the worker crashed, so discard them after a clean exit.
         if (code === 0) this.#crashes = {};
         onExit(signal === null ? `exit code ${code}` : `signal ${signal}`);
       });
@@ -190,7 +190,7 @@ class Worker {
     if (this.#stopping) return;
     if (lived_ms >= WORKER_STABLE_MS) this.#backoff.reset();
     const wait_ms = Math.round(this.#backoff.next());
-    // Set first, because a listener may stop the consumer.
+    // Set the timer before publishing, because a listener may stop the consumer.
     this.#restart_timer = setTimeout(() => this.#start(), wait_ms);
     consumer_events.worker_exit.publish({ worker: this.#index, reason });
     this.#options.logger.error({ worker: this.#index, reason, restart_in_ms: wait_ms }, 'worker exited');
