@@ -1,6 +1,7 @@
 /** What applications use: put items into queues, take them out, and lock what only one may do. */
 
 export { EventChannel } from './common/event_channel.js';
+export type { LogFields, Logger, LogMethod } from './common/logger.js';
 export type { ConfigState } from './config/watch.js';
 export { config_events } from './config/watch.js';
 export type { AssignedQueue, Log, LogLevel, QueueProgress } from './consumer/assigned_queue.js';
@@ -12,13 +13,14 @@ export type {
   BatchHandler,
   BatchHandlers,
   ConsumedItem,
+  DeliveryContext,
   Handler,
   HandlerContext,
   HandlerResult,
   Handlers,
 } from './consumer/handler.js';
-export { handlerOf } from './consumer/handler_of.js';
-export type { Counts, QueueLag, TallyReport } from './consumer/stats.js';
+export { handlerOf } from './consumer/handler.js';
+export type { ConsumerStats, Counts, QueueLag, TallyReport } from './consumer/stats.js';
 export { type ErrorCode, PhxError } from './errors.js';
 export { lock_events } from './lock/events.js';
 export type { HeldLock } from './lock_client/held_lock.js';

@@ -1,1 +1,0 @@
-export { handlerOf } from './handler.js';
