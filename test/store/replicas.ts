@@ -198,7 +198,8 @@ export class Replicas {
   /** The log lines and the current status of all replicas, for a failed test. */
   #diagnostics(): string {
     const states = [...this.running].map(([id, { node }]) => {
-      return `${id} ${JSON.stringify({ applied: node.appliedThrough(0), obstacle: node.not_ready_reason, ...node.status(0) })}`;
+      const status = { applied: node.appliedThrough(0), not_ready_reason: node.not_ready_reason, ...node.status(0) };
+      return `${id} ${JSON.stringify(status)}`;
     });
     return [...this.lines, ...states].join('\n');
   }

@@ -1,4 +1,4 @@
-/** store_main: a replica of a store as a server process. */
+/** The entry point of store_main, which runs one store replica as a server process. */
 import { loadStoreConf } from '../config/server/server_conf.js';
 import { runServer } from '../ops/lifecycle.js';
 import { SERVERS } from '../ops/server_commands.js';
@@ -10,7 +10,7 @@ export { type Store, type StoreOptions, startStore } from './store.js';
 
 const FORM_WITH_MAJORITY = 'form-with-majority';
 
-/** Runs the program with its command-line arguments; sets the exit code. */
+/** Runs store_main with its command-line arguments, and sets the exit code. */
 export async function main(argv: readonly string[]): Promise<void> {
   await runServer(
     {

@@ -41,7 +41,7 @@ interface Session {
   crashes: readonly (Crash & { readonly process_id: bigint })[];
 }
 
-/** Decides which process serves a queue for a consumer group. Holds at most one session per queue and consumer group. */
+/** Decides which process serves a queue for a consumer group. Each queue and consumer group has at most one session. */
 export class Sessions {
   readonly #sessions = new Map<number, Session>();
 

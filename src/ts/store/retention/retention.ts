@@ -89,7 +89,10 @@ function historyFrom(group: number, context: RetentionContext): number {
   return Math.max(by_count, by_age, timeline.firstOfNewest(limits.hold_bytes));
 }
 
-/** The cursor up to which a queue's items are older than `unconsumed_hold_s` and are kept for the `absent` groups alone. */
+/**
+ * The cursor up to which a queue's items are older than `unconsumed_hold_s` and are needed only by the `absent`
+ * consumer groups.
+ */
 export function expirableThrough(queue: QueueState, absent: readonly number[], context: RetentionContext): number {
   const { machine, limits, now_ms, groupsOf } = context;
   const others = groupsOf(queue.queue_id).filter((group) => !absent.includes(group));
@@ -97,7 +100,10 @@ export function expirableThrough(queue: QueueState, absent: readonly number[], c
   return Math.min(trimThrough(queue, others, context), queue.index.lastCursorBefore(too_old_before));
 }
 
-/** Whether a consumer group never acknowledged anything in a queue. A replay counts as an acknowledgement, an expiry does not. */
+/**
+ * Whether a consumer group has never acknowledged an item of a queue. A replay counts as an acknowledgement; an expiry
+ * does not.
+ */
 export function isUnconsumed(
   { queue_id, group, cursors }: QueueState,
   consumer_group: number,

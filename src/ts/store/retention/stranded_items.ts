@@ -57,7 +57,7 @@ interface FormerGroup {
   /** `trimmedThrough` of the index when the scan began. */
   readonly trimmed_through: number;
   readonly noticed_ms: number;
-  /** Items up to this cursor were in the queue when the group left. Later ones count only if it subscribes to their pub. */
+  /** The queue's last cursor when the group left. Later items count only if the group subscribes to their pub. */
   left_at: number;
   scanned_through: number;
   subscribed_items: number;
@@ -103,7 +103,10 @@ export class StrandedItems {
     this.#stopped = true;
   }
 
-  /** The highest cursor that retention may trim without deleting a stranded item. Nothing is trimmed ahead of the review. */
+  /**
+   * The highest cursor that retention may trim without deleting a stranded item. It is CURSOR_NONE until a review has
+   * seen the current configuration and queue state.
+   */
   trimLimit(queue: QueueState): number {
     const { queue_id } = queue;
     const view = this.#options.view();
@@ -277,7 +280,10 @@ export class StrandedItems {
     if (index.trimmedThrough > Math.max(former.cursor, former.trimmed_through)) watch.former.delete(consumer_group);
   }
 
-  /** Visits one window of at most `items_max` items after `from`. Returns the last cursor, or `from` if the log is unreadable. */
+  /**
+   * Visits one window of at most `items_max` items after `from`. Returns the last cursor, or `from` if the log is
+   * unreadable.
+   */
   async #scan(queue: QueueState, from: number, items_max: number, visit: (item: ItemScan) => void): Promise<number> {
     try {
       const { end } = await readQueue(queue.index, {
