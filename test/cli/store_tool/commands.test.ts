@@ -142,7 +142,7 @@ test.serial('hand-over lets another replica lead', async (t) => {
   t.is(status, 0, complaints.join());
   t.deepEqual(lines, ['handed over: group 0']);
   t.is(await masterOf(cluster, 0), to);
-  t.true(cluster.lines.some((line) => line.includes(`an operator had group 0 handed over to replica ${to}`)));
+  t.true(cluster.lines.some((line) => line.includes(`request of an operator groups=0 to=${to}`)));
 
   const all = await run(cluster, 'hand-over', '--from', String(to), '--json');
   t.is(all.status, 0);
