@@ -1,10 +1,10 @@
-/** What must hold in every run. A violation throws with the simulated time; the runner adds the seed. */
 import type { Proposal } from '../../src/ts/paxos/core/types.js';
 import { commandsOf, originOf } from '../../src/ts/paxos/core/value.js';
 
+/** A broken invariant. The message has the simulated time; the runner adds the seed. */
 export class Violation extends Error {
-  constructor(now_ms: number, what: string) {
-    super(`at ${now_ms.toFixed(3)} ms: ${what}`);
+  constructor(now_ms: number, message: string) {
+    super(`at ${now_ms.toFixed(3)} ms: ${message}`);
     this.name = 'Violation';
   }
 }
@@ -15,6 +15,7 @@ interface Acknowledged {
   readonly after: number;
 }
 
+/** Checks the safety invariants of a run, and throws a `Violation` when one is broken. */
 export class Checker {
   readonly #now: () => number;
   readonly #origins = new Map<number, number>();
@@ -37,7 +38,7 @@ export class Checker {
     return this.#acknowledged.size;
   }
 
-  /** One value per instance, instances without gaps. */
+  /** Checks that each instance has one value, and that a replica applies instances without gaps. */
   applied(replica: number, instance: number, previous: number, value: Uint8Array): void {
     this.#require(instance === previous + 1, `replica ${replica} applied ${instance} after ${previous}`);
     const origin = originOf(value);
@@ -55,7 +56,7 @@ export class Checker {
     this.#began.set(id, this.#highest);
   }
 
-  /** Real-time order: what was proposed after an acknowledgement comes after it. */
+  /** Checks real-time order: a proposal must be chosen above every instance that was acknowledged before it began. */
   acknowledge(id: number, instance: number): void {
     const after = this.#began.get(id) ?? 0;
     this.#require(!this.#acknowledged.has(id), `proposal ${id} was acknowledged twice`);
@@ -65,7 +66,7 @@ export class Checker {
     this.#highest = Math.max(this.#highest, instance);
   }
 
-  /** At most one replica may believe that it is master. */
+  /** Checks that at most one replica considers itself master. */
   masters(masters: readonly number[]): void {
     this.#require(masters.length <= 1, `replicas ${masters.join(' and ')} both serve as master`);
   }
@@ -75,14 +76,14 @@ export class Checker {
     if (problem !== null) throw new Violation(this.#now(), problem);
   }
 
-  /** Linearizable: a master has applied whatever was acknowledged before. */
+  /** Checks that reads are linearizable: a master must have applied every acknowledged proposal. */
   read(replica: number, applied_through: number): void {
     this.reads += 1;
-    const what = `master ${replica} has applied ${applied_through}, but ${this.#highest} was acknowledged`;
-    this.#require(applied_through >= this.#highest, what);
+    const message = `master ${replica} has applied ${applied_through}, but ${this.#highest} was acknowledged`;
+    this.#require(applied_through >= this.#highest, message);
   }
 
-  /** After healing: nothing acknowledged is missing. */
+  /** Checks, after healing, that no acknowledged proposal is lost and none was chosen twice. */
   finish(applied_through: number): void {
     for (const [id, { instance }] of this.#acknowledged) {
       this.#require(instance <= applied_through, `acknowledged proposal ${id} at ${instance} was lost`);
@@ -91,12 +92,12 @@ export class Checker {
     this.#require(new Set(all).size === all.length, 'a proposal was chosen twice');
   }
 
-  #require(holds: boolean, what: string): void {
-    if (!holds) throw new Violation(this.#now(), what);
+  #require(holds: boolean, message: string): void {
+    if (!holds) throw new Violation(this.#now(), message);
   }
 }
 
-/** The proposal of a command that is its own id. */
+/** A proposal whose command is its own id. */
 export function proposalOf(id: number, deadline_ms: number): Proposal {
   const bytes = new Uint8Array(4);
   new DataView(bytes.buffer).setUint32(0, id, true);
@@ -104,7 +105,7 @@ export function proposalOf(id: number, deadline_ms: number): Proposal {
 }
 
 /** Ids of the proposals in a value: each command is four bytes. */
-export function idsIn(value: Uint8Array): number[] {
+function idsIn(value: Uint8Array): number[] {
   const view = new DataView(value.buffer, value.byteOffset, value.byteLength);
   return commandsOf(value).map(({ offset }) => view.getUint32(offset, true));
 }

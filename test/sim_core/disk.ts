@@ -1,7 +1,3 @@
-/**
- * A simulated log: appends become durable in order after a while; a crash keeps a prefix of those that had not. It begins
- * with a checkpoint, the state after some instance.
- */
 import { crc32 } from 'node:zlib';
 import { NO_BALLOT } from '../../src/ts/paxos/core/ballot.js';
 import { type Configuration, Members } from '../../src/ts/paxos/core/members.js';
@@ -16,12 +12,17 @@ interface Pending {
   readonly writes: readonly LogWrite[];
 }
 
+/** The latency of one simulated disk. */
 export interface DiskFaults {
   readonly sync_mean_ms: number;
   /** Probability of a sync that takes a hundred times as long. */
   readonly stall: number;
 }
 
+/**
+ * A simulated log that begins with a checkpoint. Appends become durable in order, after a delay. A crash keeps a random
+ * prefix of the unsynced appends.
+ */
 export class SimDisk {
   readonly #timeline: Timeline;
   readonly #random: Random;
@@ -30,19 +31,19 @@ export class SimDisk {
   #base: Snapshot;
   #promised = NO_BALLOT;
   #longest_grant_ms = 0;
-  #mark = 0;
+  #chosen_through = 0;
   #pending: Pending[] = [];
   #syncing = 0;
   #epoch = 0;
 
-  constructor(timeline: Timeline, random: Random, faults: DiskFaults, founders: Configuration) {
+  constructor(timeline: Timeline, random: Random, faults: DiskFaults, initial: Configuration) {
     this.#timeline = timeline;
     this.#random = random;
     this.#faults = faults;
-    this.#base = { through: 0, chain: 0, configurations: [founders], retained_from: 1 };
+    this.#base = { through: 0, chain: 0, configurations: [initial], retained_from: 1 };
   }
 
-  /** What a replica that lags too far is sent. */
+  /** The checkpoint at the start of the log, which is also sent to lagging peers. */
   get base(): Snapshot {
     return this.#base;
   }
@@ -57,13 +58,13 @@ export class SimDisk {
     return shortest_ms;
   }
 
-  /** Group commit: what waits when a sync starts becomes durable when it ends. */
+  /** Group commit: the appends that are queued when a sync starts become durable when it ends. */
   append(append: number, writes: readonly LogWrite[], durable: (append: number) => void): void {
     this.#pending.push({ append, writes });
     if (this.#syncing === 0) this.#sync(durable);
   }
 
-  /** The process died: of what was not synced a prefix survives. */
+  /** Simulates a crash: a random prefix of the unsynced appends survives. */
   crash(): void {
     this.#epoch += 1;
     this.#syncing = 0;
@@ -72,32 +73,32 @@ export class SimDisk {
     this.#pending = [];
   }
 
-  /** Begins anew with a checkpoint, the own one or another's; the instances below it are deleted. */
+  /** Installs a checkpoint, local or from a peer, and deletes the entries that it covers. */
   rebase(base: Snapshot): void {
     this.#base = base;
-    this.#mark = Math.max(this.#mark, base.through);
+    this.#chosen_through = Math.max(this.#chosen_through, base.through);
     for (const instance of [...this.#entries.keys()]) if (instance <= base.through) this.#entries.delete(instance);
   }
 
-  /** Everything is gone. */
-  wipe(founders: Configuration): void {
+  /** Erases the disk. */
+  wipe(initial: Configuration): void {
     this.#entries.clear();
-    this.#base = { through: 0, chain: 0, configurations: [founders], retained_from: 1 };
+    this.#base = { through: 0, chain: 0, configurations: [initial], retained_from: 1 };
     this.#promised = NO_BALLOT;
     this.#longest_grant_ms = 0;
-    this.#mark = 0;
+    this.#chosen_through = 0;
   }
 
-  /** Reads what a restart finds: `apply` gets the values known to be chosen. */
+  /** Recovers the state for a restart. Calls `apply` for each value that the log shows to be chosen. */
   restore(apply: (entry: AcceptedEntry) => void): Restored {
     const members = new Members(0, this.#base.configurations);
     let { through, chain } = this.#base;
-    for (let entry = this.#entries.get(through + 1); entry !== undefined && through < this.#mark; ) {
+    for (let entry = this.#entries.get(through + 1); entry !== undefined && through < this.#chosen_through; ) {
       through += 1;
       apply(entry);
       chain = crc32(entry.value, chain);
-      const roster = membershipOf(entry.value);
-      if (roster !== null) members.learn(through, roster);
+      const membership = membershipOf(entry.value);
+      if (membership !== null) members.learn(through, membership);
       members.forget(through);
       entry = this.#entries.get(through + 1);
     }
@@ -112,7 +113,7 @@ export class SimDisk {
     };
   }
 
-  /** Entries as a peer that catches up reads them. */
+  /** Reads entries to serve a fetch. */
   range(from: number, through: number, count_max: number): AcceptedEntry[] {
     const found: AcceptedEntry[] = [];
     for (let instance = from; instance <= through && found.length < count_max; instance += 1) {
@@ -149,7 +150,7 @@ export class SimDisk {
       } else {
         const { instance, ballot, value } = write;
         if (instance > this.#base.through) this.#entries.set(instance, { instance, ballot, value });
-        this.#mark = Math.max(this.#mark, write.chosen_through);
+        this.#chosen_through = Math.max(this.#chosen_through, write.chosen_through);
       }
     }
   }

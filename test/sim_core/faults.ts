@@ -1,8 +1,11 @@
-/** The rates of the faults of a run, drawn from its seed. */
+/** The fault rates and core options of a run, drawn from its seed. */
 import { type CoreOptions, DEFAULT_CORE_OPTIONS, type Message } from '../../src/ts/paxos/core/types.js';
 import type { Random } from '../sim/random.js';
 import type { DiskFaults } from './disk.js';
 
+/**
+ * The fault rates of a run. Fields without a unit are probabilities; `_mean_ms` fields are mean durations or intervals.
+ */
 export interface Faults {
   readonly drop: number;
   readonly duplicate: number;
@@ -12,27 +15,29 @@ export interface Faults {
   readonly crash_mean_ms: number;
   readonly partition_mean_ms: number;
   readonly pause_mean_ms: number;
-  readonly sleep_mean_ms: number;
+  readonly suspend_mean_ms: number;
   /** Time between periods of CPU starvation, in which replicas stall again and again. */
   readonly starvation_mean_ms: number;
   readonly transfer_mean_ms: number;
   readonly change_mean_ms: number;
   readonly checkpoint_mean_ms: number;
-  /** Infinite: no disk is lost, and a cluster may shrink to two voters. */
+  /** If this is infinite, no disk is lost and the cluster may shrink to two voters. */
   readonly wipe_mean_ms: number;
-  /** Probability that a restart reads a chosen value wrongly. */
+  /** Probability that a restart reads a corrupt value. */
   readonly corruption: number;
-  /** Probability of a partition as soon as somebody has applied a change of the members. */
+  /** Probability of a partition when a membership change is requested or applied. */
   readonly partition_after_change: number;
-  /** Probabilities of a crash of the sender right after such a message, and of all after an acknowledgement. */
+  /** This and the next two: probability that a replica crashes right after it sends such a message. */
   readonly crash_after_promise: number;
   readonly crash_after_accepted: number;
   readonly crash_after_grant: number;
+  /** Probability that all replicas crash right after a proposal is acknowledged. */
   readonly power_cut_after_acknowledgement: number;
   readonly propose_mean_ms: number;
   readonly lease_ms: number;
 }
 
+/** Draws the fault rates of a run. */
 export function drawFaults(random: Random): Faults {
   return {
     drop: random.chance(0.5) ? 0 : random.between(0, 0.2),
@@ -43,7 +48,7 @@ export function drawFaults(random: Random): Faults {
     crash_mean_ms: random.between(1_000, 20_000),
     partition_mean_ms: random.between(1_000, 20_000),
     pause_mean_ms: random.between(1_000, 20_000),
-    sleep_mean_ms: random.between(1_000, 20_000),
+    suspend_mean_ms: random.between(1_000, 20_000),
     starvation_mean_ms: random.pick([5_000, 20_000, Number.POSITIVE_INFINITY]),
     transfer_mean_ms: random.pick([200, 500, 5_000]),
     change_mean_ms: random.pick([300, 1_000, 5_000]),
@@ -60,10 +65,12 @@ export function drawFaults(random: Random): Faults {
   };
 }
 
+/** Draws the latency of one disk. */
 export function drawDiskFaults(random: Random): DiskFaults {
   return { sync_mean_ms: random.pick([0.2, 1, 5]), stall: random.pick([0, 0, 0.01]) };
 }
 
+/** Draws the core options of a run. */
 export function coreOptions({ lease_ms }: Faults, random: Random): CoreOptions {
   return {
     ...DEFAULT_CORE_OPTIONS,
@@ -76,9 +83,9 @@ export function coreOptions({ lease_ms }: Faults, random: Random): CoreOptions {
   };
 }
 
-/** Probability of a crash right after the replica said this. */
-export function crashProbability(faults: Faults, said: Message['type']): number {
-  switch (said) {
+/** Probability that a replica crashes right after it sends a message of this type. */
+export function crashProbability(faults: Faults, type: Message['type']): number {
+  switch (type) {
     case 'promise':
       return faults.crash_after_promise;
     case 'accepted':
@@ -90,13 +97,13 @@ export function crashProbability(faults: Faults, said: Message['type']): number 
   }
 }
 
-/** After how long each copy of a message arrives, in milliseconds; none if it is lost. */
-export function arrivals(faults: Faults, random: Random, type: Message['type'], healing: boolean): number[] {
+/** The delay of each delivered copy of a message, in milliseconds. Empty if the message is lost. */
+export function deliveryDelays(faults: Faults, random: Random, type: Message['type'], healing: boolean): number[] {
   const { drop, duplicate, delay, delay_mean_ms, latency_ms } = faults;
   if (healing) return [latency_ms * random.between(0.5, 1.5)];
   if (random.chance(drop)) return [];
   const copies = random.chance(duplicate) ? 2 : 1;
-  // A request to take over that comes again in another term would break a lease.
+  // Deliver late copies of `take_over`: a replica that acted on one under a later ballot would break a lease.
   const stale = type === 'take_over' ? 2 : 0;
   return Array.from({ length: copies + stale }, (_, copy) => {
     const late = copy >= copies || random.chance(delay) ? random.wait(delay_mean_ms) : 0;

@@ -15,7 +15,7 @@ export function uncoveredGrant(replica: Replica, clock: Clock, options: CoreOpti
   const left_ms = replica.group?.grantLeft(clock(replica)) ?? 0;
   const wait_ms = replica.disk.assured_grant_ms + options.lease_margin_ms;
   if (left_ms <= wait_ms + ROUNDING_MS) return null;
-  return `a grant of replica ${replica.id} runs for ${left_ms} ms, but a restart would wait only ${wait_ms} ms`;
+  return `a grant of replica ${replica.id} lasts ${left_ms} ms, but a restart would wait only ${wait_ms} ms`;
 }
 
 /** Describes a lease that outlasts the grants of a majority in true time, or returns null. */
@@ -28,10 +28,10 @@ export function unbackedLease(master: Replica, replicas: readonly Replica[], clo
     return replica.group.grantLeft(clock(replica)) / replica.rate >= lease_ms;
   };
   if (master.group?.isQuorum(isBound) !== false) return null;
-  return `the lease of replica ${master.id} runs for ${lease_ms} ms, longer than the grants of a majority`;
+  return `the lease of replica ${master.id} lasts ${lease_ms} ms, longer than the grants of a majority`;
 }
 
-/** Names the rare path of the adaptive lease that an effect shows, if any. Call it before the effect is performed. */
+/** Names the rare path of the adaptive lease that produced `effect`, if any. Call it before the effect is performed. */
 export function leasePath(replica: Replica, effect: Effect, options: CoreOptions): string | null {
   if (effect.type === 'append') {
     const before_ms = replica.disk.assured_grant_ms;

@@ -1,6 +1,6 @@
 /**
- * Mistakes that an implementation of the protocol could make, as changes to the compiled core: a simulator that does not
- * find them proves nothing about the core that it passes.
+ * Deliberate bugs, as patches to the compiled Paxos core. The simulator must detect each of them; otherwise a passing
+ * run would prove little about the real core.
  */
 import { CORE_MUTANTS } from '../support/core_mutants.js';
 import type { Mutant } from '../support/mutants.js';
@@ -8,11 +8,11 @@ import type { Mutant } from '../support/mutants.js';
 export const MUTANTS: readonly Mutant[] = [
   ...CORE_MUTANTS,
   {
-    name: 'a leader that hands over keeps its lease',
-    changes: [{ file: 'paxos/core/transfer.js', from: 'stepDown(state);', to: '' }],
+    name: 'a leader that transfers the leadership keeps its lease',
+    changes: [{ file: 'paxos/core/lease.js', from: 'stepDown(state);', to: '' }],
   },
   {
-    name: 'a request to take over is not checked against the ballot',
+    name: 'the ballot of a take_over message is not checked',
     changes: [
       {
         file: 'paxos/core/transfer.js',
@@ -23,15 +23,15 @@ export const MUTANTS: readonly Mutant[] = [
     ],
   },
   {
-    name: 'new members govern at once',
+    name: 'a new configuration takes effect at once',
     changes: [{ file: 'paxos/core/members.js', from: 'from: instance + MEMBERS_DELAY', to: 'from: instance + 1' }],
   },
   {
-    name: 'phase 1 counts only the newest members',
+    name: 'phase 1 counts only the newest configuration',
     changes: [
       {
         file: 'paxos/core/members.js',
-        from: 'this.#everyAbove(through, (governing) => isMajority(governing, has))',
+        from: 'this.#everyAbove(through, (set) => isMajority(set, has))',
         to: 'isMajority(this.#list.at(-1), has)',
       },
       {
@@ -52,7 +52,7 @@ export const MUTANTS: readonly Mutant[] = [
     ],
   },
   {
-    name: 'acceptances of the newest members count for all instances',
+    name: 'the newest configuration decides all instances',
     changes: [
       {
         file: 'paxos/core/leader.js',
@@ -77,11 +77,11 @@ export const MUTANTS: readonly Mutant[] = [
     ],
   },
   {
-    name: 'chains are not compared',
+    name: 'checksum chains are not compared',
     changes: [{ file: 'paxos/core/divergence.js', from: 'if (own === theirs.chain) {', to: 'if (true) {' }],
   },
   {
-    name: 'a snapshot leaves older values behind',
+    name: 'a snapshot does not drop the entries that it covers',
     changes: [
       {
         file: 'paxos/core/snapshot.js',
@@ -101,7 +101,7 @@ export const MUTANTS: readonly Mutant[] = [
     ],
   },
   {
-    name: 'the length on disk is lowered while a longer grant runs',
+    name: 'the length on disk is lowered while a longer grant is active',
     changes: [{ file: 'paxos/core/acceptor.js', from: 'if (state.grant.until_ms <= until_ms)', to: 'if (true)' }],
   },
   {
@@ -110,24 +110,24 @@ export const MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a shortened grant counts in full',
-    changes: [{ file: 'paxos/core/leader.js', from: 'message.shortened_to_ms ?? requested_ms', to: 'requested_ms' }],
+    changes: [{ file: 'paxos/core/lease.js', from: 'message.shortened_to_ms ?? requested_ms', to: 'requested_ms' }],
   },
   {
     name: 'a grant counts with the length of a later heartbeat',
     changes: [
       {
-        file: 'paxos/core/leader.js',
+        file: 'paxos/core/lease.js',
         from: 'role.requested.at(message.sent_at_ms)',
         to: 'role.requested.at(state.now_ms)',
       },
     ],
   },
   {
-    name: 'a longer lease has no more margin for clock drift',
+    name: 'a longer lease has no extra margin for clock drift',
     changes: [{ file: 'paxos/core/lease_length.js', from: 'DRIFT_MAX = 0.1', to: 'DRIFT_MAX = 0' }],
   },
   {
-    name: 'a withheld vote is given',
+    name: 'a non-voting replica votes',
     changes: [{ file: 'paxos/core/state.js', from: 'this.voting = config.voting;', to: 'this.voting = true;' }],
   },
 ];

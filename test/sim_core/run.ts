@@ -1,8 +1,9 @@
 /**
- * `npm run sim:core -- --seeds 500 [--from FIRST]` runs many seeds, until the first failure with `--bail`; `--seed N [--trace]`
- * runs one. Exit 0 only without failures.
+ * Command line of the core simulator. `--seeds COUNT` runs many seeds, and `--bail` stops at the first failure. `--seed
+ * N [--trace]` replays one. The exit code is 0 only if no seed fails.
  */
 import { parseArgs } from 'node:util';
+import { errorMessage } from '../../src/ts/errors.js';
 import { Simulation } from './simulation.js';
 
 const USAGE = `usage: npm run sim:core -- [--seeds COUNT] [--from FIRST] [--seconds S] [--bail]
@@ -28,9 +29,9 @@ if (values.help) {
 
 function main(): boolean {
   const one = values.seed !== undefined;
-  const from = whole(one ? values.seed : values.from);
-  const count = one ? 1 : whole(values.seeds);
-  const faults_ms = whole(values.seconds) * 1000;
+  const from = parseCount(one ? values.seed : values.from);
+  const count = one ? 1 : parseCount(values.seeds);
+  const faults_ms = parseCount(values.seconds) * 1000;
   const began = performance.now();
   const reached = new Map<string, number>();
   let failed = 0;
@@ -43,7 +44,7 @@ function main(): boolean {
       for (const [name, times] of result.reached) reached.set(name, (reached.get(name) ?? 0) + times);
     } catch (error) {
       failed += 1;
-      console.log(`seed ${seed} FAILED: ${error instanceof Error ? error.message : String(error)}`);
+      console.log(`seed ${seed} FAILED: ${errorMessage(error)}`);
       console.log(`  replay: npm run sim:core -- --seed ${seed} --seconds ${faults_ms / 1000} --trace`);
       if (values.bail) return false;
     }
@@ -59,10 +60,10 @@ function main(): boolean {
   return failed === 0;
 }
 
-function whole(text: string | undefined): number {
+function parseCount(text: string | undefined): number {
   const number = Number(text);
   if (!Number.isSafeInteger(number) || number < 0) {
-    console.error(`not a whole number: ${text}\n${USAGE}`);
+    console.error(`expected a non-negative integer, got ${text}\n${USAGE}`);
     process.exit(1);
   }
   return number;

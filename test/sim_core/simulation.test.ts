@@ -1,44 +1,43 @@
 import test from 'ava';
-import type { SimulationResult } from './outcome.js';
-import { Simulation } from './simulation.js';
+import { Simulation, type SimulationResult } from './simulation.js';
 
 const SEEDS = process.env['PHXQUEUE_TEST_FULL'] === '1' ? 2_000 : 100;
 const FAULTS_MS = 60_000;
 const REPLAY_EVERY = 50;
 const REPORT_EVERY = 25;
 
-/** Rare paths: a campaign that never took them has not tested them. */
+/** Rare paths that the seeds must reach between them. A path that no seed reaches is untested. */
 const MUST_BE_REACHED = [
-  'a change of the members is answered',
+  'a membership change is acknowledged',
   'a crash after: accepted',
   'a crash after: heartbeat_reply',
-  'a candidate is cut off from those that promised',
+  'a candidate is cut off from its acceptors',
   'a crash after: promise',
   'a gap is fetched',
   'a grant is shortened while a longer length is written',
   'a longer lease is requested',
   'the lease length on disk is lowered',
-  'a leader applies a value of another leadership',
+  'a leader applies a value that it did not originate',
   'a leader crashes',
-  'a leader is divided from another replica',
-  'a leader is silenced',
+  'the leader is cut off from one replica',
+  'no messages from the leader arrive',
   'a disk is lost',
-  'a removed replica is thrown away',
+  'a removed replica is decommissioned',
   'a replica restarts before it is asked for its vote',
   'a replica that diverged stops',
   'a snapshot is installed',
   'a master is paused',
-  'all crash after an acknowledgement',
-  'all crash at once',
+  'all replicas crash after an acknowledgement',
+  'all replicas crash at once',
   'an election is won',
   'old members are cut off from new ones',
   'refused: MEMBERS_PENDING',
   'refused: NOT_MASTER',
   'refused: PROPOSE_TIMEOUT',
   'the cluster is split',
-  'the leadership is handed over',
+  'the leadership is transferred',
   'restart with values not known to be chosen',
-  'the machine of a master sleeps',
+  'the machine of a master is suspended',
 ];
 
 function simulate(seed: number): SimulationResult {
@@ -49,7 +48,7 @@ function simulate(seed: number): SimulationResult {
   }
 }
 
-test('the protocol core keeps its promises under faults, and each run can be replayed', (t) => {
+test('the Paxos core keeps its invariants under faults, and runs can be replayed', (t) => {
   t.timeout(SEEDS * 3_000);
   const reached = new Map<string, number>();
   let acknowledged = 0;
@@ -60,7 +59,7 @@ test('the protocol core keeps its promises under faults, and each run can be rep
     if (seed % REPLAY_EVERY === 0) t.is(simulate(seed).trace_hash, result.trace_hash, `seed ${seed} is repeatable`);
     if (seed % REPORT_EVERY === 0) t.log(`${seed} seeds, ${acknowledged} proposals acknowledged`);
   }
-  t.true(acknowledged > SEEDS * 100, 'clusters that acknowledge nothing are tested for nothing');
+  t.true(acknowledged > SEEDS * 100, 'the clusters must make progress, or the checks prove nothing');
   for (const name of MUST_BE_REACHED) t.true((reached.get(name) ?? 0) > 0, `never reached: ${name}`);
 });
 

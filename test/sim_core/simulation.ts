@@ -1,20 +1,16 @@
-/**
- * A cluster of the production protocol core over simulated clocks, network and disks. Two phases: first faults whose
- * rates are drawn from the seed, then everything heals and must converge. No value depends on anything but the seed.
- */
+/** A deterministic simulator for the Paxos core alone. test/sim simulates whole replicas. */
 import { createHash, type Hash } from 'node:crypto';
 import { crc32 } from 'node:zlib';
 import { Group } from '../../src/ts/paxos/core/group.js';
 import { type Configuration, initialConfiguration } from '../../src/ts/paxos/core/members.js';
 import type { CoreOptions, Effect, Input, Message } from '../../src/ts/paxos/core/types.js';
 import { Random } from '../sim/random.js';
-import { Census } from './census.js';
 import { Checker, proposalOf, Violation } from './checker.js';
+import { ClusterView } from './cluster_view.js';
 import { SimDisk } from './disk.js';
-import { arrivals, coreOptions, crashProbability, drawDiskFaults, drawFaults, type Faults } from './faults.js';
+import { coreOptions, crashProbability, deliveryDelays, drawDiskFaults, drawFaults, type Faults } from './faults.js';
 import { leasePath, unbackedLease, uncoveredGrant } from './lease_checker.js';
 import { Operator } from './operator.js';
-import type { SimulationOptions, SimulationResult } from './outcome.js';
 import { Partitions } from './partitions.js';
 import { memberOf, Replica } from './replica.js';
 import { Timeline } from './timeline.js';
@@ -25,21 +21,46 @@ const TICK_MS = 20;
 const CONVERGE_MS = 60_000;
 const PROPOSE_TIMEOUT_MS = 1_500;
 
+/** The parameters of one run. */
+interface SimulationOptions {
+  readonly seed: number;
+  /** Length of the fault phase. */
+  readonly faults_ms: number;
+  readonly trace?: (line: string) => void;
+}
+
+/** The statistics of a run that passed. */
+export interface SimulationResult {
+  readonly seed: number;
+  readonly trace_hash: string;
+  readonly events: number;
+  readonly proposed: number;
+  readonly acknowledged: number;
+  readonly reads: number;
+  /** How often each rare path was taken, by name. */
+  readonly reached: ReadonlyMap<string, number>;
+}
+
+/**
+ * Runs a cluster of production Paxos cores on simulated clocks, network and disks. The first phase injects faults at
+ * rates drawn from the seed. In the second, all faults heal and the cluster must converge. A run depends only on its
+ * options.
+ */
 export class Simulation {
   readonly #options: SimulationOptions;
   readonly #random: Random;
   readonly #timeline = new Timeline();
   readonly #checker: Checker;
-  readonly #census = new Census();
+  readonly #cluster = new ClusterView();
   readonly #operator: Operator;
-  readonly #founders: Configuration;
+  readonly #initial_configuration: Configuration;
   readonly #faults: Faults;
   readonly #core: CoreOptions;
   readonly #partitions: Partitions;
   readonly #hash: Hash = createHash('sha256');
   readonly #reached = new Map<string, number>();
-  /** Those that have ever read a wrong value. */
-  readonly #spoiled = new Set<number>();
+  /** Ids of the replicas that have read a corrupt value at any time. */
+  readonly #ever_corrupted = new Set<number>();
   #healing = false;
   #proposals = 0;
 
@@ -51,18 +72,18 @@ export class Simulation {
     this.#faults = drawFaults(random);
     this.#core = coreOptions(this.#faults, random);
     const count = random.pick([3, 3, 3, 5]);
-    this.#founders = initialConfiguration(
+    this.#initial_configuration = initialConfiguration(
       Array.from({ length: count }, (_, index) => ({ ...memberOf(index + 1), role: 'voter' })),
     );
     this.#operator = new Operator(random, this.#faults.wipe_mean_ms === Number.POSITIVE_INFINITY ? 2 : 3, (id) =>
-      this.#recruit(id),
+      this.#addReplica(id),
     );
     this.#partitions = new Partitions(random);
   }
 
-  /** Runs both phases. Throws a Violation when something that must hold does not. */
+  /** Runs both phases. Throws a `Violation` if an invariant is broken. */
   run(): SimulationResult {
-    for (const { id } of this.#founders.members) this.#recruit(id);
+    for (const { id } of this.#initial_configuration.members) this.#addReplica(id);
     this.#scheduleClients();
     this.#scheduleFaults();
     this.#timeline.run(this.#options.faults_ms);
@@ -77,69 +98,74 @@ export class Simulation {
     };
   }
 
-  #recruit(id: number): Replica {
-    const disk = new SimDisk(this.#timeline, this.#random, drawDiskFaults(this.#random), this.#founders);
+  #addReplica(id: number): Replica {
+    const disk = new SimDisk(this.#timeline, this.#random, drawDiskFaults(this.#random), this.#initial_configuration);
     const replica = new Replica(id, disk, this.#random.between(0.98, 1.02), this.#random.between(0, 1e6));
-    this.#census.replicas.push(replica);
+    this.#cluster.replicas.push(replica);
     this.#start(replica);
     return replica;
   }
 
   #start(replica: Replica): void {
-    this.#spoil(replica);
+    this.#maybeCorrupt(replica);
     replica.applied_through = replica.disk.base.through;
     const restored = replica.disk.restore(({ instance, value }) => this.#applied(replica, instance, value));
     const { seed } = this.#options;
     const chain = replica.corrupted ? (restored.chain ^ 1) >>> 0 : restored.chain;
     const config = { group: 0, self: replica.id, options: this.#core, checksum: crc32, voting: !replica.wiped, seed };
     replica.group = new Group(config, { ...restored, chain }, this.#clock(replica));
-    replica.incarnation += 1;
+    replica.epoch += 1;
     this.#trace(`${replica.id} starts: chosen ${restored.chosen_through}, ${restored.entries.length} above`);
-    if (restored.entries.length > 0) this.#sometimes('restart with values not known to be chosen');
-    this.#tick(replica, replica.incarnation);
+    if (restored.entries.length > 0) this.#markReached('restart with values not known to be chosen');
+    this.#tick(replica, replica.epoch);
   }
 
-  /** A restart may read a wrong value. One replica at a time: the others have copies. */
-  #spoil(replica: Replica): void {
-    if (this.#healing || replica.incarnation === 0 || !this.#census.sparesOne) return;
+  /**
+   * Makes a restart read a corrupt value. Only one replica is impaired at a time, so that the others have good copies.
+   */
+  #maybeCorrupt(replica: Replica): void {
+    if (this.#healing || replica.epoch === 0 || !this.#cluster.canLoseDisk) return;
     if (!this.#random.chance(this.#faults.corruption)) return;
-    this.#sometimes('a restart reads a wrong value');
+    this.#markReached('a restart reads a corrupt value');
     replica.corrupted = true;
-    this.#spoiled.add(replica.id);
+    this.#ever_corrupted.add(replica.id);
   }
 
   #crash(replica: Replica): void {
     if (replica.group === null) return;
-    if (replica.group.role === 'leader') this.#sometimes('a leader crashes');
+    if (replica.group.role === 'leader') this.#markReached('a leader crashes');
     this.#trace(`${replica.id} crashes`);
     replica.group = null;
-    replica.incarnation += 1;
+    replica.epoch += 1;
     replica.backlog = [];
     replica.paused_until_ms = 0;
     replica.paused_since_ms = null;
-    replica.asleep_since_ms = null;
+    replica.suspended_since_ms = null;
     replica.disk.crash();
   }
 
-  #tick(replica: Replica, incarnation: number): void {
-    if (replica.incarnation !== incarnation) return;
+  #tick(replica: Replica, epoch: number): void {
+    if (replica.epoch !== epoch) return;
     this.#step(replica, { type: 'tick' });
-    this.#timeline.after(TICK_MS * this.#random.between(0.9, 1.2), () => this.#tick(replica, incarnation));
+    this.#timeline.after(TICK_MS * this.#random.between(0.9, 1.2), () => this.#tick(replica, epoch));
   }
 
   #clock(replica: Replica): number {
-    return (replica.asleep_since_ms ?? this.#timeline.now_ms) * replica.rate + replica.offset_ms;
+    return (replica.suspended_since_ms ?? this.#timeline.now_ms) * replica.rate + replica.offset_ms;
   }
 
-  /** Feeds a replica, or keeps the input until it runs again if it is paused. */
+  /**
+   * Passes an input to a replica. If the replica is paused, queues the input until it resumes, or drops it if it is a
+   * tick.
+   */
   #step(replica: Replica, input: Input): void {
     const { group } = replica;
     if (group === null) return;
     if (this.#timeline.now_ms < replica.paused_until_ms) {
-      const { incarnation } = replica;
+      const { epoch } = replica;
       if (input.type !== 'tick') {
         replica.backlog.push(() => {
-          if (replica.incarnation === incarnation) this.#step(replica, input);
+          if (replica.epoch === epoch) this.#step(replica, input);
         });
       }
       return;
@@ -148,28 +174,28 @@ export class Simulation {
     const effects = this.#effects(replica, group, input);
     if (group.role !== roleBefore) {
       this.#trace(`${replica.id} becomes ${group.role} at ballot ${group.ballot}`);
-      if (group.role === 'leader') this.#sometimes('an election is won');
+      if (group.role === 'leader') this.#markReached('an election is won');
     }
-    const { incarnation } = replica;
+    const { epoch } = replica;
     for (const effect of effects) {
       const path = leasePath(replica, effect, this.#core);
-      if (path !== null) this.#sometimes(path);
+      if (path !== null) this.#markReached(path);
       this.#perform(replica, group, effect);
       if (this.#crashesAfter(replica, effect)) break;
-      if (replica.incarnation !== incarnation) break;
+      if (replica.epoch !== epoch) break;
     }
     this.#checkMasters();
     this.#checker.lease(uncoveredGrant(replica, (each) => this.#clock(each), this.#core));
   }
 
-  /** The effects of a step. A replica that finds out that it has applied something wrong is repaired and comes back. */
+  /** Runs one step and returns its effects. A replica that stops because it diverged is repaired and restarted. */
   #effects(replica: Replica, group: Group, input: Input): Effect[] {
     try {
       return group.step(this.#clock(replica), input);
     } catch (error) {
-      if (!this.#census.mayStop(replica, error)) throw error;
-      this.#sometimes('a replica that diverged stops');
-      for (const each of this.#census.living.filter(({ corrupted }) => corrupted)) {
+      if (!this.#cluster.mayStop(replica, error)) throw error;
+      this.#markReached('a replica that diverged stops');
+      for (const each of this.#cluster.active.filter(({ corrupted }) => corrupted)) {
         each.corrupted = false;
         this.#crashFor(each, this.#random.wait(1_000));
       }
@@ -179,14 +205,14 @@ export class Simulation {
   }
 
   #perform(replica: Replica, group: Group, effect: Effect): void {
-    const { incarnation } = replica;
+    const { epoch } = replica;
     switch (effect.type) {
       case 'send':
         this.#send(replica.id, effect.to, effect.message);
         break;
       case 'append':
         replica.disk.append(effect.append, effect.writes, (append) => {
-          if (replica.incarnation === incarnation) this.#step(replica, { type: 'durable', append });
+          if (replica.epoch === epoch) this.#step(replica, { type: 'durable', append });
         });
         break;
       case 'apply':
@@ -194,60 +220,63 @@ export class Simulation {
         for (const id of effect.proposals ?? []) this.#checker.acknowledge(id, effect.instance);
         break;
       case 'refuse':
-        this.#sometimes(`refused: ${effect.reason}`);
+        this.#markReached(`refused: ${effect.reason}`);
         break;
       case 'members':
-        if (effect.proposal !== null) this.#sometimes('a change of the members is answered');
+        if (effect.proposal !== null) this.#markReached('a membership change is acknowledged');
         this.#partitionMembers(replica);
         break;
       case 'removed':
-        this.#retire(replica);
+        this.#decommission(replica);
         break;
       case 'serve_snapshot':
         this.#sendSnapshot(replica, effect.to);
         break;
       case 'transferred':
-        this.#sometimes('the leadership is handed over');
+        this.#markReached('the leadership is transferred');
         break;
       case 'gave_way':
-        this.#sometimes('a leader without all chosen values gives way');
+        this.#markReached('a leader that cannot apply chosen values steps down');
         break;
       case 'differs':
-        // What a replica said before it was repaired may come later.
-        if (!this.#spoiled.has(replica.id) && !this.#spoiled.has(effect.peer))
-          throw new Error(`replica ${effect.peer} has applied other values than ${replica.id}`);
-        this.#sometimes('a difference of which nobody can tell yet who is right');
+        // A message that a replica sent before its repair may arrive after it.
+        if (!this.#ever_corrupted.has(replica.id) && !this.#ever_corrupted.has(effect.peer))
+          throw new Error(`replica ${effect.peer} and replica ${replica.id} applied different values`);
+        this.#markReached('checksum chains differ and neither has a majority');
         break;
       case 'transfer_refused':
-        this.#sometimes(`no hand-over: ${effect.reason}`);
+        this.#markReached(`transfer refused: ${effect.reason}`);
         break;
       case 'serve_fetch': {
-        this.#sometimes('a gap is fetched');
+        this.#markReached('a gap is fetched');
         const entries = replica.disk.range(effect.from, effect.through, 100);
         this.#send(replica.id, effect.to, { type: 'learn', entries });
         break;
       }
     }
     if (effect.type === 'apply' && group.role === 'leader' && effect.proposals === null) {
-      this.#sometimes('a leader applies a value of another leadership');
+      this.#markReached('a leader applies a value that it did not originate');
     }
   }
 
-  /** A crash at the worst moment: something was just said that must not be forgotten. */
+  /**
+   * Injects a crash at the worst moment: right after a replica sent something that it must not forget. Returns true if
+   * the replica crashed.
+   */
   #crashesAfter(replica: Replica, effect: Effect): boolean {
     if (this.#healing) return false;
     const { power_cut_after_acknowledgement } = this.#faults;
     if (effect.type === 'apply' && (effect.proposals?.length ?? 0) > 0) {
       if (!this.#random.chance(power_cut_after_acknowledgement)) return false;
-      this.#sometimes('all crash after an acknowledgement');
-      for (const each of this.#census.replicas) this.#crashFor(each, this.#random.wait(1_000));
+      this.#markReached('all replicas crash after an acknowledgement');
+      for (const each of this.#cluster.replicas) this.#crashFor(each, this.#random.wait(1_000));
       return true;
     }
     if (effect.type !== 'send') return false;
     const { type } = effect.message;
     if (type === 'pre_vote') this.#restartBeforeVote(effect.to);
     if (!this.#random.chance(crashProbability(this.#faults, type))) return false;
-    this.#sometimes(`a crash after: ${type}`);
+    this.#markReached(`a crash after: ${type}`);
     this.#crashFor(replica, this.#random.wait(this.#random.pick([5, 1_000])));
     if (type === 'promise' && this.#random.chance(0.5)) this.#cutOff(effect.to);
     return true;
@@ -260,10 +289,10 @@ export class Simulation {
 
   #send(from: number, to: number, message: Message): void {
     if (this.#partitions.blocks(from, to)) return;
-    for (const delay_ms of arrivals(this.#faults, this.#random, message.type, this.#healing)) {
+    for (const delay_ms of deliveryDelays(this.#faults, this.#random, message.type, this.#healing)) {
       this.#timeline.after(delay_ms, () => {
         this.#trace(`${from} to ${to} ${message.type}`);
-        const replica = this.#census.replicas.find(({ id }) => id === to);
+        const replica = this.#cluster.replicas.find(({ id }) => id === to);
         if (replica !== undefined) this.#step(replica, { type: 'message', from, message });
       });
     }
@@ -273,11 +302,11 @@ export class Simulation {
     const snapshot = from.disk.base;
     const delay_ms = this.#random.wait(this.#random.pick([5, 200]));
     this.#timeline.after(delay_ms, () => {
-      const replica = this.#census.replicas.find(({ id }) => id === to);
+      const replica = this.#cluster.replicas.find(({ id }) => id === to);
       const { through } = snapshot;
       if (replica?.group === null || replica === undefined || through <= replica.group.applied_through) return;
       if (this.#timeline.now_ms < replica.paused_until_ms || this.#partitions.blocks(from.id, to)) return;
-      this.#sometimes('a snapshot is installed');
+      this.#markReached('a snapshot is installed');
       this.#trace(`${to} gets a snapshot through ${through}`);
       replica.disk.rebase(snapshot);
       replica.applied_through = through;
@@ -286,26 +315,26 @@ export class Simulation {
     });
   }
 
-  /** Told to be needed no more: it is thrown away, with its disk. */
-  #retire(replica: Replica): void {
-    this.#sometimes('a removed replica is thrown away');
-    this.#trace(`${replica.id} is thrown away`);
-    replica.retired = true;
+  /** Shuts a replica down for good after it was notified of its removal. */
+  #decommission(replica: Replica): void {
+    this.#markReached('a removed replica is decommissioned');
+    this.#trace(`${replica.id} is decommissioned`);
+    replica.decommissioned = true;
     this.#crash(replica);
   }
 
   #checkMasters(): void {
-    const masters = this.#census.masters((replica) => this.#clock(replica));
+    const masters = this.#cluster.masters((replica) => this.#clock(replica));
     this.#checker.masters(masters.map(({ id }) => id));
     for (const master of masters)
-      this.#checker.lease(unbackedLease(master, this.#census.replicas, (each) => this.#clock(each)));
+      this.#checker.lease(unbackedLease(master, this.#cluster.replicas, (each) => this.#clock(each)));
     for (const { id, group } of masters) if (group !== null) this.#checker.read(id, group.applied_through);
   }
 
   #scheduleClients(): void {
     this.#timeline.after(this.#random.wait(this.#faults.propose_mean_ms), () => {
       const burst = this.#random.chance(0.05) ? 50 : 1;
-      const replica = this.#random.pick(this.#census.living);
+      const replica = this.#random.pick(this.#cluster.active);
       for (let count = 0; count < burst; count += 1) this.#propose(replica);
       this.#step(replica, { type: 'flush' });
       this.#scheduleClients();
@@ -323,14 +352,14 @@ export class Simulation {
 
   #scheduleFaults(): void {
     this.#repeat(this.#faults.change_mean_ms, () => this.#changeMembers());
-    this.#repeat(this.#faults.checkpoint_mean_ms, () => this.#checkpoint(this.#random.pick(this.#census.living)));
-    this.#repeat(this.#faults.wipe_mean_ms, () => this.#wipe(this.#random.pick(this.#census.living)));
+    this.#repeat(this.#faults.checkpoint_mean_ms, () => this.#checkpoint(this.#random.pick(this.#cluster.active)));
+    this.#repeat(this.#faults.wipe_mean_ms, () => this.#wipe(this.#random.pick(this.#cluster.active)));
     this.#repeat(this.#faults.transfer_mean_ms, () => this.#transfer());
     this.#repeat(this.#faults.crash_mean_ms, () => this.#crashSome());
     this.#repeat(this.#faults.partition_mean_ms, () => this.#partition());
-    this.#repeat(this.#faults.pause_mean_ms, () => this.#pause(this.#random.pick(this.#census.living)));
+    this.#repeat(this.#faults.pause_mean_ms, () => this.#pause(this.#random.pick(this.#cluster.active)));
     this.#repeat(this.#faults.starvation_mean_ms, () => this.#starve());
-    this.#repeat(this.#faults.sleep_mean_ms, () => this.#sleep(this.#random.pick(this.#census.living)));
+    this.#repeat(this.#faults.suspend_mean_ms, () => this.#suspend(this.#random.pick(this.#cluster.active)));
   }
 
   #repeat(mean_ms: number, act: () => void): void {
@@ -342,38 +371,41 @@ export class Simulation {
     });
   }
 
-  /** Asks the leader to hand over, mostly to whoever is best caught up. */
+  /** Requests a leadership transfer, usually without naming a target. */
   #transfer(): void {
-    const leader = this.#census.leader;
+    const leader = this.#cluster.leader;
     if (leader === undefined) return;
-    const to = this.#random.chance(0.7) ? null : this.#random.pick(this.#census.living).id;
+    const to = this.#random.chance(0.7) ? null : this.#random.pick(this.#cluster.active).id;
     this.#step(leader, { type: 'transfer', to });
   }
 
-  /** Asks the leader for other members, sometimes for two changes at once. */
+  /** Requests a membership change, sometimes two at once. */
   #changeMembers(): void {
     for (let count = this.#random.chance(0.1) ? 2 : 1; count > 0; count -= 1) {
-      const leader = this.#census.leader;
+      const leader = this.#cluster.leader;
       const newest = leader?.group?.configurations.at(-1);
-      const change = newest === undefined ? null : this.#operator.next(newest, this.#census.replicas);
+      const change = newest === undefined ? null : this.#operator.next(newest, this.#cluster.replicas);
       if (leader === undefined || change === null) return;
       this.#proposals += 1;
       const deadline_ms = this.#clock(leader) + PROPOSE_TIMEOUT_MS;
       this.#trace(`${leader.id} is asked to ${change.type}`);
-      this.#missSome();
+      this.#isolateBriefly();
       this.#step(leader, { type: 'change_members', id: this.#proposals, deadline_ms, change });
     }
   }
 
-  /** Somebody misses the next messages, so that it has a gap and does not know of the change when it has what follows. */
-  #missSome(): void {
+  /**
+   * Makes one replica miss the next messages, so that it accepts later instances without knowing of the membership
+   * change.
+   */
+  #isolateBriefly(): void {
     if (this.#healing || !this.#random.chance(this.#faults.partition_after_change)) return;
-    const { id } = this.#random.pick(this.#census.living);
-    this.#partitions.between(this.#census.living, new Set([id]));
+    const { id } = this.#random.pick(this.#cluster.active);
+    this.#partitions.between(this.#cluster.active, new Set([id]));
     this.#timeline.after(this.#random.wait(this.#faults.latency_ms * 4), () => this.#partitions.heal());
   }
 
-  /** Deletes what was applied from the log. */
+  /** Takes a checkpoint and trims the applied entries from the log. */
   #checkpoint(replica: Replica): void {
     const { group } = replica;
     if (group === null || this.#timeline.now_ms < replica.paused_until_ms || replica.corrupted) return;
@@ -383,23 +415,23 @@ export class Simulation {
     this.#step(replica, { type: 'retained', from: through + 1 });
   }
 
-  /** The disk is lost. The replica must not vote any more: it does not know what it said. */
+  /** Erases a replica's disk. The replica must not vote afterwards, because it has forgotten its promises. */
   #wipe(replica: Replica): void {
-    const newest = this.#census.leader?.group?.configurations.at(-1);
+    const newest = this.#cluster.leader?.group?.configurations.at(-1);
     const member = newest?.members.some(({ id }) => id === replica.id) === true;
-    if (!member || replica.group === null || !this.#census.sparesOne) return;
-    this.#sometimes('a disk is lost');
+    if (!member || replica.group === null || !this.#cluster.canLoseDisk) return;
+    this.#markReached('a disk is lost');
     this.#trace(`${replica.id} loses its disk`);
     this.#crash(replica);
     replica.wiped = true;
-    replica.disk.wipe(this.#founders);
-    this.#timeline.after(this.#random.wait(300), () => this.#revive(replica));
+    replica.disk.wipe(this.#initial_configuration);
+    this.#timeline.after(this.#random.wait(300), () => this.#restart(replica));
   }
 
   #crashSome(): void {
     const all = this.#random.chance(0.1);
-    if (all) this.#sometimes('all crash at once');
-    for (const replica of all ? this.#census.living : [this.#random.pick(this.#census.living)]) {
+    if (all) this.#markReached('all replicas crash at once');
+    for (const replica of all ? this.#cluster.active : [this.#random.pick(this.#cluster.active)]) {
       this.#crashFor(replica, this.#random.wait(1_000));
     }
   }
@@ -407,51 +439,56 @@ export class Simulation {
   #crashFor(replica: Replica, duration_ms: number): void {
     if (replica.group === null) return;
     this.#crash(replica);
-    this.#timeline.after(duration_ms, () => this.#revive(replica));
+    this.#timeline.after(duration_ms, () => this.#restart(replica));
   }
 
-  #revive(replica: Replica): void {
-    if (replica.group === null && !replica.retired) this.#start(replica);
+  #restart(replica: Replica): void {
+    if (replica.group === null && !replica.decommissioned) this.#start(replica);
   }
 
   #partition(): void {
-    this.#partitions.draw(this.#census.living, this.#census.leader, (name) => this.#sometimes(name));
+    this.#partitions.draw(this.#cluster.active, this.#cluster.leader, (name) => this.#markReached(name));
     this.#trace(`blocked: ${this.#partitions}`);
   }
 
-  /** Whoever is asked for its vote has just started again, and may have granted a lease that still runs. */
+  /**
+   * Sometimes restarts a replica just before a pre-vote reaches it, while a lease that it granted may still be valid.
+   */
   #restartBeforeVote(id: number): void {
-    const replica = this.#census.living.find((each) => each.id === id);
+    const replica = this.#cluster.active.find((each) => each.id === id);
     if (replica === undefined || !this.#random.chance(RESTART_BEFORE_VOTE)) return;
-    this.#sometimes('a replica restarts before it is asked for its vote');
+    this.#markReached('a replica restarts before it is asked for its vote');
     this.#crashFor(replica, 0);
   }
 
-  /** Whoever has just promised something to this replica hears the leader of before again, and not the new one. */
+  /**
+   * Isolates a candidate, so that the acceptors that promised its ballot receive messages only from the previous
+   * leader.
+   */
   #cutOff(candidate: number): void {
-    this.#sometimes('a candidate is cut off from those that promised');
-    this.#partitions.between(this.#census.living, new Set([candidate]));
+    this.#markReached('a candidate is cut off from its acceptors');
+    this.#partitions.between(this.#cluster.active, new Set([candidate]));
     this.#timeline.after(this.#random.between(0.5, 2) * this.#faults.lease_ms, () => this.#partitions.heal());
   }
 
-  /** While a change is on its way: the leader and those that go, or that come, here; all others there, for a while. */
+  /** During a membership change, briefly cuts the leader and the leaving or joining members off from all others. */
   #partitionMembers(replica: Replica): void {
     if (this.#healing || !this.#random.chance(this.#faults.partition_after_change)) return;
-    const some = this.#census.sideOf(replica, this.#random.pick(['leaving', 'coming'] as const));
+    const some = this.#cluster.sideOf(replica, this.#random.pick(['leaving', 'joining'] as const));
     this.#timeline.after(this.#random.wait(this.#faults.latency_ms * 4), () => {
       if (this.#healing) return;
-      this.#sometimes('old members are cut off from new ones');
-      this.#partitions.between(this.#census.living, some);
+      this.#markReached('old members are cut off from new ones');
+      this.#partitions.between(this.#cluster.active, some);
       this.#timeline.after(this.#random.between(300, 1_500), () => this.#partitions.heal());
       this.#trace(`blocked: ${this.#partitions}`);
     });
   }
 
-  /** Replicas stall again and again, which makes their leases grow. */
+  /** Stalls replicas repeatedly, which makes their leases grow. */
   #starve(): void {
     for (let stall = 0; stall < STALLS_PER_STARVATION; stall += 1) {
       this.#timeline.after(this.#random.between(0, 2_000), () => {
-        if (!this.#healing) this.#pause(this.#random.pick(this.#census.living), this.#random.between(100, 500));
+        if (!this.#healing) this.#pause(this.#random.pick(this.#cluster.active), this.#random.between(100, 500));
       });
     }
   }
@@ -460,26 +497,26 @@ export class Simulation {
     replica.paused_since_ms ??= this.#timeline.now_ms;
     replica.paused_until_ms = this.#timeline.now_ms + length_ms;
     this.#trace(`${replica.id} pauses for ${length_ms.toFixed(0)} ms`);
-    if (replica.group?.isMaster(this.#clock(replica)) === true) this.#sometimes('a master is paused');
+    if (replica.group?.isMaster(this.#clock(replica)) === true) this.#markReached('a master is paused');
     this.#timeline.after(length_ms, () => this.#resume(replica));
   }
 
-  /** The whole machine is suspended: unlike in a pause, the monotonic clock does not see it. */
-  #sleep(replica: Replica): void {
-    if (replica.group === null || replica.asleep_since_ms !== null) return;
-    if (replica.group.isMaster(this.#clock(replica))) this.#sometimes('the machine of a master sleeps');
-    replica.asleep_since_ms = this.#timeline.now_ms;
+  /** Suspends a replica's machine. Unlike a pause, this also stops its monotonic clock. */
+  #suspend(replica: Replica): void {
+    if (replica.group === null || replica.suspended_since_ms !== null) return;
+    if (replica.group.isMaster(this.#clock(replica))) this.#markReached('the machine of a master is suspended');
+    replica.suspended_since_ms = this.#timeline.now_ms;
     this.#pause(replica);
   }
 
   #resume(replica: Replica): void {
     const { now_ms } = this.#timeline;
     if (now_ms < replica.paused_until_ms) return;
-    const duration_ms = (replica.asleep_since_ms ?? now_ms) - (replica.paused_since_ms ?? now_ms);
+    const duration_ms = (replica.suspended_since_ms ?? now_ms) - (replica.paused_since_ms ?? now_ms);
     replica.paused_since_ms = null;
-    if (replica.asleep_since_ms !== null) {
-      replica.offset_ms -= (now_ms - replica.asleep_since_ms) * replica.rate;
-      replica.asleep_since_ms = null;
+    if (replica.suspended_since_ms !== null) {
+      replica.offset_ms -= (now_ms - replica.suspended_since_ms) * replica.rate;
+      replica.suspended_since_ms = null;
       this.#step(replica, { type: 'clock_jump' });
     }
     if (duration_ms > 0) {
@@ -496,36 +533,36 @@ export class Simulation {
     this.#healing = true;
     this.#partitions.heal();
     this.#trace('healing');
-    for (const replica of this.#census.replicas) {
+    for (const replica of this.#cluster.replicas) {
       replica.paused_until_ms = 0;
       this.#resume(replica);
-      this.#revive(replica);
+      this.#restart(replica);
     }
     this.#repair();
   }
 
-  /** Replaces those whose disk is lost. */
+  /** Keeps requesting membership changes while a member has lost its disk. */
   #repair(): void {
-    if (this.#census.members.some(({ wiped }) => wiped)) this.#changeMembers();
+    if (this.#cluster.members.some(({ wiped }) => wiped)) this.#changeMembers();
     this.#timeline.after(500, () => this.#repair());
   }
 
-  /** Everybody must apply the same, and new proposals must go through. */
+  /** Runs until all members have the same applied index and a new proposal has been acknowledged. */
   #converge(): void {
     const healed = this.#checker.acknowledged;
     const until_ms = this.#timeline.now_ms + CONVERGE_MS;
     const converged = (): boolean =>
-      this.#census.isWhole &&
+      this.#cluster.isConverged &&
       this.#checker.acknowledged > healed &&
-      this.#census.members.some((replica) => replica.group?.isMaster(this.#clock(replica)) === true);
+      this.#cluster.members.some((replica) => replica.group?.isMaster(this.#clock(replica)) === true);
     this.#timeline.run(until_ms, converged);
     if (!converged()) {
-      throw new Violation(this.#timeline.now_ms, `no convergence within ${CONVERGE_MS} ms (${this.#census})`);
+      throw new Violation(this.#timeline.now_ms, `no convergence within ${CONVERGE_MS} ms (${this.#cluster})`);
     }
-    this.#checker.finish(Math.min(...this.#census.members.map(({ applied_through }) => applied_through)));
+    this.#checker.finish(Math.min(...this.#cluster.members.map(({ applied_through }) => applied_through)));
   }
 
-  #sometimes(name: string): void {
+  #markReached(name: string): void {
     this.#reached.set(name, (this.#reached.get(name) ?? 0) + 1);
   }
 

@@ -1,10 +1,10 @@
-/** Simulated time: events in the order of their time, those of one moment in the order in which they were made. */
 interface Event {
   readonly at_ms: number;
   readonly sequence: number;
   readonly run: () => void;
 }
 
+/** Simulated time. Runs events in time order; simultaneous events run in the order in which they were scheduled. */
 export class Timeline {
   now_ms = 0;
   events = 0;
@@ -26,7 +26,7 @@ export class Timeline {
     heap[child] = event;
   }
 
-  /** Runs all events up to `until_ms`, or until `done` says so. */
+  /** Runs the events up to `until_ms`. Stops early once `done` returns true. */
   run(until_ms: number, done: () => boolean = () => false): void {
     while (!done()) {
       const first = this.#heap[0];

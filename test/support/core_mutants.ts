@@ -1,15 +1,15 @@
-/** Mistakes in the protocol core that each simulator has to find. */
+/** Deliberate bugs in the Paxos core that both simulators must detect. */
 import type { Change, Mutant } from './mutants.js';
 
 const NO_ASSERTION: Change = {
   file: 'paxos/core/acceptor.js',
-  from: "assert(ballot >= state.promised, 'no ballot below the promise is accepted');",
+  from: "assert(ballot >= state.promised, 'a ballot below the promise must not be accepted');",
   to: '',
 };
 
 export const CORE_MUTANTS: readonly Mutant[] = [
   {
-    name: 'an acceptance is told before it is durable',
+    name: 'an acceptance is sent before it is durable',
     changes: [
       {
         file: 'paxos/core/acceptor.js',
@@ -19,29 +19,29 @@ export const CORE_MUTANTS: readonly Mutant[] = [
     ],
   },
   {
-    name: 'a promise is told before it is durable',
+    name: 'a promise is sent before it is durable',
     changes: [
       {
         file: 'paxos/core/acceptor.js',
         from: "state.write({ type: 'promise', ballot }, { type: 'promised', ballot, candidate, known_through });",
         to: `state.write({ type: 'promise', ballot }, { type: 'promised', ballot, candidate, known_through });
-    if (candidate !== state.config.self) onPromised(state, candidate, ballot, known_through);`,
+    if (candidate !== state.config.self) onPromiseDurable(state, candidate, ballot, known_through);`,
       },
     ],
   },
   {
-    name: 'values below the promise are accepted',
+    name: 'ballots below the promise are accepted',
     changes: [
       {
         file: 'paxos/core/acceptor.js',
-        from: 'follow(state, leader, ballot, chosen_through);\n        return;\n    }\n    if (ballot < state.promised) {',
+        from: 'followWithoutVote(state, leader, ballot, chosen_through);\n        return;\n    }\n    if (ballot < state.promised) {',
         to: '}\n    if (false) {',
       },
       NO_ASSERTION,
     ],
   },
   {
-    name: 'a promise does not tell what was accepted',
+    name: 'a promise omits the accepted values',
     changes: [
       {
         file: 'paxos/core/acceptor.js',
@@ -51,7 +51,7 @@ export const CORE_MUTANTS: readonly Mutant[] = [
     ],
   },
   {
-    name: 'a promise leaves out one value too many',
+    name: 'a promise omits the first value above the commit index',
     changes: [
       {
         file: 'paxos/core/acceptor.js',
@@ -65,7 +65,7 @@ export const CORE_MUTANTS: readonly Mutant[] = [
     changes: [{ file: 'paxos/core/leader.js', from: 'entry.ballot > rival.ballot', to: 'entry.ballot < rival.ballot' }],
   },
   {
-    name: 'accepted values are replaced by no-operations',
+    name: 'accepted values are replaced by no-ops',
     changes: [
       {
         file: 'paxos/core/leader.js',
@@ -75,7 +75,7 @@ export const CORE_MUTANTS: readonly Mutant[] = [
     ],
   },
   {
-    name: 'less than a majority is enough',
+    name: 'a minority counts as a quorum',
     changes: [
       {
         file: 'paxos/core/members.js',
@@ -89,7 +89,7 @@ export const CORE_MUTANTS: readonly Mutant[] = [
     changes: [{ file: 'paxos/core/state.js', from: 'this.promised = restored.promised;', to: 'this.promised = 0;' }],
   },
   {
-    name: 'a grant binds nobody',
+    name: 'a grant does not block votes for other candidates',
     changes: [
       {
         file: 'paxos/core/acceptor.js',
@@ -103,43 +103,43 @@ export const CORE_MUTANTS: readonly Mutant[] = [
     changes: [{ file: 'paxos/core/state.js', from: 'until_ms: now_ms + wait_ms', to: 'until_ms: now_ms - 1' }],
   },
   {
-    name: 'the lease counts from the answer',
+    name: 'the lease is measured from the reply instead of the heartbeat',
     changes: [
       {
-        file: 'paxos/core/leader.js',
-        from: 'noteGrant(state, role, from, message.sent_at_ms, granted_ms);',
-        to: 'noteGrant(state, role, from, state.now_ms, granted_ms);',
+        file: 'paxos/core/lease.js',
+        from: 'recordGrant(state, role, from, message.sent_at_ms, granted_ms);',
+        to: 'recordGrant(state, role, from, state.now_ms, granted_ms);',
       },
     ],
   },
   {
-    name: 'a lease outlives a jump of the clock',
-    changes: [{ file: 'paxos/core/leader.js', from: 'leader.granted.clear();', to: '' }],
+    name: 'a lease survives a clock jump',
+    changes: [{ file: 'paxos/core/lease.js', from: 'leader.granted.clear();', to: '' }],
   },
   {
-    name: 'answers from before a jump of the clock count',
-    changes: [{ file: 'paxos/core/state.js', from: 'if (sent_at_ms <= leader.void_until_ms)', to: 'if (false)' }],
+    name: 'grants for heartbeats sent before a clock jump count',
+    changes: [{ file: 'paxos/core/state.js', from: 'if (sent_at_ms <= leader.clock_jumped_at_ms)', to: 'if (false)' }],
   },
   {
-    name: 'a new master serves before it applied what came before it',
+    name: 'a new master serves before it has applied the values of earlier leaders',
     changes: [{ file: 'paxos/core/group.js', from: 'this.applied_through >= state.role.barrier', to: 'true' }],
   },
   {
-    name: 'a claim covers values of any ballot',
+    name: 'a commit index covers values of any ballot',
     changes: [
       {
         file: 'paxos/core/learner.js',
-        from: 'instance <= state.claim.through && entry.ballot >= state.claim.ballot',
-        to: 'instance <= state.claim.through',
+        from: 'instance <= state.commit_index.through && entry.ballot >= state.commit_index.ballot',
+        to: 'instance <= state.commit_index.through',
       },
     ],
   },
   {
-    name: 'values are applied before the own disk has them',
+    name: 'values are applied before they are durable locally',
     changes: [{ file: 'paxos/core/learner.js', from: 'if (!entry.durable)\n            return;', to: '' }],
   },
   {
-    name: 'a proposer takes any value at its instance for its own',
+    name: 'a proposer mistakes any value at its instance for its own',
     changes: [{ file: 'paxos/core/learner.js', from: 'pending.origin === originOf(value)', to: 'true' }],
   },
   {
@@ -147,8 +147,8 @@ export const CORE_MUTANTS: readonly Mutant[] = [
     changes: [
       {
         file: 'paxos/core/learner.js',
-        from: 'if (!entry.chosen && !claimed)\n            break;',
-        to: 'if (!entry.chosen && !claimed && !state.entries.get(instance + 1)?.chosen)\n            break;',
+        from: 'if (!entry.chosen && !covered)\n            break;',
+        to: 'if (!entry.chosen && !covered && !state.entries.get(instance + 1)?.chosen)\n            break;',
       },
     ],
   },

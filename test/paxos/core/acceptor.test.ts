@@ -5,7 +5,7 @@ import type { CoreOptions, Effect, Message, Proposal } from '../../../src/ts/pax
 import { batchValue, commandsOf, noopValue, originOf } from '../../../src/ts/paxos/core/value.js';
 import { configOf, EMPTY, emptyOf, replyTo } from './probe.js';
 
-/** Late enough that no lease of an earlier life binds the replica. */
+/** Late enough that the replica's initial grant has expired. */
 const START_MS = 100;
 
 const low = nextBallot(NO_BALLOT, 2);
@@ -16,8 +16,8 @@ function follower(options: Partial<CoreOptions> = {}): Group {
   return new Group(configOf(options), EMPTY, 0);
 }
 
-/** What a replica sends once its disk is done. */
-function answers(group: Group, from: number, message: Message, now_ms = START_MS): Message[] {
+/** Delivers a message, makes the resulting append durable, and returns the messages that the replica sent. */
+function repliesTo(group: Group, from: number, message: Message, now_ms = START_MS): Message[] {
   const effects = group.step(now_ms, { type: 'message', from, message });
   const append = effects.find((effect): effect is Effect & { type: 'append' } => effect.type === 'append');
   const later = append === undefined ? [] : group.step(now_ms, { type: 'durable', append: append.append });
@@ -35,7 +35,7 @@ test('ballots order by round, then replica, and never repeat', (t) => {
   t.not(nextBallot(low, 1), nextBallot(low, 2));
 });
 
-test('values name their commands and their origin', (t) => {
+test('a value encodes its commands and its origin', (t) => {
   const batch = batchValue(high, [[Buffer.from('ab'), Buffer.from('c')], [Buffer.from('')], [Buffer.from('d')]]);
   const texts = commandsOf(batch).map(({ offset, length }) => Buffer.from(batch.subarray(offset, offset + length)));
   t.deepEqual(texts.map(String), ['abc', '', 'd']);
@@ -43,7 +43,7 @@ test('values name their commands and their origin', (t) => {
   t.deepEqual(commandsOf(noopValue(low)), []);
 });
 
-test('a value of an unknown kind or a damaged one is refused', (t) => {
+test('rejects a damaged value and a value of an unknown kind', (t) => {
   const unknown = Uint8Array.from(value);
   unknown[0] = 9;
   t.throws(() => commandsOf(unknown), { code: 'LOG_FORMAT' });
@@ -51,20 +51,20 @@ test('a value of an unknown kind or a damaged one is refused', (t) => {
   t.throws(() => originOf(value.subarray(0, 3)), { code: 'LOG_CORRUPT' });
 });
 
-test('an acceptance is told only after it is durable', (t) => {
+test('sends an acceptance only after it is durable', (t) => {
   const group = follower();
   const effects = group.step(START_MS, { type: 'message', from: 2, message: accept(low) });
   t.deepEqual(
     effects.map(({ type }) => type),
     ['append'],
   );
-  const told = group.step(START_MS, { type: 'durable', append: 1 });
-  t.deepEqual(told, [{ type: 'send', to: 2, message: { type: 'accepted', ballot: low, instances: [1] } }]);
+  const sent = group.step(START_MS, { type: 'durable', append: 1 });
+  t.deepEqual(sent, [{ type: 'send', to: 2, message: { type: 'accepted', ballot: low, instances: [1] } }]);
 });
 
-test('a promise is told only after it is durable, with what was accepted', (t) => {
+test('sends a promise only after it is durable, with the accepted values', (t) => {
   const group = follower();
-  answers(group, 2, accept(low));
+  repliesTo(group, 2, accept(low));
   const effects = group.step(START_MS, {
     type: 'message',
     from: 3,
@@ -74,30 +74,30 @@ test('a promise is told only after it is durable, with what was accepted', (t) =
     effects.map(({ type }) => type),
     ['append'],
   );
-  const [told] = group.step(START_MS, { type: 'durable', append: 2 });
-  t.deepEqual(told, {
+  const [sent] = group.step(START_MS, { type: 'durable', append: 2 });
+  t.deepEqual(sent, {
     type: 'send',
     to: 3,
     message: { type: 'promise', ballot: high, chosen_through: 0, entries: [{ instance: 1, ballot: low, value }] },
   });
 });
 
-test('a promise leaves out what the candidate knows to be chosen', (t) => {
+test('a promise omits values that the candidate knows to be chosen', (t) => {
   const group = follower();
-  answers(group, 2, accept(low));
-  const [promised] = answers(group, 3, { type: 'prepare', chosen_through: 1, ballot: high });
+  repliesTo(group, 2, accept(low));
+  const [promised] = repliesTo(group, 3, { type: 'prepare', chosen_through: 1, ballot: high });
   t.deepEqual(promised, { type: 'promise', ballot: high, chosen_through: 0, entries: [] });
 });
 
-test('below the promise nothing is accepted and nothing promised', (t) => {
+test('rejects accepts and prepares below the promised ballot', (t) => {
   const group = follower();
-  answers(group, 3, { type: 'prepare', chosen_through: 0, ballot: high });
+  repliesTo(group, 3, { type: 'prepare', chosen_through: 0, ballot: high });
   const reject = [{ type: 'reject', ballot: low, promised: high }];
-  t.deepEqual(answers(group, 2, accept(low)), reject);
-  t.deepEqual(answers(group, 2, { type: 'prepare', chosen_through: 0, ballot: low }), reject);
+  t.deepEqual(repliesTo(group, 2, accept(low)), reject);
+  t.deepEqual(repliesTo(group, 2, { type: 'prepare', chosen_through: 0, ballot: low }), reject);
 });
 
-test('while a grant runs nobody else is promised anything', (t) => {
+test('promises nothing to another candidate while a grant is valid', (t) => {
   const group = follower();
   const heartbeat: Message = {
     type: 'heartbeat',
@@ -107,33 +107,33 @@ test('while a grant runs nobody else is promised anything', (t) => {
     sent_at_ms: 5,
     lease_ms: 400,
   };
-  t.deepEqual(answers(group, 2, heartbeat, 110), [replyTo({ ballot: low, sent_at_ms: 5 })]);
+  t.deepEqual(repliesTo(group, 2, heartbeat, 110), [replyTo({ ballot: low, sent_at_ms: 5 })]);
   const prepare: Message = { type: 'prepare', chosen_through: 0, ballot: high };
-  t.false(answers(group, 3, prepare, 500).some(({ type }) => type === 'promise'));
-  t.true(answers(group, 3, prepare, 550).some(({ type }) => type === 'promise'));
+  t.false(repliesTo(group, 3, prepare, 500).some(({ type }) => type === 'promise'));
+  t.true(repliesTo(group, 3, prepare, 550).some(({ type }) => type === 'promise'));
 });
 
-test('a doubled message changes nothing', (t) => {
+test('a duplicate accept changes nothing', (t) => {
   const group = follower();
-  answers(group, 2, accept(low));
-  const again = answers(group, 2, accept(low));
+  repliesTo(group, 2, accept(low));
+  const again = repliesTo(group, 2, accept(low));
   t.true(again.every(({ type }) => type === 'accepted'));
   t.is(group.chosen_through, 0);
 });
 
-test('members that it does not know of yet are heeded, what claims to be from itself is not', (t) => {
+test('handles messages from unknown members and ignores those with its own id', (t) => {
   const group = follower();
   const ballot = nextBallot(NO_BALLOT, 9);
-  t.deepEqual(answers(group, 9, accept(ballot)), [{ type: 'accepted', ballot, instances: [1] }]);
+  t.deepEqual(repliesTo(group, 9, accept(ballot)), [{ type: 'accepted', ballot, instances: [1] }]);
   t.deepEqual(group.step(START_MS, { type: 'message', from: 1, message: accept(low) }), []);
 });
 
-test('a follower refuses proposals, and so does a leader that has too many', (t) => {
+test('a follower refuses proposals, and a leader refuses too many or too large ones', (t) => {
   const proposal: Proposal = { id: 1, parts: [Buffer.from('x')], bytes: 1, deadline_ms: 1_000 };
   const refused = follower().step(START_MS, { type: 'propose', proposal });
   t.deepEqual(refused, [{ type: 'refuse', proposal: 1, reason: 'NO_MASTER', master: null }]);
 
-  const leader = alone({ waiting_max: 1, command_bytes_max: 10 });
+  const leader = singleLeader({ waiting_max: 1, command_bytes_max: 10 });
   t.deepEqual(leader.step(1_000, { type: 'propose', proposal }), []);
   const second = leader.step(1_000, { type: 'propose', proposal: { ...proposal, id: 2 } });
   t.like(second[0], { type: 'refuse', proposal: 2, reason: 'PROPOSE_FAST_REJECT' });
@@ -141,8 +141,8 @@ test('a follower refuses proposals, and so does a leader that has too many', (t)
   t.like(large[0], { type: 'refuse', proposal: 3, reason: 'SIZE_TOO_LARGE' });
 });
 
-test('a proposal whose time is over is refused once', (t) => {
-  const leader = alone({});
+test('a proposal times out only once', (t) => {
+  const leader = singleLeader({});
   const proposal: Proposal = { id: 1, parts: [Buffer.from('x')], bytes: 1, deadline_ms: 1_500 };
   leader.step(1_000, { type: 'propose', proposal });
   const refusals = [1_400, 1_600, 1_800].flatMap((now_ms) =>
@@ -151,8 +151,8 @@ test('a proposal whose time is over is refused once', (t) => {
   t.deepEqual(refusals, [{ type: 'refuse', proposal: 1, reason: 'PROPOSE_TIMEOUT', master: 1 }]);
 });
 
-/** The leader of a group of one, by its own votes and its own disk. */
-function alone(options: Partial<CoreOptions>): Group {
+/** The leader of a group with a single member. */
+function singleLeader(options: Partial<CoreOptions>): Group {
   const group = new Group(configOf(options), emptyOf(1), 0);
   let appends = 0;
   for (let now_ms = 20; now_ms <= 1_000; now_ms += 20) {

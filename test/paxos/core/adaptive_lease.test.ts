@@ -19,7 +19,7 @@ function stall(probe: Probe, duration_ms: number): void {
   probe.step({ type: 'tick' });
 }
 
-/** Lets time pass with a disk and a peer that answer at once. */
+/** Advances the clock while the disk and member 2 respond at once. */
 function runCalmly(probe: Probe, duration_ms: number): void {
   for (let passed_ms = 0; passed_ms < duration_ms; passed_ms += 20) {
     for (const heartbeat of probe.take('heartbeat')) probe.receive(2, replyTo(heartbeat));
@@ -66,7 +66,7 @@ test('the lease and its length on disk shrink back after a calm period', (t) => 
   t.deepEqual(lengths, [lease_ms, lease_max_ms, lease_ms]);
 });
 
-test('a single pause, short stalls and rare stalls leave the lease alone', (t) => {
+test('a single pause, short stalls and rare stalls do not lengthen the lease', (t) => {
   const probe = master();
   for (const duration_ms of [5_000, 40, 40, 40]) {
     stall(probe, duration_ms);
@@ -102,7 +102,7 @@ test('a master without any replies steps down with its lease unchanged', (t) => 
   t.is(probe.group.lease_ms, lease_ms);
 });
 
-test('a grant counts only for the length that was asked for and granted', (t) => {
+test('a grant counts only for the length that was both requested and granted', (t) => {
   const probe = master();
   stall(probe, 200);
   const [early] = probe.take('heartbeat');
@@ -120,10 +120,10 @@ test('a grant counts only for the length that was asked for and granted', (t) =>
   const reply = { type: 'heartbeat_reply', ballot, sent_at_ms, granted: true, instance: 0, chain: 0 } as const;
   t.is(leftAfter(replyTo(early)), 285 - 220);
   t.is(leftAfter({ shortened_to_ms: 300, ...reply }), 285);
-  t.is(leftAfter(reply), 2_400 - 15 - 210, 'less the margin, and a tenth of the growth for clock drift');
+  t.is(leftAfter(reply), 2_400 - 15 - 210, 'minus the margin, and minus a tenth of the growth for clock drift');
 });
 
-test('heartbeats with one timestamp ask for one length, and forgotten ones count as short', (t) => {
+test('heartbeats with the same timestamp request the same length, and forgotten ones count as shortest', (t) => {
   const lengths = new RequestedLengths(300);
   t.deepEqual([lengths.request(1, 300), lengths.request(1, 1_200), lengths.request(2, 1_200)], [300, 300, 1_200]);
   for (let now_ms = 3; now_ms < 30; now_ms += 1) lengths.request(now_ms, 1_200 + now_ms);
@@ -155,7 +155,7 @@ test('a follower lowers the length on disk only when its longer grant is nearly 
   t.deepEqual(probe.written.at(-1), { type: 'longest_grant', lease_ms: 300 });
 });
 
-test('a follower that stalled waits for a heartbeat before it stands, but only once', (t) => {
+test('a follower that stalled waits for a heartbeat before it campaigns, but only once', (t) => {
   const probe = follower(300);
   stall(probe, 1_000);
   t.deepEqual(probe.take('pre_vote'), []);

@@ -4,11 +4,11 @@ import { ballotFrom } from '../../../src/ts/paxos/core/ballot.js';
 import { ValueChain } from '../../../src/ts/paxos/core/value_chain.js';
 import { acceptAt, ballotOf, emptyOf, heartbeatAt, Probe } from './probe.js';
 
-/** A leader of `members` that has applied instance 1. */
+/** A leader of `members` that has applied instance 1. `reportLink` delivers a peer's link for that instance. */
 function leader(members: readonly number[]): {
   probe: Probe;
   ballot: number;
-  told: (from: number, chain: number) => void;
+  reportLink: (from: number, chain: number) => void;
 } {
   const probe = new Probe({}, emptyOf(...members));
   const ballot = probe.lead();
@@ -17,14 +17,14 @@ function leader(members: readonly number[]): {
   for (const member of members.slice(1)) {
     probe.receive(member, { type: 'accepted', ballot: ballotFrom(ballot), instances: [1] });
   }
-  const told = (from: number, chain: number): void => {
+  const reportLink = (from: number, chain: number): void => {
     const reply = { ballot: ballotFrom(ballot), sent_at_ms: probe.now_ms, granted: true, instance: 1, chain };
     probe.receive(from, { type: 'heartbeat_reply', ...reply });
   };
-  return { probe, ballot, told };
+  return { probe, ballot, reportLink };
 }
 
-test('each link of the chain depends on all values before it, and the oldest are forgotten', (t) => {
+test('each link depends on all earlier values, and old links are dropped', (t) => {
   const chain = new ValueChain(crc32, { instance: 0, chain: 0 });
   const other = new ValueChain(crc32, { instance: 0, chain: 0 });
   for (let instance = 1; instance <= 1_100; instance += 1) {
@@ -38,18 +38,18 @@ test('each link of the chain depends on all values before it, and the oldest are
   t.is(chain.at(1_101), null);
 });
 
-test('a chain goes on from the end of another one, without gaps', (t) => {
+test('a chain continues from the end of another one, without gaps', (t) => {
   const whole = new ValueChain(crc32, { instance: 0, chain: 0 });
   whole.add(1, Buffer.from('a'));
   const part = new ValueChain(crc32, { instance: 0, chain: 0 });
-  part.restart(whole.end);
+  part.reset(whole.end);
   for (const chain of [whole, part]) chain.add(2, Buffer.from('b'));
   t.deepEqual(part.end, whole.end);
   t.throws(() => part.add(4, Buffer.from('d')), { message: /no gaps/ });
-  t.throws(() => part.restart({ instance: 2, chain: 0 }), { message: /never goes back/ });
+  t.throws(() => part.reset({ instance: 2, chain: 0 }), { message: /must not move backwards/ });
 });
 
-test('a follower answers a heartbeat with its link where the leader is, or with its newest', (t) => {
+test("a follower reports its link at the leader's applied index, or its newest link if it lags", (t) => {
   const probe = new Probe();
   const next = ballotOf(1, 3);
   probe.receive(3, acceptAt(next, 1, 'a'));
@@ -68,24 +68,24 @@ test('a follower answers a heartbeat with its link where the leader is, or with 
   t.is(answer(9), 2);
 });
 
-test('who differs while a majority agrees with the leader is told so', (t) => {
-  const { probe, told } = leader([1, 2, 3]);
-  told(3, probe.group.chain + 1);
-  told(3, probe.group.chain + 1);
-  t.deepEqual(probe.take('diverged'), [], 'one against one: nobody knows who is right');
-  t.deepEqual(probe.differences, ['3 at 1'], 'people are told, once');
-  told(2, probe.group.chain);
-  told(3, probe.group.chain + 1);
+test('the leader notifies a peer that differs from the majority', (t) => {
+  const { probe, reportLink } = leader([1, 2, 3]);
+  reportLink(3, probe.group.chain + 1);
+  reportLink(3, probe.group.chain + 1);
+  t.deepEqual(probe.take('diverged'), [], 'one against one: neither has a majority');
+  t.deepEqual(probe.differences, ['3 at 1'], 'the mismatch is reported once');
+  reportLink(2, probe.group.chain);
+  reportLink(3, probe.group.chain + 1);
   t.deepEqual(probe.take('diverged'), [{ type: 'diverged', instance: 1, chain: probe.group.chain }]);
-  told(3, probe.group.chain);
-  told(2, probe.group.chain + 1);
-  t.is(probe.take('diverged').length, 1, 'whoever was repaired counts again');
+  reportLink(3, probe.group.chain);
+  reportLink(2, probe.group.chain + 1);
+  t.is(probe.take('diverged').length, 1, 'a repaired peer counts again');
 });
 
-test('who was told so no longer speaks against the leader when another one differs, until it is heard again', (t) => {
-  const { probe, ballot, told } = leader([1, 2, 3]);
-  told(2, probe.group.chain);
-  told(3, probe.group.chain + 1);
+test('a notified peer does not count against the leader until it reports again', (t) => {
+  const { probe, ballot, reportLink } = leader([1, 2, 3]);
+  reportLink(2, probe.group.chain);
+  reportLink(3, probe.group.chain + 1);
   t.is(probe.take('diverged').length, 1);
   probe.propose(2, 'b');
   probe.sync();
@@ -97,18 +97,18 @@ test('who was told so no longer speaks against the leader when another one diffe
 });
 
 test('a leader that differs from a majority stops', (t) => {
-  const { told } = leader([1, 2, 3]);
-  told(3, 77);
-  const error = t.throws(() => told(2, 77), { code: 'LOG_DIVERGED' });
-  t.regex(error.message, /group 0: at or before instance 1 no majority shares the values/);
+  const { reportLink } = leader([1, 2, 3]);
+  reportLink(3, 77);
+  const error = t.throws(() => reportLink(2, 77), { code: 'LOG_DIVERGED' });
+  t.regex(error.message, /group 0: no majority agrees with the values .*, at or before instance 1$/);
 });
 
-test('of two replicas that differ the leader stops: no majority can be right', (t) => {
-  const { told } = leader([1, 2]);
-  t.throws(() => told(2, 77), { code: 'LOG_DIVERGED' });
+test('the leader stops if the two members of a group differ', (t) => {
+  const { reportLink } = leader([1, 2]);
+  t.throws(() => reportLink(2, 77), { code: 'LOG_DIVERGED' });
 });
 
-test('a link that the leader cannot compare says nothing', (t) => {
+test('the leader ignores a link that it cannot compare', (t) => {
   const { probe, ballot } = leader([1, 2, 3]);
   for (const from of [2, 3]) {
     const reply = { ballot: ballotFrom(ballot), sent_at_ms: probe.now_ms, granted: true, instance: 2, chain: 77 };
@@ -116,7 +116,7 @@ test('a link that the leader cannot compare says nothing', (t) => {
   }
 });
 
-test('a replica that a majority differs from stops, unless its own chain is the same', (t) => {
+test('a diverged message stops a replica only if its link really differs', (t) => {
   const probe = new Probe();
   probe.receive(3, acceptAt(ballotOf(1, 3), 1, 'a'));
   probe.receive(3, heartbeatAt(ballotOf(1, 3), 1));
@@ -127,7 +127,7 @@ test('a replica that a majority differs from stops, unless its own chain is the 
   t.throws(() => probe.receive(3, { type: 'diverged', instance: 1, chain: chain + 1 }), { code: 'LOG_DIVERGED' });
 });
 
-test('who has not answered agrees with nothing, not even with the beginning', (t) => {
+test('a peer that has not replied does not count as agreeing, even at instance 0', (t) => {
   const probe = new Probe({}, { ...emptyOf(1, 2, 3), chain: 5 });
   const ballot = ballotFrom(probe.lead());
   const reply = { ballot, sent_at_ms: probe.now_ms, granted: true, instance: 0, chain: 0 };

@@ -3,7 +3,7 @@ import { ballotFrom, NO_BALLOT } from '../../../src/ts/paxos/core/ballot.js';
 import type { Message } from '../../../src/ts/paxos/core/types.js';
 import { ballotOf, EMPTY, emptyOf, entryAt, heartbeatAt, Probe, replyTo, textsOf } from './probe.js';
 
-test('no prepare leaves before the own promise is durable', (t) => {
+test('a candidate sends no prepare before its own promise is durable', (t) => {
   const probe = new Probe();
   while (probe.group.role === 'follower') probe.pass(20);
   const [pre_vote] = probe.take('pre_vote');
@@ -14,7 +14,7 @@ test('no prepare leaves before the own promise is durable', (t) => {
   t.is(probe.take('prepare').length, 2);
 });
 
-test('a ballot is above everything promised before a restart, and above what others have seen', (t) => {
+test('a new ballot is above the restored promise and above the promises that peers report', (t) => {
   const promised = ballotFrom(ballotOf(7, 3));
   t.is(new Probe({}, { ...EMPTY, promised }).prepare(), ballotOf(8, 1));
 
@@ -28,7 +28,7 @@ test('a ballot is above everything promised before a restart, and above what oth
   t.is(probe.take('prepare')[0]?.ballot, ballotFrom(ballotOf(21, 1)));
 });
 
-test('of what the majority accepted the value of the highest ballot is proposed again, holes are filled', (t) => {
+test('a new leader re-proposes the value with the highest ballot and fills holes with no-ops', (t) => {
   const entries = [entryAt(1, ballotOf(1, 1), 'low'), entryAt(3, ballotOf(1, 1), 'third')];
   const probe = new Probe({}, { ...EMPTY, promised: ballotFrom(ballotOf(3, 2)), entries });
   const ballot = probe.prepare();
@@ -45,7 +45,7 @@ test('of what the majority accepted the value of the highest ballot is proposed 
   );
 });
 
-test('the same, whoever of the two holds the higher ballot', (t) => {
+test('a new leader re-proposes its own value if that has the highest ballot', (t) => {
   const entries = [entryAt(1, ballotOf(2, 1), 'high')];
   const probe = new Probe({}, { ...EMPTY, promised: ballotFrom(ballotOf(3, 2)), entries });
   const ballot = probe.prepare();
@@ -57,7 +57,7 @@ test('the same, whoever of the two holds the higher ballot', (t) => {
   );
 });
 
-test('what a promise says is chosen is fetched, not proposed', (t) => {
+test('a new leader fetches the values that a promise reports as chosen, instead of proposing them', (t) => {
   const probe = new Probe();
   probe.lead([entryAt(6, ballotOf(1, 2), 'above')], 5);
   t.deepEqual(
@@ -70,7 +70,7 @@ test('what a promise says is chosen is fetched, not proposed', (t) => {
   );
 });
 
-test('a leader that lacks chosen values for long lets whoever has them lead, though values come and it has its lease', (t) => {
+test('a leader that lags for too long steps down, even with a lease and while fetches make progress', (t) => {
   const probe = new Probe({ fetch_timeout_ms: 100 });
   const ballot = ballotFrom(probe.lead([], 100));
   for (let instance = 1; instance < 20 && probe.transfers.length === 0; instance += 1) {
@@ -80,13 +80,13 @@ test('a leader that lacks chosen values for long lets whoever has them lead, tho
     probe.receive(2, { type: 'learn', entries: [entryAt(instance, ballotOf(1, 2), 'a')] });
     probe.sync();
   }
-  t.deepEqual(probe.transfers, ['gave way to 2, lacks 95']);
+  t.deepEqual(probe.transfers, ['stepped down for 2, missing 95']);
   t.deepEqual(probe.take('take_over'), [{ type: 'take_over', ballot }]);
   t.is(probe.group.role, 'follower');
-  t.is(probe.group.leader, null, 'who does not lead yet would send clients back');
+  t.is(probe.group.leader, null, 'member 2 does not lead yet and would redirect clients back');
 });
 
-test('who lacks chosen values stands after the others', (t) => {
+test('a replica that is missing chosen values campaigns later than the others', (t) => {
   const waits = (chosen_through: number): number => {
     const probe = new Probe({ election_timeout_ms: 1_000 });
     probe.receive(2, heartbeatAt(ballotOf(1, 2), chosen_through));
@@ -97,7 +97,7 @@ test('who lacks chosen values stands after the others', (t) => {
   t.is(waits(1), waits(0) + 1_000);
 });
 
-test('promises of another ballot, and the same promise twice, make no leader', (t) => {
+test('duplicate promises and promises for another ballot do not count', (t) => {
   const probe = new Probe({}, emptyOf(1, 2, 3, 4, 5));
   while (probe.group.role === 'follower') probe.pass(20);
   const round = probe.take('pre_vote').at(-1)?.round ?? 0;
@@ -113,7 +113,7 @@ test('promises of another ballot, and the same promise twice, make no leader', (
   t.is(probe.group.role, 'leader');
 });
 
-test('a pre-vote is refused under a grant to another, and to one that lags far behind', (t) => {
+test('refuses a pre-vote while another member holds the grant, and to a candidate that lags far behind', (t) => {
   const probe = new Probe({ candidate_lag_max: 10 }, { ...EMPTY, chosen_through: 100 });
   const ask = (from: number, chosen_through: number): boolean | undefined => {
     probe.receive(from, { type: 'pre_vote', round: 1, chosen_through });
@@ -127,7 +127,7 @@ test('a pre-vote is refused under a grant to another, and to one that lags far b
   t.true(ask(3, 100));
 });
 
-test('a replica that starts votes for nobody until the longest lease that it may have granted is over', (t) => {
+test('a restarted replica does not vote until the longest lease that it may have granted has expired', (t) => {
   const probe = new Probe({}, { ...EMPTY, longest_grant_ms: 1_000 });
   const prepare: Message = { type: 'prepare', chosen_through: 0, ballot: ballotFrom(ballotOf(1, 2)) };
   probe.pass(1_000);
@@ -135,14 +135,14 @@ test('a replica that starts votes for nobody until the longest lease that it may
   probe.receive(3, heartbeatAt(ballotOf(1, 3), 0));
   probe.sync();
   t.deepEqual([...probe.take('promise'), ...probe.take('heartbeat_reply')], []);
-  t.is(probe.group.role, 'follower', 'nor does it stand itself');
+  t.is(probe.group.role, 'follower', 'it does not campaign either');
   probe.pass(40);
   probe.receive(2, prepare);
   probe.sync();
   t.is(probe.take('promise').length, 1);
 });
 
-test('the length of a longer lease is durable before it is granted, later ones of that length cost no write', (t) => {
+test('a lease length is written before its first grant, and not again for later grants', (t) => {
   const probe = new Probe();
   probe.receive(3, heartbeatAt(ballotOf(1, 3), 0, 5));
   t.deepEqual(probe.written, [{ type: 'longest_grant', lease_ms: 400 }]);
@@ -154,7 +154,7 @@ test('the length of a longer lease is durable before it is granted, later ones o
   t.is(probe.written.length, 1);
 });
 
-test('a promise given meanwhile voids a lower one whose write was under way', (t) => {
+test('does not send a promise that a higher one superseded while it was being written', (t) => {
   const probe = new Probe();
   probe.receive(2, { type: 'prepare', chosen_through: 0, ballot: ballotFrom(ballotOf(1, 2)) });
   probe.receive(3, { type: 'prepare', chosen_through: 0, ballot: ballotFrom(ballotOf(1, 3)) });

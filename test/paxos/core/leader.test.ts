@@ -5,7 +5,7 @@ import { acceptAt, ballotOf, EMPTY, emptyOf, entryAt, Probe, replyTo, textsOf } 
 
 const { lease_ms, lease_margin_ms, heartbeat_ms } = DEFAULT_CORE_OPTIONS;
 
-test('a majority of promises makes a leader, a majority of grants a master', (t) => {
+test('a replica leads with a majority of promises, and is master with a majority of grants', (t) => {
   const probe = new Probe();
   probe.lead();
   t.is(probe.group.role, 'leader');
@@ -14,7 +14,7 @@ test('a majority of promises makes a leader, a majority of grants a master', (t)
   t.true(probe.master);
 });
 
-test('the lease counts from the sending of the heartbeat, less the margin', (t) => {
+test('the lease starts when the heartbeat is sent and ends early by the margin', (t) => {
   const probe = new Probe();
   probe.lead();
   const sent_at_ms = probe.now_ms;
@@ -24,7 +24,7 @@ test('the lease counts from the sending of the heartbeat, less the margin', (t) 
   t.false(probe.group.isMaster(sent_at_ms + lease_ms - lease_margin_ms));
 });
 
-test('an answer to an older heartbeat does not shorten the lease, one to another ballot does not count', (t) => {
+test('a reply to an older heartbeat does not shorten the lease, and one for another ballot is ignored', (t) => {
   const probe = new Probe();
   const ballot = ballotFrom(probe.lead());
   const first_ms = probe.now_ms;
@@ -37,7 +37,7 @@ test('an answer to an older heartbeat does not shorten the lease, one to another
   t.false(probe.group.isMaster(second_ms + lease_ms));
 });
 
-test('after a jump of the clock only heartbeats sent since count', (t) => {
+test('after a clock jump only grants for new heartbeats count', (t) => {
   const probe = new Probe();
   const ballot = ballotFrom(probe.lead());
   const sent_at_ms = probe.take('heartbeat').at(-1)?.sent_at_ms ?? 0;
@@ -45,7 +45,7 @@ test('after a jump of the clock only heartbeats sent since count', (t) => {
   t.true(probe.master);
   probe.step({ type: 'clock_jump' });
   t.false(probe.master);
-  // The machine slept with these answers in its sockets: nobody knows how old they are.
+  // These replies were in the socket buffers while the machine was suspended, so their age is unknown.
   probe.receive(3, replyTo({ ballot, sent_at_ms }));
   probe.receive(2, replyTo({ ballot, sent_at_ms }));
   t.false(probe.master);
@@ -54,7 +54,7 @@ test('after a jump of the clock only heartbeats sent since count', (t) => {
   t.true(probe.master);
 });
 
-test('a leader that no majority follows steps down and refuses what waits', (t) => {
+test('a leader without a majority steps down and refuses its queued proposals', (t) => {
   const probe = new Probe({ window_max: 1 });
   probe.lead();
   probe.grant();
@@ -66,7 +66,7 @@ test('a leader that no majority follows steps down and refuses what waits', (t) 
   t.is(probe.group.role, 'follower');
   t.deepEqual(probe.refused, ['2 NOT_MASTER']);
   probe.pass(5_000);
-  t.deepEqual(probe.refused, ['2 NOT_MASTER', '1 PROPOSE_TIMEOUT'], 'what was in flight may still be chosen');
+  t.deepEqual(probe.refused, ['2 NOT_MASTER', '1 PROPOSE_TIMEOUT'], 'a proposal in flight may still be chosen');
 });
 
 test('a deposed leader does not disturb the next one', (t) => {
@@ -92,22 +92,22 @@ test('a leader with its lease takes a higher ballot when a stray candidate got a
   );
 });
 
-test('reads wait for everything that may have been chosen before', (t) => {
+test('a new leader serves only after it has applied the values of earlier leaders', (t) => {
   const probe = new Probe();
   const ballot = ballotFrom(probe.lead([entryAt(1, ballotOf(1, 2), 'of another leader')]));
   probe.grant();
-  t.false(probe.master, 'an acknowledged write may be among what is not applied yet');
+  t.false(probe.master, 'an unapplied value may be an acknowledged write');
   probe.receive(2, { type: 'accepted', ballot, instances: [1] });
   t.deepEqual(probe.applied, [{ instance: 1, texts: ['of another leader'] }]);
   t.true(probe.master);
 });
 
-test('a value is applied when a majority holds it and the own disk does', (t) => {
+test('applies a value once a majority has accepted it and it is durable locally', (t) => {
   const probe = new Probe();
   const ballot = ballotFrom(probe.lead());
   probe.propose(1, 'a');
   probe.receive(2, { type: 'accepted', ballot, instances: [1] });
-  t.deepEqual(probe.answered, [], 'one vote, and the own disk is not done');
+  t.deepEqual(probe.answered, [], 'one acceptance, and the local write is not durable');
   probe.receive(3, { type: 'accepted', ballot, instances: [1] });
   t.is(probe.group.chosen_through, 1);
   t.deepEqual(probe.answered, []);
@@ -115,7 +115,7 @@ test('a value is applied when a majority holds it and the own disk does', (t) =>
   t.deepEqual(probe.answered, [1]);
 });
 
-test('an acceptance counts once, however often it comes', (t) => {
+test('duplicate acceptances count once', (t) => {
   const probe = new Probe();
   const ballot = ballotFrom(probe.lead());
   probe.propose(1, 'a');
@@ -123,7 +123,7 @@ test('an acceptance counts once, however often it comes', (t) => {
   t.is(probe.group.chosen_through, 0);
 });
 
-test('what nobody answers is sent again, to those who have not answered', (t) => {
+test('resends an accept only to the peers that have not replied', (t) => {
   const probe = new Probe({ retransmit_ms: 100 });
   const ballot = ballotFrom(probe.lead());
   probe.propose(1, 'a');
@@ -133,7 +133,7 @@ test('what nobody answers is sent again, to those who have not answered', (t) =>
   t.is(probe.take('accept').length, 1);
 });
 
-test('what was known to be chosen before an election needs no second vote of its holder', (t) => {
+test('a re-elected leader re-proposes its unapplied values and acknowledges their proposals', (t) => {
   const probe = new Probe();
   const first = ballotFrom(probe.lead());
   probe.propose(1, 'a');
@@ -160,7 +160,7 @@ test('what was known to be chosen before an election needs no second vote of its
   t.deepEqual(probe.answered, [1, 2]);
 });
 
-test('a proposal whose place another value takes is refused for good', (t) => {
+test('refuses a proposal with NOT_MASTER if another value is chosen for its instance', (t) => {
   const probe = new Probe();
   probe.lead();
   probe.propose(1, 'mine');
@@ -174,10 +174,10 @@ test('a proposal whose place another value takes is refused for good', (t) => {
   t.deepEqual(probe.answered, []);
 });
 
-test('at rest the peers are asked for the lease in turn; who is silent is asked each time, and all hear news', (t) => {
+test('an idle leader alternates between peers, but skips no silent peer and sends a new commit index to all', (t) => {
   const probe = new Probe();
   const ballot = ballotFrom(probe.lead());
-  /** Who is asked at the next heartbeat; `answering` grant it. */
+  /** Returns the recipients of the next heartbeat. Those in `answering` grant it. */
   const next = (answering: readonly number[]): number[] => {
     const last_ms = probe.now_ms + 2 * heartbeat_ms;
     probe.askedForLease();
@@ -199,7 +199,7 @@ test('at rest the peers are asked for the lease in turn; who is silent is asked 
   const silent = one[0] ?? 0;
   const rounds = Array.from({ length: 8 }, () => next([5 - silent]));
   t.true(rounds.slice(1).every((asked) => asked.includes(silent)));
-  // The other one is the only one left that grants.
+  // Only the other peer still grants, so it cannot be skipped either.
   t.deepEqual(rounds.slice(4), Array(4).fill([2, 3]));
   t.true(probe.master);
   next([2, 3]);
@@ -209,7 +209,7 @@ test('at rest the peers are asked for the lease in turn; who is silent is asked 
   t.deepEqual(next([2, 3]), [2, 3]);
 });
 
-test('of two replicas each heartbeat asks the other', (t) => {
+test('a leader never skips its only peer', (t) => {
   const probe = new Probe({}, emptyOf(1, 2));
   const ballot = ballotFrom(probe.lead());
   for (let round = 0; round < 4; round += 1) {
@@ -221,11 +221,11 @@ test('of two replicas each heartbeat asks the other', (t) => {
 });
 
 test('a learner that holds missing chosen values is not asked to lead', (t) => {
-  const [founders] = EMPTY.configurations;
-  const members = founders?.members.map((member) =>
+  const [initial] = EMPTY.configurations;
+  const members = initial?.members.map((member) =>
     member.id === 2 ? { ...member, role: 'learner' as const } : member,
   );
-  const probe = new Probe({}, { ...EMPTY, configurations: founders && members ? [{ ...founders, members }] : [] });
+  const probe = new Probe({}, { ...EMPTY, configurations: initial && members ? [{ ...initial, members }] : [] });
   while (probe.group.role === 'follower') probe.pass(20);
   const round = probe.take('pre_vote').at(-1)?.round ?? 0;
   probe.receive(3, { type: 'pre_vote_reply', round, granted: true, promised: NO_BALLOT });
@@ -240,12 +240,12 @@ test('a learner that holds missing chosen values is not asked to lead', (t) => {
     probe.receive(3, replyTo({ ballot, sent_at_ms: probe.now_ms }));
     probe.pass(20);
   }
-  t.deepEqual(probe.transfers, ['gave way to 2, lacks 7']);
+  t.deepEqual(probe.transfers, ['stepped down for 2, missing 7']);
   t.deepEqual(probe.take('take_over'), []);
   t.is(probe.take('release').length, 2);
 });
 
-test('a leader whose disk takes nothing of what the others choose gives way; one that has nothing to apply stays', (t) => {
+test('a leader whose disk hangs steps down, but only when it has chosen values to apply', (t) => {
   const probe = new Probe();
   const ballot = ballotFrom(probe.lead());
   const lead = (duration_ms: number): void => {
@@ -261,26 +261,26 @@ test('a leader whose disk takes nothing of what the others choose gives way; one
   lead(500);
   t.is(probe.group.role, 'leader');
   lead(1_000);
-  t.deepEqual(probe.transfers, ['gave way to 2, lacks 0']);
+  t.deepEqual(probe.transfers, ['stepped down for 2, missing 0']);
   t.not(probe.group.role, 'leader');
   probe.sync();
-  t.deepEqual(probe.answered, [1], 'it was chosen all the same');
+  t.deepEqual(probe.answered, [1], 'the value was still chosen');
 });
 
-test('a leader that learns that something else was chosen than it proposed leads no more', (t) => {
+test('a leader steps down when it learns that a value other than its proposal was chosen', (t) => {
   const probe = new Probe();
   probe.lead();
   probe.propose(1, 'a');
   probe.receive(3, { type: 'learn', entries: [entryAt(2, ballotOf(9, 3), 'b')] });
   t.is(probe.group.role, 'leader');
-  // Its next heartbeat would say at its own ballot that 1 is chosen, and whoever accepted "a" at it would take that for the value.
+  // Otherwise its next heartbeat would announce instance 1 as chosen, and followers that accepted "a" would apply it.
   probe.receive(3, { type: 'learn', entries: [entryAt(1, ballotOf(9, 3), 'c')] });
   t.is(probe.group.role, 'follower');
   probe.sync();
   t.deepEqual(probe.refused, ['1 NOT_MASTER']);
 });
 
-test('a leader goes on where something else was chosen before its time than it had accepted', (t) => {
+test('a leader keeps leading when a value chosen before its election replaces one that it had accepted', (t) => {
   const probe = new Probe({}, { ...EMPTY, entries: [entryAt(1, ballotOf(1, 1), 'a')] });
   probe.lead([], 1);
   probe.receive(2, { type: 'learn', entries: [entryAt(1, ballotOf(2, 2), 'b')] });

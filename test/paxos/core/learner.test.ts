@@ -5,10 +5,10 @@ import { acceptAt, ballotOf, entryAt, heartbeatAt, Probe } from './probe.js';
 const old = ballotOf(1, 2);
 const next = ballotOf(2, 3);
 
-test('what was learned stays, whatever an outdated leader still proposes', (t) => {
+test('a stale leader cannot overwrite a fetched value', (t) => {
   const probe = new Probe();
   probe.pass(20);
-  // 3 leads and says that 1 is chosen; its value comes by way of a fetch, and the disk is slow.
+  // Leader 3 announces that instance 1 is chosen. The value is fetched, but is not durable yet.
   probe.receive(3, heartbeatAt(next, 1));
   probe.sync();
   probe.pass(60);
@@ -19,13 +19,13 @@ test('what was learned stays, whatever an outdated leader still proposes', (t) =
   probe.receive(3, { type: 'learn', entries: [entryAt(1, next, 'chosen')] });
   t.is(probe.group.chosen_through, 1);
   t.is(probe.group.applied_through, 0);
-  // An accept of 2, from before its leadership ended, was under way all the time.
+  // A delayed accept from the previous leader arrives.
   probe.receive(2, acceptAt(old, 1, 'outdated'));
   probe.sync();
   t.deepEqual(probe.applied, [{ instance: 1, texts: ['chosen'] }]);
 });
 
-test('a claim covers values accepted at its ballot or above, and no others', (t) => {
+test('a commit index covers only values accepted at its ballot or above', (t) => {
   const probe = new Probe();
   probe.receive(2, acceptAt(old, 1, 'never chosen'));
   probe.sync();
@@ -42,7 +42,7 @@ test('a claim covers values accepted at its ballot or above, and no others', (t)
   );
 });
 
-test('a value that comes after the claim that covers it is applied without being fetched', (t) => {
+test('applies a value that arrives after the commit index that covers it, without a fetch', (t) => {
   const probe = new Probe();
   probe.receive(3, heartbeatAt(next, 1));
   probe.receive(3, acceptAt(next, 1, 'late'));
@@ -52,7 +52,7 @@ test('a value that comes after the claim that covers it is applied without being
   t.deepEqual(probe.take('fetch'), []);
 });
 
-test('the next portion is fetched while the last one is written', (t) => {
+test('fetches the next batch while the previous one is being written', (t) => {
   const probe = new Probe();
   probe.receive(3, heartbeatAt(next, 6));
   probe.sync();
@@ -65,7 +65,7 @@ test('the next portion is fetched while the last one is written', (t) => {
   );
 });
 
-test('where much waits for the disk the next portion is fetched when it is done with the last one', (t) => {
+test('pauses fetching while too many fetched bytes are not durable', (t) => {
   const probe = new Probe({ fetch_ahead_bytes_max: 1 });
   probe.receive(3, heartbeatAt(next, 6));
   probe.sync();
@@ -73,7 +73,7 @@ test('where much waits for the disk the next portion is fetched when it is done 
   t.is(probe.take('fetch').length, 1);
   probe.receive(3, { type: 'learn', entries: [entryAt(1, next, 'a'), entryAt(2, next, 'b')] });
   probe.pass(2_000);
-  t.deepEqual(probe.take('fetch'), [], 'what is not on disk fills the memory');
+  t.deepEqual(probe.take('fetch'), [], 'more values would pile up in memory');
   probe.sync();
   t.deepEqual(
     probe.take('fetch').map(({ from }) => from),
@@ -81,7 +81,7 @@ test('where much waits for the disk the next portion is fetched when it is done 
   );
 });
 
-test('a fetch that is not answered is sent again, an empty answer is no progress', (t) => {
+test('retries a fetch after a timeout, and after a delay if the reply is empty', (t) => {
   const probe = new Probe({ fetch_timeout_ms: 500, fetch_delay_ms: 40 });
   probe.receive(3, heartbeatAt(next, 6));
   probe.sync();
@@ -102,10 +102,10 @@ test('two chosen values for one instance stop the replica', (t) => {
   probe.receive(3, heartbeatAt(next, 3));
   probe.receive(3, { type: 'learn', entries: [entryAt(2, next, 'a')] });
   const error = t.throws(() => probe.receive(2, { type: 'learn', entries: [entryAt(2, old, 'b')] }));
-  t.regex(error.message, /one value is chosen/);
+  t.regex(error.message, /only one value may be chosen/);
 });
 
-test('values are applied in order, whatever order they come in', (t) => {
+test('applies values in instance order, whatever order they arrive in', (t) => {
   const probe = new Probe();
   probe.receive(3, acceptAt(next, 3, 'c', 0));
   probe.receive(3, acceptAt(next, 2, 'b', 0));
@@ -120,7 +120,7 @@ test('values are applied in order, whatever order they come in', (t) => {
   );
 });
 
-test('only what is applied is served to others', (t) => {
+test('serves only applied values to peers', (t) => {
   const probe = new Probe();
   probe.receive(3, acceptAt(next, 1, 'a', 0));
   probe.receive(2, { type: 'fetch', from: 1, through: 1 });
@@ -135,7 +135,7 @@ test('only what is applied is served to others', (t) => {
   t.deepEqual(served, [{ type: 'serve_fetch', to: 2, from: 1, through: 1 }]);
 });
 
-test('too much ahead of a gap is not accepted, the next instance always is', (t) => {
+test('limits the bytes accepted above a gap, but always accepts the next instance', (t) => {
   const probe = new Probe({ accepted_ahead_bytes_max: 100 });
   for (const instance of [2, 3, 1]) probe.receive(3, acceptAt(next, instance, 'x'.repeat(60)));
   probe.sync();
@@ -146,7 +146,7 @@ test('too much ahead of a gap is not accepted, the next instance always is', (t)
   t.is(probe.group.ballot, ballotFrom(next));
 });
 
-test('who gives no answer may be unable to read what others have: they are asked in turn', (t) => {
+test('asks the peers in turn when a fetch gets no reply', (t) => {
   const probe = new Probe();
   probe.receive(3, heartbeatAt(next, 2));
   probe.sync();
@@ -159,8 +159,8 @@ test('who gives no answer may be unable to read what others have: they are asked
   t.deepEqual(asked, [3, 2, 3]);
   probe.receive(3, { type: 'learn', entries: [] });
   probe.pass(100);
-  t.deepEqual(probe.askedToFetch(), [2], 'so are they after an answer with nothing in it');
+  t.deepEqual(probe.askedToFetch(), [2], 'an empty reply also moves on to the next peer');
   probe.receive(2, { type: 'learn', entries: [entryAt(1, next, 'a')] });
   probe.sync();
-  t.deepEqual(probe.askedToFetch(), [3], 'with the first thing that came it is the leader again');
+  t.deepEqual(probe.askedToFetch(), [3], 'after progress the leader is asked again');
 });

@@ -14,17 +14,17 @@ import type { GroupMessage } from '../../../src/ts/paxos/transport/codec.js';
 import { INITIAL_CONFIGURATION } from '../bootstrap/initial_state.js';
 import { reportOf } from '../transport/sockets.js';
 
-const BIRTH = reportOf(7).birth;
+const INCARNATION = reportOf(7).birth;
 const OTHER = reportOf(8).birth;
-const NEWCOMER = 3 + REPLICAS_MAX;
+const NEW_ID = 3 + REPLICAS_MAX;
 
-/** The founders with a newcomer in the third place. */
+/** The initial configuration after replica 3 has rejoined as a new member. */
 const REPLACED: Configuration = {
   chosen_at: 5,
   from: 69,
-  next_id: NEWCOMER + 1,
+  next_id: NEW_ID + 1,
   members: INITIAL_CONFIGURATION.members.map((member) =>
-    member.id === 3 ? { ...member, id: NEWCOMER, birth: BIRTH } : member,
+    member.id === 3 ? { ...member, id: NEW_ID, birth: INCARNATION } : member,
   ),
 };
 
@@ -38,76 +38,92 @@ const heartbeat: Message = {
   lease_ms: 1,
 };
 
-function said(from: number, to: number, message: Message = fetch): GroupMessage {
+function messageOf(from: number, to: number, message: Message = fetch): GroupMessage {
   return { group: 0, from, to, message };
 }
 
-function heard(configuration: Configuration, sender: Sender, message: GroupMessage, self = 1): number | null {
+function resolve(configuration: Configuration, sender: Sender, message: GroupMessage, self = 1): number | null {
   return resolveSender({ self, configurations: [INITIAL_CONFIGURATION, configuration] }, sender, message);
 }
 
-test('the ids of a place are its own, ascend, and end', (t) => {
-  for (const place of [1, 3, REPLICAS_MAX]) {
+test('member ids map back to their replica number, ascend, and run out at the maximum', (t) => {
+  for (const replica of [1, 3, REPLICAS_MAX]) {
     let configuration = INITIAL_CONFIGURATION;
-    for (let life = 0; life < 5; life += 1) {
-      const id = nextFreeId(place, configuration) ?? 0;
+    for (let generation = 0; generation < 5; generation += 1) {
+      const id = nextFreeId(replica, configuration) ?? 0;
       t.true(id >= configuration.next_id);
-      t.is(replicaNumberOf(id), place);
+      t.is(replicaNumberOf(id), replica);
       configuration = { ...configuration, next_id: id + 1 };
     }
   }
   t.is(nextFreeId(1, { ...INITIAL_CONFIGURATION, next_id: MEMBER_ID_MAX + 1 }), null);
   for (const { id } of INITIAL_CONFIGURATION.members)
-    t.is(replicaNumberOf(id), id, 'a founder has the id of its place');
+    t.is(replicaNumberOf(id), id, 'the id of an initial member is its replica number');
   t.throws(() => checkReplicaCount(REPLICAS_MAX + 1), { code: 'CONFIG' });
 });
 
-test('a founder counts under the id of its place, its successor under its own', (t) => {
+test('accepts an initial member and its successor only under their own ids', (t) => {
   const founder = { place: 3, birth: OTHER, founder: true };
-  const successor = { place: 3, birth: BIRTH, founder: false };
-  t.is(heard(INITIAL_CONFIGURATION, founder, said(3, 1)), 3);
-  t.is(heard(REPLACED, successor, said(NEWCOMER, 1)), NEWCOMER);
-  t.is(heard(INITIAL_CONFIGURATION, successor, said(3, 1)), null, 'not under that of its predecessor');
-  t.is(heard(REPLACED, founder, said(NEWCOMER, 1)), null);
-  t.is(heard(REPLACED, { ...successor, place: 2 }, said(NEWCOMER, 1)), null, 'nor from another place');
+  const successor = { place: 3, birth: INCARNATION, founder: false };
+  t.is(resolve(INITIAL_CONFIGURATION, founder, messageOf(3, 1)), 3);
+  t.is(resolve(REPLACED, successor, messageOf(NEW_ID, 1)), NEW_ID);
+  t.is(
+    resolve(INITIAL_CONFIGURATION, successor, messageOf(3, 1)),
+    null,
+    'a successor cannot use the id of its predecessor',
+  );
+  t.is(resolve(REPLACED, founder, messageOf(NEW_ID, 1)), null);
+  t.is(
+    resolve(REPLACED, { ...successor, place: 2 }, messageOf(NEW_ID, 1)),
+    null,
+    'an id is valid only for its replica number',
+  );
 });
 
-test('a newcomer of whom nothing was heard yet counts under the id that it says', (t) => {
-  const successor = { place: 3, birth: BIRTH, founder: false };
-  t.is(heard(INITIAL_CONFIGURATION, successor, said(NEWCOMER, 1)), NEWCOMER);
+test('accepts a new member that is not known yet under the id that it sends', (t) => {
+  const successor = { place: 3, birth: INCARNATION, founder: false };
+  t.is(resolve(INITIAL_CONFIGURATION, successor, messageOf(NEW_ID, 1)), NEW_ID);
 });
 
-test('without an id a replica may fetch and say how far it is, under the id that its birth has', (t) => {
-  const learner = { place: 3, birth: BIRTH, founder: false };
-  t.is(heard(REPLACED, learner, said(NO_ID, 1)), NEWCOMER);
-  t.is(heard(INITIAL_CONFIGURATION, learner, said(NO_ID, 1)), null, 'nobody asked for it yet');
+test('a replica without an id may fetch and report its progress, but may not vote', (t) => {
+  const learner = { place: 3, birth: INCARNATION, founder: false };
+  t.is(resolve(REPLACED, learner, messageOf(NO_ID, 1)), NEW_ID);
+  t.is(
+    resolve(INITIAL_CONFIGURATION, learner, messageOf(NO_ID, 1)),
+    null,
+    'no configuration lists its incarnation yet',
+  );
   const reply = { type: 'heartbeat_reply', ballot: NO_BALLOT, sent_at_ms: 1, instance: 0, chain: 0 } as const;
-  t.is(heard(REPLACED, learner, said(NO_ID, 1, { ...reply, granted: false })), NEWCOMER);
-  t.is(heard(REPLACED, learner, said(NO_ID, 1, { ...reply, granted: true })), null);
-  t.is(heard(REPLACED, learner, said(NO_ID, 1, { type: 'accepted', ballot: NO_BALLOT, instances: [1] })), null);
+  t.is(resolve(REPLACED, learner, messageOf(NO_ID, 1, { ...reply, granted: false })), NEW_ID);
+  t.is(resolve(REPLACED, learner, messageOf(NO_ID, 1, { ...reply, granted: true })), null);
+  t.is(resolve(REPLACED, learner, messageOf(NO_ID, 1, { type: 'accepted', ballot: NO_BALLOT, instances: [1] })), null);
 });
 
-test('what was meant for another member is not heard', (t) => {
+test('drops a message that is addressed to another member', (t) => {
   const leader = { place: 2, birth: OTHER, founder: true };
-  t.is(heard(REPLACED, leader, said(2, 3, { type: 'removed' }), NEWCOMER), null);
-  t.is(heard(REPLACED, leader, said(2, NEWCOMER, { type: 'removed' }), NEWCOMER), 2);
-  t.is(heard(REPLACED, leader, said(2, 3, { type: 'removed' }), NO_ID), null);
-  t.is(heard(REPLACED, leader, said(2, 3, heartbeat), NO_ID), 2, 'who leads a learner may hear anyhow');
+  t.is(resolve(REPLACED, leader, messageOf(2, 3, { type: 'removed' }), NEW_ID), null);
+  t.is(resolve(REPLACED, leader, messageOf(2, NEW_ID, { type: 'removed' }), NEW_ID), 2);
+  t.is(resolve(REPLACED, leader, messageOf(2, 3, { type: 'removed' }), NO_ID), null);
+  t.is(
+    resolve(REPLACED, leader, messageOf(2, 3, heartbeat), NO_ID),
+    2,
+    'a replica without an id still receives heartbeats',
+  );
 });
 
-test('who knows only the predecessor of a member is heard when it asks for a vote or for what is chosen, and for nothing else', (t) => {
+test('accepts only pre-votes and fetches that are addressed to the predecessor of a member', (t) => {
   const founder = { place: 1, birth: OTHER, founder: true };
   const ask = { type: 'pre_vote', round: 1, chosen_through: 0 } as const;
-  t.is(heard(REPLACED, founder, said(1, 3, ask), NEWCOMER), 1);
-  t.is(heard(REPLACED, founder, said(1, 3, { type: 'fetch', from: 1, through: 9 }), NEWCOMER), 1);
+  t.is(resolve(REPLACED, founder, messageOf(1, 3, ask), NEW_ID), 1);
+  t.is(resolve(REPLACED, founder, messageOf(1, 3, { type: 'fetch', from: 1, through: 9 }), NEW_ID), 1);
   t.is(
-    heard(
+    resolve(
       REPLACED,
       founder,
-      said(1, 3, { type: 'prepare', chosen_through: 0, ballot: nextBallot(NO_BALLOT, 1) }),
-      NEWCOMER,
+      messageOf(1, 3, { type: 'prepare', chosen_through: 0, ballot: nextBallot(NO_BALLOT, 1) }),
+      NEW_ID,
     ),
     null,
   );
-  t.is(heard(REPLACED, founder, said(1, 2, ask), NEWCOMER), null, 'not what is meant for another place');
+  t.is(resolve(REPLACED, founder, messageOf(1, 2, ask), NEW_ID), null, 'the message is for another replica number');
 });

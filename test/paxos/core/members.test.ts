@@ -12,7 +12,7 @@ const among =
   (id: number): boolean =>
     ids.includes(id);
 
-/** Founders 1, 2, 3; at 10 the members 1, 2, 4 are chosen. */
+/** Initial members 1, 2 and 3, with a change to 1, 2 and 4 chosen at instance 10. */
 function replaced(): Members {
   const members = new Members(1, [founded([1, 2, 3])]);
   members.learn(10, { based_on: 0, next_id: 5, members: voters(1, 2, 4) });
@@ -27,39 +27,39 @@ const member = fc.record({
   site: fc.string({ unit: 'grapheme', maxLength: 20 }),
 });
 
-test('a members value comes back as it was', (t) => {
+test('a membership value survives encoding and decoding', (t) => {
   fc.assert(
     fc.property(fc.array(member, { minLength: 1, maxLength: 9 }), fc.nat(), (list, based_on) => {
       const members = list.map((each, index) => ({ id: index + 1, ...each, role: index === 0 ? 'voter' : each.role }));
-      const roster = { based_on, next_id: members.length + 1, members };
-      const value = membersValue(NO_BALLOT, roster);
-      t.deepEqual(membershipOf(value), roster);
+      const membership = { based_on, next_id: members.length + 1, members };
+      const value = membersValue(NO_BALLOT, membership);
+      t.deepEqual(membershipOf(value), membership);
       t.true(isAcceptable(value));
       t.deepEqual(commandsOf(value), []);
     }),
   );
 });
 
-test('bytes that are no list of members are refused', (t) => {
-  const roster = { based_on: 0, next_id: 4, members: voters(1, 2, 3) };
-  const value = membersValue(NO_BALLOT, roster);
-  const unsound = [
+test('rejects malformed and invalid membership values', (t) => {
+  const membership = { based_on: 0, next_id: 4, members: voters(1, 2, 3) };
+  const value = membersValue(NO_BALLOT, membership);
+  const invalid = [
     value.subarray(0, value.length - 1),
     value.subarray(0, 20),
     Uint8Array.from([...value, 0]),
-    membersValue(NO_BALLOT, { ...roster, next_id: 3 }),
-    membersValue(NO_BALLOT, { ...roster, members: voters(1, 1) }),
-    membersValue(NO_BALLOT, { ...roster, members: [{ ...memberOf(1), role: 'learner' }] }),
-    membersValue(NO_BALLOT, { ...roster, members: [] }),
+    membersValue(NO_BALLOT, { ...membership, next_id: 3 }),
+    membersValue(NO_BALLOT, { ...membership, members: voters(1, 1) }),
+    membersValue(NO_BALLOT, { ...membership, members: [{ ...memberOf(1), role: 'learner' }] }),
+    membersValue(NO_BALLOT, { ...membership, members: [] }),
   ];
-  for (const bytes of unsound) {
+  for (const bytes of invalid) {
     t.false(isAcceptable(bytes));
     t.throws(() => membershipOf(bytes), { code: 'LOG_CORRUPT' });
   }
   t.is(membershipOf(valueAt(1, 'a')), null);
 });
 
-test('new members govern later instances, and no earlier one', (t) => {
+test('a new configuration takes effect exactly MEMBERS_DELAY instances later', (t) => {
   const members = replaced();
   const from = 10 + MEMBERS_DELAY;
   t.true(members.isQuorum(from - 1, among(1, 3)));
@@ -68,13 +68,13 @@ test('new members govern later instances, and no earlier one', (t) => {
   t.true(members.isQuorum(from, among(1, 4)));
 });
 
-test('until the new members govern, phase 1 and leases need a majority of the old and of the new ones', (t) => {
+test('phase 1 and leases need a majority of both configurations until the new one takes effect', (t) => {
   const members = replaced();
   t.false(members.isQuorumOfAll(20, among(1, 3)));
   t.false(members.isQuorumOfAll(20, among(1, 4)));
   t.true(members.isQuorumOfAll(20, among(1, 2)));
   t.true(members.isQuorumOfAll(20, among(1, 3, 4)));
-  t.true(members.isQuorumOfAll(9 + MEMBERS_DELAY, among(1, 4)), 'nothing is left for the old ones');
+  t.true(members.isQuorumOfAll(9 + MEMBERS_DELAY, among(1, 4)), 'the old configuration has no instances left');
   const times = new Map([
     [1, 50],
     [3, 40],
@@ -91,18 +91,18 @@ test('until the new members govern, phase 1 and leases need a majority of the ol
   );
 });
 
-test('a change that was made from other members than the present ones is void', (t) => {
+test('ignores a change that is not based on the current configuration', (t) => {
   const members = replaced();
-  const roster = { based_on: 0, next_id: 6, members: voters(1, 2, 5) };
-  t.false(members.learn(11, roster), 'two leaders, each with a change of its own');
-  t.false(members.learn(200, roster));
-  t.false(members.learn(11, { ...roster, based_on: 10 }), 'the one before does not govern yet');
+  const membership = { based_on: 0, next_id: 6, members: voters(1, 2, 5) };
+  t.false(members.learn(11, membership), 'two leaders, each with a change of its own');
+  t.false(members.learn(200, membership));
+  t.false(members.learn(11, { ...membership, based_on: 10 }), 'the previous change is not in effect yet');
   t.is(members.chosenAt(11), null);
-  t.true(members.learn(10 + MEMBERS_DELAY, { ...roster, based_on: 10 }));
+  t.true(members.learn(10 + MEMBERS_DELAY, { ...membership, based_on: 10 }));
   t.is(members.newest.chosen_at, 10 + MEMBERS_DELAY);
 });
 
-test('learners do not count, but are told', (t) => {
+test('learners receive messages but do not count towards a quorum', (t) => {
   const members = new Members(1, [founded([1, 2])]);
   members.learn(1, { based_on: 0, next_id: 4, members: [...voters(1, 2), { ...memberOf(3), role: 'learner' }] });
   t.false(members.isQuorum(100, among(1, 3)));
@@ -111,7 +111,7 @@ test('learners do not count, but are told', (t) => {
   t.deepEqual(members.voters, [1, 2]);
 });
 
-test('who is in no present or later list is excluded, unless its id is still to come', (t) => {
+test('an id is excluded if it was used and is in no current or later configuration', (t) => {
   const members = replaced();
   t.false(members.isExcluded(20, 3));
   t.true(members.isExcluded(9 + MEMBERS_DELAY, 3));
@@ -119,7 +119,7 @@ test('who is in no present or later list is excluded, unless its id is still to 
   t.false(members.isExcluded(9 + MEMBERS_DELAY, 5));
 });
 
-test('what governs nothing above the applied prefix is forgotten', (t) => {
+test('drops a configuration once all its instances are applied', (t) => {
   const members = replaced();
   members.forget(8 + MEMBERS_DELAY);
   t.is(members.list.length, 2);

@@ -1,4 +1,4 @@
-/** One protocol core of three, whose peers and disk are the test. */
+/** Helpers for unit tests of the Paxos core. */
 import { crc32 } from 'node:zlib';
 import { ballotFrom, NO_BALLOT } from '../../../src/ts/paxos/core/ballot.js';
 import { Group } from '../../../src/ts/paxos/core/group.js';
@@ -13,19 +13,21 @@ import {
   type Input,
   type LogWrite,
   type Message,
+  type MessageOf,
 } from '../../../src/ts/paxos/core/types.js';
 import { batchValue, commandsOf } from '../../../src/ts/paxos/core/value.js';
 
-/** A member without a role, as far as the core cares about it. */
+/** The member record for `id`, without a role. */
 export function memberOf(id: number): Omit<Member, 'role'> {
   return { id, birth: id.toString(16).padStart(16, '0'), host: '127.0.0.1', port: 5_000 + id, site: '' };
 }
 
-/** Voters from the beginning on. */
+/** An initial configuration in which all of `ids` are voters. */
 export function founded(ids: readonly number[]): Configuration {
   return initialConfiguration(ids.map((id) => ({ ...memberOf(id), role: 'voter' })));
 }
 
+/** The state of a replica that starts with an empty log, in a group of members 1, 2 and 3. */
 export const EMPTY: Restored = {
   promised: NO_BALLOT,
   longest_grant_ms: 0,
@@ -36,19 +38,18 @@ export const EMPTY: Restored = {
   retained_from: 1,
 };
 
-/** As it starts with an empty log, with these founders. */
+/** Like `EMPTY`, with `ids` as the initial members. */
 export function emptyOf(...ids: readonly number[]): Restored {
   return { ...EMPTY, configurations: [founded(ids)] };
 }
 
-/** Replica 1 of group 0. */
+/** The settings of member 1 in group 0. */
 export function configOf(options: Partial<CoreOptions>): GroupConfig {
   const all = { ...DEFAULT_CORE_OPTIONS, ...options };
   return { group: 0, self: 1, options: all, voting: true, checksum: crc32, seed: 7 };
 }
 
-type MessageOf<Type extends Message['type']> = Message & { type: Type };
-
+/** Drives the Paxos core of member 1 and records its effects. The test plays the peers, the disk and the clock. */
 export class Probe {
   readonly group: Group;
   readonly written: LogWrite[] = [];
@@ -56,15 +57,15 @@ export class Probe {
   readonly answered: number[] = [];
   readonly refused: string[] = [];
   readonly transfers: string[] = [];
-  /** Peers that were found to have applied something else. */
+  /** The reported checksum chain mismatches, as "PEER at INSTANCE". */
   readonly differences: string[] = [];
   /** Peers that need a snapshot. */
   readonly snapshots: number[] = [];
-  /** Changes of the members that were applied, learners in brackets. */
+  /** The applied membership changes, with learners in parentheses. */
   readonly members: string[] = [];
   #sent: { readonly to: number; readonly message: Message }[] = [];
   #appended = 0;
-  /** Just after the start: then no grant of an earlier life binds, unless `restored` says so. */
+  /** Starts at 1 ms, when the initial grant has expired unless `restored` has a `longest_grant_ms`. */
   now_ms = 1;
 
   constructor(options: Partial<CoreOptions> = {}, restored: Restored = EMPTY) {
@@ -85,7 +86,7 @@ export class Probe {
     this.step({ type: 'flush' });
   }
 
-  /** Lets time pass in ticks. */
+  /** Advances the clock in ticks of 20 ms. */
   pass(duration_ms: number): void {
     for (const until_ms = this.now_ms + duration_ms; this.now_ms < until_ms; ) {
       this.now_ms += 20;
@@ -93,7 +94,7 @@ export class Probe {
     }
   }
 
-  /** The disk is done with everything appended so far. */
+  /** Makes all appends durable. */
   sync(): void {
     while (this.#appended > 0) {
       const append = this.#appended;
@@ -102,28 +103,28 @@ export class Probe {
     }
   }
 
-  /** Messages of a type sent since the last call with it. */
+  /** Removes and returns the sent messages of one type. */
   take<Type extends Message['type']>(type: Type): MessageOf<Type>[] {
     const taken = this.#sent.flatMap(({ message }) => (isOf(message, type) ? [message] : []));
     this.#sent = this.#sent.filter(({ message }) => message.type !== type);
     return taken;
   }
 
-  /** To whom the fetches were sent since the last call. */
+  /** Removes the sent fetches and returns their recipients. */
   askedToFetch(): number[] {
     const asked = this.#sent.flatMap(({ to, message }) => (message.type === 'fetch' ? [to] : []));
     this.take('fetch');
     return asked;
   }
 
-  /** To whom heartbeats were sent since the last call. */
+  /** Removes the sent heartbeats and returns their recipients. */
   askedForLease(): number[] {
     const asked = this.#sent.flatMap(({ to, message }) => (message.type === 'heartbeat' ? [to] : []));
     this.take('heartbeat');
     return asked;
   }
 
-  /** Passes time until this replica stands for election; 2 gives its pre-vote. Returns the ballot that it prepares. */
+  /** Advances the clock until an election starts, and grants the pre-vote of member 2. Returns the prepared ballot. */
   prepare(): number {
     this.take('prepare');
     while (this.group.role === 'follower') this.pass(20);
@@ -131,11 +132,11 @@ export class Probe {
     this.receive(2, { type: 'pre_vote_reply', round, granted: true, promised: NO_BALLOT });
     this.sync();
     const ballot = this.take('prepare').at(-1)?.ballot;
-    if (ballot === undefined) throw new Error('it does not prepare');
+    if (ballot === undefined) throw new Error('no prepare was sent');
     return ballot;
   }
 
-  /** Makes it lead with the promise of 2. */
+  /** Makes the replica leader with a promise from member 2. Returns its ballot. */
   lead(entries: readonly AcceptedEntry[] = [], chosen_through = 0): number {
     const ballot = this.prepare();
     this.receive(2, { type: 'promise', ballot: ballotFrom(ballot), chosen_through, entries });
@@ -143,7 +144,7 @@ export class Probe {
     return ballot;
   }
 
-  /** 2 grants the lease for the newest heartbeat. */
+  /** Delivers member 2's grant for the newest heartbeat. */
   grant(): void {
     const heartbeat = this.take('heartbeat').at(-1);
     if (heartbeat === undefined) throw new Error('no heartbeat was sent');
@@ -184,7 +185,7 @@ export class Probe {
         this.transfers.push(`to ${effect.to}`);
         break;
       case 'gave_way':
-        this.transfers.push(`gave way to ${effect.to}, lacks ${effect.missing}`);
+        this.transfers.push(`stepped down for ${effect.to}, missing ${effect.missing}`);
         break;
       case 'differs':
         this.differences.push(`${effect.peer} at ${effect.instance}`);
@@ -205,6 +206,7 @@ function isOf<Type extends Message['type']>(message: Message, type: Type): messa
   return message.type === type;
 }
 
+/** The commands of a value, as strings. */
 export function textsOf(value: Uint8Array): string[] {
   return commandsOf(value).map(({ offset, length }) => Buffer.from(value.subarray(offset, offset + length)).toString());
 }
@@ -214,25 +216,28 @@ export function valueAt(ballot: number, text: string): Uint8Array {
   return batchValue(ballotFrom(ballot), [[Buffer.from(text)]]);
 }
 
+/** An entry with one command, proposed and accepted at `ballot`. */
 export function entryAt(instance: number, ballot: number, text: string): AcceptedEntry {
   return { instance, ballot: ballotFrom(ballot), value: valueAt(ballot, text) };
 }
 
+/** An accept message for a value with one command. */
 export function acceptAt(ballot: number, instance: number, text: string, chosen_through = 0): Message {
   return { type: 'accept', ballot: ballotFrom(ballot), instance, chosen_through, value: valueAt(ballot, text) };
 }
 
+/** A heartbeat that requests a lease of 400 ms. */
 export function heartbeatAt(ballot: number, chosen_through: number, sent_at_ms = 0): Message {
   const applied_through = chosen_through;
   return { type: 'heartbeat', ballot: ballotFrom(ballot), chosen_through, applied_through, sent_at_ms, lease_ms: 400 };
 }
 
-/** Grants the lease that a heartbeat asks for, and says nothing of the chain. */
+/** A reply that grants a heartbeat's lease and reports the empty checksum chain. */
 export function replyTo({ ballot, sent_at_ms }: Pick<MessageOf<'heartbeat'>, 'ballot' | 'sent_at_ms'>): Message {
   return { type: 'heartbeat_reply', ballot, sent_at_ms, granted: true, instance: 0, chain: 0 };
 }
 
-/** The ballot of round `round` of `replica`. */
+/** The ballot of member `replica` in `round`. */
 export function ballotOf(round: number, replica: number): number {
   return round * 65_536 + replica;
 }

@@ -1,7 +1,3 @@
-/**
- * Three protocol cores driven by hand: a scenario says what is delivered, lost, made durable and when time passes, and
- * everything that happens becomes a line of a readable trace.
- */
 import { crc32 } from 'node:zlib';
 import { PhxError } from '../../../src/ts/errors.js';
 import { Group } from '../../../src/ts/paxos/core/group.js';
@@ -14,12 +10,12 @@ import {
   type MembersChange,
   type Message,
 } from '../../../src/ts/paxos/core/types.js';
+import { textsOf } from './probe.js';
 import { ScriptNode } from './script_node.js';
 import {
   ballotText,
   changeText,
-  commandTexts,
-  isAbout,
+  concernsOnly,
   isNoop,
   membersText,
   messageText,
@@ -29,23 +25,27 @@ import {
 
 const PROPOSE_TIMEOUT_MS = 1_500;
 
-interface Flying {
+interface Envelope {
   readonly from: number;
   readonly to: number;
   readonly message: Message;
 }
 
+/**
+ * A scripted cluster, initially of three Paxos cores. The test decides which messages arrive, when writes become
+ * durable and when time passes. Each event adds a line to a readable trace.
+ */
 export class Script {
   readonly lines: string[] = [];
   readonly #options: CoreOptions;
   readonly #nodes: ScriptNode[] = [];
   #now_ms = 0;
-  #flying: Flying[] = [];
-  #lost: (flying: Flying) => boolean = () => false;
-  #held: (flying: Flying) => boolean = () => false;
-  readonly #waiting: Flying[] = [];
+  #in_flight: Envelope[] = [];
+  #lost: (envelope: Envelope) => boolean = () => false;
+  #held: (envelope: Envelope) => boolean = () => false;
+  readonly #waiting: Envelope[] = [];
   readonly #noops = new Set<number>();
-  #quiet = false;
+  #hide_noops = false;
   #snapshots_lost = false;
   readonly #heartbeats = new Map<number, Message>();
   readonly #replies = new Map<number, Message>();
@@ -53,7 +53,6 @@ export class Script {
   #proposals = 0;
 
   constructor(options: Partial<CoreOptions> = {}) {
-    // Without chance, the replica with the lowest number stands first.
     this.#options = { ...DEFAULT_CORE_OPTIONS, ...options };
     for (const id of [1, 2, 3]) this.join(id);
   }
@@ -62,7 +61,7 @@ export class Script {
     return `${this.lines.join('\n')}\n`;
   }
 
-  /** A heading in the trace. */
+  /** Adds a heading to the trace. */
   say(text: string): void {
     this.lines.push('', `# ${text}`);
   }
@@ -75,22 +74,22 @@ export class Script {
     return this.#node(id).group?.isMaster(this.#now_ms) === true;
   }
 
-  /** Messages for which `lost` holds never arrive, from now on. */
-  lose(lost: (flying: Flying) => boolean): void {
+  /** Drops all further messages that match `lost`. */
+  lose(lost: (envelope: Envelope) => boolean): void {
     this.#lost = lost;
   }
 
-  /** The network carries everything again. */
+  /** Stops dropping messages. */
   heal(): void {
     this.#lost = () => false;
   }
 
-  /** Nobody hears `id`, and it hears nobody. */
+  /** Drops all messages to and from `id`. */
   isolate(id: number): void {
     this.lose(({ from, to }) => from === id || to === id);
   }
 
-  /** What this replica appends stays pending until `syncDisk`. */
+  /** Keeps the appends of `id` pending until `syncDisk`. */
   holdDisk(id: number): void {
     this.#slow_disks.add(id);
   }
@@ -100,7 +99,7 @@ export class Script {
     this.settle();
   }
 
-  /** A replica with an empty disk starts; 1, 2 and 3 are the founders. */
+  /** Starts a replica with an empty disk. The initial members are 1, 2 and 3. */
   join(id: number): void {
     this.#nodes.push(new ScriptNode(id));
     this.start(id);
@@ -123,12 +122,12 @@ export class Script {
     this.#step(id, { type: 'voting', allowed });
   }
 
-  /** From now on nothing is said of the no-operations that lead to new members. */
+  /** Omits no-ops from the rest of the trace. A membership change produces dozens of them. */
   hideNoops(): void {
-    this.#quiet = true;
+    this.#hide_noops = true;
   }
 
-  /** The process stands still: it gets no time and no messages. */
+  /** Stalls the process: it gets no ticks, and messages to it are held. */
   pause(id: number): void {
     this.#line(`${id} is paused`);
     this.#node(id).paused = true;
@@ -136,29 +135,29 @@ export class Script {
   }
 
   resume(id: number): void {
-    this.#line(`${id} runs again`);
+    this.#line(`${id} resumes`);
     this.#node(id).paused = false;
     this.release();
   }
 
-  /** The machine slept: its clocks have run apart. */
+  /** Reports a clock jump, as after the machine was suspended. */
   jumpClock(id: number): void {
-    this.#line(`the clocks of ${id} ran apart`);
+    this.#line(`${id} detects a clock jump`);
     this.#step(id, { type: 'clock_jump' });
   }
 
-  /** The next start of `id` reads a wrong value, which nothing on its disk shows. */
-  misread(id: number, misreads: boolean): void {
-    this.#node(id).misreads = misreads;
+  /** Makes the next start of `id` read a corrupt value without noticing. */
+  corrupt(id: number): void {
+    this.#node(id).corrupt = true;
   }
 
-  /** Keeps the state of `id`, and deletes its log below. */
+  /** Takes a checkpoint on `id` and trims its log. */
   checkpoint(id: number): void {
     const node = this.#node(id);
     const { group } = node;
     if (group === null) throw new Error(`${id} is down`);
     const { applied_through: through, chain, configurations } = group;
-    this.#line(`${id} keeps its state through ${through} and deletes the log below`);
+    this.#line(`${id} takes a checkpoint through ${through} and trims its log`);
     node.rebase({
       snapshot: { through, chain, configurations, retained_from: through + 1 },
       applied: [...node.applied],
@@ -166,12 +165,12 @@ export class Script {
     this.#step(id, { type: 'retained', from: through + 1 });
   }
 
-  /** Snapshots never arrive, or do again. */
+  /** Sets whether snapshot transfers fail. */
   loseSnapshots(lost: boolean): void {
     this.#snapshots_lost = lost;
   }
 
-  /** The disk of `id` is lost. */
+  /** Erases the disk of `id`, which then may not vote. */
   wipe(id: number): void {
     this.#line(`the disk of ${id} is lost`);
     const empty = new ScriptNode(id);
@@ -184,7 +183,7 @@ export class Script {
     this.#line(`${id} crashes; ${node.pending.length} appends are lost`);
     node.group = null;
     node.pending = [];
-    this.#flying = this.#flying.filter(({ to }) => to !== id);
+    this.#in_flight = this.#in_flight.filter(({ to }) => to !== id);
   }
 
   start(id: number): void {
@@ -207,18 +206,18 @@ export class Script {
         bytes: bytes.length,
         deadline_ms: this.#now_ms + PROPOSE_TIMEOUT_MS,
       };
-      this.#line(`${id} is asked for "${text}" (proposal ${proposal.id})`);
+      this.#line(`${id} is asked to propose "${text}" (proposal ${proposal.id})`);
       this.#step(id, { type: 'propose', proposal });
     }
     this.#step(id, { type: 'flush' });
   }
 
   transfer(id: number, to: number | null): void {
-    this.#line(`${id} is asked to hand over${to === null ? '' : ` to ${to}`}`);
+    this.#line(`${id} is asked to transfer the leadership${to === null ? '' : ` to ${to}`}`);
     this.#step(id, { type: 'transfer', to });
   }
 
-  /** Lets time pass in ticks of 20 ms; after each, everything that can happen happens. */
+  /** Advances the clock in ticks of 20 ms, and calls `settle` after each. */
   pass(duration_ms: number): void {
     for (const until_ms = this.#now_ms + duration_ms; this.#now_ms < until_ms; ) {
       this.#now_ms += 20;
@@ -227,10 +226,10 @@ export class Script {
     }
   }
 
-  /** Hands a message to a replica as if a peer had sent it. */
-  deliver(from: number, to: number, message: Message, certainly = false): void {
-    if (certainly) this.#arrive({ from, to, message });
-    else this.#flying.push({ from, to, message });
+  /** Injects a message from a peer. With `immediately`, it bypasses the queue and the `lose` and `hold` filters. */
+  deliver(from: number, to: number, message: Message, immediately = false): void {
+    if (immediately) this.#arrive({ from, to, message });
+    else this.#in_flight.push({ from, to, message });
     this.settle();
   }
 
@@ -241,40 +240,40 @@ export class Script {
     return heartbeat;
   }
 
-  /** The newest answer to a heartbeat that `id` sent. */
+  /** The newest heartbeat reply that `id` sent. */
   lastReply(id: number): Message {
     const reply = this.#replies.get(id);
     if (reply === undefined) throw new Error(`${id} has answered no heartbeat`);
     return reply;
   }
 
-  /** Messages for which `held` holds wait until `release`. */
-  hold(held: (flying: Flying) => boolean): void {
+  /** Delays the messages that match `held` until `release`. */
+  hold(held: (envelope: Envelope) => boolean): void {
     this.#held = held;
   }
 
   release(): void {
     this.#held = () => false;
-    this.#flying.push(...this.#waiting.splice(0));
+    this.#in_flight.push(...this.#waiting.splice(0));
   }
 
-  /** Delivers and syncs until nothing is left to happen. */
+  /** Delivers messages and syncs disks until the cluster is idle. */
   settle(): void {
     for (;;) {
-      const flying = this.#flying.shift();
-      if (flying !== undefined) {
-        if (this.#lost(flying)) continue;
-        if (this.#held(flying)) this.#waiting.push(flying);
-        else this.#arrive(flying);
+      const envelope = this.#in_flight.shift();
+      if (envelope !== undefined) {
+        if (this.#lost(envelope)) continue;
+        if (this.#held(envelope)) this.#waiting.push(envelope);
+        else this.#arrive(envelope);
         continue;
       }
       if (!this.#syncOne()) return;
     }
   }
 
-  #arrive({ from, to, message }: Flying): void {
+  #arrive({ from, to, message }: Envelope): void {
     const beat = message.type === 'heartbeat' || message.type === 'heartbeat_reply';
-    if (!beat && !(this.#quiet && isAbout(message, this.#noops))) {
+    if (!beat && !(this.#hide_noops && concernsOnly(message, this.#noops))) {
       this.#line(`${from} → ${to}  ${messageText(message)}`);
     }
     this.#step(to, { type: 'message', from, message });
@@ -301,7 +300,7 @@ export class Script {
     for (const effect of effects) this.#perform(this.#node(id), effect);
   }
 
-  /** A replica that finds out that it has applied something wrong stops. */
+  /** Runs one step and returns its effects. A `PhxError`, such as LOG_DIVERGED, stops the replica. */
   #effects(id: number, group: Group, input: Input): Effect[] {
     try {
       return group.step(this.#now_ms, input);
@@ -318,7 +317,7 @@ export class Script {
       case 'send':
         if (effect.message.type === 'heartbeat_reply') this.#replies.set(node.id, effect.message);
         if (effect.message.type === 'heartbeat') this.#heartbeats.set(node.id, effect.message);
-        this.#flying.push({ from: node.id, to: effect.to, message: effect.message });
+        this.#in_flight.push({ from: node.id, to: effect.to, message: effect.message });
         break;
       case 'append':
         node.pending.push(effect);
@@ -329,9 +328,9 @@ export class Script {
         }
         break;
       case 'apply': {
-        const commands = commandTexts(effect.value);
+        const commands = textsOf(effect.value);
         node.applied.push(...commands);
-        const answers = effect.proposals === null ? '' : `, answers proposal ${effect.proposals.join(', ')}`;
+        const answers = effect.proposals === null ? '' : `, acknowledges proposal ${effect.proposals.join(', ')}`;
         if (!this.#hides(effect.instance))
           this.#line(`${node.id} applies ${effect.instance} ${valueText(effect.value)}${answers}`);
         break;
@@ -340,27 +339,27 @@ export class Script {
         this.#line(`${node.id} refuses proposal ${effect.proposal}: ${effect.reason}`);
         break;
       case 'members': {
-        const asked = effect.proposal === null ? '' : `, answers proposal ${effect.proposal}`;
+        const asked = effect.proposal === null ? '' : `, acknowledges proposal ${effect.proposal}`;
         this.#line(`${node.id} learns of members ${membersText(effect.configuration)}${asked}`);
         break;
       }
       case 'removed':
-        this.#line(`${node.id} is a member no more`);
+        this.#line(`${node.id} learns that it was removed`);
         break;
       case 'serve_snapshot':
         this.#sendSnapshot(node, effect.to);
         break;
       case 'transferred':
-        this.#line(`${node.id} has handed over to ${effect.to}`);
+        this.#line(`${node.id} has transferred the leadership to ${effect.to}`);
         break;
       case 'gave_way':
-        this.#line(`${node.id} gives way: ${effect.to} holds ${effect.missing} values that it lacks`);
+        this.#line(`${node.id} steps down for ${effect.to}, missing ${effect.missing} chosen values`);
         break;
       case 'differs':
         this.#line(`${node.id} finds that ${effect.peer} differs at ${effect.instance}`);
         break;
       case 'transfer_refused':
-        this.#line(`${node.id} does not hand over: ${effect.reason}`);
+        this.#line(`${node.id} does not transfer the leadership: ${effect.reason}`);
         break;
       case 'serve_fetch': {
         const entries: AcceptedEntry[] = [];
@@ -368,21 +367,21 @@ export class Script {
           const entry = node.disk.get(`entry ${instance}`);
           if (entry?.type === 'entry') entries.push(entry);
         }
-        this.#flying.push({ from: node.id, to: effect.to, message: { type: 'learn', entries } });
+        this.#in_flight.push({ from: node.id, to: effect.to, message: { type: 'learn', entries } });
         break;
       }
     }
   }
 
   #hides(instance: number): boolean {
-    return this.#quiet && this.#noops.has(instance);
+    return this.#hide_noops && this.#noops.has(instance);
   }
 
-  /** The whole of it, at once; nothing of it if what is on its way from one to the other is lost. */
+  /** Transfers a snapshot in a single step, or nothing if `loseSnapshots` is set. */
   #sendSnapshot(from: ScriptNode, to: number): void {
     const { snapshot, applied } = from.base;
     if (this.#snapshots_lost) {
-      this.#line(`${from.id} → ${to}  snapshot through ${snapshot.through}, cut off in the middle`);
+      this.#line(`${from.id} → ${to}  snapshot through ${snapshot.through}, interrupted`);
       return;
     }
     this.#line(`${from.id} → ${to}  snapshot through ${snapshot.through}`);

@@ -1,4 +1,3 @@
-/** A replica of a script, and what its disk gives back. */
 import { crc32 } from 'node:zlib';
 import { NO_BALLOT } from '../../../src/ts/paxos/core/ballot.js';
 import type { Group } from '../../../src/ts/paxos/core/group.js';
@@ -6,16 +5,16 @@ import { Members } from '../../../src/ts/paxos/core/members.js';
 import type { Restored } from '../../../src/ts/paxos/core/state.js';
 import type { LogWrite, Snapshot } from '../../../src/ts/paxos/core/types.js';
 import { membershipOf } from '../../../src/ts/paxos/core/value.js';
-import { founded } from './probe.js';
-import { commandTexts } from './script_text.js';
+import { founded, textsOf } from './probe.js';
 
+/** One replica of a `Script`: its Paxos core and its in-memory disk. */
 export class ScriptNode {
   readonly id: number;
   group: Group | null = null;
   /** Appends that are not durable yet. */
   pending: { readonly append: number; readonly writes: readonly LogWrite[] }[] = [];
   readonly disk = new Map<string, LogWrite>();
-  /** The state at the beginning of the log, and what had been applied then. */
+  /** The checkpoint at the start of the log, and the commands that it includes. */
   base: { readonly snapshot: Snapshot; readonly applied: readonly string[] } = {
     snapshot: { through: 0, chain: 0, configurations: [founded([1, 2, 3])], retained_from: 1 },
     applied: [],
@@ -23,8 +22,8 @@ export class ScriptNode {
   readonly applied: string[] = [];
   voting = true;
   paused = false;
-  /** The next start reads a value wrongly. */
-  misreads = false;
+  /** Whether a start reads a corrupt value. */
+  corrupt = false;
 
   constructor(id: number) {
     this.id = id;
@@ -39,7 +38,7 @@ export class ScriptNode {
     this.pending = [];
   }
 
-  /** Begins the log anew, with the own state or another's. */
+  /** Installs a checkpoint, local or from a peer, and deletes the entries that it covers. */
   rebase(base: ScriptNode['base']): void {
     this.base = base;
     for (const [key, write] of this.disk) {
@@ -47,7 +46,7 @@ export class ScriptNode {
     }
   }
 
-  /** Reads the disk: what is known to be chosen is applied. */
+  /** Recovers the state for a restart, and applies the values that the log shows to be chosen. */
   restore(): Restored {
     const promise = this.disk.get('promise');
     const grant = this.disk.get('longest_grant');
@@ -59,10 +58,10 @@ export class ScriptNode {
     let { through, chain } = snapshot;
     for (let entry = this.disk.get(`entry ${through + 1}`); entry?.type === 'entry' && through < known_through; ) {
       through += 1;
-      this.applied.push(...commandTexts(entry.value));
+      this.applied.push(...textsOf(entry.value));
       chain = crc32(entry.value, chain);
-      const roster = membershipOf(entry.value);
-      if (roster !== null) members.learn(through, roster);
+      const membership = membershipOf(entry.value);
+      if (membership !== null) members.learn(through, membership);
       members.forget(through);
       entry = this.disk.get(`entry ${through + 1}`);
     }
@@ -70,7 +69,7 @@ export class ScriptNode {
       promised: promise?.type === 'promise' ? promise.ballot : NO_BALLOT,
       longest_grant_ms: grant?.type === 'longest_grant' ? grant.lease_ms : 0,
       chosen_through: through,
-      chain: this.misreads ? (chain ^ 1) >>> 0 : chain,
+      chain: this.corrupt ? (chain ^ 1) >>> 0 : chain,
       configurations: members.list,
       entries: entries.filter(({ instance }) => instance > through),
       retained_from: snapshot.through + 1,

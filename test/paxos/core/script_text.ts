@@ -1,48 +1,49 @@
-/** What happens in a script, as people speak of it. */
-import { replicaOf } from '../../../src/ts/paxos/core/ballot.js';
+/** Formats messages, log writes and values for the text traces. */
+import { type Ballot, replicaOf, roundOf } from '../../../src/ts/paxos/core/ballot.js';
 import type { Configuration } from '../../../src/ts/paxos/core/members.js';
 import type { AcceptedEntry, LogWrite, MembersChange, Message } from '../../../src/ts/paxos/core/types.js';
 import { commandsOf, membershipOf } from '../../../src/ts/paxos/core/value.js';
+import { textsOf } from './probe.js';
 
-/** Learners in brackets. */
+/** Formats a configuration, with learners in parentheses. */
 export function membersText({ members, from }: Configuration): string {
   const names = members.map(({ id, role }) => (role === 'voter' ? `${id}` : `(${id})`));
   return `${names.join(' ')}, from ${from} on`;
 }
 
+/** Formats a membership change. */
 export function changeText(change: MembersChange): string {
   switch (change.type) {
     case 'add_learner':
       return `add learner ${change.member.id}`;
     case 'replace':
-      return `replace ${change.id} by ${change.by.id}`;
+      return `replace ${change.id} with ${change.by.id}`;
     default:
       return `${change.type} ${change.id}`;
   }
 }
 
-/** Round and replica, as people speak of ballots. */
-export function ballotText(ballot: number & { readonly __brand: 'Ballot' }): string {
-  return `${Math.floor(ballot / 65_536)}.${replicaOf(ballot)}`;
+/** Formats a ballot as ROUND.MEMBER. */
+export function ballotText(ballot: Ballot): string {
+  return `${roundOf(ballot)}.${replicaOf(ballot)}`;
 }
 
-export function commandTexts(value: Uint8Array): string[] {
-  return commandsOf(value).map(({ offset, length }) => Buffer.from(value.subarray(offset, offset + length)).toString());
-}
-
+/** Formats a value: its commands, its members, or "no-op". */
 export function valueText(value: Uint8Array): string {
-  const roster = membershipOf(value);
-  if (roster !== null) return `members ${roster.members.map(({ id }) => id).join(' ')}`;
-  const texts = commandTexts(value);
+  const membership = membershipOf(value);
+  if (membership !== null) return `members ${membership.members.map(({ id }) => id).join(' ')}`;
+  const texts = textsOf(value);
   return texts.length === 0 ? 'no-op' : `"${texts.join('", "')}"`;
 }
 
+/** Formats a log write. */
 export function writeText(write: LogWrite): string {
   if (write.type === 'promise') return `promise ${ballotText(write.ballot)}`;
   if (write.type === 'longest_grant') return `longest grant ${write.lease_ms} ms`;
   return `${write.instance} at ${ballotText(write.ballot)} ${valueText(write.value)}`;
 }
 
+/** Formats a message. */
 export function messageText(message: Message): string {
   switch (message.type) {
     case 'pre_vote':
@@ -78,7 +79,7 @@ export function messageText(message: Message): string {
   }
 }
 
-/** 1, 2, 3, 7 as "1 to 3, 7". */
+/** Formats 1, 2, 3, 7 as "1 to 3, 7". */
 function rangesText(instances: readonly number[]): string {
   const texts: string[] = [];
   let first: number | null = null;
@@ -91,7 +92,7 @@ function rangesText(instances: readonly number[]): string {
   return texts.join(', ');
 }
 
-/** The values, no-operations in a row as one. */
+/** Formats fetched values, and collapses consecutive no-ops into a range. */
 function learnedText(entries: readonly AcceptedEntry[]): string {
   const texts: string[] = [];
   let first = 0;
@@ -105,12 +106,13 @@ function learnedText(entries: readonly AcceptedEntry[]): string {
   return texts.join(', ');
 }
 
-/** Instances at which the message carries, or tells of, a no-operation that leads to new members. */
-export function isAbout(message: Message, noops: ReadonlySet<number>): boolean {
+/** Whether `message` is an accept or an acceptance that concerns only instances in `noops`. */
+export function concernsOnly(message: Message, noops: ReadonlySet<number>): boolean {
   if (message.type === 'accept') return noops.has(message.instance);
   return message.type === 'accepted' && message.instances.every((instance) => noops.has(instance));
 }
 
+/** Whether a value has neither commands nor members. */
 export function isNoop(value: Uint8Array): boolean {
   return membershipOf(value) === null && commandsOf(value).length === 0;
 }

@@ -1,5 +1,5 @@
-// Goal: a majority finds a leader however long its disks take for a write.
-// Method: two of three replicas, whose leader is gone, over a simulated clock: a message takes 1 ms, a write as long as the test says.
+// Checks that a majority elects a leader even on slow disks. Two of three replicas run on a simulated clock. A message
+// takes 1 ms, and each test sets the duration of a write.
 import test from 'ava';
 import { Group } from '../../../src/ts/paxos/core/group.js';
 import type { Input } from '../../../src/ts/paxos/core/types.js';
@@ -13,8 +13,8 @@ class Pair {
   now_ms = 0;
   readonly #groups: ReadonlyMap<number, Group>;
   readonly #sync_ms: number;
-  #coming: { readonly at_ms: number; readonly run: () => void }[] = [];
-  /** By replica: appends that a write under way does not hold. */
+  #scheduled: { readonly at_ms: number; readonly run: () => void }[] = [];
+  /** The newest append of each replica that no write in flight covers. */
   readonly #waiting = new Map<number, number>();
   readonly #writing = new Set<number>();
 
@@ -23,11 +23,11 @@ class Pair {
     this.#groups = new Map([1, 2].map((self) => [self, new Group({ ...configOf({}), self, seed }, EMPTY, 0)]));
   }
 
-  /** When one of the two serves as master; null: not within the limit. */
+  /** Runs until one of the two replicas is master. Returns that time, or null after LIMIT_MS. */
   electedAt(): number | null {
     for (; this.now_ms < LIMIT_MS; this.now_ms += 1) {
-      const due = this.#coming.filter(({ at_ms }) => at_ms <= this.now_ms);
-      this.#coming = this.#coming.filter(({ at_ms }) => at_ms > this.now_ms);
+      const due = this.#scheduled.filter(({ at_ms }) => at_ms <= this.now_ms);
+      this.#scheduled = this.#scheduled.filter(({ at_ms }) => at_ms > this.now_ms);
       for (const { run } of due) run();
       if (this.now_ms % TICK_MS === 0) for (const id of this.#groups.keys()) this.#step(id, { type: 'tick' });
       if ([...this.#groups.values()].some((group) => group.isMaster(this.now_ms))) return this.now_ms;
@@ -60,12 +60,12 @@ class Pair {
   }
 
   #after(wait_ms: number, run: () => void): void {
-    this.#coming.push({ at_ms: this.now_ms + wait_ms, run });
+    this.#scheduled.push({ at_ms: this.now_ms + wait_ms, run });
   }
 }
 
 for (const sync_ms of [1, 70, 200, 600]) {
-  test(`a leader is found where a write takes ${sync_ms} ms`, (t) => {
+  test(`elects a leader when a write takes ${sync_ms} ms`, (t) => {
     for (let seed = 1; seed <= 30; seed += 1) t.not(new Pair(sync_ms, seed).electedAt(), null, `seed ${seed}`);
   });
 }

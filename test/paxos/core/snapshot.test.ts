@@ -4,7 +4,7 @@ import { acceptAt, ballotOf, EMPTY, founded, Probe } from './probe.js';
 const next = ballotOf(1, 3);
 const snapshot = { through: 100, chain: 77, configurations: [founded([1, 2, 3])], retained_from: 101 };
 
-test('a fetch of what the log does not hold any more asks for a snapshot', (t) => {
+test('answers a fetch of trimmed instances with a snapshot', (t) => {
   const probe = new Probe({}, { ...EMPTY, chosen_through: 20, retained_from: 11 });
   probe.receive(2, { type: 'fetch', from: 10, through: 20 });
   t.deepEqual(probe.snapshots, [2]);
@@ -16,7 +16,7 @@ test('a fetch of what the log does not hold any more asks for a snapshot', (t) =
   t.deepEqual(probe.take('learn'), []);
 });
 
-test('a snapshot takes the place of everything below its end, what is above is applied after it', (t) => {
+test('a snapshot replaces the entries that it covers, and later entries are applied after it', (t) => {
   const probe = new Probe();
   probe.receive(2, acceptAt(ballotOf(1, 2), 1, 'old'));
   probe.receive(3, acceptAt(next, 101, 'above', 101));
@@ -25,16 +25,16 @@ test('a snapshot takes the place of everything below its end, what is above is a
   t.is(probe.group.applied_through, 101);
   t.deepEqual(probe.applied, [{ instance: 101, texts: ['above'] }]);
   probe.receive(3, { type: 'fetch', from: 100, through: 101 });
-  t.deepEqual(probe.snapshots, [3], 'its own log begins above');
+  t.deepEqual(probe.snapshots, [3], 'the local log begins after the snapshot');
 });
 
-test('a snapshot of what was applied already changes nothing', (t) => {
+test('ignores a snapshot of instances that are already applied', (t) => {
   const probe = new Probe({}, { ...EMPTY, chosen_through: 100 });
   probe.step({ type: 'snapshot_installed', snapshot });
   t.is(probe.group.chain, 0);
 });
 
-test('a snapshot may end between what is applied and what is known to be chosen', (t) => {
+test('a snapshot may end between the applied index and the commit index', (t) => {
   const probe = new Probe();
   for (const instance of [1, 2, 3]) probe.receive(3, acceptAt(next, instance, `${instance}`, instance));
   t.is(probe.group.chosen_through, 3);
@@ -44,21 +44,22 @@ test('a snapshot may end between what is applied and what is known to be chosen'
   t.deepEqual(probe.applied, [{ instance: 3, texts: ['3'] }]);
 });
 
-test('of what a leader proposed below a snapshot nobody knows the outcome, and it leads no more', (t) => {
+test('a leader steps down and times out its proposals when a snapshot covers them', (t) => {
   const probe = new Probe();
   probe.lead();
   probe.propose(1, 'a');
   probe.step({ type: 'snapshot_installed', snapshot });
   t.deepEqual(probe.refused, ['1 PROPOSE_TIMEOUT']);
-  // What is in it others may have chosen under a higher ballot: a claim at the own one would cover this leader's values.
+  // A higher ballot may have chosen other values. This leader's commit index would make followers apply its own
+  // instead.
   t.is(probe.group.role, 'follower');
 });
 
-test('the members come with the snapshot', (t) => {
+test('a snapshot installs its configuration', (t) => {
   const probe = new Probe();
   const configuration = { ...founded([2, 3, 4]), chosen_at: 30, from: 94 };
   probe.step({ type: 'snapshot_installed', snapshot: { ...snapshot, configurations: [configuration] } });
   t.deepEqual(probe.group.configurations, [configuration]);
   probe.pass(3_000);
-  t.is(probe.group.role, 'follower', 'it is no member any more');
+  t.is(probe.group.role, 'follower', 'it is not in the new configuration');
 });

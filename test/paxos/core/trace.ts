@@ -1,4 +1,4 @@
-/** What the scenarios have in common. */
+/** Helpers shared by the trace tests. */
 import { readFileSync, writeFileSync } from 'node:fs';
 import { resolve } from 'node:path';
 import type { ExecutionContext } from 'ava';
@@ -6,14 +6,14 @@ import { Script } from './script.js';
 
 const REWRITE = process.env['PHXQUEUE_REWRITE'] === '1';
 
-/** Compares with the text that is kept, or writes it anew. */
+/** Compares the script's trace with the stored one. With PHXQUEUE_REWRITE=1 it overwrites the stored one first. */
 export function compare(t: ExecutionContext, name: string, script: Script): void {
   const path = resolve('test/paxos/traces', `${name}.txt`);
   if (REWRITE) writeFileSync(path, script.text);
   t.deepEqual(script.text.split('\n'), readFileSync(path, 'utf8').split('\n'));
 }
 
-/** Replica 1 leads: the others stay silent until it is elected. */
+/** A script in which replica 1 has been elected. The others' pre-votes are dropped until then. */
 export function led(): Script {
   const script = new Script();
   script.lose(({ from, message }) => from !== 1 && message.type === 'pre_vote');

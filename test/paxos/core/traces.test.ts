@@ -1,34 +1,37 @@
-/** Scenarios of the protocol as readable text; `npm run traces` writes them anew, and the difference is reviewed. */
+/**
+ * Protocol scenarios, compared with the text traces in test/paxos/traces. `npm run traces` rewrites those; review the
+ * diff.
+ */
 import test from 'ava';
 import { Script } from './script.js';
 import { compare, led } from './trace.js';
 
-test('election and one proposal', (t) => {
+test('elects a leader, which accepts a proposal that a follower refuses', (t) => {
   const script = led();
   t.true(script.isMaster(1));
   script.say('a proposal at the leader');
   script.propose(1, 'a');
   script.settle();
   t.deepEqual(script.applied(1), ['a']);
-  script.say('a proposal elsewhere');
+  script.say('a proposal at a follower');
   script.propose(2, 'b');
   script.settle();
   compare(t, 'election', script);
 });
 
-test('instances are pipelined, and what waits is batched', (t) => {
+test('pipelines instances, and batches proposals while the window is full', (t) => {
   const script = new Script({ window_max: 2 });
   script.lose(({ from, message }) => from !== 1 && message.type === 'pre_vote');
   script.pass(120);
   script.heal();
-  script.say('five proposals, room for two instances');
+  script.say('five proposals, a window of two instances');
   for (const text of ['a', 'b', 'c', 'd', 'e']) script.propose(1, text);
   script.settle();
   t.deepEqual(script.applied(1), ['a', 'b', 'c', 'd', 'e']);
   compare(t, 'pipeline', script);
 });
 
-test('nothing is accepted before it is on disk', (t) => {
+test('neither counts nor applies a value before it is durable', (t) => {
   const script = led();
   script.say('the disks of 1 and 2 hang');
   script.holdDisk(1);
@@ -36,7 +39,7 @@ test('nothing is accepted before it is on disk', (t) => {
   script.propose(1, 'a');
   script.settle();
   t.deepEqual(script.applied(1), []);
-  script.say('the disk of 2 wakes up: chosen by 2 and 3, applied at 1 only when its own disk is done');
+  script.say('the disk of 2 recovers: 2 and 3 choose the value, but 1 applies it only after its own write');
   script.syncDisk(2);
   t.deepEqual(script.applied(1), []);
   script.syncDisk(1);
@@ -46,7 +49,7 @@ test('nothing is accepted before it is on disk', (t) => {
 
 test('a value that one acceptor holds when the leader dies is chosen by the next leader', (t) => {
   const script = led();
-  script.say('only 2 hears of "a", and nobody hears of it from 2');
+  script.say('only 2 receives "a", and its acceptance is lost');
   script.lose(({ from, to, message }) => message.type === 'accept' && from === 1 && to === 3);
   script.holdDisk(1);
   script.lose(({ from, to }) => (from === 1 && to === 3) || (from === 2 && to === 1));
@@ -61,9 +64,9 @@ test('a value that one acceptor holds when the leader dies is chosen by the next
   compare(t, 'half_accepted', script);
 });
 
-test('a value that nobody else holds is not invented, and its place is used again', (t) => {
+test('discards a value that only the old leader accepted, and reuses its instance', (t) => {
   const script = led();
-  script.say('nobody hears of "lost"');
+  script.say('no peer receives "lost"');
   script.isolate(1);
   script.propose(1, 'lost');
   script.settle();
@@ -80,7 +83,7 @@ test('a value that nobody else holds is not invented, and its place is used agai
   compare(t, 'lost_value', script);
 });
 
-test('a replica that was away fetches what it missed', (t) => {
+test('a replica that was cut off fetches the values that it missed', (t) => {
   const script = led();
   script.isolate(3);
   script.propose(1, 'a');
@@ -111,7 +114,7 @@ test('a leader that is cut off stops serving before another one starts', (t) => 
 
 test('a restarted replica waits for the lease that it may have granted', (t) => {
   const script = led();
-  script.say('1 and 2 crash; 2 is back at once, and must not elect 3 while the grant to 1 may run');
+  script.say('1 and 2 crash; 2 is back at once, and must not elect 3 while its grant to 1 may be valid');
   script.crash(1);
   script.crash(2);
   script.start(2);
@@ -122,7 +125,7 @@ test('a restarted replica waits for the lease that it may have granted', (t) => 
   compare(t, 'restart_grant', script);
 });
 
-test('everything acknowledged is there after all crash at once', (t) => {
+test('acknowledged values survive a crash of all replicas', (t) => {
   const script = led();
   script.propose(1, 'a', 'b');
   script.settle();
@@ -133,17 +136,17 @@ test('everything acknowledged is there after all crash at once', (t) => {
   compare(t, 'power_cut', script);
 });
 
-test('the leadership is handed over while nothing happens', (t) => {
+test('transfers the leadership of an idle group', (t) => {
   const script = led();
-  script.say('1 is asked to hand over');
+  script.say('1 transfers the leadership to 2');
   script.transfer(1, 2);
   script.settle();
   t.false(script.isMaster(1));
   t.true(script.isMaster(2));
-  compare(t, 'hand_over_idle', script);
+  compare(t, 'transfer_idle', script);
 });
 
-test('the leadership is handed over under load: what is in flight is finished, what waits is refused', (t) => {
+test('a leadership transfer finishes the instances in flight and refuses queued proposals', (t) => {
   const script = led();
   script.propose(1, 'a');
   script.transfer(1, null);
@@ -154,23 +157,23 @@ test('the leadership is handed over under load: what is in flight is finished, w
   script.settle();
   script.pass(100);
   for (const id of [1, 2, 3]) t.deepEqual(script.applied(id), ['a', 'b']);
-  compare(t, 'hand_over_loaded', script);
+  compare(t, 'transfer_loaded', script);
 });
 
-test('the target of a hand-over dies: the others elect one of themselves', (t) => {
+test('the others elect a leader if the target of a transfer dies', (t) => {
   const script = led();
   script.lose(({ message }) => message.type === 'take_over');
   script.transfer(1, 2);
   script.settle();
   script.crash(2);
   script.heal();
-  script.say('2 is dead, and never heard that it should lead');
+  script.say('2 is dead and never received take_over');
   script.pass(900);
   t.true(script.isMaster(1) || script.isMaster(3));
-  compare(t, 'hand_over_target_dies', script);
+  compare(t, 'transfer_target_dies', script);
 });
 
-test('the target of a hand-over lags: the leader stays', (t) => {
+test('the leader keeps leading if the target of a transfer lags', (t) => {
   const script = led();
   script.lose(({ to, message }) => to === 2 && message.type !== 'heartbeat');
   script.propose(1, 'a');
@@ -180,10 +183,10 @@ test('the target of a hand-over lags: the leader stays', (t) => {
   script.pass(440);
   t.true(script.isMaster(1));
   t.deepEqual(script.applied(1), ['a', 'b']);
-  compare(t, 'hand_over_target_lags', script);
+  compare(t, 'transfer_target_lags', script);
 });
 
-test('a heartbeat that comes after the release costs time, not safety', (t) => {
+test('a heartbeat that arrives after the release never causes two masters', (t) => {
   const script = led();
   script.say('3 gets the last heartbeat of 1 once more, after the release');
   const heartbeat = script.lastHeartbeat(1);

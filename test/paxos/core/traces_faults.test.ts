@@ -1,34 +1,36 @@
-/** Faults of disks and clocks as readable text; `npm run traces` writes them anew. */
+/**
+ * Disk, clock and network faults, compared with the text traces in test/paxos/traces. `npm run traces` rewrites those.
+ */
 import test from 'ava';
 import { memberOf } from './probe.js';
 import { Script } from './script.js';
 import { compare, led } from './trace.js';
 
-test('a follower that reads a wrong value from its disk stops', (t) => {
+test('a follower that reads a corrupt value from its disk stops', (t) => {
   const script = led();
   script.propose(1, 'a');
   script.pass(100);
   script.propose(1, 'b');
   script.pass(100);
   script.crash(3);
-  script.misread(3, true);
+  script.corrupt(3);
   script.start(3);
-  script.say('3 has read a wrong value');
+  script.say('3 has read a corrupt value');
   script.pass(600);
   t.is(script.role(3), 'dead');
   t.true(script.isMaster(1));
   compare(t, 'follower_diverges', script);
 });
 
-test('a leader that has applied something else than a majority stops, and the others go on', (t) => {
+test('a leader that diverges from the majority stops, and the others elect a new one', (t) => {
   const script = led();
   script.propose(1, 'a');
   script.pass(100);
   script.propose(1, 'b');
   script.pass(100);
-  script.say('1 reads a wrong value, and is elected again');
+  script.say('1 reads a corrupt value, and is elected again');
   for (const id of [1, 2, 3]) script.crash(id);
-  script.misread(1, true);
+  script.corrupt(1);
   for (const id of [1, 2, 3]) script.start(id);
   script.lose(({ from, message }) => from !== 1 && message.type === 'pre_vote');
   script.pass(800);
@@ -39,7 +41,7 @@ test('a leader that has applied something else than a majority stops, and the ot
   compare(t, 'leader_diverges', script);
 });
 
-test('after a checkpoint was learned the replica goes on without a restart', (t) => {
+test("a replica resumes from a peer's snapshot without a restart", (t) => {
   const script = led();
   script.isolate(3);
   for (const text of ['a', 'b', 'c']) script.propose(1, text);
@@ -47,7 +49,7 @@ test('after a checkpoint was learned the replica goes on without a restart', (t)
   for (const id of [1, 2]) script.checkpoint(id);
   script.propose(1, 'd');
   script.pass(100);
-  script.say('3 is back, and what it needs is in no log');
+  script.say('3 is back, and its peers have trimmed the values that it needs');
   script.heal();
   script.pass(400);
   script.propose(1, 'e');
@@ -56,7 +58,7 @@ test('after a checkpoint was learned the replica goes on without a restart', (t)
   compare(t, 'snapshot_jump', script);
 });
 
-test('a checkpoint that lies above everything in the log is started from', (t) => {
+test('a replica restarts from a snapshot with an empty log', (t) => {
   const script = led();
   script.isolate(3);
   for (const text of ['a', 'b', 'c']) script.propose(1, text);
@@ -65,7 +67,7 @@ test('a checkpoint that lies above everything in the log is started from', (t) =
   script.heal();
   script.lose(({ message }) => message.type === 'accept');
   script.pass(300);
-  script.say('3 has a state through 3 and no log');
+  script.say('3 has a snapshot through instance 3 and no log');
   script.crash(3);
   script.start(3);
   script.heal();
@@ -75,7 +77,7 @@ test('a checkpoint that lies above everything in the log is started from', (t) =
   compare(t, 'snapshot_above_the_log', script);
 });
 
-test('a checkpoint transfer that breaks off leaves nothing behind', (t) => {
+test('an interrupted snapshot transfer is repeated after a restart', (t) => {
   const script = led();
   script.isolate(3);
   for (const text of ['a', 'b']) script.propose(1, text);
@@ -84,22 +86,22 @@ test('a checkpoint transfer that breaks off leaves nothing behind', (t) => {
   script.loseSnapshots(true);
   script.heal();
   script.pass(300);
-  script.say('3 starts anew, as if nothing had come');
+  script.say('3 restarts without any part of the snapshot');
   script.crash(3);
   script.start(3);
   script.loseSnapshots(false);
   script.pass(1_200);
   t.deepEqual(script.applied(3), ['a', 'b']);
-  compare(t, 'snapshot_broken_off', script);
+  compare(t, 'snapshot_interrupted', script);
 });
 
-test('a replica without its vote elects nobody, and follows', (t) => {
+test('a non-voting replica follows the leader but does not count in an election', (t) => {
   const script = led();
   script.voting(3, false);
   script.propose(1, 'a');
   script.pass(200);
   t.deepEqual(script.applied(3), ['a']);
-  script.say('1 is gone: 2 alone is no majority');
+  script.say('1 is gone: 2 alone is not a majority');
   script.crash(1);
   script.pass(1_200);
   t.false(script.isMaster(2));
@@ -110,7 +112,7 @@ test('a replica without its vote elects nobody, and follows', (t) => {
   compare(t, 'vote_withheld', script);
 });
 
-test('a replica that lost its disk comes back without a vote, and as a new member', (t) => {
+test('a replica that lost its disk follows without a vote, then rejoins as a new member', (t) => {
   const script = led();
   script.hideNoops();
   script.propose(1, 'a');
@@ -121,7 +123,7 @@ test('a replica that lost its disk comes back without a vote, and as a new membe
   script.say('3 has lost its disk: it follows without a vote');
   script.pass(300);
   t.deepEqual(script.applied(3), ['a']);
-  script.say('it comes in again as 4');
+  script.say('it rejoins as member 4');
   script.crash(3);
   script.join(4);
   script.change(1, { type: 'add_learner', member: memberOf(4) });
@@ -135,17 +137,17 @@ test('a replica that lost its disk comes back without a vote, and as a new membe
   compare(t, 'disk_lost', script);
 });
 
-test('a lease does not survive that the wall clock and the monotonic one ran apart', (t) => {
+test('a clock jump invalidates the lease until it is renewed', (t) => {
   const script = led();
   t.true(script.isMaster(1));
   script.jumpClock(1);
   t.false(script.isMaster(1));
   script.pass(40);
-  t.true(script.isMaster(1), 'renewed before it is used');
+  t.true(script.isMaster(1), 'the next heartbeat renews the lease');
   compare(t, 'clock_jump', script);
 });
 
-test('a grant that comes late does not shorten the lease', (t) => {
+test('a late grant does not shorten the lease', (t) => {
   const script = led();
   script.pass(200);
   const late = script.lastReply(2);
@@ -153,19 +155,19 @@ test('a grant that comes late does not shorten the lease', (t) => {
   script.lose(({ message }) => message.type === 'heartbeat_reply');
   script.deliver(2, 1, late, true);
   script.pass(220);
-  t.true(script.isMaster(1), 'it holds the grants that came before');
+  t.true(script.isMaster(1), 'the newer grants still count');
   script.pass(160);
   t.false(script.isMaster(1));
   compare(t, 'late_grant', script);
 });
 
-test('a paused master finds its lease over', (t) => {
+test('a paused master loses its lease', (t) => {
   const script = led();
   script.pause(1);
   script.pass(200);
-  t.true(script.isMaster(1), 'its lease still runs');
+  t.true(script.isMaster(1), 'its lease is still valid');
   script.pass(640);
-  t.false(script.isMaster(1), 'it did nothing, and does not serve');
+  t.false(script.isMaster(1), 'the lease expires even though the replica took no step');
   t.true(script.isMaster(2) || script.isMaster(3));
   script.resume(1);
   script.pass(100);
@@ -173,7 +175,7 @@ test('a paused master finds its lease over', (t) => {
   compare(t, 'paused_master', script);
 });
 
-test('two replicas that want to lead at the same time do not block each other for long', (t) => {
+test('duelling candidates do not block each other for long', (t) => {
   const script = new Script();
   script.say('2 and 3 have their pre-votes, from 1 and from each other, before either prepares');
   script.hold(({ message }) => message.type === 'prepare');

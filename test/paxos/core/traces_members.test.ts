@@ -1,27 +1,30 @@
-/** Changes of the members as readable text; `npm run traces` writes them anew. The no-operations that lead to them are left out. */
+/**
+ * Membership changes, compared with the text traces in test/paxos/traces. `npm run traces` rewrites those. The traces
+ * omit the no-ops that fill the instances until a change takes effect.
+ */
 import test from 'ava';
 import { memberOf } from './probe.js';
 import type { Script } from './script.js';
 import { compare, led } from './trace.js';
 
-/** Replica 1 leads 2 and 3, and 4 is there with an empty disk. */
-function ledWithNewcomer(): Script {
+/** Replica 1 leads 2 and 3. Replica 4 runs with an empty disk and is not a member yet. */
+function withSpareReplica(): Script {
   const script = led();
   script.hideNoops();
   script.join(4);
   return script;
 }
 
-/** The same, with 4 as a learner. */
-function ledWithLearner(): Script {
-  const script = ledWithNewcomer();
+/** Replica 1 leads voters 2 and 3, and learner 4. */
+function withLearner(): Script {
+  const script = withSpareReplica();
   script.change(1, { type: 'add_learner', member: memberOf(4) });
   script.pass(400);
   return script;
 }
 
 test('a learner is added and follows', (t) => {
-  const script = ledWithNewcomer();
+  const script = withSpareReplica();
   script.propose(1, 'a');
   script.settle();
   script.say('4 becomes a learner');
@@ -33,12 +36,12 @@ test('a learner is added and follows', (t) => {
   compare(t, 'learner_added', script);
 });
 
-test('a learner becomes a voter: its promise is asked for before its acceptance counts', (t) => {
-  const script = ledWithLearner();
+test("the leader obtains a promoted learner's promise before it counts its acceptances", (t) => {
+  const script = withLearner();
   script.say('4 gets a vote');
   script.change(1, { type: 'promote', id: 4 });
   script.pass(400);
-  script.say('without 2 and 3 nothing is chosen, without 3 it is');
+  script.say('1 and 4 cannot choose a value, but 1, 2 and 4 can');
   script.lose(({ from, to }) => [from, to].some((id) => id === 2 || id === 3));
   script.propose(1, 'a');
   script.settle();
@@ -50,15 +53,15 @@ test('a learner becomes a voter: its promise is asked for before its acceptance 
 });
 
 test('a replica is replaced under load', (t) => {
-  const script = ledWithLearner();
-  script.say('4 takes the place of 3');
+  const script = withLearner();
+  script.say('4 replaces 3');
   script.propose(1, 'a');
   script.change(1, { type: 'replace', id: 3, by: memberOf(4) });
   script.propose(1, 'b');
   script.settle();
   script.propose(1, 'c');
   script.pass(400);
-  script.say('3 is told when it asks');
+  script.say('3 learns of its removal when it sends a pre-vote');
   script.pass(800);
   script.crash(3);
   script.propose(1, 'd');
@@ -68,7 +71,7 @@ test('a replica is replaced under load', (t) => {
   compare(t, 'replace_loaded', script);
 });
 
-test('the leader is removed: it drives the change on, then hands over', (t) => {
+test('a removed leader completes the change, then transfers the leadership', (t) => {
   const script = led();
   script.hideNoops();
   script.say('1 removes itself');
@@ -77,7 +80,7 @@ test('the leader is removed: it drives the change on, then hands over', (t) => {
   t.true(script.isMaster(2));
   script.propose(2, 'a');
   script.pass(1_000);
-  script.say('1 was thrown away');
+  script.say('1 is shut down');
   script.crash(1);
   script.propose(2, 'b');
   script.settle();
@@ -94,12 +97,12 @@ test('a follower is removed', (t) => {
   compare(t, 'follower_removed', script);
 });
 
-test('of two changes at once the second one is refused', (t) => {
-  const script = ledWithNewcomer();
+test('refuses the second of two concurrent changes', (t) => {
+  const script = withSpareReplica();
   script.change(1, { type: 'add_learner', member: memberOf(4) });
   script.change(1, { type: 'remove', id: 3 });
   script.settle();
-  script.say('the first one is chosen, and does not govern yet');
+  script.say('the first change is chosen; the next request names an unknown member');
   script.pass(20);
   script.change(1, { type: 'remove', id: 9 });
   script.pass(300);
@@ -107,9 +110,9 @@ test('of two changes at once the second one is refused', (t) => {
   compare(t, 'two_changes', script);
 });
 
-test('the leader dies between the choice of new members and the instance from which they govern', (t) => {
-  const script = ledWithLearner();
-  script.say('the change is chosen, and nobody but 1 knows; then 1 dies');
+test('the group recovers if the leader dies during a membership change', (t) => {
+  const script = withLearner();
+  script.say('1 proposes the change and dies before it learns the outcome');
   script.lose(({ from, message }) => from === 1 && message.type !== 'accept');
   script.hold(({ from, to, message }) => from !== 1 && to === 1 && message.type !== 'accepted');
   script.change(1, { type: 'replace', id: 3, by: memberOf(4) });
@@ -117,7 +120,7 @@ test('the leader dies between the choice of new members and the instance from wh
   script.crash(1);
   script.heal();
   script.release();
-  script.say('who follows needs majorities of 1 2 3 and of 1 2 4');
+  script.say('the next leader needs majorities of 1 2 3 and of 1 2 4');
   script.pass(1_500);
   const leader = [2, 3, 4].find((id) => script.isMaster(id)) ?? 0;
   t.not(leader, 0);
@@ -127,9 +130,9 @@ test('the leader dies between the choice of new members and the instance from wh
   compare(t, 'leader_dies_in_change', script);
 });
 
-test('a leader of old members that comes back serves nobody and is not elected', (t) => {
-  const script = ledWithLearner();
-  script.say('1 is cut off; 2 leads and replaces it by 4');
+test('a former leader that was replaced while cut off neither serves nor is elected', (t) => {
+  const script = withLearner();
+  script.say('1 is cut off; the next leader replaces it with 4');
   script.isolate(1);
   script.pass(1_000);
   const leader = script.isMaster(2) ? 2 : 3;

@@ -3,7 +3,7 @@ import { ballotFrom, nextBallot } from '../../../src/ts/paxos/core/ballot.js';
 import { DEFAULT_CORE_OPTIONS, type Message } from '../../../src/ts/paxos/core/types.js';
 import { ballotOf, EMPTY, heartbeatAt, Probe, replyTo } from './probe.js';
 
-/** A master that has applied instance 1, as 2 has. */
+/** A master that has applied instance 1. `applied` delivers a heartbeat reply with a peer's applied index. */
 function master(): { probe: Probe; ballot: number; applied: (from: number, instance: number) => void } {
   const probe = new Probe();
   const ballot = probe.lead();
@@ -19,7 +19,7 @@ function master(): { probe: Probe; ballot: number; applied: (from: number, insta
   return { probe, ballot, applied };
 }
 
-test('a leader hands over to a target that has applied all, and is no master from then on', (t) => {
+test('transfers the leadership to a target that has caught up, and stops serving', (t) => {
   const { probe, ballot, applied } = master();
   applied(2, 1);
   t.true(probe.master);
@@ -31,14 +31,14 @@ test('a leader hands over to a target that has applied all, and is no master fro
   t.is(probe.group.role, 'follower');
   probe.receive(2, { type: 'prepare', chosen_through: 0, ballot: ballotFrom(ballotOf(2, 2)) });
   probe.sync();
-  t.is(probe.take('promise').length, 1, 'its own grant is over, too');
+  t.is(probe.take('promise').length, 1, 'its grant to itself has ended too');
 });
 
-test('it asks a target that lags, and what is proposed meanwhile waits and is sent to the target', (t) => {
+test('polls a lagging target, queues proposals meanwhile, and then redirects them to the target', (t) => {
   const { probe, applied } = master();
   probe.take('heartbeat');
   probe.step({ type: 'transfer', to: 2 });
-  t.is(probe.take('heartbeat').length, 2, 'at once, to both');
+  t.is(probe.take('heartbeat').length, 2, 'a heartbeat goes to both peers at once');
   probe.propose(2, 'b');
   t.is(probe.group.waiting, 1);
   t.true(probe.master);
@@ -48,7 +48,7 @@ test('it asks a target that lags, and what is proposed meanwhile waits and is se
   t.is(probe.group.leader, 2);
 });
 
-test('what is in flight is finished first', (t) => {
+test('finishes the instances in flight before the transfer', (t) => {
   const { probe, ballot, applied } = master();
   applied(2, 1);
   probe.propose(2, 'b');
@@ -62,7 +62,7 @@ test('what is in flight is finished first', (t) => {
   t.deepEqual(probe.transfers, ['to 2']);
 });
 
-test('without a target one that is silent is not taken', (t) => {
+test('does not pick a silent voter as the target', (t) => {
   const { probe, applied } = master();
   applied(2, 1);
   applied(3, 1);
@@ -72,14 +72,14 @@ test('without a target one that is silent is not taken', (t) => {
   t.deepEqual(probe.transfers, ['to 3']);
 });
 
-test('without a target the voter that has applied most is taken', (t) => {
+test('picks the voter with the highest applied index as the target', (t) => {
   const { probe, applied } = master();
   applied(3, 1);
   probe.step({ type: 'transfer', to: null });
   t.deepEqual(probe.transfers, ['to 3']);
 });
 
-test('a hand-over that is not done in time is given up, and service goes on', (t) => {
+test('abandons a transfer that times out, and keeps serving', (t) => {
   const { probe, ballot } = master();
   probe.step({ type: 'transfer', to: 2 });
   probe.step({ type: 'transfer', to: 3 });
@@ -95,7 +95,7 @@ test('a hand-over that is not done in time is given up, and service goes on', (t
   t.is(probe.group.waiting, 0);
 });
 
-test('hand-overs that cannot be are refused', (t) => {
+test('refuses invalid transfers', (t) => {
   const { probe, applied } = master();
   for (const to of [1, 9]) probe.step({ type: 'transfer', to });
   const far = new Probe({ candidate_lag_max: 10 }, { ...EMPTY, chosen_through: 11 });
@@ -108,14 +108,14 @@ test('hand-overs that cannot be are refused', (t) => {
   t.true(probe.master);
 });
 
-test('a deposed leader hands nothing over', (t) => {
+test('a deposed leader abandons its transfer', (t) => {
   const { probe } = master();
   probe.step({ type: 'transfer', to: 2 });
   probe.receive(3, { type: 'accept', ...acceptOf(ballotOf(9, 3)) });
   t.deepEqual(probe.transfers, ['NOT_MASTER']);
 });
 
-test('the target prepares at once', (t) => {
+test('the target of a transfer skips the pre-vote', (t) => {
   const probe = new Probe();
   probe.receive(3, heartbeatAt(ballotOf(1, 3), 0));
   probe.sync();
@@ -124,7 +124,7 @@ test('the target prepares at once', (t) => {
   t.is(probe.take('prepare')[0]?.ballot, nextBallot(ballotFrom(ballotOf(1, 3)), 1));
 });
 
-test('a request of an earlier term moves nobody: the grant of the present leader binds', (t) => {
+test('ignores take_over and release messages from an older ballot', (t) => {
   const probe = new Probe();
   probe.receive(2, heartbeatAt(ballotOf(1, 2), 0));
   probe.sync();

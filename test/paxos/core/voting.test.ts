@@ -4,14 +4,14 @@ import { acceptAt, ballotOf, entryAt, heartbeatAt, Probe } from './probe.js';
 
 const next = ballotOf(1, 3);
 
-function withheld(): Probe {
+function nonVoting(): Probe {
   const probe = new Probe();
   probe.step({ type: 'voting', allowed: false });
   return probe;
 }
 
-test('without its vote a replica promises, accepts and grants nothing, and does not stand', (t) => {
-  const probe = withheld();
+test('a non-voting replica promises, accepts and grants nothing, and does not campaign', (t) => {
+  const probe = nonVoting();
   probe.receive(2, { type: 'pre_vote', round: 1, chosen_through: 0 });
   probe.receive(2, { type: 'prepare', chosen_through: 0, ballot: ballotFrom(ballotOf(1, 2)) });
   probe.receive(3, acceptAt(next, 1, 'a'));
@@ -20,7 +20,7 @@ test('without its vote a replica promises, accepts and grants nothing, and does 
   probe.sync();
   t.is(probe.group.leader, 3);
   probe.pass(2_000);
-  t.is(probe.group.leader, null, 'it was not heard any more');
+  t.is(probe.group.leader, null, 'the leader has been silent for too long');
   t.deepEqual(probe.written, []);
   t.is(probe.take('pre_vote_reply')[0]?.granted, false);
   t.is(probe.take('heartbeat_reply')[0]?.granted, false);
@@ -28,8 +28,8 @@ test('without its vote a replica promises, accepts and grants nothing, and does 
   t.is(probe.group.role, 'follower');
 });
 
-test('it learns by fetching what the leader says is chosen', (t) => {
-  const probe = withheld();
+test('a non-voting replica fetches the values that the leader announces as chosen', (t) => {
+  const probe = nonVoting();
   probe.receive(3, acceptAt(next, 2, 'b', 1));
   probe.pass(60);
   t.deepEqual(
@@ -41,7 +41,7 @@ test('it learns by fetching what the leader says is chosen', (t) => {
   t.deepEqual(probe.applied, [{ instance: 1, texts: ['a'] }]);
 });
 
-test('what was on its way to the disk when the vote was taken away is not said any more', (t) => {
+test('sends no replies for writes that were in flight when voting was disabled', (t) => {
   const probe = new Probe();
   probe.receive(2, { type: 'prepare', chosen_through: 0, ballot: ballotFrom(ballotOf(1, 2)) });
   probe.receive(2, acceptAt(ballotOf(1, 2), 1, 'a'));
@@ -51,7 +51,7 @@ test('what was on its way to the disk when the vote was taken away is not said a
   t.deepEqual([...probe.take('promise'), ...probe.take('accepted'), ...probe.take('heartbeat_reply')], []);
 });
 
-test('a leader whose vote is taken away steps down', (t) => {
+test('a leader steps down when voting is disabled', (t) => {
   const probe = new Probe();
   probe.lead();
   probe.grant();
@@ -61,8 +61,8 @@ test('a leader whose vote is taken away steps down', (t) => {
   t.is(probe.group.role, 'follower');
 });
 
-test('with its vote given back it votes again', (t) => {
-  const probe = withheld();
+test('votes again once voting is enabled', (t) => {
+  const probe = nonVoting();
   probe.step({ type: 'voting', allowed: true });
   probe.receive(2, { type: 'prepare', chosen_through: 0, ballot: ballotFrom(ballotOf(1, 2)) });
   probe.sync();
@@ -70,8 +70,8 @@ test('with its vote given back it votes again', (t) => {
   t.true(probe.group.ballot > NO_BALLOT);
 });
 
-test('without a vote it may become another member, and speaks and votes as that one from then on', (t) => {
-  const probe = withheld();
+test('a non-voting replica can change its member id, and then votes under the new id', (t) => {
+  const probe = nonVoting();
   probe.step({ type: 'named', self: 0 });
   t.is(probe.group.self, 0);
   probe.receive(3, heartbeatAt(next, 0));
@@ -85,7 +85,9 @@ test('without a vote it may become another member, and speaks and votes as that 
   t.deepEqual([...new Set(probe.take('prepare').map(({ ballot }) => replicaOf(ballot)))], [2]);
 });
 
-test('who votes keeps its id', (t) => {
+test('a voting replica cannot change its member id', (t) => {
   const probe = new Probe();
-  t.throws(() => probe.step({ type: 'named', self: 2 }), { message: /who votes keeps its id/ });
+  t.throws(() => probe.step({ type: 'named', self: 2 }), {
+    message: /only a non-voting follower can change its member id/,
+  });
 });

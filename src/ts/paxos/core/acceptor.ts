@@ -1,26 +1,29 @@
-/** The acceptor: promises, acceptances and lease grants. Nothing it says leaves before the disk holds it. */
+/**
+ * The acceptor: promises, acceptances and lease grants. It sends none of them before the record that backs it is
+ * durable.
+ */
 import { assert } from '../../errors.js';
 import { type Ballot, replicaOf } from './ballot.js';
 import { linkFor } from './divergence.js';
-import { advanceChosen, applyChosen, heedClaim } from './learner.js';
-import { type GroupState, type LeaseRequest, noteGrant } from './state.js';
-import type { AcceptedEntry, Message } from './types.js';
+import { advanceChosen, applyChosen, updateCommitIndex } from './learner.js';
+import { type GroupState, type LeaseRequest, recordGrant, stepDown } from './state.js';
+import type { AcceptedEntry, MessageOf } from './types.js';
 
 /** True while a lease that this replica granted keeps it from voting for `candidate`. */
 export function boundByLease(state: GroupState, candidate: number): boolean {
   return state.now_ms <= state.grant.until_ms && state.grant.to !== candidate;
 }
 
-/** Answers "would you promise?" without changing anything. */
+/** Replies whether this replica would promise a ballot to `candidate`. Changes no state. */
 export function onPreVote(state: GroupState, candidate: number, round: number, chosen_through: number): void {
   const lagging = chosen_through + state.config.options.candidate_lag_max < state.chosen_through;
   const granted = state.voting && !lagging && !boundByLease(state, candidate);
   state.send(candidate, { type: 'pre_vote_reply', round, granted, promised: state.promised });
 }
 
-/** Phase 1b. A prepare that meets a live lease is left unanswered: the candidate tries again. */
+/** Phase 1b. A prepare gets no reply while another member holds this replica's grant; the candidate retries. */
 export function onPrepare(state: GroupState, candidate: number, ballot: Ballot, known_through: number): void {
-  assert(replicaOf(ballot) === candidate, 'a candidate prepares its own ballot');
+  assert(replicaOf(ballot) === candidate, 'a candidate must prepare its own ballot');
   if (!state.voting) return;
   if (ballot < state.promised) {
     state.send(candidate, { type: 'reject', ballot, promised: state.promised });
@@ -30,13 +33,13 @@ export function onPrepare(state: GroupState, candidate: number, ballot: Ballot, 
   promise(state, candidate, ballot, known_through);
 }
 
-/** Records a promise; `onPromised` tells the candidate, which knows what is chosen up to `known_through`, when it is durable. */
+/** Writes a promise; `onPromiseDurable` sends the reply. `known_through` is the candidate's commit index. */
 export function promise(state: GroupState, candidate: number, ballot: Ballot, known_through: number): void {
-  assert(ballot >= state.promised, 'promises never go back');
+  assert(ballot >= state.promised, 'the promised ballot must not decrease');
   if (ballot > state.promised) state.leader = null;
   state.promised = ballot;
-  submit(state, ballot);
-  // Its election gets the time that it takes: a higher ballot would make this promise void before it is durable.
+  observeBallot(state, ballot);
+  // Give the candidate time to finish: starting an election here would supersede this promise before it is durable.
   if (candidate !== state.config.self) {
     const until_ms = state.now_ms + state.election_timeout_ms + state.jitter();
     state.election_at_ms = Math.max(state.election_at_ms, until_ms);
@@ -44,7 +47,7 @@ export function promise(state: GroupState, candidate: number, ballot: Ballot, kn
   state.write({ type: 'promise', ballot }, { type: 'promised', ballot, candidate, known_through });
 }
 
-/** The values accepted above the chosen prefix and `known_through`, for phase 1b. */
+/** The values accepted above both the local commit index and `known_through`, for phase 1b. */
 export function acceptedAbove(state: GroupState, known_through: number): AcceptedEntry[] {
   const entries: AcceptedEntry[] = [];
   for (const [instance, { ballot, value }] of state.entries) {
@@ -54,53 +57,55 @@ export function acceptedAbove(state: GroupState, known_through: number): Accepte
 }
 
 /**
- * The promise is durable: tell the candidate, unless a higher one was given meanwhile. Without what the candidate knows to be chosen: who
- * lags may hold much of that, and the election would wait for it to travel.
+ * Sends a durable promise to the candidate, unless a higher ballot was promised in the meantime. Omits the values that
+ * the candidate knows to be chosen: a lagging acceptor may hold many, and sending them would delay the election.
  */
-export function onPromised(state: GroupState, candidate: number, ballot: Ballot, known_through: number): void {
+export function onPromiseDurable(state: GroupState, candidate: number, ballot: Ballot, known_through: number): void {
   if (state.promised !== ballot || !state.voting) return;
   const entries = acceptedAbove(state, known_through);
   state.send(candidate, { type: 'promise', ballot, chosen_through: state.chosen_through, entries });
 }
 
-/** Phase 2b. */
-export function onAccept(state: GroupState, leader: number, message: Message & { type: 'accept' }): void {
+/** Phase 2b: accepts a leader's value, unless a higher ballot was promised. */
+export function onAccept(state: GroupState, leader: number, message: MessageOf<'accept'>): void {
   const { ballot, instance, value, chosen_through } = message;
   if (!state.voting) {
-    follow(state, leader, ballot, chosen_through);
+    followWithoutVote(state, leader, ballot, chosen_through);
     return;
   }
   if (ballot < state.promised) {
     state.send(leader, { type: 'reject', ballot, promised: state.promised });
     return;
   }
-  submit(state, ballot);
+  observeBallot(state, ballot);
   state.leader = leader;
   if (ballot > state.promised) {
     state.promised = ballot;
     state.write({ type: 'promise', ballot }, null);
   }
-  // First what is chosen, so that the record of this value says so, too.
-  heedClaim(state, leader, ballot, chosen_through);
+  // Update the commit index first, so that this value's log record carries the new index.
+  updateCommitIndex(state, leader, ballot, chosen_through);
   if (accept(state, leader, ballot, instance, value)) {
     state.send(leader, { type: 'accepted', ballot, instances: [instance] });
   }
-  // The claim may cover the value: it may have come late.
+  // If the value arrived late, the commit index may already cover it.
   advanceChosen(state);
 }
 
-/** Learns from a leader without a vote. */
-function follow(state: GroupState, leader: number, ballot: Ballot, chosen_through: number): void {
+/**
+ * Handles a leader's accept or heartbeat on a non-voting replica, which only tracks the leader and its commit index.
+ */
+function followWithoutVote(state: GroupState, leader: number, ballot: Ballot, chosen_through: number): void {
   if (ballot >= state.highest_seen) state.leader = leader;
   state.election_at_ms = state.now_ms + state.extended(state.config.options.lease_ms) + state.jitter();
-  submit(state, ballot);
-  heedClaim(state, leader, ballot, chosen_through);
+  observeBallot(state, ballot);
+  updateCommitIndex(state, leader, ballot, chosen_through);
 }
 
 /**
- * Accepts a value; true if the answer need not wait for the disk: it is held durably already, or the instance is known to
- * be chosen. In that case the value stays what it is: a leader that proposes another one is outdated, and the majority
- * that chose will not accept from it.
+ * Accepts a value. Returns true if the reply need not wait for the disk: the value is already durable, or the instance
+ * is known to be chosen. A chosen value is never replaced. Replying is still safe, because a leader that proposes a
+ * different value is stale, and the majority that chose the value will reject it.
  */
 export function accept(
   state: GroupState,
@@ -109,12 +114,12 @@ export function accept(
   instance: number,
   value: Uint8Array,
 ): boolean {
-  assert(ballot >= state.promised, 'no ballot below the promise is accepted');
+  assert(ballot >= state.promised, 'a ballot below the promise must not be accepted');
   if (instance <= state.applied_through) return true;
   const held = state.entries.get(instance);
   if (held?.chosen === true) return true;
   if (held !== undefined && held.ballot === ballot) return held.durable;
-  // The next instance is always taken, or nothing would ever make room; a leader bounds itself by its window.
+  // Always accept the next instance, because applying it is what frees memory. A leader limits its own values.
   const needed = instance === state.chosen_through + 1 || leader === state.config.self;
   if (!needed && state.entries_bytes + value.length > state.config.options.accepted_ahead_bytes_max) return false;
   state.putEntry(instance, { ballot, value, durable: false, chosen: false });
@@ -125,18 +130,18 @@ export function accept(
   return false;
 }
 
-/** An acceptance reached the disk. */
+/** Marks an accepted value as durable, and applies it if it is chosen and next in order. */
 export function onAcceptedDurable(state: GroupState, instance: number, ballot: Ballot): void {
   const entry = state.entries.get(instance);
   if (entry !== undefined && entry.ballot === ballot) entry.durable = true;
   applyChosen(state);
 }
 
-/** A leader asks for its lease and tells what is chosen. */
-export function onHeartbeat(state: GroupState, leader: number, message: Message & { type: 'heartbeat' }): void {
+/** Handles a heartbeat: takes the leader's commit index and grants its lease if possible. */
+export function onHeartbeat(state: GroupState, leader: number, message: MessageOf<'heartbeat'>): void {
   const { ballot, sent_at_ms, lease_ms, chosen_through, applied_through } = message;
   if (!state.voting) {
-    follow(state, leader, ballot, chosen_through);
+    followWithoutVote(state, leader, ballot, chosen_through);
     answerHeartbeat(state, { leader, ballot, sent_at_ms, lease_ms, applied_through }, 0);
     return;
   }
@@ -145,17 +150,18 @@ export function onHeartbeat(state: GroupState, leader: number, message: Message 
     return;
   }
   if (boundByLease(state, leader)) return;
-  // A heartbeat moves the role alone; promises are given to prepare and accept, which the disk records.
-  submit(state, ballot);
+  // A heartbeat can change the role but is not a promise. Only prepare and accept raise the durable promise.
+  observeBallot(state, ballot);
   state.leader = leader;
-  // First what is chosen, so that the answer tells of it.
-  heedClaim(state, leader, ballot, chosen_through);
+  // Update the commit index first, so that the reply reports the resulting progress.
+  updateCommitIndex(state, leader, ballot, chosen_through);
   grantLease(state, { leader, ballot, sent_at_ms, lease_ms, applied_through });
 }
 
 /**
- * Grants a lease, but none longer than the length on disk: after a restart a replica does not remember its grants, only
- * how long to wait. While a longer length is being written it grants the old one, so that a slow disk costs no lease.
+ * Grants a lease, but never a longer one than the length on disk: grants are not persisted, so a restarted replica
+ * knows only how long to wait. While a longer length is being written, the old length is granted, so that a slow disk
+ * does not cost the leader its lease.
  */
 export function grantLease(state: GroupState, request: LeaseRequest): void {
   if (request.lease_ms > state.written_grant_ms) {
@@ -179,15 +185,17 @@ export function grantLease(state: GroupState, request: LeaseRequest): void {
     state.had_grace = false;
     answerHeartbeat(state, request, granted_ms);
   } else if (state.role.type === 'leader' && state.role.ballot === ballot) {
-    noteGrant(state, state.role, leader, sent_at_ms, granted_ms);
+    recordGrant(state, state.role, leader, sent_at_ms, granted_ms);
   }
 }
 
-/** Lowers the length on disk to `lease_ms`. The caller has checked that no running grant outlasts one of that length. */
+/**
+ * Lowers the length on disk to `lease_ms`. The caller has checked that no running grant outlasts one of that length.
+ */
 function shortenRestartWait(state: GroupState, lease_ms: number): void {
   // The completion of a pending longer write would allow grants that the disk no longer covers.
   if (lease_ms >= state.longest_grant_ms || state.written_grant_ms > state.longest_grant_ms) return;
-  // The write may reach the disk at any moment, so the lower limit holds from now on.
+  // The write may reach the disk at any moment, so the lower limit applies immediately.
   state.longest_grant_ms = lease_ms;
   state.written_grant_ms = lease_ms;
   state.write({ type: 'longest_grant', lease_ms }, null);
@@ -202,17 +210,17 @@ function answerHeartbeat(state: GroupState, request: LeaseRequest, granted_ms: n
   state.send(leader, isShortened ? { shortened_to_ms: Math.floor(granted_ms), ...reply } : reply);
 }
 
-/** From now on this replica votes, or does not. */
+/** Enables or disables voting. A leader or candidate that loses its vote steps down. */
 export function onVoting(state: GroupState, allowed: boolean): void {
   state.voting = allowed;
   if (!allowed && state.role.type !== 'follower') stepDown(state);
 }
 
-/** The leader of `ballot` has given up its lease: the grant that belongs to it binds no longer. */
+/** Ends this replica's grant for `ballot`, whose leader has given up the lease. */
 export function endGrant(state: GroupState, ballot: Ballot): void {
   if (state.grant.ballot !== ballot) return;
   state.grant.until_ms = Number.NEGATIVE_INFINITY;
-  // Its successor gets its chance before anybody else stands.
+  // Give the leader's successor time to win before starting an election here.
   state.election_at_ms = state.now_ms + state.extended(state.config.options.election_timeout_ms) + state.jitter();
 }
 
@@ -221,8 +229,8 @@ export function wasReleased({ grant }: GroupState, ballot: Ballot): boolean {
   return grant.ballot === ballot && grant.until_ms === Number.NEGATIVE_INFINITY;
 }
 
-/** Whoever led or stood for election under a lower ballot becomes a follower. */
-function submit(state: GroupState, ballot: Ballot): void {
+/** Records that `ballot` is in use. A pre-candidate steps down, as does a leader or candidate with a lower ballot. */
+function observeBallot(state: GroupState, ballot: Ballot): void {
   if (ballot > state.highest_seen) state.highest_seen = ballot;
   const { role } = state;
   if (
@@ -231,17 +239,4 @@ function submit(state: GroupState, ballot: Ballot): void {
   ) {
     stepDown(state);
   }
-}
-
-/** Gives up leadership or candidacy. Proposals that were not cut into an instance yet are refused. */
-export function stepDown(state: GroupState): void {
-  if (state.role.type === 'leader' && state.leader === state.config.self) state.leader = null;
-  if (state.role.type === 'candidate') state.failed_elections += 1;
-  state.role = { type: 'follower' };
-  state.election_at_ms = Math.max(state.grant.until_ms, state.now_ms) + state.election_pause_ms;
-  for (const proposal of state.waiting) state.refuse(proposal, 'NOT_MASTER');
-  if (state.change !== null) state.refuse(state.change.proposal, 'NOT_MASTER');
-  state.change = null;
-  state.waiting.length = 0;
-  state.waiting_bytes = 0;
 }

@@ -1,35 +1,33 @@
 /**
- * A ballot number: round * 65536 + replica id, so that ballots of two replicas never compare equal and `<` orders them by
- * round first ("Paxos Made Simple", section 2.5). 0 is below every ballot.
+ * A ballot number: round * 65536 + member id. Ballots of different members are never equal, and `<` orders them by
+ * round first ("Paxos Made Simple", section 2.5).
  */
 export type Ballot = number & { readonly __brand: 'Ballot' };
 
-const REPLICA_RANGE = 65_536;
+const MEMBER_ID_RANGE = 65_536;
 
-/** Largest replica id that fits into a ballot. */
-export const MEMBER_ID_MAX = REPLICA_RANGE - 1;
+/** The largest member id that fits into a ballot. */
+export const MEMBER_ID_MAX = MEMBER_ID_RANGE - 1;
 
-export const NO_BALLOT = brand(0);
+/** Lower than every real ballot. */
+export const NO_BALLOT = ballotFrom(0);
 
-/** A number read back from disk or wire as a ballot. */
+/** Converts a number from the disk or the wire to a ballot. */
 export function ballotFrom(value: number): Ballot {
-  return brand(value);
-}
-
-export function replicaOf(ballot: Ballot): number {
-  return ballot % REPLICA_RANGE;
-}
-
-export function roundOf(ballot: Ballot): number {
-  return Math.floor(ballot / REPLICA_RANGE);
-}
-
-/** The lowest ballot of `replica` above `ballot`. */
-export function nextBallot(ballot: Ballot, replica: number): Ballot {
-  const round = roundOf(ballot) + 1;
-  return brand(round * REPLICA_RANGE + replica);
-}
-
-function brand(value: number): Ballot {
   return value as Ballot;
+}
+
+/** The id of the member that owns `ballot`. */
+export function replicaOf(ballot: Ballot): number {
+  return ballot % MEMBER_ID_RANGE;
+}
+
+/** The round of `ballot`, comparable to a Raft term. */
+export function roundOf(ballot: Ballot): number {
+  return Math.floor(ballot / MEMBER_ID_RANGE);
+}
+
+/** The ballot of member `id` in the round after that of `ballot`. */
+export function nextBallot(ballot: Ballot, id: number): Ballot {
+  return ballotFrom((roundOf(ballot) + 1) * MEMBER_ID_RANGE + id);
 }

@@ -1,27 +1,19 @@
 /**
- * Finds replicas that have applied different values, through a fault of a disk, of memory or of this program: the leader
- * compares the checksum chains of all with its own. Whoever differs from a majority stops (LOG_DIVERGED).
+ * Detects replicas that have applied different values because of a disk fault, a memory fault or a bug. The leader
+ * compares each peer's checksum chain with its own. A replica that differs from a majority stops with LOG_DIVERGED.
  */
 import { PhxError } from '../../errors.js';
 import type { GroupState, Leader } from './state.js';
 import type { Link } from './value_chain.js';
 
-/** What a leader knows of a peer's chain. */
-export interface Comparison {
-  /** Up to here both are the same; below 0 if nothing was heard. */
-  same_through: number;
-  /** The lowest instance at which they were found to differ, or null. */
-  differs_at: number | null;
-}
-
-/** The link to tell a leader that has applied `through`: the highest that both can know. */
+/** The link to report to a leader whose applied index is `through`: the highest link that both replicas can have. */
 export function linkFor(state: GroupState, through: number): Link {
   const instance = Math.min(through, state.applied_through);
   const chain = state.chain.at(instance);
   return chain === null ? state.chain.end : { instance, chain };
 }
 
-/** Takes in the link that `from` told. Throws LOG_DIVERGED if no majority can share this leader's chain. */
+/** Compares the link that `from` reported. Throws LOG_DIVERGED if no majority can agree with this leader's chain. */
 export function compareChains(state: GroupState, leader: Leader, from: number, theirs: Link): void {
   const own = state.chain.at(theirs.instance);
   if (own === null) return;
@@ -36,30 +28,27 @@ export function compareChains(state: GroupState, leader: Leader, from: number, t
   const differs_at = Math.min(known.differs_at ?? theirs.instance, theirs.instance);
   known.differs_at = differs_at;
   const { self } = state.config;
-  const voters = state.chosen_through + 1;
-  if (
-    state.members.isQuorum(
-      voters,
-      (id) => id === self || (leader.comparisons.get(id)?.same_through ?? -1) >= differs_at,
-    )
-  ) {
+  const next = state.chosen_through + 1;
+  const agrees = (id: number): boolean => id === self || (leader.comparisons.get(id)?.same_through ?? -1) >= differs_at;
+  if (state.members.isQuorum(next, agrees)) {
     state.send(from, { type: 'diverged', instance: theirs.instance, chain: own });
-    // It stops, and may be repaired: what it said must not count against this leader when another one differs.
+    // The peer will stop and may be repaired. Its old report must not count against this leader if another peer
+    // differs.
     leader.comparisons.delete(from);
-  } else if (!state.members.isQuorum(voters, (id) => (leader.comparisons.get(id)?.differs_at ?? null) === null)) {
-    throw diverged(state, theirs.instance, 'no majority shares the values applied here');
+  } else if (!state.members.isQuorum(next, (id) => (leader.comparisons.get(id)?.differs_at ?? null) === null)) {
+    throw diverged(state, theirs.instance, 'no majority agrees with the values that this replica applied');
   } else if (isNew) {
     state.emit({ type: 'differs', peer: from, instance: theirs.instance });
   }
 }
 
-/** The leader says that a majority has applied something else. Throws LOG_DIVERGED if that is so. */
+/** Handles a leader's `diverged` message. Throws LOG_DIVERGED if the local link really differs from the majority's. */
 export function onDiverged(state: GroupState, theirs: Link): void {
   const own = state.chain.at(theirs.instance);
   if (own === null || own === theirs.chain) return;
-  throw diverged(state, theirs.instance, 'a majority has applied other values than this replica');
+  throw diverged(state, theirs.instance, 'this replica applied different values than the majority');
 }
 
-function diverged(state: GroupState, instance: number, what: string): PhxError {
-  return new PhxError('LOG_DIVERGED', `group ${state.config.group}: at or before instance ${instance} ${what}`);
+function diverged(state: GroupState, instance: number, problem: string): PhxError {
+  return new PhxError('LOG_DIVERGED', `group ${state.config.group}: ${problem}, at or before instance ${instance}`);
 }

@@ -1,7 +1,12 @@
 /**
- * Multi-Paxos for one group as a step machine: `step(input) → effects`. No input or output, no clock, no randomness, no
- * promises: whatever drives it, the server or the simulator, sees the same behaviour for the same inputs.
- * docs/internals/paxos.md describes the protocol and why it is safe.
+ * The Paxos core: Multi-Paxos for one group, as a deterministic state machine, `step(input) → effects`. The code in
+ * this folder does no I/O and uses no clock, unseeded randomness or asynchronous calls, so the server and the
+ * simulators get the same behaviour from the same inputs. docs/internals/paxos.md describes the protocol and why it is
+ * safe.
+ *
+ * The log is a sequence of instances. `chosen_through` corresponds to Raft's commit index, and `applied_through` to its
+ * applied index. A master is a leader that holds a valid lease. A lease consists of grants from a majority: an acceptor
+ * that grants it votes for no other candidate until the grant ends.
  */
 import {
   endGrant,
@@ -11,45 +16,41 @@ import {
   onHeartbeat,
   onPrepare,
   onPreVote,
-  onPromised,
+  onPromiseDurable,
   onVoting,
   wasReleased,
 } from './acceptor.js';
 import type { Ballot } from './ballot.js';
 import { onDiverged } from './divergence.js';
-import { collect, onOwnPromise, onPreVoteReply, onReject, tickElection } from './election.js';
-import {
-  expireProposals,
-  flushProposals,
-  leaseUntil,
-  onAccepted,
-  onHeartbeatReply,
-  onPropose,
-  tickLeader,
-  voidLease,
-} from './leader.js';
+import { onOwnPromise, onPreVoteReply, onPromise, onReject, tickElection } from './election.js';
+import { expireProposals, flushProposals, onAccepted, onPropose, tickLeader } from './leader.js';
 import { fetchGap, onFetch, onLearn, onLearnedDurable } from './learner.js';
+import { invalidateLease, isResponsive, leaseUntil, onHeartbeatReply } from './lease.js';
 import type { Configuration } from './members.js';
-import { heedMembers, isRemoved, isSettled, onChangeMembers, onRemoved } from './members_change.js';
+import { checkLeaderMembership, isChangeComplete, isRemoved, onChangeMembers, onRemoved } from './members_change.js';
 import { quietUntil } from './quiescence.js';
 import { onSnapshotInstalled } from './snapshot.js';
 import { onStall } from './stall.js';
-import { type Completion, type GroupConfig, GroupState, type Restored } from './state.js';
-import { continueTransfer, isResponsive, onTakeOver, onTransfer } from './transfer.js';
+import { appliedAt, type Completion, type GroupConfig, GroupState, type Restored } from './state.js';
+import { continueTransfer, onTakeOver, onTransfer } from './transfer.js';
 import type { AcceptedEntry, Effect, Input, Message } from './types.js';
 
+/**
+ * One replica's part in one Paxos group: proposer, acceptor and learner. The caller passes every event to `step` and
+ * performs the returned effects.
+ */
 export class Group {
   readonly #state: GroupState;
 
-  /** `restored` is what the log holds; `now_ms` the monotonic clock. */
+  /** `restored` is the state recovered from the log. `now_ms` is the time on the monotonic clock. */
   constructor(config: GroupConfig, restored: Restored, now_ms: number) {
     this.#state = new GroupState(config, restored, now_ms);
   }
 
-  /** Takes one input at the time `now_ms` and returns what has to be done, in this order. */
+  /** Handles one input at time `now_ms`. Returns the effects, which the caller must perform in order. */
   step(now_ms: number, input: Input): Effect[] {
     const state = this.#state;
-    // A clock that seems to run backwards stands still.
+    // Ignore a clock that runs backwards.
     if (now_ms > state.now_ms) state.now_ms = now_ms;
     switch (input.type) {
       case 'tick':
@@ -70,7 +71,7 @@ export class Group {
         onDurable(state, input.append);
         break;
       case 'clock_jump':
-        if (state.role.type === 'leader') voidLease(state, state.role);
+        if (state.role.type === 'leader') invalidateLease(state, state.role);
         break;
       case 'stall':
         onStall(state, input.duration_ms);
@@ -79,10 +80,10 @@ export class Group {
         onVoting(state, input.allowed);
         break;
       case 'named':
-        state.name(input.self);
+        state.setMemberId(input.self);
         break;
       case 'standing':
-        state.standing = input.allowed;
+        state.may_lead = input.allowed;
         break;
       case 'snapshot_installed':
         onSnapshotInstalled(state, input.snapshot);
@@ -97,15 +98,15 @@ export class Group {
         onTransfer(state, input.to);
         break;
     }
-    heedMembers(state);
+    checkLeaderMembership(state);
     continueTransfer(state);
     if (input.type !== 'propose') flushProposals(state);
     return state.takeEffects();
   }
 
   /**
-   * Whether this replica may serve as master at `now_ms`: it holds the lease and has applied whatever may have been
-   * chosen before it took over.
+   * Whether this replica may serve as master at `now_ms`: it holds the lease, and has applied every value that may have
+   * been chosen before its election.
    */
   isMaster(now_ms: number): boolean {
     const state = this.#state;
@@ -118,17 +119,17 @@ export class Group {
     );
   }
 
-  /** Whether those for which `has` holds are a majority wherever votes may still be needed. */
+  /** Whether the members that satisfy `has` are a majority in every configuration above the commit index. */
   isQuorum(has: (id: number) => boolean): boolean {
     return this.#state.isQuorumOfAll(has);
   }
 
-  /** How much longer this replica holds the lease of a leader at `now_ms`, 0 if it holds none. */
+  /** Remaining time of this replica's lease at `now_ms`, or 0 if it holds none. */
   leaseLeft(now_ms: number): number {
     return Math.max(0, (leaseUntil(this.#state) ?? now_ms) - now_ms);
   }
 
-  /** How much longer a grant keeps this replica from voting for another leader at `now_ms`, 0 if none does. */
+  /** Remaining time at `now_ms` of the grant that keeps this replica from voting for another leader, or 0. */
   grantLeft(now_ms: number): number {
     return Math.max(0, this.#state.grant.until_ms - now_ms);
   }
@@ -143,17 +144,17 @@ export class Group {
     return this.#state.extended(0);
   }
 
-  /** Id of this member, 0 if it is none. */
+  /** This replica's member id, or 0 if it is not a member. */
   get self(): number {
     return this.#state.config.self;
   }
 
-  /** Id of the replica believed to lead, or null. */
+  /** Id of the member believed to be the leader, or null. */
   get leader(): number | null {
     return this.#state.leader;
   }
 
-  /** Ticks before this time change nothing, unless another input comes before. */
+  /** Ticks before this time change nothing, unless another input arrives first. */
   get quiet_until_ms(): number {
     return quietUntil(this.#state);
   }
@@ -163,11 +164,12 @@ export class Group {
     return type === 'pre_candidate' ? 'candidate' : type;
   }
 
+  /** The highest ballot that this replica has promised. */
   get ballot(): Ballot {
     return this.#state.promised;
   }
 
-  /** The highest ballot that it has heard of, promised or not. */
+  /** The highest ballot that this replica has seen, promised or not. */
   get highest_ballot(): Ballot {
     return this.#state.highest_seen;
   }
@@ -180,39 +182,39 @@ export class Group {
     return this.#state.applied_through;
   }
 
-  /** What `Restored` needs to know of the members at `applied_through`. */
+  /** The configuration in effect at `applied_through + 1`, followed by any that are chosen but take effect later. */
   get configurations(): readonly Configuration[] {
     return this.#state.members.list;
   }
 
-  /** Whether this replica was told that it is a member no more. */
+  /** Whether a leader has notified this replica of its removal. */
   get removed(): boolean {
     return this.#state.removed;
   }
 
-  /** Up to where a peer had applied when it last answered this leader, 0 if unknown. */
+  /** The applied index that `peer` has reported to this leader, or 0 if it is unknown. */
   appliedAt(peer: number): number {
     const { role } = this.#state;
-    return role.type === 'leader' ? (role.applied.get(peer) ?? 0) : 0;
+    return role.type === 'leader' ? appliedAt(role, peer) : 0;
   }
 
-  /** How long the last answer of a peer to this leader took, in milliseconds, null if there was none. */
+  /** Round-trip time of the last heartbeat that `peer` answered, in milliseconds, or null if there is none. */
   roundTrip(peer: number): number | null {
     const { role } = this.#state;
     return (role.type === 'leader' ? role.round_trips.get(peer) : undefined) ?? null;
   }
 
-  /** What this replica holds of an instance above the applied prefix, null if nothing: accepted, or learned. */
+  /** The accepted or fetched value of an unapplied instance, or null. */
   held(instance: number): Pick<AcceptedEntry, 'ballot' | 'value'> | null {
     return this.#state.entries.get(instance) ?? null;
   }
 
-  /** The instances of which it holds something, from `from` to `through`. */
+  /** The instances from `from` to `through` for which `held` returns a value. */
   heldWithin(from: number, through: number): number[] {
     return [...this.#state.entries.keys()].filter((instance) => from <= instance && instance <= through);
   }
 
-  /** Whether a voter granted one of the last heartbeats of this leader, or is this replica. */
+  /** Whether this replica leads, and `id` is either this replica or a voter that granted a recent heartbeat. */
   isResponsive(id: number): boolean {
     const { role, config } = this.#state;
     return role.type === 'leader' && (id === config.self || isResponsive(this.#state, role, id));
@@ -223,7 +225,7 @@ export class Group {
     return this.#state.chain.end.chain;
   }
 
-  /** Proposals that wait for a place in the window. */
+  /** Number of proposals that have not been assigned to an instance yet. */
   get waiting(): number {
     return this.#state.waiting.length;
   }
@@ -231,7 +233,7 @@ export class Group {
 
 function onMessage(state: GroupState, from: number, message: Message): void {
   if (from === state.config.self) return;
-  if (isRemoved(state, from) && !hearsRemoved(state, from, message)) return;
+  if (isRemoved(state, from) && !screenRemovedSender(state, from, message)) return;
   switch (message.type) {
     case 'pre_vote':
       onPreVote(state, from, message.round, message.chosen_through);
@@ -243,7 +245,7 @@ function onMessage(state: GroupState, from: number, message: Message): void {
       onPrepare(state, from, message.ballot, message.chosen_through);
       break;
     case 'promise':
-      collect(state, from, message.ballot, message.chosen_through, message.entries);
+      onPromise(state, from, message.ballot, message.chosen_through, message.entries);
       break;
     case 'accept':
       onAccept(state, from, message);
@@ -281,23 +283,26 @@ function onMessage(state: GroupState, from: number, message: Message): void {
   }
 }
 
-/** Messages of a former member: it may fetch, and is told where it stands when it seeks votes. True if one is heeded. */
-function hearsRemoved(state: GroupState, from: number, message: Message): boolean {
+/**
+ * Returns whether a message from a removed member should be handled: only a fetch is. If the member asks for a vote,
+ * the leader notifies it of its removal.
+ */
+function screenRemovedSender(state: GroupState, from: number, message: Message): boolean {
   const { type } = message;
   const { role } = state;
-  const seeks = type === 'pre_vote' || type === 'prepare' || type === 'accept' || type === 'heartbeat';
-  if (seeks && role.type === 'leader' && isSettled(state, role)) state.send(from, { type: 'removed' });
+  const asksForVote = type === 'pre_vote' || type === 'prepare' || type === 'accept' || type === 'heartbeat';
+  if (asksForVote && role.type === 'leader' && isChangeComplete(state, role)) state.send(from, { type: 'removed' });
   return type === 'fetch';
 }
 
 function onDurable(state: GroupState, append: number): void {
-  /** Acceptances to tell, by ballot: one message a leader instead of one an instance. */
+  /** Acceptances by ballot, so that a leader gets one message instead of one per instance. */
   const accepted = new Map<Ballot, { readonly leader: number; readonly instances: number[] }>();
   for (const completion of state.takeCompletions(append)) {
     if (completion.type === 'accepted') {
       onAcceptedDurable(state, completion.instance, completion.ballot);
-      const told = accepted.get(completion.ballot);
-      if (told !== undefined) told.instances.push(completion.instance);
+      const batch = accepted.get(completion.ballot);
+      if (batch !== undefined) batch.instances.push(completion.instance);
       else accepted.set(completion.ballot, { leader: completion.leader, instances: [completion.instance] });
     } else {
       complete(state, completion);
@@ -316,7 +321,7 @@ function complete(state: GroupState, completion: Exclude<Completion, { type: 'ac
       break;
     case 'promised':
       if (completion.candidate === state.config.self) onOwnPromise(state, completion.ballot);
-      else onPromised(state, completion.candidate, completion.ballot, completion.known_through);
+      else onPromiseDurable(state, completion.candidate, completion.ballot, completion.known_through);
       break;
     case 'longest_grant':
       state.longest_grant_ms = Math.max(state.longest_grant_ms, completion.lease_ms);

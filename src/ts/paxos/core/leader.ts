@@ -1,23 +1,19 @@
-/** The leader: cuts waiting proposals into instances, has them accepted, keeps its lease. */
+/** The leader: batches queued proposals into instances and runs phase 2 for them. lease.ts renews its lease. */
 import { assert } from '../../errors.js';
-import { accept, grantLease, stepDown } from './acceptor.js';
+import { accept } from './acceptor.js';
 import type { Ballot } from './ballot.js';
-import { compareChains } from './divergence.js';
 import { advanceChosen, fetchGap } from './learner.js';
+import { giveUpLease, heartbeat, isResponsive, leaseUntil } from './lease.js';
 import { RequestedLengths } from './lease_length.js';
 import { MEMBERS_DELAY } from './members.js';
-import { type GroupState, type Leader, lastGrantedAt, noteGrant, type Role } from './state.js';
-import { bestSuccessor, giveUpLease, isResponsive } from './transfer.js';
-import type { AcceptedEntry, Message, Proposal } from './types.js';
+import { appliedAt, type GroupState, type Leader, type Role, stepDown } from './state.js';
+import type { AcceptedEntry, Proposal } from './types.js';
 import { batchValue, membersValue, noopValue } from './value.js';
 
-/** A peer that rests was asked so many intervals ago at most, as they are kept to a tick. */
-const ASKED_BEFORE = 1.5;
-
 /**
- * Takes over with a majority's promises. Above the highest chosen prefix among them, each instance is proposed again
- * with the value accepted at the highest ballot, or with a no-operation ("Paxos Made Simple", sections 2.2 and 3); the
- * chosen values below it are fetched from the replica that holds them.
+ * Becomes leader with the promises of a majority. Each instance above the highest commit index among them is proposed
+ * again, with the value accepted at the highest ballot or with a no-op ("Paxos Made Simple", sections 2.2 and 3).
+ * Missing values up to that index are fetched from the member that reported it.
  */
 export function becomeLeader(state: GroupState, candidate: Role & { type: 'candidate' }): void {
   const { self } = state.config;
@@ -57,15 +53,15 @@ export function becomeLeader(state: GroupState, candidate: Role & { type: 'candi
     applied: new Map(),
     comparisons: new Map(),
     since_ms: state.now_ms,
-    void_until_ms: Number.NEGATIVE_INFINITY,
+    clock_jumped_at_ms: Number.NEGATIVE_INFINITY,
     heartbeat_at_ms: state.now_ms,
     applied_through: state.applied_through,
     applied_at_ms: state.now_ms,
-    told_through: chosen_through,
+    announced_through: chosen_through,
   };
   state.role = leader;
   state.leader = self;
-  state.claim = { from: source, ballot, through: chosen_through };
+  state.commit_index = { from: source, ballot, through: chosen_through };
   state.fetch_sent_at_ms = null;
   state.fetch_misses = 0;
   state.gap_since_ms = Number.NEGATIVE_INFINITY;
@@ -73,14 +69,14 @@ export function becomeLeader(state: GroupState, candidate: Role & { type: 'candi
   tickLeader(state);
 }
 
-/** Periodic work of a leader. */
+/** A leader's periodic work: heartbeats, fetches, retransmissions, and the checks that make it step down. */
 export function tickLeader(state: GroupState): void {
   const { role, now_ms } = state;
   const { options } = state.config;
   if (role.type !== 'leader') return;
   const lease_until_ms = leaseUntil(state) ?? Number.NEGATIVE_INFINITY;
   if (now_ms - Math.max(lease_until_ms, role.since_ms, role.resumed_at_ms) > state.extended(options.lease_ms)) {
-    // No majority follows; whoever asks here should hear it instead of waiting for a timeout.
+    // No majority renews the lease. Step down, so that clients get an error instead of waiting for a timeout.
     stepDown(state);
     return;
   }
@@ -89,30 +85,30 @@ export function tickLeader(state: GroupState): void {
   for (const [instance, flight] of role.in_flight) {
     if (now_ms - flight.sent_at_ms < options.retransmit_ms) continue;
     flight.sent_at_ms = now_ms;
-    sendAccept(state, role, instance, flight.acceptors);
+    resendAccept(state, role, instance, flight.acceptors);
   }
-  giveWayIfBehind(state, role);
-  giveWayIfStuck(state);
+  stepDownIfLagging(state, role);
+  stepDownIfDiskHangs(state);
 }
 
 /**
- * Who lacks chosen values serves nobody until they are here. If that takes long, whoever holds them shall lead; if that one went
- * away or is a learner, the promises of the next election find them elsewhere. Until somebody leads nobody is named: clients would be
- * sent to one that sends them back.
+ * A leader that is missing chosen values cannot serve until it has fetched them. If that takes too long, it asks the
+ * member that has them to lead. If that member is down or a learner, the next election finds the values elsewhere.
+ * `state.leader` stays null until then, because a member that does not lead yet would redirect clients back here.
  */
-function giveWayIfBehind(state: GroupState, leader: Leader): void {
-  const { claim, chosen_through, now_ms, config } = state;
-  if (chosen_through >= claim.through) return;
+function stepDownIfLagging(state: GroupState, leader: Leader): void {
+  const { commit_index, chosen_through, now_ms, config } = state;
+  if (chosen_through >= commit_index.through) return;
   if (now_ms - leader.since_ms <= state.extended(2 * config.options.fetch_timeout_ms)) return;
-  giveUpLease(state, leader, state.isVoter(claim.from) ? claim.from : null);
-  state.emit({ type: 'gave_way', to: claim.from, missing: claim.through - chosen_through });
+  giveUpLease(state, leader, state.isVoter(commit_index.from) ? commit_index.from : null);
+  state.emit({ type: 'gave_way', to: commit_index.from, missing: commit_index.through - chosen_through });
 }
 
 /**
- * A leader whose disk hangs keeps its lease, as heartbeats need no disk, and answers nobody: what the others choose it does not apply.
- * Another one shall lead, if there is any.
+ * Heartbeats need no disk, so a leader whose disk hangs keeps its lease although it cannot apply chosen values or
+ * answer clients. Such a leader asks another voter to lead, if there is one.
  */
-function giveWayIfStuck(state: GroupState): void {
+function stepDownIfDiskHangs(state: GroupState): void {
   const { role, applied_through, chosen_through, now_ms, config } = state;
   if (role.type !== 'leader') return;
   const timeout_ms = state.extended(2 * Math.max(config.options.fetch_timeout_ms, config.options.heartbeat_ms));
@@ -127,91 +123,21 @@ function giveWayIfStuck(state: GroupState): void {
   }
 }
 
-/** Asks for the lease, tells what is chosen. */
-export function heartbeat(state: GroupState, leader: Leader): void {
-  const { options, self } = state.config;
-  const { now_ms } = state;
-  const { ballot } = leader;
-  const askedNow = whoIsAsked(state, leader);
-  // All groups of a replica at the same times: their heartbeats share a frame, and so do the answers.
-  leader.heartbeat_at_ms = (Math.floor(now_ms / options.heartbeat_ms) + 1) * options.heartbeat_ms;
-  const lease_ms = leader.requested.request(now_ms, state.lease.lengthAt(now_ms));
-  const { chosen_through, applied_through } = state;
-  leader.told_through = chosen_through;
-  grantLease(state, { leader: self, ballot, sent_at_ms: now_ms, lease_ms, applied_through });
-  const message = { type: 'heartbeat', ballot, chosen_through, applied_through, sent_at_ms: now_ms, lease_ms } as const;
-  for (const peer of state.members.others) if (askedNow(peer)) state.send(peer, message);
-}
-
 /**
- * A lease takes a majority, not all. Of a group at rest each peer that granted the last time it was asked is asked every second time,
- * one half of them in turn with the other: half the work, as a server leads many such groups. Whoever does not answer is asked each
- * time, and all are if there is something to tell or if those of this time that answer are no majority.
+ * The other voter with the highest reported applied index. Voters that granted a recent heartbeat are preferred,
+ * because the others may be down.
  */
-function whoIsAsked(state: GroupState, leader: Leader): (peer: number) => boolean {
-  const { members, config, now_ms, chosen_through } = state;
-  const { heartbeat_ms } = config.options;
-  const round = Math.floor(now_ms / heartbeat_ms);
-  const mayRest = (peer: number): boolean =>
-    (members.others.indexOf(peer) + round) % 2 === 0 &&
-    lastGrantedAt(leader, peer) >= now_ms - ASKED_BEFORE * heartbeat_ms;
-  const atRest = state.transfer === null && chosen_through === leader.told_through && leader.in_flight.size === 0;
-  const grants = (peer: number): boolean =>
-    peer === config.self || (!mayRest(peer) && isResponsive(state, leader, peer));
-  const suffices = atRest && state.isQuorumOfAll(grants);
-  return (peer) => !suffices || !mayRest(peer);
-}
-
-export function onHeartbeatReply(
-  state: GroupState,
-  from: number,
-  message: Message & { type: 'heartbeat_reply' },
-): void {
-  const { role } = state;
-  if (role.type !== 'leader' || role.ballot !== message.ballot) return;
-  if (message.granted) {
-    const requested_ms = role.requested.at(message.sent_at_ms);
-    const granted_ms = Math.min(requested_ms, message.shortened_to_ms ?? requested_ms);
-    noteGrant(state, role, from, message.sent_at_ms, granted_ms);
-    observeRenewal(state, role);
+export function bestSuccessor(state: GroupState, leader: Leader): number | null {
+  const isBetter = (peer: number, other: number): boolean => {
+    const granted = isResponsive(state, leader, peer);
+    if (granted !== isResponsive(state, leader, other)) return granted;
+    return appliedAt(leader, peer) > appliedAt(leader, other);
+  };
+  let best: number | null = null;
+  for (const peer of state.members.voters) {
+    if (peer !== state.config.self && (best === null || isBetter(peer, best))) best = peer;
   }
-  role.round_trips.set(from, state.now_ms - message.sent_at_ms);
-  role.applied.set(from, Math.max(message.instance, role.applied.get(from) ?? 0));
-  compareChains(state, role, from, message);
-}
-
-/**
- * Measures how late a majority renewed the lease. Only a renewal that arrives counts: silence may mean that the peers are
- * down or cut off, and a longer lease would then only delay the failover.
- */
-function observeRenewal(state: GroupState, leader: Leader): void {
-  const previous_ms = leader.renewed_at_ms;
-  const renewed_at_ms = state.members.reachedByAll(state.chosen_through, (id) => leader.granted.get(id)?.sent_at_ms);
-  if (renewed_at_ms === null || (previous_ms !== null && renewed_at_ms <= previous_ms)) return;
-  leader.renewed_at_ms = renewed_at_ms;
-  state.had_grace = false;
-  const due_ms = previous_ms === null ? renewed_at_ms : previous_ms + state.config.options.heartbeat_ms;
-  state.lease.observe(state.now_ms, state.now_ms - due_ms);
-}
-
-/** The lease is void, and so are the answers to heartbeats that are under way: nobody knows how old they are. */
-export function voidLease(state: GroupState, leader: Leader): void {
-  leader.granted.clear();
-  leader.renewed_at_ms = null;
-  leader.since_ms = state.now_ms;
-  leader.void_until_ms = state.now_ms;
-  leader.heartbeat_at_ms = state.now_ms;
-}
-
-/**
- * Until when this replica holds the lease: as long as it may rely on the grants of a majority.
- * With a change of the members on its way it takes a majority of the old and of the new ones: either may
- * elect the next leader. Null if it does not lead.
- */
-export function leaseUntil(state: GroupState): number | null {
-  const { role } = state;
-  if (role.type !== 'leader') return null;
-  return state.members.reachedByAll(state.chosen_through, (id) => role.granted.get(id)?.until_ms);
+  return best;
 }
 
 /** Queues a proposal, or refuses it at once. */
@@ -233,8 +159,8 @@ export function onPropose(state: GroupState, proposal: Proposal): void {
 }
 
 /**
- * Proposes what can be proposed: first again what was accepted before this leadership, then what waits, cut into values
- * while the window has room. What does not fit gathers into larger batches.
+ * Proposes as many instances as possible: first the values recovered in phase 1, then the queued proposals while the
+ * window is not full. Proposals that have to wait form larger batches later.
  */
 export function flushProposals(state: GroupState): void {
   const { role } = state;
@@ -249,7 +175,10 @@ export function flushProposals(state: GroupState): void {
   }
 }
 
-/** Whether this leader knows whose votes count at an instance, has promises of a majority of them, and belongs there. */
+/**
+ * Whether the configuration at `instance` is known, this leader is a voter, and a majority of that configuration has
+ * promised.
+ */
 function mayPropose(state: GroupState, leader: Leader, instance: number): boolean {
   if (instance > state.chosen_through + MEMBERS_DELAY) return false;
   const { members, config } = state;
@@ -260,39 +189,38 @@ function recoveredValue(leader: Leader, instance: number): Uint8Array {
   return leader.recovered.get(instance)?.value ?? noopValue(leader.ballot);
 }
 
-/** The next value, or null if nothing waits or there is no room. */
+/** The next value to propose, or null if there is nothing to propose or the leader has to wait. */
 function nextValue(state: GroupState, leader: Leader, instance: number): Uint8Array | null {
   const { window_max, accepted_ahead_bytes_max } = state.config.options;
   const { in_flight, ballot } = leader;
   if (state.transfer !== null || in_flight.size >= window_max) return null;
-  // What the others chose and the own disk does not take waits here too.
-  const holds = in_flight.size > 0 || state.applied_through < state.chosen_through;
-  if (holds && state.entries_bytes > accepted_ahead_bytes_max / 2) return null;
+  // Backpressure: also count values that are chosen but not yet durable locally.
+  const hasBacklog = in_flight.size > 0 || state.applied_through < state.chosen_through;
+  if (hasBacklog && state.entries_bytes > accepted_ahead_bytes_max / 2) return null;
   if (state.change !== null) {
-    const { proposal, roster } = state.change;
+    const { proposal, membership } = state.change;
     state.change = null;
     leader.changing = true;
     state.pending.set(instance, { origin: ballot, proposals: [proposal], expired: new Set() });
-    return membersValue(ballot, roster);
+    return membersValue(ballot, membership);
   }
   if (state.waiting.length > 0) {
     const batch = takeBatch(state);
-    // Without their bytes, which are copied into the value.
+    // Keep no reference to the commands, because the value has a copy of them.
     const proposals = batch.map(({ id, deadline_ms }) => ({ id, deadline_ms }));
     state.pending.set(instance, { origin: ballot, proposals, expired: new Set() });
-    return batchValue(
-      ballot,
-      batch.map((proposal) => proposal.parts),
-    );
+    const commands = batch.map((proposal) => proposal.parts);
+    return batchValue(ballot, commands);
   }
-  return drivesMembersOn(state, instance) ? noopValue(ballot) : null;
+  return needsNoop(state, instance) ? noopValue(ballot) : null;
 }
 
 /**
- * With nothing else to do, no-operations lead up to where new members govern, so that a change is done in an idle group,
- * too; and one more once all below is known to be chosen, so that this is on the disks of the new members.
+ * An idle leader proposes no-ops up to the instance at which a new configuration takes effect, so that the change
+ * completes without traffic. Once all of those are chosen it proposes one more, whose log record stores that commit
+ * index on the new members' disks.
  */
-function drivesMembersOn({ members, chosen_through }: GroupState, instance: number): boolean {
+function needsNoop({ members, chosen_through }: GroupState, instance: number): boolean {
   const { from } = members.newest;
   return instance < from || (instance === from && chosen_through === from - 1);
 }
@@ -310,9 +238,9 @@ function takeBatch(state: GroupState): Proposal[] {
   return state.waiting.splice(0, count);
 }
 
-/** Phase 2a; the leader's own disk works while the others' do. */
+/** Phase 2a. The leader writes to its own disk in parallel with its followers. */
 function proposeAt(state: GroupState, leader: Leader, instance: number, value: Uint8Array): void {
-  assert(!leader.in_flight.has(instance), 'a leader proposes one value for an instance');
+  assert(!leader.in_flight.has(instance), 'a leader must propose only one value per instance');
   leader.in_flight.set(instance, { acceptors: new Set(), sent_at_ms: state.now_ms });
   const { ballot } = leader;
   const { chosen_through } = state;
@@ -322,9 +250,9 @@ function proposeAt(state: GroupState, leader: Leader, instance: number, value: U
   }
 }
 
-function sendAccept(state: GroupState, leader: Leader, instance: number, except: ReadonlySet<number>): void {
+function resendAccept(state: GroupState, leader: Leader, instance: number, except: ReadonlySet<number>): void {
   const entry = state.entries.get(instance);
-  assert(entry !== undefined, 'a leader holds what it has in flight');
+  assert(entry !== undefined, 'an instance in flight must have an entry');
   const { ballot } = leader;
   const { chosen_through } = state;
   const { value } = entry;
@@ -333,7 +261,7 @@ function sendAccept(state: GroupState, leader: Leader, instance: number, except:
   }
 }
 
-/** Phase 2b arrived. With a majority the instance is chosen. */
+/** Counts phase 2b replies. An instance is chosen once a majority has accepted it. */
 export function onAccepted(state: GroupState, from: number, ballot: Ballot, instances: readonly number[]): void {
   const { role } = state;
   if (role.type !== 'leader' || role.ballot !== ballot) return;
@@ -342,18 +270,18 @@ export function onAccepted(state: GroupState, from: number, ballot: Ballot, inst
     if (flight === undefined) continue;
     flight.acceptors.add(from);
     const { acceptors } = flight;
-    // Learned from elsewhere, or accepted by a majority of those that count there.
+    // The instance stays in flight until a majority of its configuration has accepted it, or it is learned from a peer.
     if (instance > state.chosen_through && !state.members.isQuorum(instance, (id) => acceptors.has(id))) continue;
     role.in_flight.delete(instance);
     if (instance <= state.chosen_through) continue;
     const entry = state.entries.get(instance);
-    assert(entry !== undefined, 'a leader holds what it has in flight');
+    assert(entry !== undefined, 'an instance in flight must have an entry');
     entry.chosen = true;
   }
   advanceChosen(state);
 }
 
-/** Gives up on proposals whose time is over. Those in flight may still be chosen. */
+/** Times out the proposals whose deadline has passed. Those in flight may still be chosen. */
 export function expireProposals(state: GroupState): void {
   // Deadlines are extended like the other timeouts while the lease is longer than usual.
   const now_ms = state.now_ms - state.extended(0);
@@ -368,7 +296,7 @@ export function expireProposals(state: GroupState): void {
     state.change = null;
   }
   for (const pending of state.pending.values()) {
-    // Deadlines ascend: where the first has time left, all have.
+    // Deadlines ascend, so none has passed if the first has not.
     const [first] = pending.proposals;
     if (first === undefined || first.deadline_ms > now_ms) continue;
     for (const proposal of pending.proposals) {

@@ -1,49 +1,51 @@
-/** The learner: finds out what is chosen, closes gaps, hands chosen values to the state machine in order. */
+/** The learner: tracks which values are chosen, fetches missing ones, and applies them in order. */
 import { assert } from '../../errors.js';
-import { stepDown } from './acceptor.js';
 import type { Ballot } from './ballot.js';
-import { announce } from './members_change.js';
-import { type GroupState, proposedUpTo } from './state.js';
-import type { AcceptedEntry } from './types.js';
+import { type GroupState, proposedUpTo, stepDown } from './state.js';
+import type { AcceptedEntry, PendingProposal } from './types.js';
 import { membershipOf, originOf } from './value.js';
 
-/** Takes in that `from` says, as of `ballot`, that everything up to `through` is chosen. */
-export function heedClaim(state: GroupState, from: number, ballot: Ballot, through: number): void {
-  const old = state.claim;
+/** Handles the commit index `through` that leader `from` announced under `ballot`. */
+export function updateCommitIndex(state: GroupState, from: number, ballot: Ballot, through: number): void {
+  const old = state.commit_index;
   const newer = ballot > old.ballot || (ballot === old.ballot && through > old.through);
-  // A new leader may lag behind the old one's word, which stays true: what was chosen stays chosen.
-  if (newer && through >= state.chosen_through) state.claim = { from, ballot, through };
-  // Even when nothing new was said: a value may come after the claim that covers it, on another connection.
+  // A new leader may announce a lower index than the old one did. Chosen values stay chosen, so ignore an index below
+  // the local one.
+  if (newer && through >= state.chosen_through) state.commit_index = { from, ballot, through };
+  // Advance even if the index is unchanged: a value may arrive after the index that covers it, on another connection.
   advanceChosen(state);
 }
 
 /**
- * Moves the end of the chosen prefix. A value accepted at the claim's ballot or above is the chosen one: once a value is
- * chosen, every higher ballot proposes the same ("The Part-Time Parliament", theorem 1).
+ * Advances the local commit index. For an instance that the announced commit index covers, a value accepted at the
+ * announcing ballot or above is the chosen one: once a value is chosen, every higher ballot proposes the same value
+ * ("The Part-Time Parliament", theorem 1).
  */
 export function advanceChosen(state: GroupState): void {
   for (;;) {
     const instance = state.chosen_through + 1;
     const entry = state.entries.get(instance);
     if (entry === undefined) break;
-    const claimed = instance <= state.claim.through && entry.ballot >= state.claim.ballot;
-    if (!entry.chosen && !claimed) break;
+    const covered = instance <= state.commit_index.through && entry.ballot >= state.commit_index.ballot;
+    if (!entry.chosen && !covered) break;
     entry.chosen = true;
     state.chosen_through = instance;
     state.gap_since_ms = null;
-    // From here on its members count for elections and leases, before this replica has it on disk.
-    const roster = membershipOf(entry.value);
-    if (roster !== null) state.members.learn(instance, roster);
+    // A chosen configuration counts for elections and leases immediately, even before it is durable locally.
+    const membership = membershipOf(entry.value);
+    if (membership !== null) state.members.learn(instance, membership);
   }
   applyChosen(state);
 }
 
-/** Applies what is chosen and, on this replica, durable: so whatever was applied can be read from the own log. */
+/**
+ * Applies the values that are chosen and durable locally. Every applied value can therefore be read from the local log.
+ */
 export function applyChosen(state: GroupState): void {
   while (state.applied_through < state.chosen_through) {
     const instance = state.applied_through + 1;
     const entry = state.entries.get(instance);
-    assert(entry !== undefined, 'every chosen instance above the applied prefix is held');
+    assert(entry !== undefined, 'a chosen, unapplied instance must have an entry');
     if (!entry.durable) return;
     const { value } = entry;
     const pending = state.pending.get(instance);
@@ -55,20 +57,31 @@ export function applyChosen(state: GroupState): void {
     state.applied_through = instance;
     state.chain.add(instance, value);
     state.dropEntry(instance);
-    // A leader may learn from elsewhere that what it proposes again was chosen long ago.
+    // The leader may have learned from a peer that an instance it is re-proposing was already chosen.
     if (state.role.type === 'leader') state.role.in_flight.delete(instance);
     const change = membershipOf(value) !== null;
     const proposals = own && !change ? pending.proposals.map((proposal) => proposal.id) : null;
     state.emit({ type: 'apply', instance, value, proposals });
-    if (change) announce(state, instance, own ? (pending.proposals[0] ?? null) : null);
+    if (change) reportMembership(state, instance, own ? (pending.proposals[0] ?? null) : null);
     state.members.forget(instance);
   }
 }
 
+/** Emits the outcome of an applied membership value. `proposal` is set if this replica proposed the value. */
+function reportMembership(state: GroupState, instance: number, proposal: PendingProposal | null): void {
+  const configuration = state.members.chosenAt(instance);
+  if (state.role.type === 'leader') state.role.changing = false;
+  if (configuration !== null) state.emit({ type: 'members', configuration, proposal: proposal?.id ?? null });
+  // Another change was chosen first, so this one has no effect.
+  else if (proposal !== null) state.refuse(proposal, 'NOT_MASTER');
+}
+
 /**
- * Asks for missing chosen values when a gap lasts, and again when an answer fails to come. Not before what is known to be
- * chosen is applied: where disk and network are busy, what is missing is probably on its way. And not while much of what came
- * waits for the disk: a peer that serves faster than it writes must not fill the memory.
+ * Fetches missing chosen values once a gap has lasted for `fetch_delay_ms`, and retries after a timeout.
+ *
+ * The first fetch waits until all chosen values on this replica are applied: while disk and network are busy, the
+ * missing values are probably in flight. A retry waits while too many fetched bytes are not durable, so that a peer
+ * that sends faster than the local disk writes cannot exhaust the memory.
  */
 export function fetchGap(state: GroupState): void {
   const { options } = state.config;
@@ -78,22 +91,25 @@ export function fetchGap(state: GroupState): void {
     state.fetch_misses = 0;
     return;
   }
-  const waiting = state.fetch_sent_at_ms;
-  if (waiting === null ? state.applied_through < state.chosen_through : isAhead(state)) return;
+  const sent_at_ms = state.fetch_sent_at_ms;
+  if (sent_at_ms === null ? state.applied_through < state.chosen_through : isDiskBacklogged(state)) return;
   state.gap_since_ms ??= state.now_ms;
-  if (waiting !== null && state.now_ms - waiting < options.fetch_timeout_ms) return;
-  // It may be unable to read what others have, too.
-  if (waiting !== null) state.fetch_misses += 1;
+  if (sent_at_ms !== null && state.now_ms - sent_at_ms < options.fetch_timeout_ms) return;
+  // The peer may be unable to read values that other peers have, so try the next one.
+  if (sent_at_ms !== null) state.fetch_misses += 1;
   if (state.now_ms - state.gap_since_ms < options.fetch_delay_ms) return;
   sendFetch(state);
 }
 
-/** Whom to ask for what is chosen and missing here, or null if nothing is: whoever said so first, then the others in turn. */
+/**
+ * The member to fetch from, or null if there is nothing to fetch. The member that announced the commit index is asked
+ * first, then the others in turn.
+ */
 function fetchSource(state: GroupState): number | null {
-  const { from, through } = state.claim;
+  const { from, through } = state.commit_index;
   if (state.chosen_through >= through || from === state.config.self) return null;
   if (state.fetch_misses === 0) return from;
-  // It need not be among the members that this replica knows: those may be gone.
+  // `from` may be in no configuration that this replica knows, and all members that it knows may be gone.
   const sources = [from, ...state.members.others.filter((id) => id !== from)];
   return sources[state.fetch_misses % sources.length] ?? from;
 }
@@ -103,10 +119,10 @@ function sendFetch(state: GroupState): void {
   if (source === null) return;
   state.fetch_sent_at_ms = state.now_ms;
   state.fetch_from = source;
-  state.send(source, { type: 'fetch', from: state.chosen_through + 1, through: state.claim.through });
+  state.send(source, { type: 'fetch', from: state.chosen_through + 1, through: state.commit_index.through });
 }
 
-/** Serves a peer that fetches: what was applied here is chosen and in the log. */
+/** Serves a peer's fetch with applied values only, because those are both chosen and in the log. */
 export function onFetch(state: GroupState, to: number, from: number, through: number): void {
   if (from < state.retained_from) {
     state.emit({ type: 'serve_snapshot', to });
@@ -120,7 +136,7 @@ export function onFetch(state: GroupState, to: number, from: number, through: nu
   state.emit({ type: 'serve_fetch', to, from, through: last });
 }
 
-/** Takes in chosen values. */
+/** Stores the chosen values from the reply to a fetch, and fetches more if they advanced the commit index. */
 export function onLearn(state: GroupState, from: number, entries: readonly AcceptedEntry[]): void {
   const before = state.chosen_through;
   for (const { instance, ballot, value } of entries) {
@@ -130,8 +146,9 @@ export function onLearn(state: GroupState, from: number, entries: readonly Accep
       held.chosen = true;
       continue;
     }
-    assert(held?.chosen !== true, 'one value is chosen for an instance');
-    // Others proposed it since: what this leader says to be chosen, at its ballot, would be taken for what it proposed.
+    assert(held?.chosen !== true, 'only one value may be chosen for an instance');
+    // A higher ballot chose a different value. If this leader announced a commit index that covers the instance, its
+    // followers would apply the value that it proposed, so it must step down.
     if (held !== undefined && proposedUpTo(state, instance)) stepDown(state);
     state.putEntry(instance, { ballot, value, durable: false, chosen: true });
     state.learned_bytes += value.length;
@@ -141,34 +158,34 @@ export function onLearn(state: GroupState, from: number, entries: readonly Accep
     );
   }
   advanceChosen(state);
-  const came = state.chosen_through > before;
-  // What came late from who was asked before is as good.
-  if (state.fetch_sent_at_ms === null || (from !== state.fetch_from && !came)) return;
+  const advanced = state.chosen_through > before;
+  // A late reply to an earlier fetch counts too, if it advanced the commit index.
+  if (state.fetch_sent_at_ms === null || (from !== state.fetch_from && !advanced)) return;
   state.fetch_sent_at_ms = null;
-  // Progress: go on as soon as the disk allows. None: the peer cannot serve yet, a later tick asks again.
-  state.fetch_goes_on = came;
-  if (came) {
+  // After progress, continue as soon as the disk allows. Otherwise the peer cannot serve yet, and a later tick retries.
+  state.fetch_more = advanced;
+  if (advanced) {
     state.fetch_misses = 0;
   } else {
     state.gap_since_ms = state.now_ms;
-    // Who was asked in place of the first one may not have it either.
+    // A fallback peer may not have the values either, so try the next one.
     if (state.fetch_misses > 0) state.fetch_misses += 1;
   }
   continueFetch(state);
 }
 
-/** Whether as much as may is on its way to the disk. */
-function isAhead(state: GroupState): boolean {
+/** Whether the fetched values that are not durable yet have reached their size limit. */
+function isDiskBacklogged(state: GroupState): boolean {
   return state.learned_bytes >= state.config.options.fetch_ahead_bytes_max;
 }
 
 function continueFetch(state: GroupState): void {
-  if (!state.fetch_goes_on || isAhead(state)) return;
-  state.fetch_goes_on = false;
+  if (!state.fetch_more || isDiskBacklogged(state)) return;
+  state.fetch_more = false;
   sendFetch(state);
 }
 
-/** An own write of a learned value reached the disk. */
+/** Marks a fetched value as durable, then continues to apply and to fetch. */
 export function onLearnedDurable(state: GroupState, instance: number, bytes: number): void {
   state.learned_bytes -= bytes;
   const entry = state.entries.get(instance);

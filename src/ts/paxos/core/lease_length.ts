@@ -3,9 +3,12 @@ import type { CoreOptions } from './types.js';
 
 /** The lease is at least this many times as long as recent delays: the worst stall is far longer than a typical one. */
 const LEASE_PER_DELAY = 8;
-/** Two clocks may differ in speed by this share. */
+/** Maximum relative difference between the rates of two clocks. */
 const DRIFT_MAX = 0.1;
-/** Changes of the length that a leader remembers. Grants of older heartbeats count with the shortest length. */
+/**
+ * Number of length changes that a leader remembers. Grants for older heartbeats are assumed to have the shortest
+ * length.
+ */
 const CHANGES_MAX = 8;
 
 type LeaseOptions = Pick<CoreOptions, 'lease_ms' | 'lease_max_ms' | 'lease_calm_ms' | 'lease_margin_ms'>;
@@ -42,7 +45,7 @@ export class AdaptiveLease {
     this.#needed_until_ms.set(Math.min(lease_max_ms, lease_ms * 2 ** doublings), now_ms + lease_calm_ms);
   }
 
-  /** The length to ask for at `now_ms`. */
+  /** The length to request at `now_ms`. */
   lengthAt(now_ms: number): number {
     let length_ms = this.#options.lease_ms;
     if (this.#needed_until_ms.size === 0) return length_ms;
@@ -54,7 +57,10 @@ export class AdaptiveLease {
   }
 }
 
-/** The lengths that the heartbeats of one ballot asked for. A reply names its heartbeat only by the time of sending. */
+/**
+ * The lease lengths that a leader has requested under one ballot. The leader has to remember them, because a reply
+ * identifies its heartbeat only by the send time.
+ */
 export class RequestedLengths {
   readonly #shortest_ms: number;
   readonly #changes: { readonly since_ms: number; readonly lease_ms: number }[] = [];
@@ -64,7 +70,10 @@ export class RequestedLengths {
     this.#shortest_ms = shortest_ms;
   }
 
-  /** Records a heartbeat and returns its length: `wanted_ms`, unless another heartbeat was sent at the same time. */
+  /**
+   * Records a heartbeat and returns the length to request. That is `wanted_ms`, unless a heartbeat with the same
+   * timestamp has already requested another length.
+   */
   request(now_ms: number, wanted_ms: number): number {
     if (now_ms > this.#last_sent_at_ms && wanted_ms !== this.at(now_ms)) {
       this.#changes.push({ since_ms: now_ms, lease_ms: wanted_ms });
@@ -83,8 +92,8 @@ export class RequestedLengths {
 }
 
 /**
- * How long a leader may rely on a grant of `granted_ms`. A follower adds only its fixed margin to a grant, so the leader
- * alone allows for clock drift during the part beyond `lease_ms`.
+ * How long a leader may rely on a grant of `granted_ms`. A follower adds only its fixed margin to a grant, so the
+ * leader alone allows for clock drift during the part beyond `lease_ms`.
  */
 export function usableMs({ lease_ms, lease_margin_ms }: LeaseOptions, granted_ms: number): number {
   return granted_ms - lease_margin_ms - DRIFT_MAX * Math.max(0, granted_ms - lease_ms);

@@ -1,83 +1,82 @@
 /**
- * Member ids and the places that they belong to. A place is a number in the configuration and stays; the member at it changes
- * when its replica lost what it had said. Each group gives ids of its own, each once, in ascending order; that of a founder is
- * its place. All ids of a place differ by multiples of REPLICAS_MAX, so whoever meets an id knows its place.
+ * Maps member ids to replica numbers. A replica number is a fixed slot in the configuration file. A replica that loses
+ * its data rejoins under the same number as a new member, with a new id.
+ *
+ * Each Paxos group assigns its own ids, in ascending order, and never reuses one. An initial member's id is its replica
+ * number. All ids of one replica number differ by multiples of REPLICAS_MAX, so the number can be computed from the id.
  */
 import { PhxError } from '../../errors.js';
-import type { Incarnation } from '../bootstrap/node_report.js';
-import type { JoinProgress } from '../bootstrap/types.js';
 import { MEMBER_ID_MAX } from './ballot.js';
 import type { Configuration } from './members.js';
 import type { Member } from './members_codec.js';
 
-/** Most replicas of a store. A constant of the format: ids mean other places with another one. */
+/** Maximum number of replicas in a cluster. It is part of the format: changing it would map ids to other replicas. */
 export const REPLICAS_MAX = 16;
 
-/** The id of a replica that is no member. */
+/** The id of a replica that is not a member. */
 export const NO_ID = 0;
 
-/** Births of founders are in the node records of all; the groups name founders by their ids alone. */
-export const UNKNOWN_INCARNATION: Incarnation = '0'.repeat(16);
+/** The incarnation that a configuration lists for an initial member. The real one is in each replica's node records. */
+export const UNKNOWN_INCARNATION = '0'.repeat(16);
 
-/** A group of which the members are known: those that govern the next instance to apply, and later ones. */
+/** The configurations of one Paxos group, beginning with the one in effect at the next instance to apply. */
 export interface GroupConfigurations {
   readonly configurations: readonly Configuration[];
 }
 
-/** The place that an id belongs to. */
+/** The replica number to which a member id belongs. */
 export function replicaNumberOf(id: number): number {
   return ((id - 1) % REPLICAS_MAX) + 1;
 }
 
-/** The lowest id of a place that was not given before; null if all were. */
-export function nextFreeId(place: number, { next_id }: Configuration): number | null {
-  const lives = Math.ceil(Math.max(0, next_id - place) / REPLICAS_MAX);
-  const id = place + lives * REPLICAS_MAX;
+/** The lowest unused member id for a replica number, or null if its ids are exhausted. */
+export function nextFreeId(replica: number, { next_id }: Configuration): number | null {
+  const generation = Math.ceil(Math.max(0, next_id - replica) / REPLICAS_MAX);
+  const id = replica + generation * REPLICAS_MAX;
   return id <= MEMBER_ID_MAX ? id : null;
 }
 
-/** The member that a configuration names by its birth. */
-export function memberWithIncarnation(birth: Incarnation, { members }: Configuration): Member | undefined {
-  return members.find((member) => member.birth === birth);
+/** The member of a configuration that has the given incarnation. */
+export function memberWithIncarnation(incarnation: string, { members }: Configuration): Member | undefined {
+  return members.find((member) => member.birth === incarnation);
 }
 
-/** The ids under which the newest members of each group name a birth as a voter, null where they do not. */
-export function voterIds(birth: Incarnation, groups: readonly GroupConfigurations[]): (number | null)[] {
+/** For each Paxos group, the id under which its newest configuration lists an incarnation as a voter, or null. */
+export function voterIds(incarnation: string, groups: readonly GroupConfigurations[]): (number | null)[] {
   return groups.map(({ configurations }) => {
     const newest = configurations.at(-1);
-    const member = newest === undefined ? undefined : memberWithIncarnation(birth, newest);
+    const member = newest === undefined ? undefined : memberWithIncarnation(incarnation, newest);
     return member?.role === 'voter' ? member.id : null;
   });
 }
 
-/** How the newest members of each group name a birth, and its place. */
+/** Summarizes how far an incarnation of `replica` has joined the newest configurations of the Paxos groups. */
 export function joinProgressOf(
-  birth: Incarnation,
-  place: number,
+  incarnation: string,
+  replica: number,
   groups: readonly GroupConfigurations[],
-): JoinProgress {
+): { ids: (number | null)[]; learner_groups: number; has_predecessor: boolean } {
   const newest = groups.flatMap(({ configurations }) => configurations.slice(-1));
-  return {
-    ids: voterIds(birth, groups),
-    learner_groups: newest.filter((configuration) => memberWithIncarnation(birth, configuration)?.role === 'learner')
-      .length,
-    has_predecessor: newest.some(({ members }) =>
-      members.some(({ id, role }) => role === 'voter' && replicaNumberOf(id) === place),
-    ),
-  };
+  const as_learner = newest.filter((each) => memberWithIncarnation(incarnation, each)?.role === 'learner');
+  const isVoterHere = ({ id, role }: Member): boolean => role === 'voter' && replicaNumberOf(id) === replica;
+  const has_predecessor = newest.some(({ members }) => members.some(isVoterHere));
+  return { ids: voterIds(incarnation, groups), learner_groups: as_learner.length, has_predecessor };
 }
 
-/** What is said of a new member while others voted for what it has still to apply; empty once it did. */
+/**
+ * The not-ready reason of a new voter that has not yet applied the instances before its configuration took effect.
+ * Empty once it has done so in all Paxos groups.
+ */
 export function catchUpReason(groups: readonly (GroupConfigurations & { readonly self: number })[]): string {
-  const unsettled = groups.filter(({ self, configurations }) => {
-    const present = configurations[0]?.members.find(({ id }) => id === self);
-    return present?.role !== 'voter';
+  const lagging = groups.filter(({ self, configurations }) => {
+    const member = configurations[0]?.members.find(({ id }) => id === self);
+    return member?.role !== 'voter';
   });
-  if (unsettled.length === 0) return '';
-  return `it votes; in ${unsettled.length} groups it has still to apply what was chosen before it was a member`;
+  if (lagging.length === 0) return '';
+  return `it votes; in ${lagging.length} groups it has still to apply what was chosen before it was a member`;
 }
 
-/** Throws CONFIG for more replicas than there are places. */
+/** Throws CONFIG if there are more than REPLICAS_MAX replicas. */
 export function checkReplicaCount(replicas: number): void {
   if (replicas <= REPLICAS_MAX) return;
   throw new PhxError('CONFIG', `a store has at most ${REPLICAS_MAX} replicas, not ${replicas}`);

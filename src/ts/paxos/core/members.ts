@@ -1,20 +1,24 @@
 /**
- * Who takes part, instance by instance. A members value that is chosen at instance i governs the instances from
- * i + MEMBERS_DELAY on ("Paxos Made Simple", section 3), so that whoever proposes at an instance, and therefore knows
- * what was chosen MEMBERS_DELAY below it, knows whose acceptances count there.
+ * The configurations of a Paxos group, by instance. A membership value chosen at instance i takes effect at instance i
+ * + MEMBERS_DELAY (the α of "Paxos Made Simple", section 3). A leader proposes at most MEMBERS_DELAY instances above
+ * its commit index, so it always knows whose acceptances count.
  */
 import { assert } from '../../errors.js';
 import type { Member, MembershipValue } from './members_codec.js';
 
-/** A constant of the protocol: replicas that differ in it would count different votes. */
+/**
+ * Number of instances between the choice of a configuration and its taking effect. It is part of the protocol: replicas
+ * with different values would count different votes.
+ */
 export const MEMBERS_DELAY = 64;
 
-/** The members from one instance on. */
+/** The members of a Paxos group from instance `from` on. */
 export interface Configuration {
-  /** Where the members value was chosen, 0 for the founders. */
+  /** The instance at which the membership value was chosen; 0 for the initial members. */
   readonly chosen_at: number;
-  /** The first instance that it governs. */
+  /** The first instance at which the configuration is in effect. */
   readonly from: number;
+  /** No member has ever had this id or a higher one. */
   readonly next_id: number;
   readonly members: readonly Member[];
 }
@@ -24,158 +28,166 @@ export function initialConfiguration(members: readonly Member[]): Configuration 
   return { chosen_at: 0, from: 0, next_id: Math.max(...members.map(({ id }) => id)) + 1, members };
 }
 
-/** A configuration with the ids that count. */
-interface Governed {
+/** A configuration with the ids of its voters. */
+interface VoterSet {
   readonly configuration: Configuration;
   readonly voters: readonly number[];
 }
 
+/** The configurations that a replica still needs, oldest first, and the quorum checks on them. */
 export class Members {
   #self: number;
-  #list: Governed[] = [];
+  #list: VoterSet[] = [];
   #configurations: readonly Configuration[] = [];
   #others: readonly number[] = [];
 
-  /** `list` begins with the configuration that governs the next instance to apply. */
+  /** `list` begins with the configuration in effect at the next instance to apply. */
   constructor(self: number, list: readonly Configuration[]) {
     this.#self = self;
-    this.restart(list);
+    this.reset(list);
   }
 
-  /** The configurations that a restart needs. */
+  /** The configurations to store in a checkpoint. */
   get list(): readonly Configuration[] {
     return this.#configurations;
   }
 
-  /** Everybody but this replica, of all configurations that matter: voters and learners. */
+  /** The ids of all voters and learners in `list`, except this replica. */
   get others(): readonly number[] {
     return this.#others;
   }
 
   get newest(): Configuration {
     const last = this.#list.at(-1);
-    assert(last !== undefined, 'a group has members');
+    assert(last !== undefined, 'a Paxos group must have a configuration');
     return last.configuration;
   }
 
-  /** The ids of the voters that the newest configuration names. */
+  /** The ids of the voters in the newest configuration. */
   get voters(): readonly number[] {
     return this.#list.at(-1)?.voters ?? [];
   }
 
-  /** This replica is the member `self` now. */
-  name(self: number): void {
+  /** Changes this replica's member id. */
+  setSelf(self: number): void {
     this.#self = self;
-    this.#change();
+    this.#updateCaches();
   }
 
-  restart(list: readonly Configuration[]): void {
-    assert(list.length > 0, 'a group has members');
-    this.#list = list.map(governed);
-    this.#change();
+  /** Replaces all configurations. */
+  reset(list: readonly Configuration[]): void {
+    assert(list.length > 0, 'a Paxos group must have a configuration');
+    this.#list = list.map(voterSetOf);
+    this.#updateCaches();
   }
 
-  /** Takes in a members value chosen at `instance`; false if it is void: made from other members than the present ones. */
-  learn(instance: number, roster: MembershipValue): boolean {
+  /**
+   * Adds the configuration chosen at `instance`. Returns false and ignores it if it is not based on the newest
+   * configuration, or if that one is not in effect yet.
+   */
+  learn(instance: number, membership: MembershipValue): boolean {
     const { chosen_at, from } = this.newest;
-    if (roster.based_on !== chosen_at || instance < from || instance <= chosen_at) return false;
-    const { next_id, members } = roster;
-    this.#list.push(governed({ chosen_at: instance, from: instance + MEMBERS_DELAY, next_id, members }));
-    this.#change();
+    if (membership.based_on !== chosen_at || instance < from || instance <= chosen_at) return false;
+    const { next_id, members } = membership;
+    this.#list.push(voterSetOf({ chosen_at: instance, from: instance + MEMBERS_DELAY, next_id, members }));
+    this.#updateCaches();
     return true;
   }
 
-  /** The configuration that came with `instance`, if it took effect. */
+  /** The configuration chosen at `instance`, or null if there is none or `learn` ignored it. */
   chosenAt(instance: number): Configuration | null {
     return this.#list.find(({ configuration }) => configuration.chosen_at === instance)?.configuration ?? null;
   }
 
-  /** Drops what governs nothing above `through`. */
+  /** Drops the configurations that are not in effect for any instance above `through`. */
   forget(through: number): void {
     const first = this.#firstAbove(through);
     if (first === 0) return;
     this.#list.splice(0, first);
-    this.#change();
+    this.#updateCaches();
   }
 
-  /** Whether the voters for which `has` holds are a majority of those that govern `instance`. */
+  /** Whether the voters that satisfy `has` are a majority of the configuration in effect at `instance`. */
   isQuorum(instance: number, has: (id: number) => boolean): boolean {
-    const governing = this.#list[this.#firstAbove(instance - 1)];
-    assert(governing !== undefined, 'the members that govern an instance are known');
-    return isMajority(governing, has);
+    const set = this.#list[this.#firstAbove(instance - 1)];
+    assert(set !== undefined, 'the configuration of an instance must be known');
+    return isMajority(set, has);
   }
 
-  /** Whether they are a majority in every configuration that governs anything above `through`. */
+  /** Whether the voters that satisfy `has` are a majority in every configuration in effect above `through`. */
   isQuorumOfAll(through: number, has: (id: number) => boolean): boolean {
-    return this.#everyAbove(through, (governing) => isMajority(governing, has));
+    return this.#everyAbove(through, (set) => isMajority(set, has));
   }
 
   /**
-   * The lowest of the highest values that a majority reaches, over all configurations that govern anything above
-   * `through`; null if somewhere none reaches any.
+   * The highest value that a majority has reached in every configuration in effect above `through`, or null if there is
+   * none. `reachedBy` returns the value of one member, such as the end of its grant.
    */
   reachedByAll(through: number, reachedBy: (id: number) => number | undefined): number | null {
     let lowest = Number.POSITIVE_INFINITY;
-    const everywhere = this.#everyAbove(through, (governing) => {
-      const reached = reachedByMajority(governing, reachedBy);
+    const everywhere = this.#everyAbove(through, (set) => {
+      const reached = reachedByMajority(set, reachedBy);
       lowest = Math.min(lowest, reached);
       return reached > Number.NEGATIVE_INFINITY;
     });
     return everywhere ? lowest : null;
   }
 
-  /** Whether `id` has a vote for `instance` or any above. */
+  /** Whether `id` is a voter at `instance` or at any later instance. */
   isVoter(instance: number, id: number): boolean {
     return !this.#everyAbove(instance - 1, ({ voters }) => !voters.includes(id));
   }
 
-  /** Whether `id` was a member and takes part in nothing above `through`. */
+  /** Whether `id` is a past member id that is in no configuration in effect above `through`. */
   isExcluded(through: number, id: number): boolean {
     if (id >= this.newest.next_id) return false;
     const list = this.#list.slice(this.#firstAbove(through));
     return !list.some(({ configuration }) => configuration.members.some((member) => member.id === id));
   }
 
-  /** Whether `holds` for each configuration that governs anything above `through`. Asked at each step: no list is made. */
-  #everyAbove(through: number, holds: (governing: Governed) => boolean): boolean {
+  /**
+   * Whether `holds` is true for every configuration in effect above `through`. Runs on each step, so it builds no
+   * array.
+   */
+  #everyAbove(through: number, holds: (set: VoterSet) => boolean): boolean {
     for (let index = this.#firstAbove(through); index < this.#list.length; index += 1) {
-      const governing = this.#list[index];
-      if (governing !== undefined && !holds(governing)) return false;
+      const set = this.#list[index];
+      if (set !== undefined && !holds(set)) return false;
     }
     return true;
   }
 
-  /** Index of the configuration that governs `through` + 1: those from there on govern something above `through`. */
+  /** Index of the configuration in effect at `through + 1`. */
   #firstAbove(through: number): number {
     let index = this.#list.length - 1;
     while (index > 0 && (this.#list[index]?.configuration.from ?? 0) > through + 1) index -= 1;
     return index;
   }
 
-  #change(): void {
+  #updateCaches(): void {
     this.#configurations = this.#list.map(({ configuration }) => configuration);
     const ids = this.#configurations.flatMap(({ members }) => members.map(({ id }) => id));
     this.#others = [...new Set(ids)].filter((id) => id !== this.#self);
   }
 }
 
-function governed(configuration: Configuration): Governed {
+function voterSetOf(configuration: Configuration): VoterSet {
   const voters = configuration.members.filter(({ role }) => role === 'voter').map(({ id }) => id);
   return { configuration, voters };
 }
 
-function isMajority({ voters }: Governed, has: (id: number) => boolean): boolean {
+function isMajority({ voters }: VoterSet, has: (id: number) => boolean): boolean {
   let count = 0;
   for (const id of voters) if (has(id)) count += 1;
   return 2 * count > voters.length;
 }
 
 /** The highest value that a majority of the voters reaches, -Infinity if there is none. */
-function reachedByMajority(governing: Governed, reachedBy: (id: number) => number | undefined): number {
+function reachedByMajority(set: VoterSet, reachedBy: (id: number) => number | undefined): number {
   let highest = Number.NEGATIVE_INFINITY;
-  for (const id of governing.voters) {
+  for (const id of set.voters) {
     const value = reachedBy(id) ?? highest;
-    if (value > highest && isMajority(governing, (other) => (reachedBy(other) ?? highest) >= value)) highest = value;
+    if (value > highest && isMajority(set, (other) => (reachedBy(other) ?? highest) >= value)) highest = value;
   }
   return highest;
 }

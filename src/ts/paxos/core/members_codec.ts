@@ -1,73 +1,75 @@
 /**
- * The members that a members value lists, and how it lies in the value, after the head (value.ts). Little-endian:
+ * Encodes the body of a membership value, which follows the header described in value.ts. Integers are little-endian:
  *
- *   0  u64  instance of the members value that it was made from, 0 for the founders
- *   8  u32  next id: no member ever had this one or a higher one
- *  12  for each member: u32 id, u8 role (0 learner, 1 voter), u8 bytes of the host, u8 bytes of the site, u8 zero,
- *      u32 port, u64 birth, then host and site in UTF-8
+ *   0  u64  instance of the membership value that this one is based on, 0 for the initial members
+ *   8  u32  next id: no member has ever had this id or a higher one
+ *  12  for each member: u32 id, u8 role (0 learner, 1 voter), u8 host length, u8 site length, u8 zero,
+ *      u32 port, u64 incarnation, then host and site in UTF-8
  */
 import { assert } from '../../errors.js';
 
-const HEAD_BYTES = 12;
-const MEMBER_HEAD_BYTES = 20;
+const HEADER_BYTES = 12;
+const MEMBER_HEADER_BYTES = 20;
 const TEXT_BYTES_MAX = 255;
 
+/** A voter counts towards quorums. A learner only receives the chosen values. */
 export type MemberRole = 'voter' | 'learner';
 
+/** One member of a Paxos group. */
 export interface Member {
-  /** Unique in the life of the group, never given twice. */
+  /** Unique within the group, and never reused. */
   readonly id: number;
   readonly role: MemberRole;
-  /** Of the folder that it had when it came in: 16 hexadecimal digits. */
+  /** Identifies the data folder with which the member joined: 16 hexadecimal digits. */
   readonly birth: string;
   readonly host: string;
   readonly port: number;
-  /** Label of the place where it runs; may be empty. */
+  /** Label of the site where the member runs; may be empty. */
   readonly site: string;
 }
 
+/** The content of a membership value: the complete member list after a change. */
 export interface MembershipValue {
-  /** Instance of the members value that this one changes, 0 for the founders. */
+  /** Instance of the membership value that this one changes; 0 for the initial members. */
   readonly based_on: number;
   readonly next_id: number;
   readonly members: readonly Member[];
 }
 
-export function encodeMembership(roster: MembershipValue): Uint8Array {
-  const texts = roster.members.map(({ host, site }) => [textBytes(host), textBytes(site)] as const);
-  const bytes = texts.reduce((sum, [host, site]) => sum + MEMBER_HEAD_BYTES + host.length + site.length, HEAD_BYTES);
+/** Encodes the body of a membership value. */
+export function encodeMembership(membership: MembershipValue): Uint8Array {
+  const rows = membership.members.map((member) => [textBytes(member.host), textBytes(member.site), member] as const);
+  const bytes = rows.reduce((sum, [host, site]) => sum + MEMBER_HEADER_BYTES + host.length + site.length, HEADER_BYTES);
   const body = new Uint8Array(bytes);
   const view = new DataView(body.buffer);
-  view.setBigUint64(0, BigInt(roster.based_on), true);
-  view.setUint32(8, roster.next_id, true);
-  let offset = HEAD_BYTES;
-  texts.forEach(([host, site], index) => {
-    const member = roster.members[index];
-    assert(member !== undefined, 'each member has its texts');
+  view.setBigUint64(0, BigInt(membership.based_on), true);
+  view.setUint32(8, membership.next_id, true);
+  let offset = HEADER_BYTES;
+  for (const [host, site, member] of rows) {
     view.setUint32(offset, member.id, true);
     view.setUint8(offset + 4, member.role === 'voter' ? 1 : 0);
     view.setUint8(offset + 5, host.length);
     view.setUint8(offset + 6, site.length);
     view.setUint32(offset + 8, member.port, true);
     view.setBigUint64(offset + 12, BigInt(`0x${member.birth}`), true);
-    body.set(host, offset + MEMBER_HEAD_BYTES);
-    body.set(site, offset + MEMBER_HEAD_BYTES + host.length);
-    offset += MEMBER_HEAD_BYTES + host.length + site.length;
-  });
-  assert(offset === bytes, 'the members fill the body exactly');
+    body.set(host, offset + MEMBER_HEADER_BYTES);
+    body.set(site, offset + MEMBER_HEADER_BYTES + host.length);
+    offset += MEMBER_HEADER_BYTES + host.length + site.length;
+  }
+  assert(offset === bytes, 'the encoded members must fill the body exactly');
   return body;
 }
 
-/** Reads `count` members, or null if the bytes are no such list. */
+/** Decodes a body with `count` members. Returns null if the bytes are malformed or the members are invalid. */
 export function decodeMembership(body: Uint8Array, count: number): MembershipValue | null {
-  if (body.length < HEAD_BYTES) return null;
+  if (body.length < HEADER_BYTES) return null;
   const view = new DataView(body.buffer, body.byteOffset, body.byteLength);
   const based_on = Number(view.getBigUint64(0, true));
   const members: Member[] = [];
-  let offset = HEAD_BYTES;
+  let offset = HEADER_BYTES;
   for (let index = 0; index < count; index += 1) {
-    if (body.length < offset + MEMBER_HEAD_BYTES) return null;
-    const host_end = offset + MEMBER_HEAD_BYTES + view.getUint8(offset + 5);
+    if (body.length < offset + MEMBER_HEADER_BYTES) return null;
+    const host_end = offset + MEMBER_HEADER_BYTES + view.getUint8(offset + 5);
     const site_end = host_end + view.getUint8(offset + 6);
     if (site_end > body.length) return null;
     members.push({
@@ -77,18 +79,18 @@ export function decodeMembership(body: Uint8Array, count: number): MembershipVal
         .getBigUint64(offset + 12, true)
         .toString(16)
         .padStart(16, '0'),
-      host: textOf(body.subarray(offset + MEMBER_HEAD_BYTES, host_end)),
+      host: textOf(body.subarray(offset + MEMBER_HEADER_BYTES, host_end)),
       port: view.getUint32(offset + 8, true),
       site: textOf(body.subarray(host_end, site_end)),
     });
     offset = site_end;
   }
-  const roster = { based_on, next_id: view.getUint32(8, true), members };
-  return offset === body.length && isSound(roster) ? roster : null;
+  const membership = { based_on, next_id: view.getUint32(8, true), members };
+  return offset === body.length && isValidMembership(membership) ? membership : null;
 }
 
-/** Whether a list of members can govern a group. */
-export function isSound({ next_id, members }: Omit<MembershipValue, 'based_on'>): boolean {
+/** Whether the list has a voter, unique ids below `next_id`, and fields that fit the encoding. */
+export function isValidMembership({ next_id, members }: Omit<MembershipValue, 'based_on'>): boolean {
   const ids = new Set(members.map(({ id }) => id));
   if (ids.size !== members.length || !members.some(({ role }) => role === 'voter')) return false;
   return members.every(

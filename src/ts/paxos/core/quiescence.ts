@@ -1,7 +1,9 @@
-/** A group at rest needs few ticks: a replica has hundreds of groups, and most of them have nothing to do most of the time. */
+/**
+ * Lets the caller skip the ticks of an idle Paxos group. A replica has hundreds of groups, and most of them are idle.
+ */
 import type { GroupState } from './state.js';
 
-/** Up to this time a tick changes nothing, unless another input comes before. */
+/** The time before which a tick changes nothing, unless another input arrives first. */
 export function quietUntil(state: GroupState): number {
   if (isBusy(state)) return Number.NEGATIVE_INFINITY;
   const { role } = state;
@@ -13,18 +15,18 @@ export function quietUntil(state: GroupState): number {
       return role.until_ms;
     case 'leader': {
       const proposes = role.in_flight.size > 0 || role.next_instance <= role.barrier;
-      // New members govern only once no-operations have led up to them.
+      // A new configuration takes effect only after the leader has filled the instances before it.
       const changes = state.members.newest.from > state.chosen_through;
       return proposes || changes ? Number.NEGATIVE_INFINITY : role.heartbeat_at_ms;
     }
   }
 }
 
-/** Whether something waits for its time, its answer, or the disk. */
+/** Whether any work is waiting for a timeout, a reply or the disk. */
 function isBusy(state: GroupState): boolean {
-  const { claim, chosen_through, applied_through } = state;
+  const { commit_index, chosen_through, applied_through } = state;
   if (state.waiting.length > 0 || state.pending.size > 0) return true;
   if (state.change !== null || state.transfer !== null) return true;
   if (state.gap_since_ms !== null || state.fetch_sent_at_ms !== null) return true;
-  return claim.through > chosen_through || chosen_through > applied_through;
+  return commit_index.through > chosen_through || chosen_through > applied_through;
 }

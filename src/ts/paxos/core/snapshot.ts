@@ -1,18 +1,18 @@
 /**
- * Jumps over instances that no peer has in its log any more. The state of the state machine travels outside the core; when
- * it is complete and durable here, the core goes on above it.
+ * Skips instances that the peers have trimmed from their logs. The snapshot itself is transferred outside the core.
+ * Once it is complete and durable, the core resumes at the next instance.
  */
 import { assert } from '../../errors.js';
-import { stepDown } from './acceptor.js';
 import { advanceChosen } from './learner.js';
-import { type GroupState, proposedUpTo } from './state.js';
+import { type GroupState, proposedUpTo, stepDown } from './state.js';
 import type { Snapshot } from './types.js';
 
-/** Everything up to `snapshot.through` is chosen and in this replica's state. */
+/** Marks all instances up to `snapshot.through` as chosen and applied. */
 export function onSnapshotInstalled(state: GroupState, snapshot: Snapshot): void {
   const { through, chain, configurations, retained_from } = snapshot;
   if (through <= state.applied_through) return;
-  // Others may have chosen what is in it since: what a leader says to be chosen, at its ballot, would be taken for what it proposed.
+  // A higher ballot may have chosen values in the snapshot. If this leader announced a commit index that covers them,
+  // its followers would apply the values that it proposed, so it must step down.
   if (proposedUpTo(state, through)) stepDown(state);
   for (const instance of [...state.entries.keys()]) {
     if (instance <= through) state.dropEntry(instance);
@@ -20,20 +20,20 @@ export function onSnapshotInstalled(state: GroupState, snapshot: Snapshot): void
   for (const [instance, { proposals, expired }] of [...state.pending]) {
     if (instance > through) continue;
     state.pending.delete(instance);
-    // What became of them is in the snapshot, unreadable here.
+    // The core cannot tell whether the snapshot includes these proposals, so their outcome is unknown.
     for (const proposal of proposals) if (!expired.has(proposal.id)) state.refuse(proposal, 'PROPOSE_TIMEOUT');
   }
   if (state.chosen_through < through) {
     state.chosen_through = through;
-    state.members.restart(configurations);
+    state.members.reset(configurations);
   }
   state.applied_through = through;
   state.members.forget(through);
-  state.chain.restart({ instance: through, chain });
+  state.chain.reset({ instance: through, chain });
   state.retained_from = Math.max(state.retained_from, retained_from);
   assert(
     [...state.entries.keys()].every((instance) => instance > through),
-    'nothing is held below a snapshot',
+    'a snapshot must replace all entries that it covers',
   );
   state.gap_since_ms = null;
   state.fetch_sent_at_ms = null;

@@ -1,16 +1,16 @@
-/** A stall of this process says nothing about its peers, so it must not make their timeouts expire. */
+/** Handles a stall of this process. A stall is no evidence that a peer has failed, so it must not trigger timeouts. */
 import type { GroupState } from './state.js';
 
-/** A follower waits this many heartbeat intervals after a stall, as an idle leader asks it only every second time. */
+/** After a stall, a follower waits this many heartbeat intervals, because an idle leader skips it every second time. */
 const GRACE_HEARTBEATS = 2;
 
-/** The process did not run for `duration_ms`. Postpones timeouts only: no lease or grant gets longer by this. */
+/** Postpones timeouts after the process did not run for `duration_ms`. It never extends a held lease or a grant. */
 export function onStall(state: GroupState, duration_ms: number): void {
   const { role, now_ms, lease } = state;
   if (!lease.isSignificant(duration_ms)) return;
   lease.observe(now_ms, duration_ms);
   if (role.type === 'leader') role.applied_at_ms = Math.min(now_ms, role.applied_at_ms + duration_ms);
-  // Only once, or a process that stalls all the time would never notice a real failure.
+  // Postpone only once. Otherwise a process that stalls constantly would never notice a real failure.
   if (state.had_grace) return;
   state.had_grace = true;
   if (role.type === 'leader') {

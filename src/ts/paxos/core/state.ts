@@ -1,11 +1,9 @@
-/** The state of one Paxos group on one replica, and the few operations that all roles share. */
+/** The mutable state of the Paxos core, and the operations on it that all roles share. */
 import { assert } from '../../errors.js';
 import { type Ballot, NO_BALLOT } from './ballot.js';
-import type { Comparison } from './divergence.js';
 import { AdaptiveLease, type RequestedLengths, usableMs } from './lease_length.js';
 import { type Configuration, MEMBERS_DELAY, Members } from './members.js';
-import type { WaitingChange } from './members_change.js';
-import type { Transfer } from './transfer.js';
+import type { MembershipValue } from './members_codec.js';
 import type {
   AcceptedEntry,
   CoreOptions,
@@ -18,26 +16,26 @@ import type {
 } from './types.js';
 import { type Checksum, ValueChain } from './value_chain.js';
 
-/** Failed elections make the time for the next one 16 times as long at most. */
+/** Each failed election doubles the election timeout, at most this many times. */
 const ELECTION_DOUBLINGS_MAX = 4;
 
 const NO_VALUE = new Uint8Array();
 
-/** An accepted value above the applied prefix. */
+/** An accepted or fetched value that has not been applied yet. */
 export interface Entry {
   ballot: Ballot;
   value: Uint8Array;
-  /** On this replica's stable storage. */
+  /** Whether the value is on this replica's stable storage. */
   durable: boolean;
-  /** Known to be chosen whatever ballot it carries. */
+  /** Whether the value is known to be chosen, regardless of `ballot`. */
   chosen: boolean;
 }
 
-/** What to do once an append is durable. Until then nobody may learn of it: the disk is a peer like the others. */
+/** An action deferred until an append is durable. No peer may learn of a write that a crash could still undo. */
 export type Completion =
   | { readonly type: 'accepted'; readonly instance: number; readonly ballot: Ballot; readonly leader: number }
   | { readonly type: 'learned'; readonly instance: number; readonly bytes: number }
-  /** The candidate knows what is chosen up to `known_through`. */
+  /** `known_through` is the candidate's commit index. */
   | {
       readonly type: 'promised';
       readonly ballot: Ballot;
@@ -46,30 +44,31 @@ export type Completion =
     }
   | { readonly type: 'longest_grant'; readonly lease_ms: number; readonly request: LeaseRequest };
 
-/** A leader's wish for a lease. */
+/** A leader's request for a lease, taken from its heartbeat. */
 export interface LeaseRequest {
   readonly leader: number;
   readonly ballot: Ballot;
   readonly sent_at_ms: number;
   readonly lease_ms: number;
-  /** Up to where the leader had applied. */
+  /** The leader's applied index. */
   readonly applied_through: number;
 }
 
-/** What a leader has in flight for one instance. */
+/** An instance in phase 2: the members that have accepted it, and when the leader last sent it. */
 export interface InFlight {
   readonly acceptors: Set<number>;
   sent_at_ms: number;
 }
 
-/** Own proposals that wait at an instance for their outcome. */
+/** The proposals that this replica batched into the value of one instance, until that instance is applied. */
 export interface PendingValue {
   readonly origin: Ballot;
   readonly proposals: readonly PendingProposal[];
-  /** Ids of those whose proposer no longer waits. */
+  /** Ids of the proposals that have already timed out. */
   readonly expired: Set<number>;
 }
 
+/** The role of a replica, with the state that exists only in that role. */
 export type Role =
   | { readonly type: 'follower' }
   | { readonly type: 'pre_candidate'; readonly round: number; readonly votes: Set<number>; readonly until_ms: number }
@@ -81,7 +80,7 @@ export type Role =
     }
   | Leader;
 
-/** The grants of one acceptor, on the leader's clock. */
+/** The lease grants from one acceptor. Times are on the leader's clock. */
 export interface Grant {
   /** When the newest granted heartbeat was sent. */
   readonly sent_at_ms: number;
@@ -89,19 +88,28 @@ export interface Grant {
   readonly until_ms: number;
 }
 
+/** How a peer's checksum chain compares with the leader's. */
+interface ChainComparison {
+  /** The chains are equal up to this instance; -1 if no link has matched yet. */
+  same_through: number;
+  /** The lowest instance at which the chains were found to differ, or null. */
+  differs_at: number | null;
+}
+
+/** The state of a leader. It lasts for one ballot. */
 export interface Leader {
   readonly type: 'leader';
   readonly ballot: Ballot;
-  /** Whose promises it has: where they are no majority of the members it proposes nothing. */
+  /** The members that promised this ballot. The leader proposes only at instances where they are a majority. */
   readonly promised_by: ReadonlySet<number>;
-  /** Its promises say that everything up to here is chosen: it proposes above only. */
+  /** The highest commit index among the promises. The leader proposes only above it. */
   readonly prepared_above: number;
   next_instance: number;
-  /** Values accepted before this leadership, above `prepared_above`: to be proposed again. */
+  /** Values accepted under lower ballots, above `prepared_above`, that the leader must propose again. */
   readonly recovered: Map<number, AcceptedEntry>;
-  /** Its own change of the members is in flight. */
+  /** Whether a membership change that this leader proposed is in flight. */
   changing: boolean;
-  /** Highest instance that may have been chosen before this leadership: reads wait until it is applied. */
+  /** The highest instance that may have been chosen under a lower ballot. Reads wait until it is applied. */
   readonly barrier: number;
   readonly in_flight: Map<number, InFlight>;
   /** The grants for this ballot, by acceptor. */
@@ -111,38 +119,38 @@ export interface Leader {
   renewed_at_ms: number | null;
   /** When this process resumed after a stall. The leader then gets time to renew its lease before it steps down. */
   resumed_at_ms: number;
-  /** How long the last answer of each peer to a heartbeat took, in milliseconds. */
+  /** Round-trip time of each peer's last heartbeat, in milliseconds. */
   readonly round_trips: Map<number, number>;
-  /** Up to where each peer had applied when it last answered. */
+  /** The applied index that each peer has reported. */
   readonly applied: Map<number, number>;
-  /** How the peers' checksum chains compare to the own one. */
-  readonly comparisons: Map<number, Comparison>;
-  /** Since when it may expect to have a lease: since it leads, or since the clock jumped. */
+  readonly comparisons: Map<number, ChainComparison>;
+  /** When the leader began to acquire its lease: at its election, or at the last clock jump. */
   since_ms: number;
-  /** Grants of heartbeats sent up to then are void: the clock jumped. */
-  void_until_ms: number;
+  /** Time of the last clock jump. Grants for heartbeats sent up to then are ignored. */
+  clock_jumped_at_ms: number;
+  /** When the next heartbeat is due. */
   heartbeat_at_ms: number;
-  /** Up to where it had applied when it last applied something, or had nothing to apply, and when that was. */
+  /** The applied index and the time when the leader last made progress or had nothing to apply. Detects a hung disk. */
   applied_through: number;
   applied_at_ms: number;
-  /** What the last heartbeat said to be chosen. */
-  told_through: number;
+  /** The commit index in the last heartbeat. */
+  announced_through: number;
 }
 
-/** Whether this replica leads, and may have proposed something at its ballot at `instance` or below. */
+/** Whether this replica leads and may have proposed a value, under its current ballot, at or below `instance`. */
 export function proposedUpTo({ role }: GroupState, instance: number): boolean {
   return role.type === 'leader' && instance > role.prepared_above;
 }
 
-/** `from` granted a lease of `granted_ms` for the heartbeat sent at `sent_at_ms`. */
-export function noteGrant(
+/** Records that `from` granted a lease of `granted_ms` for the heartbeat sent at `sent_at_ms`. */
+export function recordGrant(
   state: GroupState,
   leader: Leader,
   from: number,
   sent_at_ms: number,
   granted_ms: number,
 ): void {
-  if (sent_at_ms <= leader.void_until_ms) return;
+  if (sent_at_ms <= leader.clock_jumped_at_ms) return;
   const until_ms = sent_at_ms + usableMs(state.config.options, granted_ms);
   const before = leader.granted.get(from);
   leader.granted.set(from, {
@@ -151,28 +159,54 @@ export function noteGrant(
   });
 }
 
-/** When the newest heartbeat that `peer` granted was sent, -Infinity if it granted none. */
-export function lastGrantedAt(leader: Leader, peer: number): number {
-  return leader.granted.get(peer)?.sent_at_ms ?? Number.NEGATIVE_INFINITY;
+/** The applied index that `peer` has reported to this leader, or 0. */
+export function appliedAt(leader: Leader, peer: number): number {
+  return leader.applied.get(peer) ?? 0;
 }
 
-/** Somebody's word that everything up to `through` is chosen; entries accepted at `ballot` or above are those values. */
-export interface Claim {
+/** Becomes a follower, and refuses the proposals that have not been assigned to an instance. */
+export function stepDown(state: GroupState): void {
+  if (state.role.type === 'leader' && state.leader === state.config.self) state.leader = null;
+  if (state.role.type === 'candidate') state.failed_elections += 1;
+  state.role = { type: 'follower' };
+  state.election_at_ms = Math.max(state.grant.until_ms, state.now_ms) + state.election_backoff_ms;
+  for (const proposal of state.waiting) state.refuse(proposal, 'NOT_MASTER');
+  if (state.change !== null) state.refuse(state.change.proposal, 'NOT_MASTER');
+  state.change = null;
+  state.waiting.length = 0;
+  state.waiting_bytes = 0;
+}
+
+/** A leadership transfer in progress. */
+export interface Transfer {
+  readonly to: number;
+  readonly until_ms: number;
+  /** Whether a caller waits for the outcome. False if the leader began the transfer because it may not lead. */
+  readonly requested: boolean;
+  /** Whether the leader, after applying its last instance, has sent a heartbeat to learn the target's progress. */
+  probed: boolean;
+}
+
+/**
+ * A commit index announced by a member: all instances up to `through` are chosen. A value that was accepted for one of
+ * them at `ballot` or above is the chosen value. Missing values can be fetched from member `from`.
+ */
+interface CommitIndex {
   readonly from: number;
   readonly ballot: Ballot;
   readonly through: number;
 }
 
-/** What a replica finds in its log when it starts. */
+/** The state that a replica recovers from its log at startup. */
 export interface Restored {
   readonly promised: Ballot;
-  /** Length of the longest lease that it may have granted, 0 if none was. */
+  /** Length of the longest lease that the replica may have granted, or 0 if it granted none. */
   readonly longest_grant_ms: number;
-  /** Everything up to here is chosen and already applied again. */
+  /** All instances up to this one are chosen and have been replayed into the state machine. */
   readonly chosen_through: number;
   /** The link of the checksum chain at `chosen_through`. */
   readonly chain: number;
-  /** The configuration that governs the instance after `chosen_through`, and those chosen up to there that govern later. */
+  /** The configuration in effect at `chosen_through + 1`, followed by any that are chosen but take effect later. */
   readonly configurations: readonly Configuration[];
   /** Values accepted above `chosen_through`. */
   readonly entries: readonly AcceptedEntry[];
@@ -180,19 +214,21 @@ export interface Restored {
   readonly retained_from: number;
 }
 
+/** The identity and settings of one replica in one Paxos group. */
 export interface GroupConfig {
   readonly group: number;
-  /** Id of this member; the input `named` changes it. */
+  /** This replica's member id. The input `set_member_id` changes it. */
   readonly self: number;
   readonly options: CoreOptions;
-  /** Whether it may vote from the start; the input `voting` changes it. */
+  /** Whether the replica may vote initially. The input `voting` changes it. */
   readonly voting: boolean;
-  /** Links the values of the checksum chain; the same on all replicas. */
+  /** The checksum function of the checksum chain. It must be the same on all replicas. */
   readonly checksum: Checksum;
-  /** Seeds the jitter of elections. */
+  /** Seed of the random election jitter. */
   readonly seed: number;
 }
 
+/** The state of one Paxos group on one replica. It also collects the effects of the current step. */
 export class GroupState {
   config: GroupConfig;
   now_ms: number;
@@ -201,30 +237,35 @@ export class GroupState {
   readonly entries = new Map<number, Entry>();
   entries_bytes = 0;
 
+  /** The local commit index: all instances up to it are chosen, and this replica has their values. */
   chosen_through: number;
   applied_through: number;
+  /** The first instance that the log still holds. */
   retained_from: number;
   readonly chain: ValueChain;
   readonly members: Members;
-  /** Told to be a member no more. */
+  /** Whether a leader has notified this replica of its removal. */
   removed = false;
-  claim: Claim = { from: 0, ballot: NO_BALLOT, through: 0 };
-  /** When the gap below the claim was first seen at the present chosen prefix, or null. */
+
+  /** The newest announced commit index. It is above `chosen_through` while chosen values are missing locally. */
+  commit_index: CommitIndex = { from: 0, ballot: NO_BALLOT, through: 0 };
+  /** When the value after `chosen_through` was first found missing, or null. */
   gap_since_ms: number | null = null;
   fetch_sent_at_ms: number | null = null;
+  /** The member to which the last fetch was sent. */
   fetch_from = 0;
-  /** How often it asked in vain since something last came: each time the next one is asked. */
+  /** Number of failed fetches since the last successful one. It selects the next peer to ask. */
   fetch_misses = 0;
-  /** How often it asked for what it has no leader to tell it of: each time somebody else. */
-  asked_without_leader = 0;
-  /** The last answer brought something; the next portion is fetched once the disk allows. */
-  fetch_goes_on = false;
-  /** Bytes of learned values that are not durable yet. */
+  /** Number of fetches sent while no leader was known. It selects the next peer to ask. */
+  leaderless_fetches = 0;
+  /** Whether the last fetch made progress, so that the next one is sent as soon as the disk has caught up. */
+  fetch_more = false;
+  /** Total size of the fetched values that are not durable yet. */
   learned_bytes = 0;
 
   /**
-   * No other replica gets this one's vote before `until_ms`. `ballot` is that of the leader's newest heartbeat. `to` 0:
-   * nobody, for a lease granted before a restart.
+   * The lease that this replica has granted: until `until_ms` it votes only for member `to`. `ballot` is that of the
+   * leader's newest heartbeat. After a restart the holder is unknown, so `to` is 0 and no member gets a vote.
    */
   grant: { to: number; ballot: Ballot; until_ms: number };
   /** The longest lease that may be granted now: a restart would wait at least this long. */
@@ -236,24 +277,24 @@ export class GroupState {
   had_grace = false;
 
   voting: boolean;
-  /** Whether it may lead. */
-  standing = true;
+  may_lead = true;
 
   role: Role = { type: 'follower' };
-  /** Who leads, as far as known. */
+  /** The member believed to be the leader. */
   leader: number | null = null;
   election_at_ms: number;
   highest_seen: Ballot;
   pre_vote_round = 0;
-  /** Candidacies of this replica that came to nothing since it last heard of a leader. */
+  /** Number of elections that this replica has lost since it last granted a lease. */
   failed_elections = 0;
-  /** The hand-over that this leader was asked for. */
   transfer: Transfer | null = null;
-  /** The change of the members that it was asked for. */
-  change: WaitingChange | null = null;
+  /** A requested membership change that has not been assigned to an instance yet. */
+  change: { readonly proposal: PendingProposal; readonly membership: MembershipValue } | null = null;
 
+  /** Proposals that have not been assigned to an instance yet. */
   readonly waiting: Proposal[] = [];
   waiting_bytes = 0;
+  /** This replica's unapplied proposals, by instance. */
   readonly pending = new Map<number, PendingValue>();
 
   #random: number;
@@ -263,7 +304,7 @@ export class GroupState {
   #effects: Effect[] = [];
 
   constructor(config: GroupConfig, restored: Restored, now_ms: number) {
-    assert(config.options.window_max <= MEMBERS_DELAY, 'whose votes count is known for all that is in flight');
+    assert(config.options.window_max <= MEMBERS_DELAY, 'window_max must not exceed MEMBERS_DELAY');
     this.config = config;
     this.now_ms = now_ms;
     this.lease = new AdaptiveLease(config.options);
@@ -277,7 +318,7 @@ export class GroupState {
     this.chain = new ValueChain(config.checksum, { instance: restored.chosen_through, chain: restored.chain });
     this.#random = (config.seed ^ (config.group * 0x9e3779b9) ^ (config.self * 0x85ebca6b)) >>> 0;
     for (const entry of restored.entries) {
-      assert(entry.instance > restored.chosen_through, 'restored entries lie above the chosen prefix');
+      assert(entry.instance > restored.chosen_through, 'restored entries must be above the commit index');
       this.putEntry(entry.instance, { ballot: entry.ballot, value: entry.value, durable: true, chosen: false });
     }
     const wait_ms = restored.longest_grant_ms === 0 ? 0 : restored.longest_grant_ms + config.options.lease_margin_ms;
@@ -285,25 +326,25 @@ export class GroupState {
     this.election_at_ms = this.grant.until_ms + this.jitter();
   }
 
-  /** Becomes the member `self`. What it once said as another one binds it still, which does no harm. */
-  name(self: number): void {
-    assert(!this.voting && this.role.type === 'follower', 'who votes keeps its id');
+  /** Changes this replica's member id. Promises made under the old id still bind it, which is harmless. */
+  setMemberId(self: number): void {
+    assert(!this.voting && this.role.type === 'follower', 'only a non-voting follower can change its member id');
     this.config = { ...this.config, self };
-    this.members.name(self);
+    this.members.setSelf(self);
     this.removed = false;
   }
 
-  /** Whether `id` has a vote for anything that is not chosen yet. */
+  /** Whether `id` is a voter for any instance above the commit index. */
   isVoter(id: number): boolean {
     return this.members.isVoter(this.chosen_through + 1, id);
   }
 
-  /** Whether those for which `has` holds are a majority wherever votes may still be needed. */
+  /** Whether the members that satisfy `has` are a majority in every configuration above the commit index. */
   isQuorumOfAll(has: (id: number) => boolean): boolean {
     return this.members.isQuorumOfAll(this.chosen_through, has);
   }
 
-  /** A random part of the election jitter, from the group's own generator (mulberry32). */
+  /** A random delay below `election_jitter_ms`, from the group's own generator (mulberry32). */
   jitter(): number {
     this.#random = (this.#random + 0x6d2b79f5) >>> 0;
     let mixed = this.#random;
@@ -312,17 +353,22 @@ export class GroupState {
     return (((mixed ^ (mixed >>> 14)) >>> 0) / 2 ** 32) * this.config.options.election_jitter_ms;
   }
 
-  /** How long an election may take from the moment at which its ballot is written down: two disks write, one after the other. */
+  /** Timeout of phase 1. It has to cover two disk writes in sequence: the candidate's promise, then an acceptor's. */
   get election_timeout_ms(): number {
-    return this.extended(this.config.options.election_timeout_ms * this.#patience);
+    return this.extended(this.config.options.election_timeout_ms * this.#backoff_factor);
   }
 
-  /** How long a hand-over may take. Proposals wait meanwhile, so it grows less than other timeouts. */
+  /**
+   * Timeout of a leadership transfer. It grows less than the other timeouts, because proposals wait during a transfer.
+   */
   get transfer_timeout_ms(): number {
     return this.config.options.transfer_timeout_ms + this.#lease_growth_ms / 4;
   }
 
-  /** A timeout, extended while the lease is longer than usual: the same delays would make it expire. */
+  /**
+   * Extends a timeout while the lease is longer than usual, because the delays that lengthened the lease would also
+   * trigger the timeout.
+   */
   extended(timeout_ms: number): number {
     return timeout_ms + this.#lease_growth_ms / 2;
   }
@@ -331,12 +377,12 @@ export class GroupState {
     return this.lease.lengthAt(this.now_ms) - this.config.options.lease_ms;
   }
 
-  /** When to stand again if nobody leads by then. Those who got into each other's way stand ever further apart. */
-  get election_pause_ms(): number {
-    return this.jitter() * this.#patience;
+  /** Random delay before the next election. It grows with each failed election, to separate duelling candidates. */
+  get election_backoff_ms(): number {
+    return this.jitter() * this.#backoff_factor;
   }
 
-  get #patience(): number {
+  get #backoff_factor(): number {
     return 2 ** Math.min(this.failed_elections, ELECTION_DOUBLINGS_MAX);
   }
 
@@ -346,18 +392,19 @@ export class GroupState {
     this.entries.set(instance, entry);
   }
 
-  /** The entry has no value any more. */
+  /** Removes an entry and clears its `value`, so callers must read the value first. */
   dropEntry(instance: number): void {
     const old = this.entries.get(instance);
     if (old === undefined) return;
     this.entries_bytes -= old.value.length;
-    // A Map that grew or shrank leaves its former table to V8, with all that was in it, until the whole heap is looked through.
+    // When a Map is resized, its old table keeps the entries reachable until the next major GC. Clearing the value
+    // frees its bytes earlier.
     old.value = NO_VALUE;
     this.entries.delete(instance);
   }
 
   send(to: number, message: Message): void {
-    assert(to !== this.config.self, 'a replica sends nothing to itself');
+    assert(to !== this.config.self, 'a replica must not send a message to itself');
     this.#effects.push({ type: 'send', to, message });
   }
 
@@ -373,13 +420,13 @@ export class GroupState {
     this.emit({ type: 'refuse', proposal: proposal.id, reason, master: this.leader });
   }
 
-  /** Writes of one step go into one append; `completion` runs when it is durable. */
+  /** Adds a record to the single append of this step. `completion` runs when the append is durable. */
   write(write: LogWrite, completion: Completion | null): void {
     this.#writes.push(write);
     if (completion !== null) this.completions.push({ append: this.#appends + 1, completion });
   }
 
-  /** What the step brought about, in the order in which it has to be performed. */
+  /** Removes and returns the effects of this step, in the order in which the caller must perform them. */
   takeEffects(): Effect[] {
     if (this.#writes.length > 0) {
       this.#appends += 1;
@@ -391,9 +438,9 @@ export class GroupState {
     return effects;
   }
 
-  /** The completions of all appends up to `append`, in order. */
+  /** Removes and returns the completions of all appends up to `append`, in order. */
   takeCompletions(append: number): Completion[] {
-    assert(append <= this.#appends, 'only what was appended becomes durable');
+    assert(append <= this.#appends, 'an append must be issued before it becomes durable');
     let count = 0;
     while (count < this.completions.length && (this.completions[count]?.append ?? 0) <= append) count += 1;
     return this.completions.splice(0, count).map((item) => item.completion);

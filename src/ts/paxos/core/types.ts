@@ -1,32 +1,39 @@
 /**
- * The vocabulary of the protocol core: what goes in (inputs), what comes out (effects), what replicas tell each other
- * (messages). Time is a number of milliseconds on the replica's own monotonic clock; it enters with each input.
+ * The interface of the Paxos core: its inputs, its effects, and the messages between replicas. Times are milliseconds
+ * on the replica's own monotonic clock. The caller passes the current time with each input.
  */
 import type { Ballot } from './ballot.js';
 import type { Configuration } from './members.js';
 import type { Member } from './members_codec.js';
 
-/** An accepted value as it travels and as a restart hands it back. */
+/** An accepted value, as it appears in messages and as it is read from the log after a restart. */
 export interface AcceptedEntry {
   readonly instance: number;
   readonly ballot: Ballot;
   readonly value: Uint8Array;
 }
 
+/** A message between two members of a Paxos group. */
 export type Message =
-  /** "Would you promise me a ballot?" Changes nothing; keeps a returning replica from deposing a healthy leader. */
+  /**
+   * Asks whether the receiver would promise a ballot. It changes no state, so a replica that reconnects cannot depose a
+   * healthy leader.
+   */
   | { readonly type: 'pre_vote'; readonly round: number; readonly chosen_through: number }
   | { readonly type: 'pre_vote_reply'; readonly round: number; readonly granted: boolean; readonly promised: Ballot }
   /** Phase 1a, for all instances at once. */
   | { readonly type: 'prepare'; readonly ballot: Ballot; readonly chosen_through: number }
-  /** Phase 1b. `entries` are those accepted above `chosen_through`; everything up to it is chosen and can be fetched. */
+  /**
+   * Phase 1b. `entries` are the values accepted above both this `chosen_through` and that of the prepare. The instances
+   * up to `chosen_through` are chosen and can be fetched from the sender.
+   */
   | {
       readonly type: 'promise';
       readonly ballot: Ballot;
       readonly chosen_through: number;
       readonly entries: readonly AcceptedEntry[];
     }
-  /** Phase 2a. `chosen_through` tells what the leader knows to be chosen. */
+  /** Phase 2a. `chosen_through` is the leader's commit index. */
   | {
       readonly type: 'accept';
       readonly ballot: Ballot;
@@ -36,11 +43,11 @@ export type Message =
     }
   /** Phase 2b: these instances are accepted at `ballot` and durable. */
   | { readonly type: 'accepted'; readonly ballot: Ballot; readonly instances: readonly number[] }
-  /** A ballot below the promise was refused. */
+  /** The sender refused `ballot`, because it has promised a higher one. */
   | { readonly type: 'reject'; readonly ballot: Ballot; readonly promised: Ballot }
   /**
-   * Asks for a lease of `lease_ms`, tells what is chosen and up to where the leader has applied it. `sent_at_ms` is on
-   * the leader's clock, echoed by the reply.
+   * Requests a lease of `lease_ms` and reports the leader's commit index and applied index. `sent_at_ms` is on the
+   * leader's clock; the reply echoes it.
    */
   | {
       readonly type: 'heartbeat';
@@ -50,95 +57,113 @@ export type Message =
       readonly sent_at_ms: number;
       readonly lease_ms: number;
     }
-  /** Whether the lease is granted, and a link of the own chain at or below what the leader has applied, if possible. */
+  /**
+   * Grants or denies the lease. `instance` and `chain` are a link of the sender's checksum chain, if possible at or
+   * below the leader's applied index.
+   */
   | {
       readonly type: 'heartbeat_reply';
       readonly ballot: Ballot;
       readonly sent_at_ms: number;
       readonly granted: boolean;
-      /** Set if the grant is shorter than requested, because the longer length is not on disk yet. A whole number above 1. */
+      /**
+       * Set if the grant is shorter than requested, because the longer length is not durable yet. An integer above 1.
+       */
       readonly shortened_to_ms?: number;
       readonly instance: number;
       readonly chain: number;
     }
-  /** The sender has given up its lease at `ballot`: the grant that belongs to it ends. */
+  /** The sender has given up its lease at `ballot`, so the receiver's grant for that ballot ends. */
   | { readonly type: 'release'; readonly ballot: Ballot }
-  /** The same, and the receiver shall lead: it has applied everything. */
+  /** Like `release`, and asks the receiver to start an election at once (Raft's TimeoutNow). */
   | { readonly type: 'take_over'; readonly ballot: Ballot }
-  /** The receiver is a member no more, and nothing needs its vote. */
+  /** The receiver has been removed from the group, and no instance needs its vote. */
   | { readonly type: 'removed' }
-  /** A majority's chain has this link, the receiver's another: it has applied something that was not chosen. */
+  /** A majority has this link and the receiver has a different one: it applied a value that was not chosen. */
   | { readonly type: 'diverged'; readonly instance: number; readonly chain: number }
-  /** Asks for chosen values from `from` on. */
+  /** Requests the chosen values from `from` to `through`. */
   | { readonly type: 'fetch'; readonly from: number; readonly through: number }
-  /** Chosen values, ascending. Empty if the peer cannot serve them. */
+  /** The reply to `fetch`: chosen values in ascending order. Empty if the sender cannot serve them. */
   | { readonly type: 'learn'; readonly entries: readonly AcceptedEntry[] };
 
-/** A command whose fate somebody waits for; it lies in a value. `id` is the caller's. */
+/** The message with the given `type`. */
+export type MessageOf<Type extends Message['type']> = Message & { type: Type };
+
+/** A proposal whose caller waits for the outcome. The caller chooses `id`. */
 export interface PendingProposal {
   readonly id: number;
   readonly deadline_ms: number;
 }
 
-/** A command that waits to be put into a value. */
+/** A proposal with its command, queued until the leader batches it into a value. */
 export interface Proposal extends PendingProposal {
   readonly parts: readonly Uint8Array[];
   readonly bytes: number;
 }
 
-/** Where a replica goes on that got another one's state. */
+/** The core's part of a snapshot from a peer: the point from which the replica resumes. */
 export interface Snapshot {
-  /** The last instance in the state. */
+  /** The last instance that the snapshot includes. */
   readonly through: number;
-  /** The link of the checksum chain there. */
+  /** The link of the checksum chain at `through`. */
   readonly chain: number;
-  /** The configuration that governs the instance after it, and those that were chosen up to there and govern later. */
+  /** The configuration in effect at `through + 1`, followed by any that are chosen but take effect later. */
   readonly configurations: readonly Configuration[];
-  /** Chosen values from here to `through` are in this replica's log. */
+  /** The local log holds the chosen values from this instance to `through`. */
   readonly retained_from: number;
 }
 
-/** One step from the present members to others; a voter comes or goes, or one takes the place of another. */
+/** One membership change. It adds at most one voter and removes at most one. */
 export type MembersChange =
   | { readonly type: 'add_learner'; readonly member: Omit<Member, 'role'> }
   | { readonly type: 'promote'; readonly id: number }
   | { readonly type: 'remove'; readonly id: number }
-  /** `by`, a learner or a newcomer, takes the place and the role of `id`. */
+  /** Replaces member `id` with `by`, a learner or a new member, which inherits its role. */
   | { readonly type: 'replace'; readonly id: number; readonly by: Omit<Member, 'role'> };
 
+/** An event that the caller passes to `Group.step`. */
 export type Input =
   | { readonly type: 'tick' }
   | { readonly type: 'message'; readonly from: number; readonly message: Message }
   | { readonly type: 'propose'; readonly proposal: Proposal }
-  /** End of a turn: waiting proposals are cut into instances. */
+  /** Batches the queued proposals into instances. Sent at the end of an event loop turn. */
   | { readonly type: 'flush' }
   /** All appends up to and including `append` are on stable storage. */
   | { readonly type: 'durable'; readonly append: number }
-  /** The clock cannot be trusted across the last moments (the machine was suspended): leases held are void. */
+  /** The monotonic clock may have missed some time (the machine was suspended), so a held lease is invalid. */
   | { readonly type: 'clock_jump' }
-  /** This process has just resumed after it did not run for this long, for example for lack of CPU. */
+  /** This process has just resumed after not running for `duration_ms`, for example for lack of CPU. */
   | { readonly type: 'stall'; readonly duration_ms: number }
-  /** Whether this replica may vote. Without a vote it promises, accepts and grants nothing and fetches what is chosen. */
+  /**
+   * Sets whether this replica may vote. A non-voting replica sends no promises, acceptances or lease grants. It only
+   * fetches chosen values.
+   */
   | { readonly type: 'voting'; readonly allowed: boolean }
   /**
-   * From now on this replica, which has no vote, is the member with this id; 0: none. It never said anything under an id that
-   * it gets.
+   * Sets the member id of this replica, which must be non-voting; 0 means that it is not a member. The replica must
+   * never have voted under the new id.
    */
   | { readonly type: 'named'; readonly self: number }
-  /** Whether this replica may lead. One that clients do not know hands over what it leads, and does not stand. */
+  /**
+   * Sets whether this replica may lead. If not (clients do not know its address), it transfers its leadership and
+   * starts no elections.
+   */
   | { readonly type: 'standing'; readonly allowed: boolean }
-  /** The state of another replica is complete and durable here. */
+  /** A snapshot from a peer is complete and durable on this replica. */
   | { readonly type: 'snapshot_installed'; readonly snapshot: Snapshot }
-  /** The log holds nothing below this instance any more. */
+  /** The log has been trimmed: `from` is its first instance. */
   | { readonly type: 'retained'; readonly from: number }
-  /** Change the members. Answered as a proposal is: by `members` with this id, or by `refuse`. */
+  /** Proposes a membership change. The result is a `members` or `refuse` effect with this id. */
   | {
       readonly type: 'change_members';
       readonly id: number;
       readonly deadline_ms: number;
       readonly change: MembersChange;
     }
-  /** Hand the leadership over to this voter, or to the one that is best caught up. Answered by an effect. */
+  /**
+   * Transfers the leadership to voter `to`, or to the most up-to-date voter if `to` is null. The result is a
+   * `transferred` or `transfer_refused` effect.
+   */
   | { readonly type: 'transfer'; readonly to: number | null };
 
 /** Why a proposal failed. Only a timeout leaves the outcome unknown. */
@@ -148,14 +173,14 @@ export type Refusal =
   | 'PROPOSE_TIMEOUT'
   | 'PROPOSE_FAST_REJECT'
   | 'SIZE_TOO_LARGE'
-  /** Another change of the members is not settled yet. */
+  /** The previous membership change is not complete. */
   | 'MEMBERS_PENDING'
-  /** There can be no such change. */
+  /** The change is not valid for the current configuration. */
   | 'MEMBERS_INVALID'
-  /** Who shall get a vote has not caught up. */
+  /** The member that would become a voter has not caught up. */
   | 'MEMBERS_LAGS';
 
-/** Why a leader does not hand over: it goes on leading, or does not lead. */
+/** Why a leadership transfer was refused or abandoned. */
 export type TransferRefusal =
   | 'NOT_MASTER'
   | 'NO_MASTER'
@@ -165,7 +190,7 @@ export type TransferRefusal =
   | 'TRANSFER_LAGS'
   | 'TRANSFER_TIMEOUT';
 
-/** What an append writes. */
+/** One record that an `append` effect writes to the log. */
 export type LogWrite =
   | { readonly type: 'promise'; readonly ballot: Ballot }
   | { readonly type: 'longest_grant'; readonly lease_ms: number }
@@ -177,11 +202,15 @@ export type LogWrite =
       readonly value: Uint8Array;
     };
 
+/** An action that `Group.step` asks the caller to perform. */
 export type Effect =
   | { readonly type: 'send'; readonly to: number; readonly message: Message }
-  /** Write durably, then answer with the input `durable`. Appends are numbered 1, 2, 3, ... and finish in order. */
+  /** Write durably, then send the input `durable`. Appends are numbered 1, 2, 3, ... and must finish in order. */
   | { readonly type: 'append'; readonly append: number; readonly writes: readonly LogWrite[] }
-  /** Apply to the state machine; `proposals` are this replica's own, one for each command, where it proposed the value. */
+  /**
+   * Apply the value to the state machine. If this replica proposed the value, `proposals` has the proposal id of each
+   * command.
+   */
   | {
       readonly type: 'apply';
       readonly instance: number;
@@ -189,64 +218,76 @@ export type Effect =
       readonly proposals: readonly number[] | null;
     }
   | { readonly type: 'refuse'; readonly proposal: number; readonly reason: Refusal; readonly master: number | null }
-  /** A change of the members was applied, `proposal` that of whoever asked for it here. It governs later instances. */
+  /**
+   * A membership change was applied; it takes effect at a later instance. `proposal` is set if the change was requested
+   * on this replica.
+   */
   | { readonly type: 'members'; readonly configuration: Configuration; readonly proposal: number | null }
-  /** This replica is a member no more. */
+  /** This replica has been removed from the group. */
   | { readonly type: 'removed' }
-  /** The leadership was handed over: this replica does not lead any more. */
+  /** This replica has transferred the leadership and is a follower. */
   | { readonly type: 'transferred'; readonly to: number }
   /**
-   * This replica led, but did not get the `missing` chosen values that `to` holds, or, with none missing, its disk takes nothing of what
-   * the others choose: somebody else shall lead.
+   * This leader stepped down in favour of `to`. Either it could not fetch `missing` chosen values from `to` in time, or
+   * `missing` is 0 and its own disk hangs.
    */
   | { readonly type: 'gave_way'; readonly to: number; readonly missing: number }
-  /** A peer has applied something else at or before an instance than this leader; so far no majority tells who is right. */
+  /** A peer and this leader applied different values at or before `instance`. Neither side has a majority yet. */
   | { readonly type: 'differs'; readonly peer: number; readonly instance: number }
   | { readonly type: 'transfer_refused'; readonly reason: TransferRefusal; readonly master: number | null }
-  /** A peer needs instances that the log does not hold any more: send it a snapshot. Repeated while it asks. */
+  /** Send a snapshot to a peer that needs instances that were trimmed from the log. Repeated on each of its fetches. */
   | { readonly type: 'serve_snapshot'; readonly to: number }
   /** Read chosen entries from the log and send them to a peer as `learn`. */
   | { readonly type: 'serve_fetch'; readonly to: number; readonly from: number; readonly through: number };
 
-/** Tuning. All times in milliseconds. */
+/** Tuning parameters of the Paxos core. `DEFAULT_CORE_OPTIONS` has the defaults. */
 export interface CoreOptions {
-  /** Length of the leader's lease on a calm machine. */
+  /** Length of the leader's lease when no delays have been observed. */
   readonly lease_ms: number;
   /** The lease grows up to this length after repeated delays. It is fixed if this is not above `lease_ms`. */
   readonly lease_max_ms: number;
   /** A longer lease is kept for this long after the last delay that needed it. */
   readonly lease_calm_ms: number;
-  /** Both sides of a lease keep this distance to its end, against drift of their clocks. */
+  /**
+   * Allowance for clock drift: the leader ends its lease this much early, and a follower ends its grant this much late.
+   */
   readonly lease_margin_ms: number;
+  /** Interval between the leader's heartbeats. */
   readonly heartbeat_ms: number;
-  /** Random spread of the start of an election. */
+  /** Maximum random delay before an election starts. */
   readonly election_jitter_ms: number;
-  /** An election that got no majority in this time starts again. */
+  /** An election that has no majority after this time is restarted. */
   readonly election_timeout_ms: number;
   /** An instance that no majority accepted in this time is sent again. */
   readonly retransmit_ms: number;
-  /** A gap that lasts this long is fetched. */
+  /** Missing chosen values are fetched once they have been missing for this long. */
   readonly fetch_delay_ms: number;
+  /** A fetch without a reply after this time is retried with the next peer. */
   readonly fetch_timeout_ms: number;
-  /** Fetched values that may wait for the disk, in bytes, while more are asked for. */
+  /** Fetching pauses while this many fetched bytes are not durable yet. */
   readonly fetch_ahead_bytes_max: number;
-  /** Instances in flight at a leader, at most MEMBERS_DELAY. */
+  /** Maximum number of instances that a leader has in flight. Must not exceed MEMBERS_DELAY. */
   readonly window_max: number;
-  /** Bytes of the commands that are batched into one value; a larger command travels alone. */
+  /** Maximum total size of the commands in one value. A larger command gets a value of its own. */
   readonly batch_bytes_max: number;
-  /** Bytes of one command. */
+  /** Maximum size of one command. */
   readonly command_bytes_max: number;
-  /** Proposals that wait for a place in the window; more are refused at once. */
+  /** Maximum number of proposals queued while the window is full. Further ones are refused at once. */
   readonly waiting_max: number;
+  /** Maximum total size of the queued proposals. */
   readonly waiting_bytes_max: number;
-  /** Values accepted above the chosen prefix that a replica holds in memory; more are not accepted until the gap closes. */
+  /**
+   * Maximum total size of the unapplied values that a replica keeps in memory. Beyond it, a follower accepts only the
+   * instance after its commit index.
+   */
   readonly accepted_ahead_bytes_max: number;
-  /** A replica this many instances behind a voter gets no pre-vote from it. */
+  /** A replica that lags by more instances than this gets no pre-vote, no leadership transfer and no promotion. */
   readonly candidate_lag_max: number;
-  /** A hand-over of the leadership that is not done in this time is given up. */
+  /** A leadership transfer that takes longer than this is abandoned. */
   readonly transfer_timeout_ms: number;
 }
 
+/** The values of all options that the configuration does not set. */
 export const DEFAULT_CORE_OPTIONS: CoreOptions = {
   lease_ms: 300,
   // Failover at this length still ends within the 5 s that clients wait for a master.

@@ -1,15 +1,15 @@
 /**
- * The bytes of a value, the unit that Paxos chooses (docs/internals/paxos.md, "Values"). All integers little-endian:
+ * Encodes a value, the unit that Paxos chooses for an instance (docs/internals/paxos.md). Integers are little-endian:
  *
- *   0  u8   kind: 0 no-operation, 1 batch of commands, 2 members
+ *   0  u8   kind: 0 no-op, 1 batch of commands, 2 membership
  *   1  u8   version of the kind, 1
  *   2  u16  zero
  *   4  u32  number of commands, or of members
- *   8  u64  origin: the ballot under which the value was first proposed; it stays when a later leader proposes it again
+ *   8  u64  origin: the ballot under which the value was first proposed; unchanged if a later leader re-proposes it
  *  16  u32  length of each command
  *      ...  the commands
  *
- * After the head of a members value comes what roster.ts says.
+ * In a membership value, the 16-byte header is followed by the body described in members_codec.ts.
  */
 import { assert, PhxError } from '../../errors.js';
 import { type Ballot, ballotFrom } from './ballot.js';
@@ -19,33 +19,33 @@ const KIND_NOOP = 0;
 const KIND_BATCH = 1;
 const KIND_MEMBERS = 2;
 const VERSION = 1;
-const HEAD_BYTES = 16;
+const HEADER_BYTES = 16;
 const LENGTH_BYTES = 4;
 
-/** Place of one command inside a value. */
+/** The location of one command inside a value. */
 export interface CommandSlice {
   readonly offset: number;
   readonly length: number;
 }
 
-/** Bytes that `commandCount` commands add to their own length when they are batched into one value. */
-export function valueOverheadBytes(commandCount: number): number {
-  return HEAD_BYTES + LENGTH_BYTES * commandCount;
+/** Size of the header and the length table of a batch with `command_count` commands. */
+function valueOverheadBytes(command_count: number): number {
+  return HEADER_BYTES + LENGTH_BYTES * command_count;
 }
 
-/** A value that leaves the state machines as they are: it fills an instance for which nothing was accepted. */
+/** Encodes a no-op, which fills an instance without changing the state machine. */
 export function noopValue(origin: Ballot): Uint8Array {
-  return head(KIND_NOOP, 0, origin, HEAD_BYTES);
+  return allocateValue(KIND_NOOP, 0, origin, HEADER_BYTES);
 }
 
-/** A batch: each command is given as parts, which are concatenated. */
+/** Encodes a batch of commands. Each command is given as parts, which are concatenated. */
 export function batchValue(origin: Ballot, commands: readonly (readonly Uint8Array[])[]): Uint8Array {
   const lengths = commands.map((parts) => parts.reduce((sum, part) => sum + part.length, 0));
   const size = lengths.reduce((sum, length) => sum + length, valueOverheadBytes(commands.length));
-  const value = head(KIND_BATCH, commands.length, origin, size);
+  const value = allocateValue(KIND_BATCH, commands.length, origin, size);
   const view = new DataView(value.buffer);
   lengths.forEach((length, index) => {
-    view.setUint32(HEAD_BYTES + index * LENGTH_BYTES, length, true);
+    view.setUint32(HEADER_BYTES + index * LENGTH_BYTES, length, true);
   });
   let offset = valueOverheadBytes(commands.length);
   for (const parts of commands) {
@@ -54,34 +54,35 @@ export function batchValue(origin: Ballot, commands: readonly (readonly Uint8Arr
       offset += part.length;
     }
   }
-  assert(offset === size, 'a batch fills its value exactly');
+  assert(offset === size, 'the commands must fill the value exactly');
   return value;
 }
 
-/** The members from MEMBERS_DELAY instances later on. */
-export function membersValue(origin: Ballot, roster: MembershipValue): Uint8Array {
-  const body = encodeMembership(roster);
-  const value = head(KIND_MEMBERS, roster.members.length, origin, HEAD_BYTES + body.length);
-  value.set(body, HEAD_BYTES);
+/** Encodes a membership value, which takes effect MEMBERS_DELAY instances after it is chosen. */
+export function membersValue(origin: Ballot, membership: MembershipValue): Uint8Array {
+  const body = encodeMembership(membership);
+  const value = allocateValue(KIND_MEMBERS, membership.members.length, origin, HEADER_BYTES + body.length);
+  value.set(body, HEADER_BYTES);
   return value;
 }
 
-/** What a members value says, null for other values. Throws LOG_CORRUPT for one that cannot be read. */
+/** Decodes a membership value; returns null for other values. Throws LOG_CORRUPT if it is malformed. */
 export function membershipOf(value: Uint8Array): MembershipValue | null {
   if (value[0] !== KIND_MEMBERS || value[1] !== VERSION) return null;
-  const roster = decodeMembership(value.subarray(HEAD_BYTES), viewOf(value).getUint32(4, true));
-  if (roster === null) throw new PhxError('LOG_CORRUPT', 'a list of members that cannot be read');
-  return roster;
+  const membership = decodeMembership(value.subarray(HEADER_BYTES), viewOf(value).getUint32(4, true));
+  if (membership === null) throw new PhxError('LOG_CORRUPT', 'a membership value is malformed');
+  return membership;
 }
 
-/** The ballot under which a value was first proposed. At one instance no two values have the same origin. */
+/** The ballot under which a value was first proposed. Different values for one instance have different origins. */
 export function originOf(value: Uint8Array): Ballot {
   return ballotFrom(Number(viewOf(value).getBigUint64(8, true)));
 }
 
 /**
- * Finds the commands of a value; a members value has none. Throws LOG_FORMAT for a kind or version that this
- * release does not know, LOG_CORRUPT. */
+ * Locates the commands of a value; a membership value has none. Throws LOG_FORMAT for a kind or version that this
+ * release does not know, and LOG_CORRUPT if the lengths do not add up.
+ */
 export function commandsOf(value: Uint8Array): CommandSlice[] {
   const view = viewOf(value);
   const kind = view.getUint8(0);
@@ -97,32 +98,32 @@ export function commandsOf(value: Uint8Array): CommandSlice[] {
   const slices: CommandSlice[] = [];
   let offset = valueOverheadBytes(count);
   for (let index = 0; index < count; index += 1) {
-    const length = view.getUint32(HEAD_BYTES + index * LENGTH_BYTES, true);
+    const length = view.getUint32(HEADER_BYTES + index * LENGTH_BYTES, true);
     slices.push({ offset, length });
     offset += length;
   }
-  if (offset !== value.length) throw new PhxError('LOG_CORRUPT', 'the commands of a value do not fill it');
+  if (offset !== value.length) throw new PhxError('LOG_CORRUPT', 'command lengths do not match the value size');
   return slices;
 }
 
 /**
- * Whether a value may be accepted: false for bytes that no release writes. One of an unknown kind or version may be, and
- * stops the replica when it is applied.
+ * Whether a value is well-formed enough to be accepted. A value of an unknown kind or version passes, because a newer
+ * release may have written it. It stops the replica when it is applied.
  */
 export function isAcceptable(value: Uint8Array): boolean {
-  if (value.length < HEAD_BYTES) return false;
+  if (value.length < HEADER_BYTES) return false;
   const kind = value[0] ?? 0;
   if (kind > KIND_MEMBERS || value[1] !== VERSION) return true;
   const view = viewOf(value);
   const count = view.getUint32(4, true);
-  if (kind === KIND_MEMBERS) return decodeMembership(value.subarray(HEAD_BYTES), count) !== null;
+  if (kind === KIND_MEMBERS) return decodeMembership(value.subarray(HEADER_BYTES), count) !== null;
   let bytes = valueOverheadBytes(count);
   if (bytes > value.length) return false;
-  for (let index = 0; index < count; index += 1) bytes += view.getUint32(HEAD_BYTES + index * LENGTH_BYTES, true);
+  for (let index = 0; index < count; index += 1) bytes += view.getUint32(HEADER_BYTES + index * LENGTH_BYTES, true);
   return bytes === value.length;
 }
 
-function head(kind: number, count: number, origin: Ballot, size: number): Uint8Array {
+function allocateValue(kind: number, count: number, origin: Ballot, size: number): Uint8Array {
   const value = new Uint8Array(size);
   const view = new DataView(value.buffer);
   view.setUint8(0, kind);
@@ -133,6 +134,6 @@ function head(kind: number, count: number, origin: Ballot, size: number): Uint8A
 }
 
 function viewOf(value: Uint8Array): DataView {
-  if (value.length < HEAD_BYTES) throw new PhxError('LOG_CORRUPT', `value of ${value.length} bytes is too short`);
+  if (value.length < HEADER_BYTES) throw new PhxError('LOG_CORRUPT', `value of ${value.length} bytes is too short`);
   return new DataView(value.buffer, value.byteOffset, value.byteLength);
 }

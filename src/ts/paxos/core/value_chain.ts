@@ -1,21 +1,22 @@
 /**
- * The checksum chain of a group: link i is the checksum of value i, seeded with link i - 1. Two replicas whose links at
- * one instance are equal have applied the same values up to there.
+ * The checksum chain of a Paxos group: link i is the checksum of value i, seeded with link i - 1. Two replicas with the
+ * same link at an instance have applied the same values up to that instance.
  */
 import { assert } from '../../errors.js';
 
-/** Checksum of `bytes` that goes on from `seed`: an unsigned 32-bit number. */
+/** Computes an unsigned 32-bit checksum of `bytes`, starting from `seed`. */
 export type Checksum = (bytes: Uint8Array, seed: number) => number;
 
-/** Links kept for comparison: a peer may be this far behind. */
+/** Number of recent links kept. A peer that lags by more cannot be compared. */
 const LINKS_KEPT = 1_024;
 
-/** The end of a chain: what has to be kept of everything before. */
+/** One link: `chain` is the checksum of all values up to `instance`. */
 export interface Link {
   readonly instance: number;
   readonly chain: number;
 }
 
+/** The most recent links of the checksum chain over the values that a replica has applied. */
 export class ValueChain {
   readonly #checksum: Checksum;
   readonly #links = new Map<number, number>();
@@ -32,22 +33,22 @@ export class ValueChain {
     return { instance: this.#through, chain: this.#newest };
   }
 
-  /** The link at `instance`, or null if it is not known any more, or not yet. */
+  /** The link at `instance`, or null if it has been dropped or the instance is not applied yet. */
   at(instance: number): number | null {
     return this.#links.get(instance) ?? null;
   }
 
   add(instance: number, value: Uint8Array): void {
-    assert(instance === this.#through + 1, 'a chain has no gaps');
+    assert(instance === this.#through + 1, 'a checksum chain must have no gaps');
     const link = this.#checksum(value, this.#newest);
     this.#through = instance;
     this.#links.set(instance, link);
     this.#links.delete(instance - LINKS_KEPT);
   }
 
-  /** Goes on from the end of another replica's chain. */
-  restart(end: Link): void {
-    assert(end.instance > this.#through, 'a chain never goes back');
+  /** Drops all links and continues from `end`, the link in a snapshot. */
+  reset(end: Link): void {
+    assert(end.instance > this.#through, 'a checksum chain must not move backwards');
     this.#links.clear();
     this.#through = end.instance;
     this.#links.set(end.instance, end.chain);
@@ -55,7 +56,7 @@ export class ValueChain {
 
   get #newest(): number {
     const link = this.#links.get(this.#through);
-    assert(link !== undefined, 'the newest link is kept');
+    assert(link !== undefined, 'the newest link must be kept');
     return link;
   }
 }

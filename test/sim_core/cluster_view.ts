@@ -1,31 +1,34 @@
-/** Who is there, who leads, and how everybody is: what the simulator knows and no replica does. */
 import { PhxError } from '../../src/ts/errors.js';
 import type { Replica } from './replica.js';
 
-export class Census {
+/** The simulator's global view of all replicas, which no single replica has. */
+export class ClusterView {
   readonly replicas: Replica[] = [];
 
-  /** Those that were not thrown away. */
-  get living(): Replica[] {
-    return this.replicas.filter(({ retired }) => !retired);
+  /** The replicas that have not been decommissioned, whether up or down. */
+  get active(): Replica[] {
+    return this.replicas.filter(({ decommissioned }) => !decommissioned);
   }
 
   get leader(): Replica | undefined {
     return this.replicas.find(({ group }) => group?.role === 'leader');
   }
 
-  /** The newest members, according to the leader. */
+  /** The members of the leader's newest configuration. */
   get members(): Replica[] {
     const newest = this.leader?.group?.configurations.at(-1);
     return this.replicas.filter(({ id }) => newest?.members.some((member) => member.id === id) === true);
   }
 
+  /** The active replicas that have lost their disk or read a corrupt value. */
   get impaired(): Replica[] {
-    return this.living.filter(({ wiped, corrupted }) => wiped || corrupted);
+    return this.active.filter(({ wiped, corrupted }) => wiped || corrupted);
   }
 
-  /** Whether what one disk loses is on the others: nobody else misses anything, and no change is on its way. */
-  get sparesOne(): boolean {
+  /**
+   * Whether the cluster can afford to lose one disk: no replica is impaired, and no membership change is in progress.
+   */
+  get canLoseDisk(): boolean {
     const group = this.leader?.group;
     const newest = group?.configurations.at(-1);
     if (group === undefined || group === null || newest === undefined || group.chosen_through < newest.from)
@@ -36,39 +39,42 @@ export class Census {
     return this.impaired.length === 0 && voters.length >= 3 && 2 * holding.length > voters.length;
   }
 
-  /** Those that believe to be master. Whoever sleeps serves nobody; what it believes when it wakes up is another matter. */
+  /**
+   * The replicas that consider themselves master. A suspended machine serves no clients, so it is checked when it
+   * resumes.
+   */
   masters(clock: (replica: Replica) => number): Replica[] {
     return this.replicas.filter(
-      (replica) => replica.asleep_since_ms === null && replica.group?.isMaster(clock(replica)) === true,
+      (replica) => replica.suspended_since_ms === null && replica.group?.isMaster(clock(replica)) === true,
     );
   }
 
-  /** The leader, and those that a change takes away, or brings, as far as this replica knows. */
-  sideOf({ group }: Replica, side: 'leaving' | 'coming'): ReadonlySet<number> {
+  /** The ids of the leader and of the members that are leaving or joining, as far as the given replica knows. */
+  sideOf({ group }: Replica, side: 'leaving' | 'joining'): ReadonlySet<number> {
     const old = group?.configurations.at(0)?.members.map(({ id }) => id) ?? [];
     const now = group?.configurations.at(-1)?.members.map(({ id }) => id) ?? [];
     const some = side === 'leaving' ? old.filter((id) => !now.includes(id)) : now.filter((id) => !old.includes(id));
     return new Set(this.leader === undefined ? some : [this.leader.id, ...some]);
   }
 
-  /** Whether it is right that a replica stops with this error: somebody has read a wrong value. */
+  /** Whether the replica may stop with this error: only a divergence caused by an injected corruption is expected. */
   mayStop(replica: Replica, error: unknown): boolean {
     const diverged = error instanceof PhxError && error.code === 'LOG_DIVERGED';
     if (!diverged || replica.corrupted) return diverged;
-    // Of two replicas that differ nobody can tell which is right.
+    // With only two voters no majority shows which one is corrupt, so the healthy one may stop.
     const voters = replica.group?.configurations.at(-1)?.members.filter(({ role }) => role === 'voter') ?? [];
-    return voters.length <= 2 && this.living.some(({ corrupted }) => corrupted);
+    return voters.length <= 2 && this.active.some(({ corrupted }) => corrupted);
   }
 
-  /** All members have applied the same, and nobody misses anything. */
-  get isWhole(): boolean {
+  /** Whether all members have the same applied index and none of them is impaired. */
+  get isConverged(): boolean {
     const [first, ...rest] = this.members.map(({ applied_through }) => applied_through);
     const impaired = this.impaired.some((replica) => this.members.includes(replica));
     return rest.every((applied) => applied === first) && !impaired;
   }
 
   toString(): string {
-    return this.living.map((replica) => describe(replica)).join('; ');
+    return this.active.map((replica) => describe(replica)).join('; ');
   }
 }
 
