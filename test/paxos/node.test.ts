@@ -8,12 +8,12 @@ import { until, untilFound } from '../support/patience.js';
 import { all, cluster, POISON } from './node_cluster.js';
 import { HOST, reportOf } from './transport/sockets.js';
 
-/** For tests that keep to one master: a busy machine must neither cost it its lease, nor make it give way. */
-const PATIENT_CORE = { ...DEFAULT_CORE_OPTIONS, lease_ms: 10_000, lease_margin_ms: 500, fetch_timeout_ms: 2_000 };
+/** Long timeouts, for tests that need a stable master even on a busy machine. */
+const STABLE_CORE = { ...DEFAULT_CORE_OPTIONS, lease_ms: 10_000, lease_margin_ms: 500, fetch_timeout_ms: 2_000 };
 
-test('what is proposed is applied by all, in one order', async (t) => {
+test('all replicas apply the proposals in the same order', async (t) => {
   const three = await cluster(t);
-  three.core = PATIENT_CORE;
+  three.core = STABLE_CORE;
   await three.start(...all);
   const texts = Array.from({ length: 200 }, (_, index) => `command ${index}`);
   const { node } = three.at(await three.master());
@@ -25,12 +25,12 @@ test('what is proposed is applied by all, in one order', async (t) => {
   );
   for (const replica of all) {
     const { recorder } = three.at(replica);
-    await until('all is applied', () => recorder.applied.length === texts.length);
+    await until('all commands are applied', () => recorder.applied.length === texts.length);
     t.deepEqual(recorder.applied, texts);
   }
 });
 
-test('two of three go on without the master, and it catches up when it is back', async (t) => {
+test('two of three replicas continue without the master, which catches up after its restart', async (t) => {
   const three = await cluster(t);
   await three.start(...all);
   await three.propose('one');
@@ -44,7 +44,7 @@ test('two of three go on without the master, and it catches up when it is back',
   t.deepEqual(recorder.applied, ['one', 'two']);
 });
 
-test('everything is there again after all were stopped', async (t) => {
+test('the state survives a restart of all replicas', async (t) => {
   const three = await cluster(t);
   await three.start(...all);
   for (const text of ['a', 'b', 'c']) await three.propose(text);
@@ -57,7 +57,7 @@ test('everything is there again after all were stopped', async (t) => {
   t.true(Buffer.from(value).includes('d'));
 });
 
-test('behind a checkpoint the log is gone, and all were started again from it', async (t) => {
+test('a checkpoint truncates the log, and all replicas restart from it', async (t) => {
   const three = await cluster(t);
   await three.start(...all);
   for (const text of ['a', 'b', 'c']) await three.propose(text);
@@ -78,7 +78,7 @@ test('behind a checkpoint the log is gone, and all were started again from it', 
   t.deepEqual(recorder.applied, ['a', 'b', 'c', 'd', 'e']);
 });
 
-test('a replica that needs what the log no longer has gets a checkpoint, and goes on behind it', async (t) => {
+test("a replica that needs truncated entries installs a peer's checkpoint and resumes after it", async (t) => {
   const three = await cluster(t);
   await three.start(...all);
   await three.propose('a');
@@ -94,42 +94,44 @@ test('a replica that needs what the log no longer has gets a checkpoint, and goe
   const { node, recorder } = three.at(3);
   await until('four are applied', () => recorder.applied.length === 4);
   t.deepEqual(recorder.applied, ['a', 'b', 'c', 'd']);
-  t.regex(three.infos.join('\n'), /group \d: goes on behind the checkpoint of instance \d+/);
+  t.regex(three.infos.join('\n'), /group resumed group=\d checkpoint_instance=\d+/);
   t.is(node.status(0).first_retained, node.status(0).checkpoint + 1);
-  // It has a vote again.
+  // Replica 3 votes again, so the group survives the loss of another replica.
   await three.stop(
-    await untilFound('one is not master', () => [1, 2].find((id) => three.at(id).node.mastership(0).role !== 'master')),
+    await untilFound('replica 1 or 2 is a follower', () =>
+      [1, 2].find((id) => three.at(id).node.mastership(0).role !== 'master'),
+    ),
   );
   await three.propose('e');
   await until('five are applied', () => recorder.applied.length === 5);
 });
 
-test('a replica that has just gone is no fit successor, however long its lease grants run', async (t) => {
+test('a disconnected replica is not an eligible successor, even while its lease grant lasts', async (t) => {
   const three = await cluster(t);
   three.core = { ...DEFAULT_CORE_OPTIONS, lease_ms: 60_000, lease_margin_ms: 3_000 };
   await three.start(...all);
   await three.propose('a');
   const master = await three.master();
   const { leader_transfers } = three.at(master).node;
-  // One of the two others at least: in a race of two candidates the third may have granted its lease to the loser.
-  const gone = await untilFound(
-    'a successor is fit',
+  // Only one successor is certain: in a contested election, the third replica may have granted its lease to the loser.
+  const stopped = await untilFound(
+    'a successor is eligible',
     () => leader_transfers.successors(0).find(({ is_eligible }) => is_eligible)?.replica,
   );
-  const isFit = (): boolean =>
-    leader_transfers.successors(0).some(({ replica: place, is_eligible }) => place === gone && is_eligible);
-  await three.stop(gone);
-  await until('it is not fit', () => !isFit());
+  const isEligible = (): boolean =>
+    leader_transfers.successors(0).some(({ replica, is_eligible }) => replica === stopped && is_eligible);
+  await three.stop(stopped);
+  await until('the stopped replica is not eligible', () => !isEligible());
   t.true(
-    leader_transfers.successors(0).some(({ replica: place }) => place === gone),
+    leader_transfers.successors(0).some(({ replica }) => replica === stopped),
     'it is still a member',
   );
-  t.false(await leader_transfers.transfer(0, 99), 'nobody is at that place');
+  t.false(await leader_transfers.transfer(0, 99), 'no replica has that number');
 });
 
 test('a master knows when the disks of a majority are full', async (t) => {
   const three = await cluster(t);
-  three.core = PATIENT_CORE;
+  three.core = STABLE_CORE;
   const full = new Set<number>();
   three.logOf = (replica, log) =>
     new Proxy(log, {
@@ -145,7 +147,7 @@ test('a master knows when the disks of a majority are full', async (t) => {
   const [one = 0, other = 0] = all.filter((replica) => replica !== master);
   full.add(one);
   await three.propose('a');
-  // The room of the other one counts only while its answers to heartbeats are fresh.
+  // The other follower's free space counts only while it answers heartbeats.
   await until('there is space', () => node.router.hasSpace(0));
   full.add(other);
   await until('there is no space', () => !node.router.hasSpace(0));
@@ -155,7 +157,7 @@ test('a master knows when the disks of a majority are full', async (t) => {
   t.false(node.router.hasSpace(0));
   full.delete(master);
   t.true(node.router.hasSpace(0));
-  // The room of a replica that is away is no use.
+  // The free space of a stopped replica does not count.
   await three.stop(one);
   await until('there is no space', () => !node.router.hasSpace(0));
 });
@@ -175,16 +177,16 @@ test('a node whose checkpoint fails stops', async (t) => {
   t.deepEqual(node.mastership(0), { role: 'unknown' });
 });
 
-test('a master hands over on request: another one leads before its lease is over, and it goes on as a follower', async (t) => {
+test('a master transfers leadership on request before its lease ends, and continues as a follower', async (t) => {
   const three = await cluster(t);
-  // Longer than a test waits; and long enough for a successor that is held up, before anybody else stands.
+  // The lease outlasts the test, and the election timeout gives even a slow successor a head start.
   const waits = { lease_ms: 60_000, lease_margin_ms: 3_000, transfer_timeout_ms: 60_000, election_timeout_ms: 5_000 };
   three.core = { ...DEFAULT_CORE_OPTIONS, ...waits };
   await three.start(...all);
   await three.propose('one');
   const first = await three.master();
   const { node, recorder } = three.at(first);
-  // A group that nobody leads yet might be its own later.
+  // Wait for both elections, or this replica could win one after the transfer.
   await until('both groups have a master', () => {
     const nodes = [...three.running.values()].map((running) => running.node);
     return [0, 1].every((group) => nodes.some((any) => any.mastership(group).role === 'master'));
@@ -194,24 +196,25 @@ test('a master hands over on request: another one leads before its lease is over
   t.is(node.mastership(0).role, 'follower');
   await three.propose('two');
   await until('two are applied', () => recorder.applied.length === 2);
-  t.is(await node.leader_transfers.transferAll(), 0, 'it leads nothing any more');
+  t.is(await node.leader_transfers.transferAll(), 0, 'the replica leads no group');
 });
 
-test('one of three serves nothing and says so', async (t) => {
+test('a replica without a majority rejects proposals and reports the missing master', async (t) => {
   const three = await cluster(t);
   await three.start(...all);
   await three.propose('kept');
   await three.stop(2, 3);
   const { node } = three.at(1);
-  await until('it is master no more', () => node.mastership(0).role !== 'master');
-  await until('the lack of a master is told', () => three.masterless.includes(1));
+  await until('replica 1 is not the master', () => node.mastership(0).role !== 'master');
+  await until('the missing master is reported', () => three.leaderless_reports.includes(1));
   const error = await t.throwsAsync(node.propose(0, [Buffer.from('refused')]), { instanceOf: PhxError });
   t.true(['NO_MASTER', 'NOT_MASTER', 'PROPOSE_TIMEOUT'].includes(error.code), error.code);
 });
 
-test('one turn may bring more than a segment of the log holds', async (t) => {
+test('one event loop turn can write more than a log segment holds', async (t) => {
   const three = await cluster(t);
-  // Two replicas lead five groups, so one of them leads three: 4.5 MiB at once, a segment has 4, as a 16th of the usual sizes.
+  // Two replicas lead five groups, so one leads at least three and writes 4.5 MiB at once. A segment holds 4 MiB. All
+  // sizes are a sixteenth of the defaults.
   three.groups = 5;
   three.segment_bytes = 4 * 1024 * 1024;
   three.limits = { ...three.limits, batch_bytes_max: 512 * 1024 };
@@ -229,7 +232,7 @@ test('one turn may bring more than a segment of the log holds', async (t) => {
   const proposals = leaders.flatMap((id, group) =>
     Array.from({ length: 24 }, () => three.at(id ?? 0).node.propose(group, [large])),
   );
-  // On a busy machine so many bytes may cost a lease and with it time, but neither the process nor the data.
+  // On a busy machine this load may cost a lease and fail proposals, but must not stop a node or lose data.
   for (const outcome of await Promise.allSettled(proposals)) {
     if (outcome.status === 'rejected') t.true(outcome.reason instanceof PhxError && outcome.reason.retryable);
   }
@@ -238,19 +241,19 @@ test('one turn may bring more than a segment of the log holds', async (t) => {
   t.true(recorder.applied.includes('small'));
 });
 
-test('a master whose machine slept is none until its lease was renewed', async (t) => {
+test('a master whose machine slept is not master until it renews its lease', async (t) => {
   const three = await cluster(t);
   await three.start(...all);
   const { node } = three.at(await three.master());
-  // Seen from inside: the wall clock is an hour further, the monotonic one is not.
+  // Simulate sleep: the wall clock advances by an hour, and the monotonic clock does not.
   three.wall_ahead_ms = 3_600_000;
   t.not(node.mastership(0).role, 'master');
-  t.regex(three.warnings.join('\n'), /the wall clock jumped by (?:3600|3599)\d{3} ms/);
+  t.regex(three.warnings.join('\n'), /the wall clock jumped.* jump_ms=(?:3600|3599)\d{3}\b/);
   await three.propose('after the jump');
   t.pass();
 });
 
-test('a proposal that waits when the node closes is rejected', async (t) => {
+test('closing a node rejects its pending proposals', async (t) => {
   const three = await cluster(t);
   await three.start(...all);
   const { node } = three.at(await three.master());
@@ -261,8 +264,8 @@ test('a proposal that waits when the node closes is rejected', async (t) => {
   await t.throwsAsync(node.propose(0, [Buffer.from('later')]), { code: 'CLOSED' });
 });
 
-test('a replica whose state machine fails says nothing any more', async (t) => {
-  // Alone: with others, one that takes over the lease would be the first to apply it, and to fail.
+test('a replica stops when its state machine throws', async (t) => {
+  // Use a single replica: with peers, another one could take over and fail on the command first.
   const one = await cluster(t, 1);
   one.failures_expected = 1;
   await one.start(1);
@@ -273,7 +276,7 @@ test('a replica whose state machine fails says nothing any more', async (t) => {
   await t.throwsAsync(node.propose(0, [Buffer.from('later')]), { code: 'CLOSED' });
 });
 
-test('a replica of another cluster, with another number of groups or an unknown number is turned away', async (t) => {
+test('refuses a peer with the wrong cluster name, group count, replica count or replica number', async (t) => {
   const three = await cluster(t);
   await three.start(1);
   const [first] = three.replicas;
@@ -296,7 +299,7 @@ test('a replica of another cluster, with another number of groups or an unknown 
   }
 });
 
-test('a stranger on the paxos port is turned away at once', async (t) => {
+test('closes a connection to the Paxos port that speaks another protocol', async (t) => {
   const three = await cluster(t);
   await three.start(1);
   const socket = connect(three.replicas[0]?.paxos_port ?? 0, HOST);

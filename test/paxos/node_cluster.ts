@@ -1,4 +1,4 @@
-/** Replicas in one process, over real sockets and files. */
+/** A test cluster of Paxos nodes in one process, with real sockets and files. */
 
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -18,10 +18,10 @@ import { openLog } from '../../src/ts/wal/open.js';
 import { until, untilFound } from '../support/patience.js';
 import { HOST } from './transport/sockets.js';
 
-/** The command at which a recorder fails. */
+/** The command that makes a `Recorder` throw. */
 export const POISON = Buffer.from('poison');
 
-/** Remembers what it applied. */
+/** A state machine that records the applied commands as text. */
 export class Recorder implements StateMachine {
   readonly applied: string[] = [];
 
@@ -33,7 +33,7 @@ export class Recorder implements StateMachine {
     });
   }
 
-  /** It remembers every command in its snapshot, so nothing of the log is needed. */
+  /** The snapshot holds every command, so a restore needs no log entries. */
   snapshot(): Uint8Array[] {
     return [Buffer.from(JSON.stringify(this.applied))];
   }
@@ -52,38 +52,40 @@ export class Recorder implements StateMachine {
   }
 
   reindex(): void {
-    throw new Error('nothing is needed');
+    throw new Error('a Recorder needs no log entries');
   }
 
   restored(): void {}
 }
 
+/** A started replica. */
 export interface Running {
   readonly node: PaxosNode;
   readonly log: LogEngine;
   readonly recorder: Recorder;
 }
 
+/** Starts and stops replicas. Changes to its settings apply to replicas that start afterwards. */
 export class Cluster {
   readonly folder: string;
   replicas: readonly Replica[];
   readonly running = new Map<number, Running>();
-  /** So many of the replicas are in the configuration of those that start. */
+  /** The number of replicas that the configuration lists. */
   configured: number;
   groups = 2;
   core = DEFAULT_CORE_OPTIONS;
-  /** Every instance is worth a checkpoint, nothing is held for others. */
+  /** Checkpoints after every instance, and retains nothing for lagging replicas. */
   checkpoints = { instances_min: 1, bytes_min: 1, held_instances_max: 0, held_bytes_max: 0 };
-  /** Of the logs; the usual size if not given. */
+  /** Size of a log segment, or null for the default. */
   segment_bytes: number | null = null;
   limits = DEFAULT_LIMITS;
   /** The highest feature level that a replica supports when it next starts. */
   level_max = 0;
-  /** What a replica takes for its log. */
+  /** Lets a test wrap a replica's log. */
   logOf = (_replica: number, log: LogEngine): LogEngine => log;
-  /** By how much the wall clock of all was set ahead. */
+  /** Offset added to the wall clock of all replicas. */
   wall_ahead_ms = 0;
-  readonly masterless: number[] = [];
+  readonly leaderless_reports: number[] = [];
   readonly warnings: string[] = [];
   readonly infos: string[] = [];
   readonly failures: Error[] = [];
@@ -120,7 +122,7 @@ export class Cluster {
         propose_timeout_ms: 20_000,
         runtime: { ...PROCESS_RUNTIME, wall_ms: () => Date.now() + this.wall_ahead_ms },
         logger: lineLogger((level, line) => (level === 'info' ? this.infos.push(line) : this.warnings.push(line))),
-        onNoMaster: () => this.masterless.push(replica),
+        onNoMaster: () => this.leaderless_reports.push(replica),
         onFailure: (error) => this.failures.push(error),
       });
       this.running.set(replica, { node, log, recorder });
@@ -142,23 +144,23 @@ export class Cluster {
 
   at(replica: number): Running {
     const running = this.running.get(replica);
-    if (running === undefined) throw new Error(`replica ${replica} does not run`);
+    if (running === undefined) throw new Error(`replica ${replica} is not running`);
     return running;
   }
 
   async master(): Promise<number> {
     return untilFound(
-      'one is master',
+      'a replica is master',
       () => [...this.running].find(([, { node }]) => node.mastership(0).role === 'master')?.[0],
     );
   }
 
-  /** Proposes at whoever leads until it is applied; once, although on a busy machine a try may lose its answer with the lease. */
+  /** Proposes a command on the master, and retries until it has been applied exactly once. */
   async propose(text: string): Promise<void> {
-    for (let tries = 1; ; tries += 1) {
+    for (let attempt = 1; ; attempt += 1) {
       const { node, recorder } = this.at(await this.master());
-      // Who leads has applied all that was chosen before.
-      if (tries > 1 && recorder.applied.includes(text)) return;
+      // A failed attempt may have been chosen anyway. If so, the master has applied it.
+      if (attempt > 1 && recorder.applied.includes(text)) return;
       try {
         await node.propose(0, [Buffer.from(text)]);
         return;
@@ -169,22 +171,24 @@ export class Cluster {
   }
 }
 
-export async function cluster(t: ExecutionContext, places = 3): Promise<Cluster> {
+/** Creates a cluster, without starting it, and removes it when the test ends. */
+export async function cluster(t: ExecutionContext, size = 3): Promise<Cluster> {
   const folder = mkdtempSync(join(tmpdir(), 'phxqueue-node-'));
-  const ports = await freePorts(places);
+  const ports = await freePorts(size);
   const replicas = ports.map((paxos_port, index) => ({ id: index + 1, host: HOST, paxos_port }));
-  const made = new Cluster(folder, replicas);
+  const created = new Cluster(folder, replicas);
   t.teardown(async () => {
-    await made.stop(...made.running.keys());
-    if (made.failures.length !== made.failures_expected) throw new Error(`failures: ${made.failures.join('; ')}`);
+    await created.stop(...created.running.keys());
+    if (created.failures.length !== created.failures_expected)
+      throw new Error(`failures: ${created.failures.join('; ')}`);
     rmSync(folder, { recursive: true, force: true });
   });
-  return made;
+  return created;
 }
 
-/** Waits until a replica votes. */
+/** Waits until a replica is a full, voting member. */
 export async function votes(three: Cluster, replica: number): Promise<void> {
-  await until('it takes part', () => three.at(replica).node.not_ready_reason === '');
+  await until('the replica votes', () => three.at(replica).node.not_ready_reason === '');
 }
 
 export const all = [1, 2, 3] as const;

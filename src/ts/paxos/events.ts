@@ -1,20 +1,20 @@
-/** What a replica's log and its proposals do, as it happens: channels of node:diagnostics_channel, one set a process. */
+/** Paxos events, published on node:diagnostics_channel. All nodes of a process share the channels. */
 
 import { EventChannel } from '../common/event_channel.js';
 import type { ErrorCode } from '../errors.js';
 import type { Mastership } from './replicated_log.js';
 
-/** What each event carries, by its name. */
+/** The payload of each Paxos event, by event name. */
 export interface PaxosEvents {
-  /** A proposal was applied here, or its proposer was told why not. */
+  /** A proposal was applied on this replica, or was rejected. */
   readonly propose_end: { readonly group: number; readonly result: 'OK' | ErrorCode; readonly elapsed_ms: number };
-  /** Records that were given to the log at once are durable; `elapsed_ms` since then. */
+  /** A batch of log records became durable. `elapsed_ms` is the latency of the append. */
   readonly append_end: { readonly records: number; readonly bytes: number; readonly elapsed_ms: number };
-  /** Who leads a group is not who did a second ago. */
+  /** A group's leader has changed. Leaders are polled once a second. */
   readonly leader: { readonly group: number; readonly leader: Mastership };
-  /** This replica tried to give a group to another one; `done`: that one leads it now. */
+  /** A leadership transfer from this replica ended. `done` is true if another replica leads the group. */
   readonly hand_over: { readonly group: number; readonly done: boolean };
-  /** A checkpoint of a group is on disk: it has everything up to `instance`. */
+  /** A group's checkpoint became durable. It covers all instances up to `instance`. */
   readonly checkpoint: { readonly group: number; readonly instance: number };
 }
 
@@ -22,7 +22,7 @@ function event<Name extends keyof PaxosEvents>(name: Name): EventChannel<PaxosEv
   return new EventChannel(`phxqueue:paxos:${name}`);
 }
 
-/** The channels, by the names of their events. */
+/** The Paxos event channels, by event name. */
 export const paxos_events: { readonly [Name in keyof PaxosEvents]: EventChannel<PaxosEvents[Name]> } = {
   propose_end: event('propose_end'),
   append_end: event('append_end'),

@@ -1,6 +1,6 @@
 /**
- * The shell around the protocol core: performs its effects on log, connections and state machine, and feeds it with what comes
- * back. The work of one turn of the event loop leaves together: one append to the log, as a rule one frame to each peer.
+ * This folder implements a replicated log with Multi-Paxos. Services see only replicated_log.ts. core/ is the protocol
+ * as a pure state machine, and this file connects it to the disk, the network and the clock.
  */
 import { assert, PhxError } from '../errors.js';
 import { BootstrapDriver } from './bootstrap/driver.js';
@@ -11,13 +11,11 @@ import { initialConfigurationOf } from './checkpoint/members_format.js';
 import { catchUpReason, checkReplicaCount, NO_ID, replicaNumberOf } from './core/member_ids.js';
 import type { Effect, Input, MembersChange } from './core/types.js';
 import { ClockWatch } from './driver/clock_watch.js';
-import { tell } from './driver/effect_logging.js';
-import { type GroupStatus, groupStatus } from './driver/group_status.js';
+import { type GroupStatus, groupStatus, roundTrips } from './driver/group_status.js';
 import { LeaderTransfers } from './driver/leader_transfers.js';
-import { MastersWatch } from './driver/leaderless_watch.js';
-import { refusalError, Waiters } from './driver/pending_proposals.js';
+import { LeaderlessWatch } from './driver/leaderless_watch.js';
+import { PendingProposals, refusalError } from './driver/pending_proposals.js';
 import { commandsIn, LocalGroups } from './driver/recovery.js';
-import { roundTrips } from './driver/round_trips.js';
 import { PeerRouter } from './driver/router.js';
 import { STALL_MIN_MS, Ticks } from './driver/ticks.js';
 import { LeveledStateMachine } from './features/levels.js';
@@ -28,16 +26,24 @@ import { DEFAULT_LIMITS, type PaxosNodeOptions } from './node_options.js';
 import { BackgroundRepair } from './repair/background_repair.js';
 import type { Applied, Mastership, Replica, ReplicatedLog } from './replicated_log.js';
 import { PROCESS_RUNTIME, type Runtime } from './runtime.js';
-import { Snapshots } from './state_transfer/coordinator.js';
+import { StateTransfer } from './state_transfer/coordinator.js';
 import { isSnapshotMessage } from './state_transfer/messages.js';
 import { FetchService } from './storage/fetch_service.js';
 import { LogWriter } from './storage/log_writer.js';
-import { recordOf } from './storage/records.js';
-import { Values } from './storage/values.js';
+import { isCorruption, recordOf, requireEntry } from './storage/records.js';
+import { ValueCache } from './storage/value_cache.js';
 import type { PeerMessage } from './transport/codec.js';
 
+/** Interval of the checks of membership, feature level and leaderless groups. */
 const WATCH_MS = 500;
 
+/**
+ * One replica of all Paxos groups of a cluster. It feeds messages, proposals, ticks and completed writes to each
+ * group's protocol core, and executes the core's effects on the write-ahead log, the peers and the state machine.
+ *
+ * An input passes through `#dispatchIfActive`, `#dispatch` and `#stepCore`, and each effect through `#executeEffect`.
+ * `#endTurn` flushes the work of one event loop turn together: one log append, and usually one frame per peer.
+ */
 export class PaxosNode implements ReplicatedLog {
   readonly self: number;
   readonly groups: number;
@@ -49,22 +55,23 @@ export class PaxosNode implements ReplicatedLog {
   readonly #machine: LeveledStateMachine;
   readonly #peer_levels: PeerLevels;
   readonly #runtime: Runtime;
-  readonly #restored: LocalGroups;
-  readonly #values: Values;
-  readonly #waiters = new Waiters();
+  readonly #local_groups: LocalGroups;
+  readonly #values: ValueCache;
+  readonly #proposals = new PendingProposals();
+  /** Groups that received proposals in this turn. */
   readonly #dirty = new Set<number>();
   readonly #fetches: FetchService;
   readonly leader_transfers: LeaderTransfers;
-  readonly #masters: MastersWatch;
+  readonly #leaderless: LeaderlessWatch;
   readonly #clocks: ClockWatch;
   readonly #writer: LogWriter;
-  readonly #snapshots: Snapshots;
-  readonly #position: DurableProgress;
+  readonly #state_transfer: StateTransfer;
+  readonly #durable_progress: DurableProgress;
   readonly #bootstrap: BootstrapDriver;
   readonly #ticks: Ticks;
   readonly #stopWatch: () => void;
   #scheduled = false;
-  /** From the moment on in which it begins to close: what fails meanwhile closes nothing again. */
+  /** Set as soon as closing begins, so that a failure during the close does not close the node again. */
   #closed = false;
   #closing: Promise<void> | null = null;
 
@@ -79,20 +86,18 @@ export class PaxosNode implements ReplicatedLog {
     this.#options = options;
     this.#runtime = runtime;
     this.#machine = machine;
-    this.#values = new Values(log, limits.value_cache_bytes_max, (group, instance) =>
-      this.background_repair?.onDamaged(group, instance),
-    );
-    this.#restored = restored;
+    this.#values = new ValueCache(limits.value_cache_bytes_max);
+    this.#local_groups = restored;
     this.self = options.identity.replica;
     this.groups = groups.length;
     this.#ticks = new Ticks(groups.length, runtime, (late_ms) => this.#tick(late_ms));
-    this.#masters = new MastersWatch(groups.length);
+    this.#leaderless = new LeaderlessWatch(groups.length);
     this.leader_transfers = new LeaderTransfers({
-      isConnected: (place) => this.#bootstrap.isConnected(place),
-      ask: (group, to) => {
-        const asked = !this.#closed && this.#votesIn(group);
-        if (asked) this.#step(group, { type: 'transfer', to });
-        return asked;
+      isConnected: (replica) => this.#bootstrap.isConnected(replica),
+      requestTransfer: (group, to) => {
+        const can_transfer = !this.#closed && this.#votesIn(group);
+        if (can_transfer) this.#dispatchIfActive(group, { type: 'transfer', to });
+        return can_transfer;
       },
       groups,
       runtime,
@@ -104,8 +109,8 @@ export class PaxosNode implements ReplicatedLog {
       checkpoints,
       learn_bytes_max: limits.learn_bytes_max,
       logger: options.logger,
-      answer: (to, group, message) => this.#answer(to, group, message),
-      onMissing: (to, group) => this.#offer(to, group),
+      send: (to, group, message) => this.#sendAndSchedule(to, group, message),
+      onTruncated: (to, group) => this.#offerCheckpoint(to, group),
     });
     this.#writer = new LogWriter(
       log,
@@ -116,49 +121,49 @@ export class PaxosNode implements ReplicatedLog {
       },
       limits.batch_bytes_max,
     );
-    this.#snapshots = new Snapshots({
+    this.#state_transfer = new StateTransfer({
       log,
       restored,
-      place: this.self,
+      replica: this.self,
       logger: options.logger,
       part_bytes_max: limits.part_bytes_max,
       monotonic_ms: () => runtime.monotonic_ms(),
-      takesPart: () => this.#bootstrap.participates,
-      send: (to, group, message) => this.#answer(to, group, message),
-      settle: (group) => {
-        this.#waiters.rejectGroup(group, refusalError('PROPOSE_TIMEOUT'));
-        return this.#writer.settled(group);
+      isActive: () => this.#bootstrap.participates,
+      send: (to, group, message) => this.#sendAndSchedule(to, group, message),
+      drain: (group) => {
+        this.#proposals.rejectGroup(group, refusalError('PROPOSE_TIMEOUT'));
+        return this.#writer.drained(group);
       },
       serve: (group, fetch) => this.#fetches.serve(group, fetch),
-      goOn: (group, inputs) => this.#goOn(group, inputs),
+      resume: (group, inputs) => this.#resumeGroup(group, inputs),
       onFailure: (error) => this.#fail(error),
     });
-    this.#position = new DurableProgress(log, restored.chosen_through);
+    this.#durable_progress = new DurableProgress(log, restored.chosen_through);
     this.#bootstrap = this.#makeBootstrapDriver();
     this.router = new PeerRouter({
       groups,
       bootstrap: this.#bootstrap,
       logger: options.logger,
-      isSuspended: (group) => this.#snapshots.isSuspended(group),
-      isConfigured: (place) => this.membership.isConfigured(place),
+      isSuspended: (group) => this.#state_transfer.isSuspended(group),
+      isConfigured: (replica) => this.membership.isConfigured(replica),
       waiting_bytes: () => this.#writer.waiting_bytes,
-      lacksSpace: () => log.low_on_space,
-      take: (group, from, message) => {
+      isLowOnSpace: () => log.low_on_space,
+      deliver: (group, from, message) => {
         this.background_repair?.receive(group, message);
-        if (isSnapshotMessage(message)) this.#orDie(() => this.#snapshots.receive(from, group, message));
-        else this.#step(group, { type: 'message', from, message });
+        if (isSnapshotMessage(message)) this.#runOrFail(() => this.#state_transfer.receive(from, group, message));
+        else this.#dispatchIfActive(group, { type: 'message', from, message });
       },
     });
     this.membership = new Membership({
       restored,
       replica: this.self,
       replicas: options.replicas,
-      setAddresses: (replicas) => this.router.readdress(replicas),
-      setMayLead: (allowed) => this.#stepAll(() => ({ type: 'standing', allowed })),
+      setAddresses: (replicas) => this.router.connections?.setAddresses(replicas),
+      setMayLead: (allowed) => this.#dispatchToAll(() => ({ type: 'standing', allowed })),
       bootstrap: this.#bootstrap,
       logger: options.logger,
       monotonic_ms: () => runtime.monotonic_ms(),
-      atEndOfTurn: (run) => runtime.atEndOfTurn(() => this.#orDie(run)),
+      atEndOfTurn: (run) => runtime.atEndOfTurn(() => this.#runOrFail(run)),
       changeMembers: (group, change) => this.#changeMembers(group, change),
       transferLeadership: () => this.leader_transfers.transferAll(),
     });
@@ -176,8 +181,8 @@ export class PaxosNode implements ReplicatedLog {
   }
 
   /**
-   * Replays the log into the state machine, records who this replica is, then listens. It takes part in its groups once it
-   * may vote. Throws LOG_CORRUPT, CONFIG, and what the log fails with.
+   * Replays the log into the state machine, records this replica's identity, then listens for peers. The node votes
+   * only once bootstrap allows it. Throws LOG_CORRUPT, CONFIG or an error of the log.
    */
   static async start(options: PaxosNodeOptions): Promise<PaxosNode> {
     const runtime = options.runtime ?? PROCESS_RUNTIME;
@@ -187,7 +192,7 @@ export class PaxosNode implements ReplicatedLog {
     const restored = await LocalGroups.read({
       log,
       groups: identity.groups,
-      founders: initialConfigurationOf(initialMemberCount(log, options.replicas.length), options.replicas),
+      initial_members: initialConfigurationOf(initialMemberCount(log, options.replicas.length), options.replicas),
       stateMachine,
       core,
       checkpoints: options.checkpoints ?? DEFAULT_CHECKPOINT_OPTIONS,
@@ -197,7 +202,7 @@ export class PaxosNode implements ReplicatedLog {
     const node = new PaxosNode(options, runtime, restored, stateMachine);
     try {
       await node.#bootstrap.start();
-      const connections = await runtime.connect({
+      node.router.connections = await runtime.connect({
         identity,
         replicas: node.membership.address_book,
         listen_host: options.listen_host,
@@ -207,7 +212,6 @@ export class PaxosNode implements ReplicatedLog {
           if (!node.#closed) node.router.receive(from, received);
         },
       });
-      node.router.open(connections);
     } catch (error) {
       await node.close();
       throw error;
@@ -221,9 +225,9 @@ export class PaxosNode implements ReplicatedLog {
   }
 
   mastership(group: number): Mastership {
-    if (this.#closed || !this.#takesPart(group)) return { role: 'unknown' };
-    this.#watchClock();
-    const core = this.#restored.at(group);
+    if (this.#closed || !this.#isActiveIn(group)) return { role: 'unknown' };
+    this.#checkClock();
+    const core = this.#local_groups.at(group);
     if (core.isMaster(this.#runtime.monotonic_ms())) return { role: 'master' };
     const master = core.leader === null ? this.self : replicaNumberOf(core.leader);
     return master === this.self ? { role: 'unknown' } : { role: 'follower', master };
@@ -233,12 +237,13 @@ export class PaxosNode implements ReplicatedLog {
     if (this.#closed) return Promise.reject(new PhxError('CLOSED', 'this node is closed'));
     if (!this.#votesIn(group)) return Promise.reject(refusalError('NO_MASTER'));
     if (level > this.featureLevel(group)) {
-      const message = `this needs feature level ${level}: upgrade every replica, then raise the level (docs/upgrades.md)`;
-      return Promise.reject(new PhxError('UNSUPPORTED', message));
+      const remedy = 'upgrade every replica, then raise the level (docs/operations/upgrades.md)';
+      return Promise.reject(new PhxError('UNSUPPORTED', `this needs feature level ${level}: ${remedy}`));
     }
     const bytes = command.reduce((sum, part) => sum + part.length, 0);
-    const { id, applied } = this.#waiters.add(group);
-    this.#step(group, { type: 'propose', proposal: { id, parts: command, bytes, deadline_ms: this.#deadlineMs() } });
+    const { id, applied } = this.#proposals.add(group);
+    const proposal = { id, parts: command, bytes, deadline_ms: this.#deadlineMs() };
+    this.#dispatchIfActive(group, { type: 'propose', proposal });
     return applied;
   }
 
@@ -256,30 +261,42 @@ export class PaxosNode implements ReplicatedLog {
 
   #changeMembers(group: number, change: MembersChange): Promise<Applied> {
     if (!this.#votesIn(group)) return Promise.reject(refusalError('NO_MASTER'));
-    const { id, applied } = this.#waiters.add(group);
-    this.#step(group, { type: 'change_members', id, deadline_ms: this.#deadlineMs(), change });
+    const { id, applied } = this.#proposals.add(group);
+    this.#dispatchIfActive(group, { type: 'change_members', id, deadline_ms: this.#deadlineMs(), change });
     return applied;
   }
 
   value(group: number, instance: number): Uint8Array | Promise<Uint8Array> {
-    return this.#values.get(group, instance);
+    return this.#values.get(group, instance) ?? this.#readValue(group, instance);
+  }
+
+  async #readValue(group: number, instance: number): Promise<Uint8Array> {
+    let body: Uint8Array | null;
+    try {
+      body = await this.#options.log.read(group, instance);
+    } catch (error) {
+      if (isCorruption(error)) this.background_repair?.onDamaged(group, instance);
+      throw error;
+    }
+    return requireEntry(group, instance, body).value;
   }
 
   appliedThrough(group: number): number {
-    return this.#restored.at(group).applied_through;
+    return this.#local_groups.at(group).applied_through;
   }
 
   /**
-   * Makes the checkpoints that are due and truncates the log below them; resolves to their number. To be called from time
-   * to time, after the state machine let go of what nobody needs.
+   * Writes the checkpoints that are due, truncates the log below them, and resolves to their number. Call it
+   * periodically, after the state machine has dropped expired data.
    */
   async checkpoint(): Promise<number> {
     try {
-      const made = await this.#restored.checkpointer.run();
+      const written = await this.#local_groups.checkpointer.run();
       for (let group = 0; group < this.groups; group += 1) {
-        this.#step(group, { type: 'retained', from: this.#restored.checkpoints.record(group)?.first_retained ?? 1 });
+        const from = this.#local_groups.checkpoints.record(group)?.first_retained ?? 1;
+        this.#dispatchIfActive(group, { type: 'retained', from });
       }
-      return made;
+      return written;
     } catch (error) {
       this.#fail(error);
       return 0;
@@ -287,32 +304,36 @@ export class PaxosNode implements ReplicatedLog {
   }
 
   status(group: number): GroupStatus {
-    const record = this.#restored.checkpoints.record(group);
-    return groupStatus(this.#restored.at(group), record, this.#snapshots.statusOf(group), this.#runtime.monotonic_ms());
+    const record = this.#local_groups.checkpoints.record(group);
+    const transfer = this.#state_transfer.statusOf(group);
+    return groupStatus(this.#local_groups.at(group), record, transfer, this.#runtime.monotonic_ms());
   }
 
-  /** Whether this replica knows that its cluster has formed. */
+  /** Whether this replica knows that its cluster has completed bootstrap. */
   get is_bootstrapped(): boolean {
     return this.#bootstrap.report().formed !== null;
   }
 
-  /** Whether it takes part in votes. */
+  /** Whether this replica may vote. */
   get votes(): boolean {
     return this.#bootstrap.may_vote;
   }
 
-  /** What keeps this replica from voting or from counting like any other, for people; if empty, another one may lose its disk. */
+  /**
+   * Explains to operators why this replica does not vote or is not a full member yet. Empty when it is one; only then
+   * may another replica safely lose its disk.
+   */
   get not_ready_reason(): string {
-    const { not_ready_reason: obstacle } = this.#bootstrap;
-    return obstacle || this.#snapshots.obstacle || (this.votes ? catchUpReason(this.#restored.groups) : '');
+    const reason = this.#bootstrap.not_ready_reason || this.#state_transfer.not_ready_reason;
+    return reason || (this.votes ? catchUpReason(this.#local_groups.groups) : '');
   }
 
-  /** See round_trips.ts. */
+  /** The shortest recent heartbeat round trip to each responsive replica, in milliseconds, by replica number. */
   get round_trips(): ReadonlyMap<number, number> {
-    return roundTrips(this.#restored.groups);
+    return roundTrips(this.#local_groups.groups);
   }
 
-  /** Leaves the protocol: waiting proposals reject with CLOSED. The log stays open, it belongs to the caller. */
+  /** Stops the node. Pending proposals reject with CLOSED. The log stays open, because the caller owns it. */
   close(): Promise<void> {
     this.#closed = true;
     this.#closing ??= this.#close();
@@ -323,15 +344,15 @@ export class PaxosNode implements ReplicatedLog {
     this.#ticks.stop();
     this.#stopWatch();
     this.#writer.close();
-    this.#restored.checkpointer.close();
+    this.#local_groups.checkpointer.close();
     this.#fetches.close();
-    this.#snapshots.close();
+    this.#state_transfer.close();
     this.background_repair?.close();
-    this.leader_transfers.giveUp();
+    this.leader_transfers.cancelAll();
     const closed = new PhxError('CLOSED', 'this node is closed');
     this.#bootstrap.close(closed);
     await this.router.close();
-    this.#waiters.rejectAll(closed);
+    this.#proposals.rejectAll(closed);
   }
 
   #makeBackgroundRepair(): BackgroundRepair | null {
@@ -341,10 +362,10 @@ export class PaxosNode implements ReplicatedLog {
       log,
       repair,
       scrub,
-      restored: this.#restored,
-      place: this.self,
-      isConnected: (place) => this.#bootstrap.isConnected(place),
-      send: (to, group, message) => this.#answer(to, group, message),
+      restored: this.#local_groups,
+      replica: this.self,
+      isConnected: (replica) => this.#bootstrap.isConnected(replica),
+      send: (to, group, message) => this.#sendAndSchedule(to, group, message),
       checkpoint: () => this.checkpoint(),
       after: (delay_ms, run) => this.#runtime.after(delay_ms, run),
       onFailure: (error) => this.#fail(error),
@@ -358,7 +379,7 @@ export class PaxosNode implements ReplicatedLog {
       replicas,
       log,
       logger,
-      progress: this.#position,
+      progress: this.#durable_progress,
       runtime: this.#runtime,
       form_with_majority: form_with_majority ?? false,
       level_max: this.#machine.level_max,
@@ -366,77 +387,82 @@ export class PaxosNode implements ReplicatedLog {
         this.#writer.add(NODE_GROUP, record, records);
         this.#writer.flush();
       },
-      onIdentityChanged: () => this.router.reintroduce(),
-      onReportChanged: () => this.router.tell(),
+      onIdentityChanged: () => this.router.connections?.reconnect(),
+      onReportChanged: () => this.router.connections?.broadcastStatus(),
       onBootstrapped: (founders) => this.membership.onBootstrapped(founders),
       onMayVote: () => {
-        this.#stepAll((group) => ({ type: 'named', self: this.#bootstrap.idIn(group) }));
-        this.#stepAll(() => ({ type: 'voting', allowed: true }));
+        this.#dispatchToAll((group) => ({ type: 'named', self: this.#bootstrap.idIn(group) }));
+        this.#dispatchToAll(() => ({ type: 'voting', allowed: true }));
         this.#tick();
       },
       onVoteRevoked: () => {
-        this.#stepAll(() => ({ type: 'voting', allowed: false }));
-        this.#stepAll(() => ({ type: 'named', self: NO_ID }));
+        this.#dispatchToAll(() => ({ type: 'voting', allowed: false }));
+        this.#dispatchToAll(() => ({ type: 'named', self: NO_ID }));
         this.#dirty.clear();
-        this.leader_transfers.giveUp();
-        // What was proposed may still be chosen; here nobody will know.
-        this.#waiters.rejectAll(refusalError('PROPOSE_TIMEOUT'));
+        this.leader_transfers.cancelAll();
+        // Pending proposals may still be chosen, but this replica will not learn the outcome.
+        this.#proposals.rejectAll(refusalError('PROPOSE_TIMEOUT'));
       },
     });
   }
 
   #onDurable(group: number, append: number): void {
     if (group === NODE_GROUP) {
-      this.#orDie(() => this.#bootstrap.durable(append));
+      this.#runOrFail(() => this.#bootstrap.durable(append));
       return;
     }
-    this.#position.touch(group);
-    // Also while the groups stand still: what was written before counts when they go on, and nobody says it again.
-    this.#stepGroup(group, { type: 'durable', append });
+    this.#durable_progress.touch(group);
+    // Dispatch even while the node is inactive: the log reports each write once, and the core needs the report later.
+    this.#dispatch(group, { type: 'durable', append });
   }
 
-  #takesPart(group: number): boolean {
-    return this.#bootstrap.participates && !this.#snapshots.isSuspended(group);
+  #isActiveIn(group: number): boolean {
+    return this.#bootstrap.participates && !this.#state_transfer.isSuspended(group);
   }
 
   #votesIn(group: number): boolean {
-    return this.#bootstrap.may_vote && !this.#snapshots.isSuspended(group);
+    return this.#bootstrap.may_vote && !this.#state_transfer.isSuspended(group);
   }
 
-  /** Steps a group; while nobody knows whether this replica may vote, or while it waits for its state, it stands still. */
-  #step(group: number, input: Input): void {
-    if (this.#bootstrap.participates) this.#stepGroup(group, input);
+  /** Dispatches an input, or drops it while bootstrap keeps this replica out of the protocol. */
+  #dispatchIfActive(group: number, input: Input): void {
+    if (this.#bootstrap.participates) this.#dispatch(group, input);
   }
 
-  #stepAll(inputOf: (group: number) => Input): void {
-    for (let group = 0; group < this.groups; group += 1) this.#stepGroup(group, inputOf(group));
+  #dispatchToAll(inputOf: (group: number) => Input): void {
+    for (let group = 0; group < this.groups; group += 1) this.#dispatch(group, inputOf(group));
   }
 
-  #stepGroup(group: number, input: Input): void {
-    this.#orDie(() => {
-      if (!this.#snapshots.takes(group, input)) this.#take(group, input);
+  /** Passes an input to the core, unless state transfer intercepts it. An exception stops the node. */
+  #dispatch(group: number, input: Input): void {
+    this.#runOrFail(() => {
+      if (!this.#state_transfer.intercept(group, input)) this.#stepCore(group, input);
     });
   }
 
-  #take(group: number, input: Input): void {
-    const core = this.#restored.at(group);
+  /** Runs one step of a group's core and executes its effects. */
+  #stepCore(group: number, input: Input): void {
+    const core = this.#local_groups.at(group);
     const now_ms = this.#runtime.monotonic_ms();
     const effects = core.step(now_ms, input);
-    this.#ticks.heed(group, core.quiet_until_ms, now_ms);
-    for (const effect of effects) this.#perform(group, effect);
-    this.leader_transfers.look(group, core);
+    this.#ticks.update(group, core.quiet_until_ms, now_ms);
+    for (const effect of effects) this.#executeEffect(group, effect);
+    this.leader_transfers.observe(group, core);
     if (input.type === 'propose') this.#dirty.add(group);
-    if (effects.length > 0 || input.type === 'propose') this.#schedule();
+    if (effects.length > 0 || input.type === 'propose') this.#scheduleEndOfTurn();
   }
 
-  /** A group has its state: its core hears of that, and of what it missed. */
-  #goOn(group: number, inputs: readonly Input[]): void {
-    this.#position.touch(group);
-    for (const input of inputs) this.#orDie(() => this.#take(group, input));
+  /** Passes to a resumed group the inputs that were queued while it was suspended. */
+  #resumeGroup(group: number, inputs: readonly Input[]): void {
+    this.#durable_progress.touch(group);
+    for (const input of inputs) this.#runOrFail(() => this.#stepCore(group, input));
   }
 
-  /** A step that fails half-way leaves core and log apart: from then on nothing may leave this replica. */
-  #orDie(work: () => void): void {
+  /**
+   * Stops the node if `work` throws. A step that fails halfway leaves the core and the log inconsistent, so the replica
+   * must not send anything afterwards.
+   */
+  #runOrFail(work: () => void): void {
     if (this.#closed) return;
     try {
       work();
@@ -451,25 +477,25 @@ export class PaxosNode implements ReplicatedLog {
     this.#options.onFailure(error instanceof Error ? error : new Error(String(error)));
   }
 
-  /** Ends the turn once everything that is ready now was taken in. */
-  #schedule(): void {
+  /** Schedules `#endTurn` to run after all I/O that is ready has been handled. */
+  #scheduleEndOfTurn(): void {
     if (this.#scheduled || this.#closed) return;
     this.#scheduled = true;
-    this.#runtime.atEndOfTurn(() => this.#orDie(() => this.#endTurn()));
+    this.#runtime.atEndOfTurn(() => this.#runOrFail(() => this.#endTurn()));
   }
 
   #endTurn(): void {
     for (const group of this.#dirty) {
-      if (!this.#snapshots.isSuspended(group)) this.#take(group, { type: 'flush' });
+      if (!this.#state_transfer.isSuspended(group)) this.#stepCore(group, { type: 'flush' });
     }
     this.#dirty.clear();
     this.#scheduled = false;
-    // Values travel to the peers while they are written here.
-    this.router.flush();
+    // Send first, so that the peers write the values in parallel with the local disk.
+    this.router.connections?.flush();
     this.#writer.flush();
   }
 
-  #perform(group: number, effect: Effect): void {
+  #executeEffect(group: number, effect: Effect): void {
     switch (effect.type) {
       case 'send':
         this.router.send(group, effect.to, effect.message);
@@ -485,25 +511,32 @@ export class PaxosNode implements ReplicatedLog {
         this.#apply(group, effect);
         break;
       case 'refuse':
-        this.#waiters.refuse(effect.proposal, effect.reason);
+        this.#proposals.refuse(effect.proposal, effect.reason);
         break;
       case 'serve_fetch':
         this.#fetches.serve(group, effect);
         break;
       case 'serve_snapshot':
-        this.#offer(effect.to, group);
+        this.#offerCheckpoint(effect.to, group);
         break;
       case 'transfer_refused':
-        this.leader_transfers.refused(group);
+        this.leader_transfers.onRefused(group);
         break;
       case 'transferred':
+        this.#options.logger.info({ group, to: replicaNumberOf(effect.to) }, 'transferred leadership');
+        break;
       case 'gave_way':
+        this.#logStepDown(group, replicaNumberOf(effect.to), effect.missing);
+        break;
       case 'differs':
-        tell(this.#options.logger, group, effect);
+        this.#options.logger.warn(
+          { group, replica: replicaNumberOf(effect.peer), at_or_before_instance: effect.instance },
+          'a peer applied different values; waiting for a majority to show which replica diverged',
+        );
         break;
       case 'members':
         if (effect.proposal !== null)
-          this.#waiters.resolve(effect.proposal, { instance: effect.configuration.chosen_at, result: null });
+          this.#proposals.resolve(effect.proposal, { instance: effect.configuration.chosen_at, result: null });
         break;
       case 'removed':
         this.membership.onRemovedFrom(group);
@@ -511,55 +544,62 @@ export class PaxosNode implements ReplicatedLog {
     }
   }
 
+  #logStepDown(group: number, holder: number, missing: number): void {
+    const { logger } = this.#options;
+    if (missing === 0) logger.warn({ group }, 'stepped down: the local disk is not storing chosen values');
+    else logger.warn({ group, missing, holder }, 'stepped down: still fetching missing chosen values');
+  }
+
   #apply(group: number, effect: Effect & { type: 'apply' }): void {
     const { instance, value, proposals } = effect;
     const commands = commandsIn(value);
     const results = this.#machine.apply(group, instance, commands);
-    assert(results.length === commands.length, 'the state machine answers each command');
-    this.#restored.checkpointer.applied(group, instance, value.length);
+    assert(results.length === commands.length, 'the state machine returns one result per command');
+    this.#local_groups.checkpointer.applied(group, instance, value.length);
     if (commands.length > 0) this.#values.put(group, instance, value);
     if (proposals === null) return;
-    assert(proposals.length === commands.length, 'each own command has its proposal');
+    assert(proposals.length === commands.length, 'each locally proposed command has a proposal id');
     proposals.forEach((proposal, index) => {
-      this.#waiters.resolve(proposal, { instance, result: results[index] });
+      this.#proposals.resolve(proposal, { instance, result: results[index] });
     });
   }
 
-  /** Sends outside of a step. */
-  #answer(to: number, group: number, message: PeerMessage): void {
+  /** Sends a message that is not an effect of the core, and makes sure that it is flushed. */
+  #sendAndSchedule(to: number, group: number, message: PeerMessage): void {
     this.router.send(group, to, message);
-    this.#schedule();
+    this.#scheduleEndOfTurn();
   }
 
-  /** A replica needs what the log no longer has: it gets the checkpoint. */
-  #offer(to: number, group: number): void {
-    if (!this.#snapshots.offer(to, group)) this.#answer(to, group, { type: 'learn', entries: [] });
+  /** Offers the checkpoint to a peer that needs truncated entries. Without a checkpoint, sends an empty reply. */
+  #offerCheckpoint(to: number, group: number): void {
+    if (!this.#state_transfer.offer(to, group)) this.#sendAndSchedule(to, group, { type: 'learn', entries: [] });
   }
 
   #tick(late_ms = 0): void {
-    this.#watchClock();
+    this.#checkClock();
     if (late_ms >= STALL_MIN_MS) {
-      for (let group = 0; group < this.groups; group += 1) this.#step(group, { type: 'stall', duration_ms: late_ms });
+      const stall: Input = { type: 'stall', duration_ms: late_ms };
+      for (let group = 0; group < this.groups; group += 1) this.#dispatchIfActive(group, stall);
     }
-    this.#orDie(() => this.#snapshots.tick());
-    for (const group of this.#ticks.due(this.#runtime.monotonic_ms())) this.#step(group, { type: 'tick' });
-    this.#orDie(() => this.membership.tick());
+    this.#runOrFail(() => this.#state_transfer.tick());
+    for (const group of this.#ticks.due(this.#runtime.monotonic_ms())) this.#dispatchIfActive(group, { type: 'tick' });
+    this.#runOrFail(() => this.membership.tick());
     this.#writer.flush();
   }
 
-  /** A wall clock that runs away from the monotonic one means that the machine slept: no lease survives that. */
-  #watchClock(): void {
+  /** Invalidates the leases if the wall clock jumped: the machine may have slept, unseen by the monotonic clock. */
+  #checkClock(): void {
     if (!this.#clocks.jumped()) return;
-    for (let group = 0; group < this.groups; group += 1) this.#step(group, { type: 'clock_jump' });
+    for (let group = 0; group < this.groups; group += 1) this.#dispatchIfActive(group, { type: 'clock_jump' });
   }
 
   #watch(): void {
-    this.#orDie(() => this.membership.watch());
-    const { may_vote, not_ready_reason: obstacle, initial_level } = this.#bootstrap;
+    this.#runOrFail(() => this.membership.watch());
+    const { may_vote, not_ready_reason, initial_level } = this.#bootstrap;
     if (initial_level > 0) this.upgrade.initialize(initial_level).catch((error: unknown) => this.#fail(error));
-    const masterless = this.#masters.look(this.#runtime.monotonic_ms(), (group) => {
-      return may_vote && (this.#snapshots.isSuspended(group) || this.mastership(group).role !== 'unknown');
+    const leaderless = this.#leaderless.poll(this.#runtime.monotonic_ms(), (group) => {
+      return may_vote && (this.#state_transfer.isSuspended(group) || this.mastership(group).role !== 'unknown');
     });
-    if (masterless.length > 0) this.#options.onNoMaster?.(masterless, this.router.connected_peers, obstacle);
+    if (leaderless.length > 0) this.#options.onNoMaster?.(leaderless, this.router.connected_peers, not_ready_reason);
   }
 }

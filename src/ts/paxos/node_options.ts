@@ -1,4 +1,4 @@
-/** What a node is made of, and its limits. */
+/** Options and limits of a Paxos node. */
 import type { Logger } from '../common/logger.js';
 import type { LogEngine } from '../wal/engine.js';
 import type { LogRepair } from '../wal/repair/log_repair.js';
@@ -9,35 +9,37 @@ import type { CoreOptions } from './core/types.js';
 import type { Replica, StateMachine } from './replicated_log.js';
 import type { Runtime } from './runtime.js';
 import { PART_BYTES } from './state_transfer/messages.js';
-import { PORTION_BYTES_MAX } from './storage/log_writer.js';
+import { BATCH_BYTES_MAX } from './storage/log_writer.js';
 
-/** Sizes in bytes. */
+/** Size limits of a node, in bytes. */
 export interface NodeLimits {
-  /** Applied values kept in memory, all groups together. */
+  /** Capacity of the cache of applied values, shared by all groups. */
   readonly value_cache_bytes_max: number;
-  /** Values in one answer to a peer that catches up. */
+  /** Total size of the values in one reply to a peer that is catching up. */
   readonly learn_bytes_max: number;
-  /** Bytes of a checkpoint in one message, at most PART_BYTES. */
+  /** Size of one checkpoint part during state transfer. At most `PART_BYTES`. */
   readonly part_bytes_max: number;
-  /** Bodies of the records that are given to the log at once; with their heads they must fit into a segment. */
+  /** Size of one batch of log records. A batch, including record headers, must fit into a segment. */
   readonly batch_bytes_max: number;
 }
 
+/** The limits that servers use. Tests and the simulator pass smaller ones. */
 export const DEFAULT_LIMITS: NodeLimits = {
-  // At full load these are let go of after some hundredths of a second. What stays for longer than two of V8's small collections only
-  // leaves with one of the whole heap.
+  // The cache is small so that, at full load, values are evicted within tens of milliseconds. A value that survives two
+  // of V8's minor collections is freed only by a major one.
   value_cache_bytes_max: 1024 * 1024,
   learn_bytes_max: 1024 * 1024,
   part_bytes_max: PART_BYTES,
-  batch_bytes_max: PORTION_BYTES_MAX,
+  batch_bytes_max: BATCH_BYTES_MAX,
 };
 
+/** Options of `PaxosNode.start`. */
 export interface PaxosNodeOptions {
   readonly identity: Identity;
   readonly replicas: readonly Replica[];
   readonly listen_host: string;
   readonly log: LogEngine;
-  /** Access to the files of `log`. Without it the node neither scrubs nor corrects them. */
+  /** Access to the files of `log`. Without it the node neither scrubs nor repairs them. */
   readonly repair?: LogRepair;
   readonly scrub?: ScrubOptions;
   readonly stateMachine: StateMachine;
@@ -48,15 +50,21 @@ export interface PaxosNodeOptions {
   readonly logger: Logger;
   readonly limits?: NodeLimits;
   readonly runtime?: Runtime;
-  /** The highest feature level that this replica supports; 0 by default. */
+  /**
+   * The highest feature level that this replica supports.
+   * @default 0
+   */
   readonly level_max?: number;
-  /** Form a new cluster with a majority of the replicas (docs/internals/forming.md says what that gives up). */
+  /**
+   * Bootstraps a new cluster with only a majority of its replicas. docs/internals/bootstrap.md explains the risk.
+   * @default false
+   */
   readonly form_with_majority?: boolean;
   /**
-   * Called while groups stay without a master: probably fewer than a majority of the replicas are up. `obstacle` is what
-   * keeps this replica from voting, empty if nothing does.
+   * Called periodically while groups have no master, which usually means that no majority of the replicas is up.
+   * `not_ready_reason` explains why this replica cannot vote, and is empty if it can.
    */
-  readonly onNoMaster?: (groups: readonly number[], connectedPeers: number, obstacle: string) => void;
-  /** The log or the state machine failed: nothing can be promised any more, the process has to stop. */
+  readonly onNoMaster?: (groups: readonly number[], connected_peers: number, not_ready_reason: string) => void;
+  /** Called when the log or the state machine has failed. The process must stop. */
   readonly onFailure: (error: Error) => void;
 }

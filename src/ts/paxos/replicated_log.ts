@@ -1,102 +1,110 @@
 /**
- * What a replicated service (store, lock) sees of Paxos. The service hands in commands and implements a state machine;
- * everything between is the business of this folder.
+ * The interface between Paxos and a replicated service (the store or the lock service). The service proposes commands
+ * to a `ReplicatedLog` and implements a `StateMachine` that applies them.
  */
 
-/** A command of a chosen value, in the order in which all replicas apply it. */
+/** One command of a chosen value. All replicas apply the same commands in the same order. */
 export interface Command {
   /** The bytes given to `propose`, concatenated. */
   readonly bytes: Uint8Array;
-  /** Where `bytes` starts in the value of its instance: with (group, instance) this finds the bytes in the log again. */
+  /** Offset of `bytes` within the instance's value. Group, instance and offset locate the command in the log. */
   readonly offset: number;
 }
 
-/** Deterministic: equal sequences of calls leave equal states on all replicas. Throwing stops the process. */
+/**
+ * The replicated state of a service. It must be deterministic: the same calls produce the same state on every replica.
+ * An exception from any method stops the process.
+ */
 export interface StateMachine {
   /**
-   * Applies the commands of one chosen instance and returns one result per command, which the proposer's `propose`
-   * resolves to on the replica where it was called. Instances of a group come in ascending order, each once per start
-   * of the process (a restart applies again what came after the checkpoint). No-operation instances have no commands.
+   * Applies the commands of one chosen instance and returns one result per command. On the proposing replica, `propose`
+   * resolves to that result. A group's instances arrive in ascending order, once per process: a restart applies the
+   * instances after the checkpoint again. A no-op instance has no commands.
    */
   apply(group: number, instance: number, commands: readonly Command[]): readonly unknown[];
 
   /**
-   * The replicated state of a group as of the last applied instance, as parts that nobody changes afterwards. Equal states
-   * give equal bytes, on all replicas: nothing in it depends on a replica's configuration. Small: what the log keeps
-   * anyway is not in it, but found again by `reindex`. A large one may be put together over some turns of the event loop, of the
-   * state at the moment of the call.
+   * Serializes a group's state as of the last applied instance. The returned parts must not change afterwards.
+   *
+   * Equal states must give equal bytes on all replicas, whatever their configuration. Data that the log retains is
+   * omitted and recovered by `reindex`, which keeps snapshots small. A large snapshot may be built over several event
+   * loop turns, but must reflect the state at the time of the call.
    */
   snapshot(group: number): Uint8Array[] | Promise<Uint8Array[]>;
 
   /**
-   * What this replica, by its own configuration, keeps of the group as of the last applied instance: where `reindex` has to
-   * begin and what it leaves out. Not compared between replicas; goes with the `snapshot` of the same moment.
+   * Serializes this replica's retention state for a group: where `reindex` starts, and which data it skips. It depends
+   * on local configuration, so replicas do not compare it. It belongs with the `snapshot` taken at the same time.
    */
   retention(group: number): Uint8Array[];
 
-  /** The lowest instance of the group whose log entry is still needed; Infinity if none of the applied ones is. */
+  /** The lowest instance whose log entry is still needed, or Infinity if no applied entry is needed. */
   firstNeeded(group: number): number;
 
   /**
-   * Takes in what `snapshot` and `retention` gave, here or on another replica. Throws LOG_CORRUPT for bytes that it does not
-   * know. The instances that were needed follow with `reindex`, then comes `restored`; until then what there was of the group
-   * stays as it is. A further `restore` instead begins anew.
+   * Begins to restore a group from the output of `snapshot` and `retention`, which may come from another replica. Calls
+   * of `reindex` and then `restored` follow; until `restored`, the group's previous state stays in effect. Another
+   * `restore` before that starts over. Throws LOG_CORRUPT for invalid bytes.
    */
   restore(group: number, snapshot: Uint8Array, retention: Uint8Array): void;
 
-  /** Finds again in an instance that the restored snapshot covers what it left to the log. In ascending order, no gaps. */
+  /** Indexes the retained data of an instance that the snapshot covers. Called in ascending order, without gaps. */
   reindex(group: number, instance: number, commands: readonly Command[]): void;
 
   /**
-   * All that the snapshot needs was found again: at once, it is the state of the group, and `apply` follows for what comes
-   * after it. Throws LOG_CORRUPT if what was found is not what the snapshot counted.
+   * Completes a restore by atomically switching to the restored state. `apply` continues after the snapshot. Throws
+   * LOG_CORRUPT if the reindexed data does not match the snapshot's counts.
    */
   restored(group: number): void;
 }
 
-/** Address-book entry of a replica; `id` is its 1-based position in the configuration. */
+/** The address of a replica. `id` is its replica number: its 1-based position in the configuration. */
 export interface Replica {
   readonly id: number;
   readonly host: string;
   readonly paxos_port: number;
 }
 
-/** Outcome of a proposal, known once the command was applied here. */
+/** The outcome of a proposal, available once this replica has applied the command. */
 export interface Applied {
   readonly instance: number;
   readonly result: unknown;
 }
 
-/** Who leads a group, as far as this replica knows. */
+/** This replica's view of a group's master. A master is a leader with a valid lease. */
 export type Mastership =
   | { readonly role: 'master' } // this replica holds an unexpired lease, checked against the clock at this call
-  | { readonly role: 'follower'; readonly master: number } // id of the replica believed to lead
+  | { readonly role: 'follower'; readonly master: number } // `master` is the presumed leader's replica number
   | { readonly role: 'unknown' };
 
+/** A set of Paxos groups, each an independent log of commands, as seen from one replica. */
 export interface ReplicatedLog {
+  /** This replica's number. */
   readonly self: number;
   readonly replicas: readonly Replica[];
   readonly groups: number;
-  /** On an initial member: the feature level that the groups of the new cluster reach by themselves, shortly after bootstrap. */
+  /** On an initial member: the feature level that a new cluster's groups reach automatically after bootstrap. */
   readonly initial_level?: number;
 
-  /** Mastership at this very moment. Call it before a read, and again after computing the answer. */
+  /** The current mastership. For a consistent read, check it before the read and again after computing the reply. */
   mastership(group: number): Mastership;
 
   /**
-   * Proposes one command. Its parts are concatenated; they must not change until this resolves, and never if it rejects.
-   * Resolves once it is durable on a majority and applied here. Rejects with PhxError NOT_MASTER or NO_MASTER (nothing was
-   * proposed), SIZE_TOO_LARGE, PROPOSE_FAST_REJECT (nothing was proposed), PROPOSE_TIMEOUT (the outcome is unknown), CLOSED.
+   * Proposes one command, the concatenation of the given parts. Resolves once the command is durable on a majority and
+   * applied locally. The parts must not change until then, and must never change if the call rejects.
    *
-   * `level` is the feature level that introduced the command, 0 by default. While the group is below it, the proposal is
-   * rejected with UNSUPPORTED, because an older member could not apply it.
+   * Rejects with a PhxError: NOT_MASTER, NO_MASTER or PROPOSE_FAST_REJECT (nothing was proposed), PROPOSE_TIMEOUT (the
+   * outcome is unknown), SIZE_TOO_LARGE or CLOSED.
+   *
+   * `level` is the feature level that introduced the command, 0 by default. While the group is below it, the proposal
+   * is rejected with UNSUPPORTED, because an older member could not apply it.
    */
   propose(group: number, command: readonly Uint8Array[], level?: number): Promise<Applied>;
 
   /** The feature level of a group as of its last applied instance. It never falls. */
   featureLevel(group: number): number;
 
-  /** Value of an applied instance that is still needed, from memory or from the log. Rejects with LOG_CORRUPT. */
+  /** Reads the value of an applied, retained instance from the cache or the log. Rejects with LOG_CORRUPT. */
   value(group: number, instance: number): Uint8Array | Promise<Uint8Array>;
 
   /** Highest applied instance of a group, 0 if none. */

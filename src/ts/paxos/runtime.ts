@@ -1,26 +1,26 @@
-/** What a node takes from outside of itself: time, chance and connections. The simulator puts its own in their place. */
 import { randomBytes } from 'node:crypto';
 import { performance } from 'node:perf_hooks';
 import { type Connections, Transport, type TransportOptions } from './transport/transport.js';
 
+/** A node's access to clocks, timers, randomness and the network. The simulator supplies a deterministic one. */
 export interface Runtime {
-  /** Does not run while the machine sleeps. */
+  /** A clock that stops while the machine sleeps. */
   monotonic_ms(): number;
-  /** Runs while the machine sleeps; people and programs may set it. */
+  /** A clock that keeps running while the machine sleeps, but can be set. */
   wall_ms(): number;
-  /** Calls `run` at this interval until the result is called. */
+  /** Calls `run` at this interval. Returns a function that cancels the timer. */
   every(interval_ms: number, run: () => void): () => void;
-  /** Calls `run` once, after this time, unless the result is called before. */
+  /** Calls `run` once after the delay. Returns a function that cancels the timer. */
   after(delay_ms: number, run: () => void): () => void;
-  /** Calls `run` once, after everything that is ready now was taken in. */
+  /** Calls `run` once, after all I/O that is ready has been handled. */
   atEndOfTurn(run: () => void): void;
-  /** A random whole number from 0 to 2^32 - 1 that nobody can guess: births are made of them. */
+  /** An unpredictable 32-bit unsigned integer. Incarnation ids are built from these. */
   seed(): number;
-  /** As `Transport.start`. */
+  /** Listens for peers and connects to them, like `Transport.start`. */
   connect(options: TransportOptions): Promise<Connections>;
 }
 
-/** This process. */
+/** The runtime with real clocks and TCP connections. */
 export const PROCESS_RUNTIME: Runtime = {
   monotonic_ms: () => performance.now(),
   wall_ms: () => Date.now(),

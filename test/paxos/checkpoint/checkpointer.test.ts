@@ -19,17 +19,16 @@ interface FakeGroup {
   first_needed: number;
 }
 
-/** Two groups whose numbers the test sets, over a real log. */
+/** A checkpointer with a real log and two fake groups. */
 class Rig {
   readonly groups: FakeGroup[] = [0, 1].map(() => ({ applied_through: 0, first_needed: 1 }));
   readonly log: LogEngine;
   readonly store: CheckpointStore;
   readonly checkpointer: Checkpointer;
   low_on_space = false;
-  /** What appends throw. */
+  /** The error that appends throw, if any. */
   refusal: PhxError | null = null;
-  /** Groups that wait for a state from elsewhere. */
-  readonly still = new Set<number>();
+  readonly suspended = new Set<number>();
 
   private constructor(log: LogEngine, options: Partial<CheckpointOptions>) {
     this.log = Object.create(log, {
@@ -57,7 +56,7 @@ class Rig {
       stateMachine: machine,
       groups: 2,
       options: { ...OPTIONS, ...options },
-      isSuspended: (group) => this.still.has(group),
+      isSuspended: (group) => this.suspended.has(group),
       group: (group) => ({ applied_through: this.at(group).applied_through, chain: 9, configurations: [] }),
     });
   }
@@ -72,7 +71,7 @@ class Rig {
     return found;
   }
 
-  /** Applies instances up to `through`, each of so many bytes. */
+  /** Applies the instances up to `through`, each with a value of `bytes` bytes. */
   async apply(group: number, through: number, bytes = 1): Promise<void> {
     const known = this.at(group);
     for (let instance = known.applied_through + 1; instance <= through; instance += 1) {
@@ -83,17 +82,17 @@ class Rig {
   }
 }
 
-test('a checkpoint is made once enough was applied and less is needed', async (t) => {
+test('writes a checkpoint once enough instances are applied and fewer entries are needed', async (t) => {
   const rig = await Rig.start(t);
   await rig.apply(0, 9);
   rig.at(0).first_needed = 5;
-  t.is(await rig.checkpointer.run(), 0, 'nine instances are not worth it');
+  t.is(await rig.checkpointer.run(), 0, 'nine instances are below instances_min');
   await rig.apply(0, 12);
   t.is(await rig.checkpointer.run(), 1);
   t.like(rig.store.record(0), { instance: 12, first_needed: 5, first_retained: 5, own_through: 12, chain: 9 });
   t.deepEqual(rig.log.bounds(0), { first: 5, last: 12 });
   await rig.apply(0, 40);
-  t.is(await rig.checkpointer.run(), 0, 'as much is needed as before');
+  t.is(await rig.checkpointer.run(), 0, 'first_needed has not advanced');
   rig.at(0).first_needed = Number.POSITIVE_INFINITY;
   t.is(await rig.checkpointer.run(), 1);
   t.like(rig.store.record(0), { instance: 40, first_needed: 41 });
@@ -101,17 +100,17 @@ test('a checkpoint is made once enough was applied and less is needed', async (t
   t.is(await rig.checkpointer.run(), 0, 'nothing was applied since');
 });
 
-test('of a group that waits for a state from elsewhere no checkpoint is made', async (t) => {
+test('writes no checkpoint of a suspended group', async (t) => {
   const rig = await Rig.start(t);
   await rig.apply(0, 12);
   rig.at(0).first_needed = 5;
-  rig.still.add(0);
+  rig.suspended.add(0);
   t.is(await rig.checkpointer.run(), 0);
-  rig.still.delete(0);
+  rig.suspended.delete(0);
   t.is(await rig.checkpointer.run(), 1);
 });
 
-test('a few instances of many bytes are enough, too', async (t) => {
+test('writes a checkpoint after few instances if they reach bytes_min', async (t) => {
   const rig = await Rig.start(t);
   rig.at(0).first_needed = 2;
   await rig.apply(0, 2, 499);
@@ -123,7 +122,7 @@ test('a few instances of many bytes are enough, too', async (t) => {
   t.is(await rig.checkpointer.run(), 0, 'bytes count from the last checkpoint on');
 });
 
-test('entries that nobody needs are held for others, so many', async (t) => {
+test('retains up to held_instances_max entries for lagging replicas', async (t) => {
   const rig = await Rig.start(t, { held_instances_max: 8 });
   rig.at(0).first_needed = Number.POSITIVE_INFINITY;
   await rig.apply(0, 20);
@@ -132,7 +131,7 @@ test('entries that nobody needs are held for others, so many', async (t) => {
   t.deepEqual(rig.log.bounds(0), { first: 13, last: 20 });
 });
 
-test('entries that nobody needs are held for others, so many bytes', async (t) => {
+test('retains about held_bytes_max bytes for lagging replicas', async (t) => {
   const rig = await Rig.start(t, { held_instances_max: 1_000, held_bytes_max: 16 * MIB });
   rig.at(0).first_needed = Number.POSITIVE_INFINITY;
   await rig.apply(0, 12, MIB);
@@ -144,7 +143,7 @@ test('entries that nobody needs are held for others, so many bytes', async (t) =
   t.true(held >= 16 && held <= 18, `${held} instances of a MiB`);
 });
 
-test('a full disk holds nothing for others and waits for nothing', async (t) => {
+test('when disk space is low, checkpoints at once and retains nothing for lagging replicas', async (t) => {
   const rig = await Rig.start(t, { held_instances_max: 1_000 });
   await rig.apply(0, 3);
   rig.at(0).first_needed = 3;
@@ -154,13 +153,13 @@ test('a full disk holds nothing for others and waits for nothing', async (t) => 
   t.deepEqual(rig.log.bounds(0), { first: 3, last: 3 });
   await rig.apply(0, 4);
   rig.at(0).first_needed = 5;
-  rig.refusal = new PhxError('LOG_FULL', 'no room', { retryable: true });
-  t.is(await rig.checkpointer.run(), 0, 'the next time may find room');
+  rig.refusal = new PhxError('LOG_FULL', 'the disk is full', { retryable: true });
+  t.is(await rig.checkpointer.run(), 0, 'a full disk only postpones the checkpoint');
   rig.refusal = null;
   t.is(await rig.checkpointer.run(), 1);
 });
 
-test('a log that fails is no matter of room', async (t) => {
+test('rejects when the log has failed', async (t) => {
   const rig = await Rig.start(t);
   await rig.apply(0, 30);
   rig.at(0).first_needed = 5;
@@ -168,7 +167,7 @@ test('a log that fails is no matter of room', async (t) => {
   await t.throwsAsync(rig.checkpointer.run(), { code: 'LOG_POISONED' });
 });
 
-test('groups come one after the other, and a call while one is written joins it', async (t) => {
+test('checkpoints all due groups in one run, which concurrent calls share', async (t) => {
   const rig = await Rig.start(t);
   for (const group of [0, 1]) {
     await rig.apply(group, 20);
@@ -179,7 +178,7 @@ test('groups come one after the other, and a call while one is written joins it'
   t.is(rig.store.record(1)?.instance, 20);
 });
 
-test('after close the checkpoint being written is the last', async (t) => {
+test('close lets the current checkpoint finish and starts no other', async (t) => {
   const rig = await Rig.start(t);
   for (const group of [0, 1]) {
     await rig.apply(group, 20);

@@ -27,11 +27,11 @@ const RECORD: CheckpointRecord = {
   checksum: 1,
 };
 
-test('a record comes back as it was', (t) => {
+test('a record survives encoding and decoding', (t) => {
   t.deepEqual(decodeRecord(encodeRecord(RECORD)), RECORD);
 });
 
-test('a record with one wrong bit is refused, whichever it is', (t) => {
+test('rejects a record with any single bit flipped', (t) => {
   const bytes = encodeRecord(RECORD);
   for (let bit = 0; bit < bytes.length * 8; bit += 1) {
     const damaged = Uint8Array.from(bytes);
@@ -43,7 +43,7 @@ test('a record with one wrong bit is refused, whichever it is', (t) => {
   t.throws(() => decodeRecord(new Uint8Array(0)), { code: 'LOG_CORRUPT' });
 });
 
-test('a record that contradicts itself is refused', (t) => {
+test('rejects a record with inconsistent fields', (t) => {
   for (const change of [
     { first_retained: RECORD.first_needed + 1 },
     { first_needed: RECORD.instance + 2, first_retained: 1 },
@@ -52,11 +52,11 @@ test('a record that contradicts itself is refused', (t) => {
     { state_bytes: 2 ** 31 },
   ]) {
     const error = t.throws(() => decodeRecord(encodeRecord({ ...RECORD, ...change })), { code: 'LOG_CORRUPT' });
-    t.regex(error.message, /contradicts itself/);
+    t.regex(error.message, /has inconsistent fields/);
   }
 });
 
-test('a payload is cut into its sections, and any wrong byte is found', async (t) => {
+test('splits a payload into its sections, and detects any wrong byte', async (t) => {
   const sections = ['members', 'state of the queues', ''].map((text) => Buffer.from(text));
   const [configurations, state, retention] = sections;
   const bytes = Buffer.concat(sections);
@@ -79,7 +79,7 @@ test('a payload is cut into its sections, and any wrong byte is found', async (t
   await t.throwsAsync(payloadOf({ ...head, state_checksum: 0 }, bytes), { code: 'LOG_CORRUPT' });
 });
 
-test('a checksum does not depend on how the bytes are cut', async (t) => {
+test('a checksum does not depend on how the bytes are split', async (t) => {
   const parts = fc.array(fc.uint8Array({ maxLength: 50 }), { maxLength: 8 });
   await fc.assert(
     fc.asyncProperty(parts, async (cut) => (await checksumOf(cut)) === (await checksumOf([Buffer.concat(cut)]))),
@@ -88,13 +88,13 @@ test('a checksum does not depend on how the bytes are cut', async (t) => {
   t.is(await checksumOf([large.subarray(0, 5_000_000), large.subarray(5_000_000)]), await checksumOf([large]));
 });
 
-test('instance and checksum tell checkpoints apart', (t) => {
+test('instance and checksum identify a checkpoint', (t) => {
   t.true(sameCheckpoint(RECORD, { instance: RECORD.instance, checksum: 1 }));
   t.false(sameCheckpoint(RECORD, { instance: RECORD.instance, checksum: 2 }));
   t.false(sameCheckpoint(RECORD, { instance: 1, checksum: 1 }));
 });
 
-test('shadow groups lie above all others, and below the reserved ones', (t) => {
+test('shadow group numbers are above the Paxos groups and below the reserved numbers', (t) => {
   t.is(shadowGroupOf(0), 2 ** 31);
   t.is(shadowGroupOf(2 ** 31 - 3), 0xffff_fffd);
   t.throws(() => shadowGroupOf(2 ** 31 - 2));

@@ -19,14 +19,14 @@ import { INITIAL_CONFIGURATION, INITIAL_GROUP_STATE } from '../bootstrap/initial
 
 const GROUP = 5;
 const SHADOW = shadowGroupOf(GROUP);
-/** A state that this test writes behind a checkpoint. */
-const SLOT_OF_OTHERS = 9;
-/** Room for a chunk and little else, so that few checkpoints take many segments. */
+/** Slot of an unrelated state record that the tests write after a checkpoint. */
+const UNRELATED_SLOT = 9;
+/** A segment holds little more than one chunk, so that a few checkpoints span many segments. */
 const SEGMENT_BYTES = 2 * 1024 * 1024;
 
 const states = new Map<string, Buffer>();
 
-/** Bytes that differ from checkpoint to checkpoint and from place to place. */
+/** Returns state bytes that differ for each instance and offset. */
 function stateOf(instance: number, bytes: number): Buffer {
   const key = `${instance} ${bytes}`;
   const filled = states.get(key) ?? Buffer.alloc(bytes);
@@ -55,7 +55,7 @@ async function instancesOf(log: LogEngine, group: number): Promise<number[]> {
   return entries.map(({ instance }) => instance);
 }
 
-test('a checkpoint is read back after the log was opened again', async (t) => {
+test('reads a checkpoint back after the log is reopened', async (t) => {
   const folder = folderInMemory(t);
   const options = { segment_bytes: SEGMENT_BYTES };
   const log = await open(t, 'portable', folder, options);
@@ -71,8 +71,8 @@ test('a checkpoint is read back after the log was opened again', async (t) => {
   }
   const [last] = [new CheckpointStore(log).record(GROUP)];
   await log.close();
-  const again = await open(t, 'portable', folder, options);
-  const read = await new CheckpointStore(again).read(GROUP);
+  const reopened = await open(t, 'portable', folder, options);
+  const read = await new CheckpointStore(reopened).read(GROUP);
   t.deepEqual(read?.record, last);
   t.is(read?.record.chain, (10 + 3 * CHUNK_BYTES + 17) * 7);
 });
@@ -85,7 +85,7 @@ test('an empty payload has no chunk', async (t) => {
   t.is((await new CheckpointStore(log).read(GROUP))?.payload.state.length, 0);
 });
 
-test('what a checkpoint replaces is truncated once it is durable, and chunks never share a number', async (t) => {
+test('truncates the replaced data once a checkpoint is durable, and never reuses chunk numbers', async (t) => {
   const log = await open(t, 'portable', folderInMemory(t), { segment_bytes: SEGMENT_BYTES });
   await append(log, ...Array.from({ length: 12 }, (_, i) => entry(GROUP, i + 1, 'value')));
   const store = new CheckpointStore(log);
@@ -97,7 +97,7 @@ test('what a checkpoint replaces is truncated once it is durable, and chunks nev
   t.deepEqual(await instancesOf(log, SHADOW), [4, 5]);
 });
 
-test('a group whose checkpoint is pinned keeps its chunks while newer ones are written', async (t) => {
+test('keeps the chunks of a pinned checkpoint while newer ones are written', async (t) => {
   const log = await open(t, 'portable', folderInMemory(t), { segment_bytes: SEGMENT_BYTES });
   const store = new CheckpointStore(log);
   t.is(store.pin(GROUP), null);
@@ -108,7 +108,7 @@ test('a group whose checkpoint is pinned keeps its chunks while newer ones are w
   const newer = store.pin(GROUP);
   await store.write(GROUP, checkpoint(15));
   const record = pin?.record;
-  if (record === undefined) throw new Error('the checkpoint was pinned');
+  if (record === undefined) throw new Error('the checkpoint was not pinned');
   const [part] = await store.readAt(GROUP, record, CHUNK_BYTES + 4, 12);
   const at = CHUNK_BYTES + 4 - record.configurations_bytes;
   t.deepEqual(Buffer.from(part ?? []), stateOf(5, 2 * CHUNK_BYTES).subarray(at, at + 12));
@@ -119,7 +119,7 @@ test('a group whose checkpoint is pinned keeps its chunks while newer ones are w
   t.deepEqual(await instancesOf(log, SHADOW), [5]);
 });
 
-test('a payload above the limit is refused, and the checkpoint before stays', async (t) => {
+test('rejects an oversized payload and keeps the previous checkpoint', async (t) => {
   const log = await open(t, 'portable', folderInMemory(t));
   const store = new CheckpointStore(log);
   await store.write(GROUP, checkpoint(5));
@@ -129,24 +129,24 @@ test('a payload above the limit is refused, and the checkpoint before stays', as
   t.is((await store.read(GROUP))?.record.instance, 5);
 });
 
-test('a log that refuses a chunk leaves the checkpoint before valid, and numbers are not used again', async (t) => {
+test('a rejected chunk leaves the previous checkpoint current, and chunk numbers are not reused', async (t) => {
   const log = await open(t, 'portable', folderInMemory(t), { segment_bytes: SEGMENT_BYTES });
-  let refused = Number.POSITIVE_INFINITY;
+  let appends_allowed = Number.POSITIVE_INFINITY;
   const refusing: LogEngine = Object.create(log, {
     append: {
       value: (...[records, done]: Parameters<LogEngine['append']>) => {
-        refused -= 1;
-        if (refused < 0) throw new PhxError('LOG_FULL', 'no room', { retryable: true });
+        appends_allowed -= 1;
+        if (appends_allowed < 0) throw new PhxError('LOG_FULL', 'the disk is full', { retryable: true });
         log.append(records, done);
       },
     },
   });
   const store = new CheckpointStore(refusing);
   await store.write(GROUP, checkpoint(5));
-  refused = 2;
+  appends_allowed = 2;
   await t.throwsAsync(store.write(GROUP, checkpoint(10, 2 * CHUNK_BYTES)), { code: 'LOG_FULL' });
   t.is((await store.read(GROUP))?.record.instance, 5);
-  refused = Number.POSITIVE_INFINITY;
+  appends_allowed = Number.POSITIVE_INFINITY;
   const { first_chunk } = await store.write(GROUP, checkpoint(10));
   t.true(first_chunk > 3);
   t.deepEqual(await instancesOf(log, SHADOW), [first_chunk]);
@@ -159,19 +159,19 @@ test('a damaged chunk or record of the newest checkpoint is LOG_CORRUPT, never a
   const store = new CheckpointStore(log);
   await store.write(GROUP, checkpoint(5, 1_000));
   await store.write(GROUP, checkpoint(10, 1_000));
-  // Something behind it, so that damage does not pass for a torn tail.
-  await append(log, state(GROUP, SLOT_OF_OTHERS, 'later'));
+  // Append a later record, so that the damage is not mistaken for a torn tail.
+  await append(log, state(GROUP, UNRELATED_SLOT, 'later'));
   await log.close();
   const files = filesOf(folder);
   const segment = files.get('0000000001.seg');
-  if (segment === undefined) throw new Error('the segment is there');
+  if (segment === undefined) throw new Error('the segment is missing');
   const slot = Buffer.from([RecordKind.state, 0, GROUP, 0, 0, 0, SLOT_CHECKPOINT]);
-  const places: [number, RegExp][] = [
+  const damage_sites: [number, RegExp][] = [
     [segment.indexOf(stateOf(10, 1_000)) + 500, /is damaged/],
     [segment.lastIndexOf(Buffer.from('retention 10')), /is damaged/],
     [segment.lastIndexOf(slot) + 60, /slot 2 is damaged/],
   ];
-  for (const [at, why] of places) {
+  for (const [at, message] of damage_sites) {
     t.true(at > 1_000);
     const damaged = Buffer.from(segment);
     damaged[at] = (damaged[at] ?? 0) ^ 1;
@@ -184,12 +184,12 @@ test('a damaged chunk or record of the newest checkpoint is LOG_CORRUPT, never a
       apply: () => t.fail(),
     };
     const restoring = restoreGroup(reopened, new CheckpointStore(reopened), GROUP, INITIAL_GROUP_STATE, nothing);
-    t.regex((await t.throwsAsync(restoring, { code: 'LOG_CORRUPT' })).message, why);
+    t.regex((await t.throwsAsync(restoring, { code: 'LOG_CORRUPT' })).message, message);
     await reopened.close();
   }
 });
 
-/** Entries of the group as the protocol writes them: each says that all before it are chosen. */
+/** Appends entries as the protocol does: each records its predecessor as chosen. */
 async function appendValues(log: LogEngine, through: number): Promise<void> {
   const instances = Array.from({ length: through }, (_, i) => i + 1);
   const writes = instances.map((instance) =>
@@ -205,7 +205,7 @@ async function appendValues(log: LogEngine, through: number): Promise<void> {
 }
 
 const FOLDER = 'log';
-/** Of the two checkpoints by their instances: one chunk, and more than a segment holds. */
+/** State sizes by checkpoint instance: the first fits one chunk, and the second exceeds a segment. */
 const STATE_BYTES: Readonly<Record<number, number>> = { 5: 17, 10: SEGMENT_BYTES + 17 };
 const MARKS_NEVER = () => () => undefined;
 
@@ -213,7 +213,7 @@ function openOn(files: LogFiles): Promise<LogEngine> {
   return openPortable({ folder: FOLDER, identity, segment_bytes: SEGMENT_BYTES }, { files, later: MARKS_NEVER });
 }
 
-/** A disk on which the second checkpoint of a group was written until the power went. */
+/** Returns a disk that lost power `power_for` file operations into writing a group's second checkpoint. */
 async function crashedDisk(power_for: number): Promise<{ disk: LosingFiles; finished: boolean }> {
   const disk = new LosingFiles();
   const log = await openOn(disk);
@@ -225,7 +225,7 @@ async function crashedDisk(power_for: number): Promise<{ disk: LosingFiles; fini
   try {
     await store.write(GROUP, checkpoint(10, STATE_BYTES[10]));
     await log.settled();
-    await append(log, state(GROUP, SLOT_OF_OTHERS, 'later'));
+    await append(log, state(GROUP, UNRELATED_SLOT, 'later'));
     await log.settled();
   } catch (error) {
     if (!(error instanceof PhxError)) throw error;
@@ -233,7 +233,10 @@ async function crashedDisk(power_for: number): Promise<{ disk: LosingFiles; fini
   return { disk, finished: disk.calls < disk.power_until };
 }
 
-/** The checkpoint that holds on a disk and the instances read again; all that it needs is there, and the next can be written. */
+/**
+ * Restores from a disk, and checks that its checkpoint is complete and that another can be written. Returns the
+ * checkpoint's instance and the replay's calls.
+ */
 async function checkpointOn(disk: LosingFiles): Promise<{ instance: number; replayed: string[] }> {
   const log = await openOn(disk);
   const store = new CheckpointStore(log);
@@ -243,46 +246,46 @@ async function checkpointOn(disk: LosingFiles): Promise<{ instance: number; repl
     restore: (bytes) => {
       restored = Buffer.from(bytes);
     },
-    reindex: (instance, value) => void replayed.push(`again ${instance}: ${Buffer.from(value)}`),
+    reindex: (instance, value) => void replayed.push(`reindex ${instance}: ${Buffer.from(value)}`),
     restored: () => void replayed.push('restored'),
     apply: (instance, value) => void replayed.push(`${instance}: ${Buffer.from(value)}`),
   });
   const instance = found?.record.instance ?? 0;
-  const whole = restored.equals(stateOf(instance, STATE_BYTES[instance] ?? 0));
-  if (!whole || gap !== null) throw new Error('the state is not that of the checkpoint');
+  const is_intact = restored.equals(stateOf(instance, STATE_BYTES[instance] ?? 0));
+  if (!is_intact || gap !== null) throw new Error('the restored state does not match the checkpoint');
   await store.write(GROUP, checkpoint(11, 17));
   if ((await store.read(GROUP))?.record.instance !== 11) throw new Error('the next checkpoint is not there');
   await log.close();
   return { instance, replayed };
 }
 
-function replayedBehind(instance: number): string[] {
+function expectedReplay(instance: number): string[] {
   return Array.from({ length: 13 - instance }, (_, i) => {
     const replayed = instance - 1 + i;
-    return replayed <= instance ? `again ${replayed}: value ${replayed}` : `${replayed}: value ${replayed}`;
+    return replayed <= instance ? `reindex ${replayed}: value ${replayed}` : `${replayed}: value ${replayed}`;
   }).toSpliced(2, 0, 'restored');
 }
 
 for (const [loss, kept] of [
   ['the process dies', 'written'],
-  ['the power goes', 'synced'],
+  ['the power fails', 'synced'],
 ] as const) {
-  test(`wherever ${loss} while a checkpoint is written, the old one or the new one holds`, async (t) => {
+  test(`if ${loss} at any point of a checkpoint write, the old or the new checkpoint is intact`, async (t) => {
     const found: number[] = [];
     for (let power_for = 0; ; power_for += 1) {
       const { disk, finished } = await crashedDisk(power_for);
       const { instance, replayed } = await checkpointOn(disk.copy(kept));
-      t.deepEqual(replayed, replayedBehind(instance));
+      t.deepEqual(replayed, expectedReplay(instance));
       found.push(instance);
       if (finished) break;
     }
-    t.true(found.length > 10, `${found.length} places to crash at`);
+    t.true(found.length > 10, `${found.length} crash points`);
     t.is(found[0], 5);
     t.is(found.at(-1), 10);
     t.deepEqual(
       found,
       found.toSorted((a, b) => a - b),
-      'once the new one holds, it stays',
+      'a later crash never brings the old checkpoint back',
     );
   });
 }

@@ -2,7 +2,7 @@ import test from 'ava';
 import { SILENT_LOGGER } from '../../../src/ts/common/logger.js';
 import { ClockWatch } from '../../../src/ts/paxos/driver/clock_watch.js';
 
-/** Two clocks. The process is descheduled before each of the next reads for the times in `pauses_ms`. */
+/** Fake clocks. `pauses_ms` lists how long the process is descheduled before each of the next reads. */
 class Clocks {
   pauses_ms: number[] = [];
   wall_offset_ms = 1e12;

@@ -1,9 +1,9 @@
 import test from 'ava';
 import { NO_BALLOT } from '../../../src/ts/paxos/core/ballot.js';
-import { LeaderTransfers, type LedGroup } from '../../../src/ts/paxos/driver/leader_transfers.js';
+import { type GroupView, LeaderTransfers } from '../../../src/ts/paxos/driver/leader_transfers.js';
 
-/** A group that this replica leads and whose hand-overs never come about. */
-const stuck: LedGroup = {
+/** A group that this replica leads and whose transfers never complete. */
+const STUCK_GROUP: GroupView = {
   self: 1,
   role: 'leader',
   leader: 1,
@@ -15,11 +15,11 @@ const stuck: LedGroup = {
   appliedAt: () => 0,
 };
 
-test('handing over ends even if nothing becomes of any try, as when the other replicas stop too', async (t) => {
+test('transferAll gives up after three attempts if no transfer completes', async (t) => {
   const due: (() => void)[] = [];
-  let asked = 0;
+  let requests = 0;
   const leader_transfers = new LeaderTransfers({
-    groups: [stuck],
+    groups: [STUCK_GROUP],
     core: { candidate_lag_max: 0 },
     runtime: {
       after: (_delay_ms, run) => {
@@ -28,8 +28,8 @@ test('handing over ends even if nothing becomes of any try, as when the other re
       },
     },
     isConnected: () => true,
-    ask: () => {
-      asked += 1;
+    requestTransfer: () => {
+      requests += 1;
       return true;
     },
   });
@@ -40,5 +40,5 @@ test('handing over ends even if nothing becomes of any try, as when the other re
     await new Promise(setImmediate);
   }
   t.deepEqual(ended, [0]);
-  t.is(asked, 3);
+  t.is(requests, 3);
 });

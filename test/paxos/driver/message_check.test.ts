@@ -2,7 +2,7 @@ import test from 'ava';
 import { NO_BALLOT, nextBallot } from '../../../src/ts/paxos/core/ballot.js';
 import type { Message } from '../../../src/ts/paxos/core/types.js';
 import { batchValue, noopValue } from '../../../src/ts/paxos/core/value.js';
-import { problemOf } from '../../../src/ts/paxos/driver/message_check.js';
+import { validateMessage } from '../../../src/ts/paxos/driver/message_check.js';
 import { PART_BYTES } from '../../../src/ts/paxos/state_transfer/messages.js';
 import type { PeerMessage } from '../../../src/ts/paxos/transport/codec.js';
 
@@ -21,56 +21,56 @@ function learn(bytes: Uint8Array): Message {
   return { type: 'learn', entries: [{ instance: 1, ballot, value: bytes }] };
 }
 
-test('what honest peers send passes', (t) => {
+test('accepts valid messages', (t) => {
   const unknown = Uint8Array.from(value);
   unknown[1] = 9;
   for (const message of [accept(value), accept(noopValue(ballot)), accept(unknown), heartbeat(400), learn(value)]) {
-    t.is(problemOf(2, message), null);
+    t.is(validateMessage(2, message), null);
   }
-  t.is(problemOf(2, { type: 'prepare', chosen_through: 0, ballot }), null);
+  t.is(validateMessage(2, { type: 'prepare', chosen_through: 0, ballot }), null);
 });
 
-test("another replica's ballot is refused", (t) => {
+test("rejects another replica's ballot", (t) => {
   for (const message of [
     accept(value),
     heartbeat(400),
     { type: 'prepare', chosen_through: 0, ballot },
   ] satisfies Message[]) {
-    t.is(problemOf(3, message), 'a ballot of replica 2');
+    t.is(validateMessage(3, message), 'a ballot of replica 2');
   }
 });
 
-test('values that cannot be applied are refused, and never reach the disk', (t) => {
+test('rejects malformed values', (t) => {
   const count = Uint8Array.from(value);
   count[4] = 200;
   const length = Uint8Array.from(value);
   length[16] = 4;
   for (const bytes of [new Uint8Array(0), value.subarray(0, 15), value.subarray(0, value.length - 1), count, length]) {
     for (const message of [accept(bytes), learn(bytes)]) {
-      t.regex(problemOf(2, message) ?? '', /malformed value/);
+      t.regex(validateMessage(2, message) ?? '', /malformed value/);
     }
   }
 });
 
-test('parts of a checkpoint are bounded, and checksums have 32 bits', (t) => {
+test('rejects empty or oversized checkpoint parts, and checksums wider than 32 bits', (t) => {
   const part = (bytes: number): PeerMessage => {
     const id = { instance: 1, checksum: 2 };
     return { type: 'snapshot_part', id, offset: 0, checksum: 0, bytes: new Uint8Array(bytes) };
   };
-  t.is(problemOf(2, part(1)), null);
-  t.is(problemOf(2, part(PART_BYTES)), null);
-  for (const bytes of [0, PART_BYTES + 1]) t.is(problemOf(2, part(bytes)), `a part of ${bytes} bytes`);
+  t.is(validateMessage(2, part(1)), null);
+  t.is(validateMessage(2, part(PART_BYTES)), null);
+  for (const bytes of [0, PART_BYTES + 1]) t.is(validateMessage(2, part(bytes)), `a part of ${bytes} bytes`);
   const sizes = { configurations_bytes: 1, state_bytes: 1, retention_bytes: 1 };
   const head = { instance: 5, checksum: 1, chain: 1, first_needed: 3, state_checksum: 1, ...sizes };
-  t.is(problemOf(2, { type: 'snapshot_offer', head }), null);
+  t.is(validateMessage(2, { type: 'snapshot_offer', head }), null);
   for (const field of ['checksum', 'chain', 'state_checksum']) {
-    t.regex(problemOf(2, { type: 'snapshot_offer', head: { ...head, [field]: 2 ** 32 } }) ?? '', /32 bits/);
+    t.regex(validateMessage(2, { type: 'snapshot_offer', head: { ...head, [field]: 2 ** 32 } }) ?? '', /32 bits/);
   }
 });
 
-test('times that are none are refused', (t) => {
+test('rejects invalid lease durations and send times', (t) => {
   for (const message of [heartbeat(Number.POSITIVE_INFINITY), heartbeat(Number.NaN), heartbeat(0), heartbeat(-1)]) {
-    t.regex(problemOf(2, message) ?? '', /a lease of/);
+    t.regex(validateMessage(2, message) ?? '', /a lease of/);
   }
-  t.is(problemOf(2, heartbeat(400, Number.NaN)), 'no time of sending');
+  t.is(validateMessage(2, heartbeat(400, Number.NaN)), 'an invalid send time');
 });

@@ -1,7 +1,7 @@
 import test from 'ava';
 import { Ticks } from '../../../src/ts/paxos/driver/ticks.js';
 
-/** Time that goes on only from one timer to the next. */
+/** A fake clock that jumps from one timer to the next. */
 class Clock {
   now_ms = 1_000;
   #timers: { readonly at_ms: number; readonly run: () => void }[] = [];
@@ -18,12 +18,12 @@ class Clock {
     };
   }
 
-  get waiting(): number {
+  get timer_count(): number {
     return this.#timers.length;
   }
 
-  /** Runs the timers that are due in so many milliseconds. */
-  pass(duration_ms: number): void {
+  /** Advances the clock and runs the timers that become due. */
+  advance(duration_ms: number): void {
     const until_ms = this.now_ms + duration_ms;
     for (;;) {
       const [next] = this.#timers.sort((a, b) => a.at_ms - b.at_ms);
@@ -38,28 +38,28 @@ class Clock {
 
 const GROUPS = 3;
 
-/** Ticks of three groups; `quiet_for_ms` says for how long each is quiet after a tick. */
-function ticking(quiet_for_ms: readonly number[]): {
+/** Starts ticks for three groups. After each of its ticks, a group is idle for its entry in `quiet_for_ms`. */
+function startTicks(quiet_for_ms: readonly number[]): {
   readonly clock: Clock;
   readonly ticks: Ticks;
-  readonly heard: { readonly at_ms: number; readonly groups: readonly number[] }[];
+  readonly fired: { readonly at_ms: number; readonly groups: readonly number[] }[];
 } {
   const clock = new Clock();
-  const heard: { readonly at_ms: number; readonly groups: readonly number[] }[] = [];
+  const fired: { readonly at_ms: number; readonly groups: readonly number[] }[] = [];
   const ticks: Ticks = new Ticks(GROUPS, clock, () => {
     const { now_ms } = clock;
     const groups = [...ticks.due(now_ms)];
-    heard.push({ at_ms: now_ms, groups });
-    for (const group of groups) ticks.heed(group, now_ms + (quiet_for_ms[group] ?? 0), now_ms);
+    fired.push({ at_ms: now_ms, groups });
+    for (const group of groups) ticks.update(group, now_ms + (quiet_for_ms[group] ?? 0), now_ms);
   });
   ticks.start();
-  return { clock, ticks, heard };
+  return { clock, ticks, fired };
 }
 
-test('a group hears of the time when it wants to, and no other with it', (t) => {
-  const { clock, heard } = ticking([60, 70, 1_000]);
-  clock.pass(200);
-  const [first, ...later] = heard;
+test('ticks each group at its own deadline, without ticking the others', (t) => {
+  const { clock, fired } = startTicks([60, 70, 1_000]);
+  clock.advance(200);
+  const [first, ...later] = fired;
   t.deepEqual(first?.groups, [0, 1, 2]);
   const begun_ms = first?.at_ms ?? 0;
   t.deepEqual(
@@ -73,38 +73,38 @@ test('a group hears of the time when it wants to, and no other with it', (t) => 
   );
 });
 
-test('groups that are quiet for long leave a tick now and then for the others', (t) => {
-  const { clock, heard } = ticking([10_000, 10_000, 10_000]);
-  clock.pass(1_100);
-  t.true(heard.length >= 10 && heard.length <= 12);
-  t.deepEqual(new Set(heard.slice(1).flatMap(({ groups }) => groups)), new Set());
+test('ticks the node periodically while all groups are idle', (t) => {
+  const { clock, fired } = startTicks([10_000, 10_000, 10_000]);
+  clock.advance(1_100);
+  t.true(fired.length >= 10 && fired.length <= 12);
+  t.deepEqual(new Set(fired.slice(1).flatMap(({ groups }) => groups)), new Set());
 });
 
-test('a group that waits for something hears of the time all the while, from when it begins to', (t) => {
-  const { clock, ticks, heard } = ticking([10_000, 10_000, 10_000]);
-  clock.pass(30);
-  heard.splice(0);
+test('ticks a group within 25 ms after it becomes busy, using one timer', (t) => {
+  const { clock, ticks, fired } = startTicks([10_000, 10_000, 10_000]);
+  clock.advance(30);
+  fired.splice(0);
   const began_ms = clock.now_ms;
-  for (let step = 0; step < 50; step += 1) ticks.heed(1, Number.NEGATIVE_INFINITY, clock.now_ms);
-  t.is(clock.waiting, 1);
-  clock.pass(50);
-  t.deepEqual(heard[0], { at_ms: began_ms + 25, groups: [1] });
+  for (let step = 0; step < 50; step += 1) ticks.update(1, Number.NEGATIVE_INFINITY, clock.now_ms);
+  t.is(clock.timer_count, 1);
+  clock.advance(50);
+  t.deepEqual(fired[0], { at_ms: began_ms + 25, groups: [1] });
 });
 
-test('a group whose time is over, and that nothing helps, costs no more than one that waits', (t) => {
-  const { clock, heard } = ticking([-5, 10_000, 10_000]);
-  clock.pass(1_000);
-  t.true(heard.length <= 40);
+test('ticks a group whose deadline stays in the past no more often than a busy group', (t) => {
+  const { clock, fired } = startTicks([-5, 10_000, 10_000]);
+  clock.advance(1_000);
+  t.true(fired.length <= 40);
 });
 
-test('there are no ticks before the start, after the end, or because of what a tick does', (t) => {
-  const { clock, ticks, heard } = ticking([30, 30, 30]);
-  clock.pass(100);
-  const { length } = heard;
+test('stop cancels the timer and ends the ticks', (t) => {
+  const { clock, ticks, fired } = startTicks([30, 30, 30]);
+  clock.advance(100);
+  const { length } = fired;
   ticks.stop();
-  clock.pass(1_000);
-  t.is(heard.length, length);
-  t.is(clock.waiting, 0);
+  clock.advance(1_000);
+  t.is(fired.length, length);
+  t.is(clock.timer_count, 0);
 });
 
 test('a tick reports how late it is', (t) => {

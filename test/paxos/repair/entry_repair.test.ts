@@ -19,7 +19,7 @@ function entry(instance: number, chosen_through: number): LogWrite & { type: 'en
   return { type: 'entry', instance, ballot: ballotFrom(257), chosen_through, value: Buffer.from(`value ${instance}`) };
 }
 
-/** A log whose entries from 1 to `through` say that all before them is chosen; these can no longer be read. */
+/** A log with entries 1 to `through`, each recording its predecessor as chosen. `instances` are unreadable. */
 async function damagedLog(t: ExecutionContext, through: number, instances: readonly number[]): Promise<LogEngine> {
   const log = await open(t, 'portable', folderInMemory(t));
   for (let instance = 1; instance <= through; instance += 1) {
@@ -28,12 +28,12 @@ async function damagedLog(t: ExecutionContext, through: number, instances: reado
   return damaged(log, instances);
 }
 
-/** Until they are written again. */
+/** Wraps a log so that `instances` are unreadable until they are written again. */
 function damaged(log: LogEngine, instances: readonly number[]): LogEngine {
-  const left = new Set(instances);
+  const unreadable = new Set(instances);
   const corrupt = instances.map((instance) => ({ segment: 1, offset: 64, group: GROUP, instance }));
-  const refuse = (from: number, through: number): void => {
-    for (const instance of left) {
+  const throwIfDamaged = (from: number, through: number): void => {
+    for (const instance of unreadable) {
       if (from <= instance && instance <= through) fakeFailure();
     }
   };
@@ -41,19 +41,19 @@ function damaged(log: LogEngine, instances: readonly number[]): LogEngine {
     recovery: { value: { ...log.recovery, corrupt } },
     append: {
       value: (...[records, done]: Parameters<LogEngine['append']>) => {
-        for (const { instance } of records) left.delete(instance);
+        for (const { instance } of records) unreadable.delete(instance);
         log.append(records, done);
       },
     },
     read: {
       value: async (group: number, instance: number) => {
-        refuse(instance, instance);
+        throwIfDamaged(instance, instance);
         return log.read(group, instance);
       },
     },
     readRange: {
       value: async (...[group, from, last, bytes_max]: Parameters<LogEngine['readRange']>) => {
-        refuse(from, last);
+        throwIfDamaged(from, last);
         return log.readRange(group, from, last, bytes_max);
       },
     },
@@ -68,7 +68,7 @@ function gapIn(log: LogEngine, replicas = REPLICAS): Promise<Gap | null> {
   return new DamagedEntries(log, new CheckpointStore(log), replicas).gap(GROUP);
 }
 
-test('damaged entries that are known to be chosen are fetched, one run after the other', async (t) => {
+test('reports damaged chosen entries as gaps, one range at a time', async (t) => {
   const log = await damagedLog(t, 40, [22, 20, 21, 30]);
   const entries = new DamagedEntries(log, new CheckpointStore(log), REPLICAS);
   t.deepEqual(await entries.gap(GROUP), { from: 20, through: 22 });
@@ -81,7 +81,7 @@ test('damaged entries that are known to be chosen are fetched, one run after the
   t.is(await entries.gap(GROUP + 1), null);
 });
 
-test('members that came after the checkpoint are known from the sound entries', async (t) => {
+test('finds the members added after the checkpoint in intact entries', async (t) => {
   const log = await open(t, 'portable', folderInMemory(t));
   for (let instance = 1; instance <= 40; instance += 1) {
     const members = INITIAL_CONFIGURATION.members.map((member) => (member.id === 2 ? { ...member, id: 18 } : member));
@@ -96,7 +96,7 @@ test('members that came after the checkpoint are known from the sound entries', 
   t.deepEqual(entries.members(GROUP), [1, 18, 3]);
 });
 
-test('a group stands still meanwhile with its votes, and where its checkpoint is', async (t) => {
+test('a suspended group keeps its promise and starts at its checkpoint', async (t) => {
   const log = await damagedLog(t, 40, [30]);
   await append(log, recordOf(GROUP, { type: 'promise', ballot: ballotFrom(514) }));
   await append(log, recordOf(GROUP, { type: 'longest_grant', lease_ms: 300 }));
@@ -125,7 +125,7 @@ test('a group stands still meanwhile with its votes, and where its checkpoint is
   });
 });
 
-test('an entry that a checkpoint covers is chosen, and below what it retains none is needed', async (t) => {
+test('fetches a damaged entry that a checkpoint covers, and ignores one that it does not retain', async (t) => {
   const log = await damagedLog(t, 40, [17, 40]);
   await new CheckpointStore(log).write(GROUP, {
     instance: 40,
@@ -144,9 +144,9 @@ function damagedSlot(damaged_slot: number): LogEngine['state'] {
   return (_group, slot) => (slot === damaged_slot ? fakeFailure() : null);
 }
 
-test('what may have been a vote is refused', async (t) => {
+test('fails on damage to a record that may have held a vote', async (t) => {
   const vote = { code: 'LOG_CORRUPT', message: /may have held a vote/ } as const;
-  // Nothing behind says that it is chosen.
+  // No later entry proves that the damaged one is chosen.
   await t.throwsAsync(gapIn(await damagedLog(t, 40, [40])), vote);
   await t.throwsAsync(gapIn(await damagedLog(t, 40, [20, 39, 40])), vote);
   t.deepEqual(await gapIn(await damagedLog(t, 40, [39])), { from: 39, through: 39 });
@@ -154,11 +154,11 @@ test('what may have been a vote is refused', async (t) => {
   await t.throwsAsync(gapIn(Object.create(await damagedLog(t, 40, [15]), { state: { value: damagedSlot(15) } })), vote);
   t.deepEqual(await gapIn(await damagedLog(t, 40, [15])), { from: 15, through: 15 });
   t.deepEqual(await gapIn(await damagedLog(t, 40, [16])), { from: 16, through: 16 });
-  // There is nobody to ask.
+  // A single replica has no peer to fetch from.
   await t.throwsAsync(gapIn(await damagedLog(t, 40, [20]), 1), vote);
 });
 
-test('a place without a key, or whose record is sound, is refused', async (t) => {
+test('fails on damage that cannot be attributed to an unreadable entry', async (t) => {
   for (const [group, instance] of [
     [null, null],
     [GROUP, null],
@@ -168,8 +168,8 @@ test('a place without a key, or whose record is sound, is refused', async (t) =>
   }
   const { log } = fakeLog({ corrupt: [{ segment: 1, offset: 64, group: GROUP + 1, instance: null }] });
   t.is(await gapIn(log), null);
-  const sound = await damagedLog(t, 40, []);
+  const intact = await damagedLog(t, 40, []);
   const corrupt = [{ segment: 1, offset: 64, group: GROUP, instance: 20 }];
-  const reported: LogEngine = Object.create(sound, { recovery: { value: { ...sound.recovery, corrupt } } });
+  const reported: LogEngine = Object.create(intact, { recovery: { value: { ...intact.recovery, corrupt } } });
   await t.throwsAsync(gapIn(reported), { code: 'LOG_CORRUPT', message: /may have held a vote/ });
 });

@@ -18,7 +18,9 @@ import { INITIAL_CONFIGURATION } from '../bootstrap/initial_state.js';
 const [OLD, PROMISED, NEWER] = [ballotFrom(257), ballotFrom(513), ballotFrom(769)];
 const VALUE = noopValue(OLD);
 
-/** Instances 1 and 2 are applied, and 3 is only accepted. The replacer can read none of them. Peers hold them under an old ballot. */
+/**
+ * Instances 1 and 2 are applied, and 3 is only accepted. All three are unreadable; peers hold them under an old ballot.
+ */
 async function replacerOf(
   t: ExecutionContext,
   engine: EngineName,
@@ -33,7 +35,7 @@ async function replacerOf(
   const restored = await LocalGroups.read({
     log,
     groups: 1,
-    founders: INITIAL_CONFIGURATION,
+    initial_members: INITIAL_CONFIGURATION,
     stateMachine: new StoreStateMachine(1),
     core: DEFAULT_CORE_OPTIONS,
     checkpoints: DEFAULT_CHECKPOINT_OPTIONS,
@@ -50,7 +52,7 @@ async function replacerOf(
     log: damaged,
     repair: new LogRepair({ folder, identity, logger: lineLogger((_level, line) => t.log(line)) }),
     restored,
-    place: 1,
+    replica: 1,
     send: (_to, group, message) => {
       if (message.type === 'fetch') replacer.onLearn(group, [{ instance: message.from, ballot: OLD, value: VALUE }]);
     },
@@ -88,6 +90,6 @@ test('an entry that no peer supplies is unavailable only if all peers are connec
   };
   const all = await replacerOf(t, 'portable', silent);
   t.is(await all.replacer.replaceEntry(0, 2), 'unavailable');
-  const some = await replacerOf(t, 'portable', { isConnected: (place) => place !== 3, ...silent });
+  const some = await replacerOf(t, 'portable', { isConnected: (replica) => replica !== 3, ...silent });
   t.is(await some.replacer.replaceEntry(0, 2), 'postponed');
 });

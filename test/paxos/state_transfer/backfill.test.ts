@@ -23,12 +23,12 @@ function chosenFrom(from: number, count: number): AcceptedEntry[] {
   return Array.from({ length: count }, (_, i) => chosen(from + i));
 }
 
-/** A replica that applied 3 instances, accepted others that were never chosen, and got a checkpoint of instance 10. */
+/** A replica that applied instances 1 to 3, accepted losing values for 4 to 7, and received a checkpoint at 10. */
 class Replica {
-  readonly asked: [number, number, boolean][] = [];
+  readonly requests: [number, number, boolean][] = [];
   readonly failures: unknown[] = [];
-  /** Instances whose entries are not to be written. */
-  readonly kept = new Set<number>();
+  /** Instances for which `shouldWrite` returns false. */
+  readonly skipped = new Set<number>();
   done = 0;
   refusal: PhxError | null = null;
   readonly log: LogEngine;
@@ -77,13 +77,13 @@ class Replica {
 
   async backfill(): Promise<Backfill> {
     const { gap } = await this.restore();
-    if (gap === null) throw new Error('something is missing');
+    if (gap === null) throw new Error('expected a gap');
     return new Backfill({
       log: this.log,
       group: GROUP,
       gap,
-      ask: (from, through, again) => this.asked.push([from, through, again]),
-      shouldWrite: ({ instance }) => !this.kept.has(instance),
+      fetch: (from, through, is_retry) => this.requests.push([from, through, is_retry]),
+      shouldWrite: ({ instance }) => !this.skipped.has(instance),
       onDone: () => {
         this.done += 1;
       },
@@ -92,77 +92,77 @@ class Replica {
   }
 }
 
-test('what is missing is fetched in portions, written and trusted', async (t) => {
+test('fetches missing entries in batches, and a restart trusts them', async (t) => {
   const replica = await Replica.start(t);
   const backfill = await replica.backfill();
-  t.is(backfill.left, 7, 'what was accepted and never chosen is missing, too');
+  t.is(backfill.remaining, 7, 'instances with an unconfirmed accepted value are missing too');
   backfill.tick(0);
-  t.deepEqual(replica.asked, [[4, 10, false]]);
+  t.deepEqual(replica.requests, [[4, 10, false]]);
   backfill.onLearn(chosenFrom(4, 3), 1);
-  t.deepEqual(replica.asked[1], [7, 10, false], 'while the portion is written');
-  const state = { kind: RecordKind.state, group: GROUP, instance: 9, body: [Buffer.from('durable behind it')] };
+  t.deepEqual(replica.requests[1], [7, 10, false], 'the next batch is requested during the write');
+  const state = { kind: RecordKind.state, group: GROUP, instance: 9, body: [Buffer.from('write barrier')] };
   await append(replica.log, state);
-  // A restart here goes on where it was.
+  // A restart at this point resumes after the first batch.
   t.deepEqual((await replica.restore()).gap, { from: 7, through: 10 });
   backfill.onLearn(chosenFrom(7, 9), 2);
-  await until('it is done', () => replica.done === 1);
+  await until('the backfill is done', () => replica.done === 1);
   const { gap, indexed } = await replica.restore();
   t.is(gap, null);
   t.deepEqual(indexed, [...[2, 3, 4, 5, 6, 7, 8, 9, 10].map((instance) => `chosen ${instance}`), 'restored']);
-  t.is(replica.log.bounds(GROUP)?.last, 10, 'what came beyond the checkpoint is the business of the core');
+  t.is(replica.log.bounds(GROUP)?.last, 10, 'entries after the checkpoint are left to the core');
 });
 
-test('an answer that does not fit into a segment as a whole is written in several appends', async (t) => {
+test('splits a reply that exceeds a segment into several appends', async (t) => {
   const replica = await Replica.start(t);
   const backfill = await replica.backfill();
   backfill.tick(0);
   const large = chosenFrom(4, 7).map((entry) => ({ ...entry, value: Buffer.alloc(SEGMENT_BYTES / 4, 'x') }));
   backfill.onLearn(large, 0);
-  await until('it is done or has failed', () => replica.failures.length > 0 || replica.done === 1);
+  await until('the backfill is done or has failed', () => replica.failures.length > 0 || replica.done === 1);
   t.deepEqual(replica.failures, []);
   t.is((await replica.restore()).gap, null);
 });
 
-test('what is lost, empty, or has a hole is asked for again', async (t) => {
+test('repeats the fetch after a lost, empty or non-consecutive reply', async (t) => {
   const replica = await Replica.start(t);
   const backfill = await replica.backfill();
   backfill.tick(0);
   backfill.onLearn([], 0);
   backfill.onLearn(chosenFrom(5, 2), 0);
   backfill.tick(BACKFILL_RETRY_MS - 1);
-  t.is(replica.asked.length, 1);
+  t.is(replica.requests.length, 1);
   backfill.tick(BACKFILL_RETRY_MS);
-  t.deepEqual(replica.asked, [
+  t.deepEqual(replica.requests, [
     [4, 10, false],
     [4, 10, true],
   ]);
   backfill.onLearn([chosen(4), chosen(6)], BACKFILL_RETRY_MS);
-  t.deepEqual(replica.asked[2], [5, 10, false]);
+  t.deepEqual(replica.requests[2], [5, 10, false]);
 });
 
-test('a full disk is tried again, a failed one stops the replica', async (t) => {
+test('retries on a full disk, and reports a failed disk as fatal', async (t) => {
   const replica = await Replica.start(t);
   const backfill = await replica.backfill();
-  replica.refusal = new PhxError('LOG_FULL', 'no room', { retryable: true });
+  replica.refusal = new PhxError('LOG_FULL', 'the disk is full', { retryable: true });
   backfill.tick(0);
   backfill.onLearn(chosenFrom(4, 7), 0);
-  await untilFound('it asks again', () => {
+  await untilFound('the fetch is repeated', () => {
     backfill.tick(BACKFILL_RETRY_MS);
-    return replica.asked[1];
+    return replica.requests[1];
   });
   t.deepEqual(replica.failures, []);
   replica.refusal = new PhxError('LOG_POISONED', 'the disk is gone');
   backfill.onLearn(chosenFrom(4, 7), BACKFILL_RETRY_MS);
-  t.like(await untilFound('it fails', () => replica.failures[0]), { code: 'LOG_POISONED' });
+  t.like(await untilFound('the failure is reported', () => replica.failures[0]), { code: 'LOG_POISONED' });
   t.is(replica.done, 0);
 });
 
-test('after close nothing is reported', async (t) => {
+test('neither fetches nor reports after close', async (t) => {
   const replica = await Replica.start(t);
   const backfill = await replica.backfill();
   backfill.onLearn(chosenFrom(4, 7), 0);
   backfill.close();
-  await until('nothing is left', () => backfill.left === 0);
+  await until('all entries are received', () => backfill.remaining === 0);
   backfill.tick(10_000);
-  t.deepEqual([replica.done, replica.asked], [0, []]);
+  t.deepEqual([replica.done, replica.requests], [0, []]);
 });

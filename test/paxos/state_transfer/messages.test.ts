@@ -31,7 +31,7 @@ const message: fc.Arbitrary<SnapshotMessage> = fc.oneof(
   fc.record({ type: fc.constant('snapshot_part' as const), id, offset: u53, checksum: u32, bytes: fc.uint8Array() }),
 );
 
-test('a message comes back as it was', (t) => {
+test('a message survives encoding and decoding', (t) => {
   fc.assert(
     fc.property(message, (sent) => {
       t.deepEqual(decodeSnapshotMessage(Buffer.concat(encodeSnapshotMessage(sent))), withBuffers(sent));
@@ -39,12 +39,12 @@ test('a message comes back as it was', (t) => {
   );
 });
 
-/** A decoded part is a view of the bytes it came in. */
+/** Converts a part's bytes to a Buffer, because the decoder returns a view of its input Buffer. */
 function withBuffers(sent: SnapshotMessage): SnapshotMessage {
   return sent.type === 'snapshot_part' ? { ...sent, bytes: Buffer.from(sent.bytes) } : sent;
 }
 
-test('bytes that are no message are refused', (t) => {
+test('rejects malformed bytes', (t) => {
   const fetch = Buffer.concat(
     encodeSnapshotMessage({ type: 'snapshot_fetch', id: { instance: 1, checksum: 2 }, offset: 3 }),
   );
@@ -64,7 +64,7 @@ test('bytes that are no message are refused', (t) => {
   }
 });
 
-test('an offer of what cannot be is refused', (t) => {
+test('rejects an offer with an invalid instance range or size', (t) => {
   const offered = {
     instance: 10,
     checksum: 1,

@@ -1,11 +1,11 @@
-/** What a checkpoint needs is fetched while the group goes on: nothing that was accepted may be forgotten on the way. */
+/** A group keeps accepting values while the entries for a checkpoint are fetched, and must not lose any vote. */
 import test, { type ExecutionContext } from 'ava';
 import { encodeConfigurations } from '../../../src/ts/paxos/checkpoint/members_format.js';
 import { CheckpointStore } from '../../../src/ts/paxos/checkpoint/store.js';
 import { ballotFrom } from '../../../src/ts/paxos/core/ballot.js';
 import type { AcceptedEntry } from '../../../src/ts/paxos/core/types.js';
 import { batchValue } from '../../../src/ts/paxos/core/value.js';
-import { Arrival } from '../../../src/ts/paxos/state_transfer/pending_install.js';
+import { PendingInstall } from '../../../src/ts/paxos/state_transfer/pending_install.js';
 import { type Gap, recordOf, restoreGroup } from '../../../src/ts/paxos/storage/records.js';
 import type { LogEngine } from '../../../src/ts/wal/engine.js';
 import { untilFound } from '../../support/patience.js';
@@ -27,30 +27,30 @@ function chosen(from: number, through: number): AcceptedEntry[] {
   });
 }
 
-/** A replica that has applied 1 to 4, and gets a checkpoint of instance 12 that needs the instances from 3 on. */
+/** A replica that has applied instances 1 to 4, and receives a checkpoint at 12 that needs the entries from 3 on. */
 class Replica {
   applied_through = 4;
   get chosen_through(): number {
     return this.applied_through;
   }
-  /** What it accepted above. */
+  /** Accepted values that are not applied yet. */
   readonly accepted = new Map<number, Pick<AcceptedEntry, 'ballot' | 'value'>>();
-  readonly asked: [number, number][] = [];
+  readonly requests: [number, number][] = [];
   readonly gaps: Gap[] = [];
   readonly log: LogEngine;
-  readonly arrival: Arrival;
+  readonly install: PendingInstall;
   progress = 0;
 
   private constructor(log: LogEngine) {
     this.log = log;
-    this.arrival = new Arrival({
+    this.install = new PendingInstall({
       log,
       group: GROUP,
       core: this,
       first_needed: 3,
       instance: THROUGH,
       monotonic_ms: () => 0,
-      ask: (from, through) => this.asked.push([from, through]),
+      fetch: (from, through) => this.requests.push([from, through]),
       onGap: (gap) => this.gaps.push(gap),
       onProgress: () => {
         this.progress += 1;
@@ -77,7 +77,7 @@ class Replica {
     return [...this.accepted.keys()].filter((instance) => from <= instance && instance <= through);
   }
 
-  /** Accepts a value; it is durable. */
+  /** Accepts a value durably. */
   async accept(instance: number, ballot = OLD): Promise<void> {
     await this.write(instance, this.applied_through, ballot);
     this.accepted.set(instance, { ballot, value: valueAt(instance, ballot) });
@@ -88,13 +88,16 @@ class Replica {
     return append(this.log, recordOf(GROUP, { type: 'entry', instance, ballot, chosen_through, value }));
   }
 
-  /** Somebody answers what is asked for. */
+  /** Waits for a fetch that starts at `from`, and answers it. */
   async answer(from: number, through: number): Promise<void> {
-    await untilFound('these entries are asked for', () => this.asked.find(([first]) => first === from));
-    if (!this.arrival.takes({ type: 'learn', entries: chosen(from, through) }, 0)) throw new Error('not taken');
+    await untilFound('the entries are requested', () => this.requests.find(([first]) => first === from));
+    if (!this.install.intercept({ type: 'learn', entries: chosen(from, through) }, 0))
+      throw new Error('the reply was not intercepted');
   }
 
-  /** What a restart finds: what counts as accepted, and what is missing below a checkpoint if it is written now. */
+  /**
+   * Returns the accepted entries and the gap after a restart. Writes the checkpoint first unless `own_through` is null.
+   */
   async restart(own_through: number | null): Promise<{ entries: readonly AcceptedEntry[]; gap: Gap | null }> {
     const checkpoints = new CheckpointStore(this.log);
     if (own_through !== null) {
@@ -115,25 +118,25 @@ class Replica {
   }
 }
 
-test('what was accepted here counts with its ballot until the checkpoint is there, whatever was fetched', async (t) => {
+test('keeps accepted values and their ballots until the chosen values are written', async (t) => {
   const replica = await Replica.start(t);
   await replica.accept(8);
-  const complete = replica.arrival.complete();
+  const complete = replica.install.fetchMissing();
   await replica.answer(5, THROUGH);
   t.true(await complete);
   t.deepEqual(replica.gaps, [{ from: 5, through: THROUGH }]);
-  // A crash here: the own acceptances are all there is to be told of, and what was fetched need not be fetched again.
-  const told = (await replica.restart(null)).entries;
+  // After a crash here, the replica reports its own votes and none of the fetched entries.
+  const votes = (await replica.restart(null)).entries;
   t.deepEqual(
-    told.map(({ instance, ballot }) => [instance, ballot]),
+    votes.map(({ instance, ballot }) => [instance, ballot]),
     [
       [5, NEW],
       [8, OLD],
     ],
   );
-  t.true(replica.arrival.isStillComplete());
-  await replica.arrival.writeChosen();
-  // And one here: 8 was never chosen with that value.
+  t.true(replica.install.isStillComplete());
+  await replica.install.writeChosen();
+  // After a crash here, instance 8 holds the chosen value instead of the accepted one.
   const after = (await replica.restart(null)).entries.filter(({ instance }) => instance > replica.applied_through);
   t.deepEqual(
     after.map(({ instance, ballot, value }) => [instance, ballot, Buffer.from(value).toString()]),
@@ -142,29 +145,29 @@ test('what was accepted here counts with its ballot until the checkpoint is ther
       [8, NEW, Buffer.from(valueAt(8)).toString()],
     ],
   );
-  t.is((await replica.restart(replica.applied_through)).gap, null, 'the checkpoint has all that it needs');
+  t.is((await replica.restart(replica.applied_through)).gap, null, 'no entry of the checkpoint is missing');
 });
 
-test('an acceptance that the core has applied meanwhile stays what it is', async (t) => {
+test('does not overwrite a vote that the core applied during the fetch', async (t) => {
   const replica = await Replica.start(t);
-  const complete = replica.arrival.complete();
-  await untilFound('it asks', () => replica.asked[0]);
-  // The core gets on by itself: what it accepted at 5 to 7 is chosen, and it holds nothing of that any more.
+  const complete = replica.install.fetchMissing();
+  await untilFound('a fetch is sent', () => replica.requests[0]);
+  // The core catches up by itself: its values for 5 to 7 are chosen and applied, so it drops them from memory.
   for (const instance of [6, 7]) await replica.accept(instance, NEW);
   replica.applied_through = 7;
   replica.accepted.clear();
   await replica.answer(5, THROUGH);
   t.true(await complete);
-  const told = (await replica.restart(null)).entries;
+  const votes = (await replica.restart(null)).entries;
   t.deepEqual(
-    told.map(({ instance }) => instance),
+    votes.map(({ instance }) => instance),
     [5, 6, 7],
-    'what it promises tells of them: they may be part of the majority that chose',
+    'promises must report these votes, which may belong to the deciding majority',
   );
   t.is((await replica.restart(replica.applied_through)).gap, null);
 });
 
-test('what was fetched before a restart is not fetched again', async (t) => {
+test('does not fetch entries again that were fetched before a restart', async (t) => {
   const replica = await Replica.start(t);
   await append(
     replica.log,
@@ -172,67 +175,67 @@ test('what was fetched before a restart is not fetched again', async (t) => {
       recordOf(GROUP, { type: 'entry', instance, ballot, chosen_through: instance + 1, value }),
     ),
   );
-  const complete = replica.arrival.complete();
+  const complete = replica.install.fetchMissing();
   await replica.answer(5, 6);
   await replica.answer(10, THROUGH);
   t.true(await complete);
-  t.deepEqual(replica.asked, [
+  t.deepEqual(replica.requests, [
     [5, 6],
     [10, THROUGH],
   ]);
 });
 
-test('what is accepted after it was fetched is fetched once more', async (t) => {
+test('fetches an instance again if the core accepts a value for it after the fetch', async (t) => {
   const replica = await Replica.start(t);
-  const complete = replica.arrival.complete();
+  const complete = replica.install.fetchMissing();
   await replica.answer(5, THROUGH);
   t.true(await complete);
   await replica.accept(11);
-  t.false(replica.arrival.isStillComplete());
-  const again = replica.arrival.complete();
+  t.false(replica.install.isStillComplete());
+  const again = replica.install.fetchMissing();
   await replica.answer(11, 11);
   t.true(await again);
-  t.true(replica.arrival.isStillComplete());
+  t.true(replica.install.isStillComplete());
 });
 
-test('what was written as chosen for a checkpoint that never was counts as chosen', async (t) => {
+test('trusts entries that an interrupted install marked as chosen', async (t) => {
   const replica = await Replica.start(t);
   const written = { instance: 8, ballot: NEW, value: valueAt(8) };
   await append(replica.log, recordOf(GROUP, { type: 'entry', ...written, chosen_through: written.instance }));
   replica.accepted.set(written.instance, written);
-  const complete = replica.arrival.complete();
+  const complete = replica.install.fetchMissing();
   await replica.answer(5, 7);
   await replica.answer(9, THROUGH);
   t.true(await complete);
-  t.true(replica.arrival.isStillComplete());
-  await replica.arrival.writeChosen();
+  t.true(replica.install.isStillComplete());
+  await replica.install.writeChosen();
   t.is((await replica.restart(replica.applied_through)).gap, null);
 });
 
-test('what comes late or twice is kept from the core, what the core asked for is not', async (t) => {
+test('intercepts late and duplicate replies, but not replies that the core needs', async (t) => {
   const replica = await Replica.start(t);
-  const complete = replica.arrival.complete();
+  const complete = replica.install.fetchMissing();
   await replica.answer(5, 9);
-  const takes = (entries: AcceptedEntry[]): boolean => replica.arrival.takes({ type: 'learn', entries }, 0);
-  t.true(takes(chosen(7, 9)));
-  t.false(takes(chosen(5, 6)), 'the next ones for the core');
-  t.false(takes(chosen(THROUGH + 1, THROUGH + 2)));
-  t.false(takes([]));
+  const intercept = (entries: AcceptedEntry[]): boolean => replica.install.intercept({ type: 'learn', entries }, 0);
+  t.true(intercept(chosen(7, 9)));
+  t.false(intercept(chosen(5, 6)), "these entries extend the core's chosen prefix");
+  t.false(intercept(chosen(THROUGH + 1, THROUGH + 2)));
+  t.false(intercept([]));
   t.is(replica.progress, 1);
   await replica.answer(10, THROUGH);
   t.true(await complete);
 });
 
-test('it is given up when the group has come as far by itself, or on request', async (t) => {
+test('is cancelled when the group catches up by itself, and by close', async (t) => {
   const replica = await Replica.start(t);
-  const complete = replica.arrival.complete();
-  await untilFound('it asks', () => replica.asked[0]);
+  const complete = replica.install.fetchMissing();
+  await untilFound('a fetch is sent', () => replica.requests[0]);
   replica.applied_through = THROUGH;
-  replica.arrival.tick(0);
+  replica.install.tick(0);
   t.false(await complete);
   const other = await Replica.start(t);
-  const closed = other.arrival.complete();
-  await untilFound('the other one asks', () => other.asked[0]);
-  other.arrival.close();
+  const closed = other.install.fetchMissing();
+  await untilFound('the second replica sends a fetch', () => other.requests[0]);
+  other.install.close();
   t.false(await closed);
 });

@@ -1,4 +1,5 @@
 import test, { type ExecutionContext } from 'ava';
+import { lineLogger } from '../../../src/ts/common/logger.js';
 import { PhxError } from '../../../src/ts/errors.js';
 import {
   CHUNK_BYTES,
@@ -10,7 +11,7 @@ import {
 import { CheckpointStore } from '../../../src/ts/paxos/checkpoint/store.js';
 import { PART_BYTES, type SnapshotMessage } from '../../../src/ts/paxos/state_transfer/messages.js';
 import {
-  COLLECTIONS_MAX,
+  DOWNLOADS_MAX,
   SnapshotReceiver,
   type SnapshotReceiverOptions,
   SnapshotSender,
@@ -29,34 +30,34 @@ const SENDING: SnapshotSenderOptions = {
   bytes_per_s: Number.POSITIVE_INFINITY,
   idle_timeout_ms: 1_000,
 };
-const RECEIVING: SnapshotReceiverOptions = { retry_ms: 100, gives_way_ms: 500, idle_timeout_ms: 1_000 };
+const RECEIVING: SnapshotReceiverOptions = { retry_ms: 100, stall_timeout_ms: 500, idle_timeout_ms: 1_000 };
 
 interface Sent {
   readonly to: number;
   readonly message: SnapshotMessage;
 }
 
-/** A sender and a receiver, each with a log of its own; the test is the network and the clock. */
+/** A sender and a receiver with separate logs. The test delivers their messages and advances their clock. */
 class Pair {
   now_ms = 0;
   applied = 0;
-  /** Messages that nobody delivered yet. */
+  /** Messages that have not been delivered yet. */
   readonly sent: Sent[] = [];
   readonly installed: CheckpointRecord[] = [];
   readonly failures: unknown[] = [];
   readonly warnings: string[] = [];
   readonly logs: readonly [LogEngine, LogEngine];
   readonly store: CheckpointStore;
-  readonly own: CheckpointStore;
+  readonly receiver_store: CheckpointStore;
   sender: SnapshotSender;
   readonly receiver: SnapshotReceiver;
-  /** Resolves when the group of the receiver stands still. */
-  standstill: Promise<void> = Promise.resolve();
-  /** Whether it may be given up that entries are fetched. */
-  gives_up = false;
-  no_room = 0;
+  /** Resolves when the receiver's group is suspended. */
+  suspension: Promise<void> = Promise.resolve();
+  /** The result of the receiver's `cancelInstall` callback. */
+  can_cancel = false;
+  disk_full_count = 0;
   isLost: (message: SnapshotMessage) => boolean = () => false;
-  /** What the receiver's log throws. */
+  /** The error that appends to the receiver's log throw, if any. */
   refusal: PhxError | null = null;
 
   private constructor(logs: readonly [LogEngine, LogEngine], sending: SnapshotSenderOptions) {
@@ -70,27 +71,27 @@ class Pair {
         },
       },
     });
-    this.own = new CheckpointStore(refusing);
+    this.receiver_store = new CheckpointStore(refusing);
     this.sender = this.newSender(sending);
     this.receiver = new SnapshotReceiver(
       {
-        store: this.own,
+        store: this.receiver_store,
         send: (to, _group, message) => this.sent.push({ to, message }),
         appliedThrough: () => this.applied,
         prepare: async (_group, { instance }) => {
-          await this.standstill;
+          await this.suspension;
           return instance > this.applied ? { own_through: this.applied } : null;
         },
-        cancelInstall: () => this.gives_up,
+        cancelInstall: () => this.can_cancel,
         onDiskFull: () => {
-          this.no_room += 1;
+          this.disk_full_count += 1;
         },
         onInstalled: (group) => {
-          const record = this.own.record(group);
+          const record = this.receiver_store.record(group);
           if (record !== null) this.installed.push(record);
         },
         onFailure: (error) => this.failures.push(error),
-        warn: (line) => this.warnings.push(line),
+        logger: lineLogger((_level, line) => this.warnings.push(line)),
       },
       RECEIVING,
     );
@@ -123,7 +124,7 @@ class Pair {
     );
   }
 
-  /** The sender makes a checkpoint. */
+  /** Writes a checkpoint on the sender. */
   checkpoint(instance: number, bytes = STATE_BYTES): Promise<CheckpointRecord> {
     return this.store.write(GROUP, {
       instance,
@@ -149,71 +150,71 @@ class Pair {
     else this.sender.onFetch(RECEIVER, GROUP, message, this.now_ms);
   }
 
-  /** Delivers everything until `enough`. */
-  async run(enough: () => boolean): Promise<void> {
-    while (!enough()) {
-      const message = await untilFound('a message is sent, or enough were', () =>
-        enough() ? null : this.sent.shift()?.message,
+  /** Delivers messages until `isDone` returns true. */
+  async run(isDone: () => boolean): Promise<void> {
+    while (!isDone()) {
+      const message = await untilFound('a message is sent or the run is done', () =>
+        isDone() ? null : this.sent.shift()?.message,
       );
       if (message !== null) this.deliver(message);
     }
   }
 
-  /** Until the checkpoint is installed and the sender knows. */
+  /** Delivers messages until the checkpoint is installed and the sender has closed its stream. */
   finish(): Promise<void> {
     return this.run(() => this.installed.length > 0 && this.sender.streams === 0);
   }
 }
 
-async function partsHad(pair: Pair, parts: number): Promise<void> {
-  await pair.run(() => (pair.receiver.progress(GROUP)?.have_bytes ?? 0) >= parts * PART_BYTES);
+async function receiveParts(pair: Pair, parts: number): Promise<void> {
+  await pair.run(() => (pair.receiver.progress(GROUP)?.received_bytes ?? 0) >= parts * PART_BYTES);
 }
 
-test('a checkpoint arrives part by part and becomes the own one', async (t) => {
+test('transfers a checkpoint in parts and stores it on the receiver', async (t) => {
   const pair = await Pair.start(t);
   pair.applied = 40;
   t.true(pair.sender.offer(RECEIVER, GROUP, 0));
   await pair.finish();
   const sent = await pair.store.read(GROUP);
-  const got = await pair.own.read(GROUP);
+  const got = await pair.receiver_store.read(GROUP);
   t.deepEqual(got?.payload, sent?.payload);
-  // Its own: what it needs of the log is what it keeps, and what it had applied before is noted.
+  // The receiver sets the local fields: it retains only the needed entries, and records what it had applied.
   t.like(got?.record, { instance: 100, chain: 7, first_needed: 95, first_retained: 95, own_through: 40 });
   t.deepEqual(pair.installed, [got?.record]);
   t.is(pair.receiver.progress(GROUP), null);
   t.deepEqual([pair.failures, pair.warnings], [[], []]);
 });
 
-test('without a checkpoint nothing is offered', async (t) => {
+test('offers nothing without a checkpoint', async (t) => {
   const pair = await Pair.start(t);
   t.false(pair.sender.offer(RECEIVER, GROUP + 1, 0));
   t.is(pair.sent.length, 0);
 });
 
-test('one part is under way at a time, and doubled or foreign ones change nothing', async (t) => {
+test('ignores duplicate requests, duplicate parts and parts from another peer', async (t) => {
   const pair = await Pair.start(t);
   pair.sender.offer(RECEIVER, GROUP, 0);
   pair.deliver(await pair.next());
-  const asked = await pair.next();
-  pair.deliver(asked);
-  pair.deliver(asked);
+  const request = await pair.next();
+  pair.deliver(request);
+  pair.deliver(request);
   const part = await pair.next();
   if (part.type !== 'snapshot_part') throw new Error(part.type);
   pair.receiver.onPart(2, GROUP, part, 0);
-  t.is(pair.receiver.progress(GROUP)?.have_bytes, 0, 'nobody asked that replica');
+  t.is(pair.receiver.progress(GROUP)?.received_bytes, 0, 'the part was not requested from that replica');
   pair.deliver(part);
   pair.deliver(part);
-  t.is(pair.receiver.progress(GROUP)?.have_bytes, PART_BYTES);
+  t.is(pair.receiver.progress(GROUP)?.received_bytes, PART_BYTES);
   await pair.finish();
-  t.is((await pair.own.read(GROUP))?.record.instance, 100);
+  t.is((await pair.receiver_store.read(GROUP))?.record.instance, 100);
 });
 
-test('what was lost is asked for again, at the same offset', async (t) => {
+test('requests a lost part again at the same offset', async (t) => {
   const pair = await Pair.start(t);
   pair.sender.offer(RECEIVER, GROUP, 0);
-  await partsHad(pair, 2);
+  await receiveParts(pair, 2);
   pair.deliver(await pair.next());
-  t.is((await pair.next()).type, 'snapshot_part', 'and lost');
+  t.is((await pair.next()).type, 'snapshot_part', 'this part is never delivered');
   pair.now_ms += RECEIVING.retry_ms - 1;
   pair.receiver.tick(pair.now_ms);
   t.is(pair.sent.length, 0);
@@ -224,23 +225,23 @@ test('what was lost is asked for again, at the same offset', async (t) => {
   t.is(pair.installed.length, 1);
 });
 
-test('a damaged part is asked for again', async (t) => {
+test('requests a damaged part again', async (t) => {
   const pair = await Pair.start(t);
   pair.sender.offer(RECEIVER, GROUP, 0);
-  await partsHad(pair, 1);
+  await receiveParts(pair, 1);
   pair.deliver(await pair.next());
   const part = await pair.next();
   if (part.type !== 'snapshot_part') throw new Error(part.type);
   pair.deliver({ ...part, bytes: Buffer.from(part.bytes).fill(0, 10, 20) });
-  t.regex(pair.warnings.join(), /damaged part/);
+  t.regex(pair.warnings.join(), /damaged checkpoint part/);
   await pair.finish();
   t.is(pair.installed.length, 1);
 });
 
-test('after a reconnection it goes on where it stopped, from a sender that was started again', async (t) => {
+test('resumes at the same offset after the sender restarts', async (t) => {
   const pair = await Pair.start(t);
   pair.sender.offer(RECEIVER, GROUP, 0);
-  await partsHad(pair, 2);
+  await receiveParts(pair, 2);
   pair.sent.splice(0);
   pair.sender.close();
   pair.sender = pair.newSender(SENDING);
@@ -254,11 +255,11 @@ test('after a reconnection it goes on where it stopped, from a sender that was s
   t.deepEqual([...new Set(offsets)], [2 * PART_BYTES, 3 * PART_BYTES]);
 });
 
-test('a checkpoint on its way stays readable while a newer one is made, and goes when it has arrived', async (t) => {
+test('pins a checkpoint during its transfer, and truncates it afterwards if a newer one exists', async (t) => {
   const pair = await Pair.start(t);
   const { first_chunk } = pair.store.record(GROUP) ?? { first_chunk: 0 };
   pair.sender.offer(RECEIVER, GROUP, 0);
-  await partsHad(pair, 1);
+  await receiveParts(pair, 1);
   await pair.checkpoint(200);
   t.is(pair.logs[0].bounds(shadowGroupOf(GROUP))?.first, first_chunk);
   await pair.finish();
@@ -266,19 +267,19 @@ test('a checkpoint on its way stays readable while a newer one is made, and goes
   t.is(pair.logs[0].bounds(shadowGroupOf(GROUP))?.first, pair.store.record(GROUP)?.first_chunk);
 });
 
-test('a receiver that has what is offered gets the next one as soon as it is made', async (t) => {
+test('a receiver that ignores an outdated offer gets the next checkpoint at once', async (t) => {
   const pair = await Pair.start(t);
   pair.applied = 120;
   pair.sender.offer(RECEIVER, GROUP, pair.now_ms);
   pair.deliver(await pair.next());
-  t.is(pair.sender.streams, 0, 'nothing is kept for it');
+  t.is(pair.sender.streams, 0, 'an offer alone pins nothing');
   await pair.checkpoint(200);
   pair.sender.offer(RECEIVER, GROUP, pair.now_ms);
   await pair.run(() => pair.installed.length > 0);
   t.is(pair.installed[0]?.instance, 200);
 });
 
-test('where the last word of a receiver was lost, it is offered what is newest after a while', async (t) => {
+test('offers the newest checkpoint after a timeout if the final acknowledgement was lost', async (t) => {
   const pair = await Pair.start(t);
   const { record } = pair;
   pair.isLost = (message) => message.type === 'snapshot_fetch' && message.offset === payloadBytes(record);
@@ -293,7 +294,7 @@ test('where the last word of a receiver was lost, it is offered what is newest a
   t.is(pair.installed[1]?.instance, 200);
 });
 
-test('a transfer that stood still goes on where it was, though a newer checkpoint was made', async (t) => {
+test('a stalled transfer keeps its checkpoint although a newer one exists', async (t) => {
   const pair = await Pair.start(t);
   pair.sender.offer(RECEIVER, GROUP, pair.now_ms);
   await pair.run(() => pair.sent[0]?.message.type === 'snapshot_part');
@@ -304,10 +305,10 @@ test('a transfer that stood still goes on where it was, though a newer checkpoin
   t.like(await pair.next(), { type: 'snapshot_offer', head: { instance: 100 } });
 });
 
-test('once it was given up and a newer one was made, the receiver begins anew with that', async (t) => {
+test("starts over with a newer checkpoint after the sender's stream timed out", async (t) => {
   const pair = await Pair.start(t);
   pair.sender.offer(RECEIVER, GROUP, 0);
-  await partsHad(pair, 2);
+  await receiveParts(pair, 2);
   pair.sent.splice(0);
   pair.now_ms += RECEIVING.retry_ms;
   pair.receiver.tick(pair.now_ms);
@@ -322,23 +323,23 @@ test('once it was given up and a newer one was made, the receiver begins anew wi
   );
 });
 
-test('no more bytes leave in a second than are allowed', async (t) => {
+test('limits the bytes sent per second', async (t) => {
   const pair = await Pair.start(t, { bytes_per_s: PART_BYTES });
   pair.sender.offer(RECEIVER, GROUP, 0);
-  await partsHad(pair, 1);
+  await receiveParts(pair, 1);
   pair.deliver(await pair.next());
   for (; pair.now_ms < 999; pair.now_ms += 111) pair.sender.tick(pair.now_ms);
-  t.is(pair.sent.length, 0, 'the second part waits for the second second');
+  t.is(pair.sent.length, 0, 'the second part waits for the rate limit');
   pair.now_ms = 1_000;
   pair.sender.tick(pair.now_ms);
   t.like(await pair.next(), { type: 'snapshot_part', offset: PART_BYTES });
 });
 
-test('a receiver gives up what nobody sends any more, and what it no longer needs', async (t) => {
+test('abandons a download that times out or becomes obsolete', async (t) => {
   const pair = await Pair.start(t);
   for (const end of ['idle', 'applied']) {
     pair.sender.offer(RECEIVER, GROUP, 0);
-    await partsHad(pair, 1);
+    await receiveParts(pair, 1);
     pair.sent.splice(0);
     if (end === 'idle') pair.now_ms += RECEIVING.idle_timeout_ms;
     else pair.applied = 100;
@@ -347,77 +348,77 @@ test('a receiver gives up what nobody sends any more, and what it no longer need
   }
   pair.sender.offer(RECEIVER, GROUP, pair.now_ms);
   pair.deliver(await pair.next());
-  t.is(pair.sent.length, 0, 'an offer of what it has is no use');
+  t.is(pair.sent.length, 0, 'an offer of an applied instance is ignored');
 });
 
-test('what was applied while the last part was on its way is not undone', async (t) => {
+test('discards a checkpoint if the group catches up just before the install', async (t) => {
   const pair = await Pair.start(t);
   pair.sender.offer(RECEIVER, GROUP, 0);
-  await partsHad(pair, 3);
+  await receiveParts(pair, 3);
   pair.deliver(await pair.next());
   const part = await pair.next();
   pair.deliver(part);
   pair.applied = 100;
   await until('the transfer has ended', () => pair.receiver.progress(GROUP) === null);
-  t.is(pair.own.record(GROUP), null);
+  t.is(pair.receiver_store.record(GROUP), null);
   t.is(pair.installed.length, 0);
 });
 
-test('nothing is written before the group stands still', async (t) => {
+test('writes nothing until the group is suspended', async (t) => {
   const pair = await Pair.start(t);
-  let stand: () => void = () => undefined;
-  pair.standstill = new Promise((resolve) => {
-    stand = resolve;
+  let suspend: () => void = () => undefined;
+  pair.suspension = new Promise((resolve) => {
+    suspend = resolve;
   });
   pair.sender.offer(RECEIVER, GROUP, 0);
-  await partsHad(pair, 3);
+  await receiveParts(pair, 3);
   pair.deliver(await pair.next());
   pair.deliver(await pair.next());
   await append(pair.logs[1], { kind: RecordKind.state, group: GROUP, instance: 9, body: [Buffer.from('later')] });
   t.is(pair.logs[1].bounds(shadowGroupOf(GROUP)), null);
-  stand();
+  suspend();
   await pair.finish();
   t.not(pair.logs[1].bounds(shadowGroupOf(GROUP)), null);
 });
 
-test('two senders do not disturb each other', async (t) => {
+test("ignores another peer's offer while a download makes progress", async (t) => {
   const pair = await Pair.start(t);
   pair.sender.offer(RECEIVER, GROUP, 0);
-  await partsHad(pair, 1);
+  await receiveParts(pair, 1);
   const { record } = (await pair.store.read(GROUP)) ?? {};
-  if (record === undefined) throw new Error('it is there');
+  if (record === undefined) throw new Error('the sender has no checkpoint');
   pair.receiver.onOffer(2, GROUP, { ...record, instance: 500 }, 0);
-  t.is(pair.receiver.progress(GROUP)?.have_bytes, PART_BYTES);
+  t.is(pair.receiver.progress(GROUP)?.received_bytes, PART_BYTES);
   await pair.finish();
   t.is(pair.installed[0]?.instance, 100);
 });
 
-test('where nothing comes any more, what another sender offers takes its place', async (t) => {
+test("replaces a stalled download with another peer's offer", async (t) => {
   const pair = await Pair.start(t);
   pair.sender.offer(RECEIVER, GROUP, 0);
-  await partsHad(pair, 1);
+  await receiveParts(pair, 1);
   const { record } = (await pair.store.read(GROUP)) ?? {};
-  if (record === undefined) throw new Error('it is there');
+  if (record === undefined) throw new Error('the sender has no checkpoint');
   const head = { ...record, instance: 500 };
-  pair.receiver.onOffer(2, GROUP, head, RECEIVING.gives_way_ms - 1);
+  pair.receiver.onOffer(2, GROUP, head, RECEIVING.stall_timeout_ms - 1);
   t.like(pair.receiver.progress(GROUP), { instance: 100, from: SENDER });
-  pair.receiver.onOffer(2, GROUP, head, RECEIVING.gives_way_ms);
-  t.like(pair.receiver.progress(GROUP), { instance: 500, from: 2, have_bytes: 0 });
+  pair.receiver.onOffer(2, GROUP, head, RECEIVING.stall_timeout_ms);
+  t.like(pair.receiver.progress(GROUP), { instance: 500, from: 2, received_bytes: 0 });
 });
 
-test('no more checkpoints are collected at a time than fit into memory', async (t) => {
+test('limits the number of concurrent downloads', async (t) => {
   const pair = await Pair.start(t);
   const { record } = (await pair.store.read(GROUP)) ?? {};
-  if (record === undefined) throw new Error('it is there');
-  const groups = Array.from({ length: COLLECTIONS_MAX + 1 }, (_, group) => group);
+  if (record === undefined) throw new Error('the sender has no checkpoint');
+  const groups = Array.from({ length: DOWNLOADS_MAX + 1 }, (_, group) => group);
   for (const group of groups) pair.receiver.onOffer(SENDER, group, record, 0);
   t.deepEqual(
     groups.filter((group) => pair.receiver.progress(group) === null),
-    [COLLECTIONS_MAX],
+    [DOWNLOADS_MAX],
   );
 });
 
-test('an offer that is repeated while parts come asks for nothing twice', async (t) => {
+test('a repeated offer causes no duplicate request', async (t) => {
   const pair = await Pair.start(t);
   pair.sender.offer(RECEIVER, GROUP, 0);
   pair.deliver(await pair.next());
@@ -427,26 +428,26 @@ test('an offer that is repeated while parts come asks for nothing twice', async 
   t.is(pair.sent.length, 0);
 });
 
-test('a checkpoint that is not what its offer said is dropped', async (t) => {
+test('discards a checkpoint that does not match its offer', async (t) => {
   const pair = await Pair.start(t);
   pair.sender.offer(RECEIVER, GROUP, 0);
   const offer = await pair.next();
   if (offer.type !== 'snapshot_offer') throw new Error(offer.type);
   pair.deliver({ ...offer, head: { ...offer.head, state_checksum: 0 } });
   await pair.run(() => pair.warnings.length > 0);
-  t.regex(pair.warnings.join(), /not what it said/);
+  t.regex(pair.warnings.join(), /does not match its offer/);
   t.is(pair.receiver.progress(GROUP), null);
-  t.is(await pair.own.read(GROUP), null);
+  t.is(await pair.receiver_store.read(GROUP), null);
   t.deepEqual([pair.installed, pair.failures], [[], []]);
 });
 
-test('where the disk is full it waits for room; where the disk fails the replica has to stop', async (t) => {
+test('retries the install on a full disk, and reports a failed disk as fatal', async (t) => {
   const pair = await Pair.start(t);
-  pair.refusal = new PhxError('LOG_FULL', 'no room', { retryable: true });
+  pair.refusal = new PhxError('LOG_FULL', 'the disk is full', { retryable: true });
   pair.sender.offer(RECEIVER, GROUP, 0);
   await pair.run(() => {
     const progress = pair.receiver.progress(GROUP);
-    return progress !== null && progress.have_bytes === progress.total_bytes;
+    return progress !== null && progress.received_bytes === progress.total_bytes;
   });
   await until(
     'ten timeouts have passed',
@@ -457,10 +458,10 @@ test('where the disk is full it waits for room; where the disk fails the replica
     },
     SHORT_POLL_MS,
   );
-  t.not(pair.receiver.progress(GROUP), null, 'it is all there and stays');
-  t.true(pair.no_room > 0, 'until then the group goes on');
+  t.not(pair.receiver.progress(GROUP), null, 'the complete download is kept');
+  t.true(pair.disk_full_count > 0, 'the group is resumed while the disk is full');
   pair.refusal = null;
-  await untilFound('it is installed', () => {
+  await untilFound('the checkpoint is installed', () => {
     pair.now_ms += RECEIVING.retry_ms;
     pair.receiver.tick(pair.now_ms);
     return pair.installed[0];
@@ -476,13 +477,13 @@ test('where the disk is full it waits for room; where the disk fails the replica
   t.is(other.installed.length, 0);
 });
 
-test('a sender whose own checkpoint is damaged says so and sends nothing', async (t) => {
+test('a sender reports a damaged local checkpoint and sends no part of it', async (t) => {
   const pair = await Pair.start(t);
   pair.sender.offer(RECEIVER, GROUP, 0);
   pair.deliver(await pair.next());
   pair.logs[0].truncate(shadowGroupOf(GROUP), Number.MAX_SAFE_INTEGER);
   pair.deliver(await pair.next());
-  t.like(await untilFound('it fails', () => pair.failures[0]), { code: 'LOG_CORRUPT' });
+  t.like(await untilFound('the failure is reported', () => pair.failures[0]), { code: 'LOG_CORRUPT' });
   t.is(pair.sender.streams, 0);
   t.is(pair.sent.length, 0);
 });

@@ -1,4 +1,4 @@
-/** A log whose disk is the test: appends are kept until their `done` is called. */
+/** A fake log for tests. An append stays pending until the test calls its `done`. */
 import type { LogEngine, RecoveryReport } from '../../../src/ts/wal/engine.js';
 
 export interface FakeAppend {
@@ -10,7 +10,7 @@ export interface FakeAppend {
 export interface FakeLog {
   readonly log: LogEngine;
   readonly appends: readonly FakeAppend[];
-  /** From now on every append throws this; null: none does. */
+  /** Makes every later append throw this error. Null lets appends succeed again. */
   refuse(error: Error | null): void;
 }
 

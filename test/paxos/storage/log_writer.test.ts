@@ -1,6 +1,6 @@
 import test from 'ava';
 import { PhxError } from '../../../src/ts/errors.js';
-import { LogWriter, PORTION_BYTES_MAX, UNDER_WAY_BYTES_MAX } from '../../../src/ts/paxos/storage/log_writer.js';
+import { BATCH_BYTES_MAX, IN_FLIGHT_BYTES_MAX, LogWriter } from '../../../src/ts/paxos/storage/log_writer.js';
 import { type LogRecord, RecordKind } from '../../../src/ts/wal/engine.js';
 import { type FakeLog, fakeLog } from './fake_log.js';
 
@@ -8,13 +8,13 @@ function record(instance: number, bytes: number): LogRecord {
   return { kind: RecordKind.entry, group: 0, instance, body: [new Uint8Array(bytes)] };
 }
 
-interface Writing extends FakeLog {
+interface Fixture extends FakeLog {
   readonly writer: LogWriter;
   readonly durable: string[];
   readonly failures: Error[];
 }
 
-function writing(): Writing {
+function createFixture(): Fixture {
   const fake = fakeLog();
   const durable: string[] = [];
   const failures: Error[] = [];
@@ -26,8 +26,8 @@ function writing(): Writing {
   return { ...fake, writer, durable, failures };
 }
 
-test('one turn is one append, and each group hears of its last', (t) => {
-  const { writer, appends, durable } = writing();
+test("a flush makes one append, and reports each group's last append as durable", (t) => {
+  const { writer, appends, durable } = createFixture();
   writer.add(0, 1, [record(1, 10), record(2, 10)]);
   writer.add(1, 1, [record(1, 10)]);
   writer.add(0, 2, [record(3, 10)]);
@@ -42,9 +42,9 @@ test('one turn is one append, and each group hears of its last', (t) => {
   t.deepEqual(durable, ['0:2', '1:1']);
 });
 
-test('what exceeds a portion is split, and durable with its last record', (t) => {
-  const { writer, appends, durable } = writing();
-  const third = Math.ceil(PORTION_BYTES_MAX / 3);
+test('splits an append that exceeds a batch, and reports it when its last record is durable', (t) => {
+  const { writer, appends, durable } = createFixture();
+  const third = Math.ceil(BATCH_BYTES_MAX / 3);
   writer.add(
     0,
     1,
@@ -55,7 +55,7 @@ test('what exceeds a portion is split, and durable with its last record', (t) =>
     appends.map(({ instances }) => instances),
     [[1, 2], [3, 4], [5]],
   );
-  for (const { bytes } of appends) t.true(bytes <= PORTION_BYTES_MAX);
+  for (const { bytes } of appends) t.true(bytes <= BATCH_BYTES_MAX);
   appends[0]?.done(null);
   appends[1]?.done(null);
   t.deepEqual(durable, []);
@@ -63,24 +63,24 @@ test('what exceeds a portion is split, and durable with its last record', (t) =>
   t.deepEqual(durable, ['0:1']);
 });
 
-test('a group is settled when all that was added for it is durable and reported', async (t) => {
-  const { writer, appends, durable } = writing();
-  await writer.settled(0);
-  writer.add(0, 1, [record(1, PORTION_BYTES_MAX)]);
+test("drained resolves after all of the group's appends are reported as durable", async (t) => {
+  const { writer, appends, durable } = createFixture();
+  await writer.drained(0);
+  writer.add(0, 1, [record(1, BATCH_BYTES_MAX)]);
   writer.add(0, 2, [record(2, 10)]);
   writer.add(1, 1, [record(1, 10)]);
-  const settled = writer.settled(0).then(() => durable.push('settled'));
+  const drained = writer.drained(0).then(() => durable.push('drained'));
   writer.flush();
   appends[0]?.done(null);
   writer.add(1, 2, [record(2, 10)]);
   appends[1]?.done(null);
-  await settled;
-  t.deepEqual(durable, ['0:1', '0:2', '1:1', 'settled']);
+  await drained;
+  t.deepEqual(durable, ['0:1', '0:2', '1:1', 'drained']);
 });
 
-test('a record larger than a portion travels alone', (t) => {
-  const { writer, appends } = writing();
-  writer.add(0, 1, [record(1, 10), record(2, PORTION_BYTES_MAX + 1), record(3, 10)]);
+test('a record larger than a batch is appended alone', (t) => {
+  const { writer, appends } = createFixture();
+  writer.add(0, 1, [record(1, 10), record(2, BATCH_BYTES_MAX + 1), record(3, 10)]);
   writer.flush();
   t.deepEqual(
     appends.map(({ instances }) => instances),
@@ -88,10 +88,10 @@ test('a record larger than a portion travels alone', (t) => {
   );
 });
 
-test('a slow disk is not given more than it may have, and gets the rest later', (t) => {
-  const { writer, appends, durable } = writing();
-  const count = (2 * UNDER_WAY_BYTES_MAX) / PORTION_BYTES_MAX;
-  for (let append = 1; append <= count; append += 1) writer.add(0, append, [record(append, PORTION_BYTES_MAX)]);
+test('limits the bytes in flight, and appends the rest as the disk catches up', (t) => {
+  const { writer, appends, durable } = createFixture();
+  const count = (2 * IN_FLIGHT_BYTES_MAX) / BATCH_BYTES_MAX;
+  for (let append = 1; append <= count; append += 1) writer.add(0, append, [record(append, BATCH_BYTES_MAX)]);
   writer.flush();
   t.is(appends.length, count / 2);
   for (let index = 0; index < count; index += 1) appends[index]?.done(null);
@@ -99,8 +99,8 @@ test('a slow disk is not given more than it may have, and gets the rest later', 
   t.is(durable.at(-1), `0:${count}`);
 });
 
-test('a failed append stops everything, and is told once', (t) => {
-  const { writer, appends, durable, failures } = writing();
+test('a failed append stops the writer and is reported once', (t) => {
+  const { writer, appends, durable, failures } = createFixture();
   writer.add(0, 1, [record(1, 10)]);
   writer.flush();
   writer.add(0, 2, [record(2, 10)]);
@@ -114,28 +114,28 @@ test('a failed append stops everything, and is told once', (t) => {
   t.is(appends.length, 2);
 });
 
-test('an append that the log refuses is a failure, not an exception', (t) => {
-  const { writer, failures, refuse } = writing();
+test('reports a rejected append through onFailure instead of throwing', (t) => {
+  const { writer, failures, refuse } = createFixture();
   refuse(new PhxError('SIZE_TOO_LARGE', 'does not fit'));
   writer.add(0, 1, [record(1, 10)]);
   t.notThrows(() => writer.flush());
   t.is(failures.length, 1);
 });
 
-for (const [what, refusal] of [
+for (const [cause, refusal] of [
   ['a full disk', 'LOG_FULL'],
-  ['a log that others have given too much at once', 'PROPOSE_FAST_REJECT'],
+  ['an overloaded log', 'PROPOSE_FAST_REJECT'],
 ] as const)
-  test(`what ${what} has no room for waits, and all behind it, until there is room`, (t) => {
-    const { writer, appends, durable, failures, refuse } = writing();
-    refuse(new PhxError(refusal, 'no room', { retryable: true }));
+  test(`keeps batches queued in order until ${cause} accepts them`, (t) => {
+    const { writer, appends, durable, failures, refuse } = createFixture();
+    refuse(new PhxError(refusal, 'no capacity', { retryable: true }));
     writer.add(0, 1, [record(1, 10)]);
     writer.flush();
-    writer.add(0, 2, [record(2, PORTION_BYTES_MAX)]);
+    writer.add(0, 2, [record(2, BATCH_BYTES_MAX)]);
     writer.flush();
     t.deepEqual(failures, []);
     t.is(appends.length, 0);
-    t.is(writer.waiting_bytes, 56 + 40 + PORTION_BYTES_MAX);
+    t.is(writer.waiting_bytes, 56 + 40 + BATCH_BYTES_MAX);
     refuse(null);
     writer.flush();
     t.deepEqual(
@@ -147,16 +147,16 @@ for (const [what, refusal] of [
     t.deepEqual(durable, ['0:1', '0:2']);
   });
 
-test('many small records are split by what they take in the log', (t) => {
-  const { writer, appends } = writing();
-  const count = PORTION_BYTES_MAX / 48 + 1;
+test('counts record headers towards the batch size', (t) => {
+  const { writer, appends } = createFixture();
+  const count = BATCH_BYTES_MAX / 48 + 1;
   for (let append = 1; append <= count; append += 1) writer.add(0, append, [record(append, 8)]);
   writer.flush();
   t.is(appends.length, 2);
 });
 
-test('after close nothing is reported', (t) => {
-  const { writer, appends, durable, failures } = writing();
+test('reports nothing after close', (t) => {
+  const { writer, appends, durable, failures } = createFixture();
   writer.add(0, 1, [record(1, 10)]);
   writer.flush();
   writer.close();

@@ -43,12 +43,12 @@ function entry(instance: number, chosen_through: number, ballot = 257): LogWrite
   };
 }
 
-/** What was replayed, in order, and what the core starts with. */
+/** Restores the group. Returns the replay's calls in order, the core's initial state and the gap. */
 async function restored(engine: LogEngine): Promise<{ replayed: string[]; state: Restored; gap: Gap | null }> {
   const replayed: string[] = [];
   const { core, gap } = await restoreGroup(engine, new CheckpointStore(engine), GROUP, INITIAL_GROUP_STATE, {
     restore: (snapshot, retention) => void replayed.push(`${text(snapshot)}, ${text(retention)}`),
-    reindex: (instance, value) => void replayed.push(`again ${instance} ${text(value)}`),
+    reindex: (instance, value) => void replayed.push(`reindex ${instance} ${text(value)}`),
     restored: () => void replayed.push('restored'),
     apply: (instance, value) => void replayed.push(`${instance} ${text(value)}`),
   });
@@ -74,7 +74,7 @@ function checkpoint(changes: Partial<NewCheckpoint> = {}): NewCheckpoint {
   };
 }
 
-test('an empty log restores to nothing', async (t) => {
+test('an empty log restores the initial state', async (t) => {
   const { replayed, state, gap } = await restored(await log(t));
   t.deepEqual(replayed, []);
   t.is(gap, null);
@@ -89,7 +89,7 @@ test('an empty log restores to nothing', async (t) => {
   });
 });
 
-test('what is known to be chosen is applied in order, what is above comes back as accepted', async (t) => {
+test('applies the chosen entries in order, and returns later ones as accepted', async (t) => {
   const engine = await log(t);
   await append(engine, { type: 'promise', ballot: ballotFrom(300) }, { type: 'longest_grant', lease_ms: 399.5 });
   await append(engine, entry(2, 0), entry(1, 0), entry(4, 2), entry(3, 2));
@@ -107,7 +107,7 @@ test('what is known to be chosen is applied in order, what is above comes back a
   );
 });
 
-test('of two values for an instance the later written one counts', async (t) => {
+test('the last record written for an instance or a promise wins', async (t) => {
   const engine = await log(t);
   await append(engine, entry(1, 0, 257));
   await append(engine, entry(1, 0, 514));
@@ -120,22 +120,22 @@ test('of two values for an instance the later written one counts', async (t) => 
   t.is(state.promised, ballotFrom(514));
 });
 
-test('a log in which a chosen value is missing is refused', async (t) => {
+test('rejects a log that lacks a chosen entry', async (t) => {
   const engine = await log(t);
   await append(engine, entry(1, 0), entry(3, 2));
   const error = await t.throwsAsync(restored(engine), { code: 'LOG_CORRUPT' });
   t.regex(error.message, /group 3: chosen instance 2 is missing/);
 });
 
-test('behind a checkpoint only what it needs is read again', async (t) => {
+test('reindexes only the entries that the checkpoint needs', async (t) => {
   const engine = await log(t);
   await append(engine, entry(1, 0), entry(2, 0), entry(3, 1), entry(4, 3), entry(5, 4));
   await new CheckpointStore(engine).write(GROUP, checkpoint());
   const { replayed, state } = await restored(engine);
   t.deepEqual(replayed, [
     'state, retention',
-    'again 2 value 2 of 257',
-    'again 3 value 3 of 257',
+    'reindex 2 value 2 of 257',
+    'reindex 3 value 3 of 257',
     'restored',
     '4 value 4 of 257',
   ]);
@@ -147,7 +147,7 @@ test('behind a checkpoint only what it needs is read again', async (t) => {
   t.deepEqual(engine.bounds(GROUP), { first: 2, last: 5 });
 });
 
-test('a checkpoint says what is chosen where no entry does', async (t) => {
+test('takes the commit index from the checkpoint if no entry records it', async (t) => {
   const engine = await log(t);
   await append(engine, entry(1, 0), entry(2, 0), entry(3, 0));
   await new CheckpointStore(engine).write(GROUP, checkpoint({ first_needed: 4, first_retained: 4 }));
@@ -157,19 +157,19 @@ test('a checkpoint says what is chosen where no entry does', async (t) => {
   t.is(engine.bounds(GROUP), null);
 });
 
-test('entries that a checkpoint needs and that are missing are a reason to refuse', async (t) => {
+test('rejects a log that lacks an entry that its own checkpoint needs', async (t) => {
   const engine = await log(t);
   await append(engine, entry(1, 0), entry(3, 0));
   await new CheckpointStore(engine).write(GROUP, checkpoint());
   const error = await t.throwsAsync(restored(engine), { code: 'LOG_CORRUPT' });
-  t.regex(error.message, /group 3: instance 2 is missing, which the checkpoint needs/);
+  t.regex(error.message, /group 3: the checkpoint needs instance 2, which is missing/);
 });
 
-test('behind the checkpoint of a peer only entries that say that they are chosen count', async (t) => {
+test("below a peer's checkpoint, trusts only entries that are marked as chosen", async (t) => {
   const engine = await log(t);
   await append(engine, entry(1, 0), entry(2, 0), entry(3, 0));
   await new CheckpointStore(engine).write(GROUP, checkpoint({ first_retained: 1, own_through: 1 }));
-  // Entry 2 is of an old ballot: another value may have been chosen.
+  // Entry 2 has an old ballot, so another value may have been chosen.
   const before = await restored(engine);
   t.deepEqual(before.replayed, ['state, retention']);
   t.deepEqual(before.gap, { from: 2, through: 3 });
@@ -178,11 +178,11 @@ test('behind the checkpoint of a peer only entries that say that they are chosen
   await append(engine, entry(3, 3, 514), entry(4, 3));
   const after = await restored(engine);
   t.is(after.gap, null);
-  t.deepEqual(after.replayed, ['state, retention', 'again 2 value 2 of 514', 'again 3 value 3 of 514', 'restored']);
+  t.deepEqual(after.replayed, ['state, retention', 'reindex 2 value 2 of 514', 'reindex 3 value 3 of 514', 'restored']);
   t.is(after.state.chosen_through, 3);
 });
 
-test('bytes too short for an entry are refused', (t) => {
+test('rejects an entry record that is too short', (t) => {
   t.throws(() => entryOf(1, new Uint8Array(15)), { code: 'LOG_CORRUPT' });
   t.is(entryOf(1, new Uint8Array(16)).value.length, 0);
 });

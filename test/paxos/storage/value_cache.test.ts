@@ -2,17 +2,17 @@ import test from 'ava';
 import { VALUE_OVERHEAD_BYTES, ValueCache } from '../../../src/ts/paxos/storage/value_cache.js';
 
 const VALUE_BYTES = 100;
-/** What one value of the tests takes. */
-const TAKEN_BYTES = VALUE_BYTES + VALUE_OVERHEAD_BYTES;
+/** The size that the cache charges for one test value. */
+const CHARGED_BYTES = VALUE_BYTES + VALUE_OVERHEAD_BYTES;
 
 function value(): Uint8Array {
   return new Uint8Array(VALUE_BYTES);
 }
 
-test('the oldest values leave when the bytes are used up', (t) => {
-  const cache = new ValueCache(3.5 * TAKEN_BYTES);
+test('evicts the oldest values when the cache is full', (t) => {
+  const cache = new ValueCache(3.5 * CHARGED_BYTES);
   for (let instance = 1; instance <= 5; instance += 1) cache.put(instance % 2, instance, value());
-  t.is(cache.bytes, 3 * TAKEN_BYTES);
+  t.is(cache.bytes, 3 * CHARGED_BYTES);
   t.is(cache.get(1, 1), null);
   t.is(cache.get(0, 2), null);
   t.is(cache.get(1, 3)?.length, VALUE_BYTES);
@@ -27,17 +27,17 @@ test('a value larger than the whole cache is not kept', (t) => {
   t.is(cache.get(0, 1), null);
 });
 
-test('tiny values count for what they really take', (t) => {
+test('charges the per-value overhead for tiny values', (t) => {
   const cache = new ValueCache(10 * VALUE_OVERHEAD_BYTES);
   for (let instance = 1; instance <= 100; instance += 1) cache.put(0, instance, new Uint8Array(1));
   t.is(cache.get(0, 91), null);
   t.is(cache.get(0, 100)?.length, 1);
 });
 
-test('many values pass through without leaving anything behind', (t) => {
-  const cache = new ValueCache(10 * TAKEN_BYTES);
+test('keeps an exact size and only the newest values after many evictions', (t) => {
+  const cache = new ValueCache(10 * CHARGED_BYTES);
   for (let instance = 1; instance <= 10_000; instance += 1) cache.put(0, instance, value());
-  t.is(cache.bytes, 10 * TAKEN_BYTES);
+  t.is(cache.bytes, 10 * CHARGED_BYTES);
   t.is(cache.get(0, 9_991)?.length, VALUE_BYTES);
   t.is(cache.get(0, 9_990), null);
 });
@@ -56,7 +56,7 @@ function fill(valueAt: (instance: number) => Uint8Array): { kept: number; pinned
 
 test('small values do not keep their pool slabs alive', (t) => {
   const { kept, pinned_bytes } = fill(() => new Uint8Array(new ArrayBuffer(64 * 1024), 8, VALUE_BYTES));
-  t.is(kept, Math.floor(CACHE_BYTES / TAKEN_BYTES));
+  t.is(kept, Math.floor(CACHE_BYTES / CHARGED_BYTES));
   t.is(pinned_bytes, kept * VALUE_BYTES);
 });
 

@@ -1,6 +1,6 @@
 /**
- * Decides when a group gets a new checkpoint and how much of its log stays, and makes them, one group after the other. What
- * the state machine no longer needs is kept for a while all the same: replicas that lag behind catch up from it.
+ * This folder writes and reads a replica's own checkpoints, which let it truncate its log and restart quickly. This
+ * file holds the policy, store.ts the I/O, and format.ts the layout (docs/internals/checkpoints.md).
  */
 import { assert, PhxError } from '../../errors.js';
 import type { LogEngine } from '../../wal/engine.js';
@@ -10,17 +10,18 @@ import type { StateMachine } from '../replicated_log.js';
 import { encodeConfigurations } from './members_format.js';
 import type { CheckpointStore } from './store.js';
 
-/** When checkpoints are made and what they keep. All numbers are for each group. */
+/** The checkpoint policy. Every limit applies per group. */
 export interface CheckpointOptions {
-  /** A checkpoint is worth its writing after so many instances or bytes of values since the last one. */
+  /** A checkpoint is worth writing after this many instances, or `bytes_min` bytes of values, since the last one. */
   readonly instances_min: number;
   readonly bytes_min: number;
-  /** Log entries that stay though nobody needs them, for replicas that lag behind: at most so many, */
+  /** Maximum number of entries retained only for lagging replicas. */
   readonly held_instances_max: number;
-  /** and not much more than so many bytes. */
+  /** Approximate maximum size of the entries retained only for lagging replicas. */
   readonly held_bytes_max: number;
 }
 
+/** The checkpoint policy that applies unless the configuration overrides it. */
 export const DEFAULT_CHECKPOINT_OPTIONS: CheckpointOptions = {
   instances_min: 1_000,
   bytes_min: 8 * 1024 * 1024,
@@ -28,53 +29,57 @@ export const DEFAULT_CHECKPOINT_OPTIONS: CheckpointOptions = {
   held_bytes_max: 64 * 1024 * 1024,
 };
 
-/** The group as its node knows it, at the moment of the call. */
+/** The part of a group's current state that a checkpoint records. */
 export interface CheckpointedGroup {
   readonly applied_through: number;
-  /** Checksum chain of the values up to there. */
+  /** Checksum chain of the values up to `applied_through`. */
   readonly chain: number;
-  /** What the core needs to know of the members. */
   readonly configurations: readonly Configuration[];
 }
 
-export interface CheckpointerParts {
+/** Dependencies of a `Checkpointer`. */
+export interface CheckpointerDependencies {
   readonly log: LogEngine;
   readonly store: CheckpointStore;
   readonly stateMachine: StateMachine;
   readonly groups: number;
   readonly options: CheckpointOptions;
   readonly group: (group: number) => CheckpointedGroup;
-  /** Whether the group waits for a state from elsewhere: what the state machine holds is no checkpoint's then. */
+  /** Whether a group is suspended. Its state machine is then out of date and must not be checkpointed. */
   readonly isSuspended: (group: number) => boolean;
 }
 
-/** How far the values of a group had come, in bytes since the start of the process. */
-interface Mark {
+/** The total size of the values that this process applied to a group before `instance`. */
+interface Sample {
   readonly instance: number;
   readonly bytes: number;
 }
 
-/** Share of what the log keeps of a group that a checkpoint has to make needless. */
+/** A checkpoint must make at least this fraction of the group's retained entries obsolete. */
 const GAIN_MIN = 1 / 8;
-/** Marks are apart by this share of the held bytes, at least by that many bytes. */
-const MARKS_PER_HELD_BYTES = 8;
-const MARK_STEP_BYTES_MIN = 1024 * 1024;
+/** Samples are `held_bytes_max / SAMPLES_PER_HELD_BYTES` apart, but at least `SAMPLE_STEP_BYTES_MIN`. */
+const SAMPLES_PER_HELD_BYTES = 8;
+const SAMPLE_STEP_BYTES_MIN = 1024 * 1024;
 
+/**
+ * Decides when each group needs a checkpoint and how much of its log to retain, and writes the checkpoints one group at
+ * a time. It retains some entries that the state machine has released, so that lagging replicas can catch up.
+ */
 export class Checkpointer {
-  readonly #parts: CheckpointerParts;
+  readonly #deps: CheckpointerDependencies;
   readonly #progress: GroupProgress[];
-  /** Groups that need a new checkpoint whatever it gains. */
+  /** Groups that need a new checkpoint even if it frees nothing. */
   readonly #forced = new Set<number>();
   #running: Promise<number> | null = null;
   #closed = false;
 
-  constructor(parts: CheckpointerParts) {
-    this.#parts = parts;
-    const step_bytes = Math.max(MARK_STEP_BYTES_MIN, parts.options.held_bytes_max / MARKS_PER_HELD_BYTES);
-    this.#progress = Array.from({ length: parts.groups }, () => new GroupProgress(step_bytes));
+  constructor(deps: CheckpointerDependencies) {
+    this.#deps = deps;
+    const step_bytes = Math.max(SAMPLE_STEP_BYTES_MIN, deps.options.held_bytes_max / SAMPLES_PER_HELD_BYTES);
+    this.#progress = Array.from({ length: deps.groups }, () => new GroupProgress(step_bytes));
   }
 
-  /** An instance was applied whose value has so many bytes. */
+  /** Records the size of an applied value. */
   applied(group: number, instance: number, value_bytes: number): void {
     this.#progressOf(group).add(instance, value_bytes);
   }
@@ -85,8 +90,8 @@ export class Checkpointer {
   }
 
   /**
-   * Makes the checkpoints that are due; resolves to how many those were. While it runs a further call joins it. Rejects with
-   * what the log fails with; a disk without room is no failure, the next call tries again.
+   * Writes the checkpoints that are due and resolves to their number. Concurrent calls share one run. Rejects if the
+   * log fails. A full disk is not a failure: the next call tries again.
    */
   run(): Promise<number> {
     this.#running ??= this.#runAll().finally(() => {
@@ -95,66 +100,66 @@ export class Checkpointer {
     return this.#running;
   }
 
-  /** No checkpoint is begun any more. The one being written is not waited for: the disk may have no room for it. */
+  /** Starts no more checkpoints. Does not wait for the one in progress, which a full disk could block forever. */
   close(): void {
     this.#closed = true;
   }
 
   async #runAll(): Promise<number> {
-    let made = 0;
-    for (let group = 0; group < this.#parts.groups && !this.#closed; group += 1) {
+    let written = 0;
+    for (let group = 0; group < this.#deps.groups && !this.#closed; group += 1) {
       if (!this.#isDue(group)) continue;
       try {
-        await this.#make(group);
+        await this.#write(group);
         this.#forced.delete(group);
-        made += 1;
+        written += 1;
       } catch (error) {
-        if (!isLackOfRoom(error)) throw error;
+        if (!isOutOfCapacity(error)) throw error;
       }
     }
-    return made;
+    return written;
   }
 
   #isDue(group: number): boolean {
-    const { options, store, stateMachine, log } = this.#parts;
-    if (this.#parts.isSuspended(group)) return false;
+    const { options, store, stateMachine, log } = this.#deps;
+    if (this.#deps.isSuspended(group)) return false;
     if (this.#forced.has(group)) return true;
-    const { applied_through } = this.#parts.group(group);
+    const { applied_through } = this.#deps.group(group);
     const last = store.record(group);
     const first_needed = Math.min(stateMachine.firstNeeded(group), applied_through + 1);
-    // Without a need to read less, or to keep less, a checkpoint changes nothing.
+    // A checkpoint helps only if it shortens the reindexing at startup or allows truncation.
     const retained = last?.first_retained ?? 1;
-    const needless = first_needed - (last?.first_needed ?? 1);
+    const obsolete = first_needed - (last?.first_needed ?? 1);
     const released = this.#firstRetained(group, first_needed) - retained;
     const instances = applied_through - (last?.instance ?? 0);
-    const worth = instances >= options.instances_min || this.#progressOf(group).bytes >= options.bytes_min;
-    const gained = Math.max(needless, released);
+    const has_grown = instances >= options.instances_min || this.#progressOf(group).bytes >= options.bytes_min;
+    const gained = Math.max(obsolete, released);
     if (gained <= 0 || instances === 0) return false;
-    // One that would let go of next to nothing comes too early: then the next one, which frees more, has to wait.
-    const enough = gained >= (applied_through + 1 - retained) * GAIN_MIN;
-    return log.low_on_space || (worth && enough);
+    // A checkpoint that frees almost nothing would delay the next one, which frees more.
+    const frees_enough = gained >= (applied_through + 1 - retained) * GAIN_MIN;
+    return log.low_on_space || (has_grown && frees_enough);
   }
 
-  async #make(group: number): Promise<void> {
-    const { store, stateMachine } = this.#parts;
-    // All of this in one step: the state, what it retains and the instance belong together.
-    const { applied_through: instance, chain, configurations } = this.#parts.group(group);
+  async #write(group: number): Promise<void> {
+    const { store, stateMachine } = this.#deps;
+    // Capture these synchronously, so that the snapshot, the retention state and the instance match.
+    const { applied_through: instance, chain, configurations } = this.#deps.group(group);
     const first_needed = Math.min(stateMachine.firstNeeded(group), instance + 1);
     const first_retained = this.#firstRetained(group, first_needed);
     const snapshot = stateMachine.snapshot(group);
     const retention = stateMachine.retention(group);
     this.#progressOf(group).bytes = 0;
     const state = await snapshot;
-    const place = { instance, chain, first_needed, first_retained, own_through: instance };
-    await store.write(group, { configurations: encodeConfigurations(configurations), state, retention, ...place });
+    const position = { instance, chain, first_needed, first_retained, own_through: instance };
+    await store.write(group, { configurations: encodeConfigurations(configurations), state, retention, ...position });
     paxos_events.checkpoint.publish({ group, instance });
   }
 
-  /** Lowest instance to keep: what is held for others is held only while there is room. */
+  /** The lowest instance to retain. When disk space is low, nothing is retained for lagging replicas. */
   #firstRetained(group: number, first_needed: number): number {
-    const { options, store, log } = this.#parts;
+    const { options, store, log } = this.#deps;
     if (log.low_on_space) return first_needed;
-    const { applied_through } = this.#parts.group(group);
+    const { applied_through } = this.#deps.group(group);
     const held = Math.max(
       applied_through + 1 - options.held_instances_max,
       this.#progressOf(group).heldFrom(options.held_bytes_max),
@@ -170,12 +175,12 @@ export class Checkpointer {
   }
 }
 
-/** Counts the bytes of a group's values and remembers where some of them lay. */
+/** Counts the bytes applied to a group, and samples the running total to map byte counts to instances. */
 class GroupProgress {
-  /** Since the last checkpoint. */
+  /** Bytes applied since the last checkpoint. */
   bytes = 0;
   readonly #step_bytes: number;
-  readonly #marks: Mark[] = [];
+  readonly #samples: Sample[] = [];
   #total_bytes = 0;
 
   constructor(step_bytes: number) {
@@ -183,26 +188,28 @@ class GroupProgress {
   }
 
   add(instance: number, value_bytes: number): void {
-    const last = this.#marks.at(-1);
+    const last = this.#samples.at(-1);
     if (last === undefined || this.#total_bytes - last.bytes >= this.#step_bytes) {
-      this.#marks.push({ instance, bytes: this.#total_bytes });
+      this.#samples.push({ instance, bytes: this.#total_bytes });
     }
     this.bytes += value_bytes;
     this.#total_bytes += value_bytes;
   }
 
   /**
-   * The lowest instance to keep so that about `bytes_max` bytes stay; 1 if not so many came since the start. What was there
-   * before the start counts as nothing, so up to twice as much stays for a while after it.
+   * The lowest instance to retain so that about `bytes_max` bytes remain, or 1 if this process has applied less.
+   * Entries from before the process started are not counted, so up to twice as much remains for a while after a
+   * restart.
    */
   heldFrom(bytes_max: number): number {
-    while (this.#marks.length > 1 && this.#total_bytes - (this.#marks[1]?.bytes ?? 0) >= bytes_max) this.#marks.shift();
-    const [oldest] = this.#marks;
+    while (this.#samples.length > 1 && this.#total_bytes - (this.#samples[1]?.bytes ?? 0) >= bytes_max)
+      this.#samples.shift();
+    const [oldest] = this.#samples;
     if (oldest === undefined || this.#total_bytes - oldest.bytes < bytes_max) return 1;
     return oldest.instance;
   }
 }
 
-function isLackOfRoom(error: unknown): boolean {
+function isOutOfCapacity(error: unknown): boolean {
   return error instanceof PhxError && (error.code === 'LOG_FULL' || error.code === 'PROPOSE_FAST_REJECT');
 }

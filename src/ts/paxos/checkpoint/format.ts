@@ -1,69 +1,69 @@
 /**
- * What a checkpoint of a group is, and the bytes of its record (docs/on-disk-format.md, "Checkpoints"). The payload lies in
- * the log as chunks, which are entries of a shadow group; the record, a state record of the group itself, names them and
- * makes them valid. Whoever holds the payload can put the state machine where it stood after `instance`.
+ * The on-disk format of a checkpoint (docs/on-disk-format.md). Its payload restores the state machine to the state
+ * after `instance`. The payload is stored in chunks, as log entries of a separate "shadow" group. A state record of the
+ * group itself points to the chunks, and writing that record commits the checkpoint.
  */
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { assert, PhxError } from '../../errors.js';
 import { crc32 } from '../../wal/format/checksum.js';
 
-/** Slot of the state record that makes a checkpoint valid. */
+/** Slot of the state record that commits a checkpoint. */
 export const SLOT_CHECKPOINT = 2;
 /** Bytes of one chunk; only the last one is shorter. */
 export const CHUNK_BYTES = 1024 * 1024;
-/** Bytes of a whole payload: it is held in memory when it is read. */
+/** Maximum size of a payload, which has to fit into memory. */
 export const CHECKPOINT_BYTES_MAX = 256 * 1024 * 1024;
-/** Groups of the protocol lie below, their shadow groups above. */
+/** The first shadow group number. Paxos groups have lower numbers. */
 export const SHADOW_GROUP_FIRST = 2 ** 31;
 
-/** Bytes that are summed before others get their turn. */
+/** Bytes checksummed before yielding to the event loop. */
 const TURN_BYTES = 1024 * 1024;
 const VERSION = 1;
 const RECORD_BYTES = 88;
 const CHECKSUM_AT = RECORD_BYTES - 4;
 
-/** What identifies a checkpoint among those of a group, on all replicas. */
+/** Identifies a checkpoint of a group across replicas. */
 export interface CheckpointId {
   readonly instance: number;
   /** CRC-32 of the payload. */
   readonly checksum: number;
 }
 
-/** What a checkpoint says besides its payload, wherever it lies. */
+/** The metadata of a checkpoint that travels with its payload to other replicas. */
 export interface CheckpointHead extends CheckpointId {
   /** The checksum chain of the values up to `instance`. */
   readonly chain: number;
-  /** The instances from here to `instance` are read again to index what they hold; `instance` + 1 if there are none. */
+  /** A restore reindexes the entries from here through `instance`. Equals `instance` + 1 if it needs none. */
   readonly first_needed: number;
-  /** The payload is these three sections, one after the other. */
+  /** Sizes of the payload's three sections, in order. */
   readonly configurations_bytes: number;
   readonly state_bytes: number;
   readonly retention_bytes: number;
-  /** CRC-32 of the state alone: equal on all replicas that make a checkpoint at this instance. */
+  /** CRC-32 of the state section. It is equal on all replicas that write a checkpoint at this instance. */
   readonly state_checksum: number;
 }
 
-/** A checkpoint as its record describes it. */
+/** The metadata of a locally stored checkpoint. */
 export interface CheckpointRecord extends CheckpointHead {
-  /** Entries of the group below are not needed, and may be gone. At most `first_needed`. */
+  /** Entries below this instance may be truncated. At most `first_needed`. */
   readonly first_retained: number;
   /**
-   * Entries up to here were applied by this replica before it had the checkpoint. Those above, up to `instance`, may be of
-   * old ballots and never chosen, where the checkpoint came from a peer: they count only if they say that they are chosen.
+   * The last instance that this replica applied itself. If the checkpoint came from a peer, later local entries up to
+   * `instance` may hold values that were never chosen. They are trusted only if they are marked as chosen.
    */
   readonly own_through: number;
-  /** Numbers of the chunks, `last_chunk` included. They rise over the life of the log and are never used twice. */
+  /** Inclusive range of chunk numbers. Chunk numbers increase over the life of the log and are never reused. */
   readonly first_chunk: number;
   readonly last_chunk: number;
 }
 
 /** The sections of a payload. */
 export interface CheckpointPayload {
-  /** What the protocol core needs to know of the members; opaque here. */
+  /** The group's membership, encoded by members_format.ts. */
   readonly configurations: Uint8Array;
-  /** The replicated state. */
+  /** The output of `StateMachine.snapshot`. */
   readonly state: Uint8Array;
-  /** What the replica that wrote it retains; it depends on configuration. */
+  /** The output of `StateMachine.retention`, which depends on the writing replica's configuration. */
   readonly retention: Uint8Array;
 }
 
@@ -73,49 +73,50 @@ export function shadowGroupOf(group: number): number {
   return group + SHADOW_GROUP_FIRST;
 }
 
+/** Total size of a checkpoint's payload. */
 export function payloadBytes(head: CheckpointHead): number {
   return head.configurations_bytes + head.state_bytes + head.retention_bytes;
 }
 
-/** CRC-32 of parts that follow each other; about a millisecond of each turn of the event loop goes into it. */
+/** CRC-32 of the concatenated parts. Yields to the event loop about once per millisecond of work. */
 export async function checksumOf(parts: readonly Uint8Array[]): Promise<number> {
   let checksum = 0;
-  let left = TURN_BYTES;
+  let budget = TURN_BYTES;
   for (const part of parts) {
     for (let at = 0; at < part.length; ) {
-      const slice = part.subarray(at, at + left);
+      const slice = part.subarray(at, at + budget);
       checksum = crc32(slice, checksum);
       at += slice.length;
-      left -= slice.length;
-      if (left > 0) continue;
+      budget -= slice.length;
+      if (budget > 0) continue;
       await nextTurn();
-      left = TURN_BYTES;
+      budget = TURN_BYTES;
     }
   }
   return checksum;
 }
 
-/** Whether two name the same checkpoint. */
+/** Whether two ids identify the same checkpoint. */
 export function sameCheckpoint(a: CheckpointId, b: CheckpointId): boolean {
   return a.instance === b.instance && a.checksum === b.checksum;
 }
 
 /**
- * Cuts the payload into its sections (views) and verifies both checksums. Rejects with LOG_CORRUPT if the bytes are not
- * those that `head` describes.
+ * Splits a payload into its sections, without copying. Rejects with LOG_CORRUPT unless its size and both checksums
+ * match `head`.
  */
 export async function payloadOf(head: CheckpointHead, bytes: Uint8Array): Promise<CheckpointPayload> {
   const state_at = head.configurations_bytes;
   const retention_at = state_at + head.state_bytes;
   const state = bytes.subarray(state_at, retention_at);
-  const whole = bytes.length === payloadBytes(head) && (await checksumOf([bytes])) === head.checksum;
-  if (!whole || (await checksumOf([state])) !== head.state_checksum) {
+  const is_intact = bytes.length === payloadBytes(head) && (await checksumOf([bytes])) === head.checksum;
+  if (!is_intact || (await checksumOf([state])) !== head.state_checksum) {
     throw new PhxError('LOG_CORRUPT', `the checkpoint of instance ${head.instance} does not match its checksum`);
   }
   return { configurations: bytes.subarray(0, state_at), state, retention: bytes.subarray(retention_at) };
 }
 
-/** The record as bytes. */
+/** Encodes a checkpoint record. */
 export function encodeRecord(record: CheckpointRecord): Uint8Array {
   const bytes = new Uint8Array(RECORD_BYTES);
   const view = new DataView(bytes.buffer);
@@ -134,13 +135,13 @@ export function encodeRecord(record: CheckpointRecord): Uint8Array {
   return bytes;
 }
 
-/** Reads a record. Throws LOG_CORRUPT if it is damaged or contradicts itself, LOG_FORMAT if it is of a newer version. */
+/** Decodes a checkpoint record. Throws LOG_CORRUPT if it is invalid, or LOG_FORMAT if its version is newer. */
 export function decodeRecord(bytes: Uint8Array): CheckpointRecord {
   const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength);
   const version = bytes.length < 2 ? 0 : view.getUint16(0, true);
   if (version > VERSION) {
-    const what = `the record of a checkpoint is of version ${version}: was it written by a newer release?`;
-    throw new PhxError('LOG_FORMAT', what);
+    const problem = `a checkpoint record has the unknown version ${version}: was it written by a newer release?`;
+    throw new PhxError('LOG_FORMAT', problem);
   }
   if (
     version !== VERSION ||
@@ -168,11 +169,11 @@ export function decodeRecord(bytes: Uint8Array): CheckpointRecord {
   const ordered = first_retained <= first_needed && first_needed <= instance + 1 && own_through <= instance;
   const chunks = Math.ceil(payloadBytes(record) / CHUNK_BYTES);
   if (!ordered || payloadBytes(record) > CHECKPOINT_BYTES_MAX || last_chunk - first_chunk + 1 !== chunks) {
-    throw corrupt('contradicts itself');
+    throw corrupt('has inconsistent fields');
   }
   return record;
 }
 
-function corrupt(what: string): PhxError {
-  return new PhxError('LOG_CORRUPT', `the record of a checkpoint ${what}`);
+function corrupt(problem: string): PhxError {
+  return new PhxError('LOG_CORRUPT', `a checkpoint record ${problem}`);
 }

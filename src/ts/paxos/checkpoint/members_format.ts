@@ -1,4 +1,7 @@
-/** The members of a group in its checkpoints: each configuration as u32 members, u32 bytes, then a roster. Little-endian. */
+/**
+ * Encodes a group's configurations for its checkpoints. Each is a u32 member count, a u32 byte length, then the
+ * membership in the format of core/members_codec.ts. Integers are little-endian.
+ */
 import { PhxError } from '../../errors.js';
 import { UNKNOWN_INCARNATION } from '../core/member_ids.js';
 import { type Configuration, initialConfiguration, MEMBERS_DELAY } from '../core/members.js';
@@ -6,12 +9,12 @@ import { decodeMembership, encodeMembership } from '../core/members_codec.js';
 import type { Replica } from '../replicated_log.js';
 
 const HEAD_BYTES = 8;
-/** Of a founder that is not in the configuration any more. */
+/** The address of an initial member that the configuration does not list. */
 const UNKNOWN_ADDRESS = { host: '', paxos_port: 0 };
 
 /**
- * The replicas that founded the cluster are the first members of each group: as many as the founders' list has places, whatever
- * the configuration has now. Where they run is only told, nothing depends on it.
+ * The first configuration of every group: replicas 1 to `count` as voters. `count` is the number of initial members,
+ * which may differ from the number of configured replicas. The addresses are only informational.
  */
 export function initialConfigurationOf(count: number, replicas: readonly Replica[]): Configuration {
   return initialConfiguration(
@@ -23,6 +26,7 @@ export function initialConfigurationOf(count: number, replicas: readonly Replica
   );
 }
 
+/** Encodes configurations as the first section of a checkpoint's payload. */
 export function encodeConfigurations(configurations: readonly Configuration[]): Uint8Array[] {
   return configurations.flatMap(({ chosen_at, next_id, members }) => {
     const roster = encodeMembership({ based_on: chosen_at, next_id, members });
@@ -34,7 +38,7 @@ export function encodeConfigurations(configurations: readonly Configuration[]): 
   });
 }
 
-/** Throws LOG_CORRUPT if the bytes are no list of configurations. */
+/** Decodes the output of `encodeConfigurations`. Throws LOG_CORRUPT if it is malformed or empty. */
 export function decodeConfigurations(bytes: Uint8Array): Configuration[] {
   const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength);
   const configurations: Configuration[] = [];
@@ -53,5 +57,5 @@ export function decodeConfigurations(bytes: Uint8Array): Configuration[] {
 }
 
 function corrupt(): PhxError {
-  return new PhxError('LOG_CORRUPT', 'the members in a checkpoint cannot be read');
+  return new PhxError('LOG_CORRUPT', 'cannot decode the membership in a checkpoint');
 }

@@ -1,8 +1,3 @@
-/**
- * Reads and writes the checkpoints of all groups in the log. The order of writing is the whole crash rule: the chunks are
- * durable before the record that names them, and only then what they replace is truncated. So after a crash either the old
- * record holds, and all that it needs is there, or the new one.
- */
 import { assert, PhxError } from '../../errors.js';
 import { type LogEngine, type LogRecord, RecordKind } from '../../wal/engine.js';
 import {
@@ -19,10 +14,10 @@ import {
   shadowGroupOf,
 } from './format.js';
 
-/** Chunks are read in portions of this size. */
+/** Maximum size of one read of chunks. */
 const READ_BYTES = 4 * 1024 * 1024;
 
-/** A checkpoint to be written. The bytes must not change until it is. */
+/** A checkpoint to write. Its bytes must not change until the write completes. */
 export interface NewCheckpoint {
   readonly instance: number;
   readonly chain: number;
@@ -34,35 +29,40 @@ export interface NewCheckpoint {
   readonly retention: readonly Uint8Array[];
 }
 
-/** A checkpoint and what it holds. */
+/** A checkpoint's record with its payload. */
 export interface Checkpoint {
   readonly record: CheckpointRecord;
   readonly payload: CheckpointPayload;
 }
 
-/** Keeps the chunks of a checkpoint in the log until `release`, even when a newer one is there. */
+/** Keeps a checkpoint's chunks in the log until `release`, even if a newer checkpoint replaces it. */
 export interface CheckpointPin {
   readonly record: CheckpointRecord;
   release(): void;
 }
 
-/** See the head of this file. There is one for a log. */
+/**
+ * Reads and writes the checkpoints of all groups in one log. Use a single store per log.
+ *
+ * Crash safety rests on the order of writes: the chunks become durable, then the record that points to them, and only
+ * then is older data truncated. After a crash, either the old or the new checkpoint is current and complete.
+ */
 export class CheckpointStore {
   readonly #log: LogEngine;
   readonly #records = new Map<number, CheckpointRecord>();
-  /** The highest number given to a chunk, where this process gave one. */
+  /** For each group, the highest chunk number that this process has assigned. */
   readonly #last_chunks = new Map<number, number>();
   readonly #pins = new Map<number, Set<CheckpointPin>>();
-  /** By group: entries from here on stay though the valid checkpoint does not need them. */
+  /** For each group, the first instance that `keep` protects from truncation. */
   readonly #kept = new Map<number, number>();
-  /** Settles when the last checkpoint that was to be written is. */
-  #written: Promise<void> = Promise.resolve();
+  /** The tail of the queue of checkpoint writes. */
+  #write_queue: Promise<void> = Promise.resolve();
 
   constructor(log: LogEngine) {
     this.#log = log;
   }
 
-  /** The valid checkpoint of a group, or null. Throws LOG_CORRUPT if its record is damaged. */
+  /** The record of a group's current checkpoint, or null. Throws LOG_CORRUPT if the record is damaged. */
   record(group: number): CheckpointRecord | null {
     const known = this.#records.get(group);
     if (known !== undefined) return known;
@@ -74,16 +74,16 @@ export class CheckpointStore {
   }
 
   /**
-   * The valid checkpoint of a group with its verified payload, or null. Rejects with LOG_CORRUPT if anything of it is
-   * damaged or missing: what it replaced is gone, so there is no older one to fall back on.
+   * Reads and verifies a group's current checkpoint, or resolves to null. Rejects with LOG_CORRUPT if any part is
+   * damaged or missing: older checkpoints have been truncated, so there is no fallback.
    */
   async read(group: number): Promise<Checkpoint | null> {
     const record = this.record(group);
     if (record === null) return null;
     const bytes = new Uint8Array(payloadBytes(record));
     for (let at = 0; at < bytes.length; ) {
-      const portion = await this.readAt(group, record, at, READ_BYTES);
-      for (const part of portion) {
+      const slices = await this.readAt(group, record, at, READ_BYTES);
+      for (const part of slices) {
         bytes.set(part, at);
         at += part.length;
       }
@@ -92,8 +92,8 @@ export class CheckpointStore {
   }
 
   /**
-   * Bytes of the payload from `offset` on: `bytes_max` of them, or what is left, or what a whole number of chunks gives.
-   * Rejects with LOG_CORRUPT. The checkpoint is the valid one, or pinned.
+   * Reads up to `bytes_max` bytes of a current or pinned checkpoint's payload, from `offset`. The result may end early
+   * at a chunk boundary. Rejects with LOG_CORRUPT.
    */
   async readAt(group: number, record: CheckpointRecord, offset: number, bytes_max: number): Promise<Uint8Array[]> {
     const total = payloadBytes(record);
@@ -117,24 +117,27 @@ export class CheckpointStore {
   }
 
   /**
-   * Writes a checkpoint, chunk after chunk as the disk takes them, and truncates what it replaces. One after the other, those
-   * of all groups; one that is older than the valid one by then is not written. Resolves to the record of the valid one.
-   * Rejects with SIZE_TOO_LARGE, PROPOSE_FAST_REJECT, LOG_FULL or what the log fails with; the old one stays valid then.
+   * Writes a checkpoint, truncates the data that it replaces, and resolves to the current record. Writes of all groups
+   * run one at a time, and a checkpoint older than the current one is skipped. Rejects with SIZE_TOO_LARGE,
+   * PROPOSE_FAST_REJECT, LOG_FULL or another error of the log; the old checkpoint then stays current.
    */
-  write(group: number, made: NewCheckpoint): Promise<CheckpointRecord> {
-    const written = this.#written.then(() => this.#write(group, made));
-    this.#written = written.then(ignore, ignore);
+  write(group: number, checkpoint: NewCheckpoint): Promise<CheckpointRecord> {
+    const written = this.#write_queue.then(() => this.#write(group, checkpoint));
+    this.#write_queue = written.then(ignore, ignore);
     return written;
   }
 
-  async #write(group: number, made: NewCheckpoint): Promise<CheckpointRecord> {
-    const valid = this.record(group);
-    if (valid !== null && valid.instance > made.instance) return valid;
-    const { configurations, state, retention, ...place } = made;
+  async #write(group: number, checkpoint: NewCheckpoint): Promise<CheckpointRecord> {
+    const current = this.record(group);
+    if (current !== null && current.instance > checkpoint.instance) return current;
+    const { configurations, state, retention, ...position } = checkpoint;
     const parts = [...configurations, ...state, ...retention];
     const bytes = sizeOf(parts);
     if (bytes > CHECKPOINT_BYTES_MAX) {
-      throw new PhxError('SIZE_TOO_LARGE', `a checkpoint of ${bytes} bytes exceeds ${CHECKPOINT_BYTES_MAX}`);
+      throw new PhxError(
+        'SIZE_TOO_LARGE',
+        `a checkpoint of ${bytes} bytes exceeds the limit of ${CHECKPOINT_BYTES_MAX}`,
+      );
     }
     const first_chunk = this.#lastChunk(group) + 1;
     const last_chunk = await this.#writeChunks(group, first_chunk, parts);
@@ -146,7 +149,7 @@ export class CheckpointStore {
       retention_bytes: sizeOf(retention),
       state_checksum: await checksumOf(state),
       checksum: await checksumOf(parts),
-      ...place,
+      ...position,
     };
     const body = [encodeRecord(record)];
     await appendDurably(this.#log, [{ kind: RecordKind.state, group, instance: SLOT_CHECKPOINT, body }]);
@@ -155,7 +158,7 @@ export class CheckpointStore {
     return record;
   }
 
-  /** Drops from the log what the valid checkpoint replaces. After a crash that may have come back: call it at the start. */
+  /** Truncates the data that the current checkpoint replaces. Call it at startup too: a crash can undo truncation. */
   truncate(group: number): void {
     const record = this.record(group);
     if (record === null) return;
@@ -165,7 +168,7 @@ export class CheckpointStore {
     this.#log.truncate(shadowGroupOf(group), first_chunk);
   }
 
-  /** Pins the valid checkpoint of a group; null if there is none. */
+  /** Pins a group's current checkpoint. Returns null if the group has none. */
   pin(group: number): CheckpointPin | null {
     const record = this.record(group);
     if (record === null) return null;
@@ -181,13 +184,13 @@ export class CheckpointStore {
     return pin;
   }
 
-  /** Entries from `from` on are fetched for a checkpoint that comes; null: for none any more. */
+  /** Protects the entries from `from` on against truncation while a peer's checkpoint is pending. Null ends that. */
   keep(group: number, from: number | null): void {
     if (from === null) this.#kept.delete(group);
     else this.#kept.set(group, from);
   }
 
-  /** Chunks of a checkpoint that was never finished keep their numbers: in a crash they might come back. */
+  /** The highest chunk number used. Unfinished checkpoints count, because their chunks can reappear after a crash. */
   #lastChunk(group: number): number {
     const found = this.#log.bounds(shadowGroupOf(group))?.last ?? 0;
     return Math.max(found, this.record(group)?.last_chunk ?? 0, this.#last_chunks.get(group) ?? 0);
@@ -198,7 +201,7 @@ export class CheckpointStore {
     let number = first;
     for (const body of chunksOf(parts)) {
       this.#last_chunks.set(group, number);
-      // One after the other: the values of the protocol pass in between.
+      // Append one chunk at a time, so that the protocol's writes can interleave.
       await appendDurably(this.#log, [{ kind: RecordKind.entry, group: shadowGroupOf(group), instance: number, body }]);
       number += 1;
     }
@@ -208,7 +211,7 @@ export class CheckpointStore {
 
 function ignore(): void {}
 
-/** Appends; resolves when it is durable. Rejects with what the log throws or fails with. */
+/** Appends records and resolves once they are durable. Rejects with any error of the log. */
 export function appendDurably(log: LogEngine, records: readonly LogRecord[]): Promise<void> {
   return new Promise((resolve, reject) => {
     log.append(records, (error) => (error === null ? resolve() : reject(error)));
@@ -219,20 +222,20 @@ function sizeOf(parts: readonly Uint8Array[]): number {
   return parts.reduce((sum, part) => sum + part.length, 0);
 }
 
-/** Cuts parts that follow each other into chunks; nothing is copied. */
+/** Splits the concatenated parts into chunks, without copying. */
 function* chunksOf(parts: readonly Uint8Array[]): Generator<Uint8Array[]> {
   let chunk: Uint8Array[] = [];
-  let room = CHUNK_BYTES;
+  let free_bytes = CHUNK_BYTES;
   for (const part of parts) {
     for (let at = 0; at < part.length; ) {
-      const slice = part.subarray(at, at + room);
+      const slice = part.subarray(at, at + free_bytes);
       chunk.push(slice);
       at += slice.length;
-      room -= slice.length;
-      if (room > 0) continue;
+      free_bytes -= slice.length;
+      if (free_bytes > 0) continue;
       yield chunk;
       chunk = [];
-      room = CHUNK_BYTES;
+      free_bytes = CHUNK_BYTES;
     }
   }
   if (chunk.length > 0) yield chunk;

@@ -1,4 +1,4 @@
-/** Notices that the machine slept: a wall clock runs on meanwhile, the monotonic one does not. */
+/** Detects that the machine slept: the wall clock keeps running during sleep, and the monotonic clock does not. */
 import type { Logger } from '../../common/logger.js';
 import type { Runtime } from '../runtime.js';
 
@@ -22,13 +22,13 @@ export class ClockWatch {
     this.#offset_ms = readOffset(clocks);
   }
 
-  /** Whether the clocks have run apart since the last look, by more than the tolerance. */
+  /** Whether the clocks have drifted apart by more than the tolerance since the previous call. */
   jumped(): boolean {
     const offset_ms = readOffset(this.#clocks);
     const jump_ms = Math.abs(offset_ms - this.#offset_ms);
     this.#offset_ms = offset_ms;
     if (jump_ms <= this.#tolerance_ms) return false;
-    this.#logger.warn(`the wall clock jumped by ${Math.round(jump_ms)} ms; leases are renewed before they are used`);
+    this.#logger.warn({ jump_ms: Math.round(jump_ms) }, 'the wall clock jumped; renewing leases before use');
     return true;
   }
 }

@@ -1,48 +1,52 @@
-/** How a group stands at this replica, for metrics and the status page. */
+/** Reports the state of the groups for metrics and `/status`. */
 import type { CheckpointRecord } from '../checkpoint/format.js';
 import type { Group } from '../core/group.js';
 import { replicaNumberOf } from '../core/member_ids.js';
 
+/** The state of one Paxos group on this replica. */
 export interface GroupStatus {
   readonly role: string;
-  /** Place of the replica believed to lead. */
+  /** Replica number of the presumed leader. */
   readonly leader: number | null;
   readonly ballot: number;
   readonly chosen_through: number;
+  /** Number of pending proposals. */
   readonly waiting: number;
-  /** Instance of the newest checkpoint, and the lowest one that the log keeps. */
+  /** Instance of the newest checkpoint. */
   readonly checkpoint: number;
+  /** The lowest instance that the log retains. */
   readonly first_retained: number;
-  /** It takes no part: a state that came is put in place, or damaged entries are fetched. */
+  /** Whether the group is suspended while it installs a checkpoint or fetches damaged entries. */
   readonly stands_still: boolean;
-  /** Entries are fetched for a checkpoint that came; it takes part meanwhile. */
+  /** Whether the group is fetching entries for a received checkpoint. It keeps running meanwhile. */
   readonly fetches: boolean;
-  /** How much longer this replica holds the lease of a master, in milliseconds. */
+  /** Remaining time of this replica's master lease. */
   readonly lease_left_ms: number;
-  /** The length of the lease that this replica asks for when it leads. */
+  /** Lease duration that this replica requests when it leads. */
   readonly lease_ms: number;
-  /** By how much timeouts are extended because the lease is longer than usual. */
+  /** Extra time added to timeouts because the lease is longer than usual. */
   readonly timeout_extension_ms: number;
-  /** The newest members. */
+  /** Members of the newest configuration. */
   readonly members: readonly MemberStatus[];
 }
 
+/** One member of a group. `/status` prints this object as it is, so its keys must not change. */
 export interface MemberStatus {
   readonly id: number;
-  /** Of the replica in the configuration. */
+  /** The member's replica number. */
   readonly place: number;
   readonly role: string;
-  /** Up to where it had applied when it last answered this replica as its leader; null where this one does not lead. */
+  /** The member's last known applied instance. For other members it is null unless this replica leads. */
   readonly applied_through: number | null;
 }
 
-/** What holds for a group without a checkpoint. */
 const NO_CHECKPOINT = { instance: 0, first_retained: 1 } as const;
 
+/** Builds the status of a group from its core, its checkpoint record and its state transfer flags. */
 export function groupStatus(
   core: Group,
   record: CheckpointRecord | null,
-  brought: Pick<GroupStatus, 'stands_still' | 'fetches'>,
+  transfer: Pick<GroupStatus, 'stands_still' | 'fetches'>,
   now_ms: number,
 ): GroupStatus {
   const { self, role, leader } = core;
@@ -56,8 +60,8 @@ export function groupStatus(
     waiting: core.waiting,
     checkpoint: instance,
     first_retained,
-    stands_still: brought.stands_still,
-    fetches: brought.fetches,
+    stands_still: transfer.stands_still,
+    fetches: transfer.fetches,
     lease_left_ms: Math.round(core.leaseLeft(now_ms)),
     lease_ms: core.lease_ms,
     timeout_extension_ms: core.timeout_extension_ms,
@@ -68,4 +72,21 @@ export function groupStatus(
       applied_through: member.id === self ? core.applied_through : role === 'leader' ? core.appliedAt(member.id) : null,
     })),
   };
+}
+
+/**
+ * The shortest of the latest heartbeat round trips to each replica, in milliseconds, by replica number. It covers
+ * only the groups that this replica leads, and omits replicas that have stopped responding.
+ */
+export function roundTrips(groups: readonly Group[]): ReadonlyMap<number, number> {
+  const shortest = new Map<number, number>();
+  for (const group of groups) {
+    if (group.role !== 'leader') continue;
+    for (const { id } of group.configurations.at(-1)?.members ?? []) {
+      const round_trip_ms = group.roundTrip(id);
+      if (round_trip_ms === null || !group.isResponsive(id)) continue;
+      shortest.set(replicaNumberOf(id), Math.min(round_trip_ms, shortest.get(replicaNumberOf(id)) ?? round_trip_ms));
+    }
+  }
+  return shortest;
 }

@@ -1,4 +1,3 @@
-/** Hands the leadership of groups over to other replicas, and knows who waits for that. */
 import type { Ballot } from '../core/ballot.js';
 import type { Group } from '../core/group.js';
 import { replicaNumberOf } from '../core/member_ids.js';
@@ -6,27 +5,27 @@ import type { CoreOptions } from '../core/types.js';
 import { paxos_events } from '../events.js';
 import type { Runtime } from '../runtime.js';
 
-/** Somebody else leads; this replica was elected once more; it was refused, or the time is over. */
-type HandOverOutcome = 'done' | 'back' | 'failed';
+/** `done`: another replica leads. `reelected`: this replica was elected again. `failed`: refused or timed out. */
+type TransferOutcome = 'done' | 'reelected' | 'failed';
 
-/** How often a replica that stops tries to hand a group over. */
-const TRIES_MAX = 3;
+/** Number of rounds in which `transferAll` tries to transfer the remaining groups. */
+const ATTEMPTS_MAX = 3;
 
-interface Waiting {
-  /** The highest ballot that this replica had heard of when it led. */
+interface PendingTransfer {
+  /** The highest ballot known to this replica when the transfer began. */
   readonly ballot: Ballot;
-  readonly settle: (outcome: HandOverOutcome) => void;
+  readonly settle: (outcome: TransferOutcome) => void;
 }
 
-/** A voter that could lead a group in place of this replica, as far as this one knows. */
+/** A voter that could take over the leadership of a group. */
 export interface Successor {
   readonly replica: number;
-  /** Whether it answers, and has applied nearly everything: a hand-over to it takes some round trips. */
+  /** Whether the voter is responsive and nearly caught up, so that a transfer takes only a few round trips. */
   readonly is_eligible: boolean;
 }
 
-/** What is asked of a group. */
-export type LedGroup = Pick<
+/** The part of a group's core that leadership transfers read. */
+export type GroupView = Pick<
   Group,
   | 'self'
   | 'role'
@@ -39,124 +38,125 @@ export type LedGroup = Pick<
   | 'appliedAt'
 >;
 
-export interface HandOverParts {
-  readonly groups: readonly LedGroup[];
+/** Dependencies of `LeaderTransfers`. */
+export interface LeaderTransfersOptions {
+  readonly groups: readonly GroupView[];
   readonly core: Pick<CoreOptions, 'candidate_lag_max'>;
   readonly runtime: Pick<Runtime, 'after'>;
-  /** Whether the replica at a place is connected. */
   readonly isConnected: (replica: number) => boolean;
-  /** Asks a group to hand over to a member, or to the one that is best caught up; false if it cannot be asked now. */
-  readonly ask: (group: number, to: number | null) => boolean;
+  /** Starts a transfer to member `to`, or to the most caught-up voter if null. Returns false if it cannot start. */
+  readonly requestTransfer: (group: number, to: number | null) => boolean;
 }
 
+/** Transfers the leadership of groups to other replicas, and tracks each transfer until it ends. */
 export class LeaderTransfers {
-  readonly #parts: HandOverParts;
-  readonly #waiting = new Map<number, Waiting>();
+  readonly #options: LeaderTransfersOptions;
+  readonly #pending = new Map<number, PendingTransfer>();
 
-  constructor(parts: HandOverParts) {
-    this.#parts = parts;
+  constructor(options: LeaderTransfersOptions) {
+    this.#options = options;
   }
 
   /**
-   * Hands all groups over that this replica leads, each to the voter that is best caught up. Resolves when these lead, or when
-   * that cannot be had, after TRIES_MAX leases at the latest: to the number of groups that others lead now.
+   * Transfers every group that this replica leads to its most caught-up voter. Resolves to the number of groups
+   * transferred, after at most `ATTEMPTS_MAX` lease durations.
    */
   async transferAll(): Promise<number> {
-    const { groups, runtime } = this.#parts;
-    let handed_over = 0;
-    // What did not come about in time may do so once more: another replica may be the best one now.
-    for (let tries = 0; tries < TRIES_MAX; tries += 1) {
+    const { groups, runtime } = this.#options;
+    let transferred = 0;
+    // Retry transfers that timed out: another replica may be the best candidate by then.
+    for (let attempt = 0; attempt < ATTEMPTS_MAX; attempt += 1) {
       const led = [...groups.entries()].filter(([, group]) => group.role === 'leader');
       if (led.length === 0) break;
       const lease_ms = Math.max(...led.map(([, group]) => group.lease_ms));
-      const stop = runtime.after(lease_ms, () => this.giveUp());
-      const outcomes = await Promise.all(led.map(([group, state]) => this.#away(group, state)));
+      const stop = runtime.after(lease_ms, () => this.cancelAll());
+      const outcomes = await Promise.all(led.map(([group, state]) => this.#transferAway(group, state)));
       stop();
-      handed_over += outcomes.filter((outcome) => outcome === 'done').length;
+      transferred += outcomes.filter((outcome) => outcome === 'done').length;
     }
-    return handed_over;
+    return transferred;
   }
 
   /**
-   * Hands one group over to the replica at a place, or to the voter that is best caught up. Resolves to whether another
-   * replica leads it now.
+   * Transfers one group to the given replica, or to the most caught-up voter if null. Resolves to whether another
+   * replica has become the leader.
    */
   async transfer(group: number, replica: number | null): Promise<boolean> {
-    const { groups, runtime } = this.#parts;
+    const { groups, runtime } = this.#options;
     const state = groups[group];
     if (state?.role !== 'leader') return false;
     const to = replica === null ? null : votersOf(state).find((id) => replicaNumberOf(id) === replica);
     if (to === undefined) return false;
-    // The core gives up by itself what does not come about; after that it takes an election.
+    // Allow time for the core's own transfer timeout and for an election after it.
     const stop = runtime.after(2 * state.lease_ms, () => this.#settle(group, 'failed'));
-    const outcome = await this.#try(group, state, to);
+    const outcome = await this.#attempt(group, state, to);
     stop();
     return outcome === 'done';
   }
 
-  /** Who could lead a group in place of this replica; empty where it does not lead. */
+  /** The other voters of a group. Empty unless this replica leads it. */
   successors(group: number): Successor[] {
-    const { groups, core, isConnected } = this.#parts;
+    const { groups, core, isConnected } = this.#options;
     const state = groups[group];
     if (state?.role !== 'leader') return [];
-    // Whoever answers no heartbeats is down, or too busy to lead; who has just gone is not connected.
-    const isFit = (id: number): boolean =>
+    // A voter that misses heartbeats is down or too busy to lead. The connection check notices a recent exit sooner.
+    const isEligible = (id: number): boolean =>
       isConnected(replicaNumberOf(id)) &&
       state.isResponsive(id) &&
       state.appliedAt(id) + core.candidate_lag_max >= state.applied_through;
     const others = votersOf(state).filter((id) => id !== state.self);
-    return others.map((id) => ({ replica: replicaNumberOf(id), is_eligible: isFit(id) }));
+    return others.map((id) => ({ replica: replicaNumberOf(id), is_eligible: isEligible(id) }));
   }
 
-  async #away(group: number, state: LedGroup): Promise<HandOverOutcome> {
-    let outcome: HandOverOutcome = 'back';
-    while (outcome === 'back') outcome = await this.#try(group, state, null);
+  async #transferAway(group: number, state: GroupView): Promise<TransferOutcome> {
+    let outcome: TransferOutcome = 'reelected';
+    while (outcome === 'reelected') outcome = await this.#attempt(group, state, null);
     return outcome;
   }
 
-  async #try(group: number, state: LedGroup, to: number | null): Promise<HandOverOutcome> {
+  async #attempt(group: number, state: GroupView, to: number | null): Promise<TransferOutcome> {
     const settled = this.#begin(group, state);
-    if (!this.#parts.ask(group, to)) this.#settle(group, 'failed');
+    if (!this.#options.requestTransfer(group, to)) this.#settle(group, 'failed');
     return settled;
   }
 
-  /** Waits for what becomes of a group that this replica leads, and is about to hand over. */
-  #begin(group: number, core: LedGroup): Promise<HandOverOutcome> {
+  /** Registers a transfer and resolves to its outcome. An earlier transfer of the same group fails. */
+  #begin(group: number, core: GroupView): Promise<TransferOutcome> {
     this.#settle(group, 'failed');
     return new Promise((settle) => {
-      this.#waiting.set(group, { ballot: core.highest_ballot, settle });
+      this.#pending.set(group, { ballot: core.highest_ballot, settle });
     });
   }
 
-  /** The group refused. */
-  refused(group: number): void {
+  /** Fails the pending transfer of a group because its core refused it. */
+  onRefused(group: number): void {
     this.#settle(group, 'failed');
   }
 
-  /** Looks how a group stands now: whether a new leader has spoken. */
-  look(group: number, core: LedGroup): void {
-    const waiting = this.#waiting.get(group);
-    if (waiting === undefined || core.highest_ballot <= waiting.ballot) return;
-    if (core.role === 'leader') this.#settle(group, 'back');
+  /** Called after each step of a core. Completes the group's pending transfer once a new leader is known. */
+  observe(group: number, core: GroupView): void {
+    const pending = this.#pending.get(group);
+    if (pending === undefined || core.highest_ballot <= pending.ballot) return;
+    if (core.role === 'leader') this.#settle(group, 'reelected');
     else if (core.leader !== null && core.leader !== core.self) this.#settle(group, 'done');
   }
 
-  /** Nobody waits any longer. */
-  giveUp(): void {
-    for (const group of [...this.#waiting.keys()]) this.#settle(group, 'failed');
+  /** Fails all pending transfers. */
+  cancelAll(): void {
+    for (const group of [...this.#pending.keys()]) this.#settle(group, 'failed');
   }
 
-  #settle(group: number, outcome: HandOverOutcome): void {
-    const waiting = this.#waiting.get(group);
-    this.#waiting.delete(group);
-    if (waiting === undefined) return;
+  #settle(group: number, outcome: TransferOutcome): void {
+    const pending = this.#pending.get(group);
+    this.#pending.delete(group);
+    if (pending === undefined) return;
     paxos_events.hand_over.publish({ group, done: outcome === 'done' });
-    waiting.settle(outcome);
+    pending.settle(outcome);
   }
 }
 
-/** The voters of the newest members of a group. */
-function votersOf({ configurations }: LedGroup): number[] {
+/** Member ids of the voters in a group's newest configuration. */
+function votersOf({ configurations }: GroupView): number[] {
   const members = configurations.at(-1)?.members ?? [];
   return members.filter(({ role }) => role === 'voter').map(({ id }) => id);
 }

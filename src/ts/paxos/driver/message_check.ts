@@ -5,14 +5,15 @@ import { isAcceptable } from '../core/value.js';
 import { PART_BYTES } from '../state_transfer/messages.js';
 import type { PeerMessage } from '../transport/codec.js';
 
-/** Longest lease that may be asked for, in milliseconds. */
+/** The longest lease that a peer may request. */
 const LEASE_MS_MAX = 3_600_000;
 
 /**
- * What is wrong with a message that no honest peer sends (another's ballot, a value that cannot be applied, times that are
- * none), or null. A replica must neither fail by such a message nor put it on its disk.
+ * Describes the problem with a message that no correct peer would send, or returns null if the message is valid.
+ * Examples are another member's ballot, a malformed value and an invalid time. Such a message must neither crash the
+ * replica nor reach its disk.
  */
-export function problemOf(from: number, message: PeerMessage): string | null {
+export function validateMessage(from: number, message: PeerMessage): string | null {
   switch (message.type) {
     case 'prepare':
     case 'release':
@@ -50,14 +51,14 @@ function valueProblem(value: Uint8Array): string | null {
 }
 
 function timeProblem(sent_at_ms: number): string | null {
-  return Number.isFinite(sent_at_ms) ? null : 'no time of sending';
+  return Number.isFinite(sent_at_ms) ? null : 'an invalid send time';
 }
 
 function leaseProblem(lease_ms: number): string | null {
   return lease_ms > 0 && lease_ms <= LEASE_MS_MAX ? null : `a lease of ${lease_ms} ms`;
 }
 
-/** The sizes were looked at where the message was read. */
+/** The decoder has already validated the sizes. */
 function headProblem({ chain, checksum, state_checksum }: CheckpointHead): string | null {
   return Math.max(chain, checksum, state_checksum) < 2 ** 32 ? null : 'a checksum of more than 32 bits';
 }
@@ -66,7 +67,7 @@ function partProblem({ length }: Uint8Array): string | null {
   return length > 0 && length <= PART_BYTES ? null : `a part of ${length} bytes`;
 }
 
-/** Whether the answer to a message has to be on the disk first. */
-export function asksForWrites({ type }: PeerMessage): boolean {
+/** Whether handling the message writes to the disk. */
+export function causesWrites({ type }: PeerMessage): boolean {
   return type === 'accept' || type === 'learn' || type === 'prepare' || type === 'snapshot_part';
 }

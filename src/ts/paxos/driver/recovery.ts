@@ -1,4 +1,3 @@
-/** The groups of a node as its log holds them, with the state machine brought to where they stand. */
 import { assert } from '../../errors.js';
 import type { LogEngine } from '../../wal/engine.js';
 import { crc32 } from '../../wal/format/checksum.js';
@@ -24,10 +23,12 @@ import {
   restoreGroup,
 } from '../storage/records.js';
 
-export interface GroupsOptions {
+/** Options of `LocalGroups.read`. */
+export interface LocalGroupsOptions {
   readonly log: LogEngine;
   readonly groups: number;
-  readonly founders: Configuration;
+  /** The configuration of a group that has no checkpoint: the cluster's initial members. */
+  readonly initial_members: Configuration;
   readonly stateMachine: StateMachine;
   readonly core: CoreOptions;
   readonly checkpoints: CheckpointOptions;
@@ -36,8 +37,8 @@ export interface GroupsOptions {
   readonly repair?: LogRepair | undefined;
 }
 
-/** A group of which the log has nothing. */
-const NOTHING_RESTORED = {
+/** The state of a group with no log records. */
+const EMPTY_GROUP = {
   promised: NO_BALLOT,
   longest_grant_ms: 0,
   chosen_through: 0,
@@ -46,26 +47,29 @@ const NOTHING_RESTORED = {
   entries: [],
 } as const;
 
-/** See the head of this file. */
+/**
+ * The protocol cores and checkpoints of all groups on this replica. It rebuilds them and the state machine from the
+ * log, at startup and again after a state transfer or a repair.
+ */
 export class LocalGroups {
   readonly groups: Group[] = [];
   readonly checkpoints: CheckpointStore;
   readonly checkpointer: Checkpointer;
   /**
-   * Groups whose state is not where their checkpoint is: they take no part until it is. After a start these are the ones whose
-   * checkpoint came from a peer and lacks entries, and those with damaged entries.
+   * Groups that are excluded from the protocol until their state is restored, each with the entries that it lacks, if
+   * known. At startup these are the groups with damaged entries, or with a peer's checkpoint whose entries are missing.
    */
   readonly suspended = new Map<number, Gap | null>();
-  readonly #options: GroupsOptions;
-  #founders: Configuration;
+  readonly #options: LocalGroupsOptions;
+  #initial_members: Configuration;
   readonly #damaged: DamagedEntries;
 
-  private constructor(options: GroupsOptions) {
+  private constructor(options: LocalGroupsOptions) {
     const { log, stateMachine } = options;
     this.#options = options;
-    this.#founders = options.founders;
+    this.#initial_members = options.initial_members;
     this.checkpoints = new CheckpointStore(log);
-    this.#damaged = new DamagedEntries(log, this.checkpoints, options.founders.members.length, options.repair);
+    this.#damaged = new DamagedEntries(log, this.checkpoints, options.initial_members.members.length, options.repair);
     this.checkpointer = new Checkpointer({
       log,
       store: this.checkpoints,
@@ -77,32 +81,32 @@ export class LocalGroups {
     });
   }
 
-  /** Replays the log of each group into the state machine. Rejects with LOG_CORRUPT and what the log fails with. */
-  static async read(options: GroupsOptions): Promise<LocalGroups> {
+  /** Replays each group's log into the state machine. Rejects with LOG_CORRUPT or an error of the log. */
+  static async read(options: LocalGroupsOptions): Promise<LocalGroups> {
     const restored = new LocalGroups(options);
     for (let group = 0; group < options.groups; group += 1) {
       const { core, gap } = await restored.restore(group);
-      restored.begin(group, core);
+      restored.createCore(group, core);
       if (gap !== null) restored.suspended.set(group, gap);
     }
     return restored;
   }
 
-  /** Of each group. */
+  /** The end of each group's chosen prefix. */
   get chosen_through(): number[] {
     return this.groups.map(({ chosen_through }) => chosen_through);
   }
 
-  /** Ids of members that may have what is missing here, as far as the log tells. */
+  /** Ids of the members that may hold entries that this replica lacks, according to the local log. */
   membersToAsk(group: number): readonly number[] {
     const members = this.at(group).configurations.at(-1)?.members ?? [];
     return [...new Set([...members.map(({ id }) => id), ...this.#damaged.members(group)])];
   }
 
-  /** Up to where a group that stands still can serve those who ask for the instances from `from` on. */
+  /** The last instance that a suspended group can serve to a peer that fetches from instance `from`. */
   async servableThrough(group: number, from: number): Promise<number> {
-    const sound = await this.#damaged.servableThrough(group, from);
-    return sound === 0 ? this.at(group).applied_through : sound;
+    const intact_through = await this.#damaged.servableThrough(group, from);
+    return intact_through === 0 ? this.at(group).applied_through : intact_through;
   }
 
   /** Corrects damaged entries that no peer has supplied. True if the group should be restored again. */
@@ -116,17 +120,17 @@ export class LocalGroups {
     return core;
   }
 
-  /** Reads a group as a start does. Rejects with LOG_CORRUPT and what the log fails with. */
+  /** Restores a group from its checkpoint and log, as at startup. Rejects with LOG_CORRUPT or an error of the log. */
   async restore(group: number): Promise<RestoredGroup> {
     const { log } = this.#options;
-    const founders = this.#founders;
+    const initial_members = this.#initial_members;
     const gap = await this.#damaged.gap(group);
-    if (gap !== null) return restoreBelowGap(log, this.checkpoints, group, founders, gap);
+    if (gap !== null) return restoreBelowGap(log, this.checkpoints, group, initial_members, gap);
     return restoreGroup(
       log,
       this.checkpoints,
       group,
-      { founders, checksum: crc32 },
+      { initial_members, checksum: crc32 },
       {
         apply: (instance, value) => {
           this.#options.stateMachine.apply(group, instance, commandsIn(value));
@@ -137,34 +141,31 @@ export class LocalGroups {
     );
   }
 
-  /** Takes over the checkpoint alone. Rejects as `restore` does. */
+  /** Restores only the checkpoint, without applying later entries. Rejects as `restore` does. */
   restoreCheckpoint(group: number): Promise<Pick<RestoredGroup, 'checkpoint' | 'gap'>> {
     return restoreCheckpoint(this.#options.log, this.checkpoints, group, this.#replay(group));
   }
 
-  /** A group begins with what was read. */
-  begin(group: number, restored: Restored): void {
+  /** Creates a group's core from its restored state. */
+  createCore(group: number, restored: Restored): void {
     const { core: options, runtime } = this.#options;
-    // Who it is there and whether it votes comes out later.
+    // Bootstrap supplies the member id and the permission to vote later.
     const config = { group, self: NO_ID, voting: false, options, checksum: crc32, seed: runtime.seed() };
     this.groups[group] = new Group(config, restored, runtime.monotonic_ms());
   }
 
-  /**
-   * The cluster was founded by others than configured now: the groups, in which nothing has happened here yet, begin with these.
-   */
-  resetInitialMembers(founders: Configuration): void {
-    this.#founders = founders;
+  /** Recreates the still empty groups when the cluster's initial members differ from the configured replicas. */
+  resetInitialMembers(initial_members: Configuration): void {
+    this.#initial_members = initial_members;
     for (let group = 0; group < this.#options.groups; group += 1) {
       const { chosen_through, ballot } = this.at(group);
-      assert(chosen_through === 0 && ballot === NO_BALLOT, 'who has not met its cluster knows nothing of its groups');
-      this.begin(group, { ...NOTHING_RESTORED, configurations: [founders] });
+      assert(chosen_through === 0 && ballot === NO_BALLOT, 'groups are empty until the replica has joined its cluster');
+      this.createCore(group, { ...EMPTY_GROUP, configurations: [initial_members] });
     }
   }
 
-  /** How many founded the groups. */
   get initial_member_count(): number {
-    return this.#founders.members.length;
+    return this.#initial_members.members.length;
   }
 
   #replay(group: number): CheckpointReplay {
@@ -177,7 +178,7 @@ export class LocalGroups {
   }
 }
 
-/** The commands of a value, as views. */
+/** Splits a value into its commands, without copying. */
 export function commandsIn(value: Uint8Array): Command[] {
   return commandsOf(value).map(({ offset, length }) => ({ bytes: value.subarray(offset, offset + length), offset }));
 }

@@ -1,134 +1,114 @@
 /**
- * What goes between the groups of this replica and those of the others: under which member ids it goes, and whose word it is that
- * comes. The connections know places and births, the groups know members.
+ * This folder holds the parts that `PaxosNode` uses to drive the protocol cores: message routing and validation, ticks,
+ * pending proposals, leadership transfers, recovery at startup and status.
  */
 import type { Logger } from '../../common/logger.js';
 import { assert } from '../../errors.js';
 import type { BootstrapDriver } from '../bootstrap/driver.js';
 import type { Group } from '../core/group.js';
 import { NO_ID, replicaNumberOf } from '../core/member_ids.js';
-import type { Replica } from '../replicated_log.js';
 import type { GroupMessage, PeerMessage } from '../transport/codec.js';
 import type { RemotePeer } from '../transport/incoming.js';
 import type { Connections, TransportStats } from '../transport/transport.js';
-import { asksForWrites, problemOf } from './message_check.js';
+import { causesWrites, validateMessage } from './message_check.js';
 import { resolveSender } from './sender_check.js';
 
-/** While more than this waits for a slow or full disk, peers are not listened to that bring more to write. */
+/** Backpressure: while more bytes than this wait for the disk, messages that would cause writes are dropped. */
 const WRITES_WAITING_BYTES_MAX = 64 * 1024 * 1024;
 
-export interface ExchangeParts {
+/** Dependencies of a `PeerRouter`. */
+export interface PeerRouterOptions {
   readonly groups: readonly Group[];
   readonly bootstrap: BootstrapDriver;
   readonly logger: Logger;
-  /** Whether a group waits for its state: then its core may not know which member it is. */
+  /** Whether a group is suspended. The core of a suspended group may not know its own member id. */
   readonly isSuspended: (group: number) => boolean;
-  /** Whether the configuration has a replica at a place. */
-  readonly isConfigured: (place: number) => boolean;
-  /** Bytes that wait for the disk. */
+  /** Whether the configuration lists this replica number. */
+  readonly isConfigured: (replica: number) => boolean;
+  /** Bytes queued for the disk. */
   readonly waiting_bytes: () => number;
-  /** Whether the disk here has no room for another segment. */
-  readonly lacksSpace: () => boolean;
-  /** A member said this to the group. */
-  readonly take: (group: number, from: number, message: PeerMessage) => void;
+  /** Whether the local disk lacks space for another segment. */
+  readonly isLowOnSpace: () => boolean;
+  /** Delivers a validated message from member `from` to a group. */
+  readonly deliver: (group: number, from: number, message: PeerMessage) => void;
 }
 
+/**
+ * Routes messages between the local groups and their peers. Connections identify a peer by replica number and
+ * incarnation, whereas groups use member ids. The router translates between the two and drops invalid messages.
+ */
 export class PeerRouter {
-  readonly #parts: ExchangeParts;
-  /** Places of replicas that said so last. */
-  readonly #lacking_space = new Set<number>();
-  #connections: Connections | null = null;
+  readonly #options: PeerRouterOptions;
+  /** Numbers of the replicas whose latest message reported a full disk. */
+  readonly #full_replicas = new Set<number>();
+  /** Null until the node listens for peers. */
+  connections: Connections | null = null;
 
-  constructor(parts: ExchangeParts) {
-    this.#parts = parts;
-  }
-
-  /** From now on there are peers. */
-  open(connections: Connections): void {
-    this.#connections = connections;
+  constructor(options: PeerRouterOptions) {
+    this.#options = options;
   }
 
   async close(): Promise<void> {
-    await this.#connections?.close();
-  }
-
-  /** This replica introduces itself anew. */
-  reintroduce(): void {
-    this.#connections?.reconnect();
-  }
-
-  /** This replica says what it is now. */
-  tell(): void {
-    this.#connections?.broadcastStatus();
-  }
-
-  /** The others are at these addresses. */
-  readdress(replicas: readonly Replica[]): void {
-    this.#connections?.setAddresses(replicas);
-  }
-
-  /** What was queued leaves. */
-  flush(): void {
-    this.#connections?.flush();
+    await this.connections?.close();
   }
 
   stats(): TransportStats {
-    assert(this.#connections !== null, 'a started node has its connections');
-    return this.#connections.stats();
+    assert(this.connections !== null, 'a started node has its connections');
+    return this.connections.stats();
   }
 
   get connected_peers(): number {
-    return this.#connections?.stats().connected_peers ?? 0;
+    return this.connections?.stats().connected_peers ?? 0;
   }
 
   /**
-   * For the master of a group: whether the disks of this replica and of a majority that answers have room for more. Where they have not,
-   * what is left is for proposals that free some.
+   * On a group's master: whether this replica and a responsive majority have free disk space. If not, the remaining
+   * space is reserved for proposals that free some.
    */
   hasSpace(group: number): boolean {
-    const core = this.#parts.groups[group];
-    if (core === undefined || this.#parts.lacksSpace()) return false;
-    const lacking = this.#lacking_space;
-    return lacking.size === 0 || core.isQuorum((id) => core.isResponsive(id) && !lacking.has(replicaNumberOf(id)));
+    const core = this.#options.groups[group];
+    if (core === undefined || this.#options.isLowOnSpace()) return false;
+    const full = this.#full_replicas;
+    return full.size === 0 || core.isQuorum((id) => core.isResponsive(id) && !full.has(replicaNumberOf(id)));
   }
 
-  /** Whether the disk of the replica at a place is full: by its last message, or by the local log for this replica. */
-  isDiskFull(place: number | 'self'): boolean {
-    return place === 'self' ? this.#parts.lacksSpace() : this.#lacking_space.has(place);
+  /** Whether a replica's disk is full, according to its latest message or, for this replica, the local log. */
+  isDiskFull(replica: number | 'self'): boolean {
+    return replica === 'self' ? this.#options.isLowOnSpace() : this.#full_replicas.has(replica);
   }
 
-  /** Queues a message to a member; it leaves with `flush` at the latest. */
+  /** Queues a message to member `to`. It is sent no later than the next flush of the connections. */
   send(group: number, to: number, message: PeerMessage): void {
-    const place = replicaNumberOf(to);
-    // Who joins fetches what is chosen: values that are only proposed would be a burden to it.
-    if (message.type === 'accept' && this.#parts.bootstrap.isJoining(place)) return;
-    const lacks_space = this.#parts.lacksSpace();
-    this.#connections?.send(place, { group, from: this.#selfIn(group), to, message, lacks_space });
+    const replica = replicaNumberOf(to);
+    // A joining replica fetches chosen values, so proposals would only add to its load.
+    if (message.type === 'accept' && this.#options.bootstrap.isJoining(replica)) return;
+    const lacks_space = this.#options.isLowOnSpace();
+    this.connections?.send(replica, { group, from: this.#ownMemberId(group), to, message, lacks_space });
   }
 
-  /** Takes a message in if it counts for somebody. */
-  receive({ place, birth }: RemotePeer, said: GroupMessage): void {
-    const { groups, bootstrap, logger, waiting_bytes, isConfigured, take } = this.#parts;
-    const { group, message } = said;
+  /** Delivers a received message to its group if its sender, addressee and contents are valid. */
+  receive({ place, birth }: RemotePeer, received: GroupMessage): void {
+    const { groups, bootstrap, logger, waiting_bytes, isConfigured, deliver } = this.#options;
+    const { group, message } = received;
     const core = groups[group];
     if (core === undefined) return;
     const founder = bootstrap.isInitialMember(place, birth);
     const { configurations } = core;
-    const from = resolveSender({ self: this.#selfIn(group), configurations }, { place, birth, founder }, said);
+    const from = resolveSender({ self: this.#ownMemberId(group), configurations }, { place, birth, founder }, received);
     if (from === null) return;
-    if (said.lacks_space === true) this.#lacking_space.add(place);
-    else this.#lacking_space.delete(place);
-    // Clients would not find it: it is not to lead.
+    if (received.lacks_space === true) this.#full_replicas.add(place);
+    else this.#full_replicas.delete(place);
+    // A replica that the configuration does not list must not lead, because clients could not find it.
     if (message.type === 'pre_vote' && !isConfigured(place)) return;
-    // As if it had been lost: who asks repeats it.
-    if (waiting_bytes() > WRITES_WAITING_BYTES_MAX && asksForWrites(message)) return;
-    const problem = problemOf(from, message);
-    if (problem === null) take(group, from, message);
-    else logger.warn(`group ${group}: ignored a ${message.type} of replica ${place}: ${problem}`);
+    // Dropping is safe: the sender retries, as it does after a lost message.
+    if (waiting_bytes() > WRITES_WAITING_BYTES_MAX && causesWrites(message)) return;
+    const problem = validateMessage(from, message);
+    if (problem === null) deliver(group, from, message);
+    else logger.warn({ group, replica: place, type: message.type, problem }, 'ignored an invalid peer message');
   }
 
-  #selfIn(group: number): number {
-    const { groups, bootstrap, isSuspended } = this.#parts;
+  #ownMemberId(group: number): number {
+    const { groups, bootstrap, isSuspended } = this.#options;
     if (isSuspended(group)) return bootstrap.may_vote ? bootstrap.idIn(group) : NO_ID;
     return groups[group]?.self ?? NO_ID;
   }

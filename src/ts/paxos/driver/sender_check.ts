@@ -1,7 +1,7 @@
 /**
- * Under which member id a message counts. A connection tells place and birth of its other end; the message tells the ids
- * between which it goes. Both have to fit to what the group's members say, so that nothing that one birth says is taken for
- * the word of another, whose place it has.
+ * Determines which member sent a message. The connection gives the peer's replica number and incarnation, and the
+ * message gives the member ids of its sender and addressee. Both must agree with the group's membership, so that a
+ * replica with a new disk is never mistaken for the member that it replaced.
  */
 
 import type { Incarnation } from '../bootstrap/node_report.js';
@@ -9,34 +9,34 @@ import { memberWithIncarnation, NO_ID, replicaNumberOf, UNKNOWN_INCARNATION } fr
 import type { Configuration } from '../core/members.js';
 import type { GroupMessage, PeerMessage } from '../transport/codec.js';
 
-/** Who said it: the other end of the connection. */
+/** The peer at the other end of a connection. */
 export interface Sender {
   readonly place: number;
   readonly birth: Incarnation;
-  /** Its birth is the one that founded its place. */
+  /** Whether this incarnation was one of the cluster's initial members. */
   readonly founder: boolean;
 }
 
-/** The group as it is here. */
+/** The receiving group's local view of its membership. */
 export interface Receiver {
-  /** Id of this member, NO_ID if it is none. */
+  /** This replica's member id, or NO_ID if it is not a member. */
   readonly self: number;
   readonly configurations: readonly Configuration[];
 }
 
-/** The id of the member that says this to this replica; null if it counts for nobody, or is meant for another. */
+/** Returns the sender's member id, or null if the sender is invalid or the message is for another member. */
 export function resolveSender(
   receiver: Receiver,
   { place, birth, founder }: Sender,
-  said: GroupMessage,
+  received: GroupMessage,
 ): number | null {
   const { self, configurations } = receiver;
   const newest = configurations.at(-1);
-  if (newest === undefined || !isMeant(self, said)) return null;
-  const { from, message } = said;
-  if (from === NO_ID) return saysNoVote(message) ? (memberWithIncarnation(birth, newest)?.id ?? null) : null;
+  if (newest === undefined || !isAddressedToSelf(self, received)) return null;
+  const { from, message } = received;
+  if (from === NO_ID) return isNonVoting(message) ? (memberWithIncarnation(birth, newest)?.id ?? null) : null;
   if (replicaNumberOf(from) !== place) return null;
-  // A newcomer that this replica has not heard of yet, or one that is a member no more: the protocol knows what to do.
+  // An unknown id belongs to a member that was just added or has been removed. The core handles both cases.
   const member = configurations
     .findLast(({ members }) => members.some(({ id }) => id === from))
     ?.members.find(({ id }) => id === from);
@@ -44,18 +44,19 @@ export function resolveSender(
   return member.birth === birth || (member.birth === UNKNOWN_INCARNATION && founder) ? from : null;
 }
 
-/** Whether a message was for this member, or is one that it may hear whichever member of its place it was for: it binds nobody. */
-function isMeant(self: number, { to, message }: GroupMessage): boolean {
+/** Whether the message is addressed to this member, or is safe to handle anyway because it binds no member. */
+function isAddressedToSelf(self: number, { to, message }: GroupMessage): boolean {
   const { type } = message;
-  // Who knows only members of before asks them for votes, and has to hear that it is none any more, or for what is chosen.
-  const asks = type === 'pre_vote' || type === 'fetch' || type === 'snapshot_fetch';
-  if (self !== NO_ID) return to === self || (asks && replicaNumberOf(to) === replicaNumberOf(self));
+  // A peer with an outdated membership addresses this replica's predecessor. It still needs a reply, to learn of its
+  // own removal or to fetch chosen values.
+  const is_request = type === 'pre_vote' || type === 'fetch' || type === 'snapshot_fetch';
+  if (self !== NO_ID) return to === self || (is_request && replicaNumberOf(to) === replicaNumberOf(self));
   const chosen = type === 'learn' || type === 'snapshot_offer' || type === 'snapshot_part';
   return chosen || type === 'accept' || type === 'heartbeat';
 }
 
-/** What a replica without an id says: nothing in it can be taken for a vote. */
-function saysNoVote(message: PeerMessage): boolean {
+/** Whether a replica without a member id may send this message: nothing in it can count as a vote. */
+function isNonVoting(message: PeerMessage): boolean {
   const { type } = message;
   return type === 'fetch' || type === 'snapshot_fetch' || (type === 'heartbeat_reply' && !message.granted);
 }

@@ -1,12 +1,16 @@
-/** Connects the scrubber of a log to the node that can replace its records. */
+/**
+ * This folder repairs damaged log records with copies from peers or from memory. entry_repair.ts handles damage found
+ * at startup. This file connects the log's scrubber to record_replacer.ts, which repairs a running replica.
+ */
 import { PhxError } from '../../errors.js';
 import { DEFAULT_SCRUB_OPTIONS, Scrubber, type ScrubOptions, type ScrubStats } from '../../wal/repair/scrubber.js';
 import type { PeerMessage } from '../transport/codec.js';
 import { RecordReplacer, type RecordReplacerOptions } from './record_replacer.js';
 
+/** Options of a `BackgroundRepair`. */
 export interface BackgroundRepairOptions extends RecordReplacerOptions {
   readonly scrub?: ScrubOptions | undefined;
-  /** The replica has to stop. */
+  /** Reports a fatal error. */
   readonly onFailure: (error: unknown) => void;
 }
 
@@ -28,12 +32,12 @@ export class BackgroundRepair {
     return this.#scrubber.stats;
   }
 
-  /** Takes a message of a peer, which may answer a fetch for a damaged entry. */
+  /** Inspects a peer's message, which may answer a fetch for a damaged entry. */
   receive(group: number, message: PeerMessage): void {
     if (message.type === 'learn') this.#replacer.onLearn(group, message.entries);
   }
 
-  /** A read has met a damaged entry. The entry is replaced at once, since a pass over a large log takes hours. */
+  /** Called when a read finds a damaged entry. Replaces it at once, because scrubbing a large log takes hours. */
   onDamaged(group: number, instance: number): void {
     this.#scrubber.urge();
     this.#replacer.replaceEntry(group, instance).catch((error: unknown) => {

@@ -12,24 +12,25 @@ import { replicaNumberOf } from '../core/member_ids.js';
 import type { AcceptedEntry, Message } from '../core/types.js';
 import type { LocalGroups } from '../driver/recovery.js';
 import { BACKFILL_RETRY_MS } from '../state_transfer/backfill.js';
-import { MARK_LEARNED, promisedIn, recordOf, STATE_SLOTS } from '../storage/records.js';
+import { isCorruption, MARK_LEARNED, promisedIn, recordOf, STATE_SLOTS } from '../storage/records.js';
 import { isUnreadable, PEER_WAIT_MS } from './entry_repair.js';
 
-/** Entries that are being replaced at once. */
+/** Maximum number of concurrent entry replacements. */
 const REPLACEMENTS_MAX = 64;
-/** Entries are verified in portions of this size. */
+/** Entries are verified in reads of this size. */
 const VERIFY_BYTES = 1024 * 1024;
 /** Attempts to find a moment at which no state record is in flight. */
 const STATE_ATTEMPTS_MAX = 20;
 
+/** Dependencies of a `RecordReplacer`. */
 export interface RecordReplacerOptions {
   readonly log: LogEngine;
   readonly repair: LogRepair;
   readonly restored: LocalGroups;
   /** This replica's number in the configuration. */
-  readonly place: number;
+  readonly replica: number;
   /** Whether the replica with this number in the configuration is connected. */
-  readonly isConnected: (place: number) => boolean;
+  readonly isConnected: (replica: number) => boolean;
   readonly send: (to: number, group: number, message: Message) => void;
   /** Writes the checkpoints that are due. */
   readonly checkpoint: () => Promise<unknown>;
@@ -39,7 +40,7 @@ export interface RecordReplacerOptions {
 /** Gives the scrubber intact versions of damaged records. */
 export class RecordReplacer implements RecordSource {
   readonly #options: RecordReplacerOptions;
-  /** Both by `keyOf`. */
+  /** Both maps are keyed by `keyOf`. */
   readonly #replacements = new Map<string, Promise<Replacement>>();
   readonly #fetches = new Map<string, (entry: AcceptedEntry | null) => void>();
   #closed = false;
@@ -48,13 +49,13 @@ export class RecordReplacer implements RecordSource {
     this.#options = options;
   }
 
-  /** Takes the chosen entries that a peer has sent. */
+  /** Completes the pending fetches that these chosen entries from a peer answer. */
   onLearn(group: number, entries: readonly AcceptedEntry[]): void {
     if (this.#fetches.size === 0) return;
     for (const entry of entries) this.#fetches.get(keyOf(group, entry.instance))?.(entry);
   }
 
-  /** Nothing is fetched or appended any more. */
+  /** Cancels pending fetches and prevents further appends. */
   close(): void {
     this.#closed = true;
     for (const answer of this.#fetches.values()) answer(null);
@@ -81,7 +82,7 @@ export class RecordReplacer implements RecordSource {
           next = (entries.at(-1)?.instance ?? last) + 1;
           await onRead(entries.reduce((sum, { body }) => sum + body.length, 0));
         } else if (bytes_max > 0) {
-          // Single entries from here on, to find the damaged one.
+          // Read one entry at a time to find the damaged one.
           bytes_max = 0;
         } else {
           while (next < last && !log.has(group, next)) next += 1;
@@ -148,11 +149,11 @@ export class RecordReplacer implements RecordSource {
 
   /** Asks the other members in turn, for PEER_WAIT_MS at most. A member that is not connected may still have a copy. */
   async #fetch(group: number, instance: number): Promise<AcceptedEntry | 'postponed' | 'unavailable'> {
-    const { restored, place, isConnected, send, after } = this.#options;
+    const { restored, replica, isConnected, send, after } = this.#options;
     const key = keyOf(group, instance);
     let were_all_connected = true;
     for (let attempt = 0; attempt < PEER_WAIT_MS / BACKFILL_RETRY_MS && !this.#closed; attempt += 1) {
-      const peers = restored.membersToAsk(group).filter((id) => replicaNumberOf(id) !== place);
+      const peers = restored.membersToAsk(group).filter((id) => replicaNumberOf(id) !== replica);
       const peer = peers[attempt % peers.length];
       if (peer === undefined) break;
       were_all_connected &&= peers.every((id) => isConnected(replicaNumberOf(id)));
@@ -183,7 +184,7 @@ export class RecordReplacer implements RecordSource {
     return 'replaced';
   }
 
-  /** Appends in this very turn. Resolves to false if the log has no room now, or the node is closed. */
+  /** Starts the append synchronously. Resolves to false if the log is out of capacity or the node is closed. */
   async #append(records: readonly LogRecord[]): Promise<boolean> {
     if (this.#closed) return false;
     try {
@@ -210,6 +211,6 @@ function keyOf(group: number, instance: number): string {
 }
 
 function nullIfDamaged(error: unknown): null {
-  if (error instanceof PhxError && error.code === 'LOG_CORRUPT') return null;
+  if (isCorruption(error)) return null;
   throw error;
 }

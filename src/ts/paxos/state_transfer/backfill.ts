@@ -1,137 +1,138 @@
-/**
- * Fetches entries that others have and the own log lacks. They are written as entries that say of themselves that they are
- * chosen, which no accepted value does: so a restart trusts them, and nothing is fetched twice. The next portion is fetched while
- * the one before is written. Has no timers: `tick` gives it the time.
- */
 import { PhxError } from '../../errors.js';
 import type { LogEngine, LogRecord } from '../../wal/engine.js';
 import { appendDurably } from '../checkpoint/store.js';
 import type { AcceptedEntry } from '../core/types.js';
 import { type Gap, MARK_LEARNED, recordOf } from '../storage/records.js';
 
-/** An answer that does not come in this time is asked for again. */
+/** A fetch is repeated after this long without a reply. */
 export const BACKFILL_RETRY_MS = 500;
-/** Bytes of values that may wait for the disk while more are asked for. */
-const UNDER_WAY_BYTES_MAX = 8 * 1024 * 1024;
+/** Fetching pauses while this many bytes of values are waiting for the disk. */
+const IN_FLIGHT_BYTES_MAX = 8 * 1024 * 1024;
 
-export interface BackfillParts {
+/** Options of a `Backfill`. */
+export interface BackfillOptions {
   readonly log: LogEngine;
   readonly group: number;
   readonly gap: Gap;
-  /** Sends `fetch` for these instances to a replica that has them; `again`: whoever was asked last gave nothing. */
-  readonly ask: (from: number, through: number, again: boolean) => void;
-  /** Whether an entry that came has to be written; else whoever says no keeps it. */
+  /** Requests these instances from a peer. `is_retry` means that the previous request brought nothing. */
+  readonly fetch: (from: number, through: number, is_retry: boolean) => void;
+  /** Whether to write a fetched entry. A caller that returns false becomes responsible for the entry. */
   readonly shouldWrite: (entry: AcceptedEntry) => boolean;
-  /** All of the gap came, and what was to be written is durable. */
+  /** Called once the whole gap has been fetched and all writes are durable. */
   readonly onDone: () => void;
-  /** The log failed: the replica has to stop. */
+  /** Reports a fatal error of the log. */
   readonly onFailure: (error: unknown) => void;
 }
 
+/**
+ * Fetches a range of chosen entries from peers and appends them to the local log. The entries are marked as chosen, so
+ * that a restart trusts them and does not fetch them again. The next batch is fetched while the previous one is being
+ * written. It sets no timers: the caller passes the time to `tick`.
+ */
 export class Backfill {
-  readonly #parts: BackfillParts;
-  /** Everything below came. */
+  readonly #options: BackfillOptions;
   #next: number;
-  #under_way_bytes = 0;
-  #portions_under_way = 0;
-  /** What came last was of use, and the next portion is to be asked for once the disk allows. */
-  #goes_on = false;
-  #asked_at_ms = Number.NEGATIVE_INFINITY;
+  #in_flight_bytes = 0;
+  #in_flight_batches = 0;
+  /** Whether the latest reply made progress, so that the next batch is requested as soon as the disk allows. */
+  #wants_next_batch = false;
+  #requested_at_ms = Number.NEGATIVE_INFINITY;
   #closed = false;
 
-  /** Asks at its first `tick`. */
-  constructor(parts: BackfillParts) {
-    this.#parts = parts;
-    this.#next = parts.gap.from;
+  /** The first `tick` sends the first request. */
+  constructor(options: BackfillOptions) {
+    this.#options = options;
+    this.#next = options.gap.from;
   }
 
-  /** The first instance that has not come yet. */
+  /** The first instance that has not been received. */
   get next(): number {
     return this.#next;
   }
 
-  /** Instances that have not come yet. */
-  get left(): number {
-    return this.#parts.gap.through + 1 - this.#next;
+  /** Number of instances that have not been received. */
+  get remaining(): number {
+    return this.#options.gap.through + 1 - this.#next;
   }
 
-  /** Takes in the entries of a `learn`: those that come next, without a hole. Others are asked for again. */
+  /** Stores the consecutive entries of a `learn` message that start at `next`, and ignores the others. */
   onLearn(entries: readonly AcceptedEntry[], now_ms: number): void {
-    if (this.#closed || this.left === 0) return;
-    const { gap, group, log } = this.#parts;
+    if (this.#closed || this.remaining === 0) return;
+    const { gap, group, log } = this.#options;
     const from = this.#next;
-    const fitting: AcceptedEntry[] = [];
+    const consecutive: AcceptedEntry[] = [];
     for (const entry of entries) {
-      if (entry.instance === from + fitting.length && entry.instance <= gap.through) fitting.push(entry);
+      if (entry.instance === from + consecutive.length && entry.instance <= gap.through) consecutive.push(entry);
     }
-    if (fitting.length === 0) return;
-    const written = fitting.filter((entry) => this.#parts.shouldWrite(entry));
+    if (consecutive.length === 0) return;
+    const written = consecutive.filter((entry) => this.#options.shouldWrite(entry));
     const records = written.map(({ instance, ballot, value }) =>
       recordOf(group, { type: 'entry', instance, ballot, chosen_through: instance + MARK_LEARNED, value }),
     );
     const bytes = written.reduce((sum, { value }) => sum + value.length, 0);
-    this.#next += fitting.length;
-    this.#under_way_bytes += bytes;
-    this.#portions_under_way += 1;
-    this.#goes_on = true;
-    // What a full disk had no room for is asked for again with the next tick.
-    const durable = records.length === 0 ? Promise.resolve() : appendEach(log, records);
-    durable.catch((error: unknown) => this.#failed(error, from)).then(() => this.#settled(bytes, now_ms));
-    this.#goOn(now_ms);
+    this.#next += consecutive.length;
+    this.#in_flight_bytes += bytes;
+    this.#in_flight_batches += 1;
+    this.#wants_next_batch = true;
+    // If the disk is full, a later tick fetches these entries again.
+    const durable = records.length === 0 ? Promise.resolve() : appendSplitting(log, records);
+    durable.catch((error: unknown) => this.#onWriteFailed(error, from)).then(() => this.#onWriteEnded(bytes, now_ms));
+    this.#requestNextBatch(now_ms);
   }
 
-  /** Asks, again if need be. */
+  /** Sends the first request, or repeats one that timed out. */
   tick(now_ms: number): void {
-    if (this.#closed || this.left === 0 || this.#isFull || now_ms - this.#asked_at_ms < BACKFILL_RETRY_MS) return;
-    this.#ask(now_ms, Number.isFinite(this.#asked_at_ms));
+    if (this.#closed || this.remaining === 0 || this.#is_full || now_ms - this.#requested_at_ms < BACKFILL_RETRY_MS)
+      return;
+    this.#request(now_ms, Number.isFinite(this.#requested_at_ms));
   }
 
-  /** Nothing is asked for or reported any more. */
+  /** Stops all requests and callbacks. */
   close(): void {
     this.#closed = true;
   }
 
-  get #isFull(): boolean {
-    return this.#under_way_bytes >= UNDER_WAY_BYTES_MAX;
+  get #is_full(): boolean {
+    return this.#in_flight_bytes >= IN_FLIGHT_BYTES_MAX;
   }
 
-  #ask(now_ms: number, again: boolean): void {
-    this.#goes_on = false;
-    this.#asked_at_ms = now_ms;
-    this.#parts.ask(this.#next, this.#parts.gap.through, again);
+  #request(now_ms: number, is_retry: boolean): void {
+    this.#wants_next_batch = false;
+    this.#requested_at_ms = now_ms;
+    this.#options.fetch(this.#next, this.#options.gap.through, is_retry);
   }
 
-  #goOn(now_ms: number): void {
-    if (this.#goes_on && !this.#closed && this.left > 0 && !this.#isFull) this.#ask(now_ms, false);
+  #requestNextBatch(now_ms: number): void {
+    if (this.#wants_next_batch && !this.#closed && this.remaining > 0 && !this.#is_full) this.#request(now_ms, false);
   }
 
-  #settled(bytes: number, now_ms: number): void {
-    this.#under_way_bytes -= bytes;
-    this.#portions_under_way -= 1;
+  #onWriteEnded(bytes: number, now_ms: number): void {
+    this.#in_flight_bytes -= bytes;
+    this.#in_flight_batches -= 1;
     if (this.#closed) return;
-    if (this.left === 0 && this.#portions_under_way === 0) this.#parts.onDone();
-    else this.#goOn(now_ms);
+    if (this.remaining === 0 && this.#in_flight_batches === 0) this.#options.onDone();
+    else this.#requestNextBatch(now_ms);
   }
 
-  #failed(error: unknown, from: number): void {
+  #onWriteFailed(error: unknown, from: number): void {
     this.#next = Math.min(this.#next, from);
-    this.#goes_on = false;
+    this.#wants_next_batch = false;
     const retryable = error instanceof PhxError && error.retryable;
     if (!this.#closed && !retryable) {
       this.close();
-      this.#parts.onFailure(error);
+      this.#options.onFailure(error);
     }
   }
 }
 
-/** Appends records of which each is of use without the others: in halves, where together they do not fit into a segment. */
-async function appendEach(log: LogEngine, records: readonly LogRecord[]): Promise<void> {
+/** Appends independent records, and splits them in half whenever they do not fit into one segment. */
+async function appendSplitting(log: LogEngine, records: readonly LogRecord[]): Promise<void> {
   try {
     await appendDurably(log, records);
   } catch (error) {
-    const together = error instanceof PhxError && error.code === 'SIZE_TOO_LARGE' && records.length > 1;
-    if (!together) throw error;
+    const can_split = error instanceof PhxError && error.code === 'SIZE_TOO_LARGE' && records.length > 1;
+    if (!can_split) throw error;
     const middle = records.length >> 1;
-    await Promise.all([appendEach(log, records.slice(0, middle)), appendEach(log, records.slice(middle))]);
+    await Promise.all([appendSplitting(log, records.slice(0, middle)), appendSplitting(log, records.slice(middle))]);
   }
 }

@@ -1,11 +1,16 @@
 /**
- * Checkpoints that travel between replicas, for all groups of a node: offers the own ones, takes in those of others, fetches
- * the entries that they need, and puts the state machine where they say. While entries are fetched the group goes on. Once nothing is
- * missing it stands still, until its state is there: its core takes no part. For that nothing of others is needed. Only a
- * group whose own entries are damaged stands still until others have sent these; it serves what is sound meanwhile.
+ * This folder implements state transfer: a replica that needs entries which its peers have truncated installs a peer's
+ * checkpoint instead (docs/internals/checkpoints.md).
+ *
+ * - transfer.ts copies the checkpoint.
+ * - pending_install.ts fetches the log entries that the checkpoint needs, while the group keeps running.
+ * - This file then suspends the group, installs the checkpoint and resumes the group. That step needs no peer.
+ *
+ * A group with damaged entries is the exception: it stays suspended until peers have supplied them. Meanwhile it still
+ * serves its intact entries.
  */
 import type { Logger } from '../../common/logger.js';
-import { assert, PhxError } from '../../errors.js';
+import { assert, errorMessage, PhxError } from '../../errors.js';
 import type { LogEngine } from '../../wal/engine.js';
 import type { CheckpointHead } from '../checkpoint/format.js';
 import { decodeConfigurations } from '../checkpoint/members_format.js';
@@ -18,109 +23,112 @@ import type { Gap } from '../storage/records.js';
 import type { PeerMessage } from '../transport/codec.js';
 import { Backfill } from './backfill.js';
 import type { SnapshotMessage } from './messages.js';
-import { Arrival } from './pending_install.js';
-import { DEFAULT_SNAPSHOT_SENDER_OPTIONS, type Readiness, SnapshotReceiver, SnapshotSender } from './transfer.js';
+import { PendingInstall } from './pending_install.js';
+import { DEFAULT_SNAPSHOT_SENDER_OPTIONS, type InstallPlan, SnapshotReceiver, SnapshotSender } from './transfer.js';
 
-export interface SnapshotsParts {
+/** Dependencies of `StateTransfer`. */
+export interface StateTransferOptions {
   readonly log: LogEngine;
   readonly restored: LocalGroups;
-  /** Of this replica. */
-  readonly place: number;
+  /** This replica's number. */
+  readonly replica: number;
   readonly logger: Logger;
-  /** Bytes of a checkpoint in one message. */
+  /** Maximum size of one checkpoint part. */
   readonly part_bytes_max: number;
   readonly monotonic_ms: () => number;
-  /** Whether peers have let this replica in, so that they answer its fetches. */
-  readonly takesPart: () => boolean;
+  /** Whether peers have admitted this replica, and so answer its fetches. */
+  readonly isActive: () => boolean;
   readonly send: (to: number, group: number, message: PeerMessage) => void;
-  /** Reads chosen entries of a group that stands still, for others. */
+  /** Serves a peer's fetch on behalf of a suspended group. */
   readonly serve: (group: number, fetch: Effect & { type: 'serve_fetch' }) => void;
-  /** The group stands still from now on. Resolves when all that its core wrote is durable. */
-  readonly settle: (group: number) => Promise<void>;
-  /** The group goes on, with these inputs before any other. */
-  readonly goOn: (group: number, inputs: readonly Input[]) => void;
-  /** The replica has to stop. */
+  /** Called when a group is suspended. Resolves once all writes of its core are durable. */
+  readonly drain: (group: number) => Promise<void>;
+  /** Resumes a group. Its core must process these inputs first. */
+  readonly resume: (group: number, inputs: readonly Input[]) => void;
+  /** Reports a fatal error. */
   readonly onFailure: (error: unknown) => void;
 }
 
-/** A group that stands still. */
-interface Standstill {
-  /** Its checkpoint is written, the state machine is restored from it, or entries for that are fetched. */
-  phase: 'installing' | 'restoring' | 'filling';
-  /** The core was there before and goes on; else it begins with what the log holds. */
-  readonly goes_on: boolean;
+/** The state of a suspended group. */
+interface Suspension {
+  /** Writing the checkpoint, restoring the state machine from it, or fetching missing entries. */
+  phase: 'installing' | 'restoring' | 'fetching';
+  /** Whether the running core continues afterwards. Otherwise a new core is created from the log. */
+  readonly keeps_core: boolean;
   backfill: Backfill | null;
-  /** The gap that `backfill` fetches, and since when peers could have answered. Null once a correction was tried. */
+  /**
+   * The gap that `backfill` fetches, and since when peers could have answered. Null after a local correction attempt.
+   */
   awaited: { readonly gap: Gap; since_ms: number | null } | null;
-  /** The member that is asked for entries; null: whoever comes first. */
+  /** The member from which entries are fetched, or null if none has been picked. */
   source: number | null;
-  /** Inputs that the core has to hear of nevertheless, in their order. */
-  readonly missed: Input[];
+  /** Inputs to pass to the core, in order, when the group resumes. */
+  readonly queued: Input[];
 }
 
-export class Snapshots {
-  readonly #parts: SnapshotsParts;
+/** Coordinates state transfer for all groups of a node, as sender and as receiver, and suspends and resumes groups. */
+export class StateTransfer {
+  readonly #options: StateTransferOptions;
   readonly #sender: SnapshotSender;
   readonly #receiver: SnapshotReceiver;
-  readonly #standstills = new Map<number, Standstill>();
-  /** Checkpoints that are here and lack entries. */
-  readonly #arrivals = new Map<number, Arrival>();
+  readonly #suspensions = new Map<number, Suspension>();
+  /** Received checkpoints whose entries are still being fetched, by group. */
+  readonly #installs = new Map<number, PendingInstall>();
   #closed = false;
 
-  constructor(parts: SnapshotsParts) {
-    const { restored, send, logger, part_bytes_max } = parts;
-    this.#parts = parts;
+  constructor(options: StateTransferOptions) {
+    const { restored, send, logger, part_bytes_max } = options;
+    this.#options = options;
     const onUnreadable = (group: number, error: unknown): void => {
-      if (!this.#closed) logger.warn(`group ${group}: the own checkpoint cannot be read: ${String(error)}`);
+      if (!this.#closed) logger.warn({ group, error: errorMessage(error) }, 'cannot read the local checkpoint');
     };
-    const options = { ...DEFAULT_SNAPSHOT_SENDER_OPTIONS, part_bytes_max };
-    this.#sender = new SnapshotSender(restored.checkpoints, send, onUnreadable, options);
+    const sender_options = { ...DEFAULT_SNAPSHOT_SENDER_OPTIONS, part_bytes_max };
+    this.#sender = new SnapshotSender(restored.checkpoints, send, onUnreadable, sender_options);
     this.#receiver = new SnapshotReceiver({
       store: restored.checkpoints,
       send,
       appliedThrough: (group) => this.#appliedThrough(group),
       prepare: (group, head, from) => this.#prepare(group, head, from),
       cancelInstall: (group) => {
-        const arrival = this.#arrivals.get(group);
-        if (this.#standstills.has(group)) return false;
-        arrival?.close();
-        return arrival !== undefined;
+        const install = this.#installs.get(group);
+        if (this.#suspensions.has(group)) return false;
+        install?.close();
+        return install !== undefined;
       },
-      onDiskFull: (group) => this.#waitForRoom(group),
-      onInstalled: (group, from) => this.#installed(group, from),
+      onDiskFull: (group) => this.#onDiskFull(group),
+      onInstalled: (group, from) => this.#onInstalled(group, from),
       onFailure: (error) => this.#fail(error),
-      warn: (line) => logger.warn(line),
+      logger,
     });
     for (const [group, gap] of restored.suspended) {
-      const standstill = newStandstill('filling', false);
-      this.#standstills.set(group, standstill);
-      if (gap !== null) this.#fill(group, standstill, gap);
+      const suspension = newSuspension('fetching', false);
+      this.#suspensions.set(group, suspension);
+      if (gap !== null) this.#fetchGap(group, suspension, gap);
     }
   }
 
-  /** Whether the group waits for its state. */
   isSuspended(group: number): boolean {
-    return this.#standstills.has(group);
+    return this.#suspensions.has(group);
   }
 
   statusOf(group: number): Pick<GroupStatus, 'stands_still' | 'fetches'> {
-    return { stands_still: this.#standstills.has(group), fetches: this.#arrivals.has(group) };
+    return { stands_still: this.#suspensions.has(group), fetches: this.#installs.has(group) };
   }
 
-  /** In which groups this replica takes no part, for people; empty if in all. */
-  get obstacle(): string {
-    const groups = [...this.#standstills.keys()].sort((a, b) => a - b);
+  /** Names the suspended groups for operators. Empty if there are none. */
+  get not_ready_reason(): string {
+    const groups = [...this.#suspensions.keys()].sort((a, b) => a - b);
     if (groups.length === 0) return '';
-    return `it takes no part yet where a state is put in place or damaged entries are fetched: groups ${groups.join(', ')}`;
+    return `suspended while installing a checkpoint or fetching damaged entries: groups ${groups.join(', ')}`;
   }
 
-  /** A replica needs what the log no longer has. False: there is nothing to offer. */
+  /** Offers a group's checkpoint to member `to`. Returns false if there is no checkpoint. */
   offer(to: number, group: number): boolean {
-    return this.#sender.offer(to, group, this.#parts.monotonic_ms());
+    return this.#sender.offer(to, group, this.#options.monotonic_ms());
   }
 
   receive(from: number, group: number, message: SnapshotMessage): void {
-    const now_ms = this.#parts.monotonic_ms();
+    const now_ms = this.#options.monotonic_ms();
     switch (message.type) {
       case 'snapshot_offer':
         this.#onOffer(from, group, message, now_ms);
@@ -134,36 +142,36 @@ export class Snapshots {
     }
   }
 
-  /** Takes in what the core of a group must not hear, or not now. False: it shall. */
-  takes(group: number, input: Input): boolean {
-    const standstill = this.#standstills.get(group);
-    if (standstill !== undefined) {
-      this.#miss(group, standstill, input);
+  /** Consumes or queues an input that the group's core must not process at present. Returns false for other inputs. */
+  intercept(group: number, input: Input): boolean {
+    const suspension = this.#suspensions.get(group);
+    if (suspension !== undefined) {
+      this.#handleWhileSuspended(group, suspension, input);
       return true;
     }
     if (input.type !== 'message' || input.message.type !== 'learn') return false;
-    return this.#arrivals.get(group)?.takes(input.message, this.#parts.monotonic_ms()) ?? false;
+    return this.#installs.get(group)?.intercept(input.message, this.#options.monotonic_ms()) ?? false;
   }
 
-  #miss(group: number, standstill: Standstill, input: Input): void {
-    const { missed } = standstill;
+  #handleWhileSuspended(group: number, suspension: Suspension, input: Input): void {
+    const { queued } = suspension;
     if (input.type === 'durable' || input.type === 'clock_jump') {
-      // The last one says it all.
-      if (missed.at(-1)?.type === input.type) missed.pop();
-      missed.push(input);
+      // The newer input supersedes an older one of the same type.
+      if (queued.at(-1)?.type === input.type) queued.pop();
+      queued.push(input);
     } else if (input.type === 'voting' || input.type === 'named') {
-      missed.push(input);
+      queued.push(input);
     } else if (input.type === 'message' && input.message.type === 'learn') {
-      standstill.backfill?.onLearn(input.message.entries, this.#parts.monotonic_ms());
+      suspension.backfill?.onLearn(input.message.entries, this.#options.monotonic_ms());
     } else if (input.type === 'message' && input.message.type === 'fetch') {
       const { from, through } = input.message;
       this.#serve(group, input.from, from, through).catch((error: unknown) => this.#fail(error));
     }
   }
 
-  /** Others may lack something, too: nobody must wait for whoever waits for it. */
+  /** Serves a fetch while suspended. Otherwise two replicas that need each other's entries would deadlock. */
   async #serve(group: number, to: number, from: number, through: number): Promise<void> {
-    const { restored, serve, send } = this.#parts;
+    const { restored, serve, send } = this.#options;
     const last = Math.min(through, await restored.servableThrough(group, from));
     if (this.#closed) return;
     if (from > last) send(to, group, { type: 'learn', entries: [] });
@@ -171,98 +179,96 @@ export class Snapshots {
   }
 
   tick(): void {
-    const now_ms = this.#parts.monotonic_ms();
+    const now_ms = this.#options.monotonic_ms();
     this.#sender.tick(now_ms);
     this.#receiver.tick(now_ms);
-    for (const [group, standstill] of this.#standstills) {
-      standstill.backfill?.tick(now_ms);
-      this.#correctIfOverdue(group, standstill, now_ms);
+    for (const [group, suspension] of this.#suspensions) {
+      suspension.backfill?.tick(now_ms);
+      this.#correctIfOverdue(group, suspension, now_ms);
     }
-    for (const arrival of this.#arrivals.values()) arrival.tick(now_ms);
+    for (const install of this.#installs.values()) install.tick(now_ms);
   }
 
   /** Every copy of an entry may be damaged, so the wait for peers ends with an attempt to correct the local one. */
-  #correctIfOverdue(group: number, standstill: Standstill, now_ms: number): void {
-    const { awaited, backfill } = standstill;
-    if (awaited === null || backfill === null || !this.#parts.takesPart()) return;
+  #correctIfOverdue(group: number, suspension: Suspension, now_ms: number): void {
+    const { awaited, backfill } = suspension;
+    if (awaited === null || backfill === null || !this.#options.isActive()) return;
     awaited.since_ms ??= now_ms;
     if (now_ms - awaited.since_ms < PEER_WAIT_MS) return;
-    standstill.awaited = null;
-    this.#parts.restored
+    suspension.awaited = null;
+    this.#options.restored
       .correct(group, awaited.gap)
       .then((corrected) => {
-        if (!corrected || this.#closed || standstill.backfill !== backfill) return;
+        if (!corrected || this.#closed || suspension.backfill !== backfill) return;
         backfill.close();
-        this.#restore(group, standstill);
+        this.#restore(group, suspension);
       })
       .catch((error: unknown) => this.#fail(error));
   }
 
-  /** Nothing is offered, taken in or restored any more. */
+  /** Stops all transfers and restores. */
   close(): void {
     this.#closed = true;
     this.#sender.close();
-    for (const { backfill } of this.#standstills.values()) backfill?.close();
-    for (const arrival of this.#arrivals.values()) arrival.close();
+    for (const { backfill } of this.#suspensions.values()) backfill?.close();
+    for (const install of this.#installs.values()) install.close();
   }
 
   #onOffer(from: number, group: number, { head }: SnapshotMessage & { type: 'snapshot_offer' }, now_ms: number): void {
     const before = this.#receiver.progress(group);
     this.#receiver.onOffer(from, group, head, now_ms);
-    const now = this.#receiver.progress(group);
-    if (now === null || before?.from === now.from) return;
-    const what = `the checkpoint of instance ${now.instance}, of which ${now.have_bytes} of ${now.total_bytes} bytes are here`;
-    this.#parts.logger.info(`group ${group}: ${what}, comes from replica ${replicaNumberOf(now.from)}`);
+    const after = this.#receiver.progress(group);
+    if (after === null || before?.from === after.from) return;
+    const { instance, received_bytes, total_bytes } = after;
+    const fields = { group, instance, replica: replicaNumberOf(after.from), received_bytes, total_bytes };
+    this.#options.logger.info(fields, 'receiving checkpoint');
   }
 
   #appliedThrough(group: number): number {
-    const { restored } = this.#parts;
+    const { restored } = this.#options;
     const { applied_through } = restored.at(group);
-    if (!this.#standstills.has(group)) return applied_through;
+    if (!this.#suspensions.has(group)) return applied_through;
     return Math.max(applied_through, restored.checkpoints.record(group)?.instance ?? 0);
   }
 
-  /** A checkpoint is here. Resolves once the group stands still for it; to null if it is of no use. */
-  async #prepare(group: number, head: CheckpointHead, from: number): Promise<Readiness | null> {
+  /** Prepares to install a received checkpoint. Resolves once the group is suspended, or to null to discard it. */
+  async #prepare(group: number, head: CheckpointHead, from: number): Promise<InstallPlan | null> {
     if (this.#closed || head.instance <= this.#appliedThrough(group)) return null;
-    const standstill = this.#standstills.get(group);
-    if (standstill !== undefined) return this.#supersede(group, standstill, head);
-    const { restored } = this.#parts;
-    const arrival = this.#arrive(group, head, from);
+    const suspension = this.#suspensions.get(group);
+    if (suspension !== undefined) return this.#supersede(group, suspension, head);
+    const { restored } = this.#options;
+    const install = this.#createInstall(group, head, from);
     restored.checkpoints.keep(group, head.first_needed);
-    this.#arrivals.set(group, arrival);
-    const ready = await this.#ready(group, head, arrival).finally(() => {
-      if (this.#arrivals.get(group) === arrival) this.#arrivals.delete(group);
+    this.#installs.set(group, install);
+    const plan = await this.#fetchAndSuspend(group, head, install).finally(() => {
+      if (this.#installs.get(group) === install) this.#installs.delete(group);
     });
-    if (ready === null && !this.#arrivals.has(group)) restored.checkpoints.keep(group, null);
-    return ready;
+    if (plan === null && !this.#installs.has(group)) restored.checkpoints.keep(group, null);
+    return plan;
   }
 
-  /** What stands still since the start, and fetches, goes on with the newer checkpoint: it has no vote in either case. */
-  #supersede(group: number, standstill: Standstill, { first_needed }: CheckpointHead): Readiness | null {
-    // While the state machine is restored from an older one nothing of that may go; afterwards this is offered again.
-    if (standstill.phase !== 'filling') return null;
-    standstill.backfill?.close();
-    standstill.backfill = null;
-    standstill.phase = 'installing';
-    // Of what it needs nothing counts that does not say of itself that it is chosen: own entries may be truncated already.
+  /** Switches a group that is already suspended and fetching to a newer checkpoint. It cannot vote either way. */
+  #supersede(group: number, suspension: Suspension, { first_needed }: CheckpointHead): InstallPlan | null {
+    // A restore in progress needs the older checkpoint's data. The peer will repeat its offer.
+    if (suspension.phase !== 'fetching') return null;
+    suspension.backfill?.close();
+    suspension.backfill = null;
+    suspension.phase = 'installing';
+    // Local entries may already be truncated, so trust only marked entries in the range that the checkpoint needs.
     return { own_through: Math.min(this.#appliedThrough(group), first_needed - 1) };
   }
 
-  #arrive(group: number, { first_needed, instance }: CheckpointHead, from: number): Arrival {
-    const { log, logger, restored, send, monotonic_ms } = this.#parts;
+  #createInstall(group: number, { first_needed, instance }: CheckpointHead, from: number): PendingInstall {
+    const { log, logger, restored, send, monotonic_ms } = this.#options;
     const core = restored.at(group);
     let source = from;
-    return new Arrival({
-      ask: (first, through, again) => {
-        if (again) source = this.#sourceAfter(group, source) ?? source;
+    return new PendingInstall({
+      fetch: (first, through, is_retry) => {
+        if (is_retry) source = this.#nextSource(group, source) ?? source;
         send(source, group, { type: 'fetch', from: first, through });
       },
-      onGap: ({ from: first, through }) => {
-        const what = `instances ${first} to ${through}, which its checkpoint needs, are fetched`;
-        logger.info(`group ${group}: ${what}; it goes on meanwhile`);
-      },
-      onProgress: () => this.#receiver.advanced(group, monotonic_ms()),
+      onGap: (gap) => logger.info({ group, suspended: false, ...gap }, 'fetching entries for a checkpoint'),
+      onProgress: () => this.#receiver.onEntriesFetched(group, monotonic_ms()),
       onFailure: (error) => this.#fail(error),
       log,
       group,
@@ -273,132 +279,132 @@ export class Snapshots {
     });
   }
 
-  async #ready(group: number, head: CheckpointHead, arrival: Arrival): Promise<Readiness | null> {
-    const core = this.#parts.restored.at(group);
+  async #fetchAndSuspend(group: number, head: CheckpointHead, install: PendingInstall): Promise<InstallPlan | null> {
+    const core = this.#options.restored.at(group);
     for (;;) {
-      if (!(await this.#completed(arrival)) || this.#closed || core.applied_through >= head.instance) return null;
-      const standstill = newStandstill('installing', true);
-      this.#standstills.set(group, standstill);
-      this.#parts.restored.suspended.set(group, null);
-      // What the core has written must not come after what is written for the checkpoint.
-      await this.#parts.settle(group);
+      if (!(await this.#fetchMissing(install)) || this.#closed || core.applied_through >= head.instance) return null;
+      const suspension = newSuspension('installing', true);
+      this.#suspensions.set(group, suspension);
+      this.#options.restored.suspended.set(group, null);
+      // The core's writes must reach the log before the checkpoint's writes.
+      await this.#options.drain(group);
       if (this.#closed) return null;
-      if (arrival.isStillComplete()) break;
-      this.#resume(group, standstill, []);
+      if (install.isStillComplete()) break;
+      this.#resume(group, suspension, []);
     }
-    await arrival.writeChosen();
+    await install.writeChosen();
     return { own_through: core.applied_through };
   }
 
-  async #completed(arrival: Arrival): Promise<boolean> {
+  async #fetchMissing(install: PendingInstall): Promise<boolean> {
     try {
-      return await arrival.complete();
+      return await install.fetchMissing();
     } catch (error) {
       this.#fail(error);
       return false;
     }
   }
 
-  /** The disk has no room for a checkpoint. */
-  #waitForRoom(group: number): void {
-    const standstill = this.#standstills.get(group);
-    this.#parts.restored.checkpoints.keep(group, null);
-    if (standstill === undefined || this.#closed) return;
-    if (standstill.goes_on) this.#resume(group, standstill, []);
-    else this.#restore(group, standstill);
+  /** Undoes the suspension because the disk has no space for the checkpoint. The receiver retries later. */
+  #onDiskFull(group: number): void {
+    const suspension = this.#suspensions.get(group);
+    this.#options.restored.checkpoints.keep(group, null);
+    if (suspension === undefined || this.#closed) return;
+    if (suspension.keeps_core) this.#resume(group, suspension, []);
+    else this.#restore(group, suspension);
   }
 
-  #installed(group: number, from: number): void {
-    const standstill = this.#standstills.get(group);
-    assert(standstill?.phase === 'installing', 'a checkpoint is installed where the group stands still for it');
-    this.#parts.restored.checkpoints.keep(group, null);
-    standstill.source = from;
-    this.#restore(group, standstill);
+  #onInstalled(group: number, from: number): void {
+    const suspension = this.#suspensions.get(group);
+    assert(suspension?.phase === 'installing', 'a checkpoint is installed only into a suspended group');
+    this.#options.restored.checkpoints.keep(group, null);
+    suspension.source = from;
+    this.#restore(group, suspension);
   }
 
-  #restore(group: number, standstill: Standstill): void {
-    standstill.phase = 'restoring';
-    standstill.backfill = null;
-    const restored = standstill.goes_on ? this.#restoreState(group) : this.#restoreGroup(group);
+  #restore(group: number, suspension: Suspension): void {
+    suspension.phase = 'restoring';
+    suspension.backfill = null;
+    const restored = suspension.keeps_core ? this.#restoreState(group) : this.#restoreGroup(group);
     restored
       .then((result) => {
         if (this.#closed) return;
-        if ('gap' in result) this.#fill(group, standstill, result.gap);
-        else this.#goOn(group, standstill, result.inputs);
+        if ('gap' in result) this.#fetchGap(group, suspension, result.gap);
+        else this.#finishRestore(group, suspension, result.inputs);
       })
       .catch((error: unknown) => this.#fail(error));
   }
 
-  /** Replaces the state below a core that goes on. */
+  /** Restores the state machine from the checkpoint and keeps the running core. */
   async #restoreState(group: number): Promise<{ gap: Gap } | { inputs: Input[] }> {
-    const { checkpoint, gap } = await this.#parts.restored.restoreCheckpoint(group);
+    const { checkpoint, gap } = await this.#options.restored.restoreCheckpoint(group);
     if (gap !== null) return { gap };
-    assert(checkpoint !== null, 'a group stands still for a checkpoint');
+    assert(checkpoint !== null, 'the installed checkpoint is in the log');
     const { instance: through, chain, first_needed: retained_from } = checkpoint.record;
     const configurations = decodeConfigurations(checkpoint.payload.configurations);
     const snapshot = { through, chain, configurations, retained_from };
     return { inputs: [{ type: 'snapshot_installed', snapshot }] };
   }
 
-  /** Begins a group as a start does. */
+  /** Restores the state machine and creates a new core, as at startup. */
   async #restoreGroup(group: number): Promise<{ gap: Gap } | { inputs: Input[] }> {
-    const { core, gap } = await this.#parts.restored.restore(group);
+    const { core, gap } = await this.#options.restored.restore(group);
     if (gap !== null) return { gap };
-    if (!this.#closed) this.#parts.restored.begin(group, core);
+    if (!this.#closed) this.#options.restored.createCore(group, core);
     return { inputs: [] };
   }
 
-  #fill(group: number, standstill: Standstill, gap: Gap): void {
-    const { log, logger, restored, send } = this.#parts;
+  #fetchGap(group: number, suspension: Suspension, gap: Gap): void {
+    const { log, logger, restored, send } = this.#options;
     const checkpoint = restored.checkpoints.record(group);
-    const foreign = checkpoint !== null && gap.from > checkpoint.own_through && gap.through <= checkpoint.instance;
-    const why = foreign ? 'which its checkpoint needs' : 'which are damaged';
-    const what = `instances ${gap.from} to ${gap.through}, ${why}, are fetched`;
-    logger.info(`group ${group}: ${what}; it takes no part until then`);
-    standstill.phase = 'filling';
-    standstill.awaited = { gap, since_ms: null };
-    standstill.backfill = new Backfill({
+    const is_for_checkpoint =
+      checkpoint !== null && gap.from > checkpoint.own_through && gap.through <= checkpoint.instance;
+    const message = is_for_checkpoint ? 'fetching entries for a checkpoint' : 'fetching damaged entries';
+    logger.info({ group, suspended: true, ...gap }, message);
+    suspension.phase = 'fetching';
+    suspension.awaited = { gap, since_ms: null };
+    suspension.backfill = new Backfill({
       log,
       group,
       gap,
-      ask: (from, through, again) => {
-        if (again || standstill.source === null) standstill.source = this.#sourceAfter(group, standstill.source);
-        if (standstill.source !== null) send(standstill.source, group, { type: 'fetch', from, through });
+      fetch: (from, through, is_retry) => {
+        if (is_retry || suspension.source === null) suspension.source = this.#nextSource(group, suspension.source);
+        if (suspension.source !== null) send(suspension.source, group, { type: 'fetch', from, through });
       },
       shouldWrite: () => true,
-      onDone: () => this.#restore(group, standstill),
+      onDone: () => this.#restore(group, suspension),
       onFailure: (error) => this.#fail(error),
     });
   }
 
-  /** The member at another place that is asked after this one, null if there is none. */
-  #sourceAfter(group: number, source: number | null): number | null {
-    const { restored, place } = this.#parts;
-    const others = restored.membersToAsk(group).filter((id) => replicaNumberOf(id) !== place);
+  /** Picks the next peer after `source` in round-robin order, or null if there is no peer. */
+  #nextSource(group: number, source: number | null): number | null {
+    const { restored, replica } = this.#options;
+    const others = restored.membersToAsk(group).filter((id) => replicaNumberOf(id) !== replica);
     return others[(source === null ? 0 : others.indexOf(source) + 1) % others.length] ?? null;
   }
 
-  #goOn(group: number, standstill: Standstill, inputs: readonly Input[]): void {
-    const { restored, logger } = this.#parts;
+  #finishRestore(group: number, suspension: Suspension, inputs: readonly Input[]): void {
+    const { restored, logger } = this.#options;
     const instance = restored.checkpoints.record(group)?.instance ?? 0;
-    logger.info(`group ${group}: goes on behind the checkpoint of instance ${instance}`);
-    this.#resume(group, standstill, inputs);
+    logger.info({ group, checkpoint_instance: instance }, 'group resumed');
+    this.#resume(group, suspension, inputs);
   }
 
-  #resume(group: number, { missed }: Standstill, inputs: readonly Input[]): void {
-    const { restored, goOn } = this.#parts;
-    this.#standstills.delete(group);
+  #resume(group: number, { queued }: Suspension, inputs: readonly Input[]): void {
+    const { restored, resume } = this.#options;
+    this.#suspensions.delete(group);
     restored.suspended.delete(group);
-    goOn(group, [...inputs, ...missed]);
+    resume(group, [...inputs, ...queued]);
   }
 
   #fail(error: unknown): void {
-    // A log that is closed with the node.
+    // The log is closed along with the node, so its errors are expected.
     if (this.#closed && error instanceof PhxError) return;
-    this.#parts.onFailure(error);
+    this.#options.onFailure(error);
   }
 }
 
-function newStandstill(phase: Standstill['phase'], goes_on: boolean): Standstill {
-  return { phase, goes_on, backfill: null, awaited: null, source: null, missed: [] };
+function newSuspension(phase: Suspension['phase'], keeps_core: boolean): Suspension {
+  return { phase, keeps_core, backfill: null, awaited: null, source: null, queued: [] };
 }

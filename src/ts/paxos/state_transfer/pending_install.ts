@@ -1,9 +1,3 @@
-/**
- * A checkpoint of another replica that is here, while the entries that it needs are fetched. Its group goes on meanwhile as the
- * acceptor that it is: nothing that it has accepted is forgotten, so nobody waits for what is fetched. An entry that this replica
- * never accepted is written as one that was only learned. Where it has accepted something, its own record stays until
- * the group stands still, and the chosen value is kept here: it takes that place right before the checkpoint.
- */
 import type { LogEngine, LogRecord } from '../../wal/engine.js';
 import { appendDurably } from '../checkpoint/store.js';
 import type { Group } from '../core/group.js';
@@ -19,87 +13,101 @@ import {
 } from '../storage/records.js';
 import { Backfill } from './backfill.js';
 
-export interface ArrivalParts {
+/** Options of a `PendingInstall`. */
+export interface PendingInstallOptions {
   readonly log: LogEngine;
   readonly group: number;
   readonly core: Pick<Group, 'applied_through' | 'chosen_through' | 'held' | 'heldWithin'>;
-  /** What the checkpoint needs: the instances from `first_needed` to `instance`. */
+  /** The checkpoint needs the entries from `first_needed` through `instance`. */
   readonly first_needed: number;
   readonly instance: number;
   readonly monotonic_ms: () => number;
-  /** Sends `fetch` for these instances; `again`: whoever was asked last gave nothing. */
-  readonly ask: (from: number, through: number, again: boolean) => void;
-  /** Instances are missing, and are fetched. */
+  /** Requests these instances from a peer. `is_retry` means that the previous request brought nothing. */
+  readonly fetch: (from: number, through: number, is_retry: boolean) => void;
+  /** Called when the fetching of a gap starts. */
   readonly onGap: (gap: Gap) => void;
-  /** Something of what is missing came, or what is there is being looked through. */
+  /** Called when missing entries arrive, and on each tick while the local log is being scanned. */
   readonly onProgress: () => void;
-  /** The log failed: the replica has to stop. */
+  /** Reports a fatal error of the log. */
   readonly onFailure: (error: unknown) => void;
 }
 
-export class Arrival {
-  readonly #parts: ArrivalParts;
-  /** All below was found or came. */
+/**
+ * Fetches the log entries that a received checkpoint needs. The group keeps acting as an acceptor meanwhile, so that
+ * the transfer does not hold up a quorum. Therefore no accepted value may be overwritten yet:
+ *
+ * - If this replica has accepted nothing for an instance, the fetched entry is written at once, marked as learned.
+ * - Otherwise the chosen value is held in memory. `writeChosen` writes it once the group is suspended, just before the
+ *   checkpoint.
+ */
+export class PendingInstall {
+  readonly #options: PendingInstallOptions;
+  /** All needed entries below this instance are available. */
   #next: number;
-  /** Chosen values of instances of which the core holds something itself. */
+  /** Chosen values of the instances for which the core holds an accepted value. */
   readonly #chosen = new Map<number, AcceptedEntry>();
-  /** Up to where the core had applied when it was last looked what is missing. */
+  /** The core's `applied_through` at the start of the latest scan for gaps. */
   #applied_through = 0;
   #backfill: Backfill | null = null;
-  #settle: (came: boolean) => void = () => undefined;
+  #settle: (is_fetched: boolean) => void = () => undefined;
   #closed = false;
 
-  constructor(parts: ArrivalParts) {
-    this.#parts = parts;
-    this.#next = parts.first_needed;
+  constructor(options: PendingInstallOptions) {
+    this.#options = options;
+    this.#next = options.first_needed;
   }
 
-  /** Resolves to true once nothing is missing; to false once it is given up, or of no use any more. Rejects with LOG_CORRUPT. */
-  async complete(): Promise<boolean> {
-    while (!this.#isOver) {
-      const gap = await this.#gap();
-      if (this.#isOver) break;
+  /**
+   * Fetches all missing entries. Resolves to false if the install is cancelled or obsolete. Rejects with LOG_CORRUPT.
+   */
+  async fetchMissing(): Promise<boolean> {
+    while (!this.#is_obsolete) {
+      const gap = await this.#findGap();
+      if (this.#is_obsolete) break;
       if (gap === null) return true;
       this.#next = gap.from;
-      this.#parts.onGap(gap);
-      if (!(await this.#fetch(gap))) break;
+      this.#options.onGap(gap);
+      if (!(await this.#fetchGap(gap))) break;
     }
     return false;
   }
 
   /**
-   * Asked when the group stands still: whether nothing was accepted meanwhile of which nobody knows here whether it was chosen. Else
-   * `complete` has to be called once more.
+   * Call this once the group is suspended. Returns false if the core has meanwhile accepted a value for an instance
+   * whose chosen value is not held here. In that case, call `fetchMissing` again.
    */
   isStillComplete(): boolean {
-    const { core, first_needed, instance } = this.#parts;
-    const unsure = core.heldWithin(first_needed, instance).filter((held) => !this.#chosen.has(held));
-    for (const held of unsure) this.#next = Math.min(this.#next, held);
-    return unsure.length === 0;
+    const { core, first_needed, instance } = this.#options;
+    const unconfirmed = core.heldWithin(first_needed, instance).filter((held) => !this.#chosen.has(held));
+    for (const held of unconfirmed) this.#next = Math.min(this.#next, held);
+    return unconfirmed.length === 0;
   }
 
-  /** Writes what was chosen where the core holds something. The group stands still, and all that it wrote is durable. */
+  /** Overwrites the core's accepted values with the chosen ones. The group must be suspended and its writes durable. */
   async writeChosen(): Promise<void> {
-    const { log, core, first_needed, instance } = this.#parts;
+    const { log, core, first_needed, instance } = this.#options;
     const records = core.heldWithin(first_needed, instance).flatMap((held) => this.#recordOf(held));
     await Promise.all(records.map((record) => appendDurably(log, [record])));
   }
 
-  /** Takes in a `learn` that is meant for it: nothing that lies ahead of the chosen prefix is of use to the core meanwhile. */
-  takes({ entries }: Message & { type: 'learn' }, now_ms: number): boolean {
+  /**
+   * Consumes a `learn` message unless the core needs it. Entries beyond a gap in the chosen prefix are useless to the
+   * core.
+   */
+  intercept({ entries }: Message & { type: 'learn' }, now_ms: number): boolean {
     const [first] = entries;
     const backfill = this.#backfill;
-    if (first === undefined || first.instance > this.#parts.instance) return false;
-    if (first.instance <= this.#parts.core.chosen_through + 1 && first.instance !== backfill?.next) return false;
-    if (first.instance === backfill?.next) this.#parts.onProgress();
+    if (first === undefined || first.instance > this.#options.instance) return false;
+    if (first.instance <= this.#options.core.chosen_through + 1 && first.instance !== backfill?.next) return false;
+    if (first.instance === backfill?.next) this.#options.onProgress();
     backfill?.onLearn(entries, now_ms);
     return true;
   }
 
-  /** Asks for what is missing. Gives up once the group has come as far by itself. */
+  /** Retries the fetch if necessary. Cancels the install once the group has caught up without the checkpoint. */
   tick(now_ms: number): void {
-    if (this.#isOver) this.close();
-    else if (this.#backfill === null) this.#parts.onProgress();
+    if (this.#is_obsolete) this.close();
+    else if (this.#backfill === null) this.#options.onProgress();
     else this.#backfill.tick(now_ms);
   }
 
@@ -109,21 +117,21 @@ export class Arrival {
     this.#settle(false);
   }
 
-  get #isOver(): boolean {
-    return this.#closed || this.#parts.core.applied_through >= this.#parts.instance;
+  get #is_obsolete(): boolean {
+    return this.#closed || this.#options.core.applied_through >= this.#options.instance;
   }
 
-  #fetch(gap: Gap): Promise<boolean> {
-    const { log, group, core, ask, onFailure, monotonic_ms } = this.#parts;
+  #fetchGap(gap: Gap): Promise<boolean> {
+    const { log, group, core, fetch, onFailure, monotonic_ms } = this.#options;
     return new Promise((settle) => {
       this.#settle = settle;
       const backfill = new Backfill({
         log,
         group,
         gap,
-        ask,
+        fetch,
         shouldWrite: (entry) => {
-          // Applied since, so the core has a record of its own: perhaps an acceptance, which counts.
+          // The core applied this instance after the scan. Its record may be a vote, which must not be overwritten.
           if (entry.instance > this.#applied_through && entry.instance <= core.applied_through) return false;
           if (core.held(entry.instance) === null) return true;
           this.#chosen.set(entry.instance, entry);
@@ -140,20 +148,20 @@ export class Arrival {
     });
   }
 
-  /** The first instances that are missing, or null. */
-  async #gap(): Promise<Gap | null> {
-    const { log, group, core, instance } = this.#parts;
+  /** Scans the log for the first range of missing entries. Resolves to null if there is none. */
+  async #findGap(): Promise<Gap | null> {
+    const { log, group, core, instance } = this.#options;
     this.#applied_through = core.applied_through;
     let missing: number | null = null;
     for await (const entry of entriesFrom(log, group, this.#next, instance)) {
-      if (this.#isOver) return null;
+      if (this.#is_obsolete) return null;
       if (missing === null && entry.instance > this.#next) missing = this.#next;
       if (!this.#isKnown(entry)) {
         missing ??= entry.instance;
       } else if (missing !== null) {
         return { from: missing, through: entry.instance - 1 };
       }
-      // Written for a checkpoint that never was: the process ended before, or the disk had no room.
+      // An earlier install marked this entry, then was interrupted by a crash or a full disk.
       if (isMarkedChosen(entry) && core.held(entry.instance) !== null) this.#chosen.set(entry.instance, entry);
       if (missing === null) this.#next = entry.instance + 1;
     }
@@ -163,15 +171,15 @@ export class Arrival {
 
   #isKnown(entry: StoredEntry): boolean {
     const { instance } = entry;
-    return instance <= this.#parts.core.applied_through || isMarkedChosen(entry) || this.#chosen.has(instance);
+    return instance <= this.#options.core.applied_through || isMarkedChosen(entry) || this.#chosen.has(instance);
   }
 
   #recordOf(instance: number): LogRecord[] {
-    const { core, group } = this.#parts;
+    const { core, group } = this.#options;
     const held = core.held(instance);
     const chosen = this.#chosen.get(instance);
     if (held === null || chosen === undefined) return [];
-    // What was accepted here counts with its ballot; it may be part of the majority that chose.
+    // If this replica accepted the chosen value, keep its ballot: the vote may belong to the deciding majority.
     const { ballot, value } = originOf(held.value) === originOf(chosen.value) ? held : chosen;
     return [recordOf(group, { type: 'entry', instance, ballot, chosen_through: instance + MARK_ACCEPTED, value })];
   }

@@ -1,61 +1,58 @@
 /**
- * Brings a checkpoint to a replica that needs instances which the logs of the others no longer have. The sender offers its
- * newest one, the receiver fetches it part by part, one part under way at a time, and makes it its own. The entries that the
- * checkpoint needs are not part of it; they are fetched as others are. Neither side has timers: `tick` gives them the time.
+ * Copies a checkpoint between replicas. The sender offers its newest checkpoint. The receiver fetches it with one part
+ * in flight at a time, then stores it as its own. The log entries that the checkpoint needs are fetched separately.
+ * Neither side sets timers: the caller passes the time to `tick`.
  */
 import { setImmediate as nextTurn } from 'node:timers/promises';
+import type { Logger } from '../../common/logger.js';
 import { PhxError } from '../../errors.js';
 import { crc32 } from '../../wal/format/checksum.js';
-import {
-  type CheckpointHead,
-  type CheckpointPayload,
-  type CheckpointRecord,
-  payloadBytes,
-  payloadOf,
-  sameCheckpoint,
-} from '../checkpoint/format.js';
+import { type CheckpointHead, payloadBytes, payloadOf, sameCheckpoint } from '../checkpoint/format.js';
 import type { CheckpointPin, CheckpointStore } from '../checkpoint/store.js';
 import { replicaNumberOf } from '../core/member_ids.js';
 import { PART_BYTES, type SnapshotMessage } from './messages.js';
 
-/** Sends a message to a replica; it may be lost. */
+/** Sends a message to member `to`. Delivery is not guaranteed. */
 export type SendSnapshotMessage = (to: number, group: number, message: SnapshotMessage) => void;
 
+/** Limits of a `SnapshotSender`. */
 export interface SnapshotSenderOptions {
-  /** Most bytes of one part, at most PART_BYTES. */
+  /** Maximum size of one part. At most `PART_BYTES`. */
   readonly part_bytes_max: number;
-  /** Bytes of checkpoints that leave this replica in a second, to all others together. */
+  /** Rate limit, shared by all receivers. */
   readonly bytes_per_s: number;
-  /** A receiver that asks for nothing in this time is given up: the checkpoint is no longer kept for it. */
+  /** A stream without requests for this long is closed, which unpins its checkpoint. */
   readonly idle_timeout_ms: number;
 }
 
-/** Bytes may leave ahead of their second by so much: what is asked for between two ticks does not wait for the next. */
-const AHEAD_MS = 100;
+/** Burst allowance of the rate limit, so that a request between two ticks need not wait for the next tick. */
+const BURST_MS = 100;
 
-/** Receivers that still want a part ask again sooner. */
-const SILENCE_MS = 5_000;
+/** A fully sent stream counts as finished after this long. A receiver that lacks a part would have retried by then. */
+const FINAL_ACK_TIMEOUT_MS = 5_000;
 
+/** The sender limits that a node uses. */
 export const DEFAULT_SNAPSHOT_SENDER_OPTIONS: SnapshotSenderOptions = {
   part_bytes_max: PART_BYTES,
   bytes_per_s: 32 * 1024 * 1024,
   idle_timeout_ms: 30_000,
 };
 
-/** A checkpoint on its way to one replica. */
+/** The transfer of one checkpoint to one receiver. */
 interface Stream {
   readonly to: number;
   readonly group: number;
   readonly pin: CheckpointPin;
-  /** When it was last asked for a part, or sent one. */
+  /** Time of the latest request or sent part. */
   active_at_ms: number;
-  /** Where the part that was asked for begins; null while nothing is asked for. */
+  /** Offset of the requested part, or null if no request is pending. */
   offset: number | null;
   reading: boolean;
-  /** Its last byte was sent. */
+  /** Whether the last part has been sent. */
   complete: boolean;
 }
 
+/** Offers the local checkpoints to peers and serves their parts, within a rate limit. */
 export class SnapshotSender {
   readonly #store: CheckpointStore;
   readonly #send: SendSnapshotMessage;
@@ -64,7 +61,7 @@ export class SnapshotSender {
   readonly #streams = new Map<string, Stream>();
   #free_at_ms = Number.NEGATIVE_INFINITY;
 
-  /** `onUnreadable`: the own checkpoint is damaged. */
+  /** `onUnreadable` is called when a local checkpoint cannot be read. */
   constructor(
     store: CheckpointStore,
     send: SendSnapshotMessage,
@@ -77,31 +74,32 @@ export class SnapshotSender {
     this.#options = options;
   }
 
-  /** Streams that keep a checkpoint from being truncated. */
+  /** Number of open streams. Each pins a checkpoint. */
   get streams(): number {
     return this.#streams.size;
   }
 
   /**
-   * Offers a replica the checkpoint that is on its way to it, else the newest one. False if there is none. Nothing is kept for a
-   * receiver before it asks: it may have no use for what is offered, but for the next one.
+   * Offers a peer the checkpoint that it is already receiving, or else the newest one. Returns false if there is none.
+   * The checkpoint is pinned only on the first request, because the peer may need a newer one.
    */
   offer(to: number, group: number, now_ms: number): boolean {
     const stream = this.#streams.get(keyOf(to, group));
-    // It is there, and its receiver's last word was lost.
-    if (stream?.complete === true && isIdle(stream) && now_ms - stream.active_at_ms >= SILENCE_MS) this.#end(stream);
+    // The transfer finished, but the receiver's final acknowledgement was lost.
+    if (stream?.complete === true && isIdle(stream) && now_ms - stream.active_at_ms >= FINAL_ACK_TIMEOUT_MS)
+      this.#end(stream);
     const record = this.#streams.get(keyOf(to, group))?.pin.record ?? this.#store.record(group);
     if (record === null) return false;
     this.#send(to, group, { type: 'snapshot_offer', head: record });
     return true;
   }
 
-  /** A receiver asks for a part, or says that it has all. */
+  /** Handles a request for a part, or the receiver's final acknowledgement. */
   onFetch(from: number, group: number, message: SnapshotMessage & { type: 'snapshot_fetch' }, now_ms: number): void {
     const { id, offset } = message;
     let stream = this.#streams.get(keyOf(from, group)) ?? null;
     if (stream === null) {
-      // It was given up, or this replica was started again; the very checkpoint may still be there.
+      // The stream is new, timed out or was lost in a restart. The requested checkpoint may still be current.
       const record = this.#store.record(group);
       stream = record !== null && sameCheckpoint(record, id) ? this.#begin(from, group, now_ms) : null;
     }
@@ -118,7 +116,7 @@ export class SnapshotSender {
     this.#serve(stream, now_ms);
   }
 
-  /** Sends what the limit held back, gives up receivers that are gone. */
+  /** Sends the parts that the rate limit delayed, and closes idle streams. */
   tick(now_ms: number): void {
     for (const stream of this.#streams.values()) {
       if (isIdle(stream) && now_ms - stream.active_at_ms >= this.#options.idle_timeout_ms) this.#end(stream);
@@ -126,7 +124,7 @@ export class SnapshotSender {
     }
   }
 
-  /** Keeps nothing for anybody any more. */
+  /** Closes all streams and unpins their checkpoints. */
   close(): void {
     for (const stream of this.#streams.values()) this.#end(stream);
   }
@@ -146,7 +144,7 @@ export class SnapshotSender {
 
   #serve(stream: Stream, now_ms: number): void {
     const { offset, pin } = stream;
-    if (offset === null || stream.reading || now_ms + AHEAD_MS < this.#free_at_ms) return;
+    if (offset === null || stream.reading || now_ms + BURST_MS < this.#free_at_ms) return;
     const bytes = Math.min(this.#options.part_bytes_max, payloadBytes(pin.record) - offset);
     this.#free_at_ms = Math.max(now_ms, this.#free_at_ms) + (bytes * 1_000) / this.#options.bytes_per_s;
     stream.offset = null;
@@ -172,252 +170,262 @@ export class SnapshotSender {
   }
 }
 
-/** Whether it waits for its receiver: one that was asked for a part waits for the limit. */
+/** Whether the stream is waiting for its receiver, rather than for the rate limit or the disk. */
 function isIdle({ offset, reading }: Stream): boolean {
   return offset === null && !reading;
 }
 
+/** Timeouts of a `SnapshotReceiver`. */
 export interface SnapshotReceiverOptions {
-  /** A part that does not come in this time is asked for again. */
+  /** A part is requested again after this long. */
   readonly retry_ms: number;
-  /** One of which nothing comes in this time gives way to another one that somebody else offers, */
-  readonly gives_way_ms: number;
-  /** and is given up after this time in any case. */
+  /** After this long without progress, another peer's offer may replace the download. */
+  readonly stall_timeout_ms: number;
+  /** After this long without progress, the download is abandoned. */
   readonly idle_timeout_ms: number;
 }
 
-export const DEFAULT_SNAPSHOT_RECEIVER_OPTIONS: SnapshotReceiverOptions = {
+const DEFAULT_SNAPSHOT_RECEIVER_OPTIONS: SnapshotReceiverOptions = {
   retry_ms: 1_000,
-  gives_way_ms: 3_000,
+  stall_timeout_ms: 3_000,
   idle_timeout_ms: 30_000,
 };
 
-export interface SnapshotReceiverParts {
+/** Dependencies of a `SnapshotReceiver`. */
+export interface SnapshotReceiverDependencies {
   readonly store: CheckpointStore;
   readonly send: SendSnapshotMessage;
-  /** Up to here this replica applied, or has a checkpoint that it waits to apply. */
+  /** The last applied instance, or the instance of a stored checkpoint that is still being restored. */
   readonly appliedThrough: (group: number) => number;
   /**
-   * The whole checkpoint is there, and came from this replica. It is written once this resolves, which takes as long as what it
-   * needs has to be fetched, and the group stands still from then on. Null: it is of no use any more, or not now.
+   * Called when a download from member `from` is complete. It fetches the entries that the checkpoint needs, suspends
+   * the group, then resolves, and the checkpoint is written. Resolves to null to discard the checkpoint.
    */
-  readonly prepare: (group: number, head: CheckpointHead, from: number) => Promise<Readiness | null>;
-  /** Ends the fetching of what a checkpoint needs; false if it is over already. */
+  readonly prepare: (group: number, head: CheckpointHead, from: number) => Promise<InstallPlan | null>;
+  /** Cancels a pending `prepare`. Returns false if it is too late to cancel. */
   readonly cancelInstall: (group: number) => boolean;
-  /** The disk has no room for the checkpoint: it will be prepared again, and the group goes on until then. */
+  /** Called when the disk has no space for the checkpoint. The group should resume until `prepare` is called again. */
   readonly onDiskFull: (group: number) => void;
-  /** A checkpoint that came from this replica is durable as the own one. */
+  /** Called when the checkpoint from member `from` is durable locally. */
   readonly onInstalled: (group: number, from: number) => void;
-  /** The log failed: the replica has to stop. */
+  /** Reports a fatal error of the log. */
   readonly onFailure: (error: unknown) => void;
-  readonly warn: (message: string) => void;
+  readonly logger: Logger;
 }
 
-/** What is written with a checkpoint that came. */
-export interface Readiness {
-  /** The own entries up to here are chosen. */
+/** Local information that is stored with a received checkpoint. */
+export interface InstallPlan {
+  /** The local entries up to this instance hold chosen values. */
   readonly own_through: number;
 }
 
+/** The progress of a download from member `from`. */
 export interface SnapshotProgress {
   readonly instance: number;
   readonly from: number;
-  readonly have_bytes: number;
+  readonly received_bytes: number;
   readonly total_bytes: number;
 }
 
-/** Checkpoints that are collected at a time, of different groups: each is held in memory. */
-export const COLLECTIONS_MAX = 4;
+/** Maximum number of groups that download a checkpoint at once. Each download is held in memory. */
+export const DOWNLOADS_MAX = 4;
 
-/** A checkpoint of which parts are there. */
-interface Collection {
+/** A checkpoint that is being received. */
+interface Download {
   readonly group: number;
   readonly head: CheckpointHead;
   readonly bytes: Uint8Array;
-  have: number;
+  received_bytes: number;
   from: number;
-  asked_at_ms: number;
-  came_at_ms: number;
+  requested_at_ms: number;
+  progress_at_ms: number;
   installing: boolean;
 }
 
+/** Downloads the checkpoints that peers offer, verifies them and writes them to the local checkpoint store. */
 export class SnapshotReceiver {
-  readonly #parts: SnapshotReceiverParts;
+  readonly #deps: SnapshotReceiverDependencies;
   readonly #options: SnapshotReceiverOptions;
-  readonly #collections = new Map<number, Collection>();
-  /** Those that are whole, and being installed. Another one of the same group may come meanwhile, and takes its place. */
-  readonly #whole = new Map<number, Collection>();
+  readonly #downloads = new Map<number, Download>();
+  /** Complete downloads that are being installed. A later download for the same group can replace one. */
+  readonly #completed = new Map<number, Download>();
 
-  constructor(parts: SnapshotReceiverParts, options = DEFAULT_SNAPSHOT_RECEIVER_OPTIONS) {
-    this.#parts = parts;
+  constructor(deps: SnapshotReceiverDependencies, options = DEFAULT_SNAPSHOT_RECEIVER_OPTIONS) {
+    this.#deps = deps;
     this.#options = options;
   }
 
-  /** How much of which checkpoint of a group came, and from whom; null while none comes. */
+  /** The progress of a group's download or install, or null if there is none. */
   progress(group: number): SnapshotProgress | null {
-    const collection = this.#collections.get(group) ?? this.#whole.get(group);
-    if (collection === undefined) return null;
-    const { head, from, have, bytes } = collection;
-    return { instance: head.instance, from, have_bytes: have, total_bytes: bytes.length };
+    const download = this.#downloads.get(group) ?? this.#completed.get(group);
+    if (download === undefined) return null;
+    const { head, from, received_bytes, bytes } = download;
+    return { instance: head.instance, from, received_bytes: received_bytes, total_bytes: bytes.length };
   }
 
-  /** Takes up an offer: goes on with what it has of this checkpoint, or begins. */
+  /** Starts or resumes the download of an offered checkpoint, if the group needs it. */
   onOffer(from: number, group: number, head: CheckpointHead, now_ms: number): void {
-    if (!this.#isOfUse(group, head, now_ms)) return;
-    const known = this.#collections.get(group);
-    if (known !== undefined && sameCheckpoint(known.head, head)) {
-      // Offers are repeated while a transfer goes on.
-      if (known.from === from && now_ms - known.asked_at_ms < this.#options.retry_ms) return;
-      known.from = from;
-      this.#ask(known, now_ms);
+    if (!this.#isUseful(group, head, now_ms)) return;
+    const current = this.#downloads.get(group);
+    if (current !== undefined && sameCheckpoint(current.head, head)) {
+      // The sender repeats its offer during a transfer.
+      if (current.from === from && now_ms - current.requested_at_ms < this.#options.retry_ms) return;
+      current.from = from;
+      this.#requestPart(current, now_ms);
       return;
     }
-    // Two senders offer different ones: what comes from the first goes on, while it comes.
-    if (known !== undefined && known.from !== from && !this.#givesWay(known, now_ms)) return;
-    const others = new Set([...this.#collections.keys(), ...this.#whole.keys()]);
+    // If two peers offer different checkpoints, stay with the first until it stalls.
+    if (current !== undefined && current.from !== from && !this.#isStalled(current, now_ms)) return;
+    const others = new Set([...this.#downloads.keys(), ...this.#completed.keys()]);
     others.delete(group);
-    if (others.size >= COLLECTIONS_MAX) return;
+    if (others.size >= DOWNLOADS_MAX) return;
     const bytes = new Uint8Array(payloadBytes(head));
-    const times = { asked_at_ms: now_ms, came_at_ms: now_ms };
-    const collection = { group, head, bytes, have: 0, from, ...times, installing: false };
-    this.#collections.set(group, collection);
-    this.#goOn(collection, now_ms);
+    const download = {
+      group,
+      head,
+      bytes,
+      received_bytes: 0,
+      from,
+      requested_at_ms: now_ms,
+      progress_at_ms: now_ms,
+      installing: false,
+    };
+    this.#downloads.set(group, download);
+    this.#advance(download, now_ms);
   }
 
-  /** Takes a part in and asks for the next one. */
+  /** Stores a part and requests the next one. */
   onPart(from: number, group: number, message: SnapshotMessage & { type: 'snapshot_part' }, now_ms: number): void {
-    const collection = this.#collections.get(group);
+    const download = this.#downloads.get(group);
     const { id, offset, checksum, bytes } = message;
-    if (collection === undefined || !sameCheckpoint(collection.head, id)) return;
-    // Doubled or late, or from somebody else.
-    if (collection.from !== from || offset !== collection.have || bytes.length === 0) return;
-    if (bytes.length > collection.bytes.length - offset || crc32(bytes) !== checksum) {
-      this.#parts.warn(`group ${group}: a damaged part of a checkpoint came from replica ${replicaNumberOf(from)}`);
-      this.#ask(collection, now_ms);
+    if (download === undefined || !sameCheckpoint(download.head, id)) return;
+    // Ignore a part that is duplicated, late, empty or from another peer.
+    if (download.from !== from || offset !== download.received_bytes || bytes.length === 0) return;
+    if (bytes.length > download.bytes.length - offset || crc32(bytes) !== checksum) {
+      this.#deps.logger.warn({ group, replica: replicaNumberOf(from) }, 'received a damaged checkpoint part');
+      this.#requestPart(download, now_ms);
       return;
     }
-    collection.bytes.set(bytes, offset);
-    collection.have += bytes.length;
-    collection.came_at_ms = now_ms;
-    this.#goOn(collection, now_ms);
+    download.bytes.set(bytes, offset);
+    download.received_bytes += bytes.length;
+    download.progress_at_ms = now_ms;
+    this.#advance(download, now_ms);
   }
 
-  /** Some of the entries came that the checkpoint of this group needs. */
-  advanced(group: number, now_ms: number): void {
-    const collection = this.#whole.get(group);
-    if (collection !== undefined) collection.came_at_ms = now_ms;
+  /** Records progress in fetching the entries that a group's checkpoint needs, which defers the timeouts. */
+  onEntriesFetched(group: number, now_ms: number): void {
+    const download = this.#completed.get(group);
+    if (download !== undefined) download.progress_at_ms = now_ms;
   }
 
-  /** Asks again for what did not come, gives up what nobody sends, tries again to write where the disk was full. */
+  /** Retries lost requests, abandons stalled or obsolete downloads, and retries installs that found the disk full. */
   tick(now_ms: number): void {
     const { idle_timeout_ms, retry_ms } = this.#options;
-    for (const collection of this.#collections.values()) {
-      const { group, head } = collection;
-      const gone = now_ms - collection.came_at_ms >= idle_timeout_ms;
-      if (gone || head.instance <= this.#parts.appliedThrough(group)) this.#collections.delete(group);
-      else if (now_ms - collection.asked_at_ms >= retry_ms) this.#goOn(collection, now_ms);
+    for (const download of this.#downloads.values()) {
+      const { group, head } = download;
+      const is_timed_out = now_ms - download.progress_at_ms >= idle_timeout_ms;
+      if (is_timed_out || head.instance <= this.#deps.appliedThrough(group)) this.#downloads.delete(group);
+      else if (now_ms - download.requested_at_ms >= retry_ms) this.#advance(download, now_ms);
     }
-    for (const collection of this.#whole.values()) {
-      const { group, head, installing } = collection;
-      const gone = now_ms - collection.came_at_ms >= idle_timeout_ms;
-      if (installing && gone && this.#parts.cancelInstall(group)) this.#whole.delete(group);
-      else if (!installing && head.instance <= this.#parts.appliedThrough(group)) this.#whole.delete(group);
-      else if (!installing && now_ms - collection.asked_at_ms >= retry_ms) this.#begin(collection, now_ms);
+    for (const download of this.#completed.values()) {
+      const { group, head, installing } = download;
+      const is_timed_out = now_ms - download.progress_at_ms >= idle_timeout_ms;
+      if (installing && is_timed_out && this.#deps.cancelInstall(group)) this.#completed.delete(group);
+      else if (!installing && head.instance <= this.#deps.appliedThrough(group)) this.#completed.delete(group);
+      else if (!installing && now_ms - download.requested_at_ms >= retry_ms) this.#begin(download, now_ms);
     }
   }
 
   /**
-   * Whether a checkpoint brings the group on, further than one that is whole already. If nobody has the entries that that one
-   * needs any other does: it may be older, but its sender is there.
+   * Whether an offered checkpoint is ahead of both the group and any complete download. An older one is useful too if
+   * the install has stalled, because no reachable peer may have the entries that the install needs.
    */
-  #isOfUse(group: number, head: CheckpointHead, now_ms: number): boolean {
-    if (head.instance <= this.#parts.appliedThrough(group)) return false;
-    const whole = this.#whole.get(group);
-    if (whole === undefined) return true;
+  #isUseful(group: number, head: CheckpointHead, now_ms: number): boolean {
+    if (head.instance <= this.#deps.appliedThrough(group)) return false;
+    const completed = this.#completed.get(group);
+    if (completed === undefined) return true;
     return (
-      head.instance > whole.head.instance || (head.instance < whole.head.instance && this.#givesWay(whole, now_ms))
+      head.instance > completed.head.instance ||
+      (head.instance < completed.head.instance && this.#isStalled(completed, now_ms))
     );
   }
 
-  #givesWay({ came_at_ms }: Collection, now_ms: number): boolean {
-    return now_ms - came_at_ms >= this.#options.gives_way_ms;
+  #isStalled({ progress_at_ms }: Download, now_ms: number): boolean {
+    return now_ms - progress_at_ms >= this.#options.stall_timeout_ms;
   }
 
-  #goOn(collection: Collection, now_ms: number): void {
-    if (collection.have < collection.bytes.length) {
-      this.#ask(collection, now_ms);
+  #advance(download: Download, now_ms: number): void {
+    if (download.received_bytes < download.bytes.length) {
+      this.#requestPart(download, now_ms);
       return;
     }
-    const { group } = collection;
-    this.#collections.delete(group);
-    if (this.#whole.get(group)?.installing === true && !this.#parts.cancelInstall(group)) return;
-    this.#whole.set(group, collection);
-    this.#begin(collection, now_ms);
+    const { group } = download;
+    this.#downloads.delete(group);
+    if (this.#completed.get(group)?.installing === true && !this.#deps.cancelInstall(group)) return;
+    this.#completed.set(group, download);
+    this.#begin(download, now_ms);
   }
 
-  #begin(collection: Collection, now_ms: number): void {
-    collection.asked_at_ms = now_ms;
-    collection.installing = true;
-    this.#install(collection).catch((error: unknown) => this.#parts.onFailure(error));
+  #begin(download: Download, now_ms: number): void {
+    download.requested_at_ms = now_ms;
+    download.installing = true;
+    this.#install(download).catch((error: unknown) => this.#deps.onFailure(error));
   }
 
-  #ask(collection: Collection, now_ms: number): void {
-    const { group, head, have, from } = collection;
-    collection.asked_at_ms = now_ms;
+  #requestPart(download: Download, now_ms: number): void {
+    const { group, head, received_bytes, from } = download;
+    download.requested_at_ms = now_ms;
     const id = { instance: head.instance, checksum: head.checksum };
-    this.#parts.send(from, group, { type: 'snapshot_fetch', id, offset: have });
+    this.#deps.send(from, group, { type: 'snapshot_fetch', id, offset: received_bytes });
   }
 
-  async #install(collection: Collection): Promise<void> {
-    const { group, head, from } = collection;
-    const { store, prepare, onInstalled, onDiskFull, warn } = this.#parts;
-    // Not within the call that brought the last part.
+  async #install(download: Download): Promise<void> {
+    const { group, head, from } = download;
+    const { store, prepare, onInstalled, onDiskFull, logger } = this.#deps;
+    // Do not install inside the call that delivered the last part.
     await nextTurn();
     try {
-      const payload = await payloadOf(head, collection.bytes);
-      // Behind the last byte: the sender need not keep it any longer.
-      this.#ask(collection, collection.asked_at_ms);
-      const ready = await prepare(group, head, from);
-      if (ready === null) {
-        this.#forget(collection);
+      const payload = await payloadOf(head, download.bytes);
+      // A request at the end of the payload acknowledges it, so that the sender can unpin the checkpoint.
+      this.#requestPart(download, download.requested_at_ms);
+      const plan = await prepare(group, head, from);
+      if (plan === null) {
+        this.#forget(download);
         return;
       }
-      await this.#write(group, head, payload, ready);
-      this.#forget(collection);
+      const { instance, chain, first_needed } = head;
+      await store.write(group, {
+        instance,
+        chain,
+        first_needed,
+        first_retained: first_needed,
+        own_through: plan.own_through,
+        configurations: [payload.configurations],
+        state: [payload.state],
+        retention: [payload.retention],
+      });
+      this.#forget(download);
       onInstalled(group, from);
     } catch (error) {
       if (!(error instanceof PhxError)) throw error;
       if (error.retryable) {
-        // No room: it is whole, a later tick writes it.
-        collection.installing = false;
+        // The disk is full. Keep the download; a later tick retries the write.
+        download.installing = false;
         onDiskFull(group);
         return;
       }
-      this.#forget(collection);
+      this.#forget(download);
       if (error.code !== 'LOG_CORRUPT' || store.record(group)?.instance === head.instance) throw error;
-      warn(`group ${group}: the checkpoint of replica ${replicaNumberOf(from)} is not what it said: ${error.message}`);
+      logger.warn(
+        { group, replica: replicaNumberOf(from), error: error.message },
+        'checkpoint does not match its offer',
+      );
     }
   }
 
-  /** Another one may have taken its place. */
-  #forget(collection: Collection): void {
-    if (this.#whole.get(collection.group) === collection) this.#whole.delete(collection.group);
-  }
-
-  #write(
-    group: number,
-    head: CheckpointHead,
-    payload: CheckpointPayload,
-    { own_through }: Readiness,
-  ): Promise<CheckpointRecord> {
-    const { instance, chain, first_needed } = head;
-    const place = { instance, chain, first_needed, first_retained: first_needed, own_through };
-    return this.#parts.store.write(group, {
-      configurations: [payload.configurations],
-      state: [payload.state],
-      retention: [payload.retention],
-      ...place,
-    });
+  /** Removes a complete download, unless a later one has replaced it. */
+  #forget(download: Download): void {
+    if (this.#completed.get(download.group) === download) this.#completed.delete(download.group);
   }
 }
 

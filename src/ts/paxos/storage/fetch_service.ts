@@ -1,42 +1,44 @@
-/** Serves peers that catch up from the log: one portion at a time for each group and peer. */
 import type { Logger } from '../../common/logger.js';
+import { errorMessage } from '../../errors.js';
 import type { LogEngine } from '../../wal/engine.js';
 import type { CheckpointStore } from '../checkpoint/store.js';
 import { replicaNumberOf } from '../core/member_ids.js';
 import type { Effect, Message } from '../core/types.js';
 import { entryOf, isKnownChosen } from './records.js';
 
-export interface FetchServiceParts {
+/** Dependencies of a `FetchService`. */
+export interface FetchServiceOptions {
   readonly log: LogEngine;
   readonly checkpoints: CheckpointStore;
-  /** Values in one answer, in bytes. */
+  /** Maximum total size of the values in one reply. */
   readonly learn_bytes_max: number;
   readonly logger: Logger;
-  /** Called at once or later, but never after the node has closed. */
-  readonly answer: (to: number, group: number, message: Message) => void;
-  /** The peer needs what the log no longer has. */
-  readonly onMissing: (to: number, group: number) => void;
+  /** Sends a reply. Never called after `close`. */
+  readonly send: (to: number, group: number, message: Message) => void;
+  /** Called when a peer requests entries that have been truncated. */
+  readonly onTruncated: (to: number, group: number) => void;
 }
 
+/** Serves chosen entries from the log to peers that are catching up, with one read at a time per group and peer. */
 export class FetchService {
-  readonly #parts: FetchServiceParts;
+  readonly #options: FetchServiceOptions;
   readonly #serving = new Set<string>();
   #closed = false;
 
-  constructor(parts: FetchServiceParts) {
-    this.#parts = parts;
+  constructor(options: FetchServiceOptions) {
+    this.#options = options;
   }
 
-  /** No answer is given any more. */
+  /** Suppresses the replies of reads in flight. */
   close(): void {
     this.#closed = true;
   }
 
   serve(group: number, { to, from, through }: Effect & { type: 'serve_fetch' }): void {
-    const { log, logger, checkpoints, learn_bytes_max, onMissing } = this.#parts;
+    const { log, logger, checkpoints, learn_bytes_max, onTruncated } = this.#options;
     const key = `${group} ${to}`;
     if (from < (checkpoints.record(group)?.first_retained ?? 1)) {
-      onMissing(to, group);
+      onTruncated(to, group);
       return;
     }
     if (this.#serving.has(key)) return;
@@ -48,11 +50,12 @@ export class FetchService {
         const record = checkpoints.record(group);
         const unknown = learned.findIndex((entry) => !isKnownChosen(record, entry));
         if (unknown >= 0) learned.length = unknown;
-        if (!this.#closed) this.#parts.answer(to, group, { type: 'learn', entries: learned });
+        if (!this.#closed) this.#options.send(to, group, { type: 'learn', entries: learned });
       })
       .catch((error: unknown) => {
         logger.warn(
-          `group ${group}: cannot serve instances from ${from} to replica ${replicaNumberOf(to)}: ${String(error)}`,
+          { group, from, replica: replicaNumberOf(to), error: errorMessage(error) },
+          'cannot serve entries to peer',
         );
       })
       .finally(() => this.#serving.delete(key));

@@ -1,9 +1,13 @@
 /**
- * How the protocol's state lies in the log. Entry records hold u64 ballot, u64 chosen prefix as known when they were
- * written, then the value; state records hold one u64 (docs/internals/paxos.md, "What is durable"). Little-endian.
+ * This folder stores Paxos state in the write-ahead log and reads it back. This file defines the records and replays
+ * them (docs/internals/paxos.md). All integers are little-endian.
  *
- * The core writes entries above the prefix that they name. One that names itself or more is known to be chosen whatever is known
- * of those before it, and says nothing of them: `instance + MARK_…`.
+ * - A state record holds one u64.
+ * - An entry record holds a u64 ballot, a u64 `chosen_through`, then the value.
+ *
+ * Normally `chosen_through` is the commit index at the time of writing, which is below the entry's instance. The values
+ * `instance + MARK_ACCEPTED` and `instance + MARK_LEARNED` instead mark this one entry as chosen, and imply nothing
+ * about earlier instances.
  */
 import { PhxError } from '../../errors.js';
 import { type LogEngine, type LogRecord, RecordKind } from '../../wal/engine.js';
@@ -19,25 +23,26 @@ import { type Checksum, ValueChain } from '../core/value_chain.js';
 
 const ENTRY_HEAD_BYTES = 16;
 
-/** Chosen, and accepted here under the ballot of the record: what this replica promises has to tell of it. */
+/** Marks a chosen entry that this replica accepted under the record's ballot. Its promises must report the entry. */
 export const MARK_ACCEPTED = 0;
-/** Chosen, and learned: this replica never accepted it, and there may be more of them than fit into memory. */
+/** Marks a chosen entry that this replica never accepted. There may be too many of these to keep in memory. */
 export const MARK_LEARNED = 1;
 
 /** Slots of state records. */
 const SLOT_PROMISE = 0;
 const SLOT_LONGEST_GRANT = 1;
-/** State records have slots below this; the checkpoint's is among them. */
+/** Upper bound (exclusive) of the slots of state records, including the checkpoint's slot. */
 export const STATE_SLOTS = 16;
 
-/** Entries are replayed in portions of this size; in between others get their turn. */
+/** Entries are replayed in reads of this size, so that other work can run in between. */
 const REPLAY_BYTES = 256 * 1024;
 
-/** What an entry record says. */
+/** A decoded entry record. */
 export interface StoredEntry extends AcceptedEntry {
   readonly chosen_through: number;
 }
 
+/** Encodes a write of the protocol core as a log record. */
 export function recordOf(group: number, write: LogWrite): LogRecord {
   switch (write.type) {
     case 'promise':
@@ -54,7 +59,7 @@ export function recordOf(group: number, write: LogWrite): LogRecord {
   }
 }
 
-/** What a state record says. */
+/** A decoded state record. */
 export type StoredState =
   | { readonly type: 'promise'; readonly ballot: Ballot }
   | { readonly type: 'longest_grant'; readonly lease_ms: number };
@@ -68,7 +73,8 @@ export function stateOf(slot: number, body: Uint8Array): StoredState | null {
 
 /** Reads an entry record. Throws LOG_CORRUPT if it is too short to be one. */
 export function entryOf(instance: number, body: Uint8Array): StoredEntry {
-  if (body.length < ENTRY_HEAD_BYTES) throw new PhxError('LOG_CORRUPT', `entry ${instance} of ${body.length} bytes`);
+  if (body.length < ENTRY_HEAD_BYTES)
+    throw new PhxError('LOG_CORRUPT', `entry ${instance} is too short: ${body.length} bytes`);
   const view = new DataView(body.buffer, body.byteOffset, body.byteLength);
   return {
     instance,
@@ -78,68 +84,66 @@ export function entryOf(instance: number, body: Uint8Array): StoredEntry {
   };
 }
 
-/** Whether an entry says of itself that it is chosen. */
+/** Whether the entry carries `MARK_ACCEPTED` or `MARK_LEARNED`. */
 export function isMarkedChosen({ instance, chosen_through }: StoredEntry): boolean {
   return chosen_through >= instance;
 }
 
-/** Up to where an entry says that all is chosen. */
+/** The commit index recorded in the entry: all instances up to it are chosen. 0 for a marked entry. */
 export function commitIndexOf(entry: StoredEntry): number {
   return isMarkedChosen(entry) ? 0 : entry.chosen_through;
 }
 
-/** Whether an entry that is covered by a checkpoint, or lies in the chosen prefix above it, is known to be the chosen one. */
-export function isKnownChosen(checkpoint: CheckpointPlace | null, entry: StoredEntry): boolean {
-  // What was accepted before the checkpoint came need not be what was chosen: only one that says so counts.
+/** Whether a stored entry holds the chosen value. The caller must know that its instance has been chosen. */
+export function isKnownChosen(checkpoint: CheckpointRecord | null, entry: StoredEntry): boolean {
+  // Below a peer's checkpoint, a locally accepted value may differ from the chosen one, so it needs a mark.
   if (checkpoint === null || entry.instance > checkpoint.instance) return true;
   return entry.instance <= checkpoint.own_through || isMarkedChosen(entry);
 }
 
-/** Takes what a checkpoint holds, in this order. `restored` only once nothing of it is missing. */
+/** Callbacks that restore a checkpoint, in the order of calling. `restored` is called only if no entry is missing. */
 export interface CheckpointReplay {
   restore(snapshot: Uint8Array, retention: Uint8Array): void;
   reindex(instance: number, value: Uint8Array): void;
   restored(): void;
 }
 
-/** Takes what a group's log holds: the checkpoint, if there is one, then what comes after it. */
+/** Callbacks that replay a group's log: first its checkpoint, if any, then the chosen entries after it. */
 export interface Replay extends CheckpointReplay {
   apply(instance: number, value: Uint8Array): void;
 }
 
-/** What a group begins with. */
+/** The membership of a group that has no checkpoint, and the function for its checksum chain. */
 export interface RestoreDefaults {
-  readonly founders: Configuration;
+  readonly initial_members: Configuration;
   readonly checksum: Checksum;
 }
 
-type CheckpointPlace = Pick<CheckpointRecord, 'instance' | 'own_through'>;
-
-/** Instances that are chosen and whose entries are not in the log: of a checkpoint that came from a peer, or damaged. */
+/** A range of chosen instances whose entries are damaged, or were not yet fetched for a peer's checkpoint. */
 export interface Gap {
   readonly from: number;
   readonly through: number;
 }
 
+/** The result of replaying a group's log. */
 export interface RestoredGroup {
-  /** What the core starts with. */
+  /** The initial state of the core. */
   readonly core: Restored;
   readonly checkpoint: Checkpoint | null;
-  /** Where there is one, nothing above it was replayed: fetch it, then restore again. */
+  /** If not null, the replay is incomplete: fetch these entries, then restore again. */
   readonly gap: Gap | null;
 }
 
 /**
- * Reads a group back: takes over the checkpoint, indexes again the instances that it needs, applies those above that are
- * known to be chosen, and returns what the core starts with. Rejects with LOG_CORRUPT if the checkpoint or a chosen
- * instance is damaged or missing: this replica must not vote for what it has forgotten. Whoever calls it has looked at what the
- * log reports as damaged (`DamagedEntries`).
+ * Restores a group's checkpoint, reindexes the entries that it needs, and applies the later entries that are known to
+ * be chosen. Rejects with LOG_CORRUPT if the checkpoint or a chosen entry is damaged or missing, because a replica that
+ * has lost data must not vote. The caller must first handle the damage that the log reports (`DamagedEntries`).
  */
 export async function restoreGroup(
   log: LogEngine,
   checkpoints: CheckpointStore,
   group: number,
-  { founders, checksum }: RestoreDefaults,
+  { initial_members, checksum }: RestoreDefaults,
   replay: Replay,
 ): Promise<RestoredGroup> {
   const { checkpoint, gap } = await restoreCheckpoint(log, checkpoints, group, replay);
@@ -147,7 +151,7 @@ export async function restoreGroup(
   const chain = new ValueChain(checksum, { instance, chain: checkpoint?.record.chain ?? 0 });
   const members = new Members(
     0,
-    checkpoint === null ? [founders] : decodeConfigurations(checkpoint.payload.configurations),
+    checkpoint === null ? [initial_members] : decodeConfigurations(checkpoint.payload.configurations),
   );
   const apply = (applied: number, value: Uint8Array): void => {
     chain.add(applied, value);
@@ -166,19 +170,21 @@ export async function restoreGroup(
 }
 
 /**
- * What a group stands still with while `gap` is fetched: where its checkpoint is. Rejects with LOG_CORRUPT if that is damaged.
+ * The state of a group that is suspended while `gap` is fetched: its promise and its checkpoint's position. Rejects
+ * with LOG_CORRUPT if the checkpoint is damaged.
  */
 export async function restoreBelowGap(
   log: LogEngine,
   checkpoints: CheckpointStore,
   group: number,
-  founders: Configuration,
+  initial_members: Configuration,
   gap: Gap,
 ): Promise<RestoredGroup> {
   const checkpoint = await checkpoints.read(group);
   checkpoints.truncate(group);
   const { instance, chain } = checkpoint?.record ?? { instance: 0, chain: 0 };
-  const configurations = checkpoint === null ? [founders] : decodeConfigurations(checkpoint.payload.configurations);
+  const configurations =
+    checkpoint === null ? [initial_members] : decodeConfigurations(checkpoint.payload.configurations);
   const retained_from = retainedFrom(checkpoint);
   const votes = votesIn(log, group);
   const core = { chosen_through: instance, chain, configurations, entries: [], retained_from, ...votes };
@@ -195,8 +201,8 @@ function retainedFrom(checkpoint: Checkpoint | null): number {
 }
 
 /**
- * Takes over the checkpoint of a group, and indexes again the instances that it needs; or tells which of them are missing.
- * Rejects with LOG_CORRUPT.
+ * Restores a group's checkpoint and reindexes the entries that it needs, or returns the missing ones as a gap. Rejects
+ * with LOG_CORRUPT.
  */
 export async function restoreCheckpoint(
   log: LogEngine,
@@ -205,14 +211,14 @@ export async function restoreCheckpoint(
   replay: CheckpointReplay,
 ): Promise<Pick<RestoredGroup, 'checkpoint' | 'gap'>> {
   const checkpoint = await checkpoints.read(group);
-  // Truncation is not durable: what a crash brought back is dropped again.
+  // Truncation is not durable, so truncated entries can reappear after a crash.
   checkpoints.truncate(group);
   const gap = checkpoint === null ? null : await reindexRetained(log, group, checkpoint, replay);
   if (checkpoint !== null && gap === null) replay.restored();
   return { checkpoint, gap };
 }
 
-/** Hands the checkpoint over with the entries that it needs; returns those that are still missing, or null. */
+/** Replays the checkpoint and the entries that it needs. Returns the range that is still missing, or null. */
 async function reindexRetained(
   log: LogEngine,
   group: number,
@@ -229,40 +235,49 @@ async function reindexRetained(
   }
   if (next > through) return null;
   if (next > own_through) return { from: next, through };
-  throw new PhxError('LOG_CORRUPT', `group ${group}: instance ${next} is missing, which the checkpoint needs`);
+  throw new PhxError('LOG_CORRUPT', `group ${group}: the checkpoint needs instance ${next}, which is missing`);
 }
 
-/** Applies what is known to be chosen above `applied`; the rest comes back as accepted. */
+/** Applies the entries after `applied` that are known to be chosen, and returns the rest as accepted entries. */
 async function applyChosen(
   log: LogEngine,
   group: number,
   applied: number,
   apply: Replay['apply'],
 ): Promise<{ chosen_through: number; entries: AcceptedEntry[] }> {
-  /** Null: only learned, and read again when its turn comes. */
-  const above = new Map<number, AcceptedEntry | null>();
+  /** Entries not yet applied. A learned entry is held as null to save memory, and read again when it is applied. */
+  const unapplied = new Map<number, AcceptedEntry | null>();
   let chosen_through = applied;
   let last = applied;
   for await (const entry of entriesFrom(log, group, applied + 1, Number.MAX_SAFE_INTEGER)) {
     const { instance, ballot, value } = entry;
-    above.set(instance, entry.chosen_through >= instance + MARK_LEARNED ? null : { instance, ballot, value });
+    unapplied.set(instance, entry.chosen_through >= instance + MARK_LEARNED ? null : { instance, ballot, value });
     chosen_through = Math.max(chosen_through, commitIndexOf(entry));
-    for (let next = above.get(last + 1); last < chosen_through && next !== undefined; next = above.get(last + 1)) {
+    for (
+      let next = unapplied.get(last + 1);
+      last < chosen_through && next !== undefined;
+      next = unapplied.get(last + 1)
+    ) {
       last += 1;
-      apply(last, next?.value ?? (await valueAt(log, group, last)));
-      above.delete(last);
+      apply(last, next?.value ?? requireEntry(group, last, await log.read(group, last)).value);
+      unapplied.delete(last);
     }
   }
   if (last < chosen_through) {
     throw new PhxError('LOG_CORRUPT', `group ${group}: chosen instance ${last + 1} is missing from the log`);
   }
-  return { chosen_through, entries: [...above.values()].filter((entry) => entry !== null) };
+  return { chosen_through, entries: [...unapplied.values()].filter((entry) => entry !== null) };
 }
 
-async function valueAt(log: LogEngine, group: number, instance: number): Promise<Uint8Array> {
-  const body = await log.read(group, instance);
+/** Decodes the result of reading an entry that must exist. Throws LOG_CORRUPT if it does not. */
+export function requireEntry(group: number, instance: number, body: Uint8Array | null): StoredEntry {
   if (body === null) throw new PhxError('LOG_CORRUPT', `group ${group}: instance ${instance} is missing from the log`);
-  return entryOf(instance, body).value;
+  return entryOf(instance, body);
+}
+
+/** Whether an error reports damaged or missing log data. */
+export function isCorruption(error: unknown): boolean {
+  return error instanceof PhxError && error.code === 'LOG_CORRUPT';
 }
 
 /** The entries of a group with from <= instance <= through, in order. Rejects with LOG_CORRUPT. */
@@ -274,16 +289,16 @@ export async function* entriesFrom(
 ): AsyncGenerator<StoredEntry, void, undefined> {
   const last = Math.min(through, log.bounds(group)?.last ?? 0);
   for (let next = from; next <= last; ) {
-    const portion = await log.readRange(group, next, last, REPLAY_BYTES);
-    if (portion.length === 0) return;
-    for (const { instance, body } of portion) {
+    const batch = await log.readRange(group, next, last, REPLAY_BYTES);
+    if (batch.length === 0) return;
+    for (const { instance, body } of batch) {
       yield entryOf(instance, body);
       next = instance + 1;
     }
   }
 }
 
-/** The promise of a group that is durable. Throws LOG_CORRUPT. */
+/** The group's durable promised ballot. Throws LOG_CORRUPT. */
 export function promisedIn(log: Pick<LogEngine, 'state'>, group: number): Ballot {
   const promised = log.state(group, SLOT_PROMISE);
   return promised === null ? NO_BALLOT : ballotFrom(readU64(promised));
@@ -296,6 +311,6 @@ function u64(value: number): Uint8Array {
 }
 
 function readU64(bytes: Uint8Array): number {
-  if (bytes.length !== 8) throw new PhxError('LOG_CORRUPT', `state record of ${bytes.length} bytes`);
+  if (bytes.length !== 8) throw new PhxError('LOG_CORRUPT', `a state record has ${bytes.length} bytes instead of 8`);
   return Number(new DataView(bytes.buffer, bytes.byteOffset, 8).getBigUint64(0, true));
 }

@@ -1,4 +1,4 @@
-/** What a value takes besides its bytes: buffers, views and entries of maps, as measured. */
+/** Measured memory overhead of a cached value: its buffer, view and map entry. */
 export const VALUE_OVERHEAD_BYTES = 400;
 
 /**
@@ -12,11 +12,11 @@ interface CachedValue {
   readonly instance: number;
   /** The memory that is freed when this entry is evicted. */
   bytes: number;
-  /** Null once it is out: V8 keeps what was in a Map for longer than that. */
+  /** Cleared on eviction, because V8 keeps deleted Map entries reachable for a while. */
   value: Uint8Array | null;
 }
 
-/** The newest applied values of all groups, so that consumers near the tail cost no disk reads. Oldest out first. */
+/** A FIFO cache of the applied values of all groups, so that consumers near the tail cause no disk reads. */
 export class ValueCache {
   readonly #bytes_max: number;
   readonly #groups = new Map<number, Map<number, CachedValue>>();
@@ -32,7 +32,7 @@ export class ValueCache {
     return this.#bytes;
   }
 
-  /** Adds a value. The limit counts the whole buffer behind the value, not only its own bytes. */
+  /** Adds a value. The limit counts the value's whole underlying buffer, not only its own bytes. */
   put(group: number, instance: number, view: Uint8Array): void {
     let values = this.#groups.get(group);
     if (values === undefined) {
