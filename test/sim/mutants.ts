@@ -12,15 +12,15 @@ export const MUTANTS: readonly Mutant[] = [
     changes: [
       {
         file: 'paxos/storage/log_writer.js',
-        from: 'this.#portions.shift();',
-        to: `this.#portions.shift();
-            for (const [group, append] of portion.appends) this.#onDurable(group, append);`,
+        from: 'this.#batches.shift();',
+        to: `this.#batches.shift();
+            for (const [group, append] of batch.appends) this.#onDurable(group, append);`,
       },
     ],
   },
   {
     name: 'a restart forgets what was accepted',
-    changes: [{ file: 'paxos/storage/records.js', from: 'entries: [...above.values()]', to: 'entries: []' }],
+    changes: [{ file: 'paxos/storage/records.js', from: 'entries: [...unapplied.values()]', to: 'entries: []' }],
   },
   {
     name: 'a restart forgets the promise, and which ballots were used',

@@ -419,14 +419,14 @@ export class Replica implements Endpoint, FilesHost, StateMachine {
 
   #informed(line: string): void {
     this.#world.trace(`${this.id} says: ${line}`);
-    if (/which are damaged/.test(line)) {
+    if (/^fetching damaged entries/.test(line)) {
       this.#world.sometimes('damaged entries are fetched');
-    } else if (/which its checkpoint needs/.test(line)) {
+    } else if (/^fetching entries for a checkpoint/.test(line)) {
       this.#world.sometimes('a gap below a snapshot');
       this.#endAnother();
-    } else if (/of which [1-9]\d* of/.test(line)) {
+    } else if (/^receiving checkpoint .* received_bytes=[1-9]/.test(line)) {
       this.#world.sometimes('a snapshot goes on from another replica');
-    } else if (/of which 0 of/.test(line)) {
+    } else if (/^receiving checkpoint .* received_bytes=0 /.test(line)) {
       this.#world.sometimes('a snapshot is begun');
     }
   }

@@ -80,7 +80,7 @@ test('a lagging replica catches up from a checkpoint under load, and reaches the
   const cluster = await withLaggingReplica(t);
   const stop = cluster.load();
   await cluster.start(LAGGING);
-  const resumed_line = new RegExp(`^${LAGGING} group 0: goes on behind the checkpoint`);
+  const resumed_line = new RegExp(`^${LAGGING} group resumed group=0 `);
   await untilFound('the replica resumes from the checkpoint', () =>
     cluster.lines.find((line) => resumed_line.test(line)),
   );
@@ -118,7 +118,7 @@ test('a receiver that crashes while it fetches missing entries starts over, and 
   const cluster = await withLaggingReplica(t);
   cluster.filter = dropValues;
   await cluster.start(LAGGING);
-  const fetches = /^3 group 0: instances \d+ to \d+, which its checkpoint needs, are fetched; it goes on meanwhile/;
+  const fetches = /^3 fetching entries for a checkpoint group=0 suspended=false from=\d+ through=\d+/;
   await untilFound('the replica fetches entries', () => cluster.lines.find((line) => fetches.test(line)));
   t.false(cluster.at(LAGGING).node.status(0).stands_still);
   // How many of its old entries the replica knew to be chosen at start-up depends on timing.

@@ -157,7 +157,7 @@ test.serial('a large entry is fetched if it is known to be chosen, and corrected
   }
   await cluster.startAll();
   for (const replica of DAMAGED_REPLICAS)
-    t.regex(cluster.lines.join('\n'), new RegExp(`${replica} INFO .* which are damaged, are fetched`));
+    t.regex(cluster.lines.join('\n'), new RegExp(`${replica} INFO .*fetching damaged entries`));
   await assertServes(t, cluster, texts);
 });
 

@@ -108,7 +108,7 @@ test('a replica that was down while the log was truncated receives a checkpoint 
   }
   const restarted = await cluster.startOne(2);
   await cluster.until('the replica has installed a checkpoint', () =>
-    cluster.lines.some((line) => /goes on behind the checkpoint/.test(line)),
+    cluster.lines.some((line) => /group resumed/.test(line)),
   );
   await cluster.until('the replica is ready', () => restarted.ready().ok);
   await cluster.store(0).close();

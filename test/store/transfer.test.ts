@@ -1,5 +1,6 @@
 // Transfers a Paxos group to an empty replica step by step: checkpoint, transfer, missing entries, restore.
 import test from 'ava';
+import { lineLogger } from '../../src/ts/common/logger.js';
 import { Checkpointer } from '../../src/ts/paxos/checkpoint/checkpointer.js';
 import { decodeConfigurations } from '../../src/ts/paxos/checkpoint/members_format.js';
 import { CheckpointStore } from '../../src/ts/paxos/checkpoint/store.js';
@@ -91,7 +92,7 @@ test('an empty replica receives a checkpoint and its entries, and reaches the sa
     store: receiver_store,
     send,
     appliedThrough: () => 0,
-    warn: (line) => t.fail(line),
+    logger: lineLogger((_level, line) => t.fail(line)),
     prepare: async () => ({ own_through: 0 }),
     cancelInstall: () => false,
     onDiskFull: () => t.fail(),
@@ -129,7 +130,7 @@ test('an empty replica receives a checkpoint and its entries, and reaches the sa
       }, reject);
     };
     const writing = { log: receiver_log, group: GROUP, gap, shouldWrite: () => true };
-    const backfill = new Backfill({ ...writing, ask, onDone: resolve, onFailure: reject });
+    const backfill = new Backfill({ ...writing, fetch: ask, onDone: resolve, onFailure: reject });
     backfill.tick(0);
   });
   t.true(batches > 2);

@@ -8,4 +8,4 @@ export const INITIAL_CONFIGURATION = initialConfigurationOf(
   [1, 2, 3].map((id) => ({ id, host: '127.0.0.1', paxos_port: 5_000 + id })),
 );
 
-export const INITIAL_GROUP_STATE: RestoreDefaults = { founders: INITIAL_CONFIGURATION, checksum: crc32 };
+export const INITIAL_GROUP_STATE: RestoreDefaults = { initial_members: INITIAL_CONFIGURATION, checksum: crc32 };
