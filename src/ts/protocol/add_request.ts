@@ -1,13 +1,13 @@
 /**
- * Looks into Add requests and items as far as a store must, without decoding them: the bytes stay where they are. What
- * these functions accept, a protobuf decoder accepts too, and reads the same values.
+ * Scans Add requests and items for the few fields that a store needs, without decoding or copying them. A protobuf
+ * decoder accepts all input that these functions accept, and reads the same values.
  */
 import { AddRequestTag, CookiesTag, MetaTag, QItemTag } from './generated/types.js';
 import { bigintOf, WireReader } from './wire_reader.js';
 
-/** Where the items lie within the body of their Add request: one list for all of them, as stores have no object for each item. */
+/** The byte ranges of the items within an Add request. One flat array avoids an object per item. */
 export class ItemRanges {
-  /** Of each item its first byte, and the one behind it. */
+  /** The start offset and the exclusive end offset of each item. */
   readonly #bounds: number[] = [];
 
   get length(): number {
@@ -18,16 +18,16 @@ export class ItemRanges {
     this.#bounds.push(start, end);
   }
 
-  startOf(position: number): number {
-    return this.#bounds[2 * position] ?? 0;
+  startOf(index: number): number {
+    return this.#bounds[2 * index] ?? 0;
   }
 
-  endOf(position: number): number {
-    return this.#bounds[2 * position + 1] ?? 0;
+  endOf(index: number): number {
+    return this.#bounds[2 * index + 1] ?? 0;
   }
 }
 
-/** The outer fields of an Add request. */
+/** The top-level fields of an Add request. */
 export interface AddRequestScan {
   readonly topic_id: number;
   readonly store_id: number;
@@ -35,7 +35,7 @@ export interface AddRequestScan {
   readonly items: ItemRanges;
 }
 
-/** The fields of an item that a store looks at; `topic_id`, `uin` and `handle_id` are those of its meta. */
+/** The fields of an item that a store needs. `topic_id`, `uin` and `handle_id` come from its `meta`. */
 export interface ItemFields {
   readonly topic_id: number;
   readonly pub_id: number;
@@ -46,12 +46,15 @@ export interface ItemFields {
   readonly atime: number;
   readonly atime_ms: number;
   readonly count: number;
-  /** Byte range of the last field cursor_id, tag included; both are the length of the item if it has none. */
+  /**
+   * The byte range of the last `cursor_id` field, including its tag. Both ends equal the item's length if there is
+   * none.
+   */
   readonly cursor_start: number;
   readonly cursor_end: number;
 }
 
-/** Finds the items of an Add request. Throws PhxError PROTOBUF_PARSE; does not look into the items. */
+/** Locates the items of an Add request without validating their content. Throws PhxError PROTOBUF_PARSE. */
 export function scanAddRequest(body: Uint8Array): AddRequestScan {
   const reader = new WireReader(body);
   const items = new ItemRanges();
@@ -86,14 +89,14 @@ export function scanAddRequest(body: Uint8Array): AddRequestScan {
   return { topic_id, store_id, queue_id, items };
 }
 
-/** Reads the fields of one item and checks the rest of it. Throws PhxError PROTOBUF_PARSE. */
+/** Reads the `ItemFields` of one item and validates the rest of it. Throws PhxError PROTOBUF_PARSE. */
 export function scanItem(item: Uint8Array): ItemFields {
   const scan = new ItemScan();
   scan.read(item, 0, item.length);
   return scan;
 }
 
-/** Looks into one item after the other, without an object for each: its fields are those of the last one. */
+/** A reusable item scanner, which avoids an object per item. Its fields describe the item that was read last. */
 export class ItemScan implements ItemFields {
   topic_id = 0;
   pub_id = 0;
@@ -104,7 +107,7 @@ export class ItemScan implements ItemFields {
   cursor_start = 0;
   cursor_end = 0;
   readonly #reader = new WireReader(new Uint8Array(0));
-  /** Halves of 64 bits, unsigned: a bigint is an object. */
+  /** The 64-bit fields are kept as unsigned halves, because each bigint is a heap allocation. */
   #uin_low = 0;
   #uin_high = 0;
   #groups_low = 0;
@@ -128,19 +131,19 @@ export class ItemScan implements ItemFields {
     return this.#groups_high;
   }
 
-  /** Whether the item is for a consumer group from 1 to 64. */
+  /** Whether the item is addressed to `consumer_group`, which is from 1 to 64. */
   isFor(consumer_group: number): boolean {
     const half = consumer_group > 32 ? this.#groups_high : this.#groups_low;
     return ((half >>> ((consumer_group - 1) % 32)) & 1) === 1;
   }
 
-  /** Reads the item that lies there, and checks all of it. Throws PhxError PROTOBUF_PARSE. */
+  /** Reads and validates the item in [start, end) of `source`. Throws PhxError PROTOBUF_PARSE. */
   read(source: Uint8Array, start: number, end: number): void {
     const reader = this.#reader;
     reader.bytes = source;
     reader.pos = start;
     reader.end = end;
-    this.#forget(end - start);
+    this.#reset(end - start);
     while (reader.pos < end) {
       const field_start = reader.pos;
       const tag = reader.tag();
@@ -179,7 +182,7 @@ export class ItemScan implements ItemFields {
     }
   }
 
-  #forget(item_bytes: number): void {
+  #reset(item_bytes: number): void {
     this.topic_id = 0;
     this.pub_id = 0;
     this.handle_id = 0;

@@ -1,7 +1,7 @@
 import { isIPv4 } from 'node:net';
 import { PhxError } from '../errors.js';
 
-/** An address as messages and configuration hold it. */
+/** An address as it appears in messages and configuration files. */
 export interface Endpoint {
   readonly ip: string;
   readonly port: number;
@@ -9,8 +9,8 @@ export interface Endpoint {
 }
 
 /**
- * The number that stands for an address in hash rings and that gives addresses their order: the four bytes of the IP
- * address, the first one lowest, then 16 bits each for port and paxos_port. Throws PhxError CONFIG if `ip` is not a
+ * Encodes an address as the uint64 by which hash rings hash and sort it. The high 32 bits are the IP address with its
+ * first byte lowest, followed by 16 bits each for `port` and `paxos_port`. Throws PhxError CONFIG if `ip` is not a
  * dotted IPv4 address.
  */
 export function encodeAddr({ ip, port, paxos_port = 0 }: Endpoint): bigint {

@@ -1,25 +1,34 @@
 /**
- * How buffers of items are compressed. An item says by its `buffer_type` how it is; 0: not at all. Numbers below 1000 are those of
- * the applications, as in the C++ original, whose clients bring their own; the ready ones here have numbers from 1001 on.
+ * Compression of item payloads. An item's `buffer_type` identifies its compressor; 0 means uncompressed. Types below
+ * 1000 are left to applications, as in the C++ original. The built-in compressors start at 1001.
  */
 import * as zlib from 'node:zlib';
 import { PhxError } from '../errors.js';
 
-/** A way to compress. Both functions may throw. */
+/** A compression algorithm for item payloads. Both functions may throw. */
 export interface Compressor {
-  /** Not 0, except for one that leaves the bytes as they are. */
+  /** Identifies the algorithm in each item. 0 is reserved for uncompressed payloads. */
   readonly buffer_type: number;
   readonly compress: (buffer: Uint8Array) => Uint8Array;
   readonly decompress: (buffer: Uint8Array) => Uint8Array;
-  /** The largest content that `decompress` returns, in bytes. A producer refuses larger ones. Default: no limit. */
+  /**
+   * The largest payload that `decompress` returns, in bytes. A producer rejects larger ones.
+   * @default no limit
+   */
   readonly decompressed_bytes_max?: number;
 }
 
-/** How far a ready compressor goes. */
+/** Options of the built-in compressors. */
 export interface CompressorOptions {
-  /** 1 to 9 of gzip, 1 to 22 of zstd. Default: that of the format. */
+  /**
+   * The compression level: 1 to 9 for gzip, 1 to 22 for zstd.
+   * @default the algorithm's default level
+   */
   readonly level?: number;
-  /** The largest uncompressed content, in bytes. Producers and consumers need the same value. Default 64 MiB. */
+  /**
+   * The largest uncompressed payload, in bytes. Producers and consumers need the same value.
+   * @default 64 MiB
+   */
   readonly decompressed_bytes_max?: number;
 }
 
@@ -31,10 +40,10 @@ const ZSTD_LEVEL_PARAMETER = 100;
 
 type Transform = (buffer: Uint8Array, options: Readonly<Record<string, unknown>>) => Uint8Array;
 
-/** Leaves the bytes as they are. */
+/** The compressor that leaves payloads unchanged (`buffer_type` 0). */
 export const identity: Compressor = { buffer_type: 0, compress: (buffer) => buffer, decompress: (buffer) => buffer };
 
-/** `buffer_type` 1001. */
+/** Creates a gzip compressor (`buffer_type` 1001). */
 export function gzip({ level, decompressed_bytes_max }: CompressorOptions = {}): Compressor {
   const maxOutputLength = decompressed_bytes_max ?? DECOMPRESSED_BYTES_MAX;
   return {
@@ -45,11 +54,13 @@ export function gzip({ level, decompressed_bytes_max }: CompressorOptions = {}):
   };
 }
 
-/** `buffer_type` 1002. Throws PhxError CONFIG where this Node.js has no zstd: that came with 22.15. */
+/**
+ * Creates a zstd compressor (`buffer_type` 1002). Throws PhxError CONFIG on Node.js before 22.15, which has no zstd.
+ */
 export function zstd({ level, decompressed_bytes_max }: CompressorOptions = {}): Compressor {
   const [compress, decompress] = [zlibFunction('zstdCompressSync'), zlibFunction('zstdDecompressSync')];
   if (compress === null || decompress === null) {
-    throw new PhxError('CONFIG', `Node.js ${process.versions.node} has no zstd; 22.15 and newer have`);
+    throw new PhxError('CONFIG', `Node.js ${process.versions.node} has no zstd; use Node.js 22.15 or newer`);
   }
   const maxOutputLength = decompressed_bytes_max ?? DECOMPRESSED_BYTES_MAX;
   const options = level === undefined ? {} : { params: { [ZSTD_LEVEL_PARAMETER]: level } };
@@ -61,28 +72,37 @@ export function zstd({ level, decompressed_bytes_max }: CompressorOptions = {}):
   };
 }
 
-/** Whether `zstd` works here. */
+/** Whether this version of Node.js supports `zstd`. */
 export function hasZstd(): boolean {
   return zlibFunction('zstdCompressSync') !== null;
 }
 
-/** The ways in which items are decompressed: those that are ready, and others. Throws PhxError CONFIG for a type that comes twice. */
+/**
+ * A consumer's compressors by `buffer_type`: the built-in ones, plus the application's, which may override them. The
+ * constructor throws PhxError CONFIG if one of the application's types is 0 or a duplicate.
+ */
 export class Decompression {
   readonly #by_type = new Map<number, Compressor>();
 
-  constructor(others: readonly Compressor[] = []) {
+  constructor(custom: readonly Compressor[] = []) {
     for (const each of [gzip(), ...(hasZstd() ? [zstd()] : [])]) this.#by_type.set(each.buffer_type, each);
     const types = new Set<number>();
-    for (const each of others) {
+    for (const each of custom) {
       if (each.buffer_type === 0 || types.has(each.buffer_type)) {
-        throw new PhxError('CONFIG', `buffer_type ${each.buffer_type} of a compressor is 0 or comes twice`);
+        throw new PhxError(
+          'CONFIG',
+          `each compressor needs a unique buffer_type other than 0; got ${each.buffer_type}`,
+        );
       }
       types.add(each.buffer_type);
       this.#by_type.set(each.buffer_type, each);
     }
   }
 
-  /** How items of this type are compressed; undefined: not, or in a way that only their handlers know. */
+  /**
+   * Returns the compressor of a type, or undefined if the handler gets the payload unchanged. Throws PhxError CONFIG
+   * for zstd if Node.js lacks it.
+   */
   of(buffer_type: number): Compressor | undefined {
     if (buffer_type === ZSTD_TYPE && !hasZstd()) return zstd();
     return this.#by_type.get(buffer_type);

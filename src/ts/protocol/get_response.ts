@@ -1,6 +1,6 @@
 /**
- * Reads GetResponses. Consumers do that for every item, so it is written by hand: one pass over the bytes, one object for each
- * message. It reads the same values as the generated code, and refuses the same bytes.
+ * Decodes GetResponses. Every consumed item passes through here, so the decoder is hand-written: one pass over the
+ * bytes and one object per message. It accepts the same input as the generated code and returns the same values.
  */
 import {
   type Addr,
@@ -48,7 +48,7 @@ class ResponseReader extends WireReader {
   }
 }
 
-/** Byte fields are views into `body`. Throws PhxError PROTOBUF_PARSE. */
+/** Decodes a GetResponse. Byte fields are views into `body`. Throws PhxError PROTOBUF_PARSE. */
 export function readGetResponse(body: Uint8Array): GetResponse {
   const reader = new ResponseReader(body);
   const response: GetResponse = { items: [], prev_cursor_id: 0n, next_cursor_id: 0n, redirect_addr: undefined };
@@ -135,10 +135,10 @@ function readItem(reader: ResponseReader): FetchedItem {
   return item;
 }
 
-/** What comes in two parts is one message: `first` is what came before. */
-function readMeta(reader: ResponseReader, first: Meta | undefined): Meta {
+/** Protobuf merges repeated occurrences of a sub-message. `previous` is the result of the occurrences so far. */
+function readMeta(reader: ResponseReader, previous: Meta | undefined): Meta {
   const outer_end = reader.enter();
-  const meta = first ?? {
+  const meta = previous ?? {
     topic_id: 0,
     handle_id: 0,
     uin: 0n,
@@ -191,9 +191,9 @@ function readMeta(reader: ResponseReader, first: Meta | undefined): Meta {
   return meta;
 }
 
-function readCookies(reader: ResponseReader, first: Cookies | undefined): Cookies {
+function readCookies(reader: ResponseReader, previous: Cookies | undefined): Cookies {
   const outer_end = reader.enter();
-  const cookies = first ?? { cookies: [] };
+  const cookies = previous ?? { cookies: [] };
   while (reader.pos < reader.end) {
     const tag = reader.tag();
     if (tag === CookiesTag.cookies) cookies.cookies.push(readCookie(reader));
@@ -216,9 +216,9 @@ function readCookie(reader: ResponseReader): Cookie {
   return cookie;
 }
 
-function readAddr(reader: ResponseReader, first: Addr | undefined): Addr {
+function readAddr(reader: ResponseReader, previous: Addr | undefined): Addr {
   const outer_end = reader.enter();
-  const addr = first ?? { ip: '', port: 0, paxos_port: 0 };
+  const addr = previous ?? { ip: '', port: 0, paxos_port: 0 };
   while (reader.pos < reader.end) {
     const tag = reader.tag();
     if (tag === AddrTag.ip) addr.ip = readText(reader);
@@ -238,9 +238,9 @@ function readText(reader: ResponseReader): string {
   return text;
 }
 
-function readSession(reader: WireReader, first: Session | undefined): Session {
+function readSession(reader: WireReader, previous: Session | undefined): Session {
   const outer_end = reader.enter();
-  const session = first ?? { standby: false, lag_ms: 0n, crashes: [] };
+  const session = previous ?? { standby: false, lag_ms: 0n, crashes: [] };
   while (reader.pos < reader.end) {
     const tag = reader.tag();
     if (tag === SessionTag.standby) session.standby = reader.uint32() !== 0;

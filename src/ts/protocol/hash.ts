@@ -1,3 +1,4 @@
+/** The hash functions of the C++ original. Routing depends on them, so their results must never change. */
 import { crc32 as zlibCrc32 } from 'node:zlib';
 
 const MULTIPLIER = 0xc6a4_a793_5bd1_e995n;
@@ -6,7 +7,7 @@ const SHIFT = 47n;
 const scratch = new DataView(new ArrayBuffer(8));
 const scratch_bytes = new Uint8Array(scratch.buffer);
 
-/** Of each byte, for CRC-32 without a call of zlib, which would take longer than a few bytes do. */
+/** The CRC-32 lookup table, for inputs so short that the overhead of calling zlib would dominate. */
 const CRC_TABLE = Int32Array.from({ length: 256 }, (_, byte) => {
   let crc = byte;
   for (let bit = 0; bit < 8; bit += 1) crc = (crc >>> 1) ^ ((crc & 1) === 1 ? 0xedb8_8320 : 0);
@@ -28,13 +29,13 @@ export function murmurHash64A(bytes: Uint8Array, seed: bigint): bigint {
   return finish(hash);
 }
 
-/** MurmurHash64A over the four bytes of an int32, lowest first. */
+/** MurmurHash64A of a little-endian int32. */
 export function hashInt32(value: number, seed: bigint): bigint {
   const hash = u64(seed ^ u64(4n * MULTIPLIER));
   return finish(u64((hash ^ BigInt(value >>> 0)) * MULTIPLIER));
 }
 
-/** MurmurHash64A over the eight bytes of a uint64, lowest first. */
+/** MurmurHash64A of a little-endian uint64. */
 export function hashUint64(value: bigint, seed: bigint): bigint {
   return finish(mixBlock(u64(seed ^ u64(8n * MULTIPLIER)), value));
 }
@@ -54,21 +55,21 @@ function u64(value: bigint): bigint {
   return BigInt.asUintN(64, value);
 }
 
-/** From so many bytes on zlib is faster, its call included. */
+/** The input size from which zlib is faster than the lookup table. */
 const ZLIB_BYTES_MIN = 80;
 
-/** CRC-32 as in zlib; `start` is the CRC of what comes before. */
+/** CRC-32 as in zlib. `start` is the CRC of the preceding bytes. */
 export function crc32(bytes: Uint8Array, start = 0): number {
   return bytes.length < ZLIB_BYTES_MIN ? crc32Short(bytes, bytes.length, start) : zlibCrc32(bytes, start);
 }
 
-/** CRC-32 continued over the four bytes of an int32, lowest first. */
+/** Continues the CRC-32 `start` over a little-endian int32. */
 export function crc32Int32(value: number, start: number): number {
   scratch.setInt32(0, value, true);
   return crc32Short(scratch_bytes, 4, start);
 }
 
-/** CRC-32 continued over the eight bytes of a uint64, lowest first. */
+/** Continues the CRC-32 `start` over a little-endian uint64. */
 export function crc32Uint64(value: bigint, start: number): number {
   scratch.setBigUint64(0, value, true);
   return crc32Short(scratch_bytes, 8, start);
@@ -82,7 +83,7 @@ function crc32Short(bytes: Uint8Array, length: number, start: number): number {
   return ~crc >>> 0;
 }
 
-/** The field `hash` of an item's meta: CRC-32 over buffer, uin and the time in milliseconds. Nothing depends on it. */
+/** Computes `Meta.hash`: the CRC-32 of the payload, the uin and the time in milliseconds. Nothing verifies it. */
 export function itemHash(buffer: Uint8Array, uin: bigint, now_ms: number): number {
   const low = crc32Int32(now_ms | 0, crc32Uint64(uin, crc32(buffer)));
   return crc32Int32(Math.floor(now_ms / 2 ** 32), low);

@@ -3,7 +3,7 @@
 import { AddManyRequestTag, AddRequestTag } from './generated/types.js';
 import { varintBytes, writeVarint } from './varint.js';
 
-/** Tags of the fields whose content is already encoded. */
+/** The tags of the two fields whose content is passed through already encoded. */
 export const FramedField = { item: AddRequestTag.items, add: AddManyRequestTag.adds } as const;
 
 /** Writes the prefix (tag and length) of a `FramedField` and returns the offset of its content. */

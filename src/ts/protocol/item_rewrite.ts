@@ -22,7 +22,7 @@ export function rewriteItem(bytes: Uint8Array, changes: ItemChanges): Uint8Array
   return Buffer.concat([encode('QItem', changes), ...kept]);
 }
 
-/** Encodes an item from a GetResponse, with the present values of the fields in `ItemChanges`. */
+/** Encodes an item from a GetResponse again, with the current values of the fields in `ItemChanges`. */
 export function encodeFetchedItem(item: FetchedItem): Uint8Array {
   if (item.original === undefined) return encode('QItem', item);
   const { buffer, consumer_group_ids, atime, atime_ms, count, cursor_id } = item;

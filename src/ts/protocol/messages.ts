@@ -33,8 +33,8 @@ export type Init<T> = T extends Uint8Array | bigint | number | string | boolean 
 export const SessionState = { JOINING: 0, SERVING: 1, STANDBY: 2, LEAVING: 3 } as const;
 
 /**
- * Decodes a message. Its byte fields are views into `bytes`. Throws PhxError PROTOBUF_PARSE if `bytes` are not such a
- * message; unknown fields are skipped.
+ * Decodes a message. Missing scalar and repeated fields get their defaults, a missing sub-message is undefined, and
+ * unknown fields are skipped. Byte fields are views into `bytes`. Throws PhxError PROTOBUF_PARSE for malformed input.
  */
 export function decode<Name extends MessageName>(name: Name, bytes: Uint8Array): Messages[Name] {
   try {
@@ -44,16 +44,18 @@ export function decode<Name extends MessageName>(name: Name, bytes: Uint8Array):
         : fromGenerated(name, SCHEMAS[name].codec.decode(readerOf(bytes)));
     return message as unknown as Messages[Name];
   } catch (cause) {
-    throw new PhxError('PROTOBUF_PARSE', `${bytes.length} bytes are not a ${name}`, { cause });
+    throw new PhxError('PROTOBUF_PARSE', `cannot decode ${bytes.length} bytes as ${name}`, { cause });
   }
 }
 
-/** Encodes a message: the fields that are given and not undefined, in the order of their numbers. */
+/** Encodes exactly the fields that are not undefined, including zeros, in the order of their field numbers. */
 export function encode<Name extends MessageName>(name: Name, message: Init<Messages[Name]>): Uint8Array {
   return SCHEMAS[name].codec.encode(toGenerated(name, message as object)).finish();
 }
 
-/** An application may turn off the Long support of the shared protobufjs, which then rounds 64-bit fields to numbers. */
+/**
+ * Creates a reader that keeps all 64 bits, even if the application turned off Long support in the shared protobufjs.
+ */
 function readerOf(bytes: Uint8Array): protobuf.Reader {
   const reader = protobuf.Reader.create(bytes);
   if (!protobuf.util.Long) reader.uint64 = readUint64;
@@ -95,7 +97,7 @@ function toGenerated(name: MessageName, message: object): object {
 }
 
 function toBigint(value: Long | number): bigint {
-  // Without Long support a field's default is a number, and 2^64 - 1 is rounded up.
+  // Without Long support, protobufjs gives defaults as numbers, which rounds 2^64 - 1 up to 2^64.
   if (typeof value === 'number') return value >= 2 ** 64 ? UINT64_MAX : BigInt(value);
   return bigintOf(value.low >>> 0, value.high >>> 0);
 }

@@ -1,4 +1,7 @@
-/** Return codes of the wire protocol, header `X-PHXRPC-Result`. Positive: soft, negative: hard. */
+/**
+ * The return codes of the wire protocol, sent in the header `X-PHXRPC-Result`. A positive code reports a condition,
+ * such as "not the master"; a negative code reports an error.
+ */
 export const RetCode = {
   OK: 0,
   NO_IMPL: 10101,
@@ -84,7 +87,9 @@ export const RetCode = {
 /** One of the codes in `RetCode`. */
 export type RetCode = (typeof RetCode)[keyof typeof RetCode];
 
-/** What the RPC layer itself reports in place of a return code. A broken connection is -1, the same number as SYS. */
+/**
+ * Results that the RPC layer reports instead of a method's return code. BROKEN has the same number as `RetCode.SYS`.
+ */
 export const TransportResult = {
   BROKEN: -1,
   RESPONSE_SERIALIZE: -12,
@@ -97,7 +102,9 @@ const NAMES = new Map<number, string>([
   ...Object.entries(RetCode).map(([name, code]): [number, string] => [code, name]),
 ]);
 
-/** Name of a return code or transport result for messages, e.g. `NOT_MASTER`; `UNKNOWN(n)` for any other number. */
+/**
+ * Returns the name of a return code or transport result, such as `NOT_MASTER`, or `UNKNOWN(n)` for any other number.
+ */
 export function retCodeName(code: number): string {
   return NAMES.get(code) ?? `UNKNOWN(${code})`;
 }

@@ -1,19 +1,19 @@
-/** Consistent hashing, point by point as the C++ original does it: all clients have to come to the same choice. */
+/** Consistent hashing. It matches the C++ original exactly, because all clients must make the same routing choices. */
 import { assert } from '../errors.js';
 import { type Endpoint, encodeAddr } from './address.js';
 import { crc32Int32, crc32Uint64, hashInt32, hashUint64 } from './hash.js';
 
-/** Points on a ring, each with its owner. A point that two claim belongs to the first. */
+/** A hash ring of points and their owners. If two owners have the same point, the first one keeps it. */
 class Ring<Owner> {
   readonly #points: readonly (readonly [bigint, Owner])[];
 
-  constructor(claims: Iterable<readonly [bigint, Owner]>) {
+  constructor(entries: Iterable<readonly [bigint, Owner]>) {
     const owners = new Map<bigint, Owner>();
-    for (const [point, owner] of claims) if (!owners.has(point)) owners.set(point, owner);
+    for (const [point, owner] of entries) if (!owners.has(point)) owners.set(point, owner);
     this.#points = [...owners].sort(([a], [b]) => (a < b ? -1 : 1));
   }
 
-  /** The first point at or behind `key`, or else the first of all. Undefined if the ring is empty. */
+  /** Returns the first point at or after `key`, wrapping around. Undefined if the ring is empty. */
   at(key: bigint): readonly [bigint, Owner] | undefined {
     let low = 0;
     let high = this.#points.length;
@@ -28,15 +28,15 @@ class Ring<Owner> {
   }
 }
 
-/** What a store ring needs to know of a store. */
+/** The fields of a store that determine its points on the ring. */
 export interface RingStore {
   readonly store_id: number;
   readonly addrs: readonly Endpoint[];
-  /** Number of points. */
+  /** The weight: the number of points on the ring. */
   readonly scale: number;
 }
 
-/** Chooses the store that a producer adds to. */
+/** Chooses the store to which a producer sends an item. */
 export class StoreRing<Store extends RingStore> {
   readonly stores: readonly Store[];
   readonly #ring: Ring<Store>;
@@ -44,30 +44,33 @@ export class StoreRing<Store extends RingStore> {
 
   constructor(stores: readonly Store[]) {
     this.stores = stores;
-    const claims: [bigint, Store][] = [];
-    const own_claims = new Map<Store, [bigint, Store][]>();
-    const claimed = new Set<bigint>();
+    const entries: [bigint, Store][] = [];
+    const own_entries = new Map<Store, [bigint, Store][]>();
+    const taken = new Set<bigint>();
     for (const store of stores) {
-      const points = storePoints(store).filter((point) => !claimed.has(point));
-      for (const point of points) claimed.add(point);
+      const points = storePoints(store).filter((point) => !taken.has(point));
+      for (const point of points) taken.add(point);
       const own = points.map((point): [bigint, Store] => [point, store]);
-      own_claims.set(store, own);
-      claims.push(...own);
+      own_entries.set(store, own);
+      entries.push(...own);
     }
-    this.#ring = new Ring(claims);
-    this.#own_rings = new Map([...own_claims].map(([store, own]) => [store, new Ring(own)]));
+    this.#ring = new Ring(entries);
+    this.#own_rings = new Map([...own_entries].map(([store, own]) => [store, new Ring(own)]));
   }
 
   /**
-   * The store for a key (see `storeKey`). Without `tried` the owner of the key; after failed attempts, that one of the
-   * stores not in `tried` whose own next point is the smallest number. Where every store was tried, or none has a point:
-   * the store at index key mod number of stores. Undefined if there are no stores.
+   * Returns the store for a key from `storeKey`, or undefined if there are no stores.
+   *
+   * A first attempt goes to the owner of the key. A retry goes to the store, among those not in `tried`, whose own next
+   * point after the key is numerically smallest. If no untried store has a point, the key modulo the number of stores
+   * is used as an index.
    */
   select(key: bigint, tried: ReadonlySet<Store> = new Set()): Store | undefined {
     if (this.stores.length === 0) return undefined;
     const chosen = tried.size === 0 ? this.#ring.at(key) : this.#selectOther(key, tried);
     if (chosen !== undefined) return chosen[1];
-    // Retries count by ascending id, as the original does. First attempts keep the listed order, so that no key changes its store.
+    // Retries index the stores by ascending id, as the C++ original does. First attempts use the configured order,
+    // because any other order would move existing keys to another store.
     const stores = tried.size === 0 ? this.stores : this.stores.toSorted((a, b) => a.store_id - b.store_id);
     return stores[Number(key % BigInt(stores.length))];
   }
@@ -83,7 +86,7 @@ export class StoreRing<Store extends RingStore> {
   }
 }
 
-/** The points of a store on the producers' ring. */
+/** Returns the points of a store on the `StoreRing`. */
 export function storePoints({ addrs, scale }: Omit<RingStore, 'store_id'>): bigint[] {
   let seed = 0n;
   for (const addr of addrs) seed = hashUint64(encodeAddr(addr), seed);
@@ -91,8 +94,8 @@ export function storePoints({ addrs, scale }: Omit<RingStore, 'store_id'>): bigi
 }
 
 /**
- * Where on the store ring a key of a topic stands. `attempt` counts from 0 where retries go to another store
- * (producer_retry_switch_store), and is null where they do not.
+ * Returns the position of an ordering key on the `StoreRing`. `attempt` counts from 0 if retries switch stores
+ * (`producer_retry_switch_store`), and is null otherwise.
  */
 export function storeKey(topic_id: number, uin: bigint, attempt: number | null): bigint {
   const key = hashInt32(topic_id, hashUint64(uin, 0n));
@@ -100,8 +103,8 @@ export function storeKey(topic_id: number, uin: bigint, attempt: number | null):
 }
 
 /**
- * Which queue of a queue_info a key belongs to, as a number to be counted round and round. `attempt` counts from 0 where
- * retries go to the next queue (producer_retry_switch_queue), and is 0 where they do not.
+ * Returns a number that, modulo the number of queues in a queue_info, selects the queue of an ordering key. `attempt`
+ * counts from 0 if retries switch queues (`producer_retry_switch_queue`), and is always 0 otherwise.
  */
 export function queueRank(topic_id: number, uin: bigint, attempt: number): number {
   return crc32Int32(topic_id, crc32Uint64(uin, 0)) + attempt;
@@ -110,11 +113,11 @@ export function queueRank(topic_id: number, uin: bigint, attempt: number): numbe
 /** A consumer and its weight. */
 export interface RingConsumer {
   readonly addr: Endpoint;
-  /** Number of points. */
+  /** The weight: the number of points on the ring. */
   readonly scale: number;
 }
 
-/** Says which consumer serves a queue. */
+/** Assigns each queue to a consumer. */
 export class ConsumerRing<Consumer extends RingConsumer> {
   readonly #ring: Ring<Consumer>;
 
@@ -122,15 +125,15 @@ export class ConsumerRing<Consumer extends RingConsumer> {
     const ordered = consumers
       .map((consumer) => ({ consumer, code: encodeAddr(consumer.addr) }))
       .sort((a, b) => (a.code < b.code ? -1 : 1));
-    const claims: [bigint, Consumer][] = [];
+    const entries: [bigint, Consumer][] = [];
     for (const { consumer, code } of ordered) {
       const seed = hashUint64(code, 0n);
-      for (let i = 0; i < consumer.scale; i += 1) claims.push([low32(hashInt32(i, seed)), consumer]);
+      for (let i = 0; i < consumer.scale; i += 1) entries.push([low32(hashInt32(i, seed)), consumer]);
     }
-    this.#ring = new Ring(claims);
+    this.#ring = new Ring(entries);
   }
 
-  /** The consumer that serves a queue of a store for a consumer group; undefined if no consumer has a weight. */
+  /** Returns the consumer that serves a queue for a consumer group, or undefined if all weights are 0. */
   owner(consumer_group_id: number, store_id: number, queue_id: number): Consumer | undefined {
     const key = hashInt32(queue_id, hashInt32(store_id, hashInt32(consumer_group_id, 0n)));
     return this.#ring.at(low32(key))?.[1];

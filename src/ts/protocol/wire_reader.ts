@@ -1,4 +1,5 @@
 import { PhxError } from '../errors.js';
+import { UINT64_MAX } from './limits.js';
 
 /** The wire types of protobuf. */
 export const WireType = { VARINT: 0, FIXED64: 1, BYTES: 2, GROUP_START: 3, GROUP_END: 4, FIXED32: 5 } as const;
@@ -6,17 +7,16 @@ export const WireType = { VARINT: 0, FIXED64: 1, BYTES: 2, GROUP_START: 3, GROUP
 const TAG_BYTES_MAX = 5;
 const VARINT_BYTES_MAX = 10;
 const GROUP_DEPTH_MAX = 100;
-const U64_MAX = 0xffff_ffff_ffff_ffffn;
 
 /**
- * Reads protobuf fields from a range of bytes without copying. Never reads outside of the range; whatever does not fit
- * the wire format throws PhxError PROTOBUF_PARSE.
+ * Reads protobuf fields from a range of bytes without copying. It never reads outside the range, and throws PhxError
+ * PROTOBUF_PARSE for malformed input.
  */
 export class WireReader {
   bytes: Uint8Array;
   pos: number;
   end: number;
-  /** Halves of the last varint, unsigned. */
+  /** The low and high 32 bits of the last varint, unsigned. */
   low = 0;
   high = 0;
 
@@ -94,7 +94,9 @@ export class WireReader {
     return bigintOf(this.low, this.high);
   }
 
-  /** Reads the length of a length-delimited field and returns where its content ends; `pos` is where it starts. */
+  /**
+   * Reads the length of a length-delimited field. Returns the end offset of the content and leaves `pos` at its start.
+   */
   contentEnd(): number {
     const start = this.pos;
     this.varint();
@@ -102,7 +104,7 @@ export class WireReader {
     return this.pos + this.low;
   }
 
-  /** Reads the content of a length-delimited field: a view. */
+  /** Reads a length-delimited field and returns a view of its content. */
   content(): Uint8Array {
     const end = this.contentEnd();
     const content = this.bytes.subarray(this.pos, end);
@@ -110,7 +112,10 @@ export class WireReader {
     return content;
   }
 
-  /** Narrows the reader to the content of the field whose tag was just read; returns where it ended before. */
+  /**
+   * Limits the reader to the sub-message whose tag was just read. Returns the previous `end`, for the caller to
+   * restore.
+   */
   enter(): number {
     const outer_end = this.end;
     this.end = this.contentEnd();
@@ -156,10 +161,10 @@ export class WireReader {
   }
 }
 
-/** The number with these halves, unsigned. */
+/** Combines two unsigned 32-bit halves into a uint64. */
 export function bigintOf(low: number, high: number): bigint {
   if (high === 0) return BigInt(low);
-  if (high === 0xffff_ffff && low === 0xffff_ffff) return U64_MAX;
+  if (high === 0xffff_ffff && low === 0xffff_ffff) return UINT64_MAX;
   return (BigInt(high) << 32n) | BigInt(low);
 }
 
