@@ -7,8 +7,8 @@ export interface BackoffLimits {
 }
 
 /**
- * Waits that double from `first_ms` to `longest_ms`, each with up to half of itself added at random so that clients
- * which failed together do not come back together.
+ * Exponential back-off from `first_ms` to `longest_ms`. Each wait gets up to 50% of random jitter added, so that
+ * clients that failed together do not retry together.
  */
 export class Backoff {
   readonly #limits: BackoffLimits;
@@ -21,14 +21,14 @@ export class Backoff {
     this.#next_ms = limits.first_ms;
   }
 
-  /** The next wait in milliseconds; the one after it is twice as long, up to the limit. */
+  /** Returns the next wait in milliseconds, and doubles the following one up to the limit. */
   next(): number {
     const base_ms = this.#next_ms;
     this.#next_ms = Math.min(base_ms * 2, this.#limits.longest_ms);
     return base_ms + this.#random() * (base_ms / 2);
   }
 
-  /** Starts over at the shortest wait, after a success. */
+  /** Returns to the shortest wait. Call it after a success. */
   reset(): void {
     this.#next_ms = this.#limits.first_ms;
   }

@@ -3,7 +3,7 @@ import { open, realpath, stat } from 'node:fs/promises';
 import { constants } from 'node:os';
 import { dirname } from 'node:path';
 
-/** Errors of a folder that this user may not read, or whose file system cannot sync folders. */
+/** The errors that mean that a folder cannot be synced: this user may not read it, or its file system lacks support. */
 const UNSYNCABLE_CODES: readonly unknown[] = ['EACCES', 'EPERM', 'EROFS', 'EINVAL', 'ENOTSUP'];
 
 /** Whether a file operation failed because the disk is full or the quota is used up. */

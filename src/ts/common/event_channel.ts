@@ -1,10 +1,9 @@
-/**
- * Typed channels of node:diagnostics_channel: what happens is told to whoever wants to know, metrics and traces for
- * example, and costs next to nothing while nobody does. So the parts that tell depend on no such library.
- */
 import { type Channel, channel } from 'node:diagnostics_channel';
 
-/** One channel. */
+/**
+ * A typed channel of node:diagnostics_channel. Components publish events here, so they need not depend on a metrics or
+ * tracing library. Publishing costs almost nothing while there are no subscribers.
+ */
 export class EventChannel<T> {
   readonly name: string;
   readonly #channel: Channel;
@@ -15,18 +14,19 @@ export class EventChannel<T> {
     this.#channel = channel(name);
   }
 
-  /** Whether anybody listens: look before you build a message for each item. */
+  /** Whether the channel has subscribers. Check it before building a message on a hot path. */
   get active(): boolean {
     return this.#channel.hasSubscribers;
   }
 
+  /** Passes an event to all subscribers, synchronously. */
   publish(message: T): void {
     if (!this.#channel.hasSubscribers) return;
     this.#current = message;
     this.#channel.publish(message);
   }
 
-  /** Calls `listener` at each event, before what it tells goes on. Returns what ends that. */
+  /** Calls `listener` synchronously for each event. Returns a function that unsubscribes it. */
   subscribe(listener: (message: T) => void): () => void {
     const onMessage = (message: unknown): void => {
       if (this.#isCurrent(message)) listener(message);
@@ -37,7 +37,7 @@ export class EventChannel<T> {
     };
   }
 
-  /** Others could publish on a channel of this name as well. */
+  /** Filters out messages that other code publishes under the same channel name, whose type is unknown. */
   #isCurrent(message: unknown): message is T {
     return message === this.#current;
   }

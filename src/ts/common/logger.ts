@@ -1,4 +1,6 @@
-/** The logging interface of all servers and clients. A log line is a fixed phrase plus fields, so that it can be searched. */
+/**
+ * The logging interface of all servers and clients. A line is a fixed phrase plus fields, which makes it searchable.
+ */
 
 /** Severity of a log line. */
 export type LogLevel = 'debug' | 'info' | 'warn' | 'error';

@@ -2,7 +2,7 @@
 import { nearestName } from '../config/syntax/nearest.js';
 import { limitMs } from './timers.js';
 
-/** Unknown names that one `NameCheck` reports; it ignores further ones. */
+/** The maximum number of unknown names that one `NameCheck` reports. */
 const REPORTED_NAMES_MAX = 100;
 
 /** Receives one warning. */
@@ -28,7 +28,7 @@ export class NameCheck {
   readonly #known: ReadonlySet<string>;
   readonly #warn: Warn;
   readonly #reported = new Set<string>();
-  /** The name that was last checked at each position. Objects of one shape then cost one comparison per property. */
+  /** The name that was last checked at each position, so that objects of one shape cost one comparison per property. */
   readonly #recent: string[] = [];
 
   /** `kind` describes a name in the warning, for example "item field". */
@@ -62,8 +62,8 @@ export class NameCheck {
 }
 
 /**
- * Reads the timeout option `name`, in milliseconds. 0, Infinity and values too large for a timer give Infinity (no limit).
- * A negative value or NaN gives `default_ms` and a warning.
+ * Reads the timeout option `name`, in milliseconds. 0, Infinity and values too large for a timer give Infinity (no
+ * limit). A negative value or NaN gives `default_ms` and a warning.
  */
 export function timeoutOption(
   name: string,

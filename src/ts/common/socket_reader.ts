@@ -1,22 +1,23 @@
 /**
- * Reads sockets that a server accepted into memory that all of them share. Node.js has that for sockets that a program connects itself
- * (`onread` of `net.connect`), and not for these: by itself it gives every read 64 KiB of new memory, which costs a store more
- * than what it does with a small request. So this sets what `onread` would set. A release of Node.js that has it no more
- * reads as it does by itself.
+ * Reads accepted sockets into one shared buffer.
+ *
+ * By default Node.js allocates 64 KiB for every read, which costs a store more than processing a small request. The
+ * `onread` option of `net.connect` avoids that, but accepted sockets have no such option. This file therefore sets the
+ * internal fields that `onread` would set, and falls back to 'data' events if a Node.js release lacks them.
  */
 import type { Socket } from 'node:net';
 
-/** Large requests come in few pieces then. */
+/** Large enough that a big request takes only a few reads. */
 const SHARED_BYTES = 256 * 1024;
 const shared = Buffer.allocUnsafeSlow(SHARED_BYTES);
 
-/** Hands what arrives to `onBytes`. It is there until that returns: what is to stay has to be copied. */
+/** Calls `onBytes` after each read. The bytes are valid only until it returns, so it must copy any that it keeps. */
 export function readSocket(socket: Socket, onBytes: (bytes: Buffer) => void): void {
   const shares = readIntoShared(socket, (length) => onBytes(shared.subarray(0, length)));
   if (!shares) socket.on('data', onBytes);
 }
 
-/** False, and nothing has changed, if there is no way to do that. */
+/** Switches a socket to the shared buffer. Returns false, with the socket unchanged, if that is not possible. */
 function readIntoShared(socket: Socket, onRead: (length: number) => void): boolean {
   const handle: unknown = Reflect.get(socket, '_handle');
   if (typeof handle !== 'object' || handle === null) return false;

@@ -3,7 +3,10 @@ import type { LogFields, Logger } from './logger.js';
 /** Minimum time between two warnings with the same key. */
 const INTERVAL_MS = 1_000;
 
-/** Logs at most one warning per key and second, so that clients cannot flood the log. The next line counts the suppressed ones. */
+/**
+ * Logs at most one warning per key per second, so that clients cannot flood the log. The next line for a key reports
+ * how many were suppressed.
+ */
 export class ThrottledLogger {
   readonly #logger: Logger;
   readonly #keys = new Map<string, { next_ms: number; suppressed: number }>();

@@ -1,9 +1,9 @@
-/** Time limits that may be absent. Node.js fires a timer of more than `TIMER_MS_MAX`, or of Infinity, after 1 ms. */
+/** Timers with optional limits. A plain Node.js timer fires after 1 ms if its wait exceeds `TIMER_MS_MAX`. */
 
 /** The longest wait of a Node.js timer, in milliseconds: 24.8 days. */
 export const TIMER_MS_MAX = 2 ** 31 - 1;
 
-/** Converts a user's timeout to a limit in milliseconds: 0 and values above `TIMER_MS_MAX` become Infinity (no limit). */
+/** Converts a user's timeout to a limit: 0 and values above `TIMER_MS_MAX` become Infinity (no limit). */
 export function limitMs(timeout_ms: number): number {
   return timeout_ms === 0 || timeout_ms > TIMER_MS_MAX ? Number.POSITIVE_INFINITY : timeout_ms;
 }

@@ -1,29 +1,31 @@
 import { setImmediate as nextTurn } from 'node:timers/promises';
 
 /**
- * Bounds the work of one callback of the event loop. To await a promise that is fulfilled already lets no timer and no socket run, so
- * a loop over what is in memory would hold the event loop to its end, and leases would run out meanwhile.
+ * Limits the work done in one event loop callback. Awaiting a promise that is already fulfilled lets no timer or socket
+ * run, so a loop over in-memory data would block the event loop until it ends, and leases would expire.
  *
- * Those who wait all go on in the next turn, each in a callback of its own: a limit for the whole turn would starve them of time where
- * other work makes turns long.
+ * All waiting callers resume in the next turn, each in its own callback. A limit for the whole turn would starve them
+ * when other work makes turns long.
  */
 export class WorkBudget {
   readonly #work_max: number;
-  /** Since somebody last waited, which may be several callbacks ago: then the next one waits sooner than it has to. */
+  /** The work since the last wait. It may span several callbacks, which only makes the next caller wait early. */
   #spent = 0;
   #waiting = 0;
 
-  /** `work_max` is in any unit, the same as that of `spend`. */
+  /** `work_max` may be in any unit, as long as `spend` uses the same one. */
   constructor(work_max: number) {
     this.#work_max = work_max;
   }
 
-  /** The work of those who wait for the next turn. */
+  /** The total work of the callers that are waiting for the next turn. */
   get waiting(): number {
     return this.#waiting;
   }
 
-  /** Resolves when this much may be done: in this callback if it fits, else in a new one, however much it is. */
+  /**
+   * Resolves in the current callback if `work` fits the budget, and otherwise in the next turn, however large it is.
+   */
   async spend(work: number): Promise<void> {
     if (this.#spent + work > this.#work_max) {
       this.#waiting += work;
