@@ -3,7 +3,7 @@ import { SpareBuffers } from '../../src/ts/rpc/spare_buffers.js';
 
 const KIB = 1024;
 
-test('memory that was given back comes again, for whatever fits into it', (t) => {
+test('reuses a returned buffer for requests of a similar size', (t) => {
   const spares = new SpareBuffers();
   const first = spares.take(300 * KIB);
   t.is(first.length, 300 * KIB);
@@ -14,11 +14,11 @@ test('memory that was given back comes again, for whatever fits into it', (t) =>
   t.is(longer.length, 310 * KIB);
   spares.giveBack(longer);
   t.false(spares.take(400 * KIB).buffer === first.buffer, 'too short');
-  t.false(spares.take(100 * KIB).buffer === first.buffer, 'so little would keep too much');
+  t.false(spares.take(100 * KIB).buffer === first.buffer, 'too long for this request');
   t.true(spares.take(200 * KIB).buffer === first.buffer);
 });
 
-test('memory that is given back twice has one owner', (t) => {
+test('a buffer that is returned twice is reused only once', (t) => {
   const spares = new SpareBuffers();
   const buffer = spares.take(100 * KIB);
   spares.giveBack(buffer);
@@ -27,13 +27,13 @@ test('memory that is given back twice has one owner', (t) => {
   t.false(spares.take(100 * KIB).buffer === buffer.buffer);
 });
 
-test.serial('memory that small buffers share is never given away, however much of it there is', (t) => {
+test.serial('never pools the memory that small buffers share, even if it is large', (t) => {
   const { poolSize } = Buffer;
   t.teardown(() => {
     Buffer.poolSize = poolSize;
   });
   Buffer.poolSize = KIB * KIB;
-  // The next pool is made when this one is full.
+  // Fills Node.js's current pool, so that it allocates a new one of the larger size.
   Buffer.allocUnsafe(poolSize / 2 - 1);
   Buffer.allocUnsafe(poolSize / 2 - 1);
   const spares = new SpareBuffers();
@@ -43,7 +43,7 @@ test.serial('memory that small buffers share is never given away, however much o
   t.false(spares.take(900 * KIB).buffer === small.buffer);
 });
 
-test('very large buffers are not kept, nor more than a few', (t) => {
+test('pools no very large buffers, and at most four buffers', (t) => {
   const spares = new SpareBuffers();
   const large = spares.take(5 * KIB * KIB);
   spares.giveBack(large);

@@ -1,14 +1,17 @@
-/** What surrounds a message on the wire: where a call goes, and where the return code of its reply stands. */
+/**
+ * The RPC layer carries protobuf calls over HTTP/1, compatibly with PhxRPC of the C++ original. This file defines the
+ * parts that client/ and server/ must agree on: the path of a call, and the header with its return code.
+ */
 
-/** Header of a reply that carries the return code, in lower case as both ends look it up. */
+/** The reply header that carries the return code, in lower case for look-ups. */
 export const RESULT_HEADER = 'x-phxrpc-result';
-/** The same, as it is written. */
+/** The same header as the server spells it. */
 export const RESULT_HEADER_WRITTEN = 'X-PHXRPC-Result';
 
-/** Services that take calls. */
+/** The services that accept calls. */
 export type RpcService = 'store' | 'lock' | 'scheduler';
 
-/** Path of the URI of a method. */
+/** Returns the HTTP path of a method. */
 export function rpcPath(service: RpcService, method: string): string {
   return `/phxqueue_phxrpc/${service}/${method}`;
 }

@@ -1,8 +1,8 @@
-/** What an RPC server does, as it happens: a channel of node:diagnostics_channel. */
 import { EventChannel } from '../common/event_channel.js';
 
+/** The events of an RPC server, as channels of node:diagnostics_channel. */
 export const rpc_events = {
-  /** A request was answered: `path` names service and method. The time holds what a Get waited for items. */
+  /** A method has replied. `path` names the service and the method. `elapsed_ms` includes the wait of a long poll. */
   answer: new EventChannel<{ readonly path: string; readonly ret: number; readonly elapsed_ms: number }>(
     'phxqueue:rpc:answer',
   ),

@@ -1,30 +1,31 @@
-/** What one RPC server takes upon itself. */
+/** The resource limits of one RPC server. */
 export interface RpcLimits {
-  /** Connections served at a time. Further ones get PROPOSE_FAST_REJECT; twice as many are closed unheard. */
+  /** Concurrent connections. Further ones get PROPOSE_FAST_REJECT; beyond twice this number they are closed unread. */
   readonly connections_max: number;
-  /** Requests in work at a time; a further one gets PROPOSE_FAST_REJECT. */
+  /** Requests in flight. Further ones get PROPOSE_FAST_REJECT. */
   readonly requests_max: number;
-  /** Requests in work at a time of one connection that does not wait for its replies. */
+  /** Requests in flight on one pipelining connection. Further ones get PROPOSE_FAST_REJECT. */
   readonly requests_per_connection_max: number;
-  /** Size of a request's body in bytes; a larger one gets `oversize_result`. */
+  /** The size of a request body. A larger one gets the server's `oversize_result`. */
   readonly body_bytes_max: number;
   /**
-   * Bytes held at a time for bodies that arrive or are in work and for replies that their clients have not taken.
-   * A body that would go beyond gets PROPOSE_FAST_REJECT.
+   * The total size of request bodies that are arriving or in flight, plus replies that clients have not read yet. A
+   * request that would exceed it gets PROPOSE_FAST_REJECT.
    */
   readonly buffered_bytes_max: number;
   /** How long a request may take to arrive, from its first byte to its last. */
   readonly request_timeout_ms: number;
-  /** How long a connection may rest: between two requests, or while its client takes no reply. */
+  /** How long a connection may be idle, either between requests or because its client does not read replies. */
   readonly idle_timeout_ms: number;
-  /** How much of a turn of the event loop may be spent on beginning requests: leases are renewed in between. */
+  /** The time per event loop turn for starting requests. The limit lets the server renew its leases under load. */
   readonly turn_ms_max: number;
-  /** How long the rest of a refused body is read and thrown away, so that its sender gets to read the refusal. */
+  /** How long the server reads and discards the body of a refused request, so that the client can read the refusal. */
   readonly discard_ms: number;
 }
 
 const MEBIBYTE = 1024 * 1024;
 
+/** The limits that apply unless a server overrides them. */
 export const RPC_LIMITS_DEFAULT: RpcLimits = {
   connections_max: 800_000,
   requests_max: 20_480,
@@ -37,5 +38,5 @@ export const RPC_LIMITS_DEFAULT: RpcLimits = {
   discard_ms: 2_000,
 };
 
-/** Start line and headers of one request, in bytes. */
+/** The maximum size of a request's head: its request line and headers. */
 export const HEADER_BYTES_MAX = 8 * 1024;

@@ -1,4 +1,4 @@
-/** Whom the master client calls, and in which order, when the replicas answer this or that. */
+/** Tests which replicas the master client calls, and in which order, for scripted replies. */
 import { setImmediate as turn } from 'node:timers/promises';
 import test from 'ava';
 import { type ErrorCode, PhxError } from '../../../src/ts/errors.js';
@@ -10,10 +10,10 @@ import { type MasterCall, MasterClient } from '../../../src/ts/rpc/client/master
 const REPLICAS: readonly Addr[] = [1, 2, 3].map((n) => ({ ip: '127.0.0.1', port: 5000 + n, paxos_port: 6000 + n }));
 const HOUR_MS = 3_600_000;
 
-/** A return code, a redirection to a port, or an error. */
+/** A return code, a redirect to a replica number, or an error to throw. */
 type Answer = number | { readonly redirect: number } | ErrorCode;
 
-/** Replicas that answer from a script: the n-th call gets the n-th answer. */
+/** Replicas that reply from a script: the n-th call gets the n-th entry. */
 class Scripted {
   readonly called: number[] = [];
   now_ms = 0;
@@ -30,7 +30,7 @@ class Scripted {
   #answer(port: number): RpcReply {
     const answer = this.#answers[this.called.length];
     this.called.push(port - 5000);
-    if (answer === undefined) throw new Error('the script is at its end');
+    if (answer === undefined) throw new Error('the script has no more replies');
     if (typeof answer === 'string') throw new PhxError(answer, 'as scripted');
     if (typeof answer === 'number') return { result: answer, body: new Uint8Array(0) };
     const redirect_addr = { ip: '127.0.0.1', port: 5000 + answer.redirect, paxos_port: 0 };
@@ -52,32 +52,32 @@ class Scripted {
   }
 }
 
-test('a caller that has a guess begins with it, until the master is known', async (t) => {
+test('starts with the guessed replica until a master is cached', async (t) => {
   const replicas = new Scripted({ redirect: 2 }, 0, 0);
   t.is(await replicas.call({ guess: REPLICAS[2] }), 0);
   t.is(await replicas.call({ guess: REPLICAS[2] }), 0);
   t.deepEqual(replicas.called, [3, 2, 2]);
 });
 
-test('no call begins with a replica that gave no answer lately, if there are others', async (t) => {
+test('does not start with a recently unreachable replica if there are others', async (t) => {
   const replicas = new Scripted('RPC_TIMEOUT', 0, 0, 0);
-  const asks = (route: string) => replicas.call({ route, guess: REPLICAS[0] });
-  await t.throwsAsync(asks('a'), { code: 'RPC_TIMEOUT' });
-  await asks('b');
+  const callRoute = (route: string) => replicas.call({ route, guess: REPLICAS[0] });
+  await t.throwsAsync(callRoute('a'), { code: 'RPC_TIMEOUT' });
+  await callRoute('b');
   t.deepEqual(replicas.called, [1, 2]);
   replicas.now_ms = 60_000;
-  await asks('c');
+  await callRoute('c');
   t.deepEqual(replicas.called, [1, 2, 1]);
 });
 
-test('the one that answered OK is called again, without asking others', async (t) => {
+test('caches the replica that replied OK', async (t) => {
   const replicas = new Scripted(RetCode.NO_MASTER, 0, 0);
   t.is(await replicas.call(), 0);
   t.is(await replicas.call(), 0);
   t.deepEqual(replicas.called, [1, 2, 2]);
 });
 
-test('a redirection is followed', async (t) => {
+test('follows a redirect', async (t) => {
   const replicas = new Scripted({ redirect: 3 }, 0, { redirect: 1 }, 0, 0);
   t.is(await replicas.call(), 0);
   t.is(await replicas.call(), 0);
@@ -85,19 +85,19 @@ test('a redirection is followed', async (t) => {
   t.deepEqual(replicas.called, [1, 3, 3, 1, 1]);
 });
 
-test('a redirection to an address that is not in the configuration is not believed', async (t) => {
+test('ignores a redirect to an address outside the configuration', async (t) => {
   const replicas = new Scripted({ redirect: 9 }, 0);
   t.is(await replicas.call(), 0);
   t.deepEqual(replicas.called, [1, 2]);
 });
 
-test('replicas that send to each other are left alone after one try for each', async (t) => {
+test('stops a redirect loop after as many attempts as there are replicas', async (t) => {
   const replicas = new Scripted({ redirect: 2 }, { redirect: 1 }, { redirect: 2 });
   t.is(await replicas.call(), RetCode.NOT_MASTER);
   t.deepEqual(replicas.called, [1, 2, 1]);
 });
 
-test('without any hint all get their turn, from a random one on', async (t) => {
+test('without a redirect, tries all replicas in turn from a random start', async (t) => {
   for (const [random, order] of [
     [0, [1, 2, 3]],
     [0.4, [2, 3, 1]],
@@ -110,14 +110,14 @@ test('without any hint all get their turn, from a random one on', async (t) => {
   }
 });
 
-test('a remembered master that refuses costs no try', async (t) => {
+test('a refusal by the cached master does not count against the attempts', async (t) => {
   const replicas = new Scripted(0, RetCode.NO_MASTER, RetCode.NO_MASTER, RetCode.NO_MASTER, RetCode.NO_MASTER);
   await replicas.call();
   t.is(await replicas.call(), RetCode.NO_MASTER);
   t.deepEqual(replicas.called, [1, 1, 2, 3, 1]);
 });
 
-test('a late refusal of the old master does not make one forget the new one', async (t) => {
+test('a late refusal by the old master does not evict the new master from the cache', async (t) => {
   const called: number[] = [];
   const answers: ((reply: RpcReply) => void)[] = [];
   const call = (addr: { port: number }): Promise<RpcReply> => {
@@ -139,7 +139,7 @@ test('a late refusal of the old master does not make one forget the new one', as
   const calls = [add(), add()];
   await answer(0, RetCode.NOT_MASTER, 5002);
   await answer(2, RetCode.OK, 0);
-  t.deepEqual(called, [1, 1, 2], 'the first call learned who leads now');
+  t.deepEqual(called, [1, 1, 2], 'the first call found the new master');
   await answer(1, RetCode.NOT_MASTER, 5002);
   calls.push(add());
   t.deepEqual(called, [1, 1, 2, 2, 2]);
@@ -148,7 +148,7 @@ test('a late refusal of the old master does not make one forget the new one', as
   t.deepEqual(await Promise.all(calls), [RetCode.OK, RetCode.OK, RetCode.OK]);
 });
 
-test('any other code is the answer, and changes nothing about who is remembered', async (t) => {
+test('returns any other code to the caller and leaves the cache unchanged', async (t) => {
   const replicas = new Scripted(RetCode.RANGE_TOPIC, 0, RetCode.PROPOSE_FAST_REJECT, 0);
   t.is(await replicas.call(), RetCode.RANGE_TOPIC);
   replicas.random = 0.4;
@@ -159,18 +159,18 @@ test('any other code is the answer, and changes nothing about who is remembered'
   t.deepEqual(replicas.called, [1, 2, 2, 2]);
 });
 
-test('what was not sent is sent to another', async (t) => {
+test('retries an unsent call on another replica', async (t) => {
   const replicas = new Scripted('RPC_CONNECT', 'RPC_CONNECT', 0);
   t.is(await replicas.call(), 0);
   t.deepEqual(replicas.called, [1, 2, 3]);
 });
 
-test('what may have been carried out is never sent to another', async (t) => {
+test('does not retry a non-idempotent call that may have been executed', async (t) => {
   for (const code of ['RPC_IO', 'RPC_TIMEOUT'] as const) {
     const replicas = new Scripted(0, code, 0);
     await replicas.call();
     await t.throwsAsync(replicas.call(), { code });
-    // The next call is another matter; it does not begin with the one that is in trouble.
+    // The next call avoids the replica that failed.
     replicas.random = 0.4;
     await replicas.call();
     t.deepEqual(replicas.called, [1, 1, 2], code);
@@ -179,7 +179,7 @@ test('what may have been carried out is never sent to another', async (t) => {
   t.is(await replicas.call(), RetCode.SYS);
 });
 
-test('what may be carried out twice is sent to another', async (t) => {
+test('retries an idempotent call on another replica', async (t) => {
   for (const answer of ['RPC_IO', 'RPC_TIMEOUT', RetCode.SYS] as const) {
     const replicas = new Scripted(answer, 0);
     t.is(await replicas.call({ idempotent: true }), 0);
@@ -187,13 +187,13 @@ test('what may be carried out twice is sent to another', async (t) => {
   }
 });
 
-test('the last failure is the outcome', async (t) => {
+test('throws the error of the last attempt', async (t) => {
   const replicas = new Scripted(RetCode.NO_MASTER, 'RPC_IO', 'RPC_CONNECT', 0);
   await t.throwsAsync(replicas.call({ idempotent: true }), { code: 'RPC_CONNECT' });
   t.deepEqual(replicas.called, [1, 2, 3]);
 });
 
-test('who gives up is not served by another, and the master stays remembered', async (t) => {
+test('does not retry an aborted call, and keeps the cached master', async (t) => {
   const replicas = new Scripted(0, 'ABORTED', 0);
   await replicas.call();
   await t.throwsAsync(replicas.call({ idempotent: true }), { code: 'ABORTED' });
@@ -202,7 +202,7 @@ test('who gives up is not served by another, and the master stays remembered', a
   t.deepEqual(replicas.called, [1, 1, 1]);
 });
 
-test('a master is remembered between an hour and an hour and a half', async (t) => {
+test('caches a master for 60 to 90 minutes', async (t) => {
   const replicas = new Scripted(0, 0, 0);
   await replicas.call();
   replicas.random = 0.4;
@@ -223,7 +223,7 @@ test('a master is remembered between an hour and an hour and a half', async (t) 
   t.deepEqual(longest.called, [3, 3, 1]);
 });
 
-test('each route has a master of its own', async (t) => {
+test('caches a master for each route', async (t) => {
   const replicas = new Scripted(0, 0, 0, 0);
   await replicas.call({ route: 'a' });
   replicas.random = 0.99;
@@ -233,7 +233,7 @@ test('each route has a master of its own', async (t) => {
   t.deepEqual(replicas.called, [1, 3, 1, 3]);
 });
 
-test('the request is encoded for the one that it goes to', async (t) => {
+test('encodes the request for the target of each attempt', async (t) => {
   const targets: number[] = [];
   const replicas = new Scripted({ redirect: 3 }, 0);
   const encodeFor = (target: Addr): Uint8Array => {
@@ -244,11 +244,11 @@ test('the request is encoded for the one that it goes to', async (t) => {
   t.deepEqual(targets, [6001, 6003]);
 });
 
-test('no replicas are a configuration error', async (t) => {
+test('throws CONFIG if there are no candidates', async (t) => {
   await t.throwsAsync(new Scripted().call({ candidates: [] }), { code: 'CONFIG' });
 });
 
-test('an address that gives no answer counts as the master of no route', async (t) => {
+test('an unreachable address is invalidated as the master of every route', async (t) => {
   const replicas = new Scripted(0, 0, 'RPC_TIMEOUT', 0, 0);
   await replicas.call({ route: 'a' });
   await replicas.call({ route: 'b' });

@@ -4,7 +4,7 @@ import { type RpcMethod, RpcServer } from '../../../src/ts/rpc/server/server.js'
 import { until } from '../../support/patience.js';
 import { RawConnection, request } from '../../support/raw_connection.js';
 
-/** Answers only after the server has seen the end of the client's stream. */
+/** Replies only after the server has seen the end of the client's stream. */
 const echoAfterEnd: RpcMethod = async (body, caller) => {
   await new Promise<void>((resolve) => caller.onGone(resolve));
   return { result: 0, body: [body] };

@@ -10,7 +10,7 @@ import { SpareBuffers } from '../../../src/ts/rpc/spare_buffers.js';
 
 const LIMIT_MS = 60_000;
 
-test('the time of the first request counts from its first byte, and that has to come in time', async (t) => {
+test('the first byte must arrive within the request timeout, and restarts that timeout', async (t) => {
   const arrived: ArrivedRequest[] = [];
   const budget = new ByteBudget(1_000_000);
   const connected = (): RequestReader => {
@@ -18,17 +18,25 @@ test('the time of the first request counts from its first byte, and that has to 
     const limits = { ...RPC_LIMITS_DEFAULT, request_timeout_ms: LIMIT_MS };
     const onRequest = (request: ArrivedRequest): void => void arrived.push(request);
     const spares = new SpareBuffers();
-    return new RequestReader({ connection, limits, budget, spares, oversize: OVERLOAD, judge: () => null, onRequest });
+    return new RequestReader({
+      connection,
+      limits,
+      budget,
+      spares,
+      oversize: OVERLOAD,
+      validateHead: () => null,
+      onRequest,
+    });
   };
-  const [silent, talks] = [connected(), connected()];
-  // Both have to say something until then.
-  const over_ms = performance.now() + LIMIT_MS;
+  const [silent, sending] = [connected(), connected()];
+  // Both connections must send their first byte by this time.
+  const deadline_ms = performance.now() + LIMIT_MS;
   await delay(10);
-  talks.read(Buffer.from('POST / HTTP/1.1\r\n'));
-  silent.checkTime(over_ms);
-  talks.checkTime(over_ms);
+  sending.read(Buffer.from('POST / HTTP/1.1\r\n'));
+  silent.checkDeadline(deadline_ms);
+  sending.checkDeadline(deadline_ms);
   t.is(arrived.length, 1);
   t.like(arrived[0]?.refusal, { status: TOO_SLOW.status });
-  talks.checkTime(over_ms + LIMIT_MS);
+  sending.checkDeadline(deadline_ms + LIMIT_MS);
   t.is(arrived.length, 2);
 });

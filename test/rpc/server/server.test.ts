@@ -1,4 +1,4 @@
-/** The RPC server as bytes on sockets: what the original's clients send, and what attackers might. */
+/** Tests the RPC server with raw bytes on sockets: requests of the C++ clients, and invalid or excessive input. */
 
 import { once } from 'node:events';
 import { createServer } from 'node:net';
@@ -14,9 +14,8 @@ import { until } from '../../support/patience.js';
 import { RawConnection, request } from '../../support/raw_connection.js';
 
 const HELLO = encode('StringValue', { value: 'hello' });
-const QUIET = SILENT_LOGGER;
 
-/** A method whose calls wait until they are told what to answer. */
+/** A method whose calls stay pending until the test supplies their replies. */
 class HeldMethod {
   readonly bodies: Uint8Array[] = [];
   readonly #answers: ((answer: RpcAnswer) => void)[] = [];
@@ -48,7 +47,7 @@ async function serve(t: ExecutionContext, options: Partial<RpcServerOptions> = {
     port: 0,
     service: 'store',
     methods: {},
-    logger: QUIET,
+    logger: SILENT_LOGGER,
     ...options,
   });
   t.teardown(() => server.close(0));
@@ -81,7 +80,7 @@ async function assertRefused(
 }
 
 for (const service of ['store', 'lock', 'scheduler'] as const) {
-  test(`captured requests to the ${service} arrive whole, and their replies leave whole`, async (t) => {
+  test(`passes captured ${service} requests and their replies through unchanged`, async (t) => {
     const captured = capturedExchanges().filter(({ uri }) => uri.startsWith(`/phxqueue_phxrpc/${service}/`));
     t.true(captured.length > 0);
     for (const { uri, request: bytes, request_body, response_body, result } of captured) {
@@ -107,7 +106,7 @@ for (const service of ['store', 'lock', 'scheduler'] as const) {
   });
 }
 
-test('the echo of the original is answered byte for byte', async (t) => {
+test('replies to PHXEcho with the same body as the C++ original', async (t) => {
   const captured = capturedExchanges().filter(({ uri }) => uri.endsWith('/PHXEcho'));
   t.true(captured.length > 0);
   for (const { uri, request: bytes, response_body } of captured) {
@@ -118,7 +117,7 @@ test('the echo of the original is answered byte for byte', async (t) => {
   }
 });
 
-test('a connection of HTTP/1.0 stays open if the request asks for it, however it is spelled', async (t) => {
+test('keeps an HTTP/1.0 connection open for a keep-alive header in any letter case', async (t) => {
   const server = await serve(t);
   const connection = await open(t, server);
   for (const header of ['Connection: Keep-Alive', 'connection: keep-alive', 'CONNECTION: KEEP-ALIVE']) {
@@ -132,7 +131,7 @@ test('a connection of HTTP/1.0 stays open if the request asks for it, however it
   t.is(server.stats().requests, 3);
 });
 
-test('without keep-alive there is one reply, then the end', async (t) => {
+test('closes the connection after one reply without keep-alive', async (t) => {
   const server = await serve(t);
   for (const headers of [[], ['Connection: '], ['Connection: close']]) {
     const connection = await open(t, server);
@@ -142,14 +141,14 @@ test('without keep-alive there is one reply, then the end', async (t) => {
   }
 });
 
-test('an empty reply has its length, too', async (t) => {
+test('an empty reply has a Content-Length', async (t) => {
   const server = await serve(t);
   const connection = await open(t, server);
   connection.send(request('store/PHXEcho', ''));
   await assertRefused(t, connection, 0);
 });
 
-test('requests arrive byte by byte, several in one piece, or in chunks', async (t) => {
+test('accepts requests sent byte by byte, pipelined or chunked', async (t) => {
   const server = await serve(t);
   const connection = await open(t, server);
   for (const byte of request('store/PHXEcho', HELLO)) {
@@ -169,7 +168,7 @@ test('requests arrive byte by byte, several in one piece, or in chunks', async (
   t.deepEqual((await connection.reply()).body, Buffer.from(HELLO));
 });
 
-test('replies come in the order of the requests, whichever is done first', async (t) => {
+test('sends replies in request order, even if they finish out of order', async (t) => {
   const held = new HeldMethod();
   const server = await serve(t, { methods: { Get: held.run } });
   const connection = await open(t, server);
@@ -185,7 +184,7 @@ test('replies come in the order of the requests, whichever is done first', async
   );
 });
 
-test('parts of a reply are sent one after the other', async (t) => {
+test('concatenates the parts of a reply body', async (t) => {
   const parts = [Buffer.from('a'), Buffer.alloc(0), Buffer.from('bc')];
   const server = await serve(t, { methods: { Get: async () => ({ result: -10102, body: parts }) } });
   const connection = await open(t, server);
@@ -196,7 +195,7 @@ test('parts of a reply are sent one after the other', async (t) => {
   t.is(reply.headers.get('x-phxrpc-result'), '-10102');
 });
 
-test('what is not offered is refused with a result', async (t) => {
+test('refuses unknown paths, HTTP methods and Expect values with a result header', async (t) => {
   const server = await serve(t);
   const connection = await open(t, server);
   for (const path of ['store/Nonsense', 'lock/PHXEcho', 'store/constructor', 'store/PHXEcho?x', 'store/']) {
@@ -213,7 +212,7 @@ test('what is not offered is refused with a result', async (t) => {
   await assertEchoes(t, connection);
 });
 
-test('a body that is not the message gets -22, another failure -1, and the connection lives on', async (t) => {
+test('replies -22 to an undecodable body and -1 to other failures, and keeps the connection', async (t) => {
   const server = await serve(t, {
     methods: {
       Add: async () => {
@@ -229,10 +228,10 @@ test('a body that is not the message gets -22, another failure -1, and the conne
   await assertEchoes(t, connection);
 });
 
-test('a defect is reported as one, not answered', async (t) => {
+test('passes an assertion failure in a method to onBug', async (t) => {
   const reported = new Promise<unknown>((resolve) => {
     const broken = async (): Promise<RpcAnswer> => {
-      assert(false, 'this holds');
+      assert(false, 'a deliberate failure');
     };
     const sent = serve(t, { methods: { Get: broken }, onBug: resolve }).then((server) => open(t, server));
     sent.then((connection) => connection.send(request('store/Get', '')));
@@ -240,12 +239,12 @@ test('a defect is reported as one, not answered', async (t) => {
   t.true((await reported) instanceof AssertionError);
 });
 
-test('a body that is too large is refused, and the connection lives on', async (t) => {
+test('refuses an oversized body and keeps the connection', async (t) => {
   const server = await serve(t, { limits: { body_bytes_max: 1000 } });
   const connection = await open(t, server);
   connection.send(request('store/PHXEcho', Buffer.alloc(2_000_000)));
   await assertRefused(t, connection, RetCode.SIZE_TOO_LARGE);
-  // One more byte than allowed, without saying so before.
+  // A chunked body has no announced length. This one exceeds the limit by one byte.
   connection.send('POST /phxqueue_phxrpc/store/PHXEcho HTTP/1.1\r\nTransfer-Encoding: chunked\r\n\r\n');
   connection.send(`3e8\r\n${'x'.repeat(1000)}\r\n`);
   connection.send('1\r\nx\r\n0\r\n\r\n');
@@ -255,7 +254,7 @@ test('a body that is too large is refused, and the connection lives on', async (
   t.is(server.stats().buffered_bytes, 0);
 });
 
-test('a body that is too large and never ends is refused, and its connection closed', async (t) => {
+test('refuses an oversized body that never completes, and closes its connection', async (t) => {
   const server = await serve(t, { limits: { body_bytes_max: 1000, discard_ms: 50 }, oversize_result: -7 });
   const connection = await open(t, server);
   connection.send(
@@ -267,7 +266,7 @@ test('a body that is too large and never ends is refused, and its connection clo
   t.is(await connection.end(), '');
 });
 
-test('who asks before it sends its body is told to go on, or refused at once', async (t) => {
+test('replies to Expect: 100-continue with 100 Continue or an immediate refusal', async (t) => {
   const server = await serve(t, { limits: { body_bytes_max: 1000 } });
   const asking = await open(t, server);
   const head = (length: number): string =>
@@ -281,7 +280,7 @@ test('who asks before it sends its body is told to go on, or refused at once', a
   t.is(await asking.end(), '');
 });
 
-test('more requests than may be in work are refused as overload', async (t) => {
+test('refuses requests beyond requests_max as overload', async (t) => {
   const held = new HeldMethod();
   const server = await serve(t, { methods: { Get: held.run }, limits: { requests_max: 1 } });
   const first = await open(t, server);
@@ -297,22 +296,22 @@ test('more requests than may be in work are refused as overload', async (t) => {
   t.is(server.stats().overloads, 1);
 });
 
-test('one connection gets no more than its share', async (t) => {
+test('refuses pipelined requests beyond requests_per_connection_max', async (t) => {
   const held = new HeldMethod();
   const server = await serve(t, { methods: { Get: held.run }, limits: { requests_per_connection_max: 2 } });
-  const greedy = await open(t, server);
-  greedy.send(Buffer.concat([1, 2, 3].map(() => request('store/Get', ''))));
+  const pipelining = await open(t, server);
+  pipelining.send(Buffer.concat([1, 2, 3].map(() => request('store/Get', ''))));
   await held.called(2);
   const other = await open(t, server);
   await assertEchoes(t, other);
   held.answer(0, 'one');
   held.answer(1, 'two');
-  t.is((await greedy.reply()).body.toString(), 'one');
-  t.is((await greedy.reply()).body.toString(), 'two');
-  await assertRefused(t, greedy, RetCode.PROPOSE_FAST_REJECT);
+  t.is((await pipelining.reply()).body.toString(), 'one');
+  t.is((await pipelining.reply()).body.toString(), 'two');
+  await assertRefused(t, pipelining, RetCode.PROPOSE_FAST_REJECT);
 });
 
-test('bodies that arrive slowly cannot fill the memory', async (t) => {
+test('incomplete bodies count against buffered_bytes_max', async (t) => {
   const server = await serve(t, { limits: { buffered_bytes_max: 1500 } });
   const slow = await open(t, server);
   slow.send('POST /phxqueue_phxrpc/store/PHXEcho HTTP/1.0\r\nContent-Length: 2000\r\n\r\n');
@@ -327,57 +326,57 @@ test('bodies that arrive slowly cannot fill the memory', async (t) => {
   t.is(server.stats().malformed, 1);
 });
 
-test('replies that nobody takes cannot fill the memory', async (t) => {
+test('unread replies count against buffered_bytes_max', async (t) => {
   const reply = Buffer.alloc(32 * 1024 * 1024);
   const server = await serve(t, {
     methods: { Get: async () => ({ result: 0, body: [reply] }) },
     limits: { buffered_bytes_max: reply.length },
   });
-  const deaf = await open(t, server);
-  deaf.socket.pause();
-  deaf.send(request('store/Get', ''));
+  const stalled = await open(t, server);
+  stalled.socket.pause();
+  stalled.send(request('store/Get', ''));
   await until('the reply is buffered', () => server.stats().buffered_bytes === reply.length);
   const other = await open(t, server);
   other.send(request('store/PHXEcho', HELLO));
   await assertRefused(t, other, RetCode.PROPOSE_FAST_REJECT);
-  deaf.socket.destroy();
+  stalled.socket.destroy();
   await until('nothing is buffered', () => server.stats().buffered_bytes === 0);
   await assertEchoes(t, other);
 });
 
-test('a client that sends and takes no replies is read no further, until it does', async (t) => {
+test('stops reading from a client until it reads its replies', async (t) => {
   const sent = 24_000;
   const server = await serve(t, { limits: { requests_per_connection_max: sent } });
-  const deaf = await open(t, server);
-  deaf.socket.pause();
+  const stalled = await open(t, server);
+  stalled.socket.pause();
   const one = request('store/PHXEcho', encode('StringValue', { value: 'x'.repeat(1_000) }));
-  deaf.send(...Array.from({ length: sent / 1_000 }, () => Buffer.concat(Array.from({ length: 1_000 }, () => one))));
+  stalled.send(...Array.from({ length: sent / 1_000 }, () => Buffer.concat(Array.from({ length: 1_000 }, () => one))));
   t.true(await server.quiet(200, 60_000));
   t.true(server.stats().requests < sent, `${server.stats().requests} requests`);
-  const all_came = new Promise<void>((resolve) => {
+  const all_received = new Promise<void>((resolve) => {
     let bytes = 0;
-    deaf.socket.removeAllListeners('data').on('data', (piece) => {
+    stalled.socket.removeAllListeners('data').on('data', (piece) => {
       bytes += piece.length;
       if (bytes > sent * 1_000 && server.stats().requests === sent) resolve();
     });
   });
-  deaf.socket.resume();
-  await all_came;
+  stalled.socket.resume();
+  await all_received;
   t.is(server.stats().overloads, 0);
 });
 
-test('a connection too many gets one refusal', async (t) => {
+test('a connection beyond connections_max gets one refusal and is closed', async (t) => {
   const server = await serve(t, { limits: { connections_max: 1 } });
   const first = await open(t, server);
   await assertEchoes(t, first);
-  const surplus = await open(t, server);
-  surplus.send(request('store/PHXEcho', HELLO));
-  await assertRefused(t, surplus, RetCode.PROPOSE_FAST_REJECT);
-  t.is(await surplus.end(), '');
+  const excess = await open(t, server);
+  excess.send(request('store/PHXEcho', HELLO));
+  await assertRefused(t, excess, RetCode.PROPOSE_FAST_REJECT);
+  t.is(await excess.end(), '');
   await assertEchoes(t, first);
 });
 
-test('a request that does not arrive in time is refused, its headers as well as its body', async (t) => {
+test('refuses a request whose headers or body do not arrive in time', async (t) => {
   const server = await serve(t, { limits: { request_timeout_ms: 100 } });
   const pieces = ['POST /phxqueue_phxrpc/store/PHXEcho HTTP/1.0\r\nContent-Le', 'ngth: 7\r\n\r\nabc', ''];
   for (const [index] of pieces.entries()) {
@@ -388,15 +387,15 @@ test('a request that does not arrive in time is refused, its headers as well as 
   }
 });
 
-// By itself: the others may keep this thread from the first request for as long as a connection may rest.
-test.serial('a connection that rests too long is closed', async (t) => {
+// Serial, because concurrent tests could delay the first request beyond the idle timeout.
+test.serial('closes an idle connection', async (t) => {
   const server = await serve(t, { limits: { idle_timeout_ms: 1_000 } });
   const connection = await open(t, server);
   await assertEchoes(t, connection);
   t.is(await connection.end(), '');
 });
 
-test('bytes that are no request are refused, and the connection is closed', async (t) => {
+test('refuses invalid HTTP and closes the connection', async (t) => {
   const server = await serve(t);
   const long = 'x'.repeat(9_000);
   const nonsense: readonly (readonly [string, string])[] = [
@@ -416,7 +415,7 @@ test('bytes that are no request are refused, and the connection is closed', asyn
   }
 });
 
-test('a good request that is followed by nonsense gets its reply', async (t) => {
+test('replies to a valid request that is followed by invalid bytes', async (t) => {
   const held = new HeldMethod();
   const server = await serve(t, { methods: { Get: held.run } });
   const connection = await open(t, server);
@@ -431,7 +430,7 @@ test('a good request that is followed by nonsense gets its reply', async (t) => 
 });
 
 for (const how of ['destroy', 'resetAndDestroy'] as const) {
-  test(`a client that leaves by ${how} leaves nothing behind`, async (t) => {
+  test(`releases all resources of a client that disconnects by ${how}`, async (t) => {
     const held = new HeldMethod();
     const server = await serve(t, { methods: { Get: held.run } });
     const connection = await open(t, server);
@@ -441,7 +440,7 @@ for (const how of ['destroy', 'resetAndDestroy'] as const) {
     connection.socket[how]();
     // An orderly close looks like a half-close, so that connection stays until its reply is sent.
     if (how === 'resetAndDestroy') await until('the reset has arrived', () => server.stats().connections === 0);
-    held.answer(0, 'for nobody');
+    held.answer(0, 'never read');
     await until('the connection is gone', () => server.stats().connections === 0);
     await until('the request has ended', () => server.stats().requests_in_work === 0);
     await until('nothing is buffered', () => server.stats().buffered_bytes === 0);
@@ -449,7 +448,7 @@ for (const how of ['destroy', 'resetAndDestroy'] as const) {
   });
 }
 
-test('a server that drains answers, and ends each connection with its next reply', async (t) => {
+test('a draining server still replies, and closes each connection after its next reply', async (t) => {
   const server = await serve(t);
   const connection = await open(t, server);
   await assertEchoes(t, connection);
@@ -463,17 +462,17 @@ test('a server that drains answers, and ends each connection with its next reply
   }
 });
 
-test('closing lets what is in work be answered, and nothing else', async (t) => {
+test('a graceful close finishes requests in flight, closes idle connections and refuses new ones', async (t) => {
   const held = new HeldMethod();
   const server = await serve(t, { methods: { Get: held.run } });
   const { port } = server;
-  const resting = await open(t, server);
-  await assertEchoes(t, resting);
+  const idle = await open(t, server);
+  await assertEchoes(t, idle);
   const working = await open(t, server);
   working.send(request('store/Get', ''));
   await held.called(1);
   const closed = server.close(60_000);
-  t.is(await resting.end(), '');
+  t.is(await idle.end(), '');
   await t.throwsAsync(RawConnection.open(port), { code: 'ECONNREFUSED' });
   held.answer(0, 'done');
   const reply = await working.reply();
@@ -485,11 +484,11 @@ test('closing lets what is in work be answered, and nothing else', async (t) => 
   t.is(server.stats().connections, 0);
 });
 
-test('a request that nobody has read when the server closes is answered, and ends its connection', async (t) => {
+test('a graceful close replies to requests that it has not read yet, then closes their connections', async (t) => {
   const server = await serve(t);
   const idle = await open(t, server);
   await assertEchoes(t, idle);
-  // The system has made this connection; the server accepts it in a later turn.
+  // The kernel completes this connect at once, but the server accepts it only in a later turn.
   const unaccepted = RawConnection.open(server.port);
   const closed = server.close(60_000);
   idle.send(request('store/PHXEcho', HELLO));
@@ -504,7 +503,7 @@ test('a request that nobody has read when the server closes is answered, and end
   await closed;
 });
 
-test('closing waits no longer than it is told', async (t) => {
+test('close destroys the remaining connections after the grace period', async (t) => {
   const held = new HeldMethod();
   const server = await serve(t, { methods: { Get: held.run } });
   const working = await open(t, server);
@@ -514,7 +513,7 @@ test('closing waits no longer than it is told', async (t) => {
   t.is(await working.end(), '');
 });
 
-test('an address that is taken is a clear error', async (t) => {
+test('listen throws CONFIG if the address is in use', async (t) => {
   const other = createServer().listen(0, '127.0.0.1');
   await once(other, 'listening');
   t.teardown(() => other.close());
@@ -525,7 +524,7 @@ test('an address that is taken is a clear error', async (t) => {
   t.regex(error.message, new RegExp(`^cannot listen on 127\\.0\\.0\\.1:${port}: .*EADDRINUSE`));
 });
 
-test('clients cannot fill the log', async (t) => {
+test('throttles the warnings about invalid requests', async (t) => {
   const lines: string[] = [];
   const server = await serve(t, { logger: lineLogger((level, line) => level === 'warn' && lines.push(line)) });
   const connection = await open(t, server);
@@ -535,5 +534,5 @@ test('clients cannot fill the log', async (t) => {
   }
   t.is(server.stats().malformed, 50);
   t.true(lines.length >= 1 && lines.length < 50, `${lines.length} lines`);
-  t.is(lines[0], 'refused POST /phxqueue_phxrpc/store/Nonsense: 404');
+  t.is(lines[0], 'refused an invalid request status=404 method=POST path=/phxqueue_phxrpc/store/Nonsense');
 });

@@ -1,4 +1,4 @@
-/** What a server reads, and when it stops reading, while there is more than one turn of the event loop may take. */
+/** Tests the server when its requests need more time than one event loop turn allows. */
 
 import test from 'ava';
 import { SILENT_LOGGER } from '../../../src/ts/common/logger.js';
@@ -9,7 +9,7 @@ import { RawConnection, request } from '../../support/raw_connection.js';
 
 const REQUESTS = 300;
 
-test('with no time at all in a turn, all requests of all connections are answered, in their order', async (t) => {
+test('with a turn limit of 0, replies to all requests of all connections in order', async (t) => {
   const server = await RpcServer.listen({
     host: '127.0.0.1',
     port: 0,
@@ -33,7 +33,7 @@ test('with no time at all in a turn, all requests of all connections are answere
   t.is(server.stats().overloads, 0);
 });
 
-test('a request whose client goes away while it waits for its turn is forgotten', async (t) => {
+test('releases a queued request whose client disconnects', async (t) => {
   const server = await RpcServer.listen({
     host: '127.0.0.1',
     port: 0,
@@ -47,7 +47,7 @@ test('a request whose client goes away while it waits for its turn is forgotten'
   flood.send(Buffer.concat([request('store/PHXEcho', ''), request('store/PHXEcho', ''), Buffer.from(half)]));
   await flood.reply();
   flood.close();
-  // It waits for every request that it has begun.
+  // A graceful close waits for every request that has started.
   await server.close(60_000);
   t.is(server.stats().requests_in_work, 0);
   t.is(server.stats().buffered_bytes, 0);

@@ -1,7 +1,7 @@
 import test from 'ava';
 import { TurnLimit } from '../../../src/ts/rpc/server/turn_limit.js';
 
-/** Each work takes 4 ms of a turn that may take 10. */
+/** Each piece of work takes 4 ms, and the turn limit is 10 ms. */
 function fixture(): { limit: TurnLimit<number>; events: string[]; turn: () => void } {
   const events: string[] = [];
   const turns: (() => void)[] = [];
@@ -24,7 +24,7 @@ function fixture(): { limit: TurnLimit<number>; events: string[]; turn: () => vo
   return { limit, events, turn };
 }
 
-test('what fits into a turn begins at once', (t) => {
+test('work that fits into the turn starts at once', (t) => {
   const { limit, events, turn } = fixture();
   for (const work of [1, 2, 3]) limit.take(work);
   turn();
@@ -32,14 +32,14 @@ test('what fits into a turn begins at once', (t) => {
   t.deepEqual(events, ['begin 1', 'begin 2', 'begin 3', 'turn', 'begin 4']);
 });
 
-test('the rest waits for the next turns, in order, and reading goes on once all has begun', (t) => {
+test('excess work starts in order in later turns, and reading resumes when the queue is empty', (t) => {
   const { limit, events, turn } = fixture();
   for (const work of [1, 2, 3, 4, 5, 6, 7]) limit.take(work);
   t.deepEqual(events.splice(0), ['begin 1', 'begin 2', 'begin 3', 'pause 4', 'pause 5', 'pause 6', 'pause 7']);
   turn();
   t.deepEqual(events.splice(0), ['turn', 'begin 4', 'begin 5', 'begin 6']);
   limit.take(8);
-  t.deepEqual(events.splice(0), ['pause 8'], 'nobody overtakes');
+  t.deepEqual(events.splice(0), ['pause 8'], 'new work does not overtake queued work');
   turn();
   t.deepEqual(events.splice(0), ['turn', 'begin 7', 'begin 8', 'resume']);
   turn();

@@ -3,32 +3,33 @@ import type { Dispatcher } from 'undici';
 import { startTimer } from '../../common/timers.js';
 import { type ErrorCode, PhxError } from '../../errors.js';
 import { TransportResult } from '../../protocol/ret_code.js';
+import { ByteCollector } from '../byte_collector.js';
 import { RESULT_HEADER } from '../envelope.js';
-import { ByteCollector } from '../server/byte_collector.js';
 
-/** What a server answered. */
+/** A server's reply: the return code and the encoded response. */
 export interface RpcReply {
   readonly result: number;
   readonly body: Uint8Array;
-  /** True if the server is one of the C++ original, which sends neither a Date nor a Connection header. */
+  /** True if the server is the C++ original, which sends neither a Date nor a Connection header. */
   readonly is_cpp_server?: boolean;
 }
 
+/** The limits and callbacks of one `RpcCall`. */
 export interface RpcCallSettings {
-  /** For error messages. */
+  /** Names the call in error messages. */
   readonly name: string;
   readonly timeout_ms: number;
   readonly reply_bytes_max: number;
   readonly signal: AbortSignal | undefined;
   readonly resolve: (reply: RpcReply) => void;
   readonly reject: (error: PhxError) => void;
-  /** Called once, when the connection pool has nothing more to do with the call. */
+  /** Called once, when the connection pool has finished with the call. */
   readonly onReleased: () => void;
 }
 
 /**
- * One call on its way through undici. undici says when it starts to write a request; what fails before that was
- * certainly not sent.
+ * The undici handler of one call. undici reports when it starts to write the request, so a call that fails before then
+ * was certainly not sent.
  */
 export class RpcCall implements Dispatcher.DispatchHandler {
   readonly #settings: RpcCallSettings;
@@ -49,8 +50,8 @@ export class RpcCall implements Dispatcher.DispatchHandler {
 
   onRequestStart(controller: Dispatcher.DispatchController): void {
     this.#controller = controller;
-    // It gave up while it waited for a connection: nothing is sent.
-    if (this.#settled) controller.abort(new Error('given up'));
+    // The call timed out or was aborted while it waited for a connection, so it must not be sent.
+    if (this.#settled) controller.abort(new Error('the call was abandoned'));
   }
 
   onResponseStart(controller: Dispatcher.DispatchController, status: number, headers: IncomingHttpHeaders): void {
@@ -61,9 +62,10 @@ export class RpcCall implements Dispatcher.DispatchHandler {
     if (length !== undefined) {
       this.#announced_bytes = Number(length);
     } else if (headers['transfer-encoding'] === undefined && headers.connection?.toLowerCase() !== 'close') {
-      // The original leaves the length out when there is no body, and keeps the connection: its end would never come.
+      // The C++ original omits Content-Length for an empty body but keeps the connection open. undici would wait
+      // forever for the end of that body.
       this.#succeed();
-      controller.abort(new Error('the end of the reply is not to be seen'));
+      controller.abort(new Error('the reply has no length'));
     }
     if ((this.#announced_bytes ?? 0) > this.#settings.reply_bytes_max) this.#failOversized();
   }
@@ -81,18 +83,18 @@ export class RpcCall implements Dispatcher.DispatchHandler {
 
   onResponseError(_controller: Dispatcher.DispatchController, cause: Error): void {
     if (this.#controller === null) this.#fail('RPC_CONNECT', `could not be sent: ${cause.message}`, cause);
-    else this.#fail('RPC_IO', `broke off: ${cause.message}`, cause);
+    else this.#fail('RPC_IO', `lost its connection: ${cause.message}`, cause);
     this.#settings.onReleased();
   }
 
   #onTimeout(): void {
     const { timeout_ms } = this.#settings;
     if (this.#controller === null) this.#fail('RPC_CONNECT', `could not be sent within ${timeout_ms} ms`);
-    else this.#fail('RPC_TIMEOUT', `got no answer within ${timeout_ms} ms`);
+    else this.#fail('RPC_TIMEOUT', `got no reply within ${timeout_ms} ms`);
   }
 
   #failOversized(): void {
-    this.#fail('RPC_IO', `got an answer of more than ${this.#settings.reply_bytes_max} bytes`);
+    this.#fail('RPC_IO', `got a reply of more than ${this.#settings.reply_bytes_max} bytes`);
   }
 
   #succeed(): void {
@@ -100,12 +102,12 @@ export class RpcCall implements Dispatcher.DispatchHandler {
     this.#settings.resolve({ result: this.#result, body: this.#body.take(), is_cpp_server: this.#is_cpp_server });
   }
 
-  #fail(code: ErrorCode, what: string, cause?: Error): void {
+  #fail(code: ErrorCode, problem: string, cause?: Error): void {
     if (!this.#settle()) return;
     const retryable = code !== 'ABORTED';
-    this.#settings.reject(new PhxError(code, `${this.#settings.name} ${what}`, { retryable, cause }));
-    // The reply may still come: the connection is of no more use.
-    this.#controller?.abort(new Error('given up'));
+    this.#settings.reject(new PhxError(code, `${this.#settings.name} ${problem}`, { retryable, cause }));
+    // A late reply may still arrive on this connection, so it cannot be reused.
+    this.#controller?.abort(new Error('the call was abandoned'));
   }
 
   #settle(): boolean {

@@ -1,5 +1,6 @@
-/** Makes calls: connections are kept and shared, every call has a time limit, and its failure says what is certain. */
-import type { Dispatcher } from 'undici';
+/**
+ * The client side of the RPC layer: `RpcClient` calls one address, and `MasterClient` finds the master among several.
+ */
 // undici's index would install a global dispatcher, which breaks the application's own `fetch`.
 import Pool from 'undici/lib/dispatcher/pool.js';
 import { PhxError } from '../../errors.js';
@@ -7,25 +8,39 @@ import { type RpcService, rpcPath } from '../envelope.js';
 import { RpcCall, type RpcReply } from './call.js';
 import { Connector } from './connector.js';
 
-/** Where a server takes requests. */
+/** The address at which a server accepts calls. */
 export interface RpcAddress {
   readonly ip: string;
   readonly port: number;
 }
 
+/** The limits of an `RpcClient`. */
 export interface RpcClientOptions {
-  /** Infinity: no limit. Default: adaptive, see `Connector`. */
+  /** Infinity means no limit. By default the timeout is adaptive; see `Connector`. */
   readonly connect_timeout_ms?: number | undefined;
-  /** Limit of a call that names none, from its start to the end of the reply. Infinity: none. Default 5000. */
+  /**
+   * The default timeout of a call, from its start to the end of the reply. Infinity means no limit.
+   * @default 5000
+   */
   readonly socket_timeout_ms?: number;
-  /** Connections to one address. Default 128; further calls wait for one of them. */
+  /**
+   * The maximum number of connections to one address. Further calls wait for a free connection.
+   * @default 128
+   */
   readonly connections_max?: number | undefined;
-  /** Calls to one address under way or waiting. Default 16384; further ones fail at once. */
+  /**
+   * The maximum number of calls to one address that are in flight or waiting. Further calls fail at once.
+   * @default 16384
+   */
   readonly calls_max?: number;
-  /** Size of a reply's body. Default 128 MiB. */
+  /**
+   * The maximum size of a reply body.
+   * @default 128 MiB
+   */
   readonly reply_bytes_max?: number;
 }
 
+/** The options of one call. `timeout_ms` overrides the client's `socket_timeout_ms`. */
 export interface RpcCallOptions {
   readonly signal?: AbortSignal | undefined;
   readonly timeout_ms?: number | undefined;
@@ -37,23 +52,24 @@ const CONNECTIONS_MAX = 128;
 const CALLS_MAX = 16_384;
 const REPLY_BYTES_MAX = 128 * 1024 * 1024;
 
-/** Addresses to which connections are kept at a time; that of the least recently called goes first. */
+/** The maximum number of connection pools. The least recently used pool is closed first. */
 const ADDRESSES_MAX = 1_024;
 
-/** A connection that rests so long is closed, unless its server says that it keeps it longer. */
-const REST_MS = 4_000;
-const REST_MS_MAX = 600_000;
+/** A connection is closed after this idle time, unless the server's Keep-Alive header names another one. */
+const KEEP_ALIVE_MS = 4_000;
+const KEEP_ALIVE_MS_MAX = 600_000;
 
-/** Connections and calls of one address. */
+/** The connection pool of one address, and the number of its calls that are in flight or waiting. */
 interface Peer {
   readonly pool: Pool;
   readonly connector: Connector;
   calls: number;
 }
 
+/** Makes calls over pooled connections. The error of a failed call shows whether the request may have been sent. */
 export class RpcClient {
   readonly #options: RpcClientOptions;
-  /** The least recently called first. */
+  /** Ordered from least to most recently used. */
   readonly #peers = new Map<string, Peer>();
   readonly #closing: Promise<void>[] = [];
   #closed = false;
@@ -63,9 +79,11 @@ export class RpcClient {
   }
 
   /**
-   * Calls a method. Whatever code the server answers is a reply; a reply without a code counts as -1. Throws PhxError
-   * RPC_CONNECT if nothing was sent, RPC_IO if the connection broke and RPC_TIMEOUT if the reply did not come in time
-   * (with both the call may have been run), ABORTED if the signal fired, CLOSED if the client is closed.
+   * Calls a method and resolves to the reply, whatever its return code. A reply without a code counts as -1.
+   *
+   * Rejects with a PhxError: RPC_CONNECT if nothing was sent, RPC_IO if the connection broke, RPC_TIMEOUT if no reply
+   * came in time, ABORTED if the signal fired, or CLOSED if the client is closed. After RPC_IO and RPC_TIMEOUT the
+   * server may have executed the call.
    */
   call(
     address: RpcAddress,
@@ -77,16 +95,16 @@ export class RpcClient {
     const where = `${address.ip}:${address.port}`;
     if (this.#closed) return Promise.reject(new PhxError('CLOSED', 'the RPC client is closed'));
     if (options.signal?.aborted === true)
-      return Promise.reject(new PhxError('ABORTED', `a call of ${where} was aborted`));
+      return Promise.reject(new PhxError('ABORTED', `the call to ${where} was aborted`));
     const peer = this.#peerOf(address);
     if (peer.calls >= (this.#options.calls_max ?? CALLS_MAX)) {
-      const reason = `${peer.calls} calls of ${where} are under way or waiting`;
+      const reason = `too many calls to ${where}: ${peer.calls} are in flight or waiting`;
       return Promise.reject(new PhxError('RPC_CONNECT', reason, { retryable: true }));
     }
     peer.calls += 1;
     return new Promise((resolve, reject) => {
       const call = new RpcCall({
-        name: `${service}.${method} of ${where}`,
+        name: `${service}.${method} call to ${where}`,
         timeout_ms: options.timeout_ms ?? this.#options.socket_timeout_ms ?? SOCKET_TIMEOUT_MS,
         reply_bytes_max: this.#options.reply_bytes_max ?? REPLY_BYTES_MAX,
         signal: options.signal,
@@ -97,11 +115,12 @@ export class RpcClient {
           peer.calls -= 1;
         },
       });
-      peer.pool.dispatch(this.#request(service, method, body), call);
+      const path = rpcPath(service, method);
+      peer.pool.dispatch({ path, method: 'POST', body, headersTimeout: 0, bodyTimeout: 0 }, call);
     });
   }
 
-  /** Ends all calls with CLOSED and closes all connections. */
+  /** Fails all pending calls with CLOSED and closes all connections. */
   async close(): Promise<void> {
     this.#closed = true;
     for (const { pool, connector } of this.#peers.values()) {
@@ -110,10 +129,6 @@ export class RpcClient {
     }
     this.#peers.clear();
     await Promise.all(this.#closing);
-  }
-
-  #request(service: RpcService, method: string, body: Uint8Array): Dispatcher.DispatchOptions {
-    return { path: rpcPath(service, method), method: 'POST', body, headersTimeout: 0, bodyTimeout: 0 };
   }
 
   #peerOf(address: RpcAddress): Peer {
@@ -125,7 +140,7 @@ export class RpcClient {
     const [oldest] = this.#peers;
     if (this.#peers.size > ADDRESSES_MAX && oldest !== undefined) {
       this.#peers.delete(oldest[0]);
-      // Lets the calls that are under way end; each has a time limit.
+      // `close` lets the calls in flight finish or time out.
       this.#closing.push(oldest[1].pool.close());
     }
     return peer;
@@ -136,8 +151,8 @@ export class RpcClient {
     const pool = new Pool(origin, {
       connections: this.#options.connections_max ?? CONNECTIONS_MAX,
       pipelining: 1,
-      keepAliveTimeout: REST_MS,
-      keepAliveMaxTimeout: REST_MS_MAX,
+      keepAliveTimeout: KEEP_ALIVE_MS,
+      keepAliveMaxTimeout: KEEP_ALIVE_MS_MAX,
       connect: connector.connect,
       allowH2: false,
     });

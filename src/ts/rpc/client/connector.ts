@@ -10,8 +10,9 @@ const ADAPTIVE_MS_MAX = 5_000;
 /**
  * Opens the connections to one address, within a fixed or an adaptive timeout.
  *
- * The adaptive timeout is twice the duration of the last successful connect. A connect that times out fails its call but
- * continues as a probe, to measure that duration. So a dead host costs 200 ms, and a distant one is reached by the next try.
+ * The adaptive timeout is twice the duration of the last successful connect. A connect that times out fails its call,
+ * but continues as a probe to measure that duration. So a dead host costs 200 ms, and a distant host is reached on the
+ * next attempt.
  */
 export class Connector {
   readonly #is_adaptive: boolean;
@@ -31,7 +32,7 @@ export class Connector {
     const timeout_ms = this.#timeout_ms;
     const socket = connect({ host: options.hostname, port: Number(options.port), noDelay: true, keepAlive: true });
     this.#connecting.add(socket);
-    /** Returns false if the callback has its result already. */
+    /** Returns false if `callback` has already been called. */
     const settle = (): boolean => {
       clearTimeout(timer);
       return this.#connecting.delete(socket);
@@ -44,10 +45,11 @@ export class Connector {
       this.#abandon(socket);
       onError(new Error(`no connection within ${timeout_ms} ms`));
     };
-    // Socket events come after timers: a busy process must first see whether the connection is there.
+    // The event loop runs timers before socket events. `setImmediate` lets a busy process see a completed connect
+    // first.
     const timer = startTimer(() => setImmediate(onTimeout), timeout_ms);
     socket.on('error', onError).once('connect', () => {
-      this.#measured(performance.now() - began_ms);
+      this.#adaptTimeout(performance.now() - began_ms);
       if (settle()) callback(null, socket.off('error', onError));
       else socket.destroy();
     });
@@ -59,7 +61,7 @@ export class Connector {
     this.#probe?.destroy();
   }
 
-  #measured(connect_ms: number): void {
+  #adaptTimeout(connect_ms: number): void {
     if (this.#is_adaptive) this.#timeout_ms = Math.min(Math.max(2 * connect_ms, CONNECT_TIMEOUT_MS), ADAPTIVE_MS_MAX);
   }
 

@@ -1,7 +1,3 @@
-/**
- * Finds the replica that leads. Each route (a topic's queue, a lock) has its own master, remembered until it says that
- * it is none any more; from there one goes where the answer points, or tries the replicas one after the other.
- */
 import { PhxError } from '../../errors.js';
 import type { Addr } from '../../protocol/messages.js';
 import { RetCode } from '../../protocol/ret_code.js';
@@ -9,65 +5,71 @@ import type { RpcService } from '../envelope.js';
 import type { RpcReply } from './call.js';
 import type { RpcClient } from './client.js';
 
-/** How long a master is remembered, in milliseconds: this, and up to half as long again. */
-const REMEMBER_MS = 3_600_000;
-/** With a replica that gave no answer no call begins for so long, in milliseconds, if there are others: it may hang. */
-const SHUN_MS = 30_000;
-/** Routes that are remembered; beyond that the oldest is forgotten. */
+/** How long a master stays cached. Up to 50% of random jitter is added. */
+const CACHE_MS = 3_600_000;
+/** How long new calls avoid starting with an unreachable replica, because it may hang. */
+const AVOID_MS = 30_000;
+/** The maximum number of cached routes. The oldest one is evicted first. */
 const ROUTES_MAX = 100_000;
-/** Bounds of one try of a repeatable call that has a deadline, in milliseconds. */
-const REPEATABLE_TRY_MS_MIN = 1_000;
-const REPEATABLE_TRY_MS_MAX = 10_000;
+/** Bounds on the timeout of one attempt of an idempotent call that has a deadline. */
+const ATTEMPT_MS_MIN = 1_000;
+const ATTEMPT_MS_MAX = 10_000;
 
+/** A call that must reach the master of a route. */
 export interface MasterCall {
-  /** Name of the route, the same for all calls that have the same master. */
+  /** The cache key. All calls with the same route have the same master. */
   readonly route: string;
   /** The replicas, from the configuration. */
   readonly candidates: readonly Addr[];
   readonly service: RpcService;
   readonly method: string;
-  /** The candidate to begin with where the master of the route is not known, unless it gave no answer lately; by default any. */
+  /** The replica to try first if no master is cached, unless it was recently unreachable. By default a random one. */
   readonly guess?: Addr | undefined;
-  /** Whether the call may be made again although the first one may have been carried out. */
+  /** Whether the call may be retried when an earlier attempt may have been executed. */
   readonly idempotent: boolean;
-  /** The request's bytes; the address that is called is part of it. */
+  /** Encodes the request for each attempt, because the request contains the target's address. */
   readonly encodeFor: (target: Addr) => Uint8Array;
-  /** Where a refusal sends the caller, null if nowhere. */
+  /** Extracts the redirect address from the body of a NOT_MASTER reply, or returns null if there is none. */
   readonly redirectOf: (body: Uint8Array) => Addr | null;
   readonly signal?: AbortSignal | undefined;
-  /** How long one try may go without an answer, in milliseconds. */
+  /** The timeout of each attempt. */
   readonly timeout_ms?: number;
-  /** When all tries together must have ended, by `performance.now()`; Infinity: never. Replaces `timeout_ms`. */
+  /** The deadline of all attempts together, by `performance.now()`, or Infinity for none. Overrides `timeout_ms`. */
   readonly until_ms?: number;
 }
 
-/** The answer, and who gave it. */
+/** A reply and the replica that sent it. */
 export interface MasterResponse extends RpcReply {
   readonly addr: Addr;
 }
 
-interface Remembered {
+interface CachedMaster {
   readonly addr: Addr;
   readonly since_ms: number;
   readonly until_ms: number;
 }
 
+/** Replacements for the clock and the random source, for tests. */
 export interface MasterClientOptions {
   readonly now_ms?: () => number;
   readonly random?: () => number;
 }
 
-/** What one try came to. */
-type Try = { readonly response: MasterResponse; readonly error?: undefined } | { readonly error: PhxError };
+/** The outcome of one attempt. */
+type Attempt = { readonly response: MasterResponse; readonly error?: undefined } | { readonly error: PhxError };
 
-/** See the head of this file. Does not own the client that it is given. */
+/**
+ * Sends each call to the master of its route, such as a queue or a lock key. It caches the master of each route. When a
+ * replica is not the master, it follows the redirect or tries the replicas in turn. The caller must close the
+ * `RpcClient`.
+ */
 export class MasterClient {
   readonly #client: Pick<RpcClient, 'call'>;
   readonly #now_ms: () => number;
   readonly #random: () => number;
-  readonly #masters = new Map<string, Remembered>();
-  /** When an address gave no answer, by `ip:port`: what was known to be led there is no more. */
-  readonly #markUnreachable = new Map<string, number>();
+  readonly #masters = new Map<string, CachedMaster>();
+  /** When each `ip:port` was last unreachable. Cache entries for that address are invalid unless they are newer. */
+  readonly #unreachable_at_ms = new Map<string, number>();
 
   constructor(client: Pick<RpcClient, 'call'>, options: MasterClientOptions = {}) {
     this.#client = client;
@@ -76,47 +78,48 @@ export class MasterClient {
   }
 
   /**
-   * Calls the master of the route. Resolves to its answer, or to the last refusal (NOT_MASTER, NO_MASTER, SVR_BLOCK,
-   * and SYS where the call may be made again) if no replica answers better. Throws what `RpcClient.call` throws if the last
-   * try got no answer, and at once if the call is not idempotent and may have been carried out; CONFIG if there are no
-   * candidates.
+   * Calls the master of the route and resolves to its reply. If every attempt is refused, it resolves to the last
+   * refusal: NOT_MASTER, NO_MASTER, SVR_BLOCK or, for an idempotent call, SYS.
+   *
+   * Throws the error of `RpcClient.call` if the last attempt got no reply, or at once if a call that is not idempotent
+   * may have been executed. Throws PhxError CONFIG if there are no candidates.
    */
   async call(call: MasterCall): Promise<MasterResponse> {
     const { candidates, route } = call;
     if (candidates.length === 0) throw new PhxError('CONFIG', `no replicas are configured for ${route}`);
     const known = this.cachedMaster(route);
-    let next = known ?? this.#first(call);
-    // The remembered address may lie outside the configuration that is valid now: it costs no try.
-    const tries = candidates.length + (known === null ? 0 : 1);
-    for (let left = tries; ; left -= 1) {
+    let next = known ?? this.#firstCandidate(call);
+    // The cached address may be missing from the current configuration, so it gets an extra attempt.
+    const attempts = candidates.length + (known === null ? 0 : 1);
+    for (let left = attempts; ; left -= 1) {
       const target = next;
-      const outcome = await this.#try(call, target);
+      const outcome = await this.#attempt(call, target);
       const error = outcome.error;
       if (error !== undefined) {
-        if (!isUnreached(error)) throw error;
+        if (!isNetworkError(error)) throw error;
         this.markUnreachable(target);
-        if (!mayTryAgain(call, error) || left === 1 || isExpired(call.until_ms)) throw error;
-        next = this.#anyBut(candidates, target);
+        if (!mayRetry(call, error) || left === 1 || isExpired(call.until_ms)) throw error;
+        next = this.#nextCandidate(candidates, target);
         continue;
       }
       const { response } = outcome;
-      if (!sendsElsewhere(call, response.result)) {
-        if (response.result === RetCode.OK) this.#remember(route, target);
+      if (!shouldTryAnother(call, response.result)) {
+        if (response.result === RetCode.OK) this.#cache(route, target);
         return response;
       }
-      // A failure says nothing about who leads.
+      // SYS does not mean that the replica has stopped being the master.
       if (response.result !== RetCode.SYS) this.forget(route, target);
       if (left === 1 || isExpired(call.until_ms)) return response;
-      next = this.#redirection(call, response) ?? this.#anyBut(candidates, target);
+      next = this.#redirectTarget(call, response) ?? this.#nextCandidate(candidates, target);
     }
   }
 
-  /** Calls one replica, whoever leads. Throws what `RpcClient.call` throws. */
+  /** Calls one particular replica, whether or not it is the master. Throws the errors of `RpcClient.call`. */
   callAt(addr: Addr, service: RpcService, method: string, body: Uint8Array, signal?: AbortSignal): Promise<RpcReply> {
     return this.#client.call(addr, service, method, body, { signal });
   }
 
-  async #try(call: MasterCall, addr: Addr): Promise<Try> {
+  async #attempt(call: MasterCall, addr: Addr): Promise<Attempt> {
     const options = {
       signal: call.signal,
       timeout_ms: call.until_ms === undefined ? call.timeout_ms : attemptTimeoutMs(call.until_ms, call.idempotent),
@@ -130,24 +133,24 @@ export class MasterClient {
     }
   }
 
-  /** The replica that a refusal names, as it stands in the configuration; others are not believed. */
-  #redirection({ candidates, redirectOf }: MasterCall, { result, body }: MasterResponse): Addr | null {
+  /** Returns the candidate that a reply redirects to. An address outside the configuration is ignored. */
+  #redirectTarget({ candidates, redirectOf }: MasterCall, { result, body }: MasterResponse): Addr | null {
     const named = result === RetCode.NOT_MASTER ? redirectOf(body) : null;
     return candidates.find(({ ip, port }) => ip === named?.ip && port === named.port) ?? null;
   }
 
-  /** With whom to begin where the master is not known. */
-  #first({ candidates, guess }: MasterCall): Addr {
-    const since_ms = this.#now_ms() - SHUN_MS;
-    const answers = (addr: Addr): boolean =>
-      (this.#markUnreachable.get(nameOf(addr)) ?? Number.NEGATIVE_INFINITY) < since_ms;
-    if (guess !== undefined && answers(guess)) return guess;
-    const answering = candidates.filter(answers);
-    return this.#anyBut(answering.length === 0 ? candidates : answering, null);
+  /** Chooses the first replica to try when no master is cached. */
+  #firstCandidate({ candidates, guess }: MasterCall): Addr {
+    const since_ms = this.#now_ms() - AVOID_MS;
+    const isReachable = (addr: Addr): boolean =>
+      (this.#unreachable_at_ms.get(addressKey(addr)) ?? Number.NEGATIVE_INFINITY) < since_ms;
+    if (guess !== undefined && isReachable(guess)) return guess;
+    const reachable = candidates.filter(isReachable);
+    return this.#nextCandidate(reachable.length === 0 ? candidates : reachable, null);
   }
 
-  /** The one after `failed` in the list, so that all get their turn; a random one to begin with. */
-  #anyBut(candidates: readonly Addr[], failed: Addr | null): Addr {
+  /** Returns the candidate after `failed` in round-robin order, or a random one if `failed` is not a candidate. */
+  #nextCandidate(candidates: readonly Addr[], failed: Addr | null): Addr {
     const at = failed === null ? -1 : candidates.findIndex(({ ip, port }) => ip === failed.ip && port === failed.port);
     const index = at === -1 ? Math.floor(this.#random() * candidates.length) : (at + 1) % candidates.length;
     const candidate = candidates[index];
@@ -155,69 +158,71 @@ export class MasterClient {
     return candidate;
   }
 
-  /** The master of a route, or null if it is not known. */
+  /** Returns the cached master of a route, or null. */
   cachedMaster(route: string): Addr | null {
-    const remembered = this.#masters.get(route);
-    if (remembered === undefined || remembered.until_ms <= this.#now_ms()) return null;
-    const { addr, since_ms } = remembered;
-    return since_ms > (this.#markUnreachable.get(nameOf(addr)) ?? Number.NEGATIVE_INFINITY) ? addr : null;
+    const cached = this.#masters.get(route);
+    if (cached === undefined || cached.until_ms <= this.#now_ms()) return null;
+    const { addr, since_ms } = cached;
+    return since_ms > (this.#unreachable_at_ms.get(addressKey(addr)) ?? Number.NEGATIVE_INFINITY) ? addr : null;
   }
 
-  /** `addr` does not lead; another call may have learned meanwhile who does. */
+  /**
+   * Evicts `addr` as the master of a route. It keeps any other address, which a concurrent call may have just cached.
+   */
   forget(route: string, addr: Addr): void {
-    const remembered = this.#masters.get(route)?.addr;
-    if (remembered?.ip === addr.ip && remembered.port === addr.port) this.#masters.delete(route);
+    const cached = this.#masters.get(route)?.addr;
+    if (cached?.ip === addr.ip && cached.port === addr.port) this.#masters.delete(route);
   }
 
-  /** `addr` gave no answer: it counts as the master of no route, until it answers for one again. */
+  /** Invalidates `addr` as the cached master of every route, after it failed to reply. */
   markUnreachable(addr: Addr): void {
-    this.#markUnreachable.set(nameOf(addr), this.#now_ms());
+    this.#unreachable_at_ms.set(addressKey(addr), this.#now_ms());
   }
 
-  #remember(route: string, addr: Addr): void {
+  #cache(route: string, addr: Addr): void {
     if (this.cachedMaster(route) === addr) return;
     const now_ms = this.#now_ms();
-    // Entered anew, it is the youngest in the order of the map.
+    // Deleting first makes the route the newest entry in the map's order.
     this.#masters.delete(route);
-    this.#masters.set(route, { addr, since_ms: now_ms, until_ms: now_ms + REMEMBER_MS * (1 + this.#random() / 2) });
+    this.#masters.set(route, { addr, since_ms: now_ms, until_ms: now_ms + CACHE_MS * (1 + this.#random() / 2) });
     const [oldest] = this.#masters.keys();
     if (this.#masters.size > ROUTES_MAX && oldest !== undefined) this.#masters.delete(oldest);
   }
 }
 
 /**
- * The timeout of one try of a call that must end at `until_ms`, in milliseconds. A call that may be repeated spends half of
- * its remaining time on a try, so that a frozen replica leaves time for the others.
+ * Returns the timeout of one attempt of a call with the deadline `until_ms`. An idempotent call spends half of its
+ * remaining time on each attempt, so that a stalled replica leaves time for the others.
  */
 export function attemptTimeoutMs(until_ms: number, idempotent: boolean): number {
   const left_ms = Math.max(1, Math.ceil(until_ms - performance.now()));
   if (!idempotent) return left_ms;
-  return Math.min(left_ms, Math.max(Math.ceil(left_ms / 2), REPEATABLE_TRY_MS_MIN), REPEATABLE_TRY_MS_MAX);
+  return Math.min(left_ms, Math.max(Math.ceil(left_ms / 2), ATTEMPT_MS_MIN), ATTEMPT_MS_MAX);
 }
 
-/** Whether a deadline by `performance.now()` leaves no time for a try. Timers may fire a millisecond early. */
+/** Whether a `performance.now()` deadline leaves no time for an attempt. Timers may fire one millisecond early. */
 export function isExpired(until_ms: number | undefined): boolean {
   return until_ms !== undefined && until_ms - performance.now() < 1;
 }
 
-function nameOf({ ip, port }: Addr): string {
+function addressKey({ ip, port }: Addr): string {
   return `${ip}:${port}`;
 }
 
-function isUnreached({ code }: PhxError): boolean {
+function isNetworkError({ code }: PhxError): boolean {
   return code === 'RPC_CONNECT' || code === 'RPC_IO' || code === 'RPC_TIMEOUT';
 }
 
-function mayTryAgain({ idempotent }: MasterCall, { code }: PhxError): boolean {
+function mayRetry({ idempotent }: MasterCall, { code }: PhxError): boolean {
   return code === 'RPC_CONNECT' || idempotent;
 }
 
-/** Whether another replica may do better. One that failed may have carried out the call all the same. */
-function sendsElsewhere({ idempotent }: MasterCall, result: number): boolean {
+/** Whether to try another replica after this result. After SYS the call may have been executed. */
+function shouldTryAnother({ idempotent }: MasterCall, result: number): boolean {
   return isWrongReplica(result) || (result === RetCode.SYS && idempotent);
 }
 
-/** Whether an answer says that a replica did nothing, and that another one may lead. */
+/** Whether a return code means that the replica did nothing and that another replica may be the master. */
 export function isWrongReplica(result: number): boolean {
   return result === RetCode.NOT_MASTER || result === RetCode.NO_MASTER || result === RetCode.SVR_BLOCK;
 }

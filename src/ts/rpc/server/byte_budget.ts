@@ -1,6 +1,6 @@
 import { assert } from '../../errors.js';
 
-/** How many bytes are held for requests and replies, and how many may be. */
+/** Tracks the memory that a server holds for requests and replies against a limit. */
 export class ByteBudget {
   readonly #bytes_max: number;
   #held_bytes = 0;
@@ -13,20 +13,20 @@ export class ByteBudget {
     return this.#held_bytes;
   }
 
-  /** Takes room for bytes that may be refused; false if there is none. */
+  /** Counts `bytes` if they fit within the limit. Returns false otherwise. */
   reserve(bytes: number): boolean {
     if (this.#held_bytes + bytes > this.#bytes_max) return false;
     this.#held_bytes += bytes;
     return true;
   }
 
-  /** Takes room for bytes that are there already. */
+  /** Counts bytes that are already allocated, even beyond the limit. */
   hold(bytes: number): void {
     this.#held_bytes += bytes;
   }
 
   release(bytes: number): void {
-    assert(bytes <= this.#held_bytes, 'no more is released than was held');
+    assert(bytes <= this.#held_bytes, 'the released bytes do not exceed the held bytes');
     this.#held_bytes -= bytes;
   }
 }

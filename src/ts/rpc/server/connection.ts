@@ -1,50 +1,53 @@
 import type { Socket } from 'node:net';
 import type { ByteBudget } from './byte_budget.js';
 
-/** Who made a call. */
+/** Lets a method detect that its client has disconnected. */
 export interface RpcCaller {
-  /** The caller has closed its side of the connection. It may still read an answer, but no call should wait on its behalf. */
+  /**
+   * The client has closed its side of the connection. It may still read a reply, but a long poll should stop waiting.
+   */
   readonly gone: boolean;
   /** Calls `callback` once the caller is gone. Returns a function that cancels this. */
   onGone(callback: () => void): () => void;
 }
 
-/** What is sent for a request. */
+/** An HTTP reply that is ready to be written. */
 export interface Reply {
   readonly head: string;
-  /** Its parts, one after the other. */
+  /** The parts of the body, in order. */
   readonly body: readonly Uint8Array[];
   readonly body_bytes: number;
-  /** The connection ends behind it. */
+  /** Whether the connection closes after this reply. */
   readonly closes: boolean;
 }
 
-/** The place of a reply among those of its connection; null as long as it is not known. */
-export interface ReplyPlace {
+/** A position in a connection's queue of replies. `reply` is null until the request has finished. */
+export interface ReplySlot {
   reply: Reply | null;
 }
 
-/** Replies that a client may let wait, before nothing more is read of it. */
-const OWED_MAX = 1_000;
+/** The server stops reading from a connection that has this many unsent replies. */
+const PENDING_REPLIES_MAX = 1_000;
 
-/** A client's connection: sends replies in the order of the requests, several at once where they are there. */
+/** The sending side of a client's connection. It writes replies in request order, and batches those that are ready. */
 export class Connection implements RpcCaller {
-  /** Came when the server had all the connections that it takes: gets one refusal. */
-  readonly surplus: boolean;
+  /** The connection exceeded `connections_max`, so it gets one refusal and is then closed. */
+  readonly is_over_limit: boolean;
   readonly #socket: Socket;
   readonly #budget: ByteBudget;
-  #owed: ReplyPlace[] = [];
-  /** Of bodies of replies that the client has not taken yet. */
+  #slots: ReplySlot[] = [];
+  /** The size of the reply bodies that have not been written to the socket yet. */
   #held_bytes = 0;
-  /** Nothing is read: the server has no time, or the client takes no replies. */
+  /** Reading is paused because the server has used up this event loop turn. */
   #paused = false;
-  #clogged = false;
+  /** Reading is paused because the client does not read its replies, or has too many pending. */
+  #backpressured = false;
   /** The client has finished sending. A half-close and a full close look the same until a write fails. */
   #ended = false;
   readonly #on_gone = new Set<() => void>();
 
-  constructor(socket: Socket, surplus: boolean, budget: ByteBudget) {
-    this.surplus = surplus;
+  constructor(socket: Socket, is_over_limit: boolean, budget: ByteBudget) {
+    this.is_over_limit = is_over_limit;
     this.#socket = socket;
     this.#budget = budget;
     socket.once('close', () => {
@@ -54,9 +57,9 @@ export class Connection implements RpcCaller {
     socket.once('end', () => {
       this.#ended = true;
       this.#notifyGone();
-      if (this.#owed.length === 0) this.end();
+      if (this.#slots.length === 0) this.end();
     });
-    socket.on('drain', () => this.#unclog());
+    socket.on('drain', () => this.#releaseBackpressure());
   }
 
   onGone(callback: () => void): () => void {
@@ -74,12 +77,12 @@ export class Connection implements RpcCaller {
     return this.#socket.destroyed;
   }
 
-  /** Replies that the client waits for. */
-  get owed(): number {
-    return this.#owed.length;
+  /** The number of replies that have not been sent yet. */
+  get pending_replies(): number {
+    return this.#slots.length;
   }
 
-  /** Reads nothing more until `resume`. */
+  /** Stops reading until `resume`. */
   pause(): void {
     this.#paused = true;
     this.#socket.pause();
@@ -87,34 +90,34 @@ export class Connection implements RpcCaller {
 
   resume(): void {
     this.#paused = false;
-    if (!this.#clogged) this.#socket.resume();
+    if (!this.#backpressured) this.#socket.resume();
   }
 
-  /** Keeps a place for the reply to the next request. */
-  owe(): ReplyPlace {
-    const place = { reply: null };
-    this.#owed.push(place);
-    return place;
+  /** Reserves the slot for the reply to the next request. */
+  reserveSlot(): ReplySlot {
+    const slot = { reply: null };
+    this.#slots.push(slot);
+    return slot;
   }
 
-  /** Sends a reply, once those before it have left. One that has gone gets none. */
-  send(place: ReplyPlace, reply: Reply): void {
+  /** Sends a reply after all earlier ones. Does nothing if the socket is destroyed. */
+  send(slot: ReplySlot, reply: Reply): void {
     if (this.#socket.destroyed) return;
-    place.reply = reply;
+    slot.reply = reply;
     this.#held_bytes += reply.body_bytes;
     this.#budget.hold(reply.body_bytes);
-    // What else is answered by then goes with it.
-    if (this.#owed[0] === place) process.nextTick(() => this.#flush());
+    // Deferring the flush lets other replies from this tick share the write.
+    if (this.#slots[0] === slot) process.nextTick(() => this.#flush());
   }
 
-  /** Reads nothing more of a client that sends and does not read, until it does. */
-  checkFlow(): void {
-    if (this.#clogged || !this.#isFull()) return;
-    this.#clogged = true;
+  /** Applies backpressure: stops reading while the client sends requests faster than it receives replies. */
+  applyBackpressure(): void {
+    if (this.#backpressured || !this.#isFull()) return;
+    this.#backpressured = true;
     this.#socket.pause();
   }
 
-  /** Closes the connection once the client has taken what was sent. */
+  /** Closes the connection after the written bytes have been flushed. */
   end(): void {
     this.#socket.destroySoon();
   }
@@ -129,7 +132,7 @@ export class Connection implements RpcCaller {
     let sent = 0;
     let closes = false;
     socket.cork();
-    for (const { reply } of this.#owed) {
+    for (const { reply } of this.#slots) {
       if (reply === null || closes) break;
       socket.write(reply.head, 'latin1', () => this.#release(reply.body_bytes));
       for (const part of reply.body) socket.write(part);
@@ -137,9 +140,9 @@ export class Connection implements RpcCaller {
       closes = reply.closes;
     }
     socket.uncork();
-    this.#owed = this.#owed.slice(sent);
-    if (closes || (this.#ended && this.#owed.length === 0)) this.end();
-    else this.#unclog();
+    this.#slots = this.#slots.slice(sent);
+    if (closes || (this.#ended && this.#slots.length === 0)) this.end();
+    else this.#releaseBackpressure();
   }
 
   #notifyGone(): void {
@@ -147,14 +150,14 @@ export class Connection implements RpcCaller {
     this.#on_gone.clear();
   }
 
-  #unclog(): void {
-    if (!this.#clogged || this.#isFull()) return;
-    this.#clogged = false;
+  #releaseBackpressure(): void {
+    if (!this.#backpressured || this.#isFull()) return;
+    this.#backpressured = false;
     if (!this.#paused) this.#socket.resume();
   }
 
   #isFull(): boolean {
-    return this.#owed.length >= OWED_MAX || this.#socket.writableNeedDrain;
+    return this.#slots.length >= PENDING_REPLIES_MAX || this.#socket.writableNeedDrain;
   }
 
   #release(bytes: number): void {

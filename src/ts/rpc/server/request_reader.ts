@@ -1,61 +1,67 @@
-/** Takes the requests of one connection: collects their bodies within the limits, and throws away those of refused ones. */
-
+import { ByteCollector } from '../byte_collector.js';
 import type { RpcLimits } from '../limits.js';
 import type { SpareBuffers } from '../spare_buffers.js';
 import type { ByteBudget } from './byte_budget.js';
-import { ByteCollector } from './byte_collector.js';
-import type { Connection, ReplyPlace } from './connection.js';
+import type { Connection, ReplySlot } from './connection.js';
 import { HttpReader, type RequestListener } from './http/http_reader.js';
 import { CONTINUE } from './http/reply_head.js';
 import { type RequestHead, UnreadableRequest } from './http/request_head.js';
 import { OVERLOAD, type Refusal, TOO_SLOW, unreadable } from './refusals.js';
 
-/** A request that is there as a whole, or is refused. */
+/** A request that has arrived completely or has been refused. */
 export interface ArrivedRequest {
   readonly connection: Connection;
   readonly head: RequestHead;
-  /** Has its room in the budget until somebody gives that back; empty if the request is refused. */
+  /** Counts against the byte budget until the server releases it. Empty if the request is refused. */
   readonly body: Uint8Array;
   readonly refusal: Refusal | null;
-  readonly place: ReplyPlace;
+  readonly slot: ReplySlot;
 }
 
+/** The connection that a `RequestReader` reads, and the resources and callbacks of its server. */
 export interface RequestReaderOptions {
   readonly connection: Connection;
   readonly limits: RpcLimits;
   readonly budget: ByteBudget;
-  /** Where the memory of bodies comes from. */
+  /** The buffer pool for request bodies. */
   readonly spares: SpareBuffers;
-  /** Answers a body that is too large. */
+  /** The refusal for a body that is too large. */
   readonly oversize: Refusal;
-  /** A request has begun: why it is refused by what its head says, or null. */
-  readonly judge: (head: RequestHead) => Refusal | null;
+  /** Called when a request's head has arrived. Returns a refusal, or null to accept the request. */
+  readonly validateHead: (head: RequestHead) => Refusal | null;
   readonly onRequest: (request: ArrivedRequest) => void;
 }
 
 const NO_BODY = new Uint8Array(0);
-/** Of a request that is refused before its head was there. */
+/** The placeholder for a request that is refused before its head is complete. */
 const NO_HEAD: RequestHead = {
   method: '',
   target: '',
   fields: new Map(),
   body_bytes: 0,
-  keeps_connection: false,
+  keep_alive: false,
   awaits_continue: false,
 };
 
+/**
+ * The receiving side of a client's connection. It collects request bodies within the size and time limits, and discards
+ * the bodies of refused requests.
+ */
 export class RequestReader implements RequestListener {
   readonly #options: RequestReaderOptions;
   readonly #reader = new HttpReader(this);
-  /** Of the request that comes; null between two. */
+  /** The head of the request that is arriving; null between requests. */
   #head: RequestHead | null = null;
   #refusal: Refusal | null = null;
   #body: ByteCollector;
-  /** When the request that comes has to be there; infinite between two. The first one has to begin within that time, too. */
+  /**
+   * When the current request must be complete; Infinity between requests. On a new connection, it is the deadline for
+   * the first byte.
+   */
   #deadline_ms: number;
-  #heard = false;
-  /** The client is read no more. */
-  #over = false;
+  #has_received = false;
+  /** Further input is ignored. */
+  #stopped = false;
 
   constructor(options: RequestReaderOptions) {
     this.#options = options;
@@ -63,53 +69,53 @@ export class RequestReader implements RequestListener {
     this.#deadline_ms = performance.now() + options.limits.request_timeout_ms;
   }
 
-  /** Whether part of a request is there, and the rest may still come. */
-  get is_amid(): boolean {
-    return !this.#over && this.#reader.is_amid;
+  /** Whether a request has partly arrived and may still complete. */
+  get has_partial_request(): boolean {
+    return !this.#stopped && this.#reader.has_partial_request;
   }
 
   read(piece: Buffer): void {
-    if (this.#over) return;
-    if (!this.#heard) this.#deadline_ms = Number.POSITIVE_INFINITY;
-    this.#heard = true;
+    if (this.#stopped) return;
+    if (!this.#has_received) this.#deadline_ms = Number.POSITIVE_INFINITY;
+    this.#has_received = true;
     try {
       this.#reader.read(piece);
     } catch (error) {
       if (!(error instanceof UnreadableRequest)) throw error;
-      // Behind a request that was the last one anything may come.
-      if (!this.#over) this.#complete(unreadable(error));
+      // Invalid bytes after the connection's last request do not matter.
+      if (!this.#stopped) this.#complete(unreadable(error));
     }
-    if (this.#deadline_ms === Number.POSITIVE_INFINITY && this.is_amid) {
+    if (this.#deadline_ms === Number.POSITIVE_INFINITY && this.has_partial_request) {
       this.#deadline_ms = performance.now() + this.#options.limits.request_timeout_ms;
     }
   }
 
-  /** Refuses a request that should be there by now. */
-  checkTime(now_ms: number): void {
-    if (this.#over || now_ms < this.#deadline_ms) return;
-    // The rest may still come: the connection is of no more use.
+  /** Refuses the current request if its deadline has passed. */
+  checkDeadline(now_ms: number): void {
+    if (this.#stopped || now_ms < this.#deadline_ms) return;
+    // The rest of the request may still arrive, so the connection cannot be reused.
     this.#complete({ ...(this.#refusal ?? TOO_SLOW), closes: true });
   }
 
-  /** The connection is gone; says whether a request was on its way. */
+  /** Cleans up after the connection has closed. Returns whether that cut off a request's body. */
   abandon(): boolean {
-    const was_amid = this.#head !== null;
+    const was_in_body = this.#head !== null;
     this.#dropBody();
-    this.#over = true;
-    return was_amid;
+    this.#stopped = true;
+    return was_in_body;
   }
 
   onHead(head: RequestHead): void {
-    if (this.#over) return;
-    const { connection, judge } = this.#options;
+    if (this.#stopped) return;
+    const { connection, validateHead } = this.#options;
     this.#head = head;
-    const refusal = judge(head);
+    const refusal = validateHead(head);
     if (refusal !== null) this.#refuse(refusal);
-    else if (head.awaits_continue) connection.send(connection.owe(), CONTINUE);
+    else if (head.awaits_continue) connection.send(connection.reserveSlot(), CONTINUE);
   }
 
   onBody(piece: Uint8Array): void {
-    if (this.#over || this.#refusal !== null) return;
+    if (this.#stopped || this.#refusal !== null) return;
     const { limits, oversize, budget } = this.#options;
     if (this.#body.length + piece.length > limits.body_bytes_max) this.#refuse(oversize);
     else if (!budget.reserve(piece.length)) this.#refuse(OVERLOAD);
@@ -117,18 +123,21 @@ export class RequestReader implements RequestListener {
   }
 
   onEnd(): void {
-    if (this.#over) return;
+    if (this.#stopped) return;
     const { connection, limits } = this.#options;
-    const is_greedy = connection.owed >= limits.requests_per_connection_max;
-    this.#complete(this.#refusal ?? (is_greedy ? OVERLOAD : null));
+    const has_too_many = connection.pending_replies >= limits.requests_per_connection_max;
+    this.#complete(this.#refusal ?? (has_too_many ? OVERLOAD : null));
   }
 
-  /** What comes of its body is thrown away, so that its sender gets to read the refusal. */
+  /**
+   * Refuses the current request. Its body is still read and discarded, so that the client can read the
+   * refusal.
+   */
   #refuse(refusal: Refusal): void {
     this.#refusal = refusal;
     this.#deadline_ms = performance.now() + this.#options.limits.discard_ms;
     this.#dropBody();
-    // Who waits for a "continue" and gets none sends no body.
+    // A client that waits for "100 Continue" will send no body, so the refusal is sent at once.
     if (this.#head?.awaits_continue === true) this.#complete({ ...refusal, closes: true });
   }
 
@@ -141,8 +150,8 @@ export class RequestReader implements RequestListener {
     this.#refusal = null;
     if (body.length > 0) this.#body = new ByteCollector(spares);
     this.#deadline_ms = Number.POSITIVE_INFINITY;
-    this.#over = refusal?.closes === true;
-    onRequest({ connection, head, body, refusal, place: connection.owe() });
+    this.#stopped = refusal?.closes === true;
+    onRequest({ connection, head, body, refusal, slot: connection.reserveSlot() });
   }
 
   #dropBody(): void {

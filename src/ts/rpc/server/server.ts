@@ -1,12 +1,18 @@
 /**
- * Takes calls: `POST /phxqueue_phxrpc/<service>/<Method>` with a protobuf body; the reply carries the return code in
- * `X-PHXRPC-Result`. Every reply has that header and a Content-Length, refusals too: clients of the original wait for
- * the end of the connection when there is no length.
+ * The server side of the RPC layer: HTTP parsing, admission control and dispatch to methods.
+ *
+ * A call is `POST /phxqueue_phxrpc/<service>/<Method>` with a protobuf body. Every reply, including a refusal, has the
+ * return code in `X-PHXRPC-Result` and a Content-Length. Without a length, clients of the C++ original wait for the
+ * connection to close.
+ *
+ * The server parses HTTP itself on node:net because node:http needs much more CPU per request. With 100 connections,
+ * this parser serves about 1.8 times as many requests per second, and about 7 times as many if clients pipeline (see
+ * docs/optimisations.md). A fuzz test compares it with the parser of node:http.
  */
 
 import { createServer, type Server, type Socket } from 'node:net';
 import { setTimeout as delay, setImmediate as nextTurn } from 'node:timers/promises';
-import type { Logger } from '../../common/logger.js';
+import type { LogFields, Logger } from '../../common/logger.js';
 import { readSocket } from '../../common/socket_reader.js';
 import { ThrottledLogger } from '../../common/throttled_logger.js';
 import { assert, PhxError } from '../../errors.js';
@@ -21,77 +27,82 @@ import { Connection, type RpcCaller } from './connection.js';
 import { ReplyHeads } from './http/reply_head.js';
 import type { RequestHead } from './http/request_head.js';
 import {
-  NO_CONNECTION_FREE,
-  NO_SUCH_EXPECTATION,
   NO_SUCH_METHOD,
   NOT_A_POST,
   OVERLOAD,
   type Refusal,
+  TOO_MANY_CONNECTIONS,
+  UNSUPPORTED_EXPECT,
 } from './refusals.js';
 import { type ArrivedRequest, RequestReader } from './request_reader.js';
 import { TurnLimit } from './turn_limit.js';
 
-/** How often requests and headers that take too long are looked for. */
-const OVERDUE_CHECK_MS = 1_000;
-/** While it closes: connections on which nothing came for so long are closed. */
+/** The interval at which request deadlines are checked. */
+const DEADLINE_CHECK_MS = 1_000;
+/** A graceful close waits until no request has arrived for this long, and then closes the idle connections. */
 const CLOSING_QUIET_MS = 100;
 
-/** What a method answers. The parts of the body are sent one after the other. */
+/** The result of a method. The parts of the body are sent in order. */
 export interface RpcAnswer {
   readonly result: number;
   readonly body: readonly Uint8Array[];
-  /** Whether nothing refers to the request's bytes any more, this answer included: later ones may come into the same memory. */
+  /**
+   * True if nothing, including `body`, refers to the request's bytes any more, so the server may reuse their memory.
+   */
   readonly can_reuse_request?: boolean;
 }
 
 /**
- * Runs a call. Rejecting with PhxError PROTOBUF_PARSE answers -22 (the body is not the message), with another PhxError
- * SYS; anything else is a defect.
+ * Handles one call. If it rejects with PhxError PROTOBUF_PARSE, the reply is BAD_REQUEST (-22); with any other
+ * PhxError, it is SYS. Any other error is a bug and goes to `onBug`.
  */
 export type RpcMethod = (body: Uint8Array, caller: RpcCaller) => Promise<RpcAnswer>;
 
+/** The address, methods and limits of an `RpcServer`. */
 export interface RpcServerOptions {
   readonly host: string;
-  /** 0: any free port. */
+  /** 0 chooses any free port. */
   readonly port: number;
   readonly service: RpcService;
   readonly methods: Readonly<Record<string, RpcMethod>>;
   readonly limits?: Partial<RpcLimits>;
-  /** Answers a body that is too large. Default SIZE_TOO_LARGE. */
+  /** The return code for a body that is too large. By default SIZE_TOO_LARGE. */
   readonly oversize_result?: number;
   readonly logger: Logger;
-  /** Receives what must not happen. Default: it is thrown outside of everything and ends the process. */
+  /** Receives unexpected errors from methods. By default they become uncaught exceptions, which end the process. */
   readonly onBug?: (error: unknown) => void;
 }
 
-/** Counters since the start, and gauges. */
+/** A server's gauges, and its counters since it started. The names are keys of the scheduler's /status page. */
 export interface RpcStats {
   readonly connections: number;
+  /** The number of requests in flight. */
   readonly requests_in_work: number;
   readonly buffered_bytes: number;
   readonly requests: number;
-  /** Refused for lack of room: connections, requests or bytes. */
+  /** Refusals because of the limit on connections, requests or buffered bytes. */
   readonly overloads: number;
   readonly oversized: number;
-  /** Bytes that are no HTTP, URIs that are none of ours, bodies that are not the message or never came. */
+  /** Requests with invalid HTTP, an unknown path, or a body that could not be decoded or never arrived. */
   readonly malformed: number;
 }
 
+/** Serves the methods of one service on a TCP port. Create it with `RpcServer.listen`. */
 export class RpcServer {
   readonly #server: Server;
   readonly #limits: RpcLimits;
   readonly #routes: ReadonlyMap<string, RpcMethod>;
   readonly #oversize: Refusal;
   readonly #log: ThrottledLogger;
-  readonly #onDefect: (error: unknown) => void;
+  readonly #onBug: (error: unknown) => void;
   readonly #reply_heads: ReplyHeads;
   readonly #budget: ByteBudget;
   readonly #spares = new SpareBuffers();
   readonly #connections = new Map<Connection, RequestReader>();
   readonly #turns: TurnLimit<ArrivedRequest>;
-  /** Those of which nothing is read until all that came before has begun. */
+  /** The connections that stay paused until all queued requests have started. */
   readonly #paused = new Set<Connection>();
-  #requests_in_work = 0;
+  #requests_in_flight = 0;
   #requests = 0;
   #overloads = 0;
   #oversized = 0;
@@ -105,7 +116,7 @@ export class RpcServer {
     this.#routes = new Map(methods.map(([name, method]) => [rpcPath(options.service, name), method]));
     this.#oversize = { status: 200, result: options.oversize_result ?? RetCode.SIZE_TOO_LARGE };
     this.#log = new ThrottledLogger(options.logger);
-    this.#onDefect = options.onBug ?? throwOutside;
+    this.#onBug = options.onBug ?? throwUncaught;
     const { request_timeout_ms, idle_timeout_ms, connections_max, turn_ms_max, buffered_bytes_max } = this.#limits;
     this.#reply_heads = new ReplyHeads(idle_timeout_ms);
     this.#budget = new ByteBudget(buffered_bytes_max);
@@ -119,12 +130,12 @@ export class RpcServer {
     this.#server.maxConnections = 2 * connections_max;
     this.#server.on('drop', () => this.#countOverload('connection'));
     this.#server.once('listening', () => {
-      const timer = setInterval(() => this.#checkTimes(), Math.min(OVERDUE_CHECK_MS, request_timeout_ms));
+      const timer = setInterval(() => this.#checkDeadlines(), Math.min(DEADLINE_CHECK_MS, request_timeout_ms));
       this.#server.once('close', () => clearInterval(timer));
     });
   }
 
-  /** Starts to serve. Throws PhxError CONFIG if it cannot listen there. */
+  /** Starts a server. Throws PhxError CONFIG if it cannot listen on the address. */
   static async listen(options: RpcServerOptions): Promise<RpcServer> {
     const server = new RpcServer(options);
     await new Promise<void>((resolve, reject) => {
@@ -137,7 +148,7 @@ export class RpcServer {
     return server;
   }
 
-  /** The port that it listens on. */
+  /** The port that the server listens on. */
   get port(): number {
     const address = this.#server.address();
     assert(address !== null && typeof address === 'object', 'an RPC server listens on a TCP port until it is closed');
@@ -147,7 +158,7 @@ export class RpcServer {
   stats(): RpcStats {
     return {
       connections: this.#connections.size,
-      requests_in_work: this.#requests_in_work,
+      requests_in_work: this.#requests_in_flight,
       buffered_bytes: this.#budget.held_bytes,
       requests: this.#requests,
       overloads: this.#overloads,
@@ -156,19 +167,21 @@ export class RpcServer {
     };
   }
 
-  /** From now on each reply ends its connection: clients leave before anything is closed under what they are sending. */
+  /**
+   * Makes every further reply close its connection, so that clients disconnect before a shutdown can cut off a request.
+   */
   drain(): void {
     this.#draining = true;
   }
 
-  /** Resolves to true once no request came for `quiet_ms`, to false if that is not so within `limit_ms`. */
+  /** Resolves to true once no request has arrived for `quiet_ms`, or to false if that takes longer than `limit_ms`. */
   async quiet(quiet_ms: number, limit_ms: number): Promise<boolean> {
     const until_ms = performance.now() + limit_ms;
     let seen: number;
     do {
       seen = this.#requests;
       await delay(quiet_ms);
-      // A process that had no processor for a while hears of the time before it reads what arrived meanwhile.
+      // After a stall, timers fire before pending input is read. Two turns let that input be counted.
       await nextTurn();
       await nextTurn();
       if (this.#requests === seen) return true;
@@ -177,8 +190,8 @@ export class RpcServer {
   }
 
   /**
-   * Stops accepting, answers what arrived by then or arrives on open connections before they are quiet, then closes them all, after
-   * `grace_ms` at the latest.
+   * Stops accepting connections, keeps serving the open ones until they are idle, and then closes them. Connections
+   * that remain after `grace_ms` are destroyed.
    */
   close(grace_ms: number): Promise<void> {
     this.#closing ??= grace_ms > 0 ? this.#closeGracefully(grace_ms) : this.#closeNow();
@@ -187,14 +200,14 @@ export class RpcServer {
 
   async #closeGracefully(grace_ms: number): Promise<void> {
     const timer = setTimeout(() => this.#destroyConnections(), grace_ms);
-    // Clients take a connection for open before it is accepted here: what is made by now is accepted within a turn.
+    // The kernel completes a connect before this process accepts it. Two turns accept the connections in that backlog.
     await nextTurn();
     await nextTurn();
     const closed = this.#stopListening();
     await this.quiet(Math.min(CLOSING_QUIET_MS, grace_ms), grace_ms);
-    // The others end with their next reply.
-    for (const [connection, intake] of this.#connections) {
-      if (connection.owed === 0 && !intake.is_amid) connection.end();
+    // Busy connections close after their next reply.
+    for (const [connection, reader] of this.#connections) {
+      if (connection.pending_replies === 0 && !reader.has_partial_request) connection.end();
     }
     await closed;
     clearTimeout(timer);
@@ -206,7 +219,7 @@ export class RpcServer {
     await closed;
   }
 
-  /** Resolves once there is no connection any more. */
+  /** Resolves when all connections have closed. */
   #stopListening(): Promise<unknown> {
     return new Promise((resolve) => this.#server.close(resolve));
   }
@@ -217,35 +230,38 @@ export class RpcServer {
 
   #onConnection(socket: Socket): void {
     const connection = new Connection(socket, this.#connections.size >= this.#limits.connections_max, this.#budget);
-    const intake = new RequestReader({
+    const reader = new RequestReader({
       connection,
       limits: this.#limits,
       budget: this.#budget,
       spares: this.#spares,
       oversize: this.#oversize,
-      judge: (head) => this.#judge(connection, head),
+      validateHead: (head) => this.#validateHead(connection, head),
       onRequest: (request) => this.#turns.take(request),
     });
-    this.#connections.set(connection, intake);
+    this.#connections.set(connection, reader);
     socket.setTimeout(this.#limits.idle_timeout_ms, () => socket.destroy());
     readSocket(socket, (piece) => {
-      intake.read(piece);
-      connection.checkFlow();
+      reader.read(piece);
+      connection.applyBackpressure();
     });
-    // What follows is its end.
+    // A 'close' event follows every error, and cleans up.
     socket.on('error', () => undefined);
     socket.once('close', () => {
       this.#connections.delete(connection);
-      if (intake.abandon()) this.#countMalformed('a request broke off');
+      if (reader.abandon()) this.#countMalformed({}, 'connection closed in the middle of a request');
     });
   }
 
-  #checkTimes(): void {
+  #checkDeadlines(): void {
     const now_ms = performance.now();
-    for (const intake of this.#connections.values()) intake.checkTime(now_ms);
+    for (const reader of this.#connections.values()) reader.checkDeadline(now_ms);
   }
 
-  /** Those that send nothing are left alone: to pause thousands of them would take longer than the turn may. */
+  /**
+   * Only connections with a queued request are paused: pausing thousands of idle ones would itself exceed the turn
+   * limit.
+   */
   #pause(connection: Connection): void {
     connection.pause();
     this.#paused.add(connection);
@@ -256,22 +272,25 @@ export class RpcServer {
     this.#paused.clear();
   }
 
-  /** Why a request is refused by what its head says. */
-  #judge(connection: Connection, { method, target, fields, awaits_continue, body_bytes }: RequestHead): Refusal | null {
+  /** Counts a request and checks its head. Returns a refusal, or null to accept it. */
+  #validateHead(
+    connection: Connection,
+    { method, target, fields, awaits_continue, body_bytes }: RequestHead,
+  ): Refusal | null {
     this.#requests += 1;
-    if (connection.surplus) return NO_CONNECTION_FREE;
+    if (connection.is_over_limit) return TOO_MANY_CONNECTIONS;
     if (!this.#routes.has(target)) return NO_SUCH_METHOD;
     if (method !== 'POST') return NOT_A_POST;
-    if (!awaits_continue && fields.has('expect')) return NO_SUCH_EXPECTATION;
+    if (!awaits_continue && fields.has('expect')) return UNSUPPORTED_EXPECT;
     return (body_bytes ?? 0) > this.#limits.body_bytes_max ? this.#oversize : null;
   }
 
   #begin(request: ArrivedRequest): void {
-    // It broke off while it waited for its turn.
+    // The connection may have closed while the request was queued.
     if (request.connection.destroyed) this.#budget.release(request.body.length);
     else if (request.refusal !== null) this.#refuse(request, request.refusal);
-    else if (this.#requests_in_work >= this.#limits.requests_max) this.#refuse(request, OVERLOAD);
-    else this.#answer(request).catch(this.#onDefect);
+    else if (this.#requests_in_flight >= this.#limits.requests_max) this.#refuse(request, OVERLOAD);
+    else this.#dispatch(request).catch(this.#onBug);
   }
 
   #refuse(request: ArrivedRequest, refusal: Refusal): void {
@@ -279,21 +298,24 @@ export class RpcServer {
       this.#countOverload(refusal.closes === true ? 'connection' : 'request');
     } else if (refusal.result === this.#oversize.result) {
       this.#oversized += 1;
-      this.#log.warn('oversize', {}, `refused a body of more than ${this.#limits.body_bytes_max} bytes`);
+      this.#log.warn('oversize', { body_bytes_max: this.#limits.body_bytes_max }, 'refused an oversized request');
     } else {
+      const { status, reason } = refusal;
+      const { method, target: path } = request.head;
       this.#countMalformed(
-        `refused ${refusal.reason ?? `${request.head.method} ${request.head.target}`}: ${refusal.status}`,
+        reason === undefined ? { status, method, path } : { status, reason },
+        'refused an invalid request',
       );
     }
     this.#budget.release(request.body.length);
     this.#reply(request, refusal.status, refusal.result, [], refusal.closes === true);
   }
 
-  async #answer(request: ArrivedRequest): Promise<void> {
+  async #dispatch(request: ArrivedRequest): Promise<void> {
     const { head, body, connection } = request;
     const method = this.#routes.get(head.target);
-    assert(method !== undefined, 'a call of an unknown method was refused before');
-    this.#requests_in_work += 1;
+    assert(method !== undefined, 'a call of an unknown method is refused before dispatch');
+    this.#requests_in_flight += 1;
     const began_ms = performance.now();
     try {
       let answer: RpcAnswer;
@@ -309,33 +331,33 @@ export class RpcServer {
         rpc_events.answer.publish({ path: head.target, ret: answer.result, elapsed_ms });
       }
     } finally {
-      this.#requests_in_work -= 1;
+      this.#requests_in_flight -= 1;
       this.#budget.release(request.body.length);
     }
   }
 
-  /** What a call that failed is answered with. Throws what is a defect. */
+  /** Converts a method's error to a reply. Rethrows an error that indicates a bug. */
   #failure(target: string, error: unknown): RpcAnswer {
     if (!(error instanceof PhxError)) throw error;
     if (error.code === 'PROTOBUF_PARSE') {
-      this.#countMalformed(`${target}: ${error.message}`);
+      this.#countMalformed({ path: target, error: error.message }, 'cannot decode request');
       return { result: TransportResult.BAD_REQUEST, body: [] };
     }
-    this.#log.warn('failed', {}, `${target} failed: ${error.code} ${error.message}`);
+    this.#log.warn('failed', { path: target, code: error.code, error: error.message }, 'request failed');
     return { result: RetCode.SYS, body: [] };
   }
 
   #reply(
-    { connection, head, place }: ArrivedRequest,
+    { connection, head, slot }: ArrivedRequest,
     status: number,
     result: number,
     body: readonly Uint8Array[],
     is_last: boolean,
   ): void {
-    const closes = is_last || this.#draining || this.#closing !== null || !head.keeps_connection;
+    const closes = is_last || this.#draining || this.#closing !== null || !head.keep_alive;
     let body_bytes = 0;
     for (const part of body) body_bytes += part.length;
-    connection.send(place, {
+    connection.send(slot, {
       head: this.#reply_heads.write(status, result, body_bytes, closes),
       body,
       body_bytes,
@@ -343,24 +365,24 @@ export class RpcServer {
     });
   }
 
-  #countOverload(what: 'connection' | 'request'): void {
+  #countOverload(refused: 'connection' | 'request'): void {
     this.#overloads += 1;
-    this.#log.warn('overload', {}, `overload: refused a ${what}`);
+    this.#log.warn('overload', { refused }, 'server overloaded');
   }
 
-  #countMalformed(what: string): void {
+  #countMalformed(fields: LogFields, message: string): void {
     this.#malformed += 1;
-    this.#log.warn('malformed', {}, what);
+    this.#log.warn('malformed', fields, message);
   }
 }
 
-/** The method that each service has: sends back the text that it gets. */
+/** PHXEcho, which every service offers: it returns the text of the request. */
 async function echo(body: Uint8Array): Promise<RpcAnswer> {
   const { value } = decode('StringValue', body);
   return { result: RetCode.OK, body: value === '' ? [] : [encode('StringValue', { value })] };
 }
 
-function throwOutside(error: unknown): void {
+function throwUncaught(error: unknown): void {
   queueMicrotask(() => {
     throw error;
   });

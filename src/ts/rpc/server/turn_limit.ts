@@ -1,25 +1,26 @@
-/**
- * Keeps requests from taking the event loop for themselves. All sockets that have something to read are served within one turn, and
- * with many of them, or with clients that do not wait for their answers, a turn would take longer than a lease. So only some
- * milliseconds of each turn are spent on beginning requests: then what is read waits for the next turn, nothing more is read from where
- * it came, and timers and the connections of other replicas come in between.
- */
-
+/** The time limit and the callbacks of a `TurnLimit`. */
 export interface TurnLimitOptions<Work> {
-  /** How much of a turn may be spent. */
+  /** The time per event loop turn for starting work. */
   readonly turn_ms_max: number;
   readonly begin: (work: Work) => void;
-  /** Called for each work that has to wait: nothing more is to be read from where it came. */
+  /** Called for each piece of work that is queued. It should stop reading from the source of that work. */
   readonly pause: (work: Work) => void;
-  /** Everything that waited has begun. */
+  /** Called when the queue has become empty. */
   readonly resume: () => void;
-  /** Calls back when the others had their turn. */
+  /** Schedules a callback after pending I/O. By default `setImmediate`. */
   readonly nextTurn?: (callback: () => void) => void;
   /** Monotonic clock. */
   readonly now_ms?: () => number;
 }
 
-/** See the head of this file. What waits is bounded by what is read at once from each socket. */
+/**
+ * Keeps requests from monopolising the event loop.
+ *
+ * Node.js serves all readable sockets in one turn. With many sockets or with pipelining clients, that turn could
+ * outlast a lease. So each turn spends only `turn_ms_max` on starting requests. Further requests are queued and their
+ * sockets are paused, which lets timers and traffic between replicas run. The queue holds at most one read's worth of
+ * requests per socket.
+ */
 export class TurnLimit<Work> {
   readonly #options: TurnLimitOptions<Work>;
   readonly #nextTurn: (callback: () => void) => void;
@@ -34,10 +35,10 @@ export class TurnLimit<Work> {
     this.#now_ms = options.now_ms ?? (() => performance.now());
   }
 
-  /** Begins a work now, or in one of the next turns; in the order in which they come. */
+  /** Starts `work` now or in a later turn, in arrival order. */
   take(work: Work): void {
     this.#startTurn();
-    if (this.#waiting.length === 0 && !this.#isOver()) {
+    if (this.#waiting.length === 0 && !this.#isTurnUsedUp()) {
       this.#options.begin(work);
       return;
     }
@@ -58,7 +59,7 @@ export class TurnLimit<Work> {
     this.#startTurn();
     let begun = 0;
     for (const work of this.#waiting) {
-      if (begun > 0 && this.#isOver()) break;
+      if (begun > 0 && this.#isTurnUsedUp()) break;
       begun += 1;
       this.#options.begin(work);
     }
@@ -66,7 +67,7 @@ export class TurnLimit<Work> {
     if (this.#waiting.length === 0) this.#options.resume();
   }
 
-  #isOver(): boolean {
+  #isTurnUsedUp(): boolean {
     return this.#now_ms() - this.#turn_began_ms > this.#options.turn_ms_max;
   }
 }

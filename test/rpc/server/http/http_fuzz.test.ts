@@ -1,17 +1,18 @@
 /**
- * The HTTP reader against that of Node.js: the same bytes, in whatever pieces, are the same requests or are refused. Where the two differ
- * ours refuses what the other takes, by one of the rules below. PHXQUEUE_TEST_FULL=1 tries many times as much.
+ * Compares `HttpReader` with the parser of Node.js. However the input is split, both must find the same requests,
+ * except that `HttpReader` may refuse more under a rule in `STRICTER`. PHXQUEUE_TEST_FULL=1 runs 40 times as many
+ * cases.
  */
 import test from 'ava';
 import fc from 'fast-check';
-import { NodeHttp, ourVerdict, refusedPart, type Verdict } from './http_verdicts.js';
+import { NodeHttp, type ParseResult, parseWithReader, refusedPart } from './http_parsers.js';
 
 const RUNS = process.env['PHXQUEUE_TEST_FULL'] === '1' ? 200_000 : 5_000;
 
 interface Rule {
-  /** Finds the offence in the request that it is about. */
+  /** Matches a refused request that breaks the rule. */
   readonly offence: RegExp;
-  /** Refused here, taken by Node.js. */
+  /** A request that `HttpReader` refuses and Node.js accepts. */
   readonly example: string;
 }
 
@@ -22,7 +23,7 @@ const STRICTER: Readonly<Record<string, Rule>> = {
     example: 'POST  /a HTTP/1.1\r\n\r\n',
   },
   'a target is a path': { offence: /^(?:\r\n)*[A-Z-]+ [^/]/, example: 'POST http://a/b HTTP/1.1\r\n\r\n' },
-  'only HTTP/1.0 and 1.1 are spoken': {
+  'the version is HTTP/1.0 or 1.1': {
     offence: /^(?:\r\n)*[^\r]*(?<! HTTP\/1\.[01])\r\n/,
     example: 'POST /a HTTP/2.0\r\n\r\n',
   },
@@ -43,23 +44,23 @@ const STRICTER: Readonly<Record<string, Rule>> = {
     offence: /\r\n[0-9a-f]{9,}/i,
     example: `${CHUNKED}000000003\r\nabc\r\n0\r\n\r\n`,
   },
-  'extensions of a chunk have a name, and a value behind the equals sign': {
+  'extensions of a chunk have a name, and a value after any equals sign': {
     offence: /\r\n[0-9a-f]+;/i,
     example: `${CHUNKED}3;a=\r\nabc\r\n0\r\n\r\n`,
   },
 };
 
-/** Requests that a proxy in front may take for more or fewer than a server behind it. */
+/** Request smuggling cases: a proxy and a server could disagree on where these requests end. */
 const SMUGGLING: Readonly<Record<string, string>> = {
-  'a length beside chunks': 'Content-Length: 3\r\nTransfer-Encoding: chunked\r\n\r\n0\r\n\r\n',
-  'chunks beside a length': 'Transfer-Encoding: chunked\r\nContent-Length: 3\r\n\r\n0\r\n\r\n',
+  'Content-Length before Transfer-Encoding': 'Content-Length: 3\r\nTransfer-Encoding: chunked\r\n\r\n0\r\n\r\n',
+  'Transfer-Encoding before Content-Length': 'Transfer-Encoding: chunked\r\nContent-Length: 3\r\n\r\n0\r\n\r\n',
   'two lengths': 'Content-Length: 3\r\nContent-Length: 4\r\n\r\nabcd',
   'the same length twice': 'Content-Length: 3\r\nContent-Length: 3\r\n\r\nabc',
   'two lengths in one line': 'Content-Length: 3, 3\r\n\r\nabc',
   'a length with a sign': 'Content-Length: +3\r\n\r\nabc',
   'a negative length': 'Content-Length: -3\r\n\r\nabc',
   'a length in hexadecimal': 'Content-Length: 0x3\r\n\r\nabc',
-  'no length where it should be': 'Content-Length:\r\n\r\nabc',
+  'an empty Content-Length': 'Content-Length:\r\n\r\nabc',
   'a space before the colon': 'Content-Length : 3\r\n\r\nabc',
   'a line that ends with LF alone': 'X: a\nContent-Length: 3\r\n\r\nabc',
   'a line that ends with CR alone': 'X: a\rContent-Length: 3\r\n\r\nabc',
@@ -67,8 +68,8 @@ const SMUGGLING: Readonly<Record<string, string>> = {
   'a folded line': 'X: a\r\n Content-Length: 3\r\n\r\nabc',
   'a NUL in a name': 'Content-Length\0: 3\r\n\r\nabc',
   'a NUL in a value': 'X: \0\r\n\r\n',
-  'another coding behind chunks': 'Transfer-Encoding: chunked, identity\r\n\r\n0\r\n\r\n',
-  'chunks behind a control character': 'Transfer-Encoding: \x0bchunked\r\n\r\n0\r\n\r\n',
+  'another coding after chunked': 'Transfer-Encoding: chunked, identity\r\n\r\n0\r\n\r\n',
+  'a control character before chunked': 'Transfer-Encoding: \x0bchunked\r\n\r\n0\r\n\r\n',
   'a chunk that is longer than its size': 'Transfer-Encoding: chunked\r\n\r\n3\r\nabcd\r\n0\r\n\r\n',
   'a chunk that ends with LF alone': 'Transfer-Encoding: chunked\r\n\r\n1\r\n\r\n',
   'a size with a sign': 'Transfer-Encoding: chunked\r\n\r\n+3\r\nabc\r\n0\r\n\r\n',
@@ -77,10 +78,10 @@ const SMUGGLING: Readonly<Record<string, string>> = {
   'a size that wraps around': 'Transfer-Encoding: chunked\r\n\r\n10000000000000003\r\nabc\r\n0\r\n\r\n',
   'a size that ends with LF alone': 'Transfer-Encoding: chunked\r\n\r\n3\nabc\r\n0\r\n\r\n',
   'an extension over two lines': 'Transfer-Encoding: chunked\r\n\r\n3;a="\r\n"\r\nabc\r\n0\r\n\r\n',
-  'a length behind the chunks': 'Transfer-Encoding: chunked\r\n\r\n0\r\nContent-Length: 3\r\n\r\nabc',
+  'Content-Length in the trailer': 'Transfer-Encoding: chunked\r\n\r\n0\r\nContent-Length: 3\r\n\r\nabc',
 };
 
-/** Bodies, with the header that tells where they end. */
+/** Pairs of a framing header and a matching body. */
 const FRAMED = [
   ['', ''],
   ['Content-Length: 3\r\n', 'abc'],
@@ -98,7 +99,7 @@ const PLAIN_FIELDS = [
   'Expect: 100-continue\r\n',
   'Cookie: a=b; c=d\r\n',
 ];
-/** None with Upgrade: Node.js loses what comes behind such a request in the same piece. */
+/** Upgrade is omitted, because Node.js drops the rest of the piece after such a request. */
 const ODD_FIELDS = [
   'Connection: close\r\n',
   'Connection: x, CLOSE , y\r\n',
@@ -231,8 +232,8 @@ function pieces(bytes: Buffer, cuts: readonly number[]): Buffer[] {
   return ends.map((end, index) => bytes.subarray(ends[index - 1] ?? 0, end)).filter(({ length }) => length > 0);
 }
 
-/** Null if the two agree, or if one of the rules says why not. */
-function difference(bytes: Buffer, ours: Verdict, theirs: Verdict): string | null {
+/** Describes how the two results differ. Returns null if they agree or a rule in `STRICTER` explains the difference. */
+function difference(bytes: Buffer, ours: ParseResult, theirs: ParseResult): string | null {
   const same = JSON.stringify(ours.requests) === JSON.stringify(theirs.requests);
   if (same && ours.refused === theirs.refused) return null;
   const common = theirs.requests.slice(0, ours.requests.length);
@@ -240,44 +241,44 @@ function difference(bytes: Buffer, ours: Verdict, theirs: Verdict): string | nul
     const part = refusedPart(bytes);
     if (Object.values(STRICTER).some(({ offence }) => offence.test(part))) return null;
   }
-  return `ours ${JSON.stringify(ours)}, that of Node.js ${JSON.stringify(theirs)}`;
+  return `ours ${JSON.stringify(ours)}, Node.js ${JSON.stringify(theirs)}`;
 }
 
 const node = new NodeHttp();
 
 for (const [name, text] of Object.entries(SMUGGLING)) {
-  test(`${name}: refused, in whatever pieces it comes`, async (t) => {
+  test(`refuses ${name}, wherever the input is split`, async (t) => {
     const bytes = Buffer.from(`POST /a HTTP/1.1\r\n${text}`, 'latin1');
     for (let cut = 0; cut < bytes.length; cut += 1) {
-      t.deepEqual(ourVerdict(pieces(bytes, [cut])), { requests: [], refused: true }, `cut at ${cut}`);
+      t.deepEqual(parseWithReader(pieces(bytes, [cut])), { requests: [], refused: true }, `cut at ${cut}`);
     }
-    t.deepEqual(await node.verdict([bytes]), { requests: [], refused: true });
+    t.deepEqual(await node.parse([bytes]), { requests: [], refused: true });
   });
 }
 
 for (const [name, { offence, example }] of Object.entries(STRICTER)) {
   test(`stricter than Node.js: ${name}`, async (t) => {
     const bytes = Buffer.from(example);
-    t.deepEqual(ourVerdict([bytes]), { requests: [], refused: true });
+    t.deepEqual(parseWithReader([bytes]), { requests: [], refused: true });
     t.regex(refusedPart(bytes), offence);
-    const { requests: taken, refused } = await node.verdict([bytes]);
-    t.deepEqual([taken.length, refused], [1, false]);
+    const { requests: accepted, refused } = await node.parse([bytes]);
+    t.deepEqual([accepted.length, refused], [1, false]);
   });
 }
 
-test('the same bytes are the same requests as for Node.js, or are refused', async (t) => {
-  let taken = 0;
+test('parses generated input as Node.js does, or refuses it under a stricter rule', async (t) => {
+  let accepted = 0;
   let refused = 0;
   const property = fc.asyncProperty(inputs, async ({ requests: texts, changes: edits, cuts }) => {
-    // What is refused may be seen only when its line is complete.
+    // A parser may detect an error only at the end of a line, so the input ends with empty lines.
     const bytes = Buffer.from(`${changed(texts.join(''), edits)}\r\n\r\n`, 'latin1');
     const cut = pieces(bytes, cuts);
-    const ours = ourVerdict(cut);
-    taken += ours.requests.length;
+    const ours = parseWithReader(cut);
+    accepted += ours.requests.length;
     refused += ours.refused ? 1 : 0;
-    const found = difference(bytes, ours, await node.verdict(cut));
+    const found = difference(bytes, ours, await node.parse(cut));
     if (found !== null) throw new Error(found);
   });
   await fc.assert(property, { numRuns: RUNS, includeErrorInReport: true });
-  t.true(taken > RUNS / 2 && refused > RUNS / 10, `${taken} taken, ${refused} refused`);
+  t.true(accepted > RUNS / 2 && refused > RUNS / 10, `${accepted} accepted, ${refused} refused`);
 });

@@ -1,41 +1,42 @@
-/** Reads HTTP/1 requests out of bytes, in whatever pieces they come. Knows of no socket. */
+/** The HTTP/1 parser and reply writer of the RPC server. Nothing in this folder touches a socket. */
 import { HEADER_BYTES_MAX } from '../../limits.js';
 import { parseFields, parseHead, type RequestHead, UnreadableRequest } from './request_head.js';
 
-/** Hears of requests as they come: the head, the body in pieces, the end. */
+/** Receives each request as it is parsed: the head, then the pieces of the body, then the end. */
 export interface RequestListener {
   onHead(head: RequestHead): void;
-  /** The piece is part of what was read, and there until this returns. */
+  /** `piece` is a view of the input, and is valid only until this method returns. */
   onBody(piece: Uint8Array): void;
   onEnd(): void;
 }
 
 const CR = 0x0d;
 const LF = 0x0a;
-const LETTER_FIRST = 0x41;
-const LETTER_LAST = 0x5a;
-const NOTHING = Buffer.alloc(0);
-/** Size of a chunk and its extensions, which mean nothing here. */
+const UPPER_A = 0x41;
+const UPPER_Z = 0x5a;
+const NO_BYTES = Buffer.alloc(0);
+/** The size line of a chunk. Its extensions are validated but ignored. */
 const CHUNK_LINE =
   /^([0-9A-Fa-f]{1,8})(?:;[!#$%&'*+.^_`|~0-9A-Za-z-]+(?:=(?:[!#$%&'*+.^_`|~0-9A-Za-z-]+|"[\w .,-]*"))?)*$/;
-/** Fields that would say something else about a body that is already there. */
+/** A trailer must not contain these fields, because they would contradict the framing of the body before it. */
 const FRAMING = ['content-length', 'transfer-encoding'];
 
-/** What comes next. After `ignored` nothing does: the client said that it sends no further request. */
+/** The parser's state. `ignored` discards all input after a request that asked to close the connection. */
 type Expected = 'head' | 'body' | 'chunk_line' | 'chunk_end' | 'trailer' | 'ignored';
 
+/** An incremental parser of HTTP/1 requests. The input may be split at any byte. */
 export class HttpReader {
   readonly #listener: RequestListener;
   #expected: Expected = 'head';
-  #bytes: Buffer = NOTHING;
-  /** Where in `#bytes` it stands. */
+  #bytes: Buffer = NO_BYTES;
+  /** The read offset in `#bytes`. */
   #at = 0;
-  /** Of the body, or of its current chunk. */
+  /** The bytes that remain of the body, or of its current chunk. */
   #bytes_left = 0;
   #trailer: string[] = [];
   #trailer_bytes = 0;
-  /** Requests of one client resemble each other: the same bytes are not taken apart again. With the empty line at the end. */
-  #head_bytes: Uint8Array = NOTHING;
+  /** The previous head, including its final empty line. A client often repeats a head, which then needs no parsing. */
+  #head_bytes: Uint8Array = NO_BYTES;
   #head: RequestHead | null = null;
 
   constructor(listener: RequestListener) {
@@ -43,19 +44,19 @@ export class HttpReader {
   }
 
   /** Whether a request has begun and is not complete. */
-  get is_amid(): boolean {
+  get has_partial_request(): boolean {
     return this.#bytes.length > 0 || (this.#expected !== 'head' && this.#expected !== 'ignored');
   }
 
-  /** Takes what came next, and copies what it needs later. Throws UnreadableRequest, after which it can read nothing more. */
+  /** Parses more input, and copies any incomplete rest. After it throws UnreadableRequest, the reader is unusable. */
   read(piece: Buffer): void {
     this.#bytes = this.#bytes.length === 0 ? piece : Buffer.concat([this.#bytes, piece]);
     this.#at = 0;
     while (this.#step());
-    this.#bytes = this.#at === this.#bytes.length ? NOTHING : Buffer.from(this.#bytes.subarray(this.#at));
+    this.#bytes = this.#at === this.#bytes.length ? NO_BYTES : Buffer.from(this.#bytes.subarray(this.#at));
   }
 
-  /** Reads one part; false if that takes more bytes. */
+  /** Parses one element of a request. Returns false if it needs more input. */
   #step(): boolean {
     switch (this.#expected) {
       case 'head':
@@ -76,7 +77,7 @@ export class HttpReader {
 
   #readHead(): boolean {
     const bytes = this.#bytes;
-    // Some clients end a body with an empty line that does not belong to it.
+    // Some clients send an extra empty line after a body.
     while (bytes[this.#at] === CR && bytes[this.#at + 1] === LF) this.#at += 2;
     const head = this.#sameHead() ?? this.#nextHead();
     if (head === null) return false;
@@ -89,7 +90,7 @@ export class HttpReader {
     return true;
   }
 
-  /** The head of the request before, if this one has the same bytes. */
+  /** Returns the previous head if the next bytes repeat it, and null otherwise. */
   #sameHead(): RequestHead | null {
     const { length } = this.#head_bytes;
     const end = this.#at + length;
@@ -97,7 +98,7 @@ export class HttpReader {
     return this.#bytes.compare(this.#head_bytes, 0, length, this.#at, end) === 0 ? this.#head : null;
   }
 
-  /** Null if it is not there as a whole. */
+  /** Parses the next head. Returns null if it is incomplete. */
   #nextHead(): RequestHead | null {
     const bytes = this.#bytes;
     const end = bytes.indexOf('\r\n\r\n', this.#at);
@@ -112,12 +113,12 @@ export class HttpReader {
     return this.#head;
   }
 
-  /** Who speaks another protocol, such as TLS, may wait for an answer before it sends an empty line. */
+  /** Refuses other protocols, such as TLS, early: their clients may wait for a reply without ever ending the head. */
   #checkFirstByte(): void {
     const first = this.#bytes[this.#at];
-    if (first === undefined || (first >= LETTER_FIRST && first <= LETTER_LAST)) return;
+    if (first === undefined || (first >= UPPER_A && first <= UPPER_Z)) return;
     const may_be_empty_line = first === CR && this.#at + 1 === this.#bytes.length;
-    if (!may_be_empty_line) throw new UnreadableRequest(400, 'no request of HTTP/1');
+    if (!may_be_empty_line) throw new UnreadableRequest(400, 'the input is not an HTTP/1 request');
   }
 
   #readBody(): boolean {
@@ -137,7 +138,7 @@ export class HttpReader {
     const line = this.#line();
     if (line === null) return false;
     const size = CHUNK_LINE.exec(line)?.[1];
-    if (size === undefined) throw new UnreadableRequest(400, 'a chunk without a size');
+    if (size === undefined) throw new UnreadableRequest(400, 'a chunk has an invalid size line');
     this.#bytes_left = Number.parseInt(size, 16);
     this.#expected = this.#bytes_left === 0 ? 'trailer' : 'body';
     return true;
@@ -145,14 +146,14 @@ export class HttpReader {
 
   #readChunkEnd(): boolean {
     const end = this.#bytes.toString('latin1', this.#at, this.#at + 2);
-    if (!'\r\n'.startsWith(end)) throw new UnreadableRequest(400, 'a chunk that is longer than it says');
+    if (!'\r\n'.startsWith(end)) throw new UnreadableRequest(400, 'a chunk is longer than its declared size');
     if (end.length < 2) return false;
     this.#at += 2;
     this.#expected = 'chunk_line';
     return true;
   }
 
-  /** Fields behind a body in chunks; they have to be in order, and mean nothing here. */
+  /** Reads the trailer of a chunked body. Its fields are validated but ignored. */
   #readTrailer(): boolean {
     const line = this.#line();
     if (line === null) return false;
@@ -163,7 +164,7 @@ export class HttpReader {
       return true;
     }
     const fields = parseFields(this.#trailer);
-    if (FRAMING.some((name) => fields.has(name))) throw new UnreadableRequest(400, 'a length behind the body');
+    if (FRAMING.some((name) => fields.has(name))) throw new UnreadableRequest(400, 'the trailer has a framing header');
     this.#trailer = [];
     this.#trailer_bytes = 0;
     this.#end();
@@ -171,11 +172,11 @@ export class HttpReader {
   }
 
   #end(): void {
-    this.#expected = this.#head?.keeps_connection === true ? 'head' : 'ignored';
+    this.#expected = this.#head?.keep_alive === true ? 'head' : 'ignored';
     this.#listener.onEnd();
   }
 
-  /** The next line, null if it is not complete. */
+  /** Returns the next line, or null if it is incomplete. */
   #line(): string | null {
     const end = this.#bytes.indexOf('\r\n', this.#at);
     const next = end < 0 ? this.#bytes.length : end + 2;

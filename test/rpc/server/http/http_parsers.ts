@@ -1,4 +1,4 @@
-/** What HTTP readers make of the same bytes: ours, and that of Node.js. */
+/** Runs the same bytes through `HttpReader` and through node:http, so that tests can compare the results. */
 import { createServer, type IncomingMessage, type Server } from 'node:http';
 import { Duplex } from 'node:stream';
 import { setImmediate as turn } from 'node:timers/promises';
@@ -6,6 +6,7 @@ import { HEADER_BYTES_MAX } from '../../../../src/ts/rpc/limits.js';
 import { HttpReader, type RequestListener } from '../../../../src/ts/rpc/server/http/http_reader.js';
 import { type RequestHead, UnreadableRequest } from '../../../../src/ts/rpc/server/http/request_head.js';
 
+/** A request as a parser understood it. */
 export interface SeenRequest {
   readonly method: string;
   readonly target: string;
@@ -13,8 +14,8 @@ export interface SeenRequest {
   readonly body: string;
 }
 
-/** The requests that came whole, and whether something was refused behind them. */
-export interface Verdict {
+/** The complete requests that a parser found, and whether it refused the input after them. */
+export interface ParseResult {
   readonly requests: readonly SeenRequest[];
   readonly refused: boolean;
 }
@@ -39,8 +40,8 @@ class Collector implements RequestListener {
   }
 }
 
-/** That of HttpReader. */
-export function ourVerdict(pieces: readonly Buffer[]): Verdict {
+/** Parses the pieces with `HttpReader`. */
+export function parseWithReader(pieces: readonly Buffer[]): ParseResult {
   const collector = new Collector();
   const reader = new HttpReader(collector);
   try {
@@ -52,7 +53,7 @@ export function ourVerdict(pieces: readonly Buffer[]): Verdict {
   return { requests: collector.requests, refused: false };
 }
 
-/** What HttpReader refuses: from behind the last good request to the byte that was too much. */
+/** Returns the input that `HttpReader` refuses: from the end of the last valid request through the offending byte. */
 export function refusedPart(bytes: Buffer): string {
   const collector = new Collector();
   const reader = new HttpReader(collector);
@@ -70,8 +71,8 @@ export function refusedPart(bytes: Buffer): string {
   return bytes.toString('latin1', begin, at + 1);
 }
 
-/** A connection without a network: what is pushed arrives, what is written is lost. */
-class Wire extends Duplex {
+/** An in-memory socket. Pushed bytes are its input, and written bytes are discarded. */
+class FakeSocket extends Duplex {
   refused = false;
   readonly requests: { readonly message: IncomingMessage; body: string }[] = [];
 
@@ -82,7 +83,7 @@ class Wire extends Duplex {
   }
 }
 
-/** That of `node:http`. */
+/** Parses input with a node:http server. */
 export class NodeHttp {
   readonly #server: Server;
 
@@ -90,7 +91,7 @@ export class NodeHttp {
     this.#server = createServer({ maxHeaderSize: HEADER_BYTES_MAX, requireHostHeader: false });
     const onRequest = (message: IncomingMessage): void => {
       const request = { message, body: '' };
-      wireOf(message.socket).requests.push(request);
+      asFakeSocket(message.socket).requests.push(request);
       message.setEncoding('latin1').on('data', (text) => {
         request.body += text;
       });
@@ -98,35 +99,35 @@ export class NodeHttp {
     };
     for (const event of ['request', 'checkContinue', 'checkExpectation']) this.#server.on(event, onRequest);
     this.#server.on('clientError', (error: NodeJS.ErrnoException, socket) => {
-      // Bytes behind a request that was the last one belong to nobody.
-      if (error.code !== 'HPE_CLOSED_CONNECTION') wireOf(socket).refused = true;
+      // `HttpReader` also ignores bytes after a connection's last request, so this error is not a refusal.
+      if (error.code !== 'HPE_CLOSED_CONNECTION') asFakeSocket(socket).refused = true;
     });
-    // A CONNECT that nobody waits for gets no answer.
+    // Node.js drops a CONNECT request unless the server handles it, so it counts as refused.
     this.#server.on('connect', ({ socket }) => {
-      wireOf(socket).refused = true;
+      asFakeSocket(socket).refused = true;
     });
   }
 
-  async verdict(pieces: readonly Buffer[]): Promise<Verdict> {
-    const wire = new Wire();
-    this.#server.emit('connection', wire);
-    for (const piece of pieces) wire.push(piece);
+  async parse(pieces: readonly Buffer[]): Promise<ParseResult> {
+    const socket = new FakeSocket();
+    this.#server.emit('connection', socket);
+    for (const piece of pieces) socket.push(piece);
     await turn();
     await turn();
-    const whole = wire.requests.filter(({ message }) => message.complete);
+    const whole = socket.requests.filter(({ message }) => message.complete);
     const requests = whole.map(({ message, body }) => ({
       method: message.method ?? '',
       target: message.url ?? '',
       headers: joinedHeaders(message.rawHeaders),
       body,
     }));
-    wire.destroy();
-    return { requests, refused: wire.refused };
+    socket.destroy();
+    return { requests, refused: socket.refused };
   }
 }
 
-function wireOf(socket: Duplex): Wire {
-  if (!(socket instanceof Wire)) throw new Error('all connections here are wires');
+function asFakeSocket(socket: Duplex): FakeSocket {
+  if (!(socket instanceof FakeSocket)) throw new Error('the socket is not a FakeSocket');
   return socket;
 }
 
