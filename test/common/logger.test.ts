@@ -1,0 +1,42 @@
+import { setTimeout as delay } from 'node:timers/promises';
+import test from 'ava';
+import { formatLine, type Logger, lineLogger } from '../../src/ts/common/logger.js';
+import { ThrottledLogger } from '../../src/ts/common/throttled_logger.js';
+
+function recordingLogger(): { logger: Logger; lines: string[] } {
+  const lines: string[] = [];
+  return { logger: lineLogger((level, line) => lines.push(`${level}: ${line}`)), lines };
+}
+
+test('appends fields in order, and omits only undefined ones', (t) => {
+  const fields = { group: 0, cursor: 7n, skipped: undefined, master: null, votes: false };
+  t.is(formatLine('status', fields), 'status group=0 cursor=7 master=null votes=false');
+});
+
+test('quotes values that are empty or contain white space, so that a line stays one line', (t) => {
+  t.is(formatLine('failed', { a: '', b: 'two words', c: 'x\ny' }), 'failed a="" b="two words" c="x\\ny"');
+});
+
+test('formats lists with commas, objects as JSON and errors as text', (t) => {
+  t.is(formatLine('seen', { replicas: [1, 2] }), 'seen replicas=1,2');
+  t.is(formatLine('seen', { runs: [{ first: 1n }] }), 'seen runs=[{"first":"1"}]');
+  t.is(formatLine('seen', { error: new Error('broken') }), 'seen error="Error: broken"');
+});
+
+test('lineLogger passes on the level and the line, with or without fields', (t) => {
+  const { logger, lines } = recordingLogger();
+  logger.debug('a');
+  logger.info({}, 'b');
+  logger.warn({ group: 1 }, 'c');
+  logger.error('d');
+  t.deepEqual(lines, ['debug: a', 'info: b', 'warn: c group=1', 'error: d']);
+});
+
+test('ThrottledLogger logs each key once per second and reports the suppressed count', async (t) => {
+  const { logger, lines } = recordingLogger();
+  const throttled = new ThrottledLogger(logger);
+  for (const key of ['a', 'a', 'b', 'a']) throttled.warn(key, { key }, 'refused');
+  await delay(1_100);
+  throttled.warn('a', { key: 'a' }, 'refused');
+  t.deepEqual(lines, ['warn: refused key=a', 'warn: refused key=b', 'warn: refused suppressed=2 key=a']);
+});
