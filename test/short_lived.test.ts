@@ -1,6 +1,7 @@
 /**
- * Keeps calls and handlers to the rule of CONTRIBUTING.md: no function literal is assigned to a property. In a file of its own: it
- * weighs all buffers of its process.
+ * Checks that calls and handlers leave only garbage that a minor GC frees. Assigning a function literal to a property
+ * would break that (see CONTRIBUTING.md). These tests have their own file because they measure all buffers of the
+ * process.
  */
 
 import test from 'ava';
@@ -17,10 +18,10 @@ import { PATIENCE_MS } from './support/patience.js';
 const BUFFERS = 100;
 const BUFFER_BYTES = 50_000;
 
-/** Whether small collections free most of the buffers that `use` got, one after the other. */
-async function dieYoung(use: (buffer: Buffer) => unknown): Promise<boolean> {
+/** Passes new buffers to `use` one at a time, and returns whether minor GCs free most of them. */
+async function isFreedByMinorGc(use: (buffer: Buffer) => unknown): Promise<boolean> {
   await use(Buffer.alloc(BUFFER_BYTES));
-  // Twice: the second one waits until the buffers that the first has found are freed.
+  // The second collection waits until the buffers that the first one found have been freed.
   collect();
   collect();
   const before = process.memoryUsage().arrayBuffers;
@@ -28,7 +29,7 @@ async function dieYoung(use: (buffer: Buffer) => unknown): Promise<boolean> {
   return buffersFallBelow(before + (BUFFERS * BUFFER_BYTES) / 4);
 }
 
-test.serial('the body of a call that has its answer waits for no collection of the whole heap', async (t) => {
+test.serial('a minor GC frees the body of a completed call', async (t) => {
   const server = await RpcServer.listen({
     host: '127.0.0.1',
     port: 0,
@@ -39,10 +40,10 @@ test.serial('the body of a call that has its answer waits for no collection of t
   t.teardown(() => server.close(0));
   const client = new RpcClient({ connect_timeout_ms: PATIENCE_MS, socket_timeout_ms: PATIENCE_MS });
   t.teardown(() => client.close());
-  t.true(await dieYoung((body) => client.call({ ip: '127.0.0.1', port: server.port }, 'store', 'Add', body)));
+  t.true(await isFreedByMinorGc((body) => client.call({ ip: '127.0.0.1', port: server.port }, 'store', 'Add', body)));
 });
 
-test.serial('nor does what the context of a handler can reach', async (t) => {
+test.serial('a minor GC frees the buffers that a handler context references', async (t) => {
   const queue = { consumer_group_id: 1, store_id: 1, queue_id: 0, fence_token: 0n };
   const { signal } = new AbortController();
   const handle = (buffer: Buffer): SingleContext => {
@@ -50,5 +51,5 @@ test.serial('nor does what the context of a handler can reach', async (t) => {
     const update = (_position: number, bytes: Uint8Array): void => buffer.set(bytes);
     return new SingleContext(consumedItem(queueItem('item')), 1, queue, run, () => undefined, update);
   };
-  t.true(await dieYoung(handle));
+  t.true(await isFreedByMinorGc(handle));
 });

@@ -1,4 +1,4 @@
-/** File systems that behave unusually, and the durability of new folders. */
+/** Tests the durability of new folders, and unusual file system errors. */
 import { spawnSync } from 'node:child_process';
 import { mkdirSync, mkdtempSync, readlinkSync, realpathSync, rmSync, writeFileSync } from 'node:fs';
 import { type FileHandle, open } from 'node:fs/promises';
@@ -10,7 +10,7 @@ import { claimFolder } from '../../src/ts/paxos/bootstrap/identity.js';
 import { isLackOfSpace } from '../../src/ts/wal/files.js';
 import { nativeAvailable } from '../../src/ts/wal/open.js';
 
-const LETTER: DeadLetter = {
+const DEAD_LETTER: DeadLetter = {
   reason: 'failed',
   ret: 1,
   topic_id: 1,
@@ -33,7 +33,7 @@ function temporaryFolder(t: ExecutionContext): string {
   return folder;
 }
 
-/** Collects the path of everything that `FileHandle.sync` syncs until the test ends. */
+/** Records the path of every `FileHandle.sync` call until the test ends. */
 async function recordSyncs(t: ExecutionContext): Promise<Set<string>> {
   const handle = await open(tmpdir());
   await handle.close();
@@ -62,13 +62,13 @@ test.serial('the folders of the dead-letter file are synced whenever the file is
   const root = temporaryFolder(t);
   const synced = await recordSyncs(t);
   const file = new DeadLetterFile(join(root, 'a/b/letters'));
-  await file.append([LETTER]);
+  await file.append([DEAD_LETTER]);
   for (const folder of ['', 'a', 'a/b']) t.true(synced.has(join(root, folder)), folder);
   synced.clear();
-  await file.append([LETTER]);
+  await file.append([DEAD_LETTER]);
   t.is(synced.size, 0);
   rmSync(file.path);
-  await file.append([LETTER]);
+  await file.append([DEAD_LETTER]);
   t.true(synced.has(join(root, 'a/b')));
 });
 
@@ -81,7 +81,7 @@ test('a quota error without a name counts as a full disk, and other unnamed erro
 
 const withCompiler = process.platform === 'linux' && spawnSync('cc', ['--version']).status === 0 ? test : test.skip;
 
-/** Runs JavaScript in a process in which the C functions of `source` replace those of libc. Returns all its output. */
+/** Runs `program` in a process in which the C functions in `source` replace those of libc. Returns its output. */
 function runWithLibc(folder: string, source: string, program: string): string {
   const library = join(folder, 'libc_override.so');
   const headers = ['errno.h', 'unistd.h', 'sys/syscall.h'].map((name) => `#include <${name}>\n`).join('');

@@ -6,7 +6,7 @@ import { readSocket } from '../../src/ts/common/socket_reader.js';
 
 const HOST = '127.0.0.1';
 
-/** Connects a socket; returns the other end, which the server accepted. */
+/** Connects `client` to a new server and returns the socket that the server accepted. */
 async function connected(t: ExecutionContext, client: Socket): Promise<Socket> {
   const [port = 0] = await freePorts(1);
   const server = createServer({ noDelay: true });
@@ -22,14 +22,14 @@ async function connected(t: ExecutionContext, client: Socket): Promise<Socket> {
   return other;
 }
 
-/** Tells of what is read, as `bytes`: the text, and the memory that it came in. */
+/** Emits 'bytes' for each read, with the text and its underlying ArrayBuffer. */
 function arrivalsOf(socket: Socket): EventEmitter {
   const arrivals = new EventEmitter();
   readSocket(socket, (bytes) => arrivals.emit('bytes', bytes.toString(), bytes.buffer));
   return arrivals;
 }
 
-test('what accepted sockets read comes in the same memory again, up to its end', async (t) => {
+test('all accepted sockets read into the same buffer, and still report their end', async (t) => {
   const memory = new Set<unknown>();
   for (const texts of [['one', 'two'], ['three']]) {
     const client = new Socket();
@@ -46,10 +46,10 @@ test('what accepted sockets read comes in the same memory again, up to its end',
     client.end();
     await ended;
   }
-  t.is(memory.size, 1, 'this release of Node.js lets them share memory');
+  t.is(memory.size, 1, 'this Node.js release supports the shared buffer');
 });
 
-test('a paused socket is read when it is resumed', async (t) => {
+test('a paused socket is not read until it is resumed', async (t) => {
   const client = new Socket();
   const accepted = await connected(t, client);
   const arrivals = arrivalsOf(accepted);
@@ -60,7 +60,7 @@ test('a paused socket is read when it is resumed', async (t) => {
   let paused = true;
   const second = once(arrivals, 'bytes');
   arrivals.once('bytes', () => t.false(paused));
-  // Behind it on a connection of its own: what came before would have been read by then.
+  // A later write on a second connection is the barrier: without the pause, 'two' would be read before it.
   const other = new Socket();
   const other_arrivals = arrivalsOf(await connected(t, other));
   await new Promise((resolve) => client.write('two', resolve));
@@ -72,9 +72,9 @@ test('a paused socket is read when it is resumed', async (t) => {
   t.is((await second)[0], 'two');
 });
 
-test('a socket that cannot share memory is read all the same', async (t) => {
+test('falls back to data events for a socket that cannot use the shared buffer', async (t) => {
   const client = new Socket();
-  // Not connected yet: there is nothing to set.
+  // An unconnected socket has no handle on which to set the buffer.
   const arrivals = arrivalsOf(client);
   const accepted = await connected(t, client);
   const arrived = once(arrivals, 'bytes');

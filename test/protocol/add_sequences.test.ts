@@ -5,7 +5,7 @@ import { type AddRequest, encode, type Init } from '../../src/ts/protocol/messag
 
 const items = (count: number): Init<AddRequest>['items'] => Array.from({ length: count }, () => ({ pub_id: 1 }));
 
-test('the items of a request have the sequences that its runs say', (t) => {
+test('reads the producer id and the sequence runs, and omits empty runs', (t) => {
   const body = encode('AddRequest', {
     queue_id: 3,
     items: items(5),
@@ -27,7 +27,7 @@ test('the items of a request have the sequences that its runs say', (t) => {
   t.deepEqual(scanAddSequences(body), { producer: 'fedcba9876543210', settled_below: 7, runs });
 });
 
-test('without a producer, or without any sequence, there are none', (t) => {
+test('returns null without a producer id or without sequence numbers', (t) => {
   const runs = [{ first: 7n, items: 1 }];
   t.is(scanAddSequences(encode('AddRequest', { items: items(1) })), null);
   t.is(scanAddSequences(encode('AddRequest', { items: items(1), sequence_runs: runs })), null);
@@ -37,7 +37,7 @@ test('without a producer, or without any sequence, there are none', (t) => {
   t.is(scanAddSequences(encode('AddRequest', { items: items(1), ...none })), null);
 });
 
-test('sequences that are not as many as the items, or too large, are refused', (t) => {
+test('rejects sequence numbers that are too large or do not match the item count', (t) => {
   const wrong: Init<AddRequest>[] = [
     { sequence_runs: [{ first: 1n, items: 1 }] },
     { sequence_runs: [{ first: 1n, items: 0xffff_ffff }] },
@@ -51,7 +51,7 @@ test('sequences that are not as many as the items, or too large, are refused', (
   }
 });
 
-test('whatever the bytes are, the answer is sequences, none, or PROTOBUF_PARSE', (t) => {
+test('corrupted input gives valid sequence numbers, null or PROTOBUF_PARSE', (t) => {
   const valid = encode('AddRequest', {
     items: items(3),
     producer_id: 5n,

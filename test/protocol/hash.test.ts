@@ -10,8 +10,9 @@ import {
   itemHash,
   murmurHash64A,
 } from '../../src/ts/protocol/hash.js';
+import { UINT64_MAX } from '../../src/ts/protocol/limits.js';
 
-test('MurmurHash64A has the values of the original', (t) => {
+test('MurmurHash64A matches the C++ original', (t) => {
   t.is(hashInt32(1, 0n), 17666132492028397833n);
   t.is(hashUint64(123n, 0n), 17212048185146527427n);
 });
@@ -22,16 +23,16 @@ test('MurmurHash64A of a text gives the Paxos group of a lock key', (t) => {
   t.is(groupOf('__scheduler__.__master__'), 4n);
 });
 
-test('hashing a number is hashing its bytes, lowest first', (t) => {
+test('the hash of an integer equals the hash of its little-endian bytes', (t) => {
   fc.assert(
-    fc.property(fc.integer(), fc.bigInt({ min: 0n, max: 2n ** 64n - 1n }), (value, seed) => {
+    fc.property(fc.integer(), fc.bigInt({ min: 0n, max: UINT64_MAX }), (value, seed) => {
       const bytes = Buffer.alloc(4);
       bytes.writeInt32LE(value);
       return hashInt32(value, seed) === murmurHash64A(bytes, seed);
     }),
   );
   fc.assert(
-    fc.property(fc.bigInt({ min: 0n, max: 2n ** 64n - 1n }), (value) => {
+    fc.property(fc.bigInt({ min: 0n, max: UINT64_MAX }), (value) => {
       const bytes = Buffer.alloc(8);
       bytes.writeBigUInt64LE(value);
       return hashUint64(value, 7n) === murmurHash64A(bytes, 7n);
@@ -40,12 +41,12 @@ test('hashing a number is hashing its bytes, lowest first', (t) => {
   t.pass();
 });
 
-test('the hash of a view does not depend on what surrounds it', (t) => {
+test('the hash of a view ignores the bytes outside it', (t) => {
   const whole = Buffer.from('xx1000-1-1-0yy');
   t.is(murmurHash64A(whole.subarray(2, 12), 5n), murmurHash64A(Buffer.from('1000-1-1-0'), 5n));
 });
 
-test('CRC-32 is that of zlib', (t) => {
+test('CRC-32 matches zlib', (t) => {
   t.is(crc32(Buffer.from('123456789')), 0xcbf43926);
   t.is(crc32(Buffer.from('6789'), crc32(Buffer.from('12345'))), 0xcbf43926);
   const bytes = Buffer.alloc(12);
@@ -54,11 +55,11 @@ test('CRC-32 is that of zlib', (t) => {
   t.is(crc32Int32(-5, crc32Uint64(2n ** 64n - 77n, 9)), crc32(bytes, 9));
 });
 
-test('the hash of an item has the value of the original', (t) => {
+test('the item hash matches the C++ original', (t) => {
   t.is(itemHash(Buffer.from('hello'), 123n, 1700000000123), 482960090);
 });
 
-test('it covers all 64 bits of the time, behind contents of any length', (t) => {
+test('the item hash covers all 64 bits of the time, for short and long payloads', (t) => {
   for (const now_ms of [0, 2 ** 31, 2 ** 32 - 1, 2 ** 32, 1700000000123, 2 ** 53 - 1]) {
     for (const buffer of [0, 79, 80, 1_000].map((length) => Buffer.alloc(length, 7))) {
       t.is(itemHash(buffer, 5n, now_ms), crc32Uint64(BigInt(now_ms), crc32Uint64(5n, crc32(buffer))));
@@ -66,13 +67,13 @@ test('it covers all 64 bits of the time, behind contents of any length', (t) => 
   }
 });
 
-test('an address becomes the number of the original', (t) => {
+test('encodes an address as the C++ original does', (t) => {
   t.is(encodeAddr({ ip: '127.0.0.1', port: 8001, paxos_port: 0 }), 72058140023128064n);
   t.is(encodeAddr({ ip: '127.0.0.1', port: 8001 }), 72058140023128064n);
-  t.is(encodeAddr({ ip: '255.255.255.255', port: 65535, paxos_port: 65535 }), 2n ** 64n - 1n);
+  t.is(encodeAddr({ ip: '255.255.255.255', port: 65535, paxos_port: 65535 }), UINT64_MAX);
 });
 
-test('an address that is not dotted IPv4 has no number', (t) => {
+test('rejects an address that is not dotted IPv4', (t) => {
   for (const ip of ['localhost', '::1', '', '1.2.3', '1.2.3.256']) {
     t.throws(() => encodeAddr({ ip, port: 1 }), { code: 'CONFIG' });
   }

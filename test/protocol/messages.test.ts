@@ -1,9 +1,8 @@
 import test from 'ava';
 import fc from 'fast-check';
+import { UINT64_MAX } from '../../src/ts/protocol/limits.js';
 import { decode, encode, type MessageName } from '../../src/ts/protocol/messages.js';
 import { capturedExchanges, type Exchange } from '../fixtures/wire.js';
-
-const u64_max = 2n ** 64n - 1n;
 
 function exchange(uri_end: string, matches: (exchange: Exchange) => boolean = () => true): Exchange {
   const found = capturedExchanges().find((each) => each.uri.endsWith(uri_end) && matches(each));
@@ -11,7 +10,7 @@ function exchange(uri_end: string, matches: (exchange: Exchange) => boolean = ()
   return found;
 }
 
-/** The names of the messages of a method. */
+/** Returns the request and response types of the method at `uri`. */
 function messagesOf(uri: string): { request: MessageName; response: MessageName } {
   switch (uri.slice(uri.lastIndexOf('/') + 1)) {
     case 'Add':
@@ -35,7 +34,7 @@ function messagesOf(uri: string): { request: MessageName; response: MessageName 
   }
 }
 
-test('every captured message is decoded, and what is encoded from it means the same', (t) => {
+test('every message captured from the C++ original survives a round trip', (t) => {
   const exchanges = capturedExchanges();
   t.is(exchanges.length, 20);
   for (const { uri, request_body, response_body } of exchanges) {
@@ -47,18 +46,25 @@ test('every captured message is decoded, and what is encoded from it means the s
   }
 });
 
-test('an Add of the original is encoded to the same bytes', (t) => {
+test('encodes an Add to the same bytes as the C++ original', (t) => {
   const { request_body } = exchange('/Add', ({ result }) => result === 0);
   const { items, master_addr } = decode('AddRequest', request_body);
   const [item] = items;
-  t.like(item, { buffer_type: 0, pub_id: 1, atime: 1795478953n, atime_ms: 461, count: 0, cursor_id: u64_max });
+  t.like(item, { buffer_type: 0, pub_id: 1, atime: 1795478953n, atime_ms: 461, count: 0, cursor_id: UINT64_MAX });
   t.deepEqual(item?.buffer, Buffer.from('j4rVvemKLW'));
-  t.like(item?.meta, { topic_id: 1000, handle_id: 2, uin: 0n, pub_id: 1, consumer_group_ids: u64_max, client_id: '' });
+  t.like(item?.meta, {
+    topic_id: 1000,
+    handle_id: 2,
+    uin: 0n,
+    pub_id: 1,
+    consumer_group_ids: UINT64_MAX,
+    client_id: '',
+  });
   const again = encode('AddRequest', { topic_id: 1000, store_id: 1, queue_id: 0, items, master_addr });
   t.is(Buffer.from(again).toString('hex'), request_body.toString('hex'));
 });
 
-test('a Get of the original is encoded to the same bytes', (t) => {
+test('encodes a Get to the same bytes as the C++ original', (t) => {
   const { request_body } = exchange('/Get');
   const bytes = encode('GetRequest', {
     topic_id: 1000,
@@ -73,7 +79,7 @@ test('a Get of the original is encoded to the same bytes', (t) => {
   t.is(Buffer.from(bytes).toString('hex'), request_body.toString('hex'));
 });
 
-test('answers of the original are encoded to the same bytes', (t) => {
+test('encodes replies to the same bytes as the C++ original', (t) => {
   const got = exchange('/Get', ({ response_body }) => response_body.length > 20).response_body;
   t.deepEqual(encode('GetResponse', { ...decode('GetResponse', got), redirect_addr: {} }), got);
   const redirected = exchange('/Add', ({ result }) => result === 10102).response_body;
@@ -93,7 +99,7 @@ test('answers of the original are encoded to the same bytes', (t) => {
   );
 });
 
-test('a lock answer has neither key nor a lock where there is none', (t) => {
+test('a GetLockInfo reply omits the key, and omits lock_info if the lock does not exist', (t) => {
   const found = decode('GetLockInfoResponse', exchange('/GetLockInfo', ({ result }) => result === 0).response_body);
   t.deepEqual(found.lock_info, { lock_key: '', version: 75n, client_id: 'cli-A', lease_time_ms: 60000n });
   const missing = decode('GetLockInfoResponse', exchange('/GetLockInfo', ({ result }) => result > 10103).response_body);
@@ -101,7 +107,7 @@ test('a lock answer has neither key nor a lock where there is none', (t) => {
   t.deepEqual(missing.redirect_addr, { ip: '', port: 0, paxos_port: 0 });
 });
 
-test('a decoded message has every scalar, a sub-message only if it was sent', (t) => {
+test('decoding gives missing scalars their defaults and leaves missing sub-messages undefined', (t) => {
   t.deepEqual(decode('GetRequest', new Uint8Array()), {
     topic_id: 0,
     store_id: 0,
@@ -127,10 +133,10 @@ test('a decoded message has every scalar, a sub-message only if it was sent', (t
   });
   t.deepEqual(decode('GetResponse', new Uint8Array()).items, []);
   const context = decode('ConsumerContext', new Uint8Array());
-  t.like(context, { store_id: -1, queue_id: -1, consumer_group_id: -1, prev_cursor_id: u64_max });
+  t.like(context, { store_id: -1, queue_id: -1, consumer_group_id: -1, prev_cursor_id: UINT64_MAX });
 });
 
-test('an encoded message has what was given, zeros too, and nothing else', (t) => {
+test('encodes exactly the given fields, including zeros', (t) => {
   t.is(encode('GetRequest', {}).length, 0);
   t.is(encode('GetRequest', { topic_id: undefined }).length, 0);
   t.is(Buffer.from(encode('GetRequest', { topic_id: 0, atime: 0n, random: false })).toString('hex'), '08003000a80100');
@@ -138,11 +144,11 @@ test('an encoded message has what was given, zeros too, and nothing else', (t) =
 
 test('a decoded message survives a structured clone', (t) => {
   const message = decode('AddRequest', exchange('/Add').request_body);
-  t.is(structuredClone(message).items[0]?.cursor_id, u64_max);
+  t.is(structuredClone(message).items[0]?.cursor_id, UINT64_MAX);
 });
 
 test('uint64 and int32 keep all their bits', (t) => {
-  const u64 = fc.bigInt({ min: 0n, max: u64_max });
+  const u64 = fc.bigInt({ min: 0n, max: UINT64_MAX });
   fc.assert(
     fc.property(u64, u64, fc.integer(), fc.uint8Array(), (cursor_id, uin, pub_id, buffer) => {
       const [item] = decode(
@@ -157,7 +163,7 @@ test('uint64 and int32 keep all their bits', (t) => {
   );
 });
 
-test('a field that comes twice counts as the original counts it: the last scalar, sub-messages merged', (t) => {
+test('for a repeated occurrence of a field, the last scalar wins and sub-messages are merged', (t) => {
   const bytes = Buffer.concat([
     encode('AddRequest', { topic_id: 1, master_addr: { ip: '10.0.0.1', port: 1 } }),
     encode('AddRequest', { topic_id: 2, master_addr: { port: 2 } }),
@@ -171,7 +177,7 @@ test('unknown fields are skipped', (t) => {
   t.is(decode('AddResponse', bytes).cursor_id, 7n);
 });
 
-test('what is not a message is an error', (t) => {
+test('malformed input throws PROTOBUF_PARSE', (t) => {
   for (const hex of ['ff', '0a', '9203ff', '08', '07', '00', '0affffffff0f', '0b']) {
     t.throws(() => decode('AddRequest', Buffer.from(hex, 'hex')), { code: 'PROTOBUF_PARSE' }, hex);
   }

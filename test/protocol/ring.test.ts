@@ -15,16 +15,16 @@ function consumers(scale: number) {
   return [8001, 8002, 8003].map((port) => ({ addr: { ip, port, paxos_port: 0 }, scale }));
 }
 
-test('the points of a store are those of the original', (t) => {
+test('the ring points of a store match the C++ original', (t) => {
   t.deepEqual(storePoints(store(5100)).slice(0, 2), [17738722797603984765n, 18378723980415937263n]);
 });
 
-test('a key stands on the store ring where the original puts it', (t) => {
+test('the position of a key on the store ring matches the C++ original', (t) => {
   t.is(storeKey(1000, 123n, null), 17376402530018512457n);
   t.is(storeKey(1000, 123n, 0), 16496488733936773519n);
 });
 
-test('a key belongs to the queue of the original, retries to the following ones', (t) => {
+test('a key selects the same queue as in the C++ original, and retries select the next queues', (t) => {
   t.is(queueRank(1000, 123n, 0), 1065366555);
   t.deepEqual(
     [0, 1, 2].map((attempt) => queueRank(1000, 123n, attempt) % 10),
@@ -32,7 +32,7 @@ test('a key belongs to the queue of the original, retries to the following ones'
   );
 });
 
-test('the queues of the sample belong to the consumers that the original names', (t) => {
+test('assigns the queues of the sample configuration to the same consumers as the C++ original', (t) => {
   const ring = new ConsumerRing(consumers(1000));
   const owners = Array.from({ length: 20 }, (_, queue_id) => (ring.owner(1, 1, queue_id)?.addr.port ?? 0) - 8000);
   t.deepEqual(owners, [3, 2, 2, 1, 2, 1, 2, 1, 2, 2, 1, 2, 2, 1, 1, 1, 2, 1, 3, 3]);
@@ -46,18 +46,18 @@ test('the order in which consumers are listed does not matter', (t) => {
   }
 });
 
-test('without weights no consumer serves a queue', (t) => {
+test('no consumer serves a queue if all weights are 0', (t) => {
   t.is(new ConsumerRing(consumers(0)).owner(1, 1, 0), undefined);
   t.is(new ConsumerRing([]).owner(1, 1, 0), undefined);
 });
 
-test('a store without a weight is not chosen', (t) => {
-  const weighty = store(5100);
-  const ring = new StoreRing([store(6100, 0), weighty]);
-  for (let uin = 1n; uin < 50n; uin += 1n) t.is(ring.select(storeKey(1000, uin, 0)), weighty);
+test('a store with weight 0 is not chosen', (t) => {
+  const weighted = store(5100);
+  const ring = new StoreRing([store(6100, 0), weighted]);
+  for (let uin = 1n; uin < 50n; uin += 1n) t.is(ring.select(storeKey(1000, uin, 0)), weighted);
 });
 
-test('each further attempt goes to a store not tried yet', (t) => {
+test('each retry goes to a store that has not been tried', (t) => {
   const stores = [store(5100), store(6100), store(7100)];
   const ring = new StoreRing(stores);
   for (let uin = 1n; uin < 50n; uin += 1n) {
@@ -70,7 +70,7 @@ test('each further attempt goes to a store not tried yet', (t) => {
   }
 });
 
-test('where every store was tried, or none has a weight, the key itself chooses', (t) => {
+test('falls back to the key modulo the store count if all stores were tried or have weight 0', (t) => {
   const stores = [store(5100), store(6100)];
   t.is(new StoreRing(stores).select(5n, new Set(stores)), stores[1]);
   const weightless = [store(5100, 0), store(6100, 0)];
@@ -78,14 +78,14 @@ test('where every store was tried, or none has a weight, the key itself chooses'
   t.is(new StoreRing([]).select(4n), undefined);
 });
 
-test('the last resort counts the stores by ascending id, whatever their order in the file', (t) => {
+test('the fallback for retries indexes the stores by ascending id, not in configured order', (t) => {
   const [low, high] = [store(5100), store(6100)];
   const ring = new StoreRing([high, low]);
   const tried = new Set([low, high]);
   t.deepEqual([ring.select(4n, tried), ring.select(5n, tried)], [low, high]);
 });
 
-test('stores share the keys of a ring about as their weights say', (t) => {
+test('stores receive keys roughly in proportion to their weights', (t) => {
   const light = store(5100, 100);
   const heavy = store(6100, 300);
   const ring = new StoreRing([light, heavy]);

@@ -35,8 +35,8 @@ export class Backoff {
 }
 
 /**
- * Waits `wait_ms` milliseconds (24 days at most), or until one of the signals fires. Never rejects: the caller checks its
- * signals afterwards. A wait of 0 resolves at once.
+ * Waits `wait_ms` milliseconds (24 days at most), or until one of the signals fires. It never rejects, so the caller
+ * must check its signals afterwards. A wait of 0 resolves at once.
  */
 export function pause(wait_ms: number, signal?: AbortSignal, other?: AbortSignal): Promise<void> {
   if (wait_ms <= 0 || signal?.aborted === true || other?.aborted === true) return Promise.resolve();

@@ -1,6 +1,7 @@
 /**
- * Decodes GetResponses. Every consumed item passes through here, so the decoder is hand-written: one pass over the
- * bytes and one object per message. It accepts the same input as the generated code and returns the same values.
+ * Decodes GetResponses. Every consumed item passes through here, so the decoder is hand-written: it reads the bytes
+ * once and allocates one object per message. It accepts the same input as the generated code and returns the same
+ * values.
  */
 import {
   type Addr,
