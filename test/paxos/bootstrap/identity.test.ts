@@ -12,35 +12,36 @@ function folder(t: ExecutionContext): string {
   return path;
 }
 
-test('a new folder takes the identity and keeps it', async (t) => {
+test('writes the identity file into a new folder, and accepts it afterwards', async (t) => {
   const path = join(folder(t), 'data');
   await claimFolder(path, identity);
   const written = readFileSync(join(path, 'identity.json'), 'utf8');
+  t.is(written, '{"format":1,"cluster":"test/store/1","replica":1,"groups":3}\n');
   await claimFolder(path, identity);
   t.is(readFileSync(join(path, 'identity.json'), 'utf8'), written);
 });
 
 for (const change of [{ cluster: 'test/store/2' }, { replica: 2 }, { groups: 4 }]) {
   const [key = ''] = Object.keys(change);
-  test(`the folder of another ${key} is refused, and stays as it is`, async (t) => {
+  test(`refuses a folder whose ${key} field differs, and leaves the file unchanged`, async (t) => {
     const path = folder(t);
     await claimFolder(path, identity);
     const before = readFileSync(join(path, 'identity.json'), 'utf8');
     const error = await t.throwsAsync(claimFolder(path, { ...identity, ...change }), { code: 'CONFIG' });
-    t.regex(error.message, new RegExp(`belongs to ${key}`));
+    t.regex(error.message, new RegExp(`the data folder has ${key}=`));
     t.is(readFileSync(join(path, 'identity.json'), 'utf8'), before);
   });
 }
 
-test('a damaged identity file is refused', async (t) => {
-  for (const text of ['', '{', '[]', '{"cluster":1,"replica":1,"groups":1}']) {
+test('refuses a damaged identity file', async (t) => {
+  for (const text of ['', '{', '[]', 'null', '{"cluster":1,"replica":1,"groups":1}']) {
     const path = folder(t);
     writeFileSync(join(path, 'identity.json'), text);
     await t.throwsAsync(claimFolder(path, identity), { code: 'CONFIG' });
   }
 });
 
-test('the log is told apart by 16 bytes', (t) => {
+test('derives a 16-byte log identity that differs between replicas', (t) => {
   t.is(logIdentity(identity).length, 16);
   t.deepEqual(logIdentity(identity), logIdentity({ ...identity }));
   t.notDeepEqual(logIdentity(identity), logIdentity({ ...identity, replica: 2 }));

@@ -1,4 +1,6 @@
-/** Replicas without a vote that get one, over real sockets and files. One test at a time: they wait for many syncs. */
+/**
+ * Replicas that join or rejoin, over real sockets and files. The tests are serial because they wait for many fsyncs.
+ */
 import { once } from 'node:events';
 import { cpSync, renameSync, rmSync } from 'node:fs';
 import { Socket } from 'node:net';
@@ -14,8 +16,8 @@ import { SHORT_POLL_MS, until } from '../../support/patience.js';
 import { all, type Cluster, cluster, votes } from '../node_cluster.js';
 import { HOST } from '../transport/sockets.js';
 
-/** A folder as software left it that kept no node records: with a promise. */
-async function voteAsBefore(three: Cluster, replica: number): Promise<void> {
+/** Creates a data folder that predates node records and holds one promise. */
+async function createLegacyFolder(three: Cluster, replica: number): Promise<void> {
   const identity = logIdentity(three.identity(replica));
   const log = await openLog({ engine: 'portable', folder: three.folderOf(replica), identity });
   const record = recordOf(0, { type: 'promise', ballot: nextBallot(NO_BALLOT, replica) });
@@ -25,64 +27,59 @@ async function voteAsBefore(three: Cluster, replica: number): Promise<void> {
   await log.close();
 }
 
-test.serial('folders that voted before there were node records go on, and a new one among them joins', async (t) => {
+test.serial('folders that predate node records keep voting, and a new replica joins them', async (t) => {
   const three = await cluster(t);
-  await voteAsBefore(three, 1);
-  await voteAsBefore(three, 2);
+  await createLegacyFolder(three, 1);
+  await createLegacyFolder(three, 2);
   await three.start(1, 2);
   await three.propose('as before');
-  t.is(three.infos.filter((line) => /made before clusters kept records of who founded them/.test(line)).length, 2);
+  t.is(three.infos.filter((line) => /predates node records/.test(line)).length, 2);
   await three.start(3);
   await votes(three, 3);
-  t.regex(three.warnings.join('\n'), /its folder was empty, but the cluster exists/);
+  t.regex(three.warnings.join('\n'), /its data folder was empty, but the cluster already exists/);
   await three.stop(1);
   await three.propose('with the new one');
   await three.start(1);
   await three.stop(...all);
-  // Said once: from now on they have records.
+  // The line is logged only once, because the folders have node records from then on.
   three.infos.length = 0;
   await three.start(1, 2);
   await three.propose('and again');
   t.deepEqual(
-    three.infos.filter((line) => line.includes('made before')),
+    three.infos.filter((line) => line.includes('predates node records')),
     [],
   );
 });
 
-test.serial(
-  'a replica that votes on an old folder gives up its vote when one that remembers more is back',
-  async (t) => {
-    const three = await cluster(t);
-    await three.start(...all);
-    await three.propose('one');
-    await three.stop(3);
-    const copy = `${three.folderOf(3)}.copy`;
-    cpSync(three.folderOf(3), copy, { recursive: true });
-    // Only replica 2 sees the second start of replica 3.
-    await three.stop(1);
-    await three.start(3);
-    await until('it takes part', () => three.at(3).node.not_ready_reason === '');
-    await three.stop(2, 3);
-    rmSync(three.folderOf(3), { recursive: true });
-    cpSync(copy, three.folderOf(3), { recursive: true });
-    await three.start(1, 3);
-    await until('it takes part', () => three.at(3).node.not_ready_reason === '');
-    await three.start(2);
-    const { node } = three.at(3);
-    await until('it gives up its vote', () => three.warnings.includes('this replica gives up its vote'));
-    await until('it is a member again', () =>
-      three.infos.includes('this replica is a member of all groups, in its own place'),
-    );
-    t.regex(three.warnings.join('\n'), /its folder is older than what it had told the others/);
-    await votes(three, 3);
-    await three.stop(1);
-    await three.propose('two');
-    await until('it has caught up', () => node.appliedThrough(0) >= three.at(2).node.appliedThrough(0));
-    t.deepEqual(three.at(3).recorder.applied, ['one', 'two']);
-  },
-);
+test.serial('a replica with a stale folder stops voting when a peer that knows its newer state returns', async (t) => {
+  const three = await cluster(t);
+  await three.start(...all);
+  await three.propose('one');
+  await three.stop(3);
+  const copy = `${three.folderOf(3)}.copy`;
+  cpSync(three.folderOf(3), copy, { recursive: true });
+  // Only replica 2 sees the second start of replica 3.
+  await three.stop(1);
+  await three.start(3);
+  await until('replica 3 is ready', () => three.at(3).node.not_ready_reason === '');
+  await three.stop(2, 3);
+  rmSync(three.folderOf(3), { recursive: true });
+  cpSync(copy, three.folderOf(3), { recursive: true });
+  await three.start(1, 3);
+  await until('replica 3 is ready', () => three.at(3).node.not_ready_reason === '');
+  await three.start(2);
+  const { node } = three.at(3);
+  await until('the replica stops voting', () => three.warnings.includes('this replica has stopped voting'));
+  await until('replica 3 has rejoined', () => three.infos.includes('this replica has joined all Paxos groups'));
+  t.regex(three.warnings.join('\n'), /its data folder is stale/);
+  await votes(three, 3);
+  await three.stop(1);
+  await three.propose('two');
+  await until('it has caught up', () => node.appliedThrough(0) >= three.at(2).node.appliedThrough(0));
+  t.deepEqual(three.at(3).recorder.applied, ['one', 'two']);
+});
 
-test.serial('a replica that lost its disk gets a vote of its own, and then another may lose its disk', async (t) => {
+test.serial('each replica in turn can lose its disk, rejoin and vote', async (t) => {
   const three = await cluster(t);
   await three.start(...all);
   const texts: string[] = [];
@@ -97,21 +94,21 @@ test.serial('a replica that lost its disk gets a vote of its own, and then anoth
     await add(`without ${lost}`);
     await three.start(lost);
     await votes(three, lost);
-    await until('all is applied', () => three.at(lost).recorder.applied.length === texts.length);
+    await until('all values are applied', () => three.at(lost).recorder.applied.length === texts.length);
     t.deepEqual(three.at(lost).recorder.applied, texts);
-    t.regex(three.infos.join('\n'), new RegExp(`member \\d+ .* takes the place of ${lost} at replica ${lost}`));
+    t.regex(three.infos.join('\n'), new RegExp(`replace member ${lost} with member \\d+ \\(replica ${lost},`));
   }
   await three.stop(...all);
   await three.start(...all);
   await add('last');
   for (const replica of all) {
     const { recorder } = three.at(replica);
-    await until('all is applied', () => recorder.applied.length === texts.length);
+    await until('all values are applied', () => recorder.applied.length === texts.length);
     t.deepEqual(recorder.applied, texts);
   }
 });
 
-/** Ten groups, some of which have already replaced the member at place 3; returns where the folder of that one is. */
+/** Starts ten groups, and waits until some have replaced replica 3. Returns the path of the replaced data folder. */
 async function joiningAt3(three: Cluster): Promise<string> {
   three.groups = 10;
   await three.start(...all);
@@ -121,38 +118,35 @@ async function joiningAt3(three: Cluster): Promise<string> {
   renameSync(three.folderOf(3), predecessor);
   await three.start(3);
   await until(
-    'it is a member of some groups',
-    () => /it is one in [1-9]\d* of 10 groups/.test(three.at(3).node.not_ready_reason),
+    'some groups have admitted replica 3',
+    () => /[1-9]\d* of 10 Paxos groups have admitted it/.test(three.at(3).node.not_ready_reason),
     SHORT_POLL_MS,
   );
   return predecessor;
 }
 
-test.serial(
-  'a replica that is stopped while it joins goes on, and its predecessor is old when its folder is put back',
-  async (t) => {
-    const three = await cluster(t);
-    const predecessor = await joiningAt3(three);
-    t.is(three.at(3).node.votes, false);
-    await three.stop(3);
-    await three.propose('two');
-    await three.start(3);
-    await votes(three, 3);
-    await three.propose('three');
-    await three.stop(3);
-    rmSync(three.folderOf(3), { recursive: true });
-    renameSync(predecessor, three.folderOf(3));
-    await three.start(3);
-    await votes(three, 3);
-    t.regex(three.warnings.join('\n'), /another folder votes in its place/);
-    await three.stop(2);
-    await three.propose('four');
-    await until('all is applied', () => three.at(3).recorder.applied.length === 4);
-    t.deepEqual(three.at(3).recorder.applied, ['one', 'two', 'three', 'four']);
-  },
-);
+test.serial('a replica resumes joining after a restart, and its restored predecessor is stale', async (t) => {
+  const three = await cluster(t);
+  const predecessor = await joiningAt3(three);
+  t.is(three.at(3).node.votes, false);
+  await three.stop(3);
+  await three.propose('two');
+  await three.start(3);
+  await votes(three, 3);
+  await three.propose('three');
+  await three.stop(3);
+  rmSync(three.folderOf(3), { recursive: true });
+  renameSync(predecessor, three.folderOf(3));
+  await three.start(3);
+  await votes(three, 3);
+  t.regex(three.warnings.join('\n'), /another incarnation has replaced it/);
+  await three.stop(2);
+  await three.propose('four');
+  await until('all values are applied', () => three.at(3).recorder.applied.length === 4);
+  t.deepEqual(three.at(3).recorder.applied, ['one', 'two', 'three', 'four']);
+});
 
-test.serial('a folder that some groups have replaced hears it from them, and gives up its vote in all', async (t) => {
+test.serial('a folder that some groups have replaced gives up its vote in all groups', async (t) => {
   const three = await cluster(t);
   const predecessor = await joiningAt3(three);
   await three.stop(3);
@@ -160,19 +154,27 @@ test.serial('a folder that some groups have replaced hears it from them, and giv
   renameSync(predecessor, three.folderOf(3));
   three.infos.length = 0;
   await three.start(3);
-  const enrolled = 'this replica is a member of all groups, in its own place';
-  await until('it is enrolled', () => three.infos.includes(enrolled));
+  const joined = 'this replica has joined all Paxos groups';
+  await until('replica 3 has rejoined', () => three.infos.includes(joined));
   await votes(three, 3);
-  t.regex(three.warnings.join('\n'), /another folder has taken its place meanwhile/);
+  t.regex(three.warnings.join('\n'), /it was replaced or removed/);
 });
 
-/** Tells a replica that the folder of another one was started once more, elsewhere. */
+/** Sends replica `to` a hello from a later start of `replica`, so that the running `replica` appears stale. */
 async function startCopyOf(three: Cluster, replica: number, to: number): Promise<void> {
   const { own } = readNodeRecords(three.at(replica).log);
-  if (own === null) throw new Error(`replica ${replica} keeps no records`);
+  if (own === null) throw new Error(`replica ${replica} has no node records`);
   const { cluster, groups } = three.identity(replica);
-  const { birth, start, agreed, formed, member } = own;
-  const report = { birth, start: start + 1, run: birth, position: 1_000, agreed, formed, member };
+  const { incarnation, boot_count, agreed_members, initial_members, member_id } = own;
+  const report = {
+    incarnation,
+    boot_count: boot_count + 1,
+    boot_id: incarnation,
+    durable_progress: 1_000,
+    agreed_members,
+    initial_members,
+    member_id,
+  };
   const port = three.replicas.find(({ id }) => id === to)?.paxos_port ?? 0;
   const socket = new Socket().connect(port, HOST);
   socket.write(encodeHello({ cluster, from: replica, to, groups, replicas: three.replicas.length, report }));
@@ -180,7 +182,7 @@ async function startCopyOf(three: Cluster, replica: number, to: number): Promise
   socket.destroy();
 }
 
-test.serial('what was being written when a replica gave up its vote counts when it joins', async (t) => {
+test.serial('a write in flight when a replica loses its vote still counts after it rejoins', async (t) => {
   const three = await cluster(t);
   let held: (() => void)[] | null = null;
   let slow = 0;
@@ -206,14 +208,14 @@ test.serial('what was being written when a replica gave up its vote counts when 
   await until('the first is applied', () => three.at(slow).recorder.applied.length === 1);
   held = [];
   await three.propose('two');
-  await until('something is held back', () => held !== null && held.length > 0);
+  await until('a write is held back', () => held !== null && held.length > 0);
   await startCopyOf(three, slow, master);
-  await until('it gives up its vote', () => three.warnings.includes('this replica gives up its vote'));
+  await until('the replica stops voting', () => three.warnings.includes('this replica has stopped voting'));
   await three.propose('three');
   const durable: readonly (() => void)[] = held;
   held = null;
   for (const done of durable) done();
   await votes(three, slow);
-  await until('all is applied', () => three.at(slow).recorder.applied.length === 3);
+  await until('all values are applied', () => three.at(slow).recorder.applied.length === 3);
   t.deepEqual(three.at(slow).recorder.applied, ['one', 'two', 'three']);
 });

@@ -1,3 +1,4 @@
+/** Property tests of the bootstrap protocol under random fault sequences. */
 import test from 'ava';
 import fc from 'fast-check';
 import { type Fault, Model } from './model.js';
@@ -5,133 +6,145 @@ import { type Fault, Model } from './model.js';
 const RUNS = process.env['PHXQUEUE_TEST_FULL'] === '1' ? 20_000 : 400;
 
 function faults(replicas: number, kinds: readonly Fault['type'][]): fc.Arbitrary<Fault[]> {
-  const place = fc.integer({ min: 1, max: replicas });
+  const replica = fc.integer({ min: 1, max: replicas });
   const pick = fc.nat({ max: 30 });
   const all: Readonly<Record<Fault['type'], fc.Arbitrary<Fault>>> = {
-    crash: fc.record({ type: fc.constant('crash' as const), place, pick }),
-    start: fc.record({ type: fc.constant('start' as const), place }),
-    wipe: fc.record({ type: fc.constant('wipe' as const), place }),
-    damage: fc.record({ type: fc.constant('damage' as const), place }),
-    copy: fc.record({ type: fc.constant('copy' as const), place }),
-    restore: fc.record({ type: fc.constant('restore' as const), place }),
-    flag: fc.record({ type: fc.constant('flag' as const), place }),
-    greet: fc.record({ type: fc.constant('greet' as const), place, peer: place }),
+    crash: fc.record({ type: fc.constant('crash' as const), replica, pick }),
+    start: fc.record({ type: fc.constant('start' as const), replica }),
+    wipe: fc.record({ type: fc.constant('wipe' as const), replica }),
+    damage: fc.record({ type: fc.constant('damage' as const), replica }),
+    copy: fc.record({ type: fc.constant('copy' as const), replica }),
+    restore: fc.record({ type: fc.constant('restore' as const), replica }),
+    form_with_majority: fc.record({ type: fc.constant('form_with_majority' as const), replica }),
+    hello: fc.record({ type: fc.constant('hello' as const), replica, peer: replica }),
     deliver: fc.record({ type: fc.constant('deliver' as const), pick }),
     lose: fc.record({ type: fc.constant('lose' as const), pick }),
-    double: fc.record({ type: fc.constant('double' as const), pick }),
-    sync: fc.record({ type: fc.constant('sync' as const), place, pick }),
-    vote: fc.record({ type: fc.constant('vote' as const), place }),
+    duplicate: fc.record({ type: fc.constant('duplicate' as const), pick }),
+    sync: fc.record({ type: fc.constant('sync' as const), replica, pick }),
+    vote: fc.record({ type: fc.constant('vote' as const), replica }),
     settle: fc.record({ type: fc.constant('settle' as const) }),
-    replace: fc.record({ type: fc.constant('replace' as const), place, pick }),
-    named: fc.record({ type: fc.constant('named' as const), place }),
-    grow: fc.record({ type: fc.constant('grow' as const), place }),
-    gone: fc.record({ type: fc.constant('gone' as const), place, pick }),
+    replace: fc.record({ type: fc.constant('replace' as const), replica, pick }),
+    join_progress: fc.record({ type: fc.constant('join_progress' as const), replica }),
+    grow: fc.record({ type: fc.constant('grow' as const), replica }),
+    disconnect: fc.record({ type: fc.constant('disconnect' as const), replica, pick }),
   };
-  const usual: Record<string, number> = {
+  const weights: Record<string, number> = {
     deliver: 30,
     sync: 25,
     start: 10,
-    greet: 8,
+    hello: 8,
     vote: 6,
     settle: 1,
     replace: 6,
-    named: 6,
+    join_progress: 6,
   };
-  const weighted = kinds.map((kind) => ({ weight: usual[kind] ?? 2, arbitrary: all[kind] }));
+  const weighted = kinds.map((kind) => ({ weight: weights[kind] ?? 2, arbitrary: all[kind] }));
   return fc.array(fc.oneof(...weighted), { minLength: 20, maxLength: 250, size: 'max' });
 }
 
-/** What happens to honest disks. */
-const LAWFUL = ['crash', 'start', 'greet', 'deliver', 'lose', 'double', 'sync', 'vote', 'gone', 'settle'] as const;
-const LOSSES = ['wipe', 'damage', 'copy', 'restore'] as const;
-/** Faults by which a folder is not what it was. */
-const LOSING: readonly Fault['type'][] = ['wipe', 'damage', 'restore'];
-/** What gives a replica that lost its disk a vote again. */
-const SUCCESSION = ['replace', 'named'] as const;
+/** Events that never lose durable state. */
+const BENIGN = [
+  'crash',
+  'start',
+  'hello',
+  'deliver',
+  'lose',
+  'duplicate',
+  'sync',
+  'vote',
+  'disconnect',
+  'settle',
+] as const;
+const DISK_FAULTS = ['wipe', 'damage', 'copy', 'restore'] as const;
+/** The faults that lose durable state. */
+const DATA_LOSS: readonly Fault['type'][] = ['wipe', 'damage', 'restore'];
+/** The events that let a replica rejoin after it has lost its disk. */
+const REJOIN = ['replace', 'join_progress'] as const;
 
+/** Applies a fault sequence to a new cluster. The disk of replica `spared` stays intact. */
 function run(replicas: number, sequence: readonly Fault[], spared: number | null = null): Model {
   const model = new Model(replicas);
   for (const fault of sequence) {
-    const spares = 'place' in fault && fault.place === spared && LOSING.includes(fault.type);
+    const spares = 'replica' in fault && fault.replica === spared && DATA_LOSS.includes(fault.type);
     if (!spares) model.apply(fault);
   }
   return model;
 }
 
-/** A cluster that has formed. */
-function formed(replicas: number): Model {
+/** Returns a cluster that has bootstrapped. */
+function bootstrapped(replicas: number): Model {
   const model = new Model(replicas);
-  for (const place of model.places) model.start(place);
+  for (const replica of model.replica_numbers) model.start(replica);
   model.settle();
   return model;
 }
 
-/** Throws unless the model kept every law, and formed at most one cluster. */
+/** Throws if the model broke a safety rule or bootstrapped more than one cluster. */
 function assertSafe(model: Model): void {
   if (model.violations.length > 0) throw new Error(model.violations.join('; '));
-  if (model.formed.size > 1) throw new Error(`several clusters: ${[...model.formed].join(' and ')}`);
+  if (model.clusters.size > 1) throw new Error(`several clusters: ${[...model.clusters].join(' and ')}`);
 }
 
-/** Short sequences of what went wrong, in place of fast-check's report of how it found them. */
+/** Like `fc.assert`, but reports only the shrunk counterexample. */
 function check<Ts>(property: fc.IProperty<Ts>): void {
   const { failed, errorInstance, counterexample, seed } = fc.check(property, { numRuns: RUNS });
   if (failed) throw new Error(`seed ${seed}: ${errorInstance}\n${JSON.stringify(counterexample)}`);
 }
 
 for (const replicas of [1, 3, 5]) {
-  test(`${replicas} replicas: whatever crashes, they form one cluster once all are up, and all vote`, (t) => {
+  test(`${replicas} replicas: after any crashes, one cluster bootstraps once all are up, and all vote`, (t) => {
     check(
-      fc.property(faults(replicas, LAWFUL), (sequence) => {
+      fc.property(faults(replicas, BENIGN), (sequence) => {
         const model = run(replicas, sequence);
-        for (const place of model.places) model.start(place);
+        for (const replica of model.replica_numbers) model.start(replica);
         model.settle();
         assertSafe(model);
-        if (model.voting().length < replicas) throw new Error(model.obstacles());
+        if (model.voting().length < replicas) throw new Error(model.notReadyReasons());
       }),
     );
     t.pass();
   });
 }
 
-test('three of five places form, whenever the configurations grow, and in the end all five vote', (t) => {
+test('a cluster of three grows to five voters, whenever the configurations change', (t) => {
   check(
     fc.property(
-      faults(3, [...LAWFUL, 'grow']),
-      faults(5, [...LAWFUL, ...LOSSES, ...SUCCESSION, 'grow']),
+      faults(3, [...BENIGN, 'grow']),
+      faults(5, [...BENIGN, ...DISK_FAULTS, ...REJOIN, 'grow']),
       (before, after) => {
         const model = new Model(5, 3);
         for (const fault of before) model.apply(fault);
-        for (const place of model.places) model.start(place);
+        for (const replica of model.replica_numbers) model.start(replica);
         model.settle();
-        // A configuration that grew before the store had formed keeps it from that, with its replica; and does no harm.
-        if (model.formed.size === 0) return assertSafe(model);
+        // A configuration that grows before bootstrap may block the bootstrap, but must not break safety.
+        if (model.clusters.size === 0) return assertSafe(model);
         for (const fault of after) {
-          const spares = 'place' in fault && fault.place !== 5 && LOSING.includes(fault.type);
+          const spares = 'replica' in fault && fault.replica !== 5 && DATA_LOSS.includes(fault.type);
           if (!spares) model.apply(fault);
         }
         for (let round = 0; round < 3; round += 1) {
-          for (const place of model.places) {
-            model.apply({ type: 'crash', place, pick: 30 });
-            model.apply({ type: 'grow', place });
-            model.start(place);
+          for (const replica of model.replica_numbers) {
+            model.apply({ type: 'crash', replica, pick: 30 });
+            model.apply({ type: 'grow', replica });
+            model.start(replica);
             model.settle();
           }
-          model.enrol();
+          model.admitJoiners();
         }
         assertSafe(model);
-        if (model.voting().length < 5) throw new Error(model.obstacles());
+        if (model.voting().length < 5) throw new Error(model.notReadyReasons());
       },
     ),
   );
   t.pass();
 });
 
-test('replicas whose configurations differ form one cluster at most, whatever they are told', (t) => {
+test('replicas with different configurations bootstrap at most one cluster, even with --form-with-majority', (t) => {
   check(
-    fc.property(faults(5, [...LAWFUL, 'grow', 'flag']), (sequence) => {
+    fc.property(faults(5, [...BENIGN, 'grow', 'form_with_majority']), (sequence) => {
       const model = new Model(5, 3);
       for (const fault of sequence) model.apply(fault);
-      for (const place of model.places) model.start(place);
+      for (const replica of model.replica_numbers) model.start(replica);
       model.settle();
       assertSafe(model);
     }),
@@ -139,45 +152,47 @@ test('replicas whose configurations differ form one cluster at most, whatever th
   t.pass();
 });
 
-/** The third replica goes back to a copy from before its last start, and starts once unseen. Returns how many vote then. */
+/**
+ * Restores replica 3 from a backup and restarts it twice, once without contact to its peers. Returns the voter count.
+ */
 function votersAfterUnseenStart(meanwhile: readonly Fault[]): number {
-  const place = 3;
-  const crash: Fault = { type: 'crash', place, pick: 0 };
-  const start: Fault = { type: 'start', place };
+  const replica = 3;
+  const crash: Fault = { type: 'crash', replica, pick: 0 };
+  const start: Fault = { type: 'start', replica };
   const settle: Fault = { type: 'settle' };
-  const model = formed(3);
-  const story: Fault[] = [{ type: 'copy', place }, crash, start, settle, ...meanwhile, settle, crash];
-  story.push({ type: 'restore', place }, start, { type: 'sync', place, pick: 0 }, crash, start, settle);
-  for (const fault of story) model.apply(fault);
+  const model = bootstrapped(3);
+  const scenario: Fault[] = [{ type: 'copy', replica }, crash, start, settle, ...meanwhile, settle, crash];
+  scenario.push({ type: 'restore', replica }, start, { type: 'sync', replica, pick: 0 }, crash, start, settle);
+  for (const fault of scenario) model.apply(fault);
   assertSafe(model);
   return model.voting().length;
 }
 
-test('a copy that overtakes the starts of its original unseen votes, unless it forgot a vote that the others heard of', (t) => {
+test('a restored copy that overtakes the original boot count is detected only if it lost a reported vote', (t) => {
   t.is(votersAfterUnseenStart([]), 3);
-  t.is(votersAfterUnseenStart([{ type: 'vote', place: 3 }]), 2);
+  t.is(votersAfterUnseenStart([{ type: 'vote', replica: 3 }]), 2);
 });
 
 for (const replicas of [3, 5]) {
-  test(`${replicas} replicas: while one disk is whole one list forms, and no wiped replica votes again`, (t) => {
+  test(`${replicas} replicas: one intact disk prevents a second cluster and votes by wiped replicas`, (t) => {
     check(
-      fc.property(faults(replicas, [...LAWFUL, ...LOSSES]), (sequence) => {
+      fc.property(faults(replicas, [...BENIGN, ...DISK_FAULTS]), (sequence) => {
         const model = run(replicas, sequence, 1);
-        for (const place of model.places) model.start(place);
+        for (const replica of model.replica_numbers) model.start(replica);
         model.settle();
         assertSafe(model);
-        if ([...model.voters.values()].some((births) => births.size > 1))
-          throw new Error('two births of a place voted');
+        if ([...model.voters.values()].some((incarnations) => incarnations.size > 1))
+          throw new Error('two incarnations of one replica voted');
       }),
     );
     t.pass();
   });
 
-  test(`${replicas} replicas: while all disks are whole, a majority that forms by itself forms one list, too`, (t) => {
+  test(`${replicas} replicas: while all disks are intact, --form-with-majority bootstraps at most one cluster`, (t) => {
     check(
-      fc.property(faults(replicas, [...LAWFUL, 'flag']), (sequence) => {
+      fc.property(faults(replicas, [...BENIGN, 'form_with_majority']), (sequence) => {
         const model = run(replicas, sequence);
-        for (const place of model.places) model.start(place);
+        for (const replica of model.replica_numbers) model.start(replica);
         model.settle();
         assertSafe(model);
       }),
@@ -185,22 +200,22 @@ for (const replicas of [3, 5]) {
     t.pass();
   });
 
-  test(`${replicas} replicas: a folder that is older than all others know never votes`, (t) => {
+  test(`${replicas} replicas: a folder that every peer knows to be stale never votes`, (t) => {
     check(
       fc.property(
-        faults(replicas, [...LAWFUL, 'copy']),
+        faults(replicas, [...BENIGN, 'copy']),
         fc.integer({ min: 1, max: replicas }),
-        faults(replicas, LAWFUL),
-        (before, place, after) => {
+        faults(replicas, BENIGN),
+        (before, replica, after) => {
           const model = run(replicas, before);
-          for (const each of model.places) model.start(each);
+          for (const each of model.replica_numbers) model.start(each);
           model.settle();
-          for (const each of model.places) model.apply({ type: 'vote', place: each });
+          for (const each of model.replica_numbers) model.apply({ type: 'vote', replica: each });
           model.settle();
-          model.processes.delete(place);
-          model.restore(place);
+          model.processes.delete(replica);
+          model.restore(replica);
           for (const fault of after) model.apply(fault);
-          model.start(place);
+          model.start(replica);
           model.settle();
           assertSafe(model);
         },
@@ -209,36 +224,36 @@ for (const replicas of [3, 5]) {
     t.pass();
   });
 
-  test(`${replicas} replicas: whatever becomes of the disk of one, it votes again once it joined`, (t) => {
+  test(`${replicas} replicas: a replica rejoins and votes after any fault of its disk`, (t) => {
     check(
-      fc.property(faults(replicas, [...LAWFUL, ...LOSSES, ...SUCCESSION]), (sequence) => {
-        const model = formed(replicas);
+      fc.property(faults(replicas, [...BENIGN, ...DISK_FAULTS, ...REJOIN]), (sequence) => {
+        const model = bootstrapped(replicas);
         for (const fault of sequence) {
-          const spares = 'place' in fault && fault.place !== replicas && LOSING.includes(fault.type);
+          const spares = 'replica' in fault && fault.replica !== replicas && DATA_LOSS.includes(fault.type);
           if (!spares) model.apply(fault);
         }
         for (let round = 0; round < 3; round += 1) {
-          for (const place of model.places) model.start(place);
+          for (const replica of model.replica_numbers) model.start(replica);
           model.settle();
-          model.enrol();
+          model.admitJoiners();
         }
         assertSafe(model);
-        if (model.voting().length < replicas) throw new Error(model.obstacles());
+        if (model.voting().length < replicas) throw new Error(model.notReadyReasons());
       }),
     );
     t.pass();
   });
 
-  test(`${replicas} replicas: where all logs are damaged no other cluster forms, not even if they are told to`, (t) => {
+  test(`${replicas} replicas: damaged logs never bootstrap a new cluster, even with --form-with-majority`, (t) => {
     check(
-      fc.property(faults(replicas, [...LAWFUL, ...SUCCESSION, 'damage', 'flag']), (sequence) => {
-        const model = formed(replicas);
+      fc.property(faults(replicas, [...BENIGN, ...REJOIN, 'damage', 'form_with_majority']), (sequence) => {
+        const model = bootstrapped(replicas);
         for (const fault of sequence) model.apply(fault);
-        for (const place of model.places) model.apply({ type: 'damage', place });
-        for (const place of model.places) model.start(place);
-        for (const place of model.places) model.apply({ type: 'flag', place });
+        for (const replica of model.replica_numbers) model.apply({ type: 'damage', replica });
+        for (const replica of model.replica_numbers) model.start(replica);
+        for (const replica of model.replica_numbers) model.apply({ type: 'form_with_majority', replica });
         model.settle();
-        model.enrol();
+        model.admitJoiners();
         assertSafe(model);
         if (model.voting().length > 0) throw new Error(`${model.voting()} vote`);
       }),
@@ -246,42 +261,42 @@ for (const replicas of [3, 5]) {
     t.pass();
   });
 
-  test(`${replicas} replicas: nobody votes who is no member of all groups, whoever joins`, (t) => {
+  test(`${replicas} replicas: a joining replica votes only after all groups have admitted it`, (t) => {
     check(
-      fc.property(faults(replicas, [...LAWFUL, ...LOSSES, ...SUCCESSION]), (sequence) => {
-        const model = formed(replicas);
+      fc.property(faults(replicas, [...BENIGN, ...DISK_FAULTS, ...REJOIN]), (sequence) => {
+        const model = bootstrapped(replicas);
         for (const fault of sequence) model.apply(fault);
-        for (const place of model.places) model.start(place);
+        for (const replica of model.replica_numbers) model.start(replica);
         model.settle();
-        model.enrol();
+        model.admitJoiners();
         if (model.violations.length > 0) throw new Error(model.violations.join('; '));
       }),
     );
     t.pass();
   });
 
-  test(`${replicas} replicas: a folder of before its replica was a member does not vote in its name`, (t) => {
+  test(`${replicas} replicas: a backup from before a replica joined does not vote under that incarnation`, (t) => {
     check(
-      fc.property(faults(replicas, [...LAWFUL, ...SUCCESSION]), (after) => {
-        const model = formed(replicas);
-        const place = replicas;
-        model.apply({ type: 'wipe', place });
-        model.start(place);
+      fc.property(faults(replicas, [...BENIGN, ...REJOIN]), (after) => {
+        const model = bootstrapped(replicas);
+        const replica = replicas;
+        model.apply({ type: 'wipe', replica });
+        model.start(replica);
         model.settle();
-        model.apply({ type: 'copy', place });
-        model.enrol();
-        for (const each of model.places) model.apply({ type: 'vote', place: each });
+        model.apply({ type: 'copy', replica });
+        model.admitJoiners();
+        for (const each of model.replica_numbers) model.apply({ type: 'vote', replica: each });
         model.settle();
-        if (!model.voting().includes(place)) throw new Error(model.obstacles());
-        model.processes.delete(place);
-        model.restore(place);
-        if (model.forbidden.size !== 1) throw new Error('nobody remembers more');
+        if (!model.voting().includes(replica)) throw new Error(model.notReadyReasons());
+        model.processes.delete(replica);
+        model.restore(replica);
+        if (model.forbidden.size !== 1) throw new Error('the peers do not know that the copy is stale');
         for (const fault of after) model.apply(fault);
-        for (const each of model.places) model.start(each);
+        for (const each of model.replica_numbers) model.start(each);
         model.settle();
-        model.enrol();
+        model.admitJoiners();
         assertSafe(model);
-        if (!model.voting().includes(place)) throw new Error(model.obstacles());
+        if (!model.voting().includes(replica)) throw new Error(model.notReadyReasons());
       }),
     );
     t.pass();

@@ -1,12 +1,12 @@
 /**
- * Several replicas that form a cluster, with their disks and the network between them played by the test. Whoever may vote
- * votes now and then, so that there is something to forget. The groups are lists of who is a member in which place.
+ * A model of a cluster around `BootstrapMachine`, with simulated disks and network. Voters cast dummy votes, so that a
+ * lost disk loses something. Each Paxos group is reduced to a map from replica number to member.
  */
 import { isDeepStrictEqual } from 'node:util';
-import { Formation } from '../../../src/ts/paxos/bootstrap/machine.js';
+import { BootstrapMachine } from '../../../src/ts/paxos/bootstrap/machine.js';
+import { newOwnRecord } from '../../../src/ts/paxos/bootstrap/node_records.js';
 import type { Incarnation, NodeReport } from '../../../src/ts/paxos/bootstrap/node_report.js';
-import type { KnownPeer } from '../../../src/ts/paxos/bootstrap/peer_memory.js';
-import type { FormationOutput, OwnRecord, Verdict } from '../../../src/ts/paxos/bootstrap/types.js';
+import type { BootstrapOutput, HelloDecision, KnownPeer, OwnRecord } from '../../../src/ts/paxos/bootstrap/types.js';
 
 interface Disk {
   readonly own: OwnRecord;
@@ -14,102 +14,117 @@ interface Disk {
   readonly votes: number;
 }
 
-/** A replica while its process runs. */
+/** The in-memory state of a running replica. */
 interface Process {
-  /** How many its configuration has. */
+  /** The number of replicas in its configuration. */
   readonly configured: number;
-  readonly formation: Formation;
+  readonly machine: BootstrapMachine;
   readonly writes: { readonly record: number; readonly own: OwnRecord; readonly peers: readonly KnownPeer[] }[];
-  introduced: boolean;
+  /** Whether the first record is durable, so that the replica may connect. */
+  may_connect: boolean;
 }
 
 type Packet =
   | { readonly type: 'hello'; readonly from: number; readonly to: number; readonly report: NodeReport }
   | {
-      readonly type: 'answer';
+      readonly type: 'reply';
       readonly from: number;
       readonly to: number;
-      readonly verdict: Verdict;
-      readonly told: NodeReport;
+      readonly decision: HelloDecision;
+      readonly sent: NodeReport;
       readonly report: NodeReport;
     }
   | { readonly type: 'status'; readonly from: number; readonly to: number; readonly report: NodeReport };
 
+/**
+ * One step of a scenario. `pick` selects a packet, write, peer or group, modulo their number. `copy` and `restore` back
+ * up and restore a disk, `sync` completes writes, and `grow` adds all replicas to a replica's configuration.
+ */
 export type Fault =
   | {
-      readonly type: 'start' | 'wipe' | 'damage' | 'copy' | 'restore' | 'flag' | 'vote' | 'named' | 'grow';
-      readonly place: number;
+      readonly type:
+        | 'start'
+        | 'wipe'
+        | 'damage'
+        | 'copy'
+        | 'restore'
+        | 'form_with_majority'
+        | 'vote'
+        | 'join_progress'
+        | 'grow';
+      readonly replica: number;
     }
-  | { readonly type: 'greet'; readonly place: number; readonly peer: number }
-  | { readonly type: 'deliver' | 'lose' | 'double'; readonly pick: number }
+  | { readonly type: 'hello'; readonly replica: number; readonly peer: number }
+  | { readonly type: 'deliver' | 'lose' | 'duplicate'; readonly pick: number }
   | { readonly type: 'settle' }
-  | { readonly type: 'crash' | 'sync' | 'gone' | 'replace'; readonly place: number; readonly pick: number };
+  | { readonly type: 'crash' | 'sync' | 'disconnect' | 'replace'; readonly replica: number; readonly pick: number };
 
+/** Applies faults to a cluster, and records every broken safety rule in `violations`. */
 export class Model {
   readonly replicas: number;
-  readonly places: readonly number[];
+  readonly replica_numbers: readonly number[];
   readonly disks = new Map<number, Disk>();
   readonly copies = new Map<number, Disk>();
   readonly processes = new Map<number, Process>();
   packets: Packet[] = [];
-  /** Every list that some disk held as formed. */
-  readonly formed = new Set<string>();
-  /** Births that voted, by place. */
+  /** Every list of initial members that any disk has held, as JSON. */
+  readonly clusters = new Set<string>();
+  /** The incarnations that have voted, by replica number. */
   readonly voters = new Map<number, Set<Incarnation>>();
-  /** Places whose disk was lost or replaced by an older copy. */
+  /** The replicas whose disk was lost or replaced by an older copy. */
   readonly lost = new Set<number>();
-  /** Births of folders that had formed and are gone, and of those that were older than all peers knew. */
+  /** The incarnations that must not vote, each with the reason. */
   readonly forbidden = new Map<Incarnation, string>();
   readonly violations: string[] = [];
-  /** Of each group the members in place of founders, by place. */
-  readonly groups: readonly Map<number, { readonly birth: Incarnation; readonly id: number }>[] = [
+  /** For each Paxos group, the members that joined after bootstrap, by replica number. */
+  readonly groups: readonly Map<number, { readonly incarnation: Incarnation; readonly id: number }>[] = [
     new Map(),
     new Map(),
   ];
-  /** Births that all groups named once. */
-  readonly named = new Set<Incarnation>();
-  /** By place: how many replicas its configuration has when it starts, and how many voters its log tells of. */
+  /** The incarnations that were, at some point, voters in all groups. */
+  readonly admitted = new Set<Incarnation>();
+  /** By replica number: the size of its configuration at its next start, and the voter count in its log. */
   readonly #configured = new Map<number, number>();
   readonly #known_voters = new Map<number, number>();
-  readonly #put_back = new Set<Disk>();
+  readonly #restored = new Set<Disk>();
   #ids = 0;
-  #births = 0;
-  #callers = new Map<number, { readonly to: number; readonly from: number; readonly told: NodeReport }>();
-  #caller = 0;
+  #incarnations = 0;
+  #pending_hellos = new Map<number, { readonly to: number; readonly from: number; readonly sent: NodeReport }>();
+  #hello_id = 0;
 
-  /** The configuration of each has the first `configured` places, until it grows. */
+  /** Each replica is configured with the first `configured` replicas until a `grow` fault. */
   constructor(replicas: number, configured = replicas) {
     this.replicas = replicas;
-    this.places = Array.from({ length: replicas }, (_, index) => index + 1);
-    for (const place of this.places) this.#configured.set(place, configured);
+    this.replica_numbers = Array.from({ length: replicas }, (_, index) => index + 1);
+    for (const replica of this.replica_numbers) this.#configured.set(replica, configured);
   }
 
   apply(fault: Fault): void {
     switch (fault.type) {
       case 'crash':
-        this.#crash(fault.place, fault.pick);
+        this.#crash(fault.replica, fault.pick);
         break;
       case 'start':
-        this.start(fault.place);
+        this.start(fault.replica);
         break;
       case 'wipe':
-        this.#lose(fault.place);
-        this.disks.delete(fault.place);
+        this.#lose(fault.replica);
+        this.disks.delete(fault.replica);
         break;
       case 'damage':
-        this.#damage(fault.place);
+        this.#damage(fault.replica);
         break;
       case 'copy':
-        this.#copy(fault.place);
+        this.#copy(fault.replica);
         break;
       case 'restore':
-        this.restore(fault.place);
+        this.restore(fault.replica);
         break;
-      case 'flag':
-        this.#step(fault.place, { type: 'form_with_majority' });
+      case 'form_with_majority':
+        this.#step(fault.replica, { type: 'form_with_majority' });
         break;
-      case 'greet':
-        this.greet(fault.place, fault.peer);
+      case 'hello':
+        this.sendHello(fault.replica, fault.peer);
         break;
       case 'deliver':
         this.#deliver(this.#take(fault.pick));
@@ -117,165 +132,163 @@ export class Model {
       case 'lose':
         this.#take(fault.pick);
         break;
-      case 'double': {
+      case 'duplicate': {
         const packet = this.packets[fault.pick % Math.max(1, this.packets.length)];
         if (packet !== undefined) this.packets.push(packet);
         break;
       }
       case 'sync':
-        this.#sync(fault.place, fault.pick);
+        this.#sync(fault.replica, fault.pick);
         break;
       case 'vote':
-        this.#vote(fault.place);
+        this.#vote(fault.replica);
         break;
       case 'replace':
-        this.#replace(fault.place, fault.pick);
+        this.#replace(fault.replica, fault.pick);
         break;
-      case 'named':
-        this.#tellNamed(fault.place);
+      case 'join_progress':
+        this.#updateJoinProgress(fault.replica);
         break;
       case 'settle':
         this.settle();
         break;
       case 'grow':
-        this.#configured.set(fault.place, this.replicas);
+        this.#configured.set(fault.replica, this.replicas);
         break;
-      case 'gone':
-        this.#step(fault.place, { type: 'gone', place: 1 + (fault.pick % this.replicas) });
+      case 'disconnect':
+        this.#step(fault.replica, { type: 'disconnected', replica: 1 + (fault.pick % this.replicas) });
         break;
     }
   }
 
-  start(place: number): void {
-    if (this.processes.has(place)) return;
-    const disk = this.disks.get(place);
-    const configured = this.#configured.get(place) ?? this.replicas;
-    // Who is not in its own configuration cannot start.
-    if (place > configured) return;
-    // A copy that was started since it was put back may have made up, unseen, for the starts by which some would have known it.
-    const has_gone_on = disk !== undefined && !this.#put_back.has(disk);
-    if (has_gone_on && !this.#isOldToAll(place, disk)) this.forbidden.delete(disk.own.birth);
+  start(replica: number): void {
+    if (this.processes.has(replica)) return;
+    const disk = this.disks.get(replica);
+    const configured = this.#configured.get(replica) ?? this.replicas;
+    // A replica that is missing from its own configuration cannot start.
+    if (replica > configured) return;
+    // A restored copy that restarted unobserved may have overtaken the boot count by which peers would detect it.
+    const has_restarted = disk !== undefined && !this.#restored.has(disk);
+    if (has_restarted && !this.#isStaleToAll(replica, disk)) this.forbidden.delete(disk.own.incarnation);
     const own: OwnRecord =
       disk === undefined
-        ? { birth: this.#newBirth(), start: 1, origin: 'empty', agreed: null, formed: null, member: null, ids: null }
-        : { ...disk.own, start: disk.own.start + 1 };
-    const config = { place, replicas: configured, run: this.#newBirth(), nameOf: String };
-    const formation = new Formation(config, own, disk?.peers ?? []);
-    this.processes.set(place, { formation, configured, writes: [], introduced: false });
-    const voters = this.#known_voters.get(place);
-    if (voters !== undefined) this.#step(place, { type: 'members', voters });
-    if ((disk?.votes ?? 0) > 0) this.#step(place, { type: 'position', position: disk?.votes ?? 0 });
-    this.#step(place, { type: 'start' });
+        ? { ...newOwnRecord(this.#newIncarnation(), 'empty'), boot_count: 1 }
+        : { ...disk.own, boot_count: disk.own.boot_count + 1 };
+    const config = { replica, replicas: configured, boot_id: this.#newIncarnation(), nameOf: String };
+    const machine = new BootstrapMachine(config, own, disk?.peers ?? []);
+    this.processes.set(replica, { machine, configured, writes: [], may_connect: false });
+    const voters = this.#known_voters.get(replica);
+    if (voters !== undefined) this.#step(replica, { type: 'voter_count', voters });
+    if ((disk?.votes ?? 0) > 0) this.#step(replica, { type: 'progress', durable_progress: disk?.votes ?? 0 });
+    this.#step(replica, { type: 'start' });
   }
 
-  greet(from: number, to: number): void {
+  sendHello(from: number, to: number): void {
     const process = this.processes.get(from);
-    if (process === undefined || !process.introduced || from === to || to > process.configured) return;
+    if (process === undefined || !process.may_connect || from === to || to > process.configured) return;
     this.packets.push({ type: 'hello', from, to, report: this.#reportOf(from, process) });
   }
 
-  /** Everything that waits is delivered and written, and all who can meet, until nothing changes any more. */
+  /** Exchanges hellos, delivers all packets and completes all writes, until the cluster is idle. */
   settle(): void {
     for (let round = 0; round < 4; round += 1) {
-      for (const from of this.places) for (const to of this.places) this.greet(from, to);
+      for (const from of this.replica_numbers) for (const to of this.replica_numbers) this.sendHello(from, to);
       for (let steps = 0; steps < 10_000; steps += 1) {
         const before = this.packets.length;
         const packet = this.packets.shift();
         if (packet !== undefined) this.#deliver(packet);
         let wrote = false;
-        for (const place of this.places) wrote = this.#sync(place, 1_000) || wrote;
+        for (const replica of this.replica_numbers) wrote = this.#sync(replica, 1_000) || wrote;
         if (before === 0 && !wrote) break;
       }
     }
   }
 
-  restore(place: number): void {
-    const copy = this.copies.get(place);
-    const disk = this.disks.get(place);
-    if (copy === undefined || this.processes.has(place)) return;
-    this.#lose(place);
-    this.disks.set(place, copy);
-    this.#put_back.add(copy);
-    if (disk === undefined || disk.own.birth !== copy.own.birth || copy.own.formed === null) return;
-    if (this.#isOldToAll(place, copy)) this.forbidden.set(copy.own.birth, 'an old folder that all others know');
+  restore(replica: number): void {
+    const copy = this.copies.get(replica);
+    const disk = this.disks.get(replica);
+    if (copy === undefined || this.processes.has(replica)) return;
+    this.#lose(replica);
+    this.disks.set(replica, copy);
+    this.#restored.add(copy);
+    if (disk === undefined || disk.own.incarnation !== copy.own.incarnation || copy.own.initial_members === null)
+      return;
+    if (this.#isStaleToAll(replica, copy))
+      this.forbidden.set(copy.own.incarnation, 'every peer acceptsHello that its folder is stale');
   }
 
-  /** Whether every other replica remembers more of a folder than it holds itself. */
-  #isOldToAll(place: number, copy: Disk): boolean {
-    const said = copy.own.member === null ? 0 : 1 + copy.votes;
-    const position = said + (copy.own.agreed === null ? 0 : 1) + (copy.own.formed === null ? 0 : 1);
-    const knowing = this.places.filter((peer) => {
-      const known = this.disks.get(peer)?.peers.find(({ birth }) => birth === copy.own.birth);
-      return peer !== place && known !== undefined && (copy.own.start < known.start || position < known.position);
+  /** Whether every peer remembers a newer state than the disk holds. */
+  #isStaleToAll(replica: number, copy: Disk): boolean {
+    const as_voter = copy.own.member_id === null ? 0 : 1 + copy.votes;
+    const durable_progress =
+      as_voter + (copy.own.agreed_members === null ? 0 : 1) + (copy.own.initial_members === null ? 0 : 1);
+    const knowing = this.replica_numbers.filter((peer) => {
+      const known = this.disks.get(peer)?.peers.find(({ incarnation }) => incarnation === copy.own.incarnation);
+      return (
+        peer !== replica &&
+        known !== undefined &&
+        (copy.own.boot_count < known.boot_count || durable_progress < known.durable_progress)
+      );
     });
-    // Whoever is asked, one of them knows: as long as they remember.
+    // Then any witness detects the copy, unless that witness loses its own disk.
     return knowing.length === this.replicas - 1;
   }
 
-  /** All that join become members of all groups, as far as there is a majority to make them. */
-  enrol(): void {
-    for (const place of this.places) {
-      for (const group of this.groups.keys()) this.#replace(place, group);
-      this.#tellNamed(place);
+  /** Makes every joining replica a voter in all groups, provided that a majority is voting. */
+  admitJoiners(): void {
+    for (const replica of this.replica_numbers) {
+      for (const group of this.groups.keys()) this.#replace(replica, group);
+      this.#updateJoinProgress(replica);
     }
     this.settle();
   }
 
-  /** The history of the groups, which who joins reads from its beginning, names it as it was named once. */
-  recall(place: number, ids: readonly number[]): void {
-    this.#step(place, { type: 'named', names: { ids, learner_groups: 0, has_predecessor: true } });
+  /** Shows a joining replica the member ids of an earlier configuration, as replaying the log would. */
+  replayMembership(replica: number, ids: readonly number[]): void {
+    this.#step(replica, { type: 'join_progress', progress: { ids, learner_groups: 0, has_predecessor: true } });
   }
 
   voting(): number[] {
-    return this.places.filter((place) => this.processes.get(place)?.formation.may_vote === true);
+    return this.replica_numbers.filter((replica) => this.processes.get(replica)?.machine.may_vote === true);
   }
 
-  /** What was being written may have reached the disk, in order, without anybody hearing of it. */
-  #crash(place: number, pick: number): void {
-    const process = this.processes.get(place);
+  /** Stops a process. A prefix of its in-flight writes reaches the disk without being acknowledged. */
+  #crash(replica: number, pick: number): void {
+    const process = this.processes.get(replica);
     if (process === undefined) return;
-    this.processes.delete(place);
+    this.processes.delete(replica);
     const reached = process.writes[(pick % (process.writes.length + 1)) - 1];
-    if (reached !== undefined) this.#keep(place, reached);
+    if (reached !== undefined) this.#persist(replica, reached);
   }
 
-  #lose(place: number): void {
-    this.processes.delete(place);
-    this.lost.add(place);
-    // What others remember of the rest may be lost with it.
+  #lose(replica: number): void {
+    this.processes.delete(replica);
+    this.lost.add(replica);
+    // The lost disk may have held the evidence against a stale peer.
     this.forbidden.clear();
   }
 
-  /** What keeps each from voting. */
-  obstacles(): string {
-    return [...this.processes].map(([place, { formation }]) => `${place}: ${formation.obstacle}`).join('; ');
+  /** The not-ready reasons of all running replicas, for failure messages. */
+  notReadyReasons(): string {
+    return [...this.processes].map(([replica, { machine }]) => `${replica}: ${machine.not_ready_reason}`).join('; ');
   }
 
-  /** Its log is set aside, and another one begun. */
-  #damage(place: number): void {
-    if (!this.disks.has(place)) return;
-    this.#lose(place);
-    const birth = this.#newBirth();
-    const own: OwnRecord = {
-      birth,
-      start: 0,
-      origin: 'damage',
-      agreed: null,
-      formed: null,
-      member: null,
-      ids: null,
-    };
-    this.disks.set(place, { own, peers: [], votes: 0 });
+  /** Replaces a replica's log with a new one, as a server does after quarantining a corrupt log. */
+  #damage(replica: number): void {
+    if (!this.disks.has(replica)) return;
+    this.#lose(replica);
+    const own = newOwnRecord(this.#newIncarnation(), 'damage');
+    this.disks.set(replica, { own, peers: [], votes: 0 });
   }
 
-  #copy(place: number): void {
-    const disk = this.disks.get(place);
-    if (disk !== undefined) this.copies.set(place, disk);
+  #copy(replica: number): void {
+    const disk = this.disks.get(replica);
+    if (disk !== undefined) this.copies.set(replica, disk);
   }
 
-  #newBirth(): Incarnation {
-    this.#births += 1;
-    return this.#births.toString(16).padStart(16, '0');
+  #newIncarnation(): Incarnation {
+    this.#incarnations += 1;
+    return this.#incarnations.toString(16).padStart(16, '0');
   }
 
   #take(pick: number): Packet | undefined {
@@ -284,180 +297,197 @@ export class Model {
   }
 
   #deliver(packet: Packet | undefined): void {
-    // Nobody listens before the first record is durable.
-    if (packet === undefined || this.processes.get(packet.to)?.introduced !== true) return;
+    // A replica listens only after its first record is durable.
+    if (packet === undefined || this.processes.get(packet.to)?.may_connect !== true) return;
     const { from, to, report } = packet;
     switch (packet.type) {
       case 'hello':
-        if (!this.#knows(to, from, report)) return;
-        this.#caller += 1;
-        this.#callers.set(this.#caller, { to, from, told: packet.report });
-        this.#step(to, { type: 'hello', caller: this.#caller, place: from, report });
+        if (!this.#acceptsHello(to, from, report)) return;
+        this.#hello_id += 1;
+        this.#pending_hellos.set(this.#hello_id, { to, from, sent: packet.report });
+        this.#step(to, { type: 'hello', hello_id: this.#hello_id, replica: from, report });
         break;
       case 'status':
-        this.#step(to, { type: 'status', place: from, report });
+        this.#step(to, { type: 'status', replica: from, report });
         break;
-      case 'answer': {
-        const own = this.processes.get(to)?.formation;
-        // An answer comes on the connection of its question: it never reaches another process.
-        if (own === undefined || own.report.run !== packet.told.run) return;
-        const { told } = packet;
-        if (packet.verdict.type === 'welcome') this.#step(to, { type: 'welcome', place: from, told, report });
-        if (packet.verdict.type === 'old') {
-          this.#step(to, { type: 'rebirth', told: told.birth, birth: this.#newBirth(), origin: 'old' });
+      case 'reply': {
+        const own = this.processes.get(to)?.machine;
+        // A reply uses the hello's connection, so it never reaches a restarted process.
+        if (own === undefined || own.report.boot_id !== packet.sent.boot_id) return;
+        const { sent } = packet;
+        if (packet.decision.type === 'accepted')
+          this.#step(to, { type: 'hello_accepted', replica: from, sent, report });
+        if (packet.decision.type === 'stale') {
+          this.#step(to, {
+            type: 'new_incarnation',
+            previous: sent.incarnation,
+            incarnation: this.#newIncarnation(),
+            origin: 'old',
+          });
         }
         break;
       }
     }
   }
 
-  #sync(place: number, upTo: number): boolean {
-    const process = this.processes.get(place);
+  #sync(replica: number, up_to: number): boolean {
+    const process = this.processes.get(replica);
     if (process === undefined || process.writes.length === 0) return false;
-    const written = process.writes.splice(0, 1 + upTo);
+    const written = process.writes.splice(0, 1 + up_to);
     const last = written.at(-1);
     if (last === undefined) return false;
-    this.#keep(place, last);
-    this.#step(place, { type: 'durable', record: last.record });
+    this.#persist(replica, last);
+    this.#step(replica, { type: 'durable', record: last.record });
     return true;
   }
 
-  #keep(place: number, { own, peers }: Pick<Disk, 'own' | 'peers'>): void {
-    this.disks.set(place, { own, peers, votes: this.disks.get(place)?.votes ?? 0 });
-    if (own.origin === 'damage' && own.agreed !== null) this.violations.push(`replica ${place} founds after damage`);
-    if (own.formed !== null) this.formed.add(JSON.stringify(own.formed));
+  #persist(replica: number, { own, peers }: Pick<Disk, 'own' | 'peers'>): void {
+    this.disks.set(replica, { own, peers, votes: this.disks.get(replica)?.votes ?? 0 });
+    if (own.origin === 'damage' && own.agreed_members !== null)
+      this.violations.push(`replica ${replica} agreed to initial members after log damage`);
+    if (own.initial_members !== null) this.clusters.add(JSON.stringify(own.initial_members));
   }
 
-  #vote(place: number): void {
-    const process = this.processes.get(place);
-    const disk = this.disks.get(place);
-    if (process === undefined || disk === undefined || !process.formation.may_vote) return;
-    this.#checkVoter(place);
-    this.disks.set(place, { ...disk, votes: disk.votes + 1 });
-    this.#step(place, { type: 'position', position: disk.votes + 1 });
-    this.#tell(place);
+  #vote(replica: number): void {
+    const process = this.processes.get(replica);
+    const disk = this.disks.get(replica);
+    if (process === undefined || disk === undefined || !process.machine.may_vote) return;
+    this.#checkVoter(replica);
+    this.disks.set(replica, { ...disk, votes: disk.votes + 1 });
+    this.#step(replica, { type: 'progress', durable_progress: disk.votes + 1 });
+    this.#broadcastStatus(replica);
   }
 
-  #checkVoter(place: number): void {
-    const disk = this.disks.get(place);
+  #checkVoter(replica: number): void {
+    const disk = this.disks.get(replica);
     if (disk === undefined) return;
-    const { birth, formed } = disk.own;
-    const reason = this.forbidden.get(birth);
-    if (reason !== undefined) this.violations.push(`${birth} votes: ${reason}`);
-    const member = formed?.[place - 1] === birth || this.named.has(birth);
-    if (!member) this.violations.push(`${birth} votes without being a member`);
-    const births = this.voters.get(place) ?? new Set();
-    this.voters.set(place, births.add(birth));
+    const { incarnation, initial_members } = disk.own;
+    const reason = this.forbidden.get(incarnation);
+    if (reason !== undefined) this.violations.push(`${incarnation} votes: ${reason}`);
+    const is_member = initial_members?.[replica - 1] === incarnation || this.admitted.has(incarnation);
+    if (!is_member) this.violations.push(`${incarnation} votes without being a member`);
+    const incarnations = this.voters.get(replica) ?? new Set();
+    this.voters.set(replica, incarnations.add(incarnation));
   }
 
-  /** Whether a replica lets another one speak, by its configuration: as the transport does. */
-  #knows(to: number, from: number, told: NodeReport): boolean {
-    const [callee, caller] = [this.processes.get(to), this.processes.get(from)];
-    if (callee === undefined || from > callee.configured) return false;
-    const formed = told.formed !== null || callee.formation.report.formed !== null;
-    return formed || callee.configured === caller?.configured;
+  /** Mirrors the transport's check of a hello against the configuration. */
+  #acceptsHello(to: number, from: number, sent: NodeReport): boolean {
+    const [listener, dialer] = [this.processes.get(to), this.processes.get(from)];
+    if (listener === undefined || from > listener.configured) return false;
+    const is_bootstrapped = sent.initial_members !== null || listener.machine.report.initial_members !== null;
+    return is_bootstrapped || listener.configured === dialer?.configured;
   }
 
-  /** Places with a voter in some group. */
-  #voterPlaces(): number[] {
-    const founders = Math.max(0, ...[...this.formed].map((list) => (JSON.parse(list) as unknown[]).length));
-    return this.places.filter((place) => place <= founders || this.groups.some((group) => group.has(place)));
+  /** The replicas that are voters in at least one group. */
+  #voterReplicas(): number[] {
+    const initial_count = Math.max(0, ...[...this.clusters].map((list) => (JSON.parse(list) as unknown[]).length));
+    return this.replica_numbers.filter(
+      (replica) => replica <= initial_count || this.groups.some((group) => group.has(replica)),
+    );
   }
 
-  /** A majority that votes makes a replica that joins a member in its own place. */
-  #replace(place: number, pick: number): void {
-    const formation = this.processes.get(place)?.formation;
+  /** Makes a joining replica a voter in one group, if a majority is voting. */
+  #replace(replica: number, pick: number): void {
+    const machine = this.processes.get(replica)?.machine;
     const group = this.groups[pick % this.groups.length];
-    if (formation?.joining !== true || 2 * this.voting().length <= this.#voterPlaces().length) return;
-    const { birth } = formation.report;
-    if (group === undefined || group.get(place)?.birth === birth) return;
+    if (machine?.joining !== true || 2 * this.voting().length <= this.#voterReplicas().length) return;
+    const { incarnation } = machine.report;
+    if (group === undefined || group.get(replica)?.incarnation === incarnation) return;
     this.#ids += this.replicas;
-    group.set(place, { birth, id: place + this.#ids });
+    group.set(replica, { incarnation, id: replica + this.#ids });
   }
 
-  #tellNamed(place: number): void {
-    const formation = this.processes.get(place)?.formation;
-    if (formation?.joining !== true) return;
-    const { birth } = formation.report;
+  #updateJoinProgress(replica: number): void {
+    const machine = this.processes.get(replica)?.machine;
+    if (machine?.joining !== true) return;
+    const { incarnation } = machine.report;
     const ids = this.groups.map((group) => {
-      const member = group.get(place);
-      return member?.birth === birth ? member.id : null;
+      const member = group.get(replica);
+      return member?.incarnation === incarnation ? member.id : null;
     });
-    if (ids.every((id) => id !== null)) this.named.add(birth);
-    this.#learn(place);
-    this.#known_voters.set(place, this.#voterPlaces().length);
-    this.#step(place, { type: 'members', voters: this.#voterPlaces().length });
-    this.#step(place, { type: 'named', names: { ids, learner_groups: 0, has_predecessor: true } });
+    if (ids.every((id) => id !== null)) this.admitted.add(incarnation);
+    this.#learn(replica);
+    this.#known_voters.set(replica, this.#voterReplicas().length);
+    this.#step(replica, { type: 'voter_count', voters: this.#voterReplicas().length });
+    this.#step(replica, { type: 'join_progress', progress: { ids, learner_groups: 0, has_predecessor: true } });
   }
 
-  /** It fetches what the others voted for. */
-  #learn(place: number): void {
-    const disk = this.disks.get(place);
+  /** Lets a joining replica catch up with the votes of the others. */
+  #learn(replica: number): void {
+    const disk = this.disks.get(replica);
     const votes = Math.max(...[...this.disks.values()].map((other) => other.votes));
     if (disk === undefined || disk.votes >= votes) return;
-    this.disks.set(place, { ...disk, votes });
-    this.#step(place, { type: 'position', position: votes });
+    this.disks.set(replica, { ...disk, votes });
+    this.#step(replica, { type: 'progress', durable_progress: votes });
   }
 
-  #tell(place: number): void {
-    const process = this.processes.get(place);
-    if (process === undefined || !process.introduced) return;
-    const report = this.#reportOf(place, process);
-    for (const to of this.places) if (to !== place) this.packets.push({ type: 'status', from: place, to, report });
+  #broadcastStatus(replica: number): void {
+    const process = this.processes.get(replica);
+    if (process === undefined || !process.may_connect) return;
+    const report = this.#reportOf(replica, process);
+    for (const to of this.replica_numbers)
+      if (to !== replica) this.packets.push({ type: 'status', from: replica, to, report });
   }
 
-  #step(place: number, input: Parameters<Formation['step']>[0]): void {
-    const process = this.processes.get(place);
+  #step(replica: number, input: Parameters<BootstrapMachine['step']>[0]): void {
+    const process = this.processes.get(replica);
     if (process === undefined) return;
-    for (const output of process.formation.step(input)) this.#perform(place, process, output);
+    for (const output of process.machine.step(input)) this.#perform(replica, process, output);
   }
 
-  #perform(place: number, process: Process, output: FormationOutput): void {
+  #perform(replica: number, process: Process, output: BootstrapOutput): void {
     switch (output.type) {
       case 'write':
         process.writes.push(output);
         break;
-      case 'answer': {
-        const asked = this.#callers.get(output.caller);
-        if (asked === undefined) throw new Error('an answer to nobody');
-        this.#callers.delete(output.caller);
-        const report = this.#reportOf(place, process);
-        const { verdict } = output;
-        this.packets.push({ type: 'answer', from: place, to: asked.from, verdict, told: asked.told, report });
-        if (verdict.type === 'welcome') this.#checkRemembered(place, asked.from, asked.told);
+      case 'reply': {
+        const hello = this.#pending_hellos.get(output.hello_id);
+        if (hello === undefined) throw new Error('a reply without a hello');
+        this.#pending_hellos.delete(output.hello_id);
+        const report = this.#reportOf(replica, process);
+        const { decision } = output;
+        this.packets.push({ type: 'reply', from: replica, to: hello.from, decision, sent: hello.sent, report });
+        if (decision.type === 'accepted') this.#checkRemembered(replica, hello.from, hello.sent);
         break;
       }
-      case 'introduce':
-        process.introduced = true;
-        for (const to of this.places) this.greet(place, to);
+      case 'connect':
+        process.may_connect = true;
+        for (const to of this.replica_numbers) this.sendHello(replica, to);
         break;
-      case 'tell':
-        this.#tell(place);
+      case 'report_changed':
+        this.#broadcastStatus(replica);
         break;
       case 'may_vote':
-        this.#checkVoter(place);
+        this.#checkVoter(replica);
         break;
       default:
         break;
     }
   }
 
-  /** What a replica says of itself is on its disk. */
-  #reportOf(place: number, { formation }: Process): NodeReport {
-    const { report } = formation;
-    const own = this.disks.get(place)?.own;
-    const said = [report.birth, report.start, report.agreed, report.formed, report.member];
-    const held = [own?.birth, own?.start, own?.agreed, own?.formed, own?.member];
-    if (!isDeepStrictEqual(said, held)) this.violations.push(`replica ${place} says what it may forget`);
+  /** Returns a replica's report, and checks that the report matches its disk. */
+  #reportOf(replica: number, { machine }: Process): NodeReport {
+    const { report } = machine;
+    const own = this.disks.get(replica)?.own;
+    const reported = [
+      report.incarnation,
+      report.boot_count,
+      report.agreed_members,
+      report.initial_members,
+      report.member_id,
+    ];
+    const held = [own?.incarnation, own?.boot_count, own?.agreed_members, own?.initial_members, own?.member_id];
+    if (!isDeepStrictEqual(reported, held))
+      this.violations.push(`replica ${replica} reported state that is not durable`);
     return report;
   }
 
-  /** Who is let in is remembered on the disk by then. */
-  #checkRemembered(place: number, from: number, told: NodeReport): void {
-    const known = this.disks.get(place)?.peers.find(({ birth }) => birth === told.birth);
-    const fine = known !== undefined && known.place === from && known.start >= told.start;
-    if (!fine || (known.start === told.start && known.position < told.position)) {
-      this.violations.push(`replica ${place} let in replica ${from} before it remembered it`);
+  /** Checks that a replica has durably recorded a hello by the time it accepts it. */
+  #checkRemembered(replica: number, from: number, sent: NodeReport): void {
+    const known = this.disks.get(replica)?.peers.find(({ incarnation }) => incarnation === sent.incarnation);
+    const is_recorded = known !== undefined && known.replica === from && known.boot_count >= sent.boot_count;
+    if (!is_recorded || (known.boot_count === sent.boot_count && known.durable_progress < sent.durable_progress)) {
+      this.violations.push(`replica ${replica} accepted the hello of replica ${from} before recording it`);
     }
   }
 }

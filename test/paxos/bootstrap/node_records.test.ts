@@ -1,30 +1,31 @@
 import test from 'ava';
 import {
-  holdsGroups,
+  encodeNodeRecords,
+  hasGroupRecords,
   initialMemberCount,
   NODE_GROUP,
-  nodeRecordsOf,
   readNodeRecords,
 } from '../../../src/ts/paxos/bootstrap/node_records.js';
-import type { KnownPeer } from '../../../src/ts/paxos/bootstrap/peer_memory.js';
-import type { OwnRecord } from '../../../src/ts/paxos/bootstrap/types.js';
+import type { KnownPeer, OwnRecord } from '../../../src/ts/paxos/bootstrap/types.js';
 import type { CorruptRecord, LogEngine } from '../../../src/ts/wal/engine.js';
 import { fakeLog } from '../storage/fake_log.js';
 import { reportOf } from '../transport/sockets.js';
 
-const [a, b, c] = [1, 2, 3].map((seed) => reportOf(seed).birth);
+const [a, b, c] = [1, 2, 3].map((seed) => reportOf(seed).incarnation);
 const own: OwnRecord = {
-  birth: a ?? '',
-  start: 4,
+  incarnation: a ?? '',
+  boot_count: 4,
   origin: 'empty',
-  agreed: [a ?? null, b ?? null, c ?? null],
-  formed: [a ?? null, null, null],
-  member: 1,
-  ids: null,
+  agreed_members: [a ?? null, b ?? null, c ?? null],
+  initial_members: [a ?? null, null, null],
+  member_id: 1,
+  member_ids: null,
 };
-const peers: KnownPeer[] = [{ place: 2, birth: b ?? '', start: 1, run: c ?? '', position: 2 ** 40, member: 2 }];
+const peers: KnownPeer[] = [
+  { replica: 2, incarnation: b ?? '', boot_count: 1, boot_id: c ?? '', durable_progress: 2 ** 40, member_id: 2 },
+];
 
-/** State records as a log gives them back. */
+/** Returns a log whose node records have the given bodies, indexed by slot. */
 function logOf(
   bodies: readonly (string | Uint8Array)[],
   corrupt: readonly CorruptRecord[] = [],
@@ -39,12 +40,12 @@ function logOf(
 }
 
 function written(): Buffer[] {
-  return nodeRecordsOf(own, peers).map(({ body }) => Buffer.concat(body));
+  return encodeNodeRecords(own, peers).map(({ body }) => Buffer.concat(body));
 }
 
-test('what a replica keeps of itself and of the others comes back', (t) => {
+test('round-trips both node records', (t) => {
   t.deepEqual(
-    nodeRecordsOf(own, peers).map(({ kind, group, instance }) => [kind, group, instance]),
+    encodeNodeRecords(own, peers).map(({ kind, group, instance }) => [kind, group, instance]),
     [
       [2, 0xffff_fffe, 0],
       [2, 0xffff_fffe, 1],
@@ -54,13 +55,31 @@ test('what a replica keeps of itself and of the others comes back', (t) => {
   t.deepEqual(readNodeRecords(logOf([])), { own: null, peers: [] });
 });
 
-test('a member in place of another comes back with its ids', (t) => {
-  const enrolled = { ...own, member: 17, ids: [17, 33] };
-  const bodies = nodeRecordsOf(enrolled, []).map(({ body }) => Buffer.concat(body));
-  t.deepEqual(readNodeRecords(logOf(bodies)), { own: enrolled, peers: [] });
+test('round-trips the member ids of a replica that joined', (t) => {
+  const joined = { ...own, member_id: 17, member_ids: [17, 33] };
+  const bodies = encodeNodeRecords(joined, []).map(({ body }) => Buffer.concat(body));
+  t.deepEqual(readNodeRecords(logOf(bodies)), { own: joined, peers: [] });
 });
 
-/** As software wrote it that knew no members but the founders. */
+/** The exact bodies of `own` and `peers` on disk. */
+const OWN_JSON =
+  '{"version":2,"birth":"0000000000000001","start":4,"origin":"empty",' +
+  '"agreed":["0000000000000001","0000000000000002","0000000000000003"],' +
+  '"formed":["0000000000000001",null,null],"member":1,"ids":null}';
+const PEERS_JSON =
+  '{"version":2,"peers":[{"place":2,"birth":"0000000000000002","start":1,"run":"0000000000000003",' +
+  '"position":1099511627776,"member":2}]}';
+
+test('writes the keys of release 0.1.0 in their order, and drops unknown keys when it reads', (t) => {
+  t.deepEqual(written().map(String), [OWN_JSON, PEERS_JSON]);
+  const extended = [OWN_JSON, PEERS_JSON].map((json) => json.replace('"birth"', '"unknown":1,"boot_count":9,"birth"'));
+  const read = readNodeRecords(logOf(extended));
+  t.deepEqual(read, { own, peers });
+  const rewritten = encodeNodeRecords(read.own ?? own, read.peers).map(({ body }) => Buffer.concat(body).toString());
+  t.deepEqual(rewritten, [OWN_JSON, PEERS_JSON]);
+});
+
+/** Version 1 records, which have no member ids. */
 const VERSION_1 = [
   '{"version":1,"birth":"000000000000000a","start":4,"origin":"empty","agreed":["000000000000000a",null,null],' +
     '"formed":["000000000000000a",null,null],"member":1}',
@@ -69,13 +88,20 @@ const VERSION_1 = [
     '{"place":3,"birth":"000000000000000d","start":2,"run":"000000000000000e","position":0,"votes":false}]}',
 ];
 
-test('records of version 1 are read', (t) => {
-  const founders = ['000000000000000a', null, null];
+test('reads version 1 records', (t) => {
+  const members = ['000000000000000a', null, null];
   const read = readNodeRecords(logOf(VERSION_1));
-  const about = { birth: '000000000000000a', start: 4, origin: 'empty', agreed: founders, formed: founders };
-  t.deepEqual(read.own, { ...about, origin: 'empty', member: 1, ids: null });
+  t.deepEqual(read.own, {
+    incarnation: '000000000000000a',
+    boot_count: 4,
+    origin: 'empty',
+    agreed_members: members,
+    initial_members: members,
+    member_id: 1,
+    member_ids: null,
+  });
   t.deepEqual(
-    read.peers.map(({ place, member }) => [place, member]),
+    read.peers.map(({ replica, member_id }) => [replica, member_id]),
     [
       [2, 2],
       [3, null],
@@ -83,12 +109,12 @@ test('records of version 1 are read', (t) => {
   );
 });
 
-test('a store that has formed may have other replicas than founded it', (t) => {
+test('counts the initial members from the record, or from the configuration before bootstrap', (t) => {
   t.is(initialMemberCount(logOf(written()), 5), 3);
   t.is(initialMemberCount(logOf([]), 5), 5);
 });
 
-test('records that cannot be understood are refused', (t) => {
+test('rejects malformed records as corrupt', (t) => {
   for (const body of ['', 'null', '{"version":0}', '{"version":2}', '{"version":1}', '{']) {
     t.throws(() => readNodeRecords(logOf([body])), { code: 'LOG_CORRUPT' }, body);
     t.throws(() => readNodeRecords(logOf([written()[0] ?? '', body])), { code: 'LOG_CORRUPT' }, body);
@@ -102,22 +128,22 @@ test('records that cannot be understood are refused', (t) => {
     { ids: 7 },
     { ids: undefined },
   ]) {
-    const body = JSON.stringify({ version: 2, ...own, ...wrong });
+    const body = JSON.stringify({ ...JSON.parse(OWN_JSON), ...wrong });
     t.throws(() => readNodeRecords(logOf([body])), { code: 'LOG_CORRUPT' }, body);
   }
   for (const wrong of [{ place: 17 }, { run: '' }, { position: 0.5 }, { votes: 1, member: undefined }]) {
-    const body = JSON.stringify({ version: 2, peers: [{ ...peers[0], ...wrong }] });
+    const body = JSON.stringify({ version: 2, peers: [{ ...JSON.parse(PEERS_JSON).peers[0], ...wrong }] });
     t.throws(() => readNodeRecords(logOf([written()[0] ?? '', body])), { code: 'LOG_CORRUPT' }, body);
   }
 });
 
-test('records of newer software are no damage', (t) => {
+test('rejects records of a newer version with LOG_FORMAT', (t) => {
   for (const bodies of [['{"version":3}'], [written()[0] ?? '', '{"version":3}']]) {
-    t.throws(() => readNodeRecords(logOf(bodies)), { code: 'LOG_FORMAT', message: /newer software/ });
+    t.throws(() => readNodeRecords(logOf(bodies)), { code: 'LOG_FORMAT', message: /start a newer release/ });
   }
 });
 
-test('a record in place of a damaged one is not gone by', (t) => {
+test('refuses to fall back to the record before a damaged one', (t) => {
   const damaged = (group: number): CorruptRecord => ({ segment: 1, offset: 64, group, instance: 1 });
   t.throws(() => readNodeRecords(logOf(written(), [damaged(NODE_GROUP)])), {
     code: 'LOG_CORRUPT',
@@ -126,8 +152,8 @@ test('a record in place of a damaged one is not gone by', (t) => {
   t.deepEqual(readNodeRecords(logOf(written(), [damaged(0)])), { own, peers });
 });
 
-test('a log with node records alone holds nothing of a Paxos group', (t) => {
-  t.false(holdsGroups({ groups: () => [] }));
-  t.false(holdsGroups({ groups: () => [NODE_GROUP] }));
-  t.true(holdsGroups({ groups: () => [0, NODE_GROUP] }));
+test('does not count node records as records of a Paxos group', (t) => {
+  t.false(hasGroupRecords({ groups: () => [] }));
+  t.false(hasGroupRecords({ groups: () => [NODE_GROUP] }));
+  t.true(hasGroupRecords({ groups: () => [0, NODE_GROUP] }));
 });

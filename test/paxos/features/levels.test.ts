@@ -72,7 +72,7 @@ test('a new cluster reaches its initial level although it was stopped right afte
   const three = await cluster(t);
   three.level_max = 1;
   await three.start(...all);
-  await until('a replica has bootstrapped', () => three.infos.some((line) => line.includes('is founder')));
+  await until('a replica has bootstrapped', () => three.infos.some((line) => line.includes('is an initial member')));
   await three.stop(...all);
   await three.start(...all);
   await until('every group has a level', () => levelsOf(three).every((level) => level === 1));
@@ -145,7 +145,7 @@ test('the level survives in checkpoints, reaches a replacement, and shuts out an
 
   three.level_max = 0;
   await three.start(3);
-  const refusal = /refused this one: the cluster is at feature level 1, but replica 3 supports only level 0/;
+  const refusal = /peer refused this replica .*the cluster is at feature level 1, but replica 3 supports only level 0/;
   await until('the older replica is refused', () => three.warnings.some((line) => refusal.test(line)));
   await three.propose('undisturbed');
   t.deepEqual(three.at(3).recorder.applied, []);

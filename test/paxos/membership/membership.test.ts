@@ -1,4 +1,4 @@
-/** A store that grows and shrinks, over real sockets and files. One test at a time: they wait for many syncs. */
+/** Resizes a store over real sockets and files. The tests are serial because they wait for many fsyncs. */
 import { rmSync } from 'node:fs';
 import test from 'ava';
 import type { TargetRole } from '../../../src/ts/paxos/membership/reconfigure.js';
@@ -7,44 +7,50 @@ import { type Cluster, cluster, votes } from '../node_cluster.js';
 
 const GROUPS = 4;
 
-/** Asks each replica that runs once: whether all groups are as wanted, and what keeps them from it. */
-async function ask(store: Cluster, place: number, wanted: TargetRole): Promise<{ done: boolean; why: string }> {
+/** Sends one request to each running replica. Returns whether all groups are done, and the reasons of the others. */
+async function requestRole(
+  store: Cluster,
+  replica: number,
+  target: TargetRole,
+): Promise<{ done: boolean; reason: string }> {
   const done = new Set<number>();
-  const why = new Set<string>();
+  const reason = new Set<string>();
   for (const { node } of store.running.values()) {
-    for (const [group, outcome] of await node.membership.reconfigure(place, wanted)) {
+    for (const [group, outcome] of await node.membership.reconfigure(replica, target)) {
       if (outcome.type === 'done') done.add(group);
-      if (outcome.type === 'waits' || outcome.type === 'refused') why.add(outcome.why);
+      if (outcome.type === 'waits' || outcome.type === 'refused') reason.add(outcome.reason);
     }
   }
-  return { done: done.size === store.groups, why: [...why].join('; ') };
+  return { done: done.size === store.groups, reason: [...reason].join('; ') };
 }
 
-/** Asks until all groups are as wanted. */
-async function bring(store: Cluster, place: number, wanted: TargetRole): Promise<void> {
-  await until('the change is done', async () => (await ask(store, place, wanted)).done);
+/** Repeats the request until all groups are done. */
+async function setRole(store: Cluster, replica: number, target: TargetRole): Promise<void> {
+  await until('the change is done', async () => (await requestRole(store, replica, target)).done);
 }
 
-/** Asks until it hears such an obstacle. */
-async function obstacle(store: Cluster, place: number, wanted: TargetRole, expected: RegExp): Promise<void> {
-  await until('the reason is the expected one', async () => expected.test((await ask(store, place, wanted)).why));
+/** Repeats the request until it is blocked for the expected reason. */
+async function expectBlocked(store: Cluster, replica: number, target: TargetRole, expected: RegExp): Promise<void> {
+  await until('the reason is the expected one', async () =>
+    expected.test((await requestRole(store, replica, target)).reason),
+  );
 }
 
-/** Waits until whoever leads knows that a replica does not answer. */
-async function missed(store: Cluster, place: number): Promise<void> {
+/** Waits until the leader of each group considers a replica unreachable. */
+async function untilUnreachable(store: Cluster, replica: number): Promise<void> {
   for (const group of Array(store.groups).keys()) {
-    await until('it counts as gone', () => {
+    await until('the leader considers the replica unreachable', () => {
       const successors = [...store.running.values()].flatMap(({ node }) => node.leader_transfers.successors(group));
-      return successors.some((successor) => successor.replica === place && !successor.is_eligible);
+      return successors.some((successor) => successor.replica === replica && !successor.is_eligible);
     });
   }
 }
 
-/** Places by group that have a member, those of voters before those of learners. */
+/** Each group's members as replica numbers in the form "voters/learners", such as "123/5". */
 function membersAt(store: Cluster, replica: number): string[] {
   return store.at(replica).node.membership.newest.map(({ members }) => {
     const of = (role: string): string[] =>
-      members.flatMap(({ id, role: its }) => (its === role ? [String(((id - 1) % 16) + 1)] : [])).sort();
+      members.flatMap(({ id, role: actual }) => (actual === role ? [String(((id - 1) % 16) + 1)] : [])).sort();
     return `${of('voter').join('')}/${of('learner').join('')}`;
   });
 }
@@ -55,8 +61,8 @@ async function allHave(store: Cluster, members: string, replicas = [...store.run
   }
 }
 
-/** Starts the replicas anew, one after the other, with this many in their configuration. */
-async function reconfigure(store: Cluster, configured: number, ...replicas: number[]): Promise<void> {
+/** Restarts the replicas one at a time, each with `configured` replicas in its configuration. */
+async function rollingRestart(store: Cluster, configured: number, ...replicas: number[]): Promise<void> {
   store.configured = configured;
   for (const replica of replicas) {
     await store.stop(replica);
@@ -72,28 +78,28 @@ async function threeOfFive(t: Parameters<typeof cluster>[0]): Promise<Cluster> {
   store.configured = 3;
   await store.start(1, 2, 3);
   await store.propose('first');
-  await reconfigure(store, 5, 1, 2, 3);
+  await rollingRestart(store, 5, 1, 2, 3);
   return store;
 }
 
-test.serial('a store grows from three to five and shrinks again, and nobody votes unasked', async (t) => {
+test.serial('a store grows from three to five replicas and shrinks again, only on request', async (t) => {
   const store = await threeOfFive(t);
   await store.start(4, 5);
-  await until('it has no vote', () => store.at(4).node.not_ready_reason.includes('has no vote'));
+  await until('the replica has no vote', () => store.at(4).node.not_ready_reason.includes('has no vote'));
   await until('two are joining', () => store.at(1).node.membership.joining_replicas.length === 2);
   t.regex(
     store.at(1).node.membership.config_drift,
-    /replica 4 is in the configuration, and no member of any group; replica 5/,
+    /replica 4 is in the configuration, but is not a member of any Paxos group; replica 5/,
   );
   await store.propose('unasked');
   t.deepEqual(new Set(membersAt(store, 1)), new Set(['123/']));
 
-  await bring(store, 5, 'learner');
+  await setRole(store, 5, 'learner');
   await allHave(store, '123/5', [1, 2, 3, 5]);
   t.false(store.at(5).node.votes);
-  for (const place of [4, 5]) {
-    await bring(store, place, 'voter');
-    await votes(store, place);
+  for (const replica of [4, 5]) {
+    await setRole(store, replica, 'voter');
+    await votes(store, replica);
   }
   await allHave(store, '12345/');
   t.is(store.at(4).node.membership.config_drift, '');
@@ -104,28 +110,28 @@ test.serial('a store grows from three to five and shrinks again, and nobody vote
   await votes(store, 1);
   await votes(store, 2);
 
-  for (const place of [5, 4]) {
-    await bring(store, place, 'none');
-    await until('it has no vote', () => !store.at(place).node.votes);
+  for (const replica of [5, 4]) {
+    await setRole(store, replica, 'none');
+    await until('the replica has no vote', () => !store.at(replica).node.votes);
   }
   await store.stop(4, 5);
-  await reconfigure(store, 3, 1, 2, 3);
+  await rollingRestart(store, 3, 1, 2, 3);
   await allHave(store, '123/');
   t.is(store.at(1).node.membership.config_drift, '');
   await store.stop(1);
   await store.propose('two of three');
   const applied = store.at(2).recorder.applied;
-  await until('all is applied', () => store.at(3).recorder.applied.length === applied.length);
+  await until('all values are applied', () => store.at(3).recorder.applied.length === applied.length);
   t.deepEqual(store.at(3).recorder.applied, applied);
   t.is(applied.at(-1), 'two of three');
 });
 
-test.serial('disks are lost after a store has grown, and before: who joins knows who founded it', async (t) => {
+test.serial('each replica of a grown store can lose its disk and rejoin', async (t) => {
   const store = await threeOfFive(t);
-  for (const place of [4, 5]) {
-    await store.start(place);
-    await bring(store, place, 'voter');
-    await votes(store, place);
+  for (const replica of [4, 5]) {
+    await store.start(replica);
+    await setRole(store, replica, 'voter');
+    await votes(store, replica);
   }
   for (const lost of [1, 4, 2, 3, 5]) {
     await store.stop(lost);
@@ -142,66 +148,66 @@ test.serial('disks are lost after a store has grown, and before: who joins knows
   t.deepEqual(store.at(5).recorder.applied, store.at(1).recorder.applied);
 });
 
-test.serial('no change that could leave a group without a majority is begun', async (t) => {
+test.serial('does not start a change that could leave a group without a majority', async (t) => {
   const store = await threeOfFive(t);
   await store.start(4);
-  await bring(store, 4, 'learner');
+  await setRole(store, 4, 'learner');
   await store.stop(3);
-  await missed(store, 3);
-  await obstacle(store, 4, 'voter', /only 2 of 3 voters answer/);
-  await obstacle(store, 2, 'none', /of 3 voters answer/);
+  await untilUnreachable(store, 3);
+  await expectBlocked(store, 4, 'voter', /only 2 of 3 voters are reachable/);
+  await expectBlocked(store, 2, 'none', /of 3 voters are reachable/);
   await store.propose('still served');
   await store.start(3);
   await votes(store, 3);
-  await bring(store, 4, 'voter');
-  await obstacle(store, 4, 'learner', /replica 4 votes: remove it/);
-  // One that is down may go.
+  await setRole(store, 4, 'voter');
+  await expectBlocked(store, 4, 'learner', /replica 4 is a voter: remove it/);
+  // An unreachable voter can be removed.
   await store.stop(2);
-  await bring(store, 2, 'none');
+  await setRole(store, 2, 'none');
   await allHave(store, '134/');
   await store.propose('without it');
   await store.start(2);
-  await until('it has no vote', () => !store.at(2).node.votes);
-  await bring(store, 2, 'voter');
+  await until('the replica has no vote', () => !store.at(2).node.votes);
+  await setRole(store, 2, 'voter');
   await votes(store, 2);
   await allHave(store, '1234/');
   const { applied } = store.at(1).recorder;
-  await until('all is applied', () => store.at(2).recorder.applied.length === applied.length);
+  await until('all values are applied', () => store.at(2).recorder.applied.length === applied.length);
   t.deepEqual(store.at(2).recorder.applied, applied);
 });
 
-test.serial('a member that the configuration loses leads no more, votes on, and is reported', async (t) => {
-  const store = await cluster(t);
-  await store.start(1, 2, 3);
-  await store.propose('first');
-  const lost = await store.master();
-  const rest = store.replicas.filter(({ id }) => id !== lost);
-  for (const { node } of store.running.values()) node.membership.configure(rest);
-  const others = rest.map(({ id }) => id);
-  const leads = (replica: number): boolean => store.at(replica).node.mastership(0).role === 'master';
-  await until('another one leads', () => others.some(leads));
-  t.regex(
-    store.at(lost).node.membership.config_drift,
-    /^this replica is not in the configuration, so it does not lead/,
-  );
-  const [one = 0, other = 0] = others;
-  t.is(
-    store.at(one).node.membership.config_drift,
-    `replica ${lost} is a member of groups, and not in the configuration`,
-  );
-  // Its vote still counts: without it these two would be one of three. And whoever is alone with it leads.
-  await store.stop(other);
-  await store.propose('second');
-  t.true(leads(one));
-  await store.start(other);
-  await votes(store, other);
-  for (const { node } of store.running.values()) node.membership.configure(store.replicas);
-  t.is(store.at(lost).node.membership.config_drift, '');
-  await store.stop(one);
-  await store.propose('third');
-});
+test.serial(
+  'a member that is dropped from the configuration stops leading, keeps voting and is reported',
+  async (t) => {
+    const store = await cluster(t);
+    await store.start(1, 2, 3);
+    await store.propose('first');
+    const lost = await store.master();
+    const rest = store.replicas.filter(({ id }) => id !== lost);
+    for (const { node } of store.running.values()) node.membership.configure(rest);
+    const others = rest.map(({ id }) => id);
+    const leads = (replica: number): boolean => store.at(replica).node.mastership(0).role === 'master';
+    await until('another replica leads', () => others.some(leads));
+    t.regex(
+      store.at(lost).node.membership.config_drift,
+      /^this replica is not in the configuration, so it does not lead/,
+    );
+    const [one = 0, other = 0] = others;
+    t.is(store.at(one).node.membership.config_drift, `replica ${lost} is a member, but is not in the configuration`);
+    // The unlisted replica still votes, so it makes a majority with one listed replica, which then leads.
+    await store.stop(other);
+    await store.propose('second');
+    t.true(leads(one));
+    await store.start(other);
+    await votes(store, other);
+    for (const { node } of store.running.values()) node.membership.configure(store.replicas);
+    t.is(store.at(lost).node.membership.config_drift, '');
+    await store.stop(one);
+    await store.propose('third');
+  },
+);
 
-test.serial('a replica that comes back elsewhere is found there by those that are told where', async (t) => {
+test.serial('peers connect to a replica at its new configured address', async (t) => {
   const store = await cluster(t, 4);
   store.configured = 3;
   await store.start(1, 2, 3);
@@ -221,10 +227,10 @@ test.serial('a replica that comes back elsewhere is found there by those that ar
   t.deepEqual(store.at(3).recorder.applied, ['first', 'second']);
 });
 
-test.serial('a voter may die as soon as another one was added: that one learns it without a leader', async (t) => {
+test.serial('a new voter learns of its promotion although the leader stops right afterwards', async (t) => {
   const store = await threeOfFive(t);
   await store.start(4);
-  await bring(store, 4, 'voter');
+  await setRole(store, 4, 'voter');
   const leader = await store.master();
   await store.stop(leader);
   await store.propose('with the new one');

@@ -81,7 +81,7 @@ const groupMessage: fc.Arbitrary<GroupMessage> = fc.record({
   message,
 });
 
-/** Decoded messages hold views of their frame: compared as plain arrays of bytes. */
+/** Converts byte arrays to plain arrays, because decoded values are views into their frame. */
 function plain(part: unknown): unknown {
   if (part instanceof Uint8Array) return [...part];
   if (Array.isArray(part)) return part.map(plain);
@@ -93,7 +93,7 @@ function frameOf(messages: readonly GroupMessage[]): Buffer {
   return Buffer.concat(messages.flatMap((one) => encodeMessage(one)));
 }
 
-test('all messages come back as they were', (t) => {
+test('round-trips every message type', (t) => {
   fc.assert(
     fc.property(fc.array(groupMessage, { maxLength: 8 }), (messages) => {
       t.deepEqual(plain([...decodeMessages(frameOf(messages))]), plain(messages));
@@ -101,7 +101,7 @@ test('all messages come back as they were', (t) => {
   );
 });
 
-test('numbers of many messages, and of one with very many, share buffers and stay apart', (t) => {
+test('encodes messages correctly across the boundaries of the shared buffers', (t) => {
   const instances = Array.from({ length: 5_000 }, (_, index) => index + 1);
   const accepted: GroupMessage = {
     group: 1,
@@ -115,7 +115,7 @@ test('numbers of many messages, and of one with very many, share buffers and sta
   t.deepEqual([...decodeMessages(Buffer.concat(parts.flat()))], messages);
 });
 
-test('a frame that was cut is refused, wherever it was cut', (t) => {
+test('rejects a message that is truncated at any position', (t) => {
   fc.assert(
     fc.property(groupMessage, fc.nat(), (one, where) => {
       const frame = frameOf([one]);
@@ -126,7 +126,7 @@ test('a frame that was cut is refused, wherever it was cut', (t) => {
   );
 });
 
-test('bytes that are no messages are refused, never taken for something else than an error', (t) => {
+test('decodes random bytes to messages or fails with PROTOBUF_PARSE', (t) => {
   fc.assert(
     fc.property(fc.uint8Array({ minLength: 1, maxLength: 100 }), (bytes) => {
       try {

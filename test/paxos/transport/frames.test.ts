@@ -6,7 +6,7 @@ function framed(...parts: Uint8Array[]): Buffer {
   return Buffer.concat([frameHead(parts), ...parts]);
 }
 
-test('frames survive any splitting into chunks', (t) => {
+test('reassembles frames from chunks of any size', (t) => {
   const payloads = fc.array(fc.uint8Array({ maxLength: 300 }), { minLength: 1, maxLength: 6 });
   fc.assert(
     fc.property(payloads, fc.array(fc.integer({ min: 1, max: 100 }), { minLength: 1 }), (sent, sizes) => {
@@ -26,7 +26,7 @@ test('frames survive any splitting into chunks', (t) => {
   );
 });
 
-test('a payload may be given in parts', (t) => {
+test('frames a payload that consists of several parts', (t) => {
   const bytes = framed(Buffer.from('ab'), Buffer.from(''), Buffer.from('cde'));
   t.deepEqual(
     [...new FrameReader().push(bytes)].map((payload) => payload.toString()),
@@ -34,7 +34,7 @@ test('a payload may be given in parts', (t) => {
   );
 });
 
-test('a flipped bit anywhere in the payload is noticed', (t) => {
+test('detects a flipped bit anywhere in the payload', (t) => {
   const bytes = framed(Buffer.from('payload'));
   for (let at = 8; at < bytes.length; at += 1) {
     const damaged = Buffer.from(bytes);
@@ -43,7 +43,7 @@ test('a flipped bit anywhere in the payload is noticed', (t) => {
   }
 });
 
-test('a length beyond the limit is refused before anything is collected', (t) => {
+test('rejects an excessive length before the payload arrives', (t) => {
   const head = Buffer.alloc(8);
   head.writeUInt32LE(FRAME_BYTES_MAX + 1);
   t.throws(() => [...new FrameReader().push(head)], { message: /exceeds the limit/ });

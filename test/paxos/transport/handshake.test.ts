@@ -1,8 +1,16 @@
 import test from 'ava';
-import { encodeHello, HelloReader } from '../../../src/ts/paxos/transport/handshake.js';
+import { encodeHello, encodeHelloReply, encodeStatus, HelloReader } from '../../../src/ts/paxos/transport/handshake.js';
 import { reportOf } from './sockets.js';
 
 const hello = { cluster: 'test/store/1', from: 2, to: 1, groups: 3, replicas: 3, report: reportOf(2) };
+
+/** The exact JSON of `hello` and of its report on the wire. */
+const REPORT_FIELDS =
+  '"birth":"0000000000000002","start":1,"run":"0000000000000002","position":0,' +
+  '"agreed":null,"formed":null,"member":null';
+const HELLO_JSON =
+  '{"version":4,"cluster":"test/store/1","from":2,"to":1,"groups":3,"replicas":3,' +
+  `${REPORT_FIELDS},"credentials":""}`;
 
 function reasonOf(bytes: Buffer): string | null {
   const result = new HelloReader().push(bytes);
@@ -15,33 +23,41 @@ function withBody(body: string): Buffer {
   return Buffer.concat([encodeHello(hello).subarray(0, 8), length, Buffer.from(body)]);
 }
 
-test('an introduction comes through byte by byte, and what follows it is kept', (t) => {
+test('parses a hello byte by byte, and keeps the bytes after it', (t) => {
   const bytes = Buffer.concat([encodeHello(hello), Buffer.from('frames')]);
   const reader = new HelloReader();
-  const introduction = bytes.length - 'frames'.length;
-  for (let at = 0; at < introduction - 1; at += 1) t.is(reader.push(bytes.subarray(at, at + 1)), null);
-  const result = reader.push(bytes.subarray(introduction - 1));
+  const hello_bytes = bytes.length - 'frames'.length;
+  for (let at = 0; at < hello_bytes - 1; at += 1) t.is(reader.push(bytes.subarray(at, at + 1)), null);
+  const result = reader.push(bytes.subarray(hello_bytes - 1));
   t.deepEqual(result?.hello, hello);
   t.is(result?.rest.toString(), 'frames');
 });
 
-test('strangers are refused by their first bytes', (t) => {
+test('writes the keys of release 0.1.0 in their order, and ignores unknown keys', (t) => {
+  t.deepEqual(encodeHello(hello), withBody(HELLO_JSON));
+  t.is(encodeHelloReply({ type: 'accepted', report: hello.report }).toString('utf8', 9), `{${REPORT_FIELDS}}`);
+  t.is(Buffer.concat(encodeStatus(hello.report)).toString('utf8', 8), `{${REPORT_FIELDS}}`);
+  const extended = HELLO_JSON.replace('"birth"', '"unknown":1,"boot_count":9,"birth"');
+  t.deepEqual(new HelloReader().push(withBody(extended))?.hello, hello);
+});
+
+test('rejects another protocol by its first bytes', (t) => {
   t.is(reasonOf(Buffer.from('GET / HTTP/1.1\r\n')), 'not a PhxQueue replica');
   t.is(reasonOf(Buffer.from('Q')), 'not a PhxQueue replica');
 });
 
-test('malformed introductions are refused with a reason', (t) => {
+test('rejects a malformed hello with a reason', (t) => {
   const huge = Buffer.from(encodeHello(hello));
   huge.writeUInt32LE(1_000_000, 8);
   t.regex(reasonOf(huge) ?? '', /1000000 bytes/);
   t.regex(reasonOf(withBody('{"version":')) ?? '', /malformed/);
   t.regex(reasonOf(withBody('{"version":4}')) ?? '', /malformed/);
-  const fields = { version: 4, ...hello, report: undefined, ...hello.report };
+  const fields = JSON.parse(HELLO_JSON);
   t.is(reasonOf(withBody(JSON.stringify(fields))), null);
   for (const wrong of [
     { cluster: 1 },
     { replicas: '3' },
-    { birth: 'no birth' },
+    { birth: 'not hexadecimal' },
     { birth: undefined },
     { start: 0 },
     { run: 7 },

@@ -7,10 +7,10 @@ import { freePorts } from '../../../harness/free_ports.js';
 import { Outgoing } from '../../../src/ts/paxos/transport/outgoing.js';
 import { HOST, reportOf } from './sockets.js';
 
-/** Of the event loop, in which another attempt would have been made. */
+/** Enough event loop turns for a redial to reach the peer. */
 const TURNS = 200;
 
-/** A peer that hangs up after `answer`, which is dialled once, and again only where somebody asks for it: time stands still. */
+/** Dials a peer once, and waits until `answer` has closed the connection. Timers are mocked, so no backoff expires. */
 async function dial(t: ExecutionContext, answer: (socket: Socket) => void) {
   mock.timers.enable({ apis: ['setTimeout'] });
   t.teardown(() => mock.timers.reset());
@@ -23,17 +23,17 @@ async function dial(t: ExecutionContext, answer: (socket: Socket) => void) {
   }).listen(paxos_port, HOST);
   t.teardown(() => server.close());
   await once(server, 'listening');
-  const nothing = (): void => undefined;
+  const ignore = (): void => undefined;
   const outgoing = new Outgoing(
     { id: 2, host: HOST, paxos_port },
     {
       identity: { cluster: 'test', replica: 1, groups: 1 },
       replicas: () => 2,
       report: () => reportOf(1),
-      onWelcome: () => true,
-      onRefused: nothing,
-      onAlive: nothing,
-      onLost: nothing,
+      onAccepted: () => true,
+      onRefused: ignore,
+      onStatusAck: ignore,
+      onLost: ignore,
     },
   );
   t.teardown(() => outgoing.close());
@@ -43,19 +43,19 @@ async function dial(t: ExecutionContext, answer: (socket: Socket) => void) {
   return { peer, outgoing };
 }
 
-test.serial('a peer that did not answer is dialled at once when it calls', async (t) => {
+test.serial('redialNow skips the backoff if the peer did not answer', async (t) => {
   const { peer, outgoing } = await dial(t, (socket) => socket.destroy());
   while (peer.calls < 3) {
-    outgoing.hasten();
+    outgoing.redialNow();
     await turn();
   }
   t.pass();
 });
 
-test.serial('one that answered is not: two that do not want each other would call without a pause', async (t) => {
+test.serial('redialNow keeps the backoff if the peer answered, so that mutual refusals do not spin', async (t) => {
   const { peer, outgoing } = await dial(t, (socket) => socket.resume().end('no'));
   for (let turns = 0; turns < TURNS; turns += 1) {
-    outgoing.hasten();
+    outgoing.redialNow();
     await turn();
   }
   t.is(peer.calls, 1);

@@ -1,24 +1,33 @@
-/** Raw peers for tests over real sockets. */
+/** Fake peers and reports for tests over real sockets. */
 import { once } from 'node:events';
 import { createServer, type Socket } from 'node:net';
 import type { NodeReport } from '../../../src/ts/paxos/bootstrap/node_report.js';
-import { HelloReader, welcomeBytes } from '../../../src/ts/paxos/transport/handshake.js';
+import { encodeHelloReply, HelloReader } from '../../../src/ts/paxos/transport/handshake.js';
 import type { HandshakeHandler } from '../../../src/ts/paxos/transport/transport.js';
 
+/** The address on which the tests listen. */
 export const HOST = '127.0.0.1';
 
-/** What a fresh replica says of itself; `seed` makes its birth. */
-export function reportOf(seed: number, change: Partial<NodeReport> = {}): NodeReport {
-  const birth = seed.toString(16).padStart(16, '0');
-  const fresh = { birth, start: 1, run: birth, position: 0, agreed: null, formed: null, member: null };
-  return { ...fresh, ...change };
+/** Returns the report of a new replica whose incarnation and boot id are derived from `seed`. */
+export function reportOf(seed: number, overrides: Partial<NodeReport> = {}): NodeReport {
+  const id = seed.toString(16).padStart(16, '0');
+  return {
+    incarnation: id,
+    boot_count: 1,
+    boot_id: id,
+    durable_progress: 0,
+    agreed_members: null,
+    initial_members: null,
+    member_id: null,
+    ...overrides,
+  };
 }
 
-/** Lets every caller in. */
-export function openDoor(replica: number): HandshakeHandler {
+/** Returns a handshake handler that accepts every peer. */
+export function acceptAll(replica: number): HandshakeHandler {
   return {
     report: () => reportOf(replica),
-    onHello: (_place, _report, answer) => answer({ type: 'welcome', report: reportOf(replica) }),
+    onHello: (_replica, _report, reply) => reply({ type: 'accepted', report: reportOf(replica) }),
     onHelloAccepted: () => null,
     onStaleFolder: () => undefined,
     onStatus: () => null,
@@ -26,7 +35,7 @@ export function openDoor(replica: number): HandshakeHandler {
   };
 }
 
-/** A peer that lets every caller in and then does nothing; `sockets` are the callers let in so far. */
+/** Starts a peer that accepts every hello and then stops reading. `sockets` holds the accepted connections. */
 export async function silentPeer(port: number): Promise<{ sockets: Socket[]; close(): Promise<void> }> {
   const sockets: Socket[] = [];
   const server = createServer((socket) => {
@@ -36,7 +45,7 @@ export async function silentPeer(port: number): Promise<{ sockets: Socket[]; clo
       if (hello.push(chunk) === null) return;
       socket.off('data', onData);
       socket.pause();
-      socket.write(welcomeBytes(reportOf(9)));
+      socket.write(encodeHelloReply({ type: 'accepted', report: reportOf(9) }));
       sockets.push(socket);
     };
     socket.on('data', onData);

@@ -3,7 +3,7 @@ import { connect, createServer, Socket } from 'node:net';
 import { setTimeout as delay } from 'node:timers/promises';
 import test, { type ExecutionContext } from 'ava';
 import { freePorts } from '../../../harness/free_ports.js';
-import { lineLogger } from '../../../src/ts/common/logger.js';
+import { lineLogger, SILENT_LOGGER } from '../../../src/ts/common/logger.js';
 import { PhxError } from '../../../src/ts/errors.js';
 import type { NodeReport } from '../../../src/ts/paxos/bootstrap/node_report.js';
 import { NO_BALLOT, nextBallot } from '../../../src/ts/paxos/core/ballot.js';
@@ -12,17 +12,17 @@ import { batchValue, commandsOf } from '../../../src/ts/paxos/core/value.js';
 import type { Replica } from '../../../src/ts/paxos/replicated_log.js';
 import { encodeMessage, type GroupMessage } from '../../../src/ts/paxos/transport/codec.js';
 import { FRAME_BYTES_MAX, frameHead } from '../../../src/ts/paxos/transport/frames.js';
-import { ALIVE, encodeHello } from '../../../src/ts/paxos/transport/handshake.js';
-import { type HelloReply, Incoming } from '../../../src/ts/paxos/transport/incoming.js';
+import { encodeHello, type HelloReply, STATUS_ACK } from '../../../src/ts/paxos/transport/handshake.js';
+import { Incoming } from '../../../src/ts/paxos/transport/incoming.js';
 import { SEND_QUEUE_BYTES_MAX } from '../../../src/ts/paxos/transport/outgoing.js';
 import { type HandshakeHandler, Transport } from '../../../src/ts/paxos/transport/transport.js';
 import { until, untilFound } from '../../support/patience.js';
-import { HOST, openDoor, reportOf, silentPeer } from './sockets.js';
+import { acceptAll, HOST, reportOf, silentPeer } from './sockets.js';
 
 const CLUSTER = 'test/store/1';
 const MEGABYTE = 1024 * 1024;
 
-interface End {
+interface Endpoint {
   readonly transport: Transport;
   readonly received: { readonly from: number; readonly received: GroupMessage }[];
   readonly warnings: string[];
@@ -38,7 +38,7 @@ async function start(
   replica: number,
   groups = 4,
   handshake_handler: Partial<HandshakeHandler> = {},
-): Promise<End> {
+): Promise<Endpoint> {
   const received: { from: number; received: GroupMessage }[] = [];
   const warnings: string[] = [];
   const transport = await Transport.start({
@@ -46,21 +46,23 @@ async function start(
     replicas,
     listen_host: HOST,
     logger: lineLogger((level, line) => level === 'warn' && warnings.push(line)),
-    handshake_handler: { ...openDoor(replica), ...handshake_handler },
-    receive: ({ place, birth }, one) => {
-      if (birth !== reportOf(place).birth) throw new Error(`replica ${place} introduced itself as another one`);
-      received.push({ from: place, received: one });
+    handshake_handler: { ...acceptAll(replica), ...handshake_handler },
+    receive: (from, message) => {
+      if (from.incarnation !== reportOf(from.replica).incarnation) {
+        throw new Error(`replica ${from.replica} sent an unexpected incarnation`);
+      }
+      received.push({ from: from.replica, received: message });
     },
   });
   t.teardown(() => transport.close());
   return { transport, received, warnings };
 }
 
-function connected(end: End, peers: number): Promise<void> {
+function connected(end: Endpoint, peers: number): Promise<void> {
   return until('the peers are connected', () => end.transport.stats().connected_peers >= peers);
 }
 
-/** An accept of replica 1 with a command of so many bytes. */
+/** Returns an accept message from replica 1 with one command of size `bytes`. */
 function accept(instance: number, bytes: number): Message {
   const ballot = nextBallot(NO_BALLOT, 1);
   const value = batchValue(ballot, [[new Uint8Array(bytes).fill(instance % 256)]]);
@@ -71,13 +73,13 @@ function prepareOf(replica: number): Message {
   return { type: 'prepare', chosen_through: 0, ballot: nextBallot(NO_BALLOT, replica) };
 }
 
-/** The ids in it are nothing to the connections. */
+/** The member ids are arbitrary, because the transport ignores them. */
 function envelope(group: number, message: Message): GroupMessage {
   return { group, from: 17, to: 3, message };
 }
 
-/** Sends until something arrives: what is sent before both connections are there is dropped, as it may be. */
-async function sendUntilReceived(from: End, to: number, at: End, message: Message): Promise<void> {
+/** Resends until a message arrives, because messages are dropped until their connection is up. */
+async function sendUntilReceived(from: Endpoint, to: number, at: Endpoint, message: Message): Promise<void> {
   const before = at.received.length;
   await until('a message arrives', () => {
     from.transport.send(to, envelope(0, message));
@@ -86,7 +88,7 @@ async function sendUntilReceived(from: End, to: number, at: End, message: Messag
   });
 }
 
-/** A connection to a replica as one of its peers makes it. */
+/** Opens a raw connection to a replica, and sends the hello of peer `from`. */
 function dialAs(t: ExecutionContext, replica: Replica, from: number, replicas = 2): Socket {
   const socket = connect(replica.paxos_port, replica.host);
   t.teardown(() => socket.destroy());
@@ -95,7 +97,7 @@ function dialAs(t: ExecutionContext, replica: Replica, from: number, replicas = 
   return socket;
 }
 
-test('messages arrive whole and, on one connection, in order', async (t) => {
+test('delivers messages intact, and in order within one connection', async (t) => {
   const replicas = await replicasOf(2);
   const one = await start(t, replicas, 1);
   const two = await start(t, replicas, 2);
@@ -119,7 +121,7 @@ test('messages arrive whole and, on one connection, in order', async (t) => {
   t.true(two.transport.stats().received_bytes > 9 * MEGABYTE);
 });
 
-test('large values of one turn do not share a frame, whose memory the receiver would have to take anew', async (t) => {
+test("sends large values in separate frames, to keep the receiver's buffers small", async (t) => {
   const replicas = await replicasOf(2);
   const one = await start(t, replicas, 1);
   const two = await start(t, replicas, 2);
@@ -127,15 +129,15 @@ test('large values of one turn do not share a frame, whose memory the receiver w
   for (const instance of [1, 2, 3]) one.transport.send(2, envelope(0, accept(instance, MEGABYTE / 2)));
   one.transport.flush();
   const frames = await untilFound('all have arrived', () => {
-    const memories = two.received.flatMap(({ received: { message } }) =>
+    const buffers = two.received.flatMap(({ received: { message } }) =>
       message.type === 'accept' && message.instance > 0 ? [message.value.buffer] : [],
     );
-    return memories.length === 3 ? memories : undefined;
+    return buffers.length === 3 ? buffers : undefined;
   });
   t.true(frames.every(({ byteLength }) => byteLength < MEGABYTE));
 });
 
-test('a peer that comes back is dialled again', async (t) => {
+test('redials a peer that restarts', async (t) => {
   const replicas = await replicasOf(2);
   const one = await start(t, replicas, 1);
   const first = await start(t, replicas, 2);
@@ -143,20 +145,20 @@ test('a peer that comes back is dialled again', async (t) => {
   await first.transport.close();
   await until('the peer is gone', () => one.transport.stats().connected_peers === 0);
   one.transport.send(2, envelope(0, prepareOf(1)));
-  t.true(one.transport.stats().dropped_messages > 0, 'nobody is there: dropped, not kept');
+  t.true(one.transport.stats().dropped_messages > 0, 'a message to a disconnected peer is dropped');
   const second = await start(t, replicas, 2);
   await sendUntilReceived(one, 2, second, prepareOf(1));
   t.deepEqual(second.received[0]?.received.message, prepareOf(1));
 });
 
-test('a peer that reads nothing costs bounded memory and does not hold up another', async (t) => {
+test('a peer that never reads costs bounded memory and does not block another peer', async (t) => {
   const replicas = await replicasOf(3);
   const slow = await silentPeer(replicas[2]?.paxos_port ?? 0);
   t.teardown(() => slow.close());
   const one = await start(t, replicas, 1);
   const two = await start(t, replicas, 2);
   await connected(one, 2);
-  await until('it has connected twice', () => slow.sockets.length >= 2);
+  await until('both connections are open', () => slow.sockets.length >= 2);
   await sendUntilReceived(one, 2, two, accept(0, 1));
   const dropped_before = one.transport.stats().dropped_messages;
   const sent_before = one.transport.stats().sent_bytes;
@@ -167,27 +169,27 @@ test('a peer that reads nothing costs bounded memory and does not hold up anothe
   }
   const { dropped_messages, sent_bytes } = one.transport.stats();
   t.true(dropped_messages - dropped_before > 100);
-  t.true(sent_bytes - sent_before <= SEND_QUEUE_BYTES_MAX + 16 * MEGABYTE, 'the socket takes a little on top');
+  t.true(sent_bytes - sent_before <= SEND_QUEUE_BYTES_MAX + 16 * MEGABYTE, 'the kernel buffers some more');
   await sendUntilReceived(one, 2, two, accept(7, 10));
   const last = two.received.at(-1)?.received.message;
   t.is(last?.type === 'accept' ? last.instance : null, 7);
 });
 
-test('a frame beyond the limit or with a wrong checksum ends its connection, and only that', async (t) => {
+test('an oversized, corrupt or malformed frame closes only its own connection', async (t) => {
   const replicas = await replicasOf(2);
   const one = await start(t, replicas, 1);
   const [first] = replicas;
   if (first === undefined) throw new Error('no replicas');
-  const tooLarge = Buffer.alloc(8);
-  tooLarge.writeUInt32LE(FRAME_BYTES_MAX + 1);
+  const too_large = Buffer.alloc(8);
+  too_large.writeUInt32LE(FRAME_BYTES_MAX + 1);
   const parts = encodeMessage(envelope(0, prepareOf(2)));
   const damaged = Buffer.concat([frameHead(parts), ...parts]);
   damaged.writeUInt8(damaged.readUInt8(damaged.length - 1) ^ 1, damaged.length - 1);
-  const noMessage = Buffer.from('no message');
+  const garbage = Buffer.from('no message');
   for (const [bytes, reason] of [
-    [tooLarge, /exceeds the limit/],
+    [too_large, /exceeds the limit/],
     [damaged, /checksum/],
-    [Buffer.concat([frameHead([noMessage]), noMessage]), /replica message/],
+    [Buffer.concat([frameHead([garbage]), garbage]), /malformed peer message/],
   ] as const) {
     const socket = dialAs(t, first, 2);
     socket.write(bytes);
@@ -203,68 +205,66 @@ test('a frame beyond the limit or with a wrong checksum ends its connection, and
   );
 });
 
-test('both sides say why a replica is turned away, and do not repeat it', async (t) => {
+test('both sides log a refusal once', async (t) => {
   const replicas = await replicasOf(2);
   const one = await start(t, replicas, 1, 4);
   const two = await start(t, replicas, 2, 5);
   await until('both have warned twice', () => one.warnings.length >= 2 && two.warnings.length >= 2);
-  t.regex(one.warnings.join('\n'), /refused a replica connection from .*: this cluster has 4 groups, not 5/);
-  t.regex(one.warnings.join('\n'), /replica 2 refused this one: this cluster has 5 groups, not 4/);
-  // Several more attempts, on both connections.
+  t.regex(one.warnings.join('\n'), /refused a peer connection address=.* reason="this cluster has 4 groups, not 5/);
+  t.regex(one.warnings.join('\n'), /peer refused this replica replica=2 reason="this cluster has 5 groups, not 4/);
+  // Allow several more attempts on both connections.
   await delay(500);
   t.is(one.warnings.length, 2);
   t.is(one.transport.stats().connected_peers, 0);
 });
 
-test('a stranger that talks on and on is cut off', async (t) => {
+test('closes a connection that keeps sending without completing the handshake', async (t) => {
   const replicas = await replicasOf(2);
   const one = await start(t, replicas, 1);
   const [first] = replicas;
-  const introduction = encodeHello({ cluster: CLUSTER, from: 2, to: 1, groups: 4, replicas: 2, report: reportOf(2) });
-  // One never comes to the end of its introduction, one was turned away and does not hang up.
-  const talkers = [introduction.subarray(0, introduction.length - 80), Buffer.from('GET / HTTP/1.1\r\n')].map(
-    async (words) => {
-      const socket = connect({ port: first?.paxos_port ?? 0, host: HOST, allowHalfOpen: true });
-      t.teardown(() => socket.destroy());
-      socket.on('error', () => socket.destroy());
-      socket.write(words);
-      const talk = setInterval(() => socket.write(' '), 100);
-      socket.resume();
-      await new Promise((resolve) => socket.on('close', resolve));
-      clearInterval(talk);
-    },
-  );
-  await t.notThrowsAsync(Promise.all(talkers));
+  const hello = encodeHello({ cluster: CLUSTER, from: 2, to: 1, groups: 4, replicas: 2, report: reportOf(2) });
+  // The first client never finishes its hello. The second is refused, but keeps its connection open.
+  const clients = [hello.subarray(0, hello.length - 80), Buffer.from('GET / HTTP/1.1\r\n')].map(async (bytes) => {
+    const socket = connect({ port: first?.paxos_port ?? 0, host: HOST, allowHalfOpen: true });
+    t.teardown(() => socket.destroy());
+    socket.on('error', () => socket.destroy());
+    socket.write(bytes);
+    const talk = setInterval(() => socket.write(' '), 100);
+    socket.resume();
+    await new Promise((resolve) => socket.on('close', resolve));
+    clearInterval(talk);
+  });
+  await t.notThrowsAsync(Promise.all(clients));
   t.deepEqual(one.received, []);
 });
 
-test('connections to a peer that answers nothing are made anew', async (t) => {
+test('redials both connections to an unresponsive peer', async (t) => {
   const replicas = await replicasOf(2);
   const silent = await silentPeer(replicas[1]?.paxos_port ?? 0);
   t.teardown(() => silent.close());
   const one = await start(t, replicas, 1);
-  await until('it has connected twice', () => silent.sockets.length >= 2);
-  // As after a network that swallowed packets: nothing comes, nothing fails.
-  await until('it has connected four times', () => silent.sockets.length >= 4);
-  t.regex(one.warnings.join('\n'), /replica 2 does not answer; connecting anew/);
+  await until('both connections are open', () => silent.sockets.length >= 2);
+  // The peer behaves like a network that drops packets: no data arrives, and no error occurs.
+  await until('both connections were redialled', () => silent.sockets.length >= 4);
+  t.regex(one.warnings.join('\n'), /peer is not responding; reconnecting replica=2/);
 });
 
-test('the connection for values is made anew alone if only that one has lost its answers', async (t) => {
+test('redials only the data connection if only that one is unresponsive', async (t) => {
   const replicas = await replicasOf(2);
   const deaf = await silentPeer(replicas[1]?.paxos_port ?? 0);
   t.teardown(() => deaf.close());
   const one = await start(t, replicas, 1);
-  const [votes] = await untilFound('it has connected twice', () =>
+  const [control] = await untilFound('both connections are open', () =>
     deaf.sockets.length === 2 ? deaf.sockets : undefined,
   );
-  votes?.on('data', () => votes.write(ALIVE));
-  votes?.resume();
+  control?.on('data', () => control.write(STATUS_ACK));
+  control?.resume();
   await until('it connects again', () => deaf.sockets.length === 3);
-  t.false(votes?.destroyed);
-  t.deepEqual(one.warnings, ['replica 2 does not answer on the connection for values; connecting it anew']);
+  t.false(control?.destroyed);
+  t.deepEqual(one.warnings, ['peer is not responding on the data connection; reconnecting replica=2']);
 });
 
-test('a peer that is there answers, and its connections stay', async (t) => {
+test('keeps the connections to a peer that acknowledges statuses', async (t) => {
   const replicas = await replicasOf(2);
   const one = await start(t, replicas, 1);
   const two = await start(t, replicas, 2);
@@ -274,10 +274,10 @@ test('a peer that is there answers, and its connections stay', async (t) => {
   await until('the bytes have come', () => two.transport.stats().received_bytes >= received_bytes + 5 * 8);
   t.deepEqual([...one.warnings, ...two.warnings], []);
   t.is(one.transport.stats().connected_peers, 1);
-  t.deepEqual(two.received, [], 'probes are nobody else’s business');
+  t.deepEqual(two.received, [], 'statuses are not delivered as messages');
 });
 
-test('a peer that answers an introduction with endless nonsense is left', async (t) => {
+test('disconnects from a peer whose hello reply is too long', async (t) => {
   const [own = 0, port = 0] = await freePorts(2);
   const closed: Promise<unknown>[] = [];
   const server = createServer((socket) => {
@@ -295,22 +295,22 @@ test('a peer that answers an introduction with endless nonsense is left', async 
   t.is(one.transport.stats().connected_peers, 0);
 });
 
-test('a port that is taken is a clear error, and nothing is left running', async (t) => {
+test('fails with CONFIG if the port is in use', async (t) => {
   const replicas = await replicasOf(2);
   await start(t, replicas, 1);
   const error = await t.throwsAsync(start(t, replicas, 1), { code: 'CONFIG' });
   t.regex(error.message, /cannot listen on paxos port 127\.0\.0\.1:\d+: .*EADDRINUSE/);
 });
 
-test('an error of the receiver is not taken for a malformed message', (t) => {
+test('does not treat an error in the receive callback as a malformed message', (t) => {
   const incoming = new Incoming({
-    refusal: () => null,
-    admit: (_hello, answer) => answer({ type: 'welcome', report: reportOf(1) }),
-    status: () => null,
+    validate: () => null,
+    onHello: (_hello, reply) => reply({ type: 'accepted', report: reportOf(1) }),
+    onStatus: () => null,
     receive: () => {
       throw new PhxError('PROTOBUF_PARSE', 'a command that the state machine cannot read');
     },
-    warn: () => undefined,
+    logger: SILENT_LOGGER,
   });
   const socket = new Socket();
   t.teardown(() => socket.destroy());
@@ -320,7 +320,7 @@ test('an error of the receiver is not taken for a malformed message', (t) => {
   t.throws(() => socket.emit('data', Buffer.concat([frameHead(parts), ...parts])), { code: 'PROTOBUF_PARSE' });
 });
 
-test('a caller of version 1 is refused with a reason', async (t) => {
+test('refuses protocol version 1 with a reason', async (t) => {
   const replicas = await replicasOf(2);
   const one = await start(t, replicas, 1);
   const socket = connect(replicas[0]?.paxos_port ?? 0, HOST);
@@ -336,118 +336,118 @@ test('a caller of version 1 is refused with a reason', async (t) => {
   await once(socket, 'close');
   t.is(
     Buffer.concat(chunks).toString(),
-    '\0protocol version 1, this is 4: the replicas of a store are updated together',
+    '\0unsupported protocol version 1, expected 4: upgrade all replicas of the store together',
   );
   t.is(one.warnings.length, 1);
 });
 
-test('a caller is let in only when it is remembered, and both sides learn who the other one is', async (t) => {
+test("connects only after the handler accepts the hello, and passes each side the other's report", async (t) => {
   const replicas = await replicasOf(2);
-  const waiting: ((admission: HelloReply) => void)[] = [];
-  const met: string[] = [];
+  const waiting: ((reply: HelloReply) => void)[] = [];
+  const hellos: string[] = [];
   const one = await start(t, replicas, 1, 4, {
-    onHello: (place, report, answer) => {
-      met.push(`${place} ${report.birth}`);
-      waiting.push(answer);
+    onHello: (replica, report, reply) => {
+      hellos.push(`${replica} ${report.incarnation}`);
+      waiting.push(reply);
     },
   });
-  const welcomes: string[] = [];
+  const acceptances: string[] = [];
   const two = await start(t, replicas, 2, 4, {
-    onHelloAccepted: (place, report, told) => {
-      welcomes.push(`${place} ${report.birth} ${told.birth}`);
+    onHelloAccepted: (replica, report, sent) => {
+      acceptances.push(`${replica} ${report.incarnation} ${sent.incarnation}`);
       return null;
     },
   });
   await until('two are waiting', () => waiting.length >= 2);
   await connected(one, 1);
   t.is(two.transport.stats().connected_peers, 0);
-  t.deepEqual(welcomes, []);
-  for (const answer of waiting) answer({ type: 'welcome', report: reportOf(1) });
+  t.deepEqual(acceptances, []);
+  for (const reply of waiting) reply({ type: 'accepted', report: reportOf(1) });
   await connected(two, 1);
-  t.deepEqual(welcomes, [`1 ${reportOf(1).birth} ${reportOf(2).birth}`]);
-  t.deepEqual(new Set(met), new Set([`2 ${reportOf(2).birth}`]));
+  t.deepEqual(acceptances, [`1 ${reportOf(1).incarnation} ${reportOf(2).incarnation}`]);
+  t.deepEqual(new Set(hellos), new Set([`2 ${reportOf(2).incarnation}`]));
 });
 
-test('a caller that gets no answer in time is cut off, and too many wait for none', async (t) => {
+test('times out unanswered hellos, and limits their number', async (t) => {
   const replicas = await replicasOf(2);
-  let asked = 0;
+  let hellos = 0;
   await start(t, replicas, 1, 4, {
     onHello: () => {
-      asked += 1;
+      hellos += 1;
     },
   });
   const [first] = replicas;
   if (first === undefined) throw new Error('no replicas');
-  const callers = Array.from({ length: 80 }, () => dialAs(t, first, 2));
-  for (const caller of callers) caller.resume();
-  await Promise.all(callers.map((caller) => new Promise((resolve) => caller.on('close', resolve))));
-  t.is(asked, 64);
+  const dialers = Array.from({ length: 80 }, () => dialAs(t, first, 2));
+  for (const dialer of dialers) dialer.resume();
+  await Promise.all(dialers.map((dialer) => new Promise((resolve) => dialer.on('close', resolve))));
+  t.is(hellos, 64);
 });
 
-test('an old folder is told so, with the introduction that it was told for', async (t) => {
+test('reports a stale folder once per incarnation, with the report that was sent', async (t) => {
   const replicas = await replicasOf(2);
-  await start(t, replicas, 1, 4, { onHello: (_place, _report, answer) => answer({ type: 'old', reason: 'old' }) });
+  await start(t, replicas, 1, 4, { onHello: (_replica, _report, reply) => reply({ type: 'stale', reason: 'stale' }) });
   const found: string[] = [];
-  let birth = 2;
+  let seed = 2;
   const two = await start(t, replicas, 2, 4, {
-    report: () => reportOf(birth),
-    onStaleFolder: (place, told) => {
-      found.push(`${place} ${told.birth}`);
-      birth += 1;
+    report: () => reportOf(seed),
+    onStaleFolder: (replica, sent) => {
+      found.push(`${replica} ${sent.incarnation}`);
+      seed += 1;
     },
   });
   await until('three are found', () => found.length >= 3);
   t.deepEqual(
     found.slice(0, 3),
-    [2, 3, 4].map((seed) => `1 ${reportOf(seed).birth}`),
-    'once for each birth',
+    [2, 3, 4].map((seed) => `1 ${reportOf(seed).incarnation}`),
+    'once for each incarnation',
   );
   t.is(two.transport.stats().connected_peers, 0);
 });
 
-test('what a replica is now is told on its connection, and whom it should not talk to is left', async (t) => {
+test('delivers statuses, and disconnects when the handler returns a reason', async (t) => {
   const replicas = await replicasOf(2);
-  const heard: NodeReport[] = [];
-  let objection: string | null = null;
+  const statuses: NodeReport[] = [];
+  let disconnect_reason: string | null = null;
   const one = await start(t, replicas, 1, 4, {
-    onStatus: (_place, report) => {
-      heard.push(report);
-      return objection;
+    onStatus: (_replica, report) => {
+      statuses.push(report);
+      return disconnect_reason;
     },
   });
   let report = reportOf(2);
   const two = await start(t, replicas, 2, 4, { report: () => report });
   await connected(two, 1);
-  report = reportOf(2, { position: 7, agreed: [null, reportOf(2).birth] });
+  report = reportOf(2, { durable_progress: 7, agreed_members: [null, reportOf(2).incarnation] });
   two.transport.broadcastStatus();
-  await until('the position is heard', () => heard.some(({ position }) => position === 7));
+  await until('the new progress arrives', () => statuses.some(({ durable_progress }) => durable_progress === 7));
   t.deepEqual(
-    heard.find(({ position }) => position === 7),
+    statuses.find(({ durable_progress }) => durable_progress === 7),
     report,
   );
-  objection = 'it is another one';
+  disconnect_reason = 'wrong peer';
   two.transport.broadcastStatus();
-  await until('it warns', () => one.warnings.length > 0);
-  t.is(one.warnings[0], 'replica 2: it is another one; closing the connection');
+  await until('replica 1 warns', () => one.warnings.length > 0);
+  t.is(one.warnings[0], 'closing a peer connection replica=2 reason="wrong peer"');
 });
 
-test('who introduces itself anew is asked anew by its callers who it is', async (t) => {
+test('reconnect makes peers repeat the handshake and see the new incarnation', async (t) => {
   const replicas = await replicasOf(2);
   let now = reportOf(1);
-  const told: string[] = [];
+  const seen: string[] = [];
   const one = await start(t, replicas, 1, 4, {
     report: () => now,
-    onHello: (_place, _report, answer) => answer({ type: 'welcome', report: now }),
+    onHello: (_replica, _report, reply) => reply({ type: 'accepted', report: now }),
   });
   await start(t, replicas, 2, 4, {
-    onHelloAccepted: (_place, { birth }) => {
-      told.push(birth);
+    onHelloAccepted: (_replica, { incarnation }) => {
+      seen.push(incarnation);
       return null;
     },
   });
-  await until('the birth is told', () => told.includes(now.birth));
+  await until('the peer has seen the incarnation', () => seen.includes(now.incarnation));
   now = reportOf(5);
   one.transport.reconnect();
-  await until('the birth is told', () => told.includes(now.birth));
-  t.is(told.at(-1), now.birth);
+  await until('the peer has seen the incarnation', () => seen.includes(now.incarnation));
+  t.is(seen.at(-1), now.incarnation);
 });

@@ -1,27 +1,25 @@
-/**
- * Who this replica is among the others, and whether it may vote: performs on the log and the connections what the state
- * machine of `formation.ts` wants, and keeps people informed.
- */
 import type { Logger } from '../../common/logger.js';
 import type { LogEngine, LogRecord } from '../../wal/engine.js';
 import { type GroupConfigurations, joinProgressOf } from '../core/member_ids.js';
 import type { Joiner } from '../membership/auto_replace.js';
 import type { Replica } from '../replicated_log.js';
 import type { Runtime } from '../runtime.js';
-import type { HelloReply } from '../transport/incoming.js';
+import type { HelloReply } from '../transport/handshake.js';
 import type { HandshakeHandler } from '../transport/transport.js';
 import type { DurableProgress } from './durable_progress.js';
-import { Formation } from './machine.js';
-import { holdsGroups, nodeRecordsOf, readNodeRecords } from './node_records.js';
+import { BootstrapMachine } from './machine.js';
+import { encodeNodeRecords, hasGroupRecords, newOwnRecord, readNodeRecords } from './node_records.js';
 import type { Incarnation, NodeReport } from './node_report.js';
-import type { FormationInput, FormationOutput, OwnRecord, Verdict } from './types.js';
+import type { BootstrapInput, BootstrapOutput, HelloDecision, OwnRecord } from './types.js';
 
-/** Replicas that are up have met by then; `form with majority` takes those that are absent for missing. */
+/**
+ * With `--form-with-majority`, running replicas get this long to connect before the cluster bootstraps without them.
+ */
 const FORM_WITH_MAJORITY_AFTER_MS = 3_000;
 const NO_JOINERS: readonly Joiner[] = [];
 
-export interface EnrolmentOptions {
-  /** Place of this replica in the configuration. */
+interface BootstrapDriverOptions {
+  /** This replica's number. */
   readonly replica: number;
   readonly replicas: readonly Replica[];
   readonly log: LogEngine;
@@ -31,289 +29,280 @@ export interface EnrolmentOptions {
   /** The highest feature level that this replica supports. */
   readonly level_max: number;
   readonly logger: Logger;
-  /** Appends records; `durable(record)` has to follow. */
+  /** Appends to the log. The node must call `durable(record)` when the append completes. */
   readonly write: (record: number, records: readonly LogRecord[]) => void;
-  /** This replica introduces itself under another birth, or as a new member. */
+  /** The incarnation or the member ids have changed, so every connection needs a new handshake. */
   readonly onIdentityChanged: () => void;
-  /** What this replica says of itself has changed. */
+  /** The report has changed and should be sent to the peers. */
   readonly onReportChanged: () => void;
-  /** The cluster exists, and so many founded it. */
-  readonly onBootstrapped: (founders: number) => void;
+  /** This replica has learned that the cluster exists. */
+  readonly onBootstrapped: (initial_member_count: number) => void;
   readonly onMayVote: () => void;
-  /** At once: no vote any more. */
+  /** The node must stop voting immediately. */
   readonly onVoteRevoked: () => void;
 }
 
+/**
+ * Connects `BootstrapMachine` to the write-ahead log, the transport and the random source. The node asks it whether
+ * this replica may vote, and which peers are connected or joining.
+ */
 export class BootstrapDriver implements HandshakeHandler {
-  readonly #options: EnrolmentOptions;
-  readonly #formation: Formation;
-  readonly #answers = new Map<number, (admission: HelloReply) => void>();
-  readonly #introduced: Promise<void>;
-  #settleIntroduced: { resolve: () => void; reject: (error: Error) => void } | null = null;
-  /** Who was found at the addresses of the peers that are connected, and those of them that have no vote in this cluster. */
-  readonly #found = new Map<number, Incarnation>();
+  readonly #options: BootstrapDriverOptions;
+  readonly #machine: BootstrapMachine;
+  /** The callbacks of unanswered hellos, by hello id. */
+  readonly #pending_replies = new Map<number, (reply: HelloReply) => void>();
+  readonly #started: Promise<void>;
+  /** Settles `#started`. Null once it has resolved. */
+  #starting: { resolve: () => void; reject: (error: Error) => void } | null = null;
+  /** The incarnation that answered at each connected peer's address, by replica number. */
+  readonly #connected = new Map<number, Incarnation>();
+  /** The subset of `#connected` that knows the cluster but has no vote in it. */
   readonly #joiners = new Map<number, Incarnation>();
   #replicas: readonly Replica[];
-  #objection: string | null = null;
-  #callers = 0;
+  /** The reason in the `disconnect` output of the current step, if any. */
+  #disconnect_reason: string | null = null;
+  #last_hello_id = 0;
   #stopMajorityTimer: () => void = () => undefined;
 
-  /** Throws LOG_CORRUPT, CONFIG. */
-  constructor(options: EnrolmentOptions) {
+  /** Reads the node records. Throws LOG_CORRUPT or LOG_FORMAT. */
+  constructor(options: BootstrapDriverOptions) {
     this.#options = options;
-    const { replica: place, replicas, log } = options;
+    const { replica, replicas, log, level_max } = options;
     this.#replicas = replicas;
-    const found = readNodeRecords(log);
-    const own = found.own ?? this.#newOwn();
+    const stored = readNodeRecords(log);
+    const own = stored.own ?? this.#firstOwnRecord();
     const nameOf = (id: number): string => {
-      const replica = this.#replicas.find((candidate) => candidate.id === id);
-      return `replica ${id}${replica === undefined ? '' : ` (${replica.host}:${replica.paxos_port})`}`;
+      const address = this.#replicas.find((candidate) => candidate.id === id);
+      return `replica ${id}${address === undefined ? '' : ` (${address.host}:${address.paxos_port})`}`;
     };
-    this.#formation = new Formation(
-      { place, replicas: replicas.length, run: this.#randomBirth(), level_max: options.level_max, nameOf },
-      { ...own, start: own.start + 1 },
-      found.peers,
+    this.#machine = new BootstrapMachine(
+      { replica, replicas: replicas.length, boot_id: this.#randomId(), level_max, nameOf },
+      { ...own, boot_count: own.boot_count + 1 },
+      stored.peers,
     );
-    this.#introduced = new Promise((resolve, reject) => {
-      this.#settleIntroduced = { resolve, reject };
+    this.#started = new Promise((resolve, reject) => {
+      this.#starting = { resolve, reject };
     });
-    // Whoever starts this replica hears of it, if somebody still waits.
-    this.#introduced.catch(() => undefined);
+    // Prevents an unhandled rejection if `close` is called before `start`.
+    this.#started.catch(() => undefined);
   }
 
-  /** Resolves when this replica may introduce itself. Rejects if it cannot be recorded who it is. */
+  /** Writes the new boot count. Resolves when it is durable and the replica may connect; rejects on `close`. */
   start(): Promise<void> {
-    this.#take({ type: 'start' });
-    return this.#introduced;
+    this.#step({ type: 'start' });
+    return this.#started;
   }
 
-  /** This replica can be reached and reaches the others, as far as they are there. */
+  /** Starts the `--form-with-majority` timer. Call it once the transport is listening. */
   listening(): void {
     if (!this.#options.form_with_majority) return;
     this.#stopMajorityTimer = this.#options.runtime.after(FORM_WITH_MAJORITY_AFTER_MS, () => {
-      if (this.#formation.report.formed === null) {
-        this.#options.logger.warn('forms a cluster with a majority of the replicas, as --form-with-majority says');
+      if (this.#machine.report.initial_members === null) {
+        this.#options.logger.warn('bootstrapping with only a majority of the replicas (--form-with-majority)');
       }
-      this.#take({ type: 'form_with_majority' });
+      this.#step({ type: 'form_with_majority' });
     });
   }
 
-  /** Takes no part any more. */
+  /** Rejects a pending `start` with `reason`, and refuses all unanswered hellos. */
   close(reason: Error): void {
     this.#stopMajorityTimer();
-    this.#settleIntroduced?.reject(reason);
-    for (const answer of this.#answers.values()) answer({ type: 'refuse', reason: 'this replica stops' });
-    this.#answers.clear();
+    this.#starting?.reject(reason);
+    for (const reply of this.#pending_replies.values()) reply({ type: 'refused', reason: 'this replica is stopping' });
+    this.#pending_replies.clear();
   }
 
-  /** All records up to this one are on stable storage. */
+  /** Reports that all writes up to and including `record` are durable. */
   durable(record: number): void {
-    this.#take({ type: 'durable', record });
+    this.#step({ type: 'durable', record });
   }
 
   get may_vote(): boolean {
-    return this.#formation.may_vote;
+    return this.#machine.may_vote;
   }
 
   /** The feature level at which the cluster starts; 0 unless this replica is an initial member. */
   get initial_level(): number {
-    return this.#formation.initial_level;
+    return this.#machine.initial_level;
   }
 
-  /** Whether this replica follows its groups without a vote. */
+  /** Whether this replica follows its Paxos groups without a vote. */
   get joining(): boolean {
-    return this.#formation.joining;
+    return this.#machine.joining;
   }
 
-  /** Whether it takes part in its groups, with a vote or without. */
+  /** Whether this replica runs its Paxos groups, with or without a vote. */
   get participates(): boolean {
     return this.may_vote || this.joining;
   }
 
-  /** Whether the peer at a place is connected. */
-  isConnected(place: number): boolean {
-    return this.#found.has(place);
+  isConnected(replica: number): boolean {
+    return this.#connected.has(replica);
   }
 
-  /** Whether the peer at a place is connected and joins this cluster. */
-  isJoining(place: number): boolean {
-    return this.#joiners.has(place);
+  /** Whether a peer is connected and is joining the cluster. */
+  isJoining(replica: number): boolean {
+    return this.#joiners.has(replica);
   }
 
-  /** Peers that are connected and join this cluster. */
+  /** The connected peers that are joining the cluster. */
   get joiners(): readonly Joiner[] {
     if (this.#joiners.size === 0) return NO_JOINERS;
     return this.#replicas.flatMap((replica) => {
-      const birth = this.#joiners.get(replica.id);
-      return birth === undefined ? [] : [{ replica, birth }];
+      const incarnation = this.#joiners.get(replica.id);
+      return incarnation === undefined ? [] : [{ replica, incarnation }];
     });
   }
 
-  /** The id of this replica in a group in which it votes. */
+  /** This replica's member id in a Paxos group. Valid only for a voter. */
   idIn(group: number): number {
-    return this.#formation.idIn(group);
+    return this.#machine.idIn(group);
   }
 
-  /** To be called often while it joins: how the groups' members name it. */
-  heedMembers(groups: readonly GroupConfigurations[]): void {
-    this.#take({ type: 'named', names: joinProgressOf(this.birth, this.#options.replica, groups) });
+  /** Checks which Paxos groups have admitted this replica. Call it on every tick while joining. */
+  updateJoinProgress(groups: readonly GroupConfigurations[]): void {
+    this.#step({ type: 'join_progress', progress: joinProgressOf(this.incarnation, this.#options.replica, groups) });
   }
 
-  /** How many vote in the groups: a majority of them has to welcome this replica. */
-  heedVoters(voters: number): void {
-    this.#take({ type: 'members', voters });
+  /** Sets the number of voters, which determines how many peers must accept this replica's hello before it votes. */
+  setVoterCount(voters: number): void {
+    this.#step({ type: 'voter_count', voters });
   }
 
-  /** The configuration has these replicas now. */
+  /** Applies a changed list of configured replicas. */
   configure(replicas: readonly Replica[]): void {
     this.#replicas = replicas;
-    this.#take({ type: 'configured', replicas: replicas.length });
+    this.#step({ type: 'configured', replicas: replicas.length });
   }
 
-  /** As whom this replica introduces itself. */
-  get birth(): Incarnation {
-    return this.#formation.report.birth;
+  /** The incarnation that this replica reports to its peers. */
+  get incarnation(): Incarnation {
+    return this.#machine.report.incarnation;
   }
 
-  /** A group goes on with another one in the place of the birth `told`. */
-  replaced(told: Incarnation): void {
-    this.#take({ type: 'rebirth', told, birth: this.#randomBirth(), origin: 'replaced' });
+  /** Takes a new incarnation, because a Paxos group has replaced or removed `previous`. */
+  onReplaced(previous: Incarnation): void {
+    this.#step({ type: 'new_incarnation', previous, incarnation: this.#randomId(), origin: 'replaced' });
   }
 
-  /** Whether a birth is the one that founded a place of the cluster. */
-  isInitialMember(place: number, birth: Incarnation): boolean {
-    return this.#formation.isInitialMember(place, birth);
+  /** Whether an incarnation is the initial member of `replica`. */
+  isInitialMember(replica: number, incarnation: Incarnation): boolean {
+    return this.#machine.isInitialMember(replica, incarnation);
   }
 
-  /** What keeps this replica from voting, for people; empty if nothing does. */
+  /** Tells an operator why this replica cannot vote. Empty if it votes, or if it is a learner in every Paxos group. */
   get not_ready_reason(): string {
-    return this.#formation.obstacle;
+    return this.#machine.not_ready_reason;
   }
 
   report(): NodeReport {
-    this.#take({ type: 'position', position: this.#options.progress.value });
-    return this.#formation.report;
+    this.#step({ type: 'progress', durable_progress: this.#options.progress.value });
+    return this.#machine.report;
   }
 
-  onHello(place: number, report: NodeReport, answer: (admission: HelloReply) => void): void {
-    this.#callers += 1;
-    const caller = this.#callers;
-    this.#answers.set(caller, answer);
-    this.#take({ type: 'hello', caller, place, report });
+  onHello(replica: number, report: NodeReport, reply: (reply: HelloReply) => void): void {
+    this.#last_hello_id += 1;
+    this.#pending_replies.set(this.#last_hello_id, reply);
+    this.#step({ type: 'hello', hello_id: this.#last_hello_id, replica, report });
   }
 
-  onHelloAccepted(place: number, report: NodeReport, told: NodeReport): string | null {
-    this.#found.set(place, report.birth);
-    return this.#objectionTo({ type: 'welcome', place, told, report }, report);
+  onHelloAccepted(replica: number, report: NodeReport, sent: NodeReport): string | null {
+    this.#connected.set(replica, report.incarnation);
+    return this.#onPeerReport({ type: 'hello_accepted', replica, sent, report });
   }
 
-  onStatus(place: number, report: NodeReport): string | null {
-    return this.#objectionTo({ type: 'status', place, report }, report);
+  onStatus(replica: number, report: NodeReport): string | null {
+    return this.#onPeerReport({ type: 'status', replica, report });
   }
 
-  onStaleFolder(_place: number, told: NodeReport): void {
-    this.#take({ type: 'rebirth', told: told.birth, birth: this.#randomBirth(), origin: 'old' });
+  onStaleFolder(_replica: number, sent: NodeReport): void {
+    this.#step({ type: 'new_incarnation', previous: sent.incarnation, incarnation: this.#randomId(), origin: 'old' });
   }
 
-  onDisconnect(place: number): void {
-    this.#found.delete(place);
-    this.#joiners.delete(place);
-    this.#take({ type: 'gone', place });
+  onDisconnect(replica: number): void {
+    this.#connected.delete(replica);
+    this.#joiners.delete(replica);
+    this.#step({ type: 'disconnected', replica });
   }
 
-  #newOwn(): OwnRecord {
-    const { log, logger, replica: place, replicas } = this.#options;
-    const birth = this.#randomBirth();
-    if (!holdsGroups(log))
-      return { birth, start: 0, origin: 'empty', agreed: null, formed: null, member: null, ids: null };
-    logger.info('the data folder was made before clusters kept records of who founded them: this replica is a founder');
-    return {
-      birth,
-      start: 0,
-      origin: 'votes',
-      agreed: null,
-      formed: replicas.map(() => null),
-      member: place,
-      ids: null,
-    };
+  #firstOwnRecord(): OwnRecord {
+    const { log, logger, replica, replicas } = this.#options;
+    const incarnation = this.#randomId();
+    if (!hasGroupRecords(log)) return newOwnRecord(incarnation, 'empty');
+    logger.info('the data folder predates node records; treating this replica as an initial member');
+    return { ...newOwnRecord(incarnation, 'votes'), initial_members: replicas.map(() => null), member_id: replica };
   }
 
-  #objectionTo(
-    input: FormationInput & { readonly place: number },
-    { birth, formed, member }: NodeReport,
-  ): string | null {
-    this.#objection = null;
-    this.#take(input);
-    // Whoever calls from elsewhere is not the one to whom messages for this place go.
-    if (this.#found.get(input.place) !== birth) return this.#objection;
-    if (this.#objection === null && formed !== null && member === null) this.#joiners.set(input.place, birth);
-    else this.#joiners.delete(input.place);
-    return this.#objection;
+  /** Steps the machine and updates `#joiners`. Returns the reason to close the connection, or null to keep it. */
+  #onPeerReport(input: BootstrapInput & { readonly type: 'hello_accepted' | 'status' }): string | null {
+    const { replica, report } = input;
+    this.#disconnect_reason = null;
+    this.#step(input);
+    // Messages go to the incarnation at the configured address, so no other incarnation can become a joiner.
+    if (this.#connected.get(replica) !== report.incarnation) return this.#disconnect_reason;
+    const is_joining = this.#disconnect_reason === null && report.initial_members !== null && report.member_id === null;
+    if (is_joining) this.#joiners.set(replica, report.incarnation);
+    else this.#joiners.delete(replica);
+    return this.#disconnect_reason;
   }
 
-  #take(input: FormationInput): void {
-    for (const output of this.#formation.step(input)) this.#perform(output);
+  #step(input: BootstrapInput): void {
+    for (const output of this.#machine.step(input)) this.#perform(output);
   }
 
-  #perform(output: FormationOutput): void {
+  #perform(output: BootstrapOutput): void {
     const { logger } = this.#options;
     switch (output.type) {
       case 'write':
-        this.#options.write(output.record, nodeRecordsOf(output.own, output.peers));
+        this.#options.write(output.record, encodeNodeRecords(output.own, output.peers));
         break;
-      case 'answer':
-        this.#answer(output.caller, output.verdict);
+      case 'reply':
+        this.#reply(output.hello_id, output.decision);
         break;
-      case 'hang_up':
-        this.#objection = output.reason;
+      case 'disconnect':
+        this.#disconnect_reason = output.reason;
         break;
-      case 'introduce':
-        this.#introduce();
+      case 'connect':
+        if (this.#starting === null) this.#options.onIdentityChanged();
+        else this.#starting.resolve();
+        this.#starting = null;
         break;
-      case 'tell':
+      case 'report_changed':
         this.#options.onReportChanged();
         break;
-      case 'formed':
-        this.#options.onBootstrapped(output.founders.length);
-        logger.info(`this replica is founder ${output.member} of a cluster of ${output.founders.length}`);
+      case 'bootstrapped': {
+        const members = output.initial_members.length;
+        this.#options.onBootstrapped(members);
+        logger.info({ replica: output.member_id, members }, 'this replica is an initial member of the cluster');
         break;
+      }
       case 'joining':
-        this.#options.onBootstrapped(this.#formation.report.formed?.length ?? this.#replicas.length);
-        logger.warn(`this replica joins a cluster that exists: ${this.not_ready_reason}`);
+        this.#options.onBootstrapped(this.#machine.report.initial_members?.length ?? this.#replicas.length);
+        logger.warn({ reason: this.not_ready_reason }, 'joining an existing cluster');
         break;
-      case 'enrolled':
-        logger.info('this replica is a member of all groups, in its own place');
+      case 'joined':
+        logger.info('this replica has joined all Paxos groups');
         break;
       case 'may_vote':
-        logger.info('this replica takes part in votes');
+        logger.info('this replica has started voting');
         this.#options.onMayVote();
         break;
-      case 'halt':
-        logger.warn('this replica gives up its vote');
+      case 'revoke_vote':
+        logger.warn('this replica has stopped voting');
         this.#options.onVoteRevoked();
         break;
     }
   }
 
-  #introduce(): void {
-    if (this.#settleIntroduced === null) {
-      this.#options.onIdentityChanged();
-      return;
-    }
-    this.#settleIntroduced.resolve();
-    this.#settleIntroduced = null;
+  #reply(hello_id: number, decision: HelloDecision): void {
+    const reply = this.#pending_replies.get(hello_id);
+    this.#pending_replies.delete(hello_id);
+    reply?.(decision.type === 'accepted' ? { type: 'accepted', report: this.#machine.report } : decision);
   }
 
-  #answer(caller: number, verdict: Verdict): void {
-    const answer = this.#answers.get(caller);
-    if (answer === undefined) return;
-    this.#answers.delete(caller);
-    answer(verdict.type === 'welcome' ? { type: 'welcome', report: this.#formation.report } : verdict);
-  }
-
-  #randomBirth(): Incarnation {
-    const { runtime } = this.#options;
-    const half = (): string => runtime.seed().toString(16).padStart(8, '0');
+  /** Returns 64 random bits as 16 hexadecimal digits. */
+  #randomId(): string {
+    const half = (): string => this.#options.runtime.seed().toString(16).padStart(8, '0');
     return half() + half();
   }
 }

@@ -1,22 +1,24 @@
-/**
- * How far a replica has got in what it said to its groups: for each group the highest instance it holds and the round that
- * it promised. Only what is durable counts, and the sum never falls, so a folder that comes back with less is an old one.
- * Node records do not count: replicas that remember each other's position would move each other on for ever.
- */
 import type { LogEngine } from '../../wal/engine.js';
 import { roundOf } from '../core/ballot.js';
 import { promisedIn } from '../storage/records.js';
 
+/**
+ * Measures how much voting state a replica has made durable: the sum, over all Paxos groups, of the highest instance
+ * and the promised round. The sum never decreases, so a data folder that reports less than before is stale.
+ *
+ * Node records are not counted. Otherwise two replicas that record each other's progress would never stop writing.
+ */
 export class DurableProgress {
   readonly #log: Pick<LogEngine, 'bounds' | 'state'>;
   readonly #chosen_through: readonly number[];
+  /** Each group's current contribution to the sum. */
   readonly #counted: number[];
   readonly #touched = new Set<number>();
   #sum = 0;
 
   /**
-   * `chosen_through` of each group as the log was read: entries below may have been deleted, the highest among them, so what
-   * a checkpoint covers has to be in it.
+   * `chosen_through` holds each group's highest chosen instance at startup. It must include the checkpoint, because
+   * the log may have deleted every entry that the checkpoint covers.
    */
   constructor(log: Pick<LogEngine, 'bounds' | 'state'>, chosen_through: readonly number[]) {
     this.#log = log;
@@ -25,12 +27,11 @@ export class DurableProgress {
     for (const group of chosen_through.keys()) this.#touched.add(group);
   }
 
-  /** Something of the group became durable. */
+  /** Notes that a write of the group became durable, so that the next read of `value` recounts the group. */
   touch(group: number): void {
     this.#touched.add(group);
   }
 
-  /** The position now. */
   get value(): number {
     for (const group of this.#touched) {
       const highest = Math.max(this.#chosen_through[group] ?? 0, this.#log.bounds(group)?.last ?? 0);

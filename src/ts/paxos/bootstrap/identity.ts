@@ -1,6 +1,6 @@
 /**
- * Who a data folder belongs to. Written once, when the folder is first used; a server whose configuration says otherwise
- * refuses to start instead of mixing the votes of two replicas.
+ * The identity file records which replica owns a data folder. It is written once, on first use. A server with a
+ * different configuration refuses to start, so that the votes of two replicas are never mixed.
  */
 import { createHash } from 'node:crypto';
 import { mkdir, open, readFile, rename } from 'node:fs/promises';
@@ -8,19 +8,20 @@ import { join } from 'node:path';
 import { syncFolder, syncFolderAndAncestors } from '../../common/disk.js';
 import { PhxError } from '../../errors.js';
 
+/** The owner of a data folder. */
 export interface Identity {
-  /** Name of the replica set, e.g. `test/store/1`. */
+  /** The name of the replica set, e.g. `test/store/1`. */
   readonly cluster: string;
-  /** 1-based position of this replica in the configuration. */
+  /** The replica number: this replica's 1-based position in the configuration. */
   readonly replica: number;
-  /** Number of Paxos groups; never changes in the life of a cluster. */
+  /** The number of Paxos groups, which is fixed for the lifetime of a cluster. */
   readonly groups: number;
 }
 
 const FILE = 'identity.json';
 const FORMAT = 1;
 
-/** Makes the folder if needed, and records or checks its identity. Throws CONFIG on a mismatch. */
+/** Creates the folder and its identity file, or checks an existing file. Throws CONFIG on a mismatch. */
 export async function claimFolder(folder: string, identity: Identity): Promise<void> {
   await mkdir(folder, { recursive: true });
   const path = join(folder, FILE);
@@ -28,19 +29,20 @@ export async function claimFolder(folder: string, identity: Identity): Promise<v
   if (found === null) {
     // The identity file is written last, so a start that is interrupted here syncs the path again.
     await syncFolderAndAncestors(folder);
-    await writeDurably(folder, path, `${JSON.stringify({ format: FORMAT, ...identity })}\n`);
+    await writeDurably(folder, path, encodeIdentity(identity));
     return;
   }
   for (const key of ['cluster', 'replica', 'groups'] as const) {
     if (found[key] === identity[key]) continue;
     const message =
-      `${path}: the folder belongs to ${key} ${JSON.stringify(found[key])}, the configuration says ` +
-      `${JSON.stringify(identity[key])}; point DataDirPath to the right folder, or use an empty one for a new cluster`;
+      `${path}: the data folder has ${key}=${JSON.stringify(found[key])}, but the configuration has ` +
+      `${key}=${JSON.stringify(identity[key])}; ` +
+      'point DataDirPath to the right folder, or to an empty one for a new cluster';
     throw new PhxError('CONFIG', message);
   }
 }
 
-/** The 16 bytes by which log segments know their replica. */
+/** Returns the 16-byte hash that marks a log segment as belonging to this replica. */
 export function logIdentity(identity: Identity): Uint8Array {
   const text = `${identity.cluster}\n${identity.replica}\n${identity.groups}`;
   return createHash('sha256').update(text).digest().subarray(0, 16);
@@ -54,28 +56,26 @@ async function readIdentity(path: string): Promise<Identity | null> {
     if (error instanceof Error && 'code' in error && error.code === 'ENOENT') return null;
     throw new PhxError('CONFIG', `${path}: cannot be read`, { cause: error });
   }
-  const parsed = parse(path, text);
-  if (
-    typeof parsed === 'object' &&
-    parsed !== null &&
-    'cluster' in parsed &&
-    'replica' in parsed &&
-    'groups' in parsed
-  ) {
-    const { cluster, replica, groups } = parsed;
-    if (typeof cluster === 'string' && typeof replica === 'number' && typeof groups === 'number') {
-      return { cluster, replica, groups };
-    }
-  }
-  throw new PhxError('CONFIG', `${path}: not an identity file; restore it from a backup of this folder`);
+  return decodeIdentity(path, text);
 }
 
-function parse(path: string, text: string): unknown {
+/** The JSON keys are part of the disk format. */
+function encodeIdentity({ cluster, replica, groups }: Identity): string {
+  return `${JSON.stringify({ format: FORMAT, cluster, replica, groups })}\n`;
+}
+
+function decodeIdentity(path: string, text: string): Identity {
+  let json: Record<string, unknown> | null;
   try {
-    return JSON.parse(text);
+    json = JSON.parse(text);
   } catch (error) {
     throw new PhxError('CONFIG', `${path}: not valid JSON; restore it from a backup of this folder`, { cause: error });
   }
+  const [cluster, replica, groups] = [json?.['cluster'], json?.['replica'], json?.['groups']];
+  if (typeof cluster === 'string' && typeof replica === 'number' && typeof groups === 'number') {
+    return { cluster, replica, groups };
+  }
+  throw new PhxError('CONFIG', `${path}: not an identity file; restore it from a backup of this folder`);
 }
 
 async function writeDurably(folder: string, path: string, text: string): Promise<void> {

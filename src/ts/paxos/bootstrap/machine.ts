@@ -1,101 +1,120 @@
 /**
- * How a cluster comes into being, and which of its replicas may vote: a step machine without input or output, clock or
- * randomness, so that a test can drive it through every crash. docs/internals/forming.md says why it is safe; in short:
+ * This folder decides how a new cluster bootstraps and when a replica may vote. Paxos is safe only while each voter
+ * remembers its promises, so a replica whose data folder is empty, stale or damaged must rejoin as a new member.
  *
- * - A birth agrees to one list of founders in its life, and says so only once that is on its disk.
- * - A birth that began after damage agrees to none.
- * - A list has formed only when all of its founders agreed to it, so two lists that both form have no birth in common:
- *   every replica lost its disk between them. With `form with majority` the founders of the one and a majority of the
- *   other suffice: then it takes only the replicas that both have in common to lose theirs.
- * - Only a founder of the formed list votes, under the birth that the list names, or a birth that the members of all groups
- *   name in a founder's place; and in each start only after enough others, which remember durably how far it had got,
- *   found that its folder is not an older copy.
+ * docs/internals/bootstrap.md has the safety argument. It rests on these rules:
+ *
+ * - An incarnation agrees to at most one list of initial members, and reports that only after it is durable.
+ * - An incarnation that replaces a corrupt log agrees to no list.
+ * - A cluster bootstraps when every incarnation on a list has agreed to it. A second cluster can therefore arise only
+ *   after every replica has lost its disk. With `--form-with-majority` a majority of the list is enough, and a second
+ *   cluster can arise once the replicas in both majorities have lost their disks.
+ * - An incarnation votes only if it is an initial member, or if every Paxos group has made it a voter.
+ * - After each start, a replica votes only when enough other voters have confirmed that its folder is not stale.
  */
 import { assert } from '../../errors.js';
-import { joiningSentence } from './diagnostics.js';
-import { type FounderList, type Incarnation, type NodeReport, sameFounders } from './node_report.js';
-import { type KnownPeer, PeerMemory } from './peer_memory.js';
+import { type Incarnation, type InitialMembers, type NodeReport, sameMembers } from './node_report.js';
+import { PeerMemory } from './peer_memory.js';
 import type {
-  FormationConfig,
-  FormationInput,
-  FormationOutput,
+  BootstrapConfig,
+  BootstrapInput,
+  BootstrapOutput,
+  HelloDecision,
   JoinProgress,
+  KnownPeer,
   Origin,
   OwnRecord,
-  Told,
-  Verdict,
 } from './types.js';
 
-const UNNAMED: JoinProgress = { ids: [], learner_groups: 0, has_predecessor: false };
+const NO_JOIN_PROGRESS: JoinProgress = { ids: [], learner_groups: 0, has_predecessor: false };
+const ACCEPTED: HelloDecision = { type: 'accepted' };
 
-interface WaitingAnswer {
+const JOIN_REASONS: Readonly<Record<Origin, string>> = {
+  empty: 'its data folder was empty, but the cluster already exists',
+  old: 'its data folder is stale',
+  damage: 'its log was damaged and may have lost a vote',
+  votes: 'its data folder belongs to another cluster',
+  replaced: 'it was replaced or removed',
+};
+
+const STUCK_BOOTSTRAP_REMEDY =
+  'if this store has never served requests, stop all replicas, empty their data folders and start them again; ' +
+  'otherwise start a majority of them with --form-with-majority (docs/internals/bootstrap.md)';
+
+/** An accepted hello whose reply is delayed until write number `record` is durable. */
+interface PendingReply {
   readonly record: number;
-  readonly caller: number;
+  readonly hello_id: number;
 }
 
-export class Formation {
-  readonly #config: FormationConfig;
+/**
+ * The bootstrap protocol of one replica. It has no I/O, clock or randomness, so tests can crash it at any step.
+ * `BootstrapDriver` performs its outputs.
+ */
+export class BootstrapMachine {
+  readonly #config: BootstrapConfig;
   readonly #memory: PeerMemory;
+  /** The latest state, which may not be durable yet. */
   #own: OwnRecord;
-  /** What of it is on the disk; null until the first record is. */
+  /** The latest durable state, or null until the first write completes. */
   #durable: OwnRecord | null = null;
-  readonly #writing: { readonly record: number; readonly own: OwnRecord }[] = [];
-  #written = 0;
-  #outputs: FormationOutput[] = [];
-  #answers: WaitingAnswer[] = [];
+  readonly #writes_in_flight: { readonly record: number; readonly own: OwnRecord }[] = [];
+  /** The number of the last write that was issued. */
+  #last_record = 0;
+  #outputs: BootstrapOutput[] = [];
+  #pending_replies: PendingReply[] = [];
   #own_changed = false;
   #peers_changed = false;
-  /** The last word of each peer, by place. */
-  readonly #heard = new Map<number, NodeReport>();
-  /** Which birth at a place let this replica in under its present birth and start. */
-  readonly #welcomes = new Map<number, Incarnation>();
-  /** What the groups' members say of a replica that joins. */
-  #named: JoinProgress = UNNAMED;
+  /** The latest report of each peer, by replica number. */
+  readonly #reports = new Map<number, NodeReport>();
+  /** The peer incarnations that accepted a hello of this incarnation and process, by replica number. */
+  readonly #accepted_by = new Map<number, Incarnation>();
+  #join_progress: JoinProgress = NO_JOIN_PROGRESS;
   #replicas: number;
-  /** Voters of the cluster as far as the groups tell; null while they have told nothing. */
+  /** The number of voters according to the Paxos groups, or null while unknown. */
   #voters: number | null = null;
   #with_majority = false;
-  #position = 0;
+  #progress = 0;
   #voting = false;
 
-  /** `own` is what this start goes on with; `peers` what the disk remembers of the others. */
-  constructor(config: FormationConfig, own: OwnRecord, peers: readonly KnownPeer[]) {
-    assert(own.start >= 1, 'starts are counted from 1');
+  /** `own` and `peers` are the records from the disk, or new ones. The caller has incremented the boot count. */
+  constructor(config: BootstrapConfig, own: OwnRecord, peers: readonly KnownPeer[]) {
+    assert(own.boot_count >= 1, 'the boot count starts at 1');
     this.#config = config;
     this.#replicas = config.replicas;
     this.#own = own;
     this.#memory = new PeerMemory(peers);
   }
 
-  /** Takes one input and returns what has to be done, in this order. */
-  step(input: FormationInput): FormationOutput[] {
+  /** Handles one input. The caller must perform the returned outputs in order. */
+  step(input: BootstrapInput): BootstrapOutput[] {
     switch (input.type) {
       case 'start':
         this.#own_changed = true;
         break;
       case 'hello':
-        this.#onHello(input.caller, input.place, input.report);
+        this.#onHello(input.hello_id, input.replica, input.report);
         break;
-      case 'welcome':
-        this.#onWelcome(input.place, input.told, input.report);
+      case 'hello_accepted':
+        this.#onHelloAccepted(input.replica, input.sent, input.report);
         break;
       case 'status':
-        this.#heed(input.place, input.report);
+        this.#onReport(input.replica, input.report);
         break;
-      case 'gone':
-        this.#onGone(input.place);
+      case 'disconnected':
+        this.#onDisconnected(input.replica);
         break;
-      case 'position':
-        assert(input.position >= this.#position, 'what was durable stays so');
-        this.#position = input.position;
+      case 'progress':
+        assert(input.durable_progress >= this.#progress, 'durable progress never decreases');
+        this.#progress = input.durable_progress;
         break;
-      case 'rebirth':
-        if (input.told === this.#own.birth) this.#rebirth(input.birth, input.origin);
+      case 'new_incarnation':
+        if (input.previous === this.#own.incarnation) this.#startIncarnation(input.incarnation, input.origin);
         break;
-      case 'named':
-        this.#named = input.names;
+      case 'join_progress':
+        this.#join_progress = input.progress;
         break;
-      case 'members':
+      case 'voter_count':
         this.#voters = input.voters;
         break;
       case 'configured':
@@ -114,383 +133,398 @@ export class Formation {
     return outputs;
   }
 
-  /** What this replica says of itself: nothing that its disk does not hold. */
+  /** The report that this replica sends to its peers. It reflects only durable state. */
   get report(): NodeReport {
-    assert(this.#durable !== null, 'nothing is said before the first record is durable');
-    const { birth, start, agreed, formed, member } = this.#durable;
-    // Whoever forgot that it agreed, or that the cluster has formed, forgot something.
-    // What was learned without a vote says nothing: an older copy could learn as much again.
-    const said = member === null ? 0 : 1 + this.#position;
-    const position = said + (agreed === null ? 0 : 1) + (formed === null ? 0 : 1);
-    return { birth, start, run: this.#config.run, position, agreed, formed, member };
+    assert(this.#durable !== null, 'a replica reports only after its first record is durable');
+    const { incarnation, boot_count, agreed_members, initial_members, member_id } = this.#durable;
+    const { boot_id } = this.#config;
+    // Entries that were learned without a vote do not count, because a stale copy could learn them all again.
+    const as_voter = member_id === null ? 0 : 1 + this.#progress;
+    // Each bootstrap stage counts too, so that peers detect a copy from before that stage.
+    const durable_progress = as_voter + (agreed_members === null ? 0 : 1) + (initial_members === null ? 0 : 1);
+    return { incarnation, boot_count, boot_id, durable_progress, agreed_members, initial_members, member_id };
   }
 
   /** The feature level at which the cluster starts; 0 unless this replica is an initial member. */
   get initial_level(): number {
-    const { agreed, formed, initial_level = 0 } = this.#own;
-    return agreed !== null && formed !== null && sameFounders(agreed, formed) ? initial_level : 0;
+    const { agreed_members: agreed, initial_members: initial, initial_level = 0 } = this.#own;
+    return agreed !== null && initial !== null && sameMembers(agreed, initial) ? initial_level : 0;
   }
 
-  /** Whether this replica may take part in the groups. */
   get may_vote(): boolean {
     return this.#voting;
   }
 
-  /** Whether it follows its groups without a vote: a replica that joins a cluster, whoever it was before. */
+  /** Whether this replica follows the Paxos groups of an existing cluster without being a voter yet. */
   get joining(): boolean {
     const durable = this.#durable;
-    return durable !== null && durable.birth === this.#own.birth && durable.formed !== null && durable.member === null;
+    return (
+      durable?.incarnation === this.#own.incarnation && durable.initial_members !== null && durable.member_id === null
+    );
   }
 
-  /** The id of this replica in a group in which it votes. */
+  /** This replica's member id in a Paxos group. Valid only for a voter. */
   idIn(group: number): number {
-    const { ids } = this.#own;
-    const id = ids === null ? this.#config.place : ids[group];
+    const { member_ids } = this.#own;
+    const id = member_ids === null ? this.#config.replica : member_ids[group];
     assert(id !== undefined, 'a member has an id in each group');
     return id;
   }
 
-  /** Whether a birth founded a place; where the list names nobody, one that says so. */
-  isInitialMember(place: number, birth: Incarnation): boolean {
-    const founder = this.#own.formed?.[place - 1];
-    if (founder !== null) return founder === birth;
-    const report = this.#heard.get(place);
-    return report?.birth === birth && report.member === place;
+  /** Whether an incarnation is the initial member of `replica`. Where the list has null, the peer's report decides. */
+  isInitialMember(replica: number, incarnation: Incarnation): boolean {
+    const initial = this.#own.initial_members?.[replica - 1];
+    if (initial !== null) return initial === incarnation;
+    const report = this.#reports.get(replica);
+    return report?.incarnation === incarnation && report.member_id === replica;
   }
 
-  /** Whether the replica at a place has a vote. */
-  isVoter(place: number): boolean {
-    const report = this.#heard.get(place);
-    const founders = this.#own.formed;
-    if (report === undefined || founders === null) return false;
-    return report.member !== null || report.birth === founders[place - 1];
+  /** Whether a peer is a voter, according to its latest report. */
+  isVoter(replica: number): boolean {
+    const report = this.#reports.get(replica);
+    const { initial_members } = this.#own;
+    if (report === undefined || initial_members === null) return false;
+    return report.member_id !== null || report.incarnation === initial_members[replica - 1];
   }
 
-  /** What keeps this replica from voting, as a sentence for people; empty if nothing does. */
-  get obstacle(): string {
+  /** Tells an operator why this replica cannot vote. Empty if it votes, or if it is a learner in every Paxos group. */
+  get not_ready_reason(): string {
     if (this.#voting) return '';
-    if (this.#durable === null) return 'its first record is not on the disk yet';
-    const { formed, member, agreed } = this.#own;
-    if (this.#waitsForCluster) return this.#waitingSentence();
-    if (formed !== null) return this.#memberSentence(member);
-    return agreed === null ? this.#unacquaintedSentence() : this.#disagreementSentence(agreed);
+    if (this.#durable === null) return 'the first node record is not durable yet';
+    const { initial_members, member_id, agreed_members } = this.#own;
+    if (this.#awaits_old_cluster) return this.#explainDamaged();
+    if (initial_members !== null) return member_id === null ? this.#explainJoining() : this.#explainUnconfirmed();
+    return agreed_members === null ? this.#explainNotAgreed() : this.#explainMissingAgreement(agreed_members);
   }
 
   /**
-   * Its log was damaged, so there was a cluster, and it never founds another one: where all logs are damaged, that would be an
-   * empty one in the place of all items.
+   * Whether the log was corrupt and this replica has not found its cluster again. It must not bootstrap: if all logs
+   * were corrupt, an empty cluster would silently replace the one that held the data.
    */
-  get #waitsForCluster(): boolean {
-    return this.#own.formed === null && this.#own.origin === 'damage';
+  get #awaits_old_cluster(): boolean {
+    return this.#own.initial_members === null && this.#own.origin === 'damage';
   }
 
-  /**
-   * A majority of the voters; of the configured places where these are fewer, as after a store shrank: nobody else can be met.
-   */
+  /** A majority of the voters, or of the configured replicas if those are fewer, as after shrinking a store. */
   get #quorum(): number {
-    const voters = this.#voters ?? this.#own.formed?.length ?? this.#replicas;
+    const voters = this.#voters ?? this.#own.initial_members?.length ?? this.#replicas;
     return majorityOf(Math.min(voters, this.#replicas));
   }
 
-  get #others(): number[] {
-    const places = Array.from({ length: this.#replicas }, (_, index) => index + 1);
-    return places.filter((place) => place !== this.#config.place);
+  /** The replica numbers of all configured peers. */
+  get #peers(): number[] {
+    const replicas = Array.from({ length: this.#replicas }, (_, index) => index + 1);
+    return replicas.filter((replica) => replica !== this.#config.replica);
   }
 
-  #onHello(caller: number, place: number, report: NodeReport): void {
-    const verdict = this.#judge(place, report);
-    if (verdict.type !== 'welcome') {
-      this.#outputs.push({ type: 'answer', caller, verdict });
+  #onHello(hello_id: number, replica: number, report: NodeReport): void {
+    const decision = this.#validate(replica, report);
+    if (decision.type !== 'accepted') {
+      this.#outputs.push({ type: 'reply', hello_id, decision });
       return;
     }
-    this.#hear(place, report);
-    // Also where nothing is new: it may still be on its way to the disk.
-    this.#answers.push({ record: this.#written + (this.#peers_changed ? 1 : 0), caller });
+    this.#remember(replica, report);
+    // An unchanged report waits too, because the write that recorded it may still be in flight.
+    this.#pending_replies.push({ record: this.#last_record + (this.#peers_changed ? 1 : 0), hello_id });
   }
 
-  #onWelcome(place: number, told: Told, report: NodeReport): void {
-    if (told.birth !== this.#own.birth || !this.#heed(place, report)) return;
-    // Who was let in before it was a member has still to hear whether anybody knows a later one.
-    const as_member = this.#own.ids === null || told.member !== null;
-    if (as_member) this.#welcomes.set(place, report.birth);
+  #onHelloAccepted(replica: number, sent: NodeReport, report: NodeReport): void {
+    if (sent.incarnation !== this.#own.incarnation || !this.#onReport(replica, report)) return;
+    // After joining, a hello without the member id does not count: the peer could not check it for a successor.
+    const counts = this.#own.member_ids === null || sent.member_id !== null;
+    if (counts) this.#accepted_by.set(replica, report.incarnation);
   }
 
-  /** What a birth agreed to stays true; that it is there does not. */
-  #onGone(place: number): void {
-    const report = this.#heard.get(place);
-    if (report?.agreed === null && report.formed === null) this.#heard.delete(place);
+  /** Forgets a peer that has not committed to a list. An agreement is durable, so it outlives the connection. */
+  #onDisconnected(replica: number): void {
+    const report = this.#reports.get(replica);
+    if (report?.agreed_members === null && report.initial_members === null) this.#reports.delete(replica);
   }
 
-  /** Takes the word of a peer that is connected; false if that should end. */
-  #heed(place: number, report: NodeReport): boolean {
-    const verdict = this.#judge(place, report);
-    if (verdict.type === 'welcome') {
-      this.#hear(place, report);
-      return true;
+  /** Handles the report of a connected peer. Returns false if the connection must close. */
+  #onReport(replica: number, report: NodeReport): boolean {
+    const decision = this.#validate(replica, report);
+    if (decision.type === 'accepted') this.#remember(replica, report);
+    else this.#outputs.push({ type: 'disconnect', replica, reason: decision.reason });
+    return decision.type === 'accepted';
+  }
+
+  #remember(replica: number, report: NodeReport): void {
+    this.#reports.set(replica, report);
+    const initial = this.#own.initial_members?.[replica - 1] ?? null;
+    if (this.#memory.remember(replica, report, initial)) this.#peers_changed = true;
+  }
+
+  #validate(replica: number, report: NodeReport): HelloDecision {
+    const { initial_members } = this.#own;
+    if (this.#memory.isStale(report)) {
+      return { type: 'stale', reason: 'stale data folder: the replica has reported a newer state before' };
     }
-    this.#outputs.push({ type: 'hang_up', place, reason: verdict.reason });
-    return false;
+    if (
+      initial_members !== null &&
+      report.initial_members !== null &&
+      !sameMembers(initial_members, report.initial_members)
+    ) {
+      return { type: 'refused', reason: 'the two replicas belong to clusters with different initial members' };
+    }
+    // A later member has a higher id. Two incarnations can claim the same id only where the list of initial members
+    // has null, and then the one that was seen first wins.
+    if (report.member_id !== null && this.#memory.hasSuccessor(replica, report.incarnation, report.member_id)) {
+      return { type: 'stale', reason: 'stale data folder: another incarnation has replaced it' };
+    }
+    return ACCEPTED;
   }
 
-  #hear(place: number, report: NodeReport): void {
-    this.#heard.set(place, report);
-    if (this.#memory.remember(place, report, this.#own.formed?.[place - 1] ?? null)) this.#peers_changed = true;
-  }
-
-  #judge(place: number, report: NodeReport): Verdict {
-    const { formed } = this.#own;
-    if (this.#memory.isOld(report)) {
-      return { type: 'old', reason: 'it had said more before than its folder remembers: the folder is an older copy' };
-    }
-    if (formed !== null && report.formed !== null && !sameFounders(formed, report.formed)) {
-      return { type: 'refuse', reason: 'its cluster was formed by other founders than this one' };
-    }
-    // Ids ascend: who came later has higher ones. Where no list names the founder, the first one that is met is taken for it.
-    if (report.member !== null && this.#memory.hasSuccessor(place, report.birth, report.member)) {
-      return { type: 'old', reason: 'another folder votes in its place' };
-    }
-    return { type: 'welcome' };
-  }
-
-  #rebirth(birth: Incarnation, origin: Origin): void {
-    const { start, formed } = this.#own;
-    // Whoever never heard of the cluster that its damaged log was of still has to.
-    const kept = this.#waitsForCluster ? this.#own.origin : origin;
-    this.#own = { birth, start, origin: kept, agreed: null, formed, member: null, ids: null };
-    this.#named = UNNAMED;
+  #startIncarnation(incarnation: Incarnation, cause: Origin): void {
+    const { boot_count, initial_members } = this.#own;
+    // Keep the origin `damage` until this replica has found its cluster again.
+    const origin = this.#awaits_old_cluster ? this.#own.origin : cause;
+    this.#own = {
+      incarnation,
+      boot_count,
+      origin,
+      agreed_members: null,
+      initial_members,
+      member_id: null,
+      member_ids: null,
+    };
+    this.#join_progress = NO_JOIN_PROGRESS;
     this.#own_changed = true;
-    this.#position = 0;
-    this.#welcomes.clear();
-    if (this.#voting) this.#outputs.push({ type: 'halt' });
+    this.#progress = 0;
+    this.#accepted_by.clear();
+    if (this.#voting) this.#outputs.push({ type: 'revoke_vote' });
     this.#voting = false;
   }
 
   #onDurable(record: number): void {
-    assert(record <= this.#written, 'only what was written becomes durable');
+    assert(record <= this.#last_record, 'only an issued write can become durable');
     const before = this.#durable;
-    while ((this.#writing[0]?.record ?? Number.POSITIVE_INFINITY) <= record) {
-      this.#durable = this.#writing.shift()?.own ?? this.#durable;
+    while ((this.#writes_in_flight[0]?.record ?? Number.POSITIVE_INFINITY) <= record) {
+      this.#durable = this.#writes_in_flight.shift()?.own ?? this.#durable;
     }
-    const due = this.#answers.filter((answer) => answer.record <= record);
-    this.#answers = this.#answers.filter((answer) => answer.record > record);
-    for (const { caller } of due) this.#outputs.push({ type: 'answer', caller, verdict: { type: 'welcome' } });
+    this.#sendReplies(record);
     if (this.#durable !== null && this.#durable !== before) this.#announce(before, this.#durable);
   }
 
-  /** Says what the disk holds now and did not hold before. */
+  /** Accepts the hellos that were waiting for writes up to and including `durable_record`. */
+  #sendReplies(durable_record: number): void {
+    for (const { record, hello_id } of this.#pending_replies) {
+      if (record <= durable_record) this.#outputs.push({ type: 'reply', hello_id, decision: ACCEPTED });
+    }
+    this.#pending_replies = this.#pending_replies.filter(({ record }) => record > durable_record);
+  }
+
+  /** Emits the outputs for a change of the durable record. */
   #announce(before: OwnRecord | null, now: OwnRecord): void {
-    const introduced = before?.birth === now.birth && before.ids === now.ids;
-    this.#outputs.push({ type: introduced ? 'tell' : 'introduce' });
-    const { formed, member, origin, ids } = now;
-    const known = before?.birth === now.birth && before.formed !== null;
-    if (formed === null || (known && before.member === member)) return;
-    if (member === null) this.#outputs.push({ type: 'joining', origin });
-    else if (ids !== null) this.#outputs.push({ type: 'enrolled' });
-    else this.#outputs.push({ type: 'formed', founders: formed, member });
+    const { incarnation, initial_members, member_id, member_ids } = now;
+    const is_same_identity = before?.incarnation === incarnation && before.member_ids === member_ids;
+    this.#outputs.push({ type: is_same_identity ? 'report_changed' : 'connect' });
+    const knew_cluster = before?.incarnation === incarnation && before.initial_members !== null;
+    if (initial_members === null || (knew_cluster && before.member_id === member_id)) return;
+    if (member_id === null) this.#outputs.push({ type: 'joining' });
+    else if (member_ids !== null) this.#outputs.push({ type: 'joined' });
+    else this.#outputs.push({ type: 'bootstrapped', initial_members, member_id });
   }
 
   #advance(): void {
     if (this.#durable !== null) {
-      if (this.#own.formed === null) this.#adoptFormed();
-      if (this.#own.formed === null && this.#own.agreed === null && !this.#waitsForCluster) this.#tryAgree();
-      if (this.#own.formed === null && this.#own.agreed !== null) this.#tryForm(this.#own.agreed);
-      if (this.joining && this.#own.member === null) this.#tryEnrol();
+      if (this.#own.initial_members === null) this.#adoptExistingCluster();
+      if (this.#own.initial_members === null) {
+        if (this.#own.agreed_members === null && !this.#awaits_old_cluster) this.#tryAgree();
+        if (this.#own.agreed_members !== null) this.#tryBootstrap(this.#own.agreed_members);
+      }
+      if (this.joining && this.#own.member_id === null) this.#tryFinishJoining();
     }
     this.#write();
     this.#tryVote();
   }
 
-  /** A cluster that a peer knows to exist is the cluster. Who is not among its founders has no vote in it. */
-  #adoptFormed(): void {
-    const witness = [...this.#heard.values()].find(({ formed }) => formed !== null);
-    if (witness !== undefined && witness.formed !== null) this.#form(witness.formed);
+  /** Adopts the initial members of any peer that reports a bootstrapped cluster. */
+  #adoptExistingCluster(): void {
+    const report = [...this.#reports.values()].find(({ initial_members }) => initial_members !== null);
+    if (report !== undefined && report.initial_members !== null) this.#setInitialMembers(report.initial_members);
   }
 
-  #form(founders: FounderList): void {
-    const { place } = this.#config;
-    const member = founders[place - 1] === this.#own.birth ? place : null;
-    this.#own = { ...this.#own, formed: founders, member };
+  /** Records that the cluster exists. An incarnation that is not on the list gets no vote and has to join. */
+  #setInitialMembers(initial_members: InitialMembers): void {
+    const { replica } = this.#config;
+    const member_id = initial_members[replica - 1] === this.#own.incarnation ? replica : null;
+    this.#own = { ...this.#own, initial_members, member_id };
     this.#own_changed = true;
   }
 
   #tryAgree(): void {
-    const present = this.#present();
-    const proposals = this.#othersLists();
-    const complete = present.every((birth) => birth !== null);
-    if (complete && proposals.every((list) => sameFounders(list, present))) {
+    const present = this.#presentIncarnations();
+    const proposals = [...this.#reports.values()]
+      .map((report) => report.agreed_members)
+      .filter((list) => list !== null);
+    if (!present.includes(null) && proposals.every((list) => sameMembers(list, present))) {
       this.#agree(present);
     } else if (this.#with_majority) {
       const proposed = this.#bestProposal(present, proposals);
       if (proposed !== null) this.#agree(proposed);
-      else if (proposals.length === 0 && count(present) >= majorityOf(present.length)) this.#agree(present);
+      else if (proposals.length === 0 && countKnown(present) >= majorityOf(present.length)) this.#agree(present);
     }
   }
 
-  #agree(founders: FounderList): void {
-    assert(this.#own.agreed === null, 'a birth agrees once');
-    const initial_level = this.#lowestLevelOf(founders);
-    this.#own = { ...this.#own, agreed: founders, ...(initial_level > 0 && { initial_level }) };
+  #agree(agreed_members: InitialMembers): void {
+    assert(this.#own.agreed_members === null, 'an incarnation agrees only once');
+    const initial_level = this.#commonLevelOf(agreed_members);
+    this.#own = { ...this.#own, agreed_members, ...(initial_level > 0 && { initial_level }) };
     this.#own_changed = true;
   }
 
-  /** The highest feature level that all initial members support. An absent one could be of any release, so it counts as 0. */
-  #lowestLevelOf(founders: FounderList): number {
-    const levels = this.#others.map((replica) => {
-      const report = this.#heard.get(replica);
-      return report?.birth === founders[replica - 1] ? (report?.level_max ?? 0) : 0;
+  /**
+   * The highest feature level that all replicas on a list support. An absent one may run any release, so it counts as
+   * 0.
+   */
+  #commonLevelOf(list: InitialMembers): number {
+    const levels = this.#peers.map((replica) => {
+      const report = this.#reports.get(replica);
+      return report?.incarnation === list[replica - 1] ? (report?.level_max ?? 0) : 0;
     });
     return Math.min(this.#config.level_max ?? 0, ...levels);
   }
 
-  /** The births of all that are there. */
-  #present(): FounderList {
-    const { place } = this.#config;
+  /** The incarnation of each configured replica, or null where there is no report. */
+  #presentIncarnations(): InitialMembers {
     return Array.from({ length: this.#replicas }, (_, index) =>
-      index + 1 === place ? this.#own.birth : (this.#heard.get(index + 1)?.birth ?? null),
+      index + 1 === this.#config.replica ? this.#own.incarnation : (this.#reports.get(index + 1)?.incarnation ?? null),
     );
   }
 
-  #othersLists(): FounderList[] {
-    return [...this.#heard.values()].flatMap(({ agreed }) => (agreed === null ? [] : [agreed]));
-  }
-
-  /** The list that most others agreed to, names this birth, and can still become that of a majority. */
-  #bestProposal(present: FounderList, proposals: readonly FounderList[]): FounderList | null {
-    const named = proposals.filter((list) => {
-      const alive = list.filter((birth, index) => birth !== null && birth === present[index]).length;
-      return list[this.#config.place - 1] === this.#own.birth && alive >= majorityOf(list.length);
+  /** The list that most peers agreed to, among those that include this incarnation and have a majority present. */
+  #bestProposal(present: InitialMembers, proposals: readonly InitialMembers[]): InitialMembers | null {
+    const viable = proposals.filter((list) => {
+      const alive = list.filter((incarnation, index) => incarnation !== null && incarnation === present[index]).length;
+      return list[this.#config.replica - 1] === this.#own.incarnation && alive >= majorityOf(list.length);
     });
-    const support = (list: FounderList): number => named.filter((other) => sameFounders(list, other)).length;
-    return named.reduce<FounderList | null>(
+    const support = (list: InitialMembers): number => viable.filter((other) => sameMembers(list, other)).length;
+    return viable.reduce<InitialMembers | null>(
       (best, list) => (best === null || support(list) > support(best) ? list : best),
       null,
     );
   }
 
-  #tryForm(agreed: FounderList): void {
-    const missing = this.#disagreeing(agreed).length;
-    const supporters = count(agreed) - missing;
-    if (missing === 0 || (this.#with_majority && supporters >= majorityOf(agreed.length))) this.#form(agreed);
+  #tryBootstrap(agreed: InitialMembers): void {
+    const missing = this.#missingAgreements(agreed).length;
+    const has_majority = countKnown(agreed) - missing >= majorityOf(agreed.length);
+    if (missing === 0 || (this.#with_majority && has_majority)) this.#setInitialMembers(agreed);
   }
 
-  /** Places whose founder on the list has not said that it agreed to the list. */
-  #disagreeing(list: FounderList): number[] {
-    // Those of the list, whatever the configuration has become since it was agreed to.
-    return [...list.keys()].flatMap((index) => {
-      const place = index + 1;
-      const founder = list[index] ?? null;
-      const report = this.#heard.get(place);
-      if (founder === null || place === this.#config.place) return [];
-      const agrees = report?.birth === founder && report.agreed !== null && sameFounders(report.agreed, list);
-      return agrees ? [] : [place];
+  /** The peers on a list that have not reported their agreement to it. */
+  #missingAgreements(list: InitialMembers): number[] {
+    // Iterate over the list, not over the configuration, which may have changed since the agreement.
+    return list.flatMap((incarnation, index) => {
+      const replica = index + 1;
+      if (incarnation === null || replica === this.#config.replica) return [];
+      const report = this.#reports.get(replica);
+      const agreed = report?.incarnation === incarnation ? report.agreed_members : null;
+      return agreed !== null && sameMembers(agreed, list) ? [] : [replica];
     });
   }
 
   #tryVote(): void {
-    if (this.#voting || this.#durable?.birth !== this.#own.birth) return;
-    if (this.#durable.formed === null || this.#durable.member === null) return;
+    if (this.#voting || this.#durable?.incarnation !== this.#own.incarnation) return;
+    if (this.#durable.initial_members === null || this.#durable.member_id === null) return;
     if (this.#witnesses().length < this.#quorum - 1) return;
     this.#voting = true;
     this.#outputs.push({ type: 'may_vote' });
   }
 
   /**
-   * Becomes a member in its own place once all groups name it, and enough voters found that its folder is not an older copy,
-   * from a time when it had forgotten that it is one already. It votes once enough of them remember it as that member: what
-   * names it may be history, and another one have its place by now.
+   * Adopts the member ids once every Paxos group lists this incarnation as a voter. Witnesses are needed twice. The
+   * first round rules out a copy of the folder from before this incarnation became a voter. The second round, under the
+   * new member id, rules out that the ids come from replayed history and that a successor has replaced them since.
    */
-  #tryEnrol(): void {
-    const ids = this.#named.ids.filter((id) => id !== null);
-    if (ids.length === 0 || ids.length < this.#named.ids.length) return;
+  #tryFinishJoining(): void {
+    const member_ids = this.#join_progress.ids.filter((id) => id !== null);
+    if (member_ids.length === 0 || member_ids.length < this.#join_progress.ids.length) return;
     if (this.#witnesses().length < this.#quorum - 1) return;
-    this.#own = { ...this.#own, member: Math.min(...ids), ids };
+    this.#own = { ...this.#own, member_id: Math.min(...member_ids), member_ids };
     this.#own_changed = true;
-    this.#welcomes.clear();
+    this.#accepted_by.clear();
   }
 
-  /** Places whose voter let this replica in, in this start: it remembers durably how far this replica is. */
+  /** The voters that accepted a hello of this process. Each found the folder not stale, and recorded its progress. */
   #witnesses(): number[] {
-    return this.#others.filter(
-      (place) => this.isVoter(place) && this.#welcomes.get(place) === this.#heard.get(place)?.birth,
+    return this.#peers.filter(
+      (replica) => this.isVoter(replica) && this.#accepted_by.get(replica) === this.#reports.get(replica)?.incarnation,
     );
   }
 
-  /** A change of this replica, and what somebody waits for, is written at once; the rest when nothing else is written. */
+  /**
+   * Writes immediately if `#own` changed or a hello is waiting. Other peer updates wait until no write is in flight.
+   */
   #write(): void {
-    const waited_for = this.#answers.some(({ record }) => record > this.#written);
-    const lazy = this.#peers_changed && (waited_for || this.#writing.length === 0) && this.#durable !== null;
-    if (this.#own_changed || lazy) {
-      this.#written += 1;
-      this.#writing.push({ record: this.#written, own: this.#own });
-      const { record, own, peers } = { record: this.#written, own: this.#own, peers: this.#memory.list() };
-      this.#outputs.push({ type: 'write', record, own, peers });
+    const is_awaited = this.#pending_replies.some(({ record }) => record > this.#last_record);
+    const is_idle = this.#writes_in_flight.length === 0;
+    if (this.#own_changed || (this.#peers_changed && (is_awaited || is_idle) && this.#durable !== null)) {
+      this.#last_record += 1;
+      this.#writes_in_flight.push({ record: this.#last_record, own: this.#own });
+      this.#outputs.push({ type: 'write', record: this.#last_record, own: this.#own, peers: this.#memory.list() });
       this.#own_changed = false;
       this.#peers_changed = false;
     }
-    if (this.#writing.length > 0) return;
-    for (const { caller } of this.#answers)
-      this.#outputs.push({ type: 'answer', caller, verdict: { type: 'welcome' } });
-    this.#answers = [];
+    if (this.#writes_in_flight.length === 0) this.#sendReplies(Number.POSITIVE_INFINITY);
   }
 
-  #memberSentence(member: number | null): string {
-    if (member !== null) return this.#unwelcomedSentence();
-    return joiningSentence(this.#config.place, this.#own.origin, this.#named);
+  #explainJoining(): string {
+    const { ids, learner_groups, has_predecessor } = this.#join_progress;
+    const groups = ids.length;
+    if (groups === 0 || has_predecessor) {
+      return (
+        `this replica has no vote: ${JOIN_REASONS[this.#own.origin]}. It is catching up and rejoins automatically: ` +
+        `${countKnown(ids)} of ${groups} Paxos groups have admitted it, and it votes once all have`
+      );
+    }
+    if (learner_groups === groups) return '';
+    return (
+      `this replica has no vote: replica ${this.#config.replica} is not a voter in any Paxos group, ` +
+      'so an operator has to add it (bin/store_tool_main members --help); ' +
+      `it is a learner in ${learner_groups} of ${groups} groups`
+    );
   }
 
-  #unwelcomedSentence(): string {
-    const missing = this.#quorum - 1 - this.#witnesses().length;
+  #explainUnconfirmed(): string {
     const witnesses = this.#witnesses();
-    const awaited = this.#others.filter((place) => !witnesses.includes(place));
+    const awaited = this.#peers.filter((replica) => !witnesses.includes(replica));
     return (
-      `it votes again once ${missing} of ${this.#names(awaited)} confirmed that its folder is not an older copy: ` +
-      'start the others or look at the network'
+      `waiting for ${this.#quorum - 1 - witnesses.length} of ${this.#namesOf(awaited)} to confirm that ` +
+      'this data folder is not stale: start the other replicas or check the network'
     );
   }
 
-  #waitingSentence(): string {
-    const absent = this.#others.filter((place) => !this.#heard.has(place));
-    const awaited = absent.length > 0 ? ` (${this.#names(absent)} cannot be reached)` : '';
-    return (
-      `its log was damaged, and it waits to hear from a replica of the cluster that it was in${awaited}: it joins that one, ` +
-      'and never forms a new one'
+  #explainDamaged(): string {
+    const absent = this.#peers.filter((replica) => !this.#reports.has(replica));
+    const detail = absent.length > 0 ? ` (cannot reach ${this.#namesOf(absent)})` : '';
+    const rule = 'after log damage, a replica never bootstraps a new one';
+    return `waiting for a replica of the existing cluster${detail}: ${rule}`;
+  }
+
+  #explainNotAgreed(): string {
+    const absent = this.#peers.filter((replica) => !this.#reports.has(replica));
+    const rule = `a new cluster bootstraps only when all ${this.#replicas} replicas are up at the same time`;
+    if (absent.length > 0) return `waiting for ${this.#namesOf(absent)}: ${rule}`;
+    const present = this.#presentIncarnations();
+    const differing = this.#peers.filter(
+      (replica) => !sameMembers(this.#reports.get(replica)?.agreed_members ?? present, present),
     );
+    return `${this.#namesOf(differing)} already agreed to different initial members: ${STUCK_BOOTSTRAP_REMEDY}`;
   }
 
-  #unacquaintedSentence(): string {
-    const absent = this.#others.filter((place) => !this.#heard.has(place));
-    const rule = `a new cluster forms only when all ${this.#replicas} replicas have been up together`;
-    if (absent.length > 0) return `it waits to hear from ${this.#names(absent)}: ${rule}`;
-    return `${this.#strangers(this.#present())}, and cannot form it anew: ${this.#wayOut()}`;
-  }
-
-  #disagreementSentence(agreed: FounderList): string {
-    const awaited = this.#disagreeing(agreed);
-    const changed = awaited.filter(
-      (place) => (this.#heard.get(place)?.birth ?? agreed[place - 1]) !== agreed[place - 1],
+  #explainMissingAgreement(agreed: InitialMembers): string {
+    const awaited = this.#missingAgreements(agreed);
+    const wiped = awaited.filter(
+      (replica) => (this.#reports.get(replica)?.incarnation ?? agreed[replica - 1]) !== agreed[replica - 1],
     );
-    if (changed.length > 0)
-      return `${this.#names(changed)} lost its folder while the cluster formed: ${this.#wayOut()}`;
-    return `it waits for ${this.#names(awaited)} to agree to the founders of the new cluster`;
+    if (wiped.length > 0)
+      return `${this.#namesOf(wiped)} lost its data folder during bootstrap: ${STUCK_BOOTSTRAP_REMEDY}`;
+    return `waiting for ${this.#namesOf(awaited)} to agree to the initial members of the new cluster`;
   }
 
-  #strangers(present: FounderList): string {
-    const differing = this.#others.filter((place) => {
-      const agreed = this.#heard.get(place)?.agreed ?? null;
-      return agreed !== null && !sameFounders(agreed, present);
-    });
-    return `${this.#names(differing)} agreed to other founders than those that are there`;
-  }
-
-  #wayOut(): string {
-    return (
-      'if this store never served anything, stop all of its replicas, empty their data folders and start them; ' +
-      'else start a majority of them with --form-with-majority (docs/internals/forming.md)'
-    );
-  }
-
-  #names(places: readonly number[]): string {
-    return places.map((place) => this.#config.nameOf(place)).join(', ');
+  #namesOf(replicas: readonly number[]): string {
+    return replicas.map((replica) => this.#config.nameOf(replica)).join(', ');
   }
 }
 
@@ -498,6 +532,6 @@ function majorityOf(count: number): number {
   return Math.floor(count / 2) + 1;
 }
 
-function count(founders: FounderList): number {
-  return founders.filter((birth) => birth !== null).length;
+function countKnown(list: readonly unknown[]): number {
+  return list.filter((entry) => entry !== null).length;
 }

@@ -1,65 +1,72 @@
 /**
- * What a replica keeps of itself and of its peers, as state records of a group of their own in the log: one about itself,
- * one about the others, each a JSON object with a version (docs/on-disk-format.md, "Node records").
+ * Reads and writes the two node records: one about this replica and one about its peers. Each is a versioned JSON
+ * object in a state record of the write-ahead log. See docs/on-disk-format.md.
  */
 import { PhxError } from '../../errors.js';
 import { type LogEngine, type LogRecord, RecordKind } from '../../wal/engine.js';
 import { REPLICAS_MAX } from '../core/member_ids.js';
-import { foundersFrom, type Incarnation, isBirth, isCount } from './node_report.js';
-import type { KnownPeer } from './peer_memory.js';
-import type { Origin, OwnRecord } from './types.js';
+import { decodeFields, encodeFields, isMemberListOrNull, isRandomId } from './json_codec.js';
+import { type Incarnation, isCount } from './node_report.js';
+import type { KnownPeer, Origin, OwnRecord } from './types.js';
 
-/** The group of the log that belongs to the replica and not to a Paxos group. */
+/** The group number under which the log stores the node records. No Paxos group has it. */
 export const NODE_GROUP = 0xffff_fffe;
 
 const SLOT_OWN = 0;
 const SLOT_PEERS = 1;
-/** Version 1 knew no members but the founders. */
+/** Version 1 is still read. It has no member ids, because only initial members could vote. */
 const VERSION = 2;
 
 const ORIGINS: readonly Origin[] = ['empty', 'votes', 'old', 'replaced', 'damage'];
 
-/** What the log holds of a replica: `own` is null in a log that has no node records. */
-export interface NodeRecords {
+interface NodeRecords {
+  /** Null if the log has no node records. */
   readonly own: OwnRecord | null;
   readonly peers: readonly KnownPeer[];
 }
 
-/** How many replicas founded the cluster: as its list says, or, before it has formed, as configured. Throws as `readNodeRecords`. */
-export function initialMemberCount(log: Pick<LogEngine, 'state' | 'recovery'>, replicas: number): number {
-  return readNodeRecords(log).own?.formed?.length ?? replicas;
+/** The number of initial members, or `configured` before bootstrap. Throws like `readNodeRecords`. */
+export function initialMemberCount(log: Pick<LogEngine, 'state' | 'recovery'>, configured: number): number {
+  return readNodeRecords(log).own?.initial_members?.length ?? configured;
 }
 
-/** Both records, for one append. */
-export function nodeRecordsOf(own: OwnRecord, peers: readonly KnownPeer[]): LogRecord[] {
-  return [stateRecord(SLOT_OWN, { ...own }), stateRecord(SLOT_PEERS, { peers })];
-}
-
-/** What a log begins with in the place of a damaged one. */
-export function recordsAfterDamage(birth: Incarnation): LogRecord[] {
-  const own = { birth, start: 0, origin: 'damage', agreed: null, formed: null, member: null, ids: null } as const;
-  return nodeRecordsOf(own, []);
-}
-
-/** Whether the log says whose it is; a log of software that kept no births does not. */
-export function hasOwnRecord(log: Pick<LogEngine, 'state'>): boolean {
-  return log.state(NODE_GROUP, SLOT_OWN) !== null;
-}
-
-/** Reads the records. Throws LOG_CORRUPT if they are damaged, LOG_FORMAT if newer software wrote them. */
-export function readNodeRecords(log: Pick<LogEngine, 'state' | 'recovery'>): NodeRecords {
-  // The log gives back the record before the damaged one: whoever went by it would have forgotten something.
-  if (log.recovery.corrupt.some(({ group }) => group === NODE_GROUP)) throw malformed('it is damaged');
-  const own = log.state(NODE_GROUP, SLOT_OWN);
-  const peers = log.state(NODE_GROUP, SLOT_PEERS);
+/** The record of an incarnation that has never started and knows no cluster. */
+export function newOwnRecord(incarnation: Incarnation, origin: Origin): OwnRecord {
   return {
-    own: own === null ? null : ownFrom(parse(own)),
-    peers: peers === null ? [] : peersFrom(parse(peers)),
+    incarnation,
+    boot_count: 0,
+    origin,
+    agreed_members: null,
+    initial_members: null,
+    member_id: null,
+    member_ids: null,
   };
 }
 
-/** Whether Paxos groups have left anything in the log. */
-export function holdsGroups(log: Pick<LogEngine, 'groups'>): boolean {
+/** Encodes both node records. The caller must write them in one append. */
+export function encodeNodeRecords(own: OwnRecord, peers: readonly KnownPeer[]): LogRecord[] {
+  return [stateRecord(SLOT_OWN, encodeFields(own)), stateRecord(SLOT_PEERS, { peers: peers.map(encodeFields) })];
+}
+
+/** The first records of a log that replaces a corrupt one. */
+export function recordsAfterDamage(incarnation: Incarnation): LogRecord[] {
+  return encodeNodeRecords(newOwnRecord(incarnation, 'damage'), []);
+}
+
+/** Reads both node records. Throws LOG_CORRUPT if they are damaged, and LOG_FORMAT if a newer release wrote them. */
+export function readNodeRecords(log: Pick<LogEngine, 'state' | 'recovery'>): NodeRecords {
+  // The log falls back to the record before a damaged one. Using that would silently lose state.
+  if (log.recovery.corrupt.some(({ group }) => group === NODE_GROUP)) throw malformed('the record is damaged');
+  const own = log.state(NODE_GROUP, SLOT_OWN);
+  const peers = log.state(NODE_GROUP, SLOT_PEERS);
+  return {
+    own: own === null ? null : decodeOwn(parse(own)),
+    peers: peers === null ? [] : decodePeers(parse(peers)),
+  };
+}
+
+/** Whether the log has records of any Paxos group. */
+export function hasGroupRecords(log: Pick<LogEngine, 'groups'>): boolean {
   return log.groups().some((group) => group !== NODE_GROUP);
 }
 
@@ -69,72 +76,62 @@ function stateRecord(slot: number, fields: object): LogRecord {
 }
 
 function parse(body: Uint8Array): object {
-  let parsed: unknown;
+  let json: unknown;
   try {
-    parsed = JSON.parse(Buffer.from(body).toString('utf8'));
+    json = JSON.parse(Buffer.from(body).toString('utf8'));
   } catch (error) {
-    throw new PhxError('LOG_CORRUPT', 'a node record is not JSON', { cause: error });
+    throw new PhxError('LOG_CORRUPT', 'cannot read a node record: invalid JSON', { cause: error });
   }
-  if (typeof parsed !== 'object' || parsed === null) throw malformed('no object');
-  const version = 'version' in parsed ? parsed.version : undefined;
+  if (typeof json !== 'object' || json === null) throw malformed('not a JSON object');
+  const version = 'version' in json ? json.version : undefined;
   if (isCount(version) && version > VERSION) {
-    throw new PhxError('LOG_FORMAT', `a node record is of version ${version}, this is ${VERSION}: newer software?`);
+    const message = `a node record has version ${version}, but this release reads only up to ${VERSION}`;
+    throw new PhxError('LOG_FORMAT', `${message}: start a newer release`);
   }
-  if (version !== VERSION && version !== 1) throw malformed(`version ${String(version)}`);
-  return parsed;
+  if (version !== VERSION && version !== 1) throw malformed(`invalid version ${String(version)}`);
+  return json;
 }
 
-function ownFrom(parsed: object): OwnRecord {
-  if (!('birth' in parsed && 'start' in parsed && 'origin' in parsed)) throw malformed('incomplete');
-  if (!('agreed' in parsed && 'formed' in parsed && 'member' in parsed)) throw malformed('incomplete');
-  const { birth, start, member } = parsed;
-  const origin = ORIGINS.find((known) => known === parsed.origin);
-  const agreed = foundersFrom(parsed.agreed);
-  const formed = foundersFrom(parsed.formed);
-  if (agreed === undefined || formed === undefined) throw malformed('a wrong list of founders');
-  if (!isBirth(birth) || !isCount(start) || origin === undefined) throw malformed('a wrong field');
-  if (member !== null && !isCount(member)) throw malformed('a wrong field');
-  const ids = idsIn(parsed);
-  if (ids === undefined) throw malformed('a wrong field');
-  const own = { birth, start, origin, agreed, formed, member, ids };
-  if (!('initial_level' in parsed)) return own;
-  if (!isCount(parsed.initial_level)) throw malformed('a wrong field');
-  return { initial_level: parsed.initial_level, ...own };
+function decodeOwn(json: object): OwnRecord {
+  const fields = decodeFields(json);
+  const { incarnation, boot_count, agreed_members, initial_members, member_id, initial_level } = fields;
+  const origin = ORIGINS.find((known) => known === fields.origin);
+  const member_ids = 'version' in json && json.version === 1 ? null : fields.member_ids;
+  if (!isMemberListOrNull(agreed_members) || !isMemberListOrNull(initial_members))
+    throw malformed('invalid initial members');
+  if (!isRandomId(incarnation) || !isCount(boot_count)) throw malformed('invalid incarnation or boot count');
+  if (origin === undefined) throw malformed('invalid origin');
+  if ((member_id !== null && !isCount(member_id)) || !isIdListOrNull(member_ids)) throw malformed('invalid member id');
+  const own = { incarnation, boot_count, origin, agreed_members, initial_members, member_id, member_ids };
+  if (initial_level === undefined) return own;
+  if (!isCount(initial_level)) throw malformed('invalid initial feature level');
+  return { initial_level, ...own };
 }
 
-function peersFrom(parsed: object): KnownPeer[] {
-  if (!('peers' in parsed && Array.isArray(parsed.peers))) throw malformed('no peers');
-  return parsed.peers.map((peer: unknown) => peerFrom(peer));
+function decodePeers(json: object): KnownPeer[] {
+  if (!('peers' in json && Array.isArray(json.peers))) throw malformed('missing list of peers');
+  return json.peers.map(decodePeer);
 }
 
-function peerFrom(parsed: unknown): KnownPeer {
-  if (typeof parsed !== 'object' || parsed === null) throw malformed('a wrong peer');
-  if (!('place' in parsed && 'birth' in parsed && 'start' in parsed)) throw malformed('an incomplete peer');
-  if (!('run' in parsed && 'position' in parsed)) throw malformed('an incomplete peer');
-  const { place, birth, start, run, position } = parsed;
-  if (!isCount(place) || place < 1 || place > REPLICAS_MAX || !isBirth(birth) || !isCount(start)) {
-    throw malformed('a wrong peer');
-  }
-  if (!isBirth(run) || !isCount(position)) throw malformed('a wrong peer');
-  return { place, birth, start, run, position, member: memberIn(parsed, place) };
+function decodePeer(json: unknown): KnownPeer {
+  if (typeof json !== 'object' || json === null) throw malformed('a peer is not a JSON object');
+  const fields = decodeFields(json);
+  const { replica, incarnation, boot_count, boot_id, durable_progress } = fields;
+  if (!isCount(replica) || replica < 1 || replica > REPLICAS_MAX)
+    throw malformed('a peer has an invalid replica number');
+  if (!isRandomId(incarnation) || !isRandomId(boot_id)) throw malformed('a peer has an invalid incarnation or boot id');
+  if (!isCount(boot_count) || !isCount(durable_progress)) throw malformed('a peer has an invalid counter');
+  let { member_id } = fields;
+  // Version 1 has a flag instead. Its voters are initial members, whose member id is their replica number.
+  if ('votes' in json && typeof json.votes === 'boolean') member_id = json.votes ? replica : null;
+  if (member_id !== null && !isCount(member_id)) throw malformed('a peer has an invalid member id');
+  return { replica, incarnation, boot_count, boot_id, durable_progress, member_id };
 }
 
-/** In records of version 1 only founders vote, under their place. */
-function memberIn(parsed: object, place: number): number | null {
-  if ('votes' in parsed && typeof parsed.votes === 'boolean') return parsed.votes ? place : null;
-  const member = 'member' in parsed ? parsed.member : undefined;
-  if (member !== null && !isCount(member)) throw malformed('a wrong peer');
-  return member;
+function isIdListOrNull(value: unknown): value is readonly number[] | null {
+  return value === null || (Array.isArray(value) && value.every((id) => isCount(id) && id >= 1));
 }
 
-/** The ids by group, undefined if there should be some. */
-function idsIn(parsed: object): readonly number[] | null | undefined {
-  if ('version' in parsed && parsed.version === 1) return null;
-  const ids = 'ids' in parsed ? parsed.ids : undefined;
-  if (ids === null) return null;
-  return Array.isArray(ids) && ids.every((id) => isCount(id) && id >= 1) ? ids : undefined;
-}
-
-function malformed(what: string): PhxError {
-  return new PhxError('LOG_CORRUPT', `a node record cannot be read: ${what}`);
+function malformed(problem: string): PhxError {
+  return new PhxError('LOG_CORRUPT', `cannot read a node record: ${problem}`);
 }

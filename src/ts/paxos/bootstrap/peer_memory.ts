@@ -1,67 +1,68 @@
-/**
- * What a replica remembers of the others, on its disk: for each birth the highest start, and how far it had got. A folder
- * that comes back with less than that is an old one. Pure: part of `formation.ts`.
- */
 import type { Incarnation, NodeReport } from './node_report.js';
+import type { KnownPeer } from './types.js';
 
-/** Births remembered of one place; of more, those without a vote are forgotten first, the oldest first, then those with low ids. */
-const BIRTHS_MAX = 4;
+/** The number of incarnations that are remembered per replica number. */
+const INCARNATIONS_MAX = 4;
 
-export interface KnownPeer {
-  readonly place: number;
-  readonly birth: Incarnation;
-  readonly start: number;
-  readonly run: string;
-  readonly position: number;
-  /** The lowest id under which it said that it votes; null: it never said that it has a vote. */
-  readonly member: number | null;
-}
-
+/**
+ * Remembers the highest boot count and durable progress of each peer incarnation. A peer that later reports less has a
+ * stale data folder. This class does no I/O: `BootstrapMachine` persists `list()`.
+ */
 export class PeerMemory {
-  /** In the order in which they were first met. */
+  /** In the order of first contact. */
   readonly #peers = new Map<Incarnation, KnownPeer>();
 
   constructor(peers: readonly KnownPeer[]) {
-    for (const peer of peers) this.#peers.set(peer.birth, peer);
+    for (const peer of peers) this.#peers.set(peer.incarnation, peer);
   }
 
   list(): KnownPeer[] {
     return [...this.#peers.values()];
   }
 
-  /** Whether the replica said more in an earlier life of its folder than it remembers now. */
-  isOld({ birth, start, run, position }: NodeReport): boolean {
-    const known = this.#peers.get(birth);
-    if (known === undefined || (start === known.start && run === known.run)) return false;
-    return start <= known.start || position < known.position;
+  /** Whether a report comes from an outdated copy of a data folder that this replica has seen before. */
+  isStale({ incarnation, boot_count, boot_id, durable_progress }: NodeReport): boolean {
+    const known = this.#peers.get(incarnation);
+    if (known === undefined || (boot_count === known.boot_count && boot_id === known.boot_id)) return false;
+    return boot_count <= known.boot_count || durable_progress < known.durable_progress;
   }
 
-  /** Whether another birth at a place votes under the same id as `birth`, or a higher one. */
-  hasSuccessor(place: number, birth: Incarnation, member: number): boolean {
-    return this.list().some(
-      (peer) => peer.place === place && peer.birth !== birth && peer.member !== null && peer.member >= member,
-    );
+  /** Whether another incarnation of `replica` has reported the same member id or a higher one. */
+  hasSuccessor(replica: number, incarnation: Incarnation, member_id: number): boolean {
+    return this.#othersOf(replica, incarnation).some((peer) => peer.member_id !== null && peer.member_id >= member_id);
   }
 
-  /** Takes in a report that is not an old one. `founder` is the birth that founded the place. True if it was news. */
-  remember(place: number, report: NodeReport, founder: Incarnation | null): boolean {
-    const { birth, start, run } = report;
-    const known = this.#peers.get(birth);
-    const position = Math.max(report.position, known?.position ?? 0);
-    const member = report.member ?? known?.member ?? null;
-    if (known !== undefined && known.start === start && known.position === position && known.member === member) {
+  /**
+   * Records a report that is not stale. `initial` is the replica's initial member. Returns whether anything changed.
+   */
+  remember(replica: number, report: NodeReport, initial: Incarnation | null): boolean {
+    const { incarnation, boot_count, boot_id } = report;
+    const known = this.#peers.get(incarnation);
+    const durable_progress = Math.max(report.durable_progress, known?.durable_progress ?? 0);
+    const member_id = report.member_id ?? known?.member_id ?? null;
+    if (
+      known?.boot_count === boot_count &&
+      known.durable_progress === durable_progress &&
+      known.member_id === member_id
+    ) {
       return false;
     }
-    this.#peers.set(birth, { place, birth, start, run, position, member });
-    this.#forget(place, birth, founder);
+    this.#peers.set(incarnation, { replica, incarnation, boot_count, boot_id, durable_progress, member_id });
+    this.#evict(replica, incarnation, initial);
     return true;
   }
 
-  #forget(place: number, newest: Incarnation, founder: Incarnation | null): void {
-    const here = this.list().filter((peer) => peer.place === place && peer.birth !== newest);
-    const dispensable = (peer: KnownPeer): boolean => peer.member === null && peer.birth !== founder;
-    const voters = here.filter((peer) => !dispensable(peer)).sort((a, b) => (a.member ?? 0) - (b.member ?? 0));
-    const candidates = [...here.filter(dispensable), ...voters];
-    for (const { birth } of candidates.slice(0, Math.max(0, here.length + 1 - BIRTHS_MAX))) this.#peers.delete(birth);
+  /** Evicts non-voters first (oldest first), then voters (lowest member id first). Always keeps `newest`. */
+  #evict(replica: number, newest: Incarnation, initial: Incarnation | null): void {
+    const others = this.#othersOf(replica, newest);
+    const isNonVoter = (peer: KnownPeer): boolean => peer.member_id === null && peer.incarnation !== initial;
+    const voters = others.filter((peer) => !isNonVoter(peer)).sort((a, b) => (a.member_id ?? 0) - (b.member_id ?? 0));
+    const candidates = [...others.filter(isNonVoter), ...voters];
+    const excess = Math.max(0, others.length + 1 - INCARNATIONS_MAX);
+    for (const { incarnation } of candidates.slice(0, excess)) this.#peers.delete(incarnation);
+  }
+
+  #othersOf(replica: number, incarnation: Incarnation): KnownPeer[] {
+    return this.list().filter((peer) => peer.replica === replica && peer.incarnation !== incarnation);
   }
 }

@@ -1,103 +1,111 @@
-/** The vocabulary of `formation.ts`: what a replica keeps of itself, what goes in, what comes out. */
+/** The durable state, inputs and outputs of `BootstrapMachine`. */
 
-import type { FounderList, Incarnation, NodeReport } from './node_report.js';
-import type { KnownPeer } from './peer_memory.js';
+import type { Incarnation, InitialMembers, NodeReport } from './node_report.js';
 
-/** How this birth came to its folder. */
+/** Why an incarnation was created. These strings are stored on disk. */
 export type Origin =
-  | 'empty' // the folder was empty
-  | 'votes' // the folder was used by software that kept no births: its replica votes
-  | 'old' // the folder was older than what the others remember of it
-  | 'replaced' // the folder was away, and another one took its place
-  | 'damage'; // what the folder had said can no longer be read; its replica joins, and never founds a cluster
+  | 'empty' // The data folder was empty.
+  | 'votes' // The folder has votes, but predates node records. Its replica counts as an initial member.
+  | 'old' // A peer found the folder to be stale.
+  | 'replaced' // A Paxos group has replaced or removed the previous incarnation.
+  | 'damage'; // The log was corrupt. The replica may join a cluster, but never bootstraps one.
 
-/** What a replica keeps of itself. */
-export interface OwnRecord {
-  readonly birth: Incarnation;
-  readonly start: number;
+/** The durable record of a replica about itself. `NodeReport` describes the shared fields. */
+export interface OwnRecord
+  extends Pick<NodeReport, 'incarnation' | 'boot_count' | 'agreed_members' | 'initial_members' | 'member_id'> {
   readonly origin: Origin;
-  readonly agreed: FounderList | null;
-  readonly formed: FounderList | null;
-  /** Lowest id under which it votes in a group, of a founder its place; null: no vote. */
-  readonly member: number | null;
-  /** Its ids, by group; null where they are its place in all groups, or it has none. */
-  readonly ids: readonly number[] | null;
-  /** The feature level that all initial members supported at bootstrap. Only initial members have it; omitted means 0. */
+  /** The member id in each Paxos group. Null for an initial member and for a replica without a vote. */
+  readonly member_ids: readonly number[] | null;
+  /** The feature level that all initial members supported at bootstrap. Only they have it; omitted means 0. */
   readonly initial_level?: number;
 }
 
-export interface FormationConfig {
-  /** 1-based place of this replica in the configuration. */
-  readonly place: number;
-  /** How many the configuration has at the start. */
-  readonly replicas: number;
-  /** 64 random bits of this start of the process. */
-  readonly run: string;
-  /** The highest feature level that this replica supports; 0 by default. */
-  readonly level_max?: number;
-  /** How people call the replica at a place. */
-  readonly nameOf: (place: number) => string;
+/** The durable record of the most advanced state that one incarnation of a peer has reported. */
+export interface KnownPeer
+  extends Pick<NodeReport, 'incarnation' | 'boot_count' | 'boot_id' | 'durable_progress' | 'member_id'> {
+  readonly replica: number;
 }
 
-/** How the newest members of the groups name a birth, and its place. */
+/** The fixed settings of a `BootstrapMachine`. */
+export interface BootstrapConfig {
+  /** This replica's number: its 1-based position in the configuration. */
+  readonly replica: number;
+  /** The number of configured replicas at startup. */
+  readonly replicas: number;
+  readonly boot_id: string;
+  /** The highest feature level that this replica supports; 0 by default. */
+  readonly level_max?: number;
+  /** Formats a replica number for messages. */
+  readonly nameOf: (replica: number) => string;
+}
+
+/** How far the latest configurations of the Paxos groups have admitted a joining incarnation. */
 export interface JoinProgress {
-  /** The ids as a voter, by group; null where it is none. */
+  /** The incarnation's voter id in each group, or null where it is not a voter. */
   readonly ids: readonly (number | null)[];
-  /** In how many groups it is a learner. */
+  /** The number of groups in which it is a learner. */
   readonly learner_groups: number;
-  /** Whether any group has a voter at its place, so that it comes in the place of that one. */
+  /** Whether any group has a voter with the same replica number. If so, the incarnation replaces it automatically. */
   readonly has_predecessor: boolean;
 }
 
-/** As whom this replica introduced itself. */
-export type Told = Pick<NodeReport, 'birth' | 'member'>;
-
-export type FormationInput =
-  /** `own` as found on the disk, with the start already raised, or new; becomes durable before anything is said. */
+/** An event that `BootstrapMachine.step` handles. */
+export type BootstrapInput =
+  /** Writes the record that the constructor received. The replica reports nothing until that is durable. */
   | { readonly type: 'start' }
-  /** A peer introduces itself and waits for the `answer` to its `caller` number. */
-  | { readonly type: 'hello'; readonly caller: number; readonly place: number; readonly report: NodeReport }
-  /** A peer let this replica in, which had introduced itself as `told`, and said who it is. */
-  | { readonly type: 'welcome'; readonly place: number; readonly told: Told; readonly report: NodeReport }
-  /** A peer that is connected says what it is now. */
-  | { readonly type: 'status'; readonly place: number; readonly report: NodeReport }
-  /** The connection to a peer is lost. */
-  | { readonly type: 'gone'; readonly place: number }
-  /** How much of what this replica said to the groups is durable. */
-  | { readonly type: 'position'; readonly position: number }
-  /** What was said under the birth `told` is forgotten: take another birth and give up the vote. */
-  | { readonly type: 'rebirth'; readonly told: Incarnation; readonly birth: Incarnation; readonly origin: Origin }
-  /** How the newest members of the groups name this birth. */
-  | { readonly type: 'named'; readonly names: JoinProgress }
-  /** How many voters the newest members of the groups have, at most. */
-  | { readonly type: 'members'; readonly voters: number }
-  /** The configuration has so many replicas now. */
+  /** A peer sent a hello. It waits for the `reply` output with the same `hello_id`. */
+  | { readonly type: 'hello'; readonly hello_id: number; readonly replica: number; readonly report: NodeReport }
+  /** A peer accepted this replica's hello, which carried `sent`, and replied with its own `report`. */
+  | {
+      readonly type: 'hello_accepted';
+      readonly replica: number;
+      readonly sent: NodeReport;
+      readonly report: NodeReport;
+    }
+  /** A connected peer sent its current report. */
+  | { readonly type: 'status'; readonly replica: number; readonly report: NodeReport }
+  | { readonly type: 'disconnected'; readonly replica: number }
+  /** The current value of `DurableProgress`. */
+  | { readonly type: 'progress'; readonly durable_progress: number }
+  /** Gives up the vote and continues as `incarnation`. Ignored unless `previous` is still the current incarnation. */
+  | {
+      readonly type: 'new_incarnation';
+      readonly previous: Incarnation;
+      readonly incarnation: Incarnation;
+      readonly origin: Origin;
+    }
+  | { readonly type: 'join_progress'; readonly progress: JoinProgress }
+  /** The number of replicas that are voters in every Paxos group. */
+  | { readonly type: 'voter_count'; readonly voters: number }
+  /** The number of configured replicas has changed. */
   | { readonly type: 'configured'; readonly replicas: number }
-  /** An operator asks to form with those that are there. */
+  /** An operator allows a majority of the replicas to bootstrap the cluster. */
   | { readonly type: 'form_with_majority' }
-  /** All records up to this one are on stable storage. */
+  /** All writes up to and including this one are durable. */
   | { readonly type: 'durable'; readonly record: number };
 
-export type Verdict =
-  | { readonly type: 'welcome' }
-  /** The caller's folder is an older copy of itself. */
-  | { readonly type: 'old'; readonly reason: string }
-  | { readonly type: 'refuse'; readonly reason: string };
+/** The decision about a peer's report. `stale` means that the peer's data folder is an outdated copy. */
+export type HelloDecision =
+  | { readonly type: 'accepted' }
+  | { readonly type: 'stale' | 'refused'; readonly reason: string };
 
-export type FormationOutput =
-  /** Write both durably, in one append, and say `durable`. Records are numbered 1, 2, 3, … and finish in order. */
+/** An effect that the caller of `BootstrapMachine.step` must perform. */
+export type BootstrapOutput =
+  /** Write `own` and `peers` in one append, then step `durable`. Writes are numbered from 1 and complete in order. */
   | { readonly type: 'write'; readonly record: number; readonly own: OwnRecord; readonly peers: readonly KnownPeer[] }
-  | { readonly type: 'answer'; readonly caller: number; readonly verdict: Verdict }
-  /** The peer whose words were just given in is not to be talked to. */
-  | { readonly type: 'hang_up'; readonly place: number; readonly reason: string }
-  /** This replica may introduce itself: for the first time, or as another birth or a new member, on new connections. */
-  | { readonly type: 'introduce' }
-  /** What this replica says of itself has changed. */
-  | { readonly type: 'tell' }
-  | { readonly type: 'formed'; readonly founders: FounderList; readonly member: number }
-  | { readonly type: 'joining'; readonly origin: Origin }
-  /** It is a member of all groups, in place of another birth. */
-  | { readonly type: 'enrolled' }
+  | { readonly type: 'reply'; readonly hello_id: number; readonly decision: HelloDecision }
+  /** Close the connection that delivered the current input. */
+  | { readonly type: 'disconnect'; readonly replica: number; readonly reason: string }
+  /** Open new connections: the first record is durable, or the incarnation or the member ids have changed. */
+  | { readonly type: 'connect' }
+  /** Send the current report on the existing connections. */
+  | { readonly type: 'report_changed' }
+  /** The cluster exists, and this replica is one of its initial members. */
+  | { readonly type: 'bootstrapped'; readonly initial_members: InitialMembers; readonly member_id: number }
+  /** The cluster exists, and this replica has no vote in it yet. */
+  | { readonly type: 'joining' }
+  /** This replica has finished joining: it is a voter in every Paxos group. */
+  | { readonly type: 'joined' }
   | { readonly type: 'may_vote' }
-  /** At once: no vote, no answer, no leadership any more. */
-  | { readonly type: 'halt' };
+  /** Stop voting and leading immediately. */
+  | { readonly type: 'revoke_vote' };

@@ -1,18 +1,19 @@
 /**
- * Feature levels make rolling upgrades and rollbacks safe. Each Paxos group records a level in its own log, and writes a
- * newer command or checkpoint section only after that record. At level 0, release 0.1.0 can read every byte.
+ * Feature levels make rolling upgrades and rollbacks safe. Each Paxos group records a level in its own log, and writes
+ * a newer command or checkpoint section only after that record. At level 0, release 0.1.0 can read every byte.
  *
  * This file keeps the replicated level. `peer_levels.ts` checks the peers, and `upgrade.ts` raises the level.
  */
 import { assert, PhxError } from '../../errors.js';
 import type { Command, StateMachine } from '../replicated_log.js';
 
-/** The highest feature level that this release supports. docs/upgrades.md lists what each level adds. */
+/** The highest feature level that this release supports. docs/operations/upgrades.md lists what each level adds. */
 export const FEATURE_LEVEL_MAX = 1;
 
 /**
- * A level record is this prefix and the level as a little-endian u16. It is both a command and the start of a checkpoint's
- * state. Release 0.1.0 reads its first two bytes as an unknown command kind or snapshot version, and stops with a message.
+ * A level record is this prefix and the level as a little-endian u16. It is both a command and the start of a
+ * checkpoint's state. Release 0.1.0 reads its first two bytes as an unknown command kind or snapshot version, and stops
+ * with a message.
  */
 const RECORD_PREFIX = Buffer.from('\xff\x01FEATURELEVEL', 'latin1');
 const RECORD_BYTES = RECORD_PREFIX.length + 2;
@@ -31,7 +32,10 @@ export function decodeLevelRecord(bytes: Uint8Array): number | null {
   return Buffer.from(bytes).readUInt16LE(RECORD_PREFIX.length);
 }
 
-/** Wraps a service's state machine and adds each group's feature level to its state. The service never sees a level record. */
+/**
+ * Wraps a service's state machine and adds each group's feature level to its state. The service never sees a level
+ * record.
+ */
 export class LeveledStateMachine implements StateMachine {
   /** The highest level that this replica supports. */
   readonly level_max: number;

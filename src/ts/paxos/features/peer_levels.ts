@@ -1,13 +1,11 @@
-/** Adds feature levels to the handshake between replicas. */
-
 import type { NodeReport } from '../bootstrap/node_report.js';
-import type { HelloReply } from '../transport/incoming.js';
+import type { HelloReply } from '../transport/handshake.js';
 import type { HandshakeHandler } from '../transport/transport.js';
 import type { LeveledStateMachine } from './levels.js';
 
 /**
- * Wraps the handshake handler of a node. It advertises the highest level that this replica supports, remembers the highest
- * level of each connected peer, and refuses peers that are too old for a level that a group has reached.
+ * Wraps the handshake handler of a node. It advertises the highest level that this replica supports, remembers the
+ * highest level of each connected peer, and refuses peers that are too old for a level that a group has reached.
  */
 export class PeerLevels implements HandshakeHandler {
   readonly #inner: HandshakeHandler;
@@ -28,14 +26,14 @@ export class PeerLevels implements HandshakeHandler {
     return this.#advertise(this.#inner.report());
   }
 
-  onHello(replica: number, report: NodeReport, answer: (admission: HelloReply) => void): void {
+  onHello(replica: number, report: NodeReport, reply: (reply: HelloReply) => void): void {
     const reason = this.#refusal(replica, report);
     if (reason !== null) {
-      answer({ type: 'refuse', reason });
+      reply({ type: 'refused', reason });
       return;
     }
-    this.#inner.onHello(replica, report, (admission) => {
-      answer(admission.type === 'welcome' ? { type: 'welcome', report: this.#advertise(admission.report) } : admission);
+    this.#inner.onHello(replica, report, (inner) => {
+      reply(inner.type === 'accepted' ? { type: 'accepted', report: this.#advertise(inner.report) } : inner);
     });
   }
 

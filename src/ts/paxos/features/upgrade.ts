@@ -1,4 +1,3 @@
-/** Raises the feature level of the Paxos groups that this replica leads. */
 import type { Logger } from '../../common/logger.js';
 import { PhxError } from '../../errors.js';
 import { replicaNumberOf } from '../core/member_ids.js';
@@ -8,7 +7,7 @@ import { encodeLevelRecord, type LeveledStateMachine } from './levels.js';
 import type { PeerLevels } from './peer_levels.js';
 
 /** The parts of a node that an upgrade uses. */
-export interface FeatureUpgradeOptions {
+interface FeatureUpgradeOptions {
   readonly log: Pick<ReplicatedLog, 'self' | 'mastership' | 'propose'>;
   readonly machine: Pick<LeveledStateMachine, 'level_max' | 'levels'>;
   readonly peers: Pick<PeerLevels, 'connected'>;
@@ -45,20 +44,20 @@ export class FeatureUpgrade {
   }
 
   /**
-   * Raises the groups that this replica leads to `level`. Returns the reasons for a refusal, in which case it has proposed
-   * nothing. A proposal can still fail in a failover, so the caller checks `levels` and repeats the call.
+   * Raises the groups that this replica leads to `level`. Returns the reasons for a refusal, in which case it has
+   * proposed nothing. A proposal can still fail in a failover, so the caller checks `levels` and repeats the call.
    */
   async raise(level: number): Promise<readonly string[]> {
     const reasons = this.#refusals(level);
     if (reasons.length > 0) return reasons;
     const raised = await this.#propose(level);
-    if (raised > 0) this.#options.logger.info(`raised ${raised} Paxos groups to feature level ${level}`);
+    if (raised > 0) this.#options.logger.info({ groups: raised, feature_level: level }, 'raised the feature level');
     return [];
   }
 
   /**
-   * Brings the groups of a new cluster to the level that all initial members supported at bootstrap. The node calls this
-   * periodically, so that the next master finishes the work after a crash.
+   * Brings the groups of a new cluster to the level that all initial members supported at bootstrap. The node calls
+   * this periodically, so that the next master finishes the work after a crash.
    */
   async initialize(level: number): Promise<void> {
     // An initial member may have been rolled back since the bootstrap.

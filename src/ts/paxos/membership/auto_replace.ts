@@ -1,11 +1,5 @@
-/**
- * Gives a place whose replica lost its vote to the replica that joins there, in the groups that this replica leads: the joining
- * one becomes a learner, and once it has caught up it takes the place of its predecessor, which nobody needs any more then.
- * Each step is a change of the members, chosen by a majority of those that are there; nothing of it is remembered here.
- */
-
 import type { Logger } from '../../common/logger.js';
-import { PhxError } from '../../errors.js';
+import { errorMessage, PhxError } from '../../errors.js';
 import type { Incarnation } from '../bootstrap/node_report.js';
 import type { Group } from '../core/group.js';
 import { memberWithIncarnation, nextFreeId, replicaNumberOf } from '../core/member_ids.js';
@@ -14,130 +8,145 @@ import type { Member } from '../core/members_codec.js';
 import type { MembersChange } from '../core/types.js';
 import type { Replica } from '../replicated_log.js';
 
-/** A change that was refused, or whose outcome is not known yet, is asked for again after so long. */
+/** The minimum interval between two proposed changes in one Paxos group. */
 const RETRY_MS = 1_000;
 
-/** A replica that is connected, and joins. */
+/** A connected peer that knows the cluster but has no vote in it yet. */
 export interface Joiner {
   readonly replica: Replica;
-  readonly birth: Incarnation;
+  readonly incarnation: Incarnation;
 }
 
-export interface SuccessionParts {
+interface AutoReplacerOptions {
   readonly groups: readonly Pick<Group, 'role' | 'configurations' | 'appliedAt'>[];
   readonly joiners: () => readonly Joiner[];
   readonly logger: Logger;
-  /** Resolves once the change is chosen. Rejects with PhxError. */
-  readonly change: (group: number, change: MembersChange) => Promise<unknown>;
+  /** Proposes a change and resolves once it is chosen. Rejects with a PhxError. */
+  readonly changeMembers: (group: number, change: MembersChange) => Promise<unknown>;
 }
 
-export class Succession {
-  readonly #parts: SuccessionParts;
-  /** By group: when a change was last asked for, and how many were. */
-  readonly #asked = new Map<number, { readonly at_ms: number; readonly times: number }>();
-  /** Groups and places that ran out of ids: it was said once. */
-  readonly #used_up = new Set<string>();
-  #next = 0;
+/**
+ * Replaces a member that lost its data with the new incarnation of the same replica, in the Paxos groups that this
+ * replica leads. The new incarnation first becomes a learner, and replaces its predecessor once it has caught up. Each
+ * step is derived from the group's latest configuration, so any later leader can continue the replacement.
+ */
+export class AutoReplacer {
+  readonly #options: AutoReplacerOptions;
+  /** The time of the last proposal and the number of proposals, by group. */
+  readonly #attempts = new Map<number, { readonly at_ms: number; readonly count: number }>();
+  /** The pairs of group and replica that have run out of member ids. Each is logged once. */
+  readonly #exhausted = new Set<string>();
+  #next_group = 0;
 
-  constructor(parts: SuccessionParts) {
-    this.#parts = parts;
+  constructor(options: AutoReplacerOptions) {
+    this.#options = options;
   }
 
-  /** To be called often: changes the members of one group at most, each group in its turn. */
+  /** Proposes at most one change, visiting the groups round-robin. */
   tick(now_ms: number): void {
-    const { groups } = this.#parts;
-    const joiners = this.#parts.joiners();
+    const { groups } = this.#options;
+    const joiners = this.#options.joiners();
     if (joiners.length === 0) return;
-    for (let looked = 0; looked < groups.length; looked += 1) {
-      const group = this.#next;
-      this.#next = (group + 1) % groups.length;
-      const { at_ms, times } = this.#asked.get(group) ?? { at_ms: Number.NEGATIVE_INFINITY, times: 0 };
+    for (let visited = 0; visited < groups.length; visited += 1) {
+      const group = this.#next_group;
+      this.#next_group = (group + 1) % groups.length;
+      const { at_ms, count } = this.#attempts.get(group) ?? { at_ms: Number.NEGATIVE_INFINITY, count: 0 };
       if (now_ms - at_ms < RETRY_MS) continue;
-      // In turn: one that lags, and is refused for it, must not keep another one from its vote.
-      const first = times % joiners.length;
-      const wanted = this.#changeFor(group, [...joiners.slice(first), ...joiners.slice(0, first)]);
-      if (wanted === null) continue;
-      this.#asked.set(group, { at_ms: now_ms, times: times + 1 });
-      this.#change(group, wanted);
+      // Rotate the joiners, so that one whose change is refused for lagging cannot starve the others.
+      const first = count % joiners.length;
+      const change = this.#nextChange(group, [...joiners.slice(first), ...joiners.slice(0, first)]);
+      if (change === null) continue;
+      this.#attempts.set(group, { at_ms: now_ms, count: count + 1 });
+      this.#propose(group, change);
       return;
     }
   }
 
-  #change(group: number, wanted: MembersChange): void {
-    const { logger, change } = this.#parts;
-    change(group, wanted).then(
-      () => logger.info(`group ${group}: ${sentenceOf(wanted)}`),
+  #propose(group: number, change: MembersChange): void {
+    const { logger, changeMembers } = this.#options;
+    const fields = { group, change: describeChange(change) };
+    changeMembers(group, change).then(
+      () => logger.info(fields, 'changed members automatically'),
       (error: unknown) => {
-        // What was only too early is asked for again.
-        const passing = error instanceof PhxError && (error.retryable || error.code === 'CLOSED');
-        if (!passing) logger.warn(`group ${group}: it cannot be that ${sentenceOf(wanted)}: ${String(error)}`);
+        // A later tick retries a transient failure.
+        const is_transient = error instanceof PhxError && (error.retryable || error.code === 'CLOSED');
+        if (!is_transient) logger.warn({ ...fields, error: errorMessage(error) }, 'cannot change members');
       },
     );
   }
 
-  #changeFor(group: number, joiners: readonly Joiner[]): MembersChange | null {
-    const core = this.#parts.groups[group];
+  #nextChange(group: number, joiners: readonly Joiner[]): MembersChange | null {
+    const core = this.#options.groups[group];
     const newest = core?.configurations.at(-1);
     if (core?.role !== 'leader' || newest === undefined) return null;
     for (const joiner of joiners) {
-      const learner = memberWithIncarnation(joiner.birth, newest);
-      // One that does not answer, or has not seen yet that it is a learner, is no help to anybody as a voter.
+      const learner = memberWithIncarnation(joiner.incarnation, newest);
+      // A learner that is unreachable, or has not applied the latest configuration, would be useless as a voter.
       if (learner !== undefined && core.appliedAt(learner.id) < newest.from) continue;
-      const change = changeFor(newest, joiner);
+      const change = replacementStep(newest, joiner);
       if (change !== null) return change;
-      if (learner === undefined && nextFreeId(joiner.replica.id, newest) === null)
-        this.#usedUp(group, joiner.replica.id);
+      const { id: replica } = joiner.replica;
+      if (learner === undefined && nextFreeId(replica, newest) === null) this.#warnExhausted(group, replica);
     }
     return null;
   }
 
-  #usedUp(group: number, place: number): void {
-    const key = `${group} ${place}`;
-    if (this.#used_up.has(key)) return;
-    this.#used_up.add(key);
-    const what = `replica ${place} came back on an empty disk so often that its member ids are used up`;
-    this.#parts.logger.warn(`group ${group}: ${what}: it can have no vote any more`);
+  #warnExhausted(group: number, replica: number): void {
+    const key = `${group} ${replica}`;
+    if (this.#exhausted.has(key)) return;
+    this.#exhausted.add(key);
+    this.#options.logger.warn({ group, replica }, 'replica cannot rejoin: the Paxos group has run out of member ids');
   }
 }
 
 /**
- * The next step towards the role of the predecessor for a replica that joins, or null if there is none. Where its place has no
- * member, or a learner without a predecessor, that is the operator's business (`membership.ts`).
+ * Returns the next change that moves a joiner into its predecessor's role, or null if there is none. Only an operator
+ * can add a replica that has no member, or promote a learner that has no predecessor (see `Reconfigurer`).
  */
-export function changeFor(newest: Configuration, { replica, birth }: Joiner): MembersChange | null {
-  const here = newest.members.filter(({ id }) => replicaNumberOf(id) === replica.id);
-  const joined = memberWithIncarnation(birth, newest);
-  if (joined?.role === 'voter') return null;
-  if (joined !== undefined) {
-    const predecessor = here.find(({ role }) => role === 'voter');
-    return predecessor === undefined ? null : { type: 'replace', id: predecessor.id, by: joined };
-  }
-  if (here.length === 0) return null;
-  return settleAt(newest, { replica, birth });
+export function replacementStep(newest: Configuration, joiner: Joiner): MembersChange | null {
+  const members = membersOfReplica(newest, joiner.replica.id);
+  const joined = memberWithIncarnation(joiner.incarnation, newest);
+  if (joined === undefined) return members.length === 0 ? null : addAsLearner(newest, joiner);
+  const predecessor = members.find(({ role }) => role === 'voter');
+  if (joined.role === 'voter' || predecessor === undefined) return null;
+  return { type: 'replace', id: predecessor.id, by: joined };
 }
 
-/** Makes a replica that joins a learner at its place, in place of an earlier one; null if the place has no ids any more. */
-export function settleAt(newest: Configuration, { replica, birth }: Joiner): MembersChange | null {
-  const here = newest.members.filter(({ id }) => replicaNumberOf(id) === replica.id);
+/** Returns the change that makes a joiner a learner, or null if its replica has run out of member ids. */
+export function addAsLearner(newest: Configuration, { replica, incarnation }: Joiner): MembersChange | null {
   const id = nextFreeId(replica.id, newest);
   if (id === null) return null;
-  const { host, paxos_port: port } = replica;
-  const member: Omit<Member, 'role'> = { id, birth, host, port, site: '' };
-  // One that was to join before, and lost its disk once more.
-  const stale = here.find(({ role }) => role === 'learner');
+  const member: Omit<Member, 'role'> = {
+    id,
+    birth: incarnation,
+    host: replica.host,
+    port: replica.paxos_port,
+    site: '',
+  };
+  // An existing learner is an earlier incarnation that lost its disk while it was joining.
+  const stale = membersOfReplica(newest, replica.id).find(({ role }) => role === 'learner');
   return stale === undefined ? { type: 'add_learner', member } : { type: 'replace', id: stale.id, by: member };
 }
 
-/** For people. */
-export function sentenceOf(change: MembersChange): string {
+/** Returns the members that have a replica number. During a replacement there are two: a voter and a learner. */
+export function membersOfReplica(configuration: Configuration | undefined, replica: number): Member[] {
+  return configuration?.members.filter(({ id }) => replicaNumberOf(id) === replica) ?? [];
+}
+
+/** Describes a change for an operator. */
+export function describeChange(change: MembersChange): string {
   switch (change.type) {
     case 'add_learner':
-      return `replica ${replicaNumberOf(change.member.id)} (folder ${change.member.birth}) follows as member ${change.member.id}`;
+      return `add ${describeMember(change.member)} as a learner`;
     case 'replace':
-      return `member ${change.by.id} (folder ${change.by.birth}) takes the place of ${change.id} at replica ${replicaNumberOf(change.id)}`;
+      return `replace member ${change.id} with ${describeMember(change.by)}`;
     case 'promote':
-      return `member ${change.id} votes`;
+      return `promote member ${change.id} to voter`;
     case 'remove':
-      return `member ${change.id} is removed`;
+      return `remove member ${change.id}`;
   }
+}
+
+function describeMember(member: Omit<Member, 'role'>): string {
+  return `member ${member.id} (replica ${replicaNumberOf(member.id)}, incarnation ${member.birth})`;
 }

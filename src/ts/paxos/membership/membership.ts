@@ -1,6 +1,7 @@
 /**
- * The members of a node's groups beside the protocol: who comes in the place of whom, what operators ask for, how many vote,
- * whether the configuration lists the same replicas, and whether this one is still meant.
+ * This folder decides which membership changes to propose; the Paxos core commits them. `auto_replace.ts` replaces
+ * members that lost their data, and `reconfigure.ts` handles operator requests. In this folder, "configured" refers to
+ * the replica list in the config file, and a `Configuration` is the member list that a Paxos group has chosen.
  */
 
 import type { Logger } from '../../common/logger.js';
@@ -12,213 +13,223 @@ import type { Configuration } from '../core/members.js';
 import type { MembersChange } from '../core/types.js';
 import type { LocalGroups } from '../driver/recovery.js';
 import type { Replica } from '../replicated_log.js';
-import { Succession } from './auto_replace.js';
-import { configurationMismatch } from './config_drift.js';
-import { Placement, type ReconfigureOutcome, type TargetRole } from './reconfigure.js';
+import { AutoReplacer, membersOfReplica } from './auto_replace.js';
+import { type ReconfigureOutcome, Reconfigurer, type TargetRole } from './reconfigure.js';
 
-export interface MembershipParts {
-  /** Place of this replica. */
+interface MembershipOptions {
+  /** This replica's number. */
   readonly replica: number;
-  /** Those of the configuration. */
+  /** The configured replicas at startup. */
   readonly replicas: readonly Replica[];
-  /** The addresses of the others are these now. */
+  /** Passes changed peer addresses to the transport. */
   readonly setAddresses: (replicas: readonly Replica[]) => void;
-  /** Whether this replica may lead, in all groups. */
+  /** Allows or forbids this replica to lead, in all Paxos groups. */
   readonly setMayLead: (allowed: boolean) => void;
   readonly restored: LocalGroups;
   readonly bootstrap: BootstrapDriver;
   readonly logger: Logger;
   readonly monotonic_ms: () => number;
-  /** Resolves once the change is chosen. Rejects with PhxError. */
+  /** Proposes a change and resolves once it is chosen. Rejects with a PhxError. */
   readonly changeMembers: (group: number, change: MembersChange) => Promise<unknown>;
   readonly atEndOfTurn: (run: () => void) => void;
-  /** Lets others lead what this replica leads. */
+  /** Transfers every leadership of this replica to a peer. Resolves to the number of transferred groups. */
   readonly transferLeadership: () => Promise<number>;
 }
 
+/** Manages the members of all Paxos groups of a node, and compares them with the configured replicas. */
 export class Membership {
-  readonly #parts: MembershipParts;
-  readonly #succession: Succession;
-  readonly #placement: Placement;
-  readonly #own: Replica | undefined;
+  readonly #options: MembershipOptions;
+  readonly #replacer: AutoReplacer;
+  readonly #reconfigurer: Reconfigurer;
+  /** This replica's configured address at startup. */
+  readonly #own_address: Replica | undefined;
   #replicas: readonly Replica[];
-  /** All that were configured in this run of the process, by place. */
-  readonly #known = new Map<number, Replica>();
-  /** The configuration was without this replica once; and whether it has it now. */
+  /** The latest address of every replica that was configured since startup, by replica number. */
+  readonly #known_addresses = new Map<number, Replica>();
+  /** Whether `is_listed` has been false at any time since startup. */
   #was_unlisted = false;
-  #is_meant = true;
-  /** By group: the configurations that were last looked at. */
-  readonly #seen: (readonly Configuration[])[] = [];
-  /** Births that joined when it was last looked. */
-  #joining = '';
+  #includes_self = true;
+  /** The inputs of the last voter count, kept to skip a recount when nothing has changed. */
+  #counted_configurations: readonly (readonly Configuration[])[] = [];
+  #counted_joiners = '';
 
-  constructor(parts: MembershipParts) {
-    this.#parts = parts;
-    this.#replicas = parts.replicas;
-    this.#know(parts.replicas);
-    this.#own = parts.replicas.find(({ id }) => id === parts.replica);
-    const {
-      replica: place,
-      restored,
-      bootstrap,
-      logger,
-      monotonic_ms,
-      changeMembers: change,
-      transferLeadership: handOver,
-    } = parts;
+  constructor(options: MembershipOptions) {
+    const { replica, replicas, restored, bootstrap, logger, monotonic_ms, changeMembers, transferLeadership } = options;
+    this.#options = options;
+    this.#replicas = replicas;
+    this.#rememberAddresses(replicas);
+    this.#own_address = replicas.find(({ id }) => id === replica);
     const { groups } = restored;
     const joiners = () => bootstrap.joiners;
-    this.#succession = new Succession({ groups, joiners, logger, change });
-    this.#placement = new Placement({
+    this.#replacer = new AutoReplacer({ groups, joiners, logger, changeMembers });
+    this.#reconfigurer = new Reconfigurer({
       isConfigured: (id) => this.isConfigured(id),
       isConnected: (id) => bootstrap.isConnected(id),
-      place,
+      replica,
       groups,
       joiners,
       logger,
       monotonic_ms,
-      change,
-      handOver,
+      changeMembers,
+      transferLeadership,
     });
-    this.#heedVoters();
+    this.#updateVoterCount();
   }
 
-  /** To be called often: brings on whoever joins. */
+  /** Advances the join of this replica or of its peers. The node calls this on every tick. */
   tick(): void {
-    const { bootstrap, restored, monotonic_ms } = this.#parts;
+    const { bootstrap, restored, monotonic_ms } = this.#options;
     if (!bootstrap.joining) {
-      this.#succession.tick(monotonic_ms());
+      this.#replacer.tick(monotonic_ms());
       return;
     }
-    // First how many have to welcome it: it may become a voter by what its groups say now.
-    this.#heedVoters();
-    bootstrap.heedMembers(restored.groups);
+    // Update the quorum first, because the join progress may make this replica a voter immediately.
+    this.#updateVoterCount();
+    bootstrap.updateJoinProgress(restored.groups);
   }
 
-  /** To be called now and then: heeds who votes, and what the configuration says. */
+  /** Updates the voter count and this replica's permission to lead. The node calls this periodically. */
   watch(): void {
-    this.#heedVoters();
+    this.#updateVoterCount();
     this.#was_unlisted ||= !this.is_listed;
-    // Again and again: a group that waits for its state hears of it only afterwards.
-    if (this.#was_unlisted) this.#parts.setMayLead(this.is_listed);
+    // Repeat this on every call, because a group that is suspended for a snapshot install misses it.
+    if (this.#was_unlisted) this.#options.setMayLead(this.is_listed);
   }
 
-  /** See `Placement.bring`. */
-  reconfigure(place: number, wanted: TargetRole): Promise<ReadonlyMap<number, ReconfigureOutcome>> {
-    return this.#placement.bring(place, wanted);
+  /** Moves a replica one step towards a role, in each group that this replica leads. See `Reconfigurer`. */
+  reconfigure(replica: number, target: TargetRole): Promise<ReadonlyMap<number, ReconfigureOutcome>> {
+    return this.#reconfigurer.reconfigure(replica, target);
   }
 
-  /** The cluster exists: its groups begin with those that founded it, whatever is configured now. */
-  onBootstrapped(founders: number): void {
-    const { restored } = this.#parts;
-    if (founders !== restored.initial_member_count)
-      restored.resetInitialMembers(initialConfigurationOf(founders, this.#replicas));
+  /** Resets the Paxos groups if the cluster turns out to have a different number of initial members than assumed. */
+  onBootstrapped(initial_member_count: number): void {
+    const { restored } = this.#options;
+    if (initial_member_count !== restored.initial_member_count)
+      restored.resetInitialMembers(initialConfigurationOf(initial_member_count, this.#replicas));
   }
 
-  /** The newest members of each group, as far as this replica knows. */
+  /** The latest configuration of each Paxos group that this replica knows. */
   get newest(): readonly Configuration[] {
-    return this.#parts.restored.groups.flatMap(({ configurations }) => configurations.slice(-1));
+    return this.#options.restored.groups.flatMap(({ configurations }) => configurations.slice(-1));
   }
 
-  /** Where the configuration lists other replicas than the groups have, for people; empty if it does not. */
+  /** Tells an operator how the configured replicas differ from the members of the groups. Empty if they match. */
   get config_drift(): string {
     const own = this.is_listed ? '' : 'this replica is not in the configuration, so it does not lead';
-    return [own, configurationMismatch(this.newest, this.#replicas)].filter((text) => text !== '').join('; ');
+    return [own, describeConfigDrift(this.newest, this.#replicas)].filter((text) => text !== '').join('; ');
   }
 
-  /** The replicas of the configuration. */
+  /** The configured replicas. */
   get replicas(): readonly Replica[] {
     return this.#replicas;
   }
 
   /**
-   * Where to find whom: the configured replicas, and members that the configuration lacks, where they were last. These go on voting
-   * until an operator removes them.
+   * The replicas to connect to: all configured ones, plus unconfigured members at their last known address. Such
+   * members keep voting until an operator removes them.
    */
   get address_book(): readonly Replica[] {
     const book = new Map(this.#replicas.map((replica) => [replica.id, replica]));
     for (const { id, host, port } of this.newest.flatMap(({ members }) => members)) {
-      const place = replicaNumberOf(id);
-      const known = this.#known.get(place) ?? { id: place, host, paxos_port: port };
-      if (!book.has(place) && known.host !== '') book.set(place, known);
+      const replica = replicaNumberOf(id);
+      const address = this.#known_addresses.get(replica) ?? { id: replica, host, paxos_port: port };
+      if (!book.has(replica) && address.host !== '') book.set(replica, address);
     }
     return [...book.values()];
   }
 
-  /** Whether the configuration has a replica at a place: any other one is not to lead. */
-  isConfigured(place: number): boolean {
-    return this.#replicas.some(({ id }) => id === place);
+  /** Whether a replica number is configured. An unconfigured replica must not lead, since clients cannot find it. */
+  isConfigured(replica: number): boolean {
+    return this.#replicas.some(({ id }) => id === replica);
   }
 
-  /** Whether the configuration has this replica, at its address. */
+  /** Whether this replica is still configured at the address that it started with. */
   get is_listed(): boolean {
-    const { replica: place } = this.#parts;
-    const listed = this.#replicas.find(({ id }) => id === place);
-    return this.#is_meant && listed?.host === this.#own?.host && listed?.paxos_port === this.#own?.paxos_port;
+    const listed = this.#replicas.find(({ id }) => id === this.#options.replica);
+    const own = this.#own_address;
+    return this.#includes_self && listed?.host === own?.host && listed?.paxos_port === own?.paxos_port;
   }
 
   /**
-   * The configuration has these replicas now, at these addresses. Who is a member does not change by that; one that clients do
-   * not find there leads no more. `is_meant` false: so does this one, though it keeps to what it knew of the others. Throws CONFIG for
-   * more than a store can have.
+   * Applies a reloaded replica list. This changes addresses and the permission to lead, but never the members. If the
+   * new config omits this replica, the caller may pass the previous list and `includes_self = false`. Throws CONFIG if
+   * there are too many replicas.
    */
-  configure(replicas: readonly Replica[], is_meant = true): void {
+  configure(replicas: readonly Replica[], includes_self = true): void {
     checkReplicaCount(replicas.length);
     this.#replicas = replicas;
-    this.#is_meant = is_meant;
-    this.#parts.bootstrap.configure(replicas);
-    this.#know(replicas);
-    this.#parts.setAddresses(this.address_book);
+    this.#includes_self = includes_self;
+    this.#options.bootstrap.configure(replicas);
+    this.#rememberAddresses(replicas);
+    this.#options.setAddresses(this.address_book);
   }
 
-  /** Places that replicas have which join this cluster and are connected. */
+  /** The replica numbers of the connected peers that are joining the cluster. */
   get joining_replicas(): readonly number[] {
-    return this.#parts.bootstrap.joiners.map(({ replica }) => replica.id);
+    return this.#options.bootstrap.joiners.map(({ replica }) => replica.id);
   }
 
   /**
-   * A group goes on without this replica. It takes another birth and gives up all of its votes: at once if another one has its
-   * place there, or if it slept through what happened; where an operator removes it group by group, it votes in the others to the
-   * last.
+   * Handles this replica's removal from one Paxos group. If the group's latest known configuration still has this
+   * replica number, the replica was replaced or missed the change, and gives up all its votes immediately. Otherwise an
+   * operator is removing it group by group, and it keeps voting until the last group has removed it.
    */
   onRemovedFrom(group: number): void {
-    const { restored, replica: place, bootstrap, atEndOfTurn } = this.#parts;
-    const isNamed = ({ configurations }: { configurations: readonly Configuration[] }): boolean =>
-      configurations.at(-1)?.members.some(({ id }) => replicaNumberOf(id) === place) ?? false;
-    if (!isNamed(restored.at(group)) && !restored.groups.every((core) => core.removed)) return;
-    const { birth } = bootstrap;
-    // Not in the midst of a step of a group.
-    atEndOfTurn(() => bootstrap.replaced(birth));
+    const { restored, replica, bootstrap, atEndOfTurn } = this.#options;
+    const still_has_member = membersOfReplica(restored.at(group).configurations.at(-1), replica).length > 0;
+    if (!still_has_member && !restored.groups.every((core) => core.removed)) return;
+    const { incarnation } = bootstrap;
+    // Deferred, because this runs inside a step of the group, and giving up the vote steps all groups.
+    atEndOfTurn(() => bootstrap.onReplaced(incarnation));
   }
 
-  #know(replicas: readonly Replica[]): void {
-    for (const replica of replicas) this.#known.set(replica.id, replica);
+  #rememberAddresses(replicas: readonly Replica[]): void {
+    for (const replica of replicas) this.#known_addresses.set(replica.id, replica);
   }
 
-  #heedVoters(): void {
-    const { restored, bootstrap } = this.#parts;
+  #updateVoterCount(): void {
+    const { restored, bootstrap } = this.#options;
     const { groups } = restored;
-    const joining = new Set(bootstrap.joiners.map(({ birth }) => birth));
-    const text = [...joining].join();
-    if (text === this.#joining && groups.every(({ configurations }, group) => this.#seen[group] === configurations))
+    const joining = new Set(bootstrap.joiners.map(({ incarnation }) => incarnation));
+    const joiners = [...joining].join();
+    const counted = this.#counted_configurations;
+    if (joiners === this.#counted_joiners && groups.every((core, group) => counted[group] === core.configurations))
       return;
-    this.#joining = text;
-    groups.forEach(({ configurations }, group) => {
-      this.#seen[group] = configurations;
-    });
-    this.#parts.bootstrap.heedVoters(votersOfAll(this.newest, joining));
+    this.#counted_joiners = joiners;
+    this.#counted_configurations = groups.map(({ configurations }) => configurations);
+    bootstrap.setVoterCount(countVoters(this.newest, joining));
   }
 }
 
 /**
- * How many places have a vote. One that comes votes only once it is a voter of all groups and knows it; `joining` are those that say
- * that they have none. Nobody must wait for their word: it does not count yet, and they may wait for whoever waits.
+ * Counts the replicas that are voters in every Paxos group, except for incarnations that still report being `joining`.
+ * A joiner cannot confirm a peer's folder yet, and needs confirmations itself, so counting it could cause a deadlock.
  */
-export function votersOfAll(configurations: readonly Configuration[], joining: ReadonlySet<Incarnation>): number {
-  const voting = configurations.map(({ members }) => {
-    const voters = members.filter(({ role, birth }) => role === 'voter' && !joining.has(birth));
+export function countVoters(configurations: readonly Configuration[], joining: ReadonlySet<Incarnation>): number {
+  const [first = new Set<number>(), ...others] = configurations.map(({ members }) => {
+    const voters = members.filter((member) => member.role === 'voter' && !joining.has(member.birth));
     return new Set(voters.map(({ id }) => replicaNumberOf(id)));
   });
-  const [first = new Set<number>(), ...others] = voting;
-  return [...first].filter((place) => others.every((places) => places.has(place))).length;
+  return [...first].filter((replica) => others.every((voters) => voters.has(replica))).length;
+}
+
+/** Describes how the configured replicas differ from the latest members of the Paxos groups. Empty if they match. */
+export function describeConfigDrift(newest: readonly Configuration[], replicas: readonly Replica[]): string {
+  const configured = new Set(replicas.map(({ id }) => id));
+  /** The number of groups in which each replica has a member. */
+  const counts = new Map<number, number>();
+  for (const { members } of newest) {
+    for (const replica of new Set(members.map(({ id }) => replicaNumberOf(id))))
+      counts.set(replica, (counts.get(replica) ?? 0) + 1);
+  }
+  const unlisted = [...counts.keys()].filter((replica) => !configured.has(replica));
+  const absent = [...configured].filter((replica) => !counts.has(replica));
+  const partial = [...counts].filter(([replica, groups]) => configured.has(replica) && groups < newest.length);
+  return [
+    ...unlisted.map((replica) => `replica ${replica} is a member, but is not in the configuration`),
+    ...absent.map((replica) => `replica ${replica} is in the configuration, but is not a member of any Paxos group`),
+    ...partial.map(
+      ([replica, groups]) => `replica ${replica} is a member of only ${groups} of ${newest.length} Paxos groups`,
+    ),
+  ].join('; ');
 }

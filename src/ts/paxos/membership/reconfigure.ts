@@ -1,219 +1,200 @@
-/**
- * What an operator asks for: that a place of the configuration gets a voter, a learner or no member at all. Each call makes at
- * most one change in each group that this replica leads; nothing of it is remembered, so whoever asks repeats it at all replicas
- * until every group is as wanted. Replicas that come in the place of lost ones need nobody to ask (`succession.ts`).
- */
 import type { Logger } from '../../common/logger.js';
 import { assert, PhxError } from '../../errors.js';
 import type { Group } from '../core/group.js';
 import { memberWithIncarnation, replicaNumberOf } from '../core/member_ids.js';
 import type { Configuration } from '../core/members.js';
 import type { MembersChange } from '../core/types.js';
-import { type Joiner, sentenceOf, settleAt } from './auto_replace.js';
+import { addAsLearner, describeChange, type Joiner, membersOfReplica } from './auto_replace.js';
 
-/** What is to be at a place, in all groups. */
+/** The role that an operator wants a replica to have in all Paxos groups. */
 export type TargetRole = 'voter' | 'learner' | 'none';
 
-/** How a group that this replica leads stands after a call. */
+/** The result of one reconfiguration request in one Paxos group. */
 export type ReconfigureOutcome =
-  /** It is as wanted. */
+  /** The replica already has the target role. */
   | { readonly type: 'done' }
-  /** One change more was made. */
-  | { readonly type: 'changed'; readonly what: string }
-  /** Nothing could be done now. */
-  | { readonly type: 'waits'; readonly why: string }
-  /** Nothing can be done unless somebody does something about it. */
-  | { readonly type: 'refused'; readonly why: string };
+  /** One change was chosen. More may be needed. */
+  | { readonly type: 'changed'; readonly description: string }
+  /** No change is possible yet. The caller should retry. */
+  | { readonly type: 'waits'; readonly reason: string }
+  /** No change is possible until an operator fixes the cause. */
+  | { readonly type: 'refused'; readonly reason: string };
 
-/** What is looked at in a group. */
-type LedGroup = Pick<Group, 'role' | 'configurations' | 'appliedAt' | 'isResponsive' | 'isMaster'>;
-
-export interface PlacementParts {
-  /** Place of this replica. */
-  readonly place: number;
-  readonly groups: readonly LedGroup[];
+/** The parts of a node that a `Reconfigurer` uses. */
+export interface ReconfigurerOptions {
+  /** This replica's number. */
+  readonly replica: number;
+  readonly groups: readonly Pick<Group, 'role' | 'configurations' | 'appliedAt' | 'isResponsive' | 'isMaster'>[];
   readonly joiners: () => readonly Joiner[];
-  readonly isConfigured: (place: number) => boolean;
-  /** Whether the replica at another place is connected. */
-  readonly isConnected: (place: number) => boolean;
+  readonly isConfigured: (replica: number) => boolean;
+  readonly isConnected: (peer: number) => boolean;
   readonly logger: Logger;
   readonly monotonic_ms: () => number;
-  /** Resolves once the change is chosen. Rejects with PhxError. */
-  readonly change: (group: number, change: MembersChange) => Promise<unknown>;
-  /** Lets others lead what this replica leads; resolves to how many groups they lead now. */
-  readonly handOver: () => Promise<number>;
+  /** Proposes a change and resolves once it is chosen. Rejects with a PhxError. */
+  readonly changeMembers: (group: number, change: MembersChange) => Promise<unknown>;
+  /** Transfers every leadership of this replica to a peer. Resolves to the number of transferred groups. */
+  readonly transferLeadership: () => Promise<number>;
 }
 
-/** A call begins no further change after this time. */
-const CALL_MS = 2_000;
+/** A request starts no further change after this time. */
+const REQUEST_BUDGET_MS = 2_000;
 
-export class Placement {
-  readonly #parts: PlacementParts;
+/**
+ * Handles an operator's request to make a replica a voter or a learner, or to remove it. The request is idempotent and
+ * is not stored: the operator's tool repeats it on all replicas until every Paxos group reports `done`.
+ */
+export class Reconfigurer {
+  readonly #options: ReconfigurerOptions;
   #busy = false;
 
-  constructor(parts: PlacementParts) {
-    this.#parts = parts;
+  constructor(options: ReconfigurerOptions) {
+    this.#options = options;
   }
 
   /**
-   * Makes the next change in each group that this replica leads; resolves to how these groups stand. Rejects with
-   * MEMBERS_PENDING while another call is under way.
+   * Makes at most one change in each Paxos group that this replica leads, and resolves to the outcomes by group.
+   * Rejects with MEMBERS_PENDING while another request is in flight.
    */
-  async bring(place: number, wanted: TargetRole): Promise<ReadonlyMap<number, ReconfigureOutcome>> {
-    if (this.#busy) throw new PhxError('MEMBERS_PENDING', 'another call changes the members', { retryable: true });
+  async reconfigure(replica: number, target: TargetRole): Promise<ReadonlyMap<number, ReconfigureOutcome>> {
+    if (this.#busy)
+      throw new PhxError('MEMBERS_PENDING', 'another membership change is in flight', { retryable: true });
     this.#busy = true;
     try {
-      return await this.#bring(place, wanted);
+      return await this.#reconfigureAll(replica, target);
     } finally {
       this.#busy = false;
     }
   }
 
-  async #bring(place: number, wanted: TargetRole): Promise<ReadonlyMap<number, ReconfigureOutcome>> {
-    const { groups, handOver, monotonic_ms } = this.#parts;
-    const outcomes = new Map<number, ReconfigureOutcome>();
-    if (place === this.#parts.place && wanted === 'none') {
-      // Another one removes this replica: what it leads has another leader before, without a gap.
-      const led = [...groups.keys()].filter((group) => this.#leads(group) && this.#isAt(group, place));
-      if (led.length > 0) await handOver();
-      for (const group of led) {
-        outcomes.set(group, { type: 'waits', why: `replica ${place} hands the leadership over before it goes` });
-      }
-      return outcomes;
+  async #reconfigureAll(replica: number, target: TargetRole): Promise<ReadonlyMap<number, ReconfigureOutcome>> {
+    const { groups, transferLeadership, monotonic_ms } = this.#options;
+    if (replica === this.#options.replica && target === 'none') {
+      // Transfer the leadership first and let the new leader remove this replica, so that no election is needed.
+      const led = groups.flatMap(({ role, configurations }, group) =>
+        role === 'leader' && membersOfReplica(configurations.at(-1), replica).length > 0 ? [group] : [],
+      );
+      if (led.length > 0) await transferLeadership();
+      return new Map(led.map((group) => [group, wait(`replica ${replica} is transferring its leadership first`)]));
     }
-    const until_ms = monotonic_ms() + CALL_MS;
+    const outcomes = new Map<number, ReconfigureOutcome>();
+    const deadline_ms = monotonic_ms() + REQUEST_BUDGET_MS;
     for (const group of groups.keys()) {
-      if (!this.#leads(group)) continue;
-      const outcome: ReconfigureOutcome =
-        monotonic_ms() < until_ms
-          ? await this.#bringGroup(group, place, wanted)
-          : { type: 'waits', why: 'other groups come first' };
-      outcomes.set(group, outcome);
+      if (groups[group]?.role !== 'leader') continue;
+      const has_time = monotonic_ms() < deadline_ms;
+      outcomes.set(
+        group,
+        has_time ? await this.#reconfigureGroup(group, replica, target) : wait('queued after other groups'),
+      );
     }
     return outcomes;
   }
 
-  async #bringGroup(group: number, place: number, wanted: TargetRole): Promise<ReconfigureOutcome> {
-    const { logger, change, joiners, isConfigured, monotonic_ms } = this.#parts;
-    const core = this.#parts.groups[group];
+  async #reconfigureGroup(group: number, replica: number, target: TargetRole): Promise<ReconfigureOutcome> {
+    const { logger, changeMembers, joiners, isConfigured, monotonic_ms } = this.#options;
+    const core = this.#options.groups[group];
     const newest = core?.configurations.at(-1);
     assert(core !== undefined && newest !== undefined, 'a group has members');
-    const joiner = joiners().find(({ replica }) => replica.id === place) ?? null;
-    const next = nextChange(newest, place, wanted, joiner);
-    // Whoever led before another one did may have missed the newest members.
-    if (next.type === 'done' && !core.isMaster(monotonic_ms())) {
-      return { type: 'waits', why: 'its leader does not know whether it still leads' };
+    const joiner = joiners().find((candidate) => candidate.replica.id === replica) ?? null;
+    const step = nextStep(newest, replica, target, joiner);
+    // A leader without a lease may have been deposed, and may have missed a newer configuration.
+    if (step.type === 'done' && !core.isMaster(monotonic_ms())) return wait('the leader has no valid lease');
+    if (step.type !== 'change') return step;
+    if (target !== 'none' && !isConfigured(replica)) {
+      return { type: 'refused', reason: `replica ${replica} is not in the configuration of this store` };
     }
-    if (next.type !== 'change') return next;
-    if (wanted !== 'none' && !isConfigured(place)) {
-      return { type: 'refused', why: `replica ${place} is not in the configuration of this store` };
-    }
-    const { change: wanted_change } = next;
-    // One that has not seen yet that it is a learner is no help to anybody as a voter.
-    if (wanted_change.type === 'promote' && core.appliedAt(wanted_change.id) < newest.from) {
-      return { type: 'waits', why: `replica ${place} has not caught up` };
-    }
+    const { change } = step;
     const voters = newest.members.flatMap(({ id, role }) => (role === 'voter' ? [id] : []));
-    // Two need both for everything, and the second one votes only as a voter of all groups.
-    if (wanted_change.type === 'promote' && voters.length === 1 && (joiner === null || !this.#followsAll(joiner))) {
-      return { type: 'waits', why: `replica ${place} has not caught up in all groups` };
+    if (change.type === 'promote') {
+      // A learner that has not applied the latest configuration would be useless as a voter.
+      if (core.appliedAt(change.id) < newest.from) return wait(`replica ${replica} has not caught up`);
+      // A group of two needs both votes, and the new voter starts voting only after all groups have promoted it.
+      if (voters.length === 1 && (joiner === null || !this.#isCaughtUpEverywhere(joiner))) {
+        return wait(`replica ${replica} has not caught up in all groups`);
+      }
     }
-    // One that granted a heartbeat a moment ago may have gone since.
-    const present = new Set(voters.filter((id) => core.isResponsive(id) && this.#isHere(replicaNumberOf(id))));
-    // What was begun has to be done: it votes only as a voter of all groups.
-    const begun = wanted_change.type === 'promote' && this.#votesSomewhere(place);
-    if (!begun && !keepsMajority(voters, present, wanted_change)) {
-      return {
-        type: 'waits',
-        why: `only ${present.size} of ${voters.length} voters answer: the group might stand still`,
-      };
+    // Check the connection too: a voter that acknowledged a recent heartbeat may have stopped since.
+    const reachable = new Set(voters.filter((id) => core.isResponsive(id) && this.#isUp(replicaNumberOf(id))));
+    // Always finish a promotion that another group has started, because the replica cannot vote until then.
+    const must_finish = change.type === 'promote' && this.#isVoterAnywhere(replica);
+    if (!must_finish && !keepsMajority(voters, reachable, change)) {
+      return wait(`only ${reachable.size} of ${voters.length} voters are reachable: the group could lose its quorum`);
     }
     try {
-      await change(group, wanted_change);
+      await changeMembers(group, change);
     } catch (error) {
-      return refusalOf(error);
+      if (!(error instanceof PhxError)) throw error;
+      const { code, message, retryable } = error;
+      return { type: retryable || code === 'CLOSED' ? 'waits' : 'refused', reason: `${code}: ${message}` };
     }
-    const what = sentenceOf(wanted_change);
-    logger.info(`group ${group}: ${what}, as an operator asked`);
-    return { type: 'changed', what };
+    const description = describeChange(change);
+    logger.info({ group, change: description }, 'changed members on request');
+    return { type: 'changed', description };
   }
 
-  #isHere(place: number): boolean {
-    return place === this.#parts.place || this.#parts.isConnected(place);
+  #isUp(replica: number): boolean {
+    return replica === this.#options.replica || this.#options.isConnected(replica);
   }
 
-  /** Whether a replica that joins has caught up in all groups, or was given a vote in them. */
-  #followsAll({ birth }: Joiner): boolean {
-    return this.#parts.groups.every((core) => {
+  /** Whether a joiner is, in every Paxos group, a voter or a learner that has caught up. */
+  #isCaughtUpEverywhere({ incarnation }: Joiner): boolean {
+    return this.#options.groups.every((core) => {
       const newest = core.configurations.at(-1);
-      const member = newest === undefined ? undefined : memberWithIncarnation(birth, newest);
+      const member = newest === undefined ? undefined : memberWithIncarnation(incarnation, newest);
       if (newest === undefined || member === undefined) return false;
       return member.role === 'voter' || core.appliedAt(member.id) >= newest.from;
     });
   }
 
-  #votesSomewhere(place: number): boolean {
-    return this.#parts.groups.some(({ configurations }) => {
-      const members = configurations.at(-1)?.members ?? [];
-      return members.some(({ id, role }) => role === 'voter' && replicaNumberOf(id) === place);
-    });
-  }
-
-  #leads(group: number): boolean {
-    return this.#parts.groups[group]?.role === 'leader';
-  }
-
-  #isAt(group: number, place: number): boolean {
-    const newest = this.#parts.groups[group]?.configurations.at(-1);
-    return newest?.members.some(({ id }) => replicaNumberOf(id) === place) ?? false;
+  #isVoterAnywhere(replica: number): boolean {
+    return this.#options.groups.some(({ configurations }) =>
+      membersOfReplica(configurations.at(-1), replica).some(({ role }) => role === 'voter'),
+    );
   }
 }
 
 /**
- * Whether a group goes on whatever becomes of the voter that comes or goes: those that stay and answer have to be a majority before
- * and after. Who comes may take a while until it votes in all groups, who goes may give up its votes before all have let it go. A
- * single voter may get a second one all the same.
+ * Whether the other reachable voters are a majority both before and after a change. The affected voter cannot be
+ * counted: a new one votes only after all groups have promoted it, and a removed one may stop voting before all groups
+ * have removed it. A single voter is exempt, since it could otherwise never get a second one.
  */
-export function keepsMajority(voters: readonly number[], present: ReadonlySet<number>, change: MembersChange): boolean {
-  if (change.type === 'promote') return voters.length === 1 || 2 * present.size > voters.length + 1;
+export function keepsMajority(
+  voters: readonly number[],
+  reachable: ReadonlySet<number>,
+  change: MembersChange,
+): boolean {
+  if (change.type === 'promote') return voters.length === 1 || 2 * reachable.size > voters.length + 1;
   if (change.type !== 'remove' || !voters.includes(change.id)) return true;
-  return 2 * (present.size - (present.has(change.id) ? 1 : 0)) > voters.length;
+  return 2 * (reachable.size - (reachable.has(change.id) ? 1 : 0)) > voters.length;
 }
 
-type Next =
+type Step =
   | Exclude<ReconfigureOutcome, { type: 'changed' }>
   | { readonly type: 'change'; readonly change: MembersChange };
 
-/** The next change of a group's members towards what is wanted at a place, where `joiner` may be. */
-export function nextChange(newest: Configuration, place: number, wanted: TargetRole, joiner: Joiner | null): Next {
-  const here = newest.members.filter(({ id }) => replicaNumberOf(id) === place);
-  const voter = here.find(({ role }) => role === 'voter');
-  const learner = here.find(({ role }) => role === 'learner');
-  // The voter first: nobody comes in its place then by itself.
-  const [first] = voter === undefined ? here : [voter];
-  if (wanted === 'none')
+/**
+ * Plans the next change that moves `replica` towards `target` in one group. `joiner` is that replica, if it is joining.
+ */
+export function nextStep(newest: Configuration, replica: number, target: TargetRole, joiner: Joiner | null): Step {
+  const members = membersOfReplica(newest, replica);
+  const voter = members.find(({ role }) => role === 'voter');
+  const learner = members.find(({ role }) => role === 'learner');
+  if (target === 'none') {
+    // Remove the voter first. While it is a member, `AutoReplacer` would keep adding a replacement for it.
+    const first = voter ?? members[0];
     return first === undefined ? { type: 'done' } : { type: 'change', change: { type: 'remove', id: first.id } };
+  }
   if (voter !== undefined) {
-    if (wanted === 'voter') return { type: 'done' };
-    return { type: 'refused', why: `replica ${place} votes: remove it, then add it as a learner` };
+    if (target === 'voter') return { type: 'done' };
+    return { type: 'refused', reason: `replica ${replica} is a voter: remove it, then add it as a learner` };
   }
-  if (wanted === 'learner' && learner !== undefined) return { type: 'done' };
-  if (joiner === null) {
-    return {
-      type: 'waits',
-      why: `replica ${place} is not connected as one that joins: is it started, on an empty folder?`,
-    };
-  }
-  if (learner !== undefined && learner.birth === joiner.birth) {
-    return { type: 'change', change: { type: 'promote', id: learner.id } };
-  }
-  const change = settleAt(newest, joiner);
-  if (change === null) return { type: 'refused', why: `the member ids of place ${place} are used up` };
+  if (target === 'learner' && learner !== undefined) return { type: 'done' };
+  if (joiner === null) return wait(`replica ${replica} has not connected to join: start it with an empty data folder`);
+  if (learner?.birth === joiner.incarnation) return { type: 'change', change: { type: 'promote', id: learner.id } };
+  const change = addAsLearner(newest, joiner);
+  if (change === null) return { type: 'refused', reason: `replica ${replica} has run out of member ids` };
   return { type: 'change', change };
 }
 
-function refusalOf(error: unknown): ReconfigureOutcome {
-  if (!(error instanceof PhxError)) throw error;
-  const { code, message, retryable } = error;
-  return { type: retryable || code === 'CLOSED' ? 'waits' : 'refused', why: `${code}: ${message}` };
+function wait(reason: string): ReconfigureOutcome & { type: 'waits' } {
+  return { type: 'waits', reason };
 }

@@ -1,6 +1,7 @@
 /**
- * The bytes of messages between replicas (docs/internals/paxos.md, "Transport"). A message is a fixed head and, for
- * values, their bytes: they are sent from where they lie and received as views of the frame. All integers little-endian.
+ * The binary encoding of messages between replicas (docs/internals/paxos.md). A message is a fixed header followed by
+ * the fields of its type. Values are never copied: the encoder references them, and the decoder returns views into the
+ * frame. All integers are little-endian.
  */
 import { PhxError } from '../../errors.js';
 import { type Ballot, ballotFrom } from '../core/ballot.js';
@@ -12,10 +13,11 @@ import {
   type SnapshotMessage,
 } from '../state_transfer/messages.js';
 
-/** What replicas tell each other: words of the protocol, and checkpoints that travel. */
+/** A Paxos message or a state transfer message. */
 export type PeerMessage = Message | SnapshotMessage;
 
 const SNAPSHOT = 'snapshot';
+/** A type's index is its code on the wire, so the order must never change. */
 const TYPES = [
   'pre_vote',
   'pre_vote_reply',
@@ -35,37 +37,37 @@ const TYPES = [
   SNAPSHOT,
 ] as const satisfies readonly (Message['type'] | typeof SNAPSHOT)[];
 
-/** Numbers are at most 2^53, in two words. */
+/** A u64 field is written as two 32-bit words. Its value is always below 2^53. */
 const WORD = 2 ** 32;
 
-/** Bytes before the fields of each message: u32 length of what follows, u32 group, u16 from, u16 to, u8 type and mark. */
+/** The header: u32 length of the rest of the message, u32 group, u16 from, u16 to, u8 type code and flag. */
 const HEAD_BYTES = 13;
-/** The mark in the byte of the type: the sender lacks space. */
+/** The flag in the type byte that carries `lacks_space`. */
 const LACKS_SPACE = 0x80;
 const ENTRY_HEAD_BYTES = 20;
 
-/** Of the buffers in which fields are written. */
+/** The size of the shared buffers that hold encoded fields. */
 const SLAB_BYTES = 16 * 1024;
 
-/** A message of one group, and between which of its members it goes: ids, 0 for a sender that has none yet. */
+/** A message within one Paxos group. `from` and `to` are member ids; `from` is 0 if the sender has no id yet. */
 export interface GroupMessage {
   readonly group: number;
   readonly from: number;
   readonly to: number;
   readonly message: PeerMessage;
-  /** The disk of the sender has no room for another segment of its log. */
+  /** Whether the sender's disk is too full for another log segment. */
   readonly lacks_space?: boolean;
 }
 
-/** The message as parts, to be sent one after the other. */
+/** Encodes a message as buffers that must be sent in order. */
 export function encodeMessage(envelope: GroupMessage): Uint8Array[] {
   const { message } = envelope;
   if (isSnapshotMessage(message)) {
-    const fields = new Fields(envelope, TYPES.indexOf(SNAPSHOT));
+    const fields = new MessageWriter(envelope, TYPES.indexOf(SNAPSHOT));
     for (const part of encodeSnapshotMessage(message)) fields.bytes(part);
     return fields.finish();
   }
-  const fields = new Fields(envelope, TYPES.indexOf(message.type));
+  const fields = new MessageWriter(envelope, TYPES.indexOf(message.type));
   switch (message.type) {
     case 'pre_vote':
       fields.u64(message.round).u64(message.chosen_through);
@@ -127,7 +129,7 @@ export function encodeMessage(envelope: GroupMessage): Uint8Array[] {
   return fields.finish();
 }
 
-/** Reads the messages of a frame. Throws PROTOBUF_PARSE when the bytes are not whole messages of this version. */
+/** Decodes the messages in a frame's payload. Throws PROTOBUF_PARSE if one is malformed or truncated. */
 export function* decodeMessages(frame: Uint8Array): Generator<GroupMessage> {
   const reader = new Reader(frame);
   while (!reader.done) {
@@ -138,14 +140,14 @@ export function* decodeMessages(frame: Uint8Array): Generator<GroupMessage> {
     const to = reader.u16();
     const type = reader.u8();
     const message = decodeFields(reader, type & ~LACKS_SPACE, end);
-    if (reader.offset !== end) throw malformed('a message does not end where its length says');
+    if (reader.offset !== end) throw malformed('the length field does not match the content');
     yield (type & LACKS_SPACE) === 0 ? { group, from, to, message } : { group, from, to, message, lacks_space: true };
   }
 }
 
-function decodeFields(reader: Reader, typeIndex: number, end: number): PeerMessage {
-  const type = TYPES[typeIndex];
-  if (type === undefined) throw malformed(`unknown message type ${typeIndex}`);
+function decodeFields(reader: Reader, type_code: number, end: number): PeerMessage {
+  const type = TYPES[type_code];
+  if (type === undefined) throw malformed(`unknown message type ${type_code}`);
   switch (type) {
     case 'pre_vote':
       return { type, round: reader.u64(), chosen_through: reader.u64() };
@@ -169,7 +171,7 @@ function decodeFields(reader: Reader, typeIndex: number, end: number): PeerMessa
     case 'accepted': {
       const ballot = reader.ballot();
       const count = reader.u64();
-      if (count * 8 !== end - reader.offset) throw malformed('a list of instances of the wrong length');
+      if (count * 8 !== end - reader.offset) throw malformed('the instance count does not match the length');
       const instances: number[] = [];
       for (let read = 0; read < count; read += 1) instances.push(reader.u64());
       return { type, ballot, instances };
@@ -201,8 +203,8 @@ function decodeFields(reader: Reader, typeIndex: number, end: number): PeerMessa
 }
 
 /**
- * 0: refused; 1: granted as requested; above: granted for that many milliseconds only. Replicas that know only fixed
- * leases read everything but 1 as a refusal, which is safe.
+ * Encodes a lease grant: 0 means refused, 1 granted as requested, and a larger number granted for only that many
+ * milliseconds. A replica that supports only fixed leases treats every value but 1 as a refusal, which is safe.
  */
 function grantField({ granted, shortened_to_ms }: Message & { type: 'heartbeat_reply' }): number {
   if (!granted) return 0;
@@ -220,14 +222,14 @@ function decodeHeartbeatReply(reader: Reader): Message {
   return grant > 1 ? { shortened_to_ms: grant, ...reply } : reply;
 }
 
-/** Collects the fields of one message, which is finished before the next one is begun; values stay where they are. */
-class Fields {
-  /** The fields of many messages share a buffer: one for each costs more than all the rest of a heartbeat. */
+/** Writes one message into the shared slab. Call `finish` before creating the next writer. */
+class MessageWriter {
+  /** Many messages share this buffer, because an allocation per message would dominate the cost of a heartbeat. */
   static #slab = new DataView(new ArrayBuffer(SLAB_BYTES));
   static #free = 0;
 
   readonly #parts: Uint8Array[] = [];
-  /** Where the part that is being written begins and ends in the slab. */
+  /** The slab offsets of the part that is being written. */
   #start = 0;
   #end = 0;
   #length = 0;
@@ -235,10 +237,10 @@ class Fields {
   readonly #head_at: number;
 
   constructor({ group, from, to, lacks_space = false }: GroupMessage, type: number) {
-    this.#start = Fields.#free;
+    this.#start = MessageWriter.#free;
     this.#end = this.#start;
     const at = this.#reserve(HEAD_BYTES);
-    this.#head = Fields.#slab;
+    this.#head = MessageWriter.#slab;
     this.#head_at = at;
     this.#head.setUint32(at + 4, group, true);
     this.#head.setUint16(at + 8, from, true);
@@ -248,20 +250,20 @@ class Fields {
 
   u64(value: number): this {
     const at = this.#reserve(8);
-    // Not by way of BigInt, which allocates: heartbeats consist of such numbers.
-    Fields.#slab.setUint32(at, value % WORD, true);
-    Fields.#slab.setUint32(at + 4, Math.floor(value / WORD), true);
+    // Avoid BigInt, which allocates: a heartbeat has several u64 fields.
+    MessageWriter.#slab.setUint32(at, value % WORD, true);
+    MessageWriter.#slab.setUint32(at + 4, Math.floor(value / WORD), true);
     return this;
   }
 
   f64(value: number): this {
     const at = this.#reserve(8);
-    Fields.#slab.setFloat64(at, value, true);
+    MessageWriter.#slab.setFloat64(at, value, true);
     return this;
   }
 
   bytes(value: Uint8Array): this {
-    this.#cut();
+    this.#endPart();
     this.#parts.push(value);
     this.#length += value.length;
     return this;
@@ -271,22 +273,22 @@ class Fields {
     for (const { instance, ballot, value } of entries) {
       this.u64(instance).u64(ballot);
       const at = this.#reserve(4);
-      Fields.#slab.setUint32(at, value.length, true);
+      MessageWriter.#slab.setUint32(at, value.length, true);
       this.bytes(value);
     }
   }
 
   finish(): Uint8Array[] {
-    this.#cut();
+    this.#endPart();
     this.#head.setUint32(this.#head_at, this.#length - 4, true);
     return this.#parts;
   }
 
-  /** Where the next `bytes` go in the slab. */
+  /** Reserves `bytes` and returns their offset. May start a new slab, so read `#slab` only afterwards. */
   #reserve(bytes: number): number {
     if (this.#end + bytes > SLAB_BYTES) {
-      this.#cut();
-      Fields.#slab = new DataView(new ArrayBuffer(SLAB_BYTES));
+      this.#endPart();
+      MessageWriter.#slab = new DataView(new ArrayBuffer(SLAB_BYTES));
       this.#start = 0;
       this.#end = 0;
     }
@@ -296,16 +298,16 @@ class Fields {
   }
 
   /** Ends the part that is being written. */
-  #cut(): void {
+  #endPart(): void {
     const bytes = this.#end - this.#start;
-    if (bytes > 0) this.#parts.push(new Uint8Array(Fields.#slab.buffer, this.#start, bytes));
+    if (bytes > 0) this.#parts.push(new Uint8Array(MessageWriter.#slab.buffer, this.#start, bytes));
     this.#length += bytes;
     this.#start = this.#end;
-    Fields.#free = this.#end;
+    MessageWriter.#free = this.#end;
   }
 }
 
-/** Reads fields, refusing to go beyond the end. */
+/** Reads fields with bounds checks. */
 class Reader {
   offset = 0;
   readonly #bytes: Uint8Array;
@@ -335,7 +337,7 @@ class Reader {
   u64(): number {
     const offset = this.#advance(8);
     const high = this.#view.getUint32(offset + 4, true);
-    if (high >= 0x200000) throw malformed('a number beyond 2^53');
+    if (high >= 0x200000) throw malformed('a number exceeds 2^53');
     return high * 2 ** 32 + this.#view.getUint32(offset, true);
   }
 
@@ -355,7 +357,7 @@ class Reader {
   entries(end: number): AcceptedEntry[] {
     const entries: AcceptedEntry[] = [];
     while (this.offset < end) {
-      if (end - this.offset < ENTRY_HEAD_BYTES) throw malformed('a cut entry');
+      if (end - this.offset < ENTRY_HEAD_BYTES) throw malformed('truncated entry');
       const instance = this.u64();
       const ballot = this.ballot();
       const length = this.u32();
@@ -366,12 +368,12 @@ class Reader {
 
   #advance(bytes: number): number {
     const start = this.offset;
-    if (bytes < 0 || start + bytes > this.#bytes.length) throw malformed('a message is cut short');
+    if (bytes < 0 || start + bytes > this.#bytes.length) throw malformed('truncated message');
     this.offset = start + bytes;
     return start;
   }
 }
 
-function malformed(what: string): PhxError {
-  return new PhxError('PROTOBUF_PARSE', `replica message: ${what}`);
+function malformed(problem: string): PhxError {
+  return new PhxError('PROTOBUF_PARSE', `malformed peer message: ${problem}`);
 }

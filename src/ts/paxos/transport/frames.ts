@@ -1,17 +1,17 @@
 /**
- * Frames on a replica connection: u32 length, u32 CRC-32 of the payload, payload (little-endian). A receiver copies
- * each chunk to its place in the payload, so that a large frame is copied once.
+ * Framing for peer connections. A frame is a u32 payload length, a u32 CRC-32 of the payload (both little-endian) and
+ * the payload.
  */
 import { assert, PhxError } from '../../errors.js';
 import { crc32 } from '../../wal/format/checksum.js';
 
-/** Length and checksum. */
+/** The size of the length and checksum fields. */
 export const FRAME_HEAD_BYTES = 8;
 
-/** Largest payload that is accepted; above any value with its head. */
+/** The payload size limit. It leaves space for the largest Paxos value and its message header. */
 export const FRAME_BYTES_MAX = 128 * 1024 * 1024;
 
-/** The head for a payload given as parts. */
+/** Returns the frame header for a payload that consists of `parts`. */
 export function frameHead(parts: readonly Uint8Array[]): Uint8Array {
   let length = 0;
   let checksum = 0;
@@ -26,8 +26,8 @@ export function frameHead(parts: readonly Uint8Array[]): Uint8Array {
   return head;
 }
 
-/** Head and payload in one buffer of `bytes`: for many small parts, whose checksum is then computed at once. */
-export function wholeFrame(parts: readonly Uint8Array[], bytes: number): Buffer {
+/** Copies header and payload into one buffer of size `bytes`. For many small parts this is faster than `frameHead`. */
+export function encodeFrame(parts: readonly Uint8Array[], bytes: number): Buffer {
   const frame = Buffer.allocUnsafe(bytes);
   let at = FRAME_HEAD_BYTES;
   for (const part of parts) {
@@ -40,20 +40,20 @@ export function wholeFrame(parts: readonly Uint8Array[], bytes: number): Buffer 
   return frame;
 }
 
-/** Turns chunks into payloads. Copies what it needs of a chunk, whose memory may be used again afterwards. */
+/** Reassembles payloads from socket chunks. It copies each byte once, so the caller may reuse a chunk's memory. */
 export class FrameReader {
   readonly #bytes_max: number;
   readonly #head = Buffer.alloc(FRAME_HEAD_BYTES);
-  /** What comes now: the head of a frame, or its payload. */
+  /** The buffer that is being filled: the header or a payload. */
   #part: Buffer = this.#head;
-  /** How much of that is there. */
+  /** The number of bytes that `#part` has received. */
   #length = 0;
 
   constructor(bytes_max = FRAME_BYTES_MAX) {
     this.#bytes_max = bytes_max;
   }
 
-  /** Payloads completed by `chunk`. Throws PROTOBUF_PARSE on a wrong length or checksum: the connection is of no more use. */
+  /** Yields the payloads that `chunk` completes. Throws PROTOBUF_PARSE on a bad length or checksum, which is fatal. */
   *push(chunk: Uint8Array): Generator<Buffer> {
     let at = 0;
     for (;;) {
@@ -65,7 +65,7 @@ export class FrameReader {
       if (this.#length < part.length) return;
       this.#length = 0;
       if (part === this.#head) {
-        this.#part = this.#roomForPayload();
+        this.#part = this.#allocatePayload();
       } else {
         this.#part = this.#head;
         if (crc32(part) !== this.#head.readUInt32LE(4)) {
@@ -76,10 +76,10 @@ export class FrameReader {
     }
   }
 
-  #roomForPayload(): Buffer {
+  #allocatePayload(): Buffer {
     const length = this.#head.readUInt32LE(0);
     if (length > this.#bytes_max) throw new PhxError('PROTOBUF_PARSE', `frame of ${length} bytes exceeds the limit`);
-    // Small ones share memory; of a large one, what is not written to takes none.
+    // Small buffers come from a shared pool, and a large one uses physical memory only as its bytes arrive.
     return Buffer.allocUnsafe(length);
   }
 }

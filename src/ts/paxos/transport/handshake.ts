@@ -1,72 +1,94 @@
 /**
- * The first bytes on a replica connection, version 4: the magic, a u32 length, then a JSON object that says who calls whom.
- * Nothing else is read from a caller before it was checked. The answer is one byte, and for a caller that is let in a frame
- * with the same about the other side; what follows it is one byte for each status that the caller sends.
+ * Encodes the handshake of a peer connection, protocol version 4. All integers are little-endian.
+ *
+ *     hello   dialer to listener   "PHXPAXOS", u32 length, JSON with the `Hello` fields and the dialer's report
+ *     reply   listener to dialer   byte 1 and a frame with the listener's report as JSON, or
+ *                                  byte 0 (refused) or 3 (stale data folder), and the reason in UTF-8 until EOF
+ *     status  dialer to listener   a frame with u32 length, u32 0xffffffff and the dialer's report as JSON
+ *     ack     listener to dialer   byte 2, once per status
+ *
+ * The listener processes nothing else from a dialer until it has accepted the hello.
  */
 import { PhxError } from '../../errors.js';
-import { type NodeReport, reportFrom } from '../bootstrap/node_report.js';
+import { decodeReport, encodeFields } from '../bootstrap/json_codec.js';
+import type { NodeReport } from '../bootstrap/node_report.js';
 import { FrameReader, frameHead } from './frames.js';
 
 const MAGIC = Buffer.from('PHXPAXOS', 'latin1');
 /** Release 0.1.0 refuses every other version, so this never changes: new features are negotiated with `level_max`. */
 const PROTOCOL_VERSION = 4;
 const HEAD_BYTES = MAGIC.length + 4;
-const HELLO_BYTES_MAX = 8192;
+/** The size limit of a hello, a reply and a status. */
+const HANDSHAKE_BYTES_MAX = 8192;
 
-/** First byte of the answer to a caller that is let in. */
-const WELCOME = 1;
-/** First byte of the answer to a caller whose folder is an older copy. */
-const OLD_FOLDER = 3;
+/** The first byte of a reply to a hello. */
+const REPLY_BYTE = { refused: 0, accepted: 1, stale: 3 } as const;
 
-/** The answer to a status: one byte. */
-export const ALIVE = Buffer.from([2]);
+/** The listener's acknowledgement of a status. */
+export const STATUS_ACK = Buffer.from([2]);
 
-/** Longest answer to an introduction. */
-export const ANSWER_BYTES_MAX = 8192;
-
-/** Group of a frame's message under which a status travels; no Paxos group has it. */
+/** The group number that marks a frame as a status. No Paxos group has it. */
 const STATUS_GROUP = 0xffff_ffff;
 const STATUS_HEAD_BYTES = 8;
 
+/** The first message on a connection. `from` and `to` are replica numbers. */
 export interface Hello {
   readonly cluster: string;
   readonly from: number;
   readonly to: number;
+  /** The number of Paxos groups. */
   readonly groups: number;
-  /** How many replicas the caller's configuration has. */
+  /** The number of replicas in the dialer's configuration. */
   readonly replicas: number;
   readonly report: NodeReport;
 }
 
-export function encodeHello({ report, ...hello }: Hello): Buffer {
-  // `credentials` is reserved: replicas will prove who they are with it.
-  const fields = { version: PROTOCOL_VERSION, ...hello, ...report, credentials: '' };
-  const body = Buffer.from(JSON.stringify(fields), 'utf8');
+/** A negative reply to a hello. `stale` means that the dialer's data folder is an outdated copy. */
+export interface HelloRefusal {
+  readonly type: 'stale' | 'refused';
+  readonly reason: string;
+}
+
+/** The listener's reply to a hello. `report` describes the listener. */
+export type HelloReply = { readonly type: 'accepted'; readonly report: NodeReport } | HelloRefusal;
+
+/** Encodes the first bytes that a dialer sends. */
+export function encodeHello({ cluster, from, to, groups, replicas, report }: Hello): Buffer {
+  // `credentials` is reserved for authentication between replicas.
+  const json = {
+    version: PROTOCOL_VERSION,
+    cluster,
+    from,
+    to,
+    groups,
+    replicas,
+    ...encodeFields(report),
+    credentials: '',
+  };
+  const body = Buffer.from(JSON.stringify(json), 'utf8');
   const length = Buffer.alloc(4);
   length.writeUInt32LE(body.length);
   return Buffer.concat([MAGIC, length, body]);
 }
 
-/** The answer to a caller that is let in. */
-export function welcomeBytes(report: NodeReport): Buffer {
-  const body = Buffer.from(JSON.stringify(report), 'utf8');
-  return Buffer.concat([Buffer.from([WELCOME]), frameHead([body]), body]);
+/** Encodes the first bytes that a listener sends. After a refusal, the listener must end the connection. */
+export function encodeHelloReply(reply: HelloReply): Buffer {
+  const head = Buffer.from([REPLY_BYTE[reply.type]]);
+  if (reply.type !== 'accepted') return Buffer.concat([head, Buffer.from(reply.reason, 'utf8')]);
+  const body = encodeReport(reply.report);
+  return Buffer.concat([head, frameHead([body]), body]);
 }
 
-/** The answer to a caller that is turned away: a byte and the reason. */
-export function refusalBytes(reason: string, old_folder: boolean): Buffer {
-  return Buffer.concat([Buffer.from([old_folder ? OLD_FOLDER : 0]), Buffer.from(reason, 'utf8')]);
-}
-
-export type HelloResult =
+/** A parsed hello or the reason why it is invalid. `rest` holds the bytes that followed the hello. */
+type HelloResult =
   | { readonly hello: Hello; readonly rest: Buffer }
   | { readonly hello: null; readonly reason: string; readonly rest: Buffer };
 
-/** Collects the first bytes of a connection. */
+/** Parses a hello from the first chunks of an incoming connection. */
 export class HelloReader {
   #bytes: Buffer = Buffer.alloc(0);
 
-  /** The result once it is known, null while bytes are missing. `rest` is what came after the hello. */
+  /** Returns null while more bytes are needed. */
   push(chunk: Buffer): HelloResult | null {
     this.#bytes = Buffer.concat([this.#bytes, chunk]);
     const bytes = this.#bytes;
@@ -74,64 +96,66 @@ export class HelloReader {
     if (!magic.equals(MAGIC.subarray(0, magic.length))) return failure('not a PhxQueue replica');
     if (bytes.length < HEAD_BYTES) return null;
     const length = bytes.readUInt32LE(MAGIC.length);
-    if (length > HELLO_BYTES_MAX) return failure(`an introduction of ${length} bytes`);
+    if (length > HANDSHAKE_BYTES_MAX) return failure(`a hello of ${length} bytes exceeds the limit`);
     const end = HEAD_BYTES + length;
     if (bytes.length < end) return null;
-    const hello = parseHello(bytes.toString('utf8', HEAD_BYTES, end));
+    const hello = decodeHello(parseJson(bytes.toString('utf8', HEAD_BYTES, end)));
     return typeof hello === 'string' ? failure(hello) : { hello, rest: bytes.subarray(end) };
   }
 }
 
-export type Answer =
-  | { readonly type: 'welcome'; readonly report: NodeReport }
-  | { readonly type: 'refused'; readonly old_folder: boolean; readonly reason: string };
-
-/** Collects the answer to an introduction. */
+/** Parses the reply to a hello from the first chunks of an outgoing connection. */
 export class HelloReplyReader {
-  readonly #frames = new FrameReader(ANSWER_BYTES_MAX);
-  #first: number | null = null;
+  readonly #frames = new FrameReader(HANDSHAKE_BYTES_MAX);
+  #first_byte: number | null = null;
   #reason: Buffer = Buffer.alloc(0);
 
-  /** The welcome once it is whole, null while bytes are missing. Throws PROTOBUF_PARSE if the answer is none. */
-  push(chunk: Buffer): (Answer & { type: 'welcome' }) | null {
-    const bytes = this.#first === null ? chunk.subarray(1) : chunk;
-    this.#first ??= chunk[0] ?? null;
-    if (this.#first !== WELCOME) {
+  /**
+   * Returns the listener's report once an acceptance is complete, else null. Throws PROTOBUF_PARSE on invalid bytes.
+   */
+  push(chunk: Buffer): NodeReport | null {
+    const bytes = this.#first_byte === null ? chunk.subarray(1) : chunk;
+    this.#first_byte ??= chunk[0] ?? null;
+    if (this.#first_byte !== REPLY_BYTE.accepted) {
       this.#reason = Buffer.concat([this.#reason, bytes]);
-      if (this.#reason.length > ANSWER_BYTES_MAX) throw new PhxError('PROTOBUF_PARSE', 'an endless answer');
+      if (this.#reason.length > HANDSHAKE_BYTES_MAX) throw new PhxError('PROTOBUF_PARSE', 'hello reply is too long');
       return null;
     }
     for (const payload of this.#frames.push(bytes)) {
-      const report = reportFrom(parseJson(payload.toString('utf8')));
-      if (report === null) throw new PhxError('PROTOBUF_PARSE', 'a welcome that does not say from whom');
-      return { type: 'welcome', report };
+      const report = decodeReport(parseJson(payload.toString('utf8')));
+      if (report === null) throw new PhxError('PROTOBUF_PARSE', 'malformed hello reply');
+      return report;
     }
     return null;
   }
 
-  /** What the peer said before it hung up, if it refused. */
-  refusal(): (Answer & { type: 'refused' }) | null {
-    if (this.#first === null || this.#first === WELCOME || this.#reason.length === 0) return null;
-    return { type: 'refused', old_folder: this.#first === OLD_FOLDER, reason: this.#reason.toString('utf8') };
+  /** Returns the listener's refusal, if any. The reason is complete only after the connection has closed. */
+  refusal(): HelloRefusal | null {
+    if (this.#reason.length === 0) return null;
+    return { type: this.#first_byte === REPLY_BYTE.stale ? 'stale' : 'refused', reason: this.#reason.toString('utf8') };
   }
 }
 
-/** A status as parts of a frame of its own. */
-export function statusParts(report: NodeReport): Uint8Array[] {
-  const body = Buffer.from(JSON.stringify(report), 'utf8');
+/** Encodes a status as the parts of a frame's payload. The frame must hold nothing else. */
+export function encodeStatus(report: NodeReport): Uint8Array[] {
+  const body = encodeReport(report);
   const head = Buffer.alloc(STATUS_HEAD_BYTES);
   head.writeUInt32LE(4 + body.length, 0);
   head.writeUInt32LE(STATUS_GROUP, 4);
   return [head, body];
 }
 
-/** The status in a frame, null if the frame holds messages of groups. Throws PROTOBUF_PARSE if it is malformed. */
+/** Returns the report in a status frame, or null for any other frame. Throws PROTOBUF_PARSE on a malformed status. */
 export function decodeStatus(frame: Buffer): NodeReport | null {
   if (frame.length < STATUS_HEAD_BYTES || frame.readUInt32LE(4) !== STATUS_GROUP) return null;
-  const bounded = frame.length <= HELLO_BYTES_MAX && frame.readUInt32LE(0) === frame.length - 4;
-  const report = !bounded ? null : reportFrom(parseJson(frame.toString('utf8', 8)));
-  if (report === null) throw new PhxError('PROTOBUF_PARSE', 'a malformed status');
+  const has_valid_length = frame.length <= HANDSHAKE_BYTES_MAX && frame.readUInt32LE(0) === frame.length - 4;
+  const report = has_valid_length ? decodeReport(parseJson(frame.toString('utf8', STATUS_HEAD_BYTES))) : null;
+  if (report === null) throw new PhxError('PROTOBUF_PARSE', 'malformed status');
   return report;
+}
+
+function encodeReport(report: NodeReport): Buffer {
+  return Buffer.from(JSON.stringify(encodeFields(report)), 'utf8');
 }
 
 function failure(reason: string): HelloResult {
@@ -146,25 +170,18 @@ function parseJson(text: string): unknown {
   }
 }
 
-function parseHello(text: string): Hello | string {
-  const parsed = parseJson(text);
-  if (typeof parsed !== 'object' || parsed === null) return 'a malformed introduction';
-  const version = 'version' in parsed ? parsed.version : undefined;
-  if (version !== PROTOCOL_VERSION) return versionRefusal(version);
-  if (!('cluster' in parsed && 'from' in parsed && 'to' in parsed && 'groups' in parsed && 'replicas' in parsed)) {
-    return 'a malformed introduction';
+/** Returns the hello, or the reason to refuse it. */
+function decodeHello(json: unknown): Hello | string {
+  const malformed = 'malformed hello';
+  if (typeof json !== 'object' || json === null) return malformed;
+  const { version, cluster, from, to, groups, replicas } = json as Record<string, unknown>;
+  if (version !== PROTOCOL_VERSION) {
+    const is_older = typeof version === 'number' && version < PROTOCOL_VERSION;
+    const remedy = is_older ? ': upgrade all replicas of the store together' : '';
+    return `unsupported protocol version ${JSON.stringify(version)}, expected ${PROTOCOL_VERSION}${remedy}`;
   }
-  const { cluster, from, to, groups, replicas } = parsed;
-  if (typeof cluster !== 'string' || typeof from !== 'number' || typeof to !== 'number' || typeof groups !== 'number') {
-    return 'a malformed introduction';
-  }
-  const report = typeof replicas === 'number' ? reportFrom(parsed) : null;
-  if (typeof replicas !== 'number' || report === null) return 'a malformed introduction';
+  const report = decodeReport(json);
+  if (typeof cluster !== 'string' || typeof from !== 'number' || typeof to !== 'number') return malformed;
+  if (typeof groups !== 'number' || typeof replicas !== 'number' || report === null) return malformed;
   return { cluster, from, to, groups, replicas, report };
-}
-
-function versionRefusal(version: unknown): string {
-  const older = typeof version === 'number' && version < PROTOCOL_VERSION;
-  const meaning = older ? ': the replicas of a store are updated together' : '';
-  return `protocol version ${JSON.stringify(version)}, this is ${PROTOCOL_VERSION}${meaning}`;
 }

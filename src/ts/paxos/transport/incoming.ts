@@ -1,157 +1,162 @@
-/** The connections that peers dial: who calls is checked and remembered, then it is let in and its frames are taken in. */
 import type { Socket } from 'node:net';
+import type { Logger } from '../../common/logger.js';
 import { readSocket } from '../../common/socket_reader.js';
 import { PhxError } from '../../errors.js';
 import type { Incarnation, NodeReport } from '../bootstrap/node_report.js';
 import { decodeMessages, type GroupMessage } from './codec.js';
 import { FrameReader } from './frames.js';
-import { ALIVE, decodeStatus, type Hello, HelloReader, refusalBytes, welcomeBytes } from './handshake.js';
+import {
+  decodeStatus,
+  encodeHelloReply,
+  type Hello,
+  HelloReader,
+  type HelloRefusal,
+  type HelloReply,
+  STATUS_ACK,
+} from './handshake.js';
 import { HANDSHAKE_TIMEOUT_MS } from './outgoing.js';
 
-/** Connections that may be open at once whose callers have not been let in: strangers, and those that wait for an answer. */
-const UNKNOWN_CONNECTIONS_MAX = 64;
-/** Answers to statuses that may wait in a connection whose other end does not read. */
-const ANSWERS_WAITING_BYTES_MAX = 1024;
-/** The system asks after this silence whether the other end is still there. */
+/** The limit on open connections without an accepted hello. Further connections are closed immediately. */
+const PENDING_CONNECTIONS_MAX = 64;
+/** Status acknowledgements are dropped beyond this backlog, so a peer that never reads costs bounded memory. */
+const ACK_BACKLOG_BYTES_MAX = 1024;
+/** The idle time after which TCP sends keep-alive probes. */
 const KEEP_ALIVE_MS = 30_000;
-/** The same refusal is said again only after this time. */
-const REFUSAL_REPEAT_MS = 60_000;
+/** Consecutive identical refusals are logged at most once in this interval. */
+const REFUSAL_LOG_INTERVAL_MS = 60_000;
 
-/** Who let itself in: the place that it has, and the birth as which it introduced itself on this connection. */
+/** The identity that a peer gave in the hello of a connection. */
 export interface RemotePeer {
-  readonly place: number;
-  readonly birth: Incarnation;
+  readonly replica: number;
+  readonly incarnation: Incarnation;
 }
 
-/** What becomes of a caller; `report` is what this side says of itself. */
-export type HelloReply =
-  | { readonly type: 'welcome'; readonly report: NodeReport }
-  | { readonly type: 'old'; readonly reason: string }
-  | { readonly type: 'refuse'; readonly reason: string };
-
-export interface IncomingOptions {
-  /** Why this caller is a stranger, or null. */
-  readonly refusal: (hello: Hello) => string | null;
-  /** Calls `answer` once, now or later: whoever is let in is remembered on the disk by then. */
-  readonly admit: (hello: Hello, answer: (admission: HelloReply) => void) => void;
-  /** A caller that was let in says what it is now. Returns why it is to be cut off, or null. */
-  readonly status: (from: number, report: NodeReport) => string | null;
+interface IncomingOptions {
+  /** Checks a hello against the configuration. Returns the reason to refuse it, or null. */
+  readonly validate: (hello: Hello) => string | null;
+  /** Handles a valid hello, and calls `reply` once, possibly later. */
+  readonly onHello: (hello: Hello, reply: (reply: HelloReply) => void) => void;
+  /** Handles a status from an accepted peer. Returns the reason to close the connection, or null. */
+  readonly onStatus: (replica: number, report: NodeReport) => string | null;
   readonly receive: (from: RemotePeer, received: GroupMessage) => void;
-  readonly warn: (message: string) => void;
+  readonly logger: Logger;
 }
 
+/** The listener side of all peer connections: it performs the handshake, then decodes and delivers the frames. */
 export class Incoming {
   readonly #options: IncomingOptions;
   readonly #sockets = new Set<Socket>();
-  #unknown = 0;
-  #refusal = { text: '', said_at_ms: Number.NEGATIVE_INFINITY };
+  #pending_connections = 0;
+  #last_refusal = { key: '', logged_at_ms: Number.NEGATIVE_INFINITY };
   received_bytes = 0;
 
   constructor(options: IncomingOptions) {
     this.#options = options;
   }
 
+  /** Takes ownership of a new connection. */
   accept(socket: Socket): void {
-    if (this.#unknown >= UNKNOWN_CONNECTIONS_MAX) {
+    if (this.#pending_connections >= PENDING_CONNECTIONS_MAX) {
       socket.destroy();
       return;
     }
     this.#sockets.add(socket);
-    this.#unknown += 1;
-    // From the beginning, however busy the caller is.
+    this.#pending_connections += 1;
+    // A fixed deadline: a dialer could keep extending an idle timeout by sending single bytes.
     const deadline = setTimeout(() => socket.destroy(), HANDSHAKE_TIMEOUT_MS);
-    let known = false;
-    const introduce = (): void => {
-      if (!known) this.#unknown -= 1;
-      known = true;
+    let is_pending = true;
+    const endHandshake = (): void => {
+      if (is_pending) this.#pending_connections -= 1;
+      is_pending = false;
       clearTimeout(deadline);
     };
     socket.setKeepAlive(true, KEEP_ALIVE_MS);
     socket.on('error', () => socket.destroy());
     socket.on('close', () => {
-      introduce();
+      endHandshake();
       this.#sockets.delete(socket);
     });
     const reader = new HelloReader();
     let onBytes = (chunk: Buffer): void => {
-      const found = reader.push(chunk);
-      if (found === null) return;
+      const result = reader.push(chunk);
+      if (result === null) return;
       onBytes = () => undefined;
-      const { hello, rest } = found;
-      const refusal = hello === null ? found.reason : this.#options.refusal(hello);
-      if (hello === null || refusal !== null) {
-        this.#refuse(socket, refusal ?? '', false);
+      const { hello, rest } = result;
+      const reason = hello === null ? result.reason : this.#options.validate(hello);
+      if (hello === null || reason !== null) {
+        this.#refuse(socket, { type: 'refused', reason: reason ?? '' });
         return;
       }
-      // What comes next stays in the socket until there is an answer.
+      // Leave further bytes in the socket until the hello is answered.
       socket.pause();
-      this.#options.admit(hello, (admission) => {
+      this.#options.onHello(hello, (reply) => {
         if (socket.destroyed) return;
-        if (admission.type === 'welcome') {
-          introduce();
-          socket.write(welcomeBytes(admission.report));
-          onBytes = this.#frameReceiver(socket, { place: hello.from, birth: hello.report.birth });
+        if (reply.type === 'accepted') {
+          endHandshake();
+          socket.write(encodeHelloReply(reply));
+          onBytes = this.#frameReceiver(socket, { replica: hello.from, incarnation: hello.report.incarnation });
           if (rest.length > 0) onBytes(rest);
           socket.resume();
         } else {
-          this.#refuse(socket, admission.reason, admission.type === 'old');
+          this.#refuse(socket, reply);
         }
       });
     };
     readSocket(socket, (chunk) => onBytes(chunk));
   }
 
-  /** Hangs up on all callers, those that are not let in yet among them. */
-  hangUp(): void {
+  /** Closes every incoming connection, including those that are still in the handshake. */
+  disconnectAll(): void {
     for (const socket of this.#sockets) socket.destroy();
   }
 
-  #refuse(socket: Socket, reason: string, old_folder: boolean): void {
-    this.#sayRefusal(`refused a replica connection from ${socket.remoteAddress}: ${reason}`);
-    // What else it sends is thrown away until it hangs up or its time is over.
+  #refuse(socket: Socket, refusal: HelloRefusal): void {
+    this.#logRefusal(socket.remoteAddress, refusal.reason);
+    // Discard further input until the dialer closes the connection or the handshake deadline passes.
     socket.resume();
-    socket.end(refusalBytes(reason, old_folder));
+    socket.end(encodeHelloReply(refusal));
   }
 
-  /** Takes what a caller sends that was let in. */
+  /** Returns the chunk handler of an accepted connection. */
   #frameReceiver(socket: Socket, from: RemotePeer): (chunk: Buffer) => void {
     const frames = new FrameReader();
     return (chunk) => {
       this.received_bytes += chunk.length;
-      let received: GroupMessage[];
+      let messages: GroupMessage[];
       try {
-        received = this.#messagesIn(socket, from.place, frames, chunk);
+        messages = this.#decode(socket, from.replica, frames, chunk);
       } catch (error) {
         if (!(error instanceof PhxError) || error.code !== 'PROTOBUF_PARSE') throw error;
-        this.#options.warn(`replica ${from.place}: ${error.message}; closing the connection`);
+        this.#options.logger.warn({ replica: from.replica, reason: error.message }, 'closing a peer connection');
         socket.destroy();
         return;
       }
-      // Outside of the try: an error of whoever receives is not the peer's.
-      for (const one of received) this.#options.receive(from, one);
+      // Deliver outside the try block, so that an error in `receive` is not blamed on the peer.
+      for (const message of messages) this.#options.receive(from, message);
     };
   }
 
-  #messagesIn(socket: Socket, from: number, frames: FrameReader, chunk: Buffer): GroupMessage[] {
-    const received: GroupMessage[] = [];
+  /** Handles the statuses that a chunk completes, and returns the group messages that it completes. */
+  #decode(socket: Socket, replica: number, frames: FrameReader, chunk: Buffer): GroupMessage[] {
+    const messages: GroupMessage[] = [];
     for (const payload of frames.push(chunk)) {
       const report = decodeStatus(payload);
       if (report === null) {
-        for (const one of decodeMessages(payload)) received.push(one);
+        for (const message of decodeMessages(payload)) messages.push(message);
         continue;
       }
-      const refusal = this.#options.status(from, report);
-      if (refusal !== null) throw new PhxError('PROTOBUF_PARSE', refusal);
-      if (socket.writableLength < ANSWERS_WAITING_BYTES_MAX) socket.write(ALIVE);
+      const reason = this.#options.onStatus(replica, report);
+      if (reason !== null) throw new PhxError('PROTOBUF_PARSE', reason);
+      if (socket.writableLength < ACK_BACKLOG_BYTES_MAX) socket.write(STATUS_ACK);
     }
-    return received;
+    return messages;
   }
 
-  #sayRefusal(text: string): void {
+  #logRefusal(address: string | undefined, reason: string): void {
     const now_ms = performance.now();
-    const { text: last, said_at_ms } = this.#refusal;
-    if (text === last && now_ms - said_at_ms < REFUSAL_REPEAT_MS) return;
-    this.#refusal = { text, said_at_ms: now_ms };
-    this.#options.warn(text);
+    const key = `${address} ${reason}`;
+    if (key === this.#last_refusal.key && now_ms - this.#last_refusal.logged_at_ms < REFUSAL_LOG_INTERVAL_MS) return;
+    this.#last_refusal = { key, logged_at_ms: now_ms };
+    this.#options.logger.warn({ address, reason }, 'refused a peer connection');
   }
 }

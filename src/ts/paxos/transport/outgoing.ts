@@ -1,44 +1,44 @@
-/** One connection that this replica dials, redials and sends on. */
 import { Socket } from 'node:net';
 import { PhxError } from '../../errors.js';
 import type { Identity } from '../bootstrap/identity.js';
 import type { NodeReport } from '../bootstrap/node_report.js';
 import type { Replica } from '../replicated_log.js';
-import { FRAME_BYTES_MAX, FRAME_HEAD_BYTES, frameHead, wholeFrame } from './frames.js';
-import { type Answer, encodeHello, HelloReplyReader, statusParts } from './handshake.js';
+import { encodeFrame, FRAME_BYTES_MAX, FRAME_HEAD_BYTES, frameHead } from './frames.js';
+import { encodeHello, encodeStatus, type HelloRefusal, HelloReplyReader } from './handshake.js';
 
 const DIAL_BACKOFF_MIN_MS = 50;
 const DIAL_BACKOFF_MAX_MS = 1_000;
+/** Both sides close a connection whose handshake stalls for this long. */
 export const HANDSHAKE_TIMEOUT_MS = 3_000;
-/** Bytes that may wait in one connection before messages for it are dropped; a lone message may be larger. */
+/** Messages are dropped while a connection has this many unsent bytes. A single message may exceed the limit. */
 export const SEND_QUEUE_BYTES_MAX = 64 * 1024 * 1024;
-/** Frames up to this size are copied into one buffer: heartbeats of many groups are many small parts. */
+/** Frames up to this size are copied into one buffer, because the heartbeats of many groups are many tiny parts. */
 const COPIED_BYTES_MAX = 16 * 1024;
 /**
- * Messages that wait for the end of a turn leave earlier once they have this size. A frame with a full value then stays below the size
- * from which the receiver takes new memory for each (docs/optimisations.md, "Small frames").
+ * Queued messages are sent before the end of the event loop turn once they reach this size. That keeps frames
+ * small: with several values per frame, the receiver needs fresh pages for each one (docs/optimisations.md).
  */
 const FRAME_BYTES_TARGET = 64 * 1024;
 
-export interface OutgoingOptions {
+interface OutgoingOptions {
   readonly identity: Identity;
-  /** How many the configuration has now. */
+  /** Returns the current number of configured replicas. */
   readonly replicas: () => number;
-  /** What this replica says of itself now. */
+  /** Returns this replica's current report. */
   readonly report: () => NodeReport;
   /**
-   * Connected and let in under the introduction `told`; `report` is what the peer says of itself. False: the connection is
-   * given up.
+   * The peer accepted the hello that carried `sent`, and replied with `report`. Return false to close the connection.
    */
-  readonly onWelcome: (report: NodeReport, told: NodeReport) => boolean;
-  /** The peer turned this replica away, which had introduced itself as `told`; said once for each reason. */
-  readonly onRefused: (answer: Answer & { type: 'refused' }, told: NodeReport) => void;
-  /** The peer answered a status. */
-  readonly onAlive: () => void;
-  /** The connection on which this replica was let in is lost. */
+  readonly onAccepted: (report: NodeReport, sent: NodeReport) => boolean;
+  /** The peer refused the hello that carried `sent`. Not called for a repeat of the previous refusal. */
+  readonly onRefused: (refusal: HelloRefusal, sent: NodeReport) => void;
+  /** The peer acknowledged a status. */
+  readonly onStatusAck: () => void;
+  /** A connection that the peer had accepted has closed. */
   readonly onLost: () => void;
 }
 
+/** The dialer side of one peer connection. It batches messages into frames, and redials with exponential backoff. */
 export class Outgoing {
   readonly #peer: Replica;
   readonly #options: OutgoingOptions;
@@ -48,9 +48,9 @@ export class Outgoing {
   #messages = 0;
   #backoff_ms = DIAL_BACKOFF_MIN_MS;
   #redial: NodeJS.Timeout | null = null;
-  /** The peer said something when it was last dialled. */
+  /** Whether the peer sent any bytes during the last connection attempt. */
   #answered = false;
-  #refused = '';
+  #last_refusal = '';
   #closed = false;
   connected = false;
   sent_bytes = 0;
@@ -69,42 +69,45 @@ export class Outgoing {
     this.#socket = socket;
     socket.setNoDelay(true);
     socket.setTimeout(HANDSHAKE_TIMEOUT_MS, () => socket.destroy());
-    const answer = new HelloReplyReader();
-    let told: NodeReport | null = null;
+    const reader = new HelloReplyReader();
+    let sent: NodeReport | null = null;
     socket.on('connect', () => {
       const { cluster, replica, groups } = identity;
-      told = this.#options.report();
+      sent = this.#options.report();
       socket.write(
-        encodeHello({ cluster, from: replica, to: this.#peer.id, groups, replicas: replicas(), report: told }),
+        encodeHello({ cluster, from: replica, to: this.#peer.id, groups, replicas: replicas(), report: sent }),
       );
     });
     socket.on('data', (chunk: Buffer) => {
       this.#answered = true;
-      if (this.connected) this.#options.onAlive();
-      else if (told !== null) this.#onAnswer(socket, answer, told, chunk);
+      if (this.connected) this.#options.onStatusAck();
+      else if (sent !== null) this.#onReplyBytes(socket, reader, sent, chunk);
     });
-    // What went wrong is in the answer, if the peer gave one; 'close' follows every error and dials again.
+    // A 'close' event follows every error. It reports the peer's refusal, if any, and redials.
     socket.on('error', () => socket.destroy());
     socket.on('close', () => {
       const lost = this.connected;
       this.connected = false;
       this.#dropParts();
-      const refusal = answer.refusal();
-      if (refusal !== null && told !== null) this.#onRefused(refusal, told);
+      const refusal = reader.refusal();
+      if (refusal !== null && sent !== null) this.#onRefused(refusal, sent);
       if (lost) this.#options.onLost();
       if (!this.#closed) this.#redialLater();
     });
     socket.connect(this.#peer.paxos_port, this.#peer.host);
   }
 
-  /** The peer has just called: if nobody answered when it was last dialled, it is up again, and is dialled at once. */
-  hasten(): void {
+  /**
+   * Skips the backoff, because a hello from the peer shows that it is up. A peer that answered the last attempt keeps
+   * its backoff: otherwise two replicas that refuse each other would redial in a tight loop.
+   */
+  redialNow(): void {
     if (this.#redial === null || this.#answered) return;
     clearTimeout(this.#redial);
     this.dial();
   }
 
-  /** Queues a message for `flush`; drops it if there is no connection or too much waits in it. */
+  /** Queues a message for `flush`. Drops it if the connection is down or its queue is full. */
   push(parts: readonly Uint8Array[]): void {
     const bytes = parts.reduce((sum, part) => sum + part.length, 0);
     const queued = this.#parts_bytes + (this.#socket?.writableLength ?? 0);
@@ -119,18 +122,25 @@ export class Outgoing {
     if (this.#parts_bytes >= FRAME_BYTES_TARGET) this.flush();
   }
 
-  /** Sends what was queued as one frame. */
+  /** Sends the queued messages as one frame. */
   flush(): void {
-    if (this.#messages > 0) this.#send();
+    if (this.#messages === 0) return;
+    if (!this.connected) {
+      this.#dropParts();
+      return;
+    }
+    const parts = this.#parts;
+    this.#clear();
+    this.#sendFrame(parts);
   }
 
-  /** Says what this replica is now; the peer answers. */
-  tell(report: NodeReport): void {
+  /** Sends a status after the queued messages. The peer acknowledges it. */
+  sendStatus(report: NodeReport): void {
     this.flush();
-    if (this.connected) this.#sendFrame(statusParts(report));
+    if (this.connected) this.#sendFrame(encodeStatus(report));
   }
 
-  /** Gives up the connection; the next one is dialled. */
+  /** Closes the current connection, which causes a redial. */
   reset(): void {
     this.#socket?.destroy();
   }
@@ -141,23 +151,13 @@ export class Outgoing {
     this.#socket?.destroy();
   }
 
-  #send(): void {
-    if (!this.connected) {
-      this.#dropParts();
-      return;
-    }
-    const parts = this.#parts;
-    this.#clear();
-    this.#sendFrame(parts);
-  }
-
   #sendFrame(parts: readonly Uint8Array[]): void {
     const socket = this.#socket;
     if (socket === null) return;
     const bytes = parts.reduce((sum, part) => sum + part.length, FRAME_HEAD_BYTES);
     this.sent_bytes += bytes;
     if (bytes <= COPIED_BYTES_MAX) {
-      socket.write(wholeFrame(parts, bytes));
+      socket.write(encodeFrame(parts, bytes));
       return;
     }
     const head = frameHead(parts);
@@ -178,32 +178,32 @@ export class Outgoing {
     this.#messages = 0;
   }
 
-  #onAnswer(socket: Socket, answer: HelloReplyReader, told: NodeReport, chunk: Buffer): void {
-    let welcome: Answer | null;
+  #onReplyBytes(socket: Socket, reader: HelloReplyReader, sent: NodeReport, chunk: Buffer): void {
+    let report: NodeReport | null;
     try {
-      welcome = answer.push(chunk);
+      report = reader.push(chunk);
     } catch (error) {
       if (!(error instanceof PhxError) || error.code !== 'PROTOBUF_PARSE') throw error;
       socket.destroy();
       return;
     }
-    if (welcome?.type !== 'welcome') return;
+    if (report === null) return;
     socket.setTimeout(0);
     this.connected = true;
-    if (this.#options.onWelcome(welcome.report, told)) {
+    if (this.#options.onAccepted(report, sent)) {
       this.#backoff_ms = DIAL_BACKOFF_MIN_MS;
-      this.#refused = '';
+      this.#last_refusal = '';
     } else {
       socket.destroy();
     }
   }
 
-  #onRefused(answer: Answer & { type: 'refused' }, told: NodeReport): void {
-    // Of an old folder each birth has to hear.
-    const key = answer.old_folder ? `${told.birth} ${answer.reason}` : answer.reason;
-    if (key === this.#refused) return;
-    this.#refused = key;
-    this.#options.onRefused(answer, told);
+  #onRefused(refusal: HelloRefusal, sent: NodeReport): void {
+    // Each incarnation must learn that it is stale, even if the reason is the same.
+    const key = refusal.type === 'stale' ? `${sent.incarnation} ${refusal.reason}` : refusal.reason;
+    if (key === this.#last_refusal) return;
+    this.#last_refusal = key;
+    this.#options.onRefused(refusal, sent);
   }
 
   #redialLater(): void {

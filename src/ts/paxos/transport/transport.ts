@@ -1,7 +1,8 @@
 /**
- * Replica connections over TCP. Each replica dials two connections to every peer and sends on them alone: one for values,
- * one for votes and leases, so that lease traffic never queues behind user traffic. Whatever cannot be sent is dropped and
- * counted; the protocol repairs losses.
+ * This folder carries messages between replicas over TCP. Each replica dials two connections to every peer, and sends
+ * messages only on connections that it dialled. The data connection carries values and the control connection carries
+ * elections and leases, so that a lease renewal never queues behind user traffic. A message that cannot be sent is
+ * dropped and counted; Paxos recovers from the loss.
  */
 
 import { createServer, type Server } from 'node:net';
@@ -11,36 +12,38 @@ import type { Identity } from '../bootstrap/identity.js';
 import type { NodeReport } from '../bootstrap/node_report.js';
 import type { Replica } from '../replicated_log.js';
 import { encodeMessage, type GroupMessage, type PeerMessage } from './codec.js';
-import type { Hello } from './handshake.js';
-import { type HelloReply, Incoming, type RemotePeer } from './incoming.js';
+import type { Hello, HelloReply } from './handshake.js';
+import { Incoming, type RemotePeer } from './incoming.js';
 import { Outgoing } from './outgoing.js';
 
 /**
- * Each peer is told at this interval what this replica is, and answers: a network that swallows packets breaks no
- * connection by itself.
+ * The interval of status messages. They double as pings, because TCP alone does not notice silently dropped packets.
  */
 const STATUS_MS = 1_000;
-/** Statuses without an answer after which both connections to a peer are dialled anew. */
-const STATUSES_UNANSWERED_MAX = 3;
-/** The same for the connection for values alone: there an answer waits behind what is on its way. */
-const VALUES_UNANSWERED_MAX = 15;
+/** Both connections to a peer are redialled after this many unacknowledged statuses on the control connection. */
+const CONTROL_UNACKED_MAX = 3;
+/** The limit for the data connection, which is redialled alone. It is higher because statuses queue behind values. */
+const DATA_UNACKED_MAX = 15;
 
-/** Who this replica is, and what it makes of who the others are. Places are ids of configured replicas. */
+/** Supplies this replica's report to the transport, and decides which peers to accept. */
 export interface HandshakeHandler {
-  /** What this replica says of itself now. */
+  /** Returns this replica's current report. */
   report(): NodeReport;
-  /** A peer introduces itself; `answer` is called once, now or later. */
-  onHello(place: number, report: NodeReport, answer: (admission: HelloReply) => void): void;
-  /** A peer let this replica in as `told`, and says who it is. Returns why not to talk to it, or null. */
-  onHelloAccepted(place: number, report: NodeReport, told: NodeReport): string | null;
-  /** A peer says that the folder which introduced itself as `told` is an older copy. */
-  onStaleFolder(place: number, told: NodeReport): void;
-  /** A peer that is connected says what it is now. Returns why not to talk to it, or null. */
-  onStatus(place: number, report: NodeReport): string | null;
-  /** The connection to a peer is lost. */
-  onDisconnect(place: number): void;
+  /** Handles a peer's hello, and calls `reply` once, possibly later. */
+  onHello(replica: number, report: NodeReport, reply: (reply: HelloReply) => void): void;
+  /**
+   * A peer accepted the hello that carried `sent`, and replied with `report`. Returns a reason to disconnect, or null.
+   */
+  onHelloAccepted(replica: number, report: NodeReport, sent: NodeReport): string | null;
+  /** A peer refused the hello that carried `sent`, because this replica's data folder is stale. */
+  onStaleFolder(replica: number, sent: NodeReport): void;
+  /** A connected peer sent its current report. Returns a reason to disconnect, or null. */
+  onStatus(replica: number, report: NodeReport): string | null;
+  /** The outgoing control connection to a peer has closed. */
+  onDisconnect(replica: number): void;
 }
 
+/** The arguments of `Transport.start`. */
 export interface TransportOptions {
   readonly identity: Identity;
   readonly replicas: readonly Replica[];
@@ -51,50 +54,52 @@ export interface TransportOptions {
   readonly receive: (from: RemotePeer, received: GroupMessage) => void;
 }
 
+/** Traffic counters since startup, and the current number of connected peers. */
 export interface TransportStats {
   readonly sent_bytes: number;
-  /** By the place of the replica that they went to. */
+  /** Keyed by the replica number of the receiver. */
   readonly sent_bytes_to: ReadonlyMap<number, number>;
   readonly received_bytes: number;
   readonly dropped_messages: number;
   readonly connected_peers: number;
 }
 
-/** The way to the peers, as a node sees it. */
+/** The transport as a node uses it. The simulator has its own implementation. */
 export interface Connections {
-  /** Queues a message to the replica at a place; it leaves with `flush` at the latest. */
-  send(place: number, message: GroupMessage): void;
-  /** Sends what is still queued. */
+  /** Queues a message to a replica. It is sent by the next `flush` at the latest. */
+  send(replica: number, message: GroupMessage): void;
+  /** Sends all queued messages, one frame per connection. */
   flush(): void;
-  /** Tells all peers what this replica is now. */
+  /** Sends this replica's current report to all peers. */
   broadcastStatus(): void;
-  /** Gives up all connections, and dials new ones, as its peers will: it is not who it was. */
+  /** Closes all connections in both directions, so that new handshakes carry this replica's changed identity. */
   reconnect(): void;
   stats(): TransportStats;
-  /** The configuration has these replicas now: gives up the connections to all that are not there any more, or elsewhere. */
+  /** Connects to new replicas, and disconnects from those that were removed or have moved. */
   setAddresses(replicas: readonly Replica[]): void;
-  /** Nothing is sent or received any more. */
+  /** Closes all connections and stops listening. */
   close(): Promise<void>;
 }
 
-/** The two connections to a peer. */
-interface Lanes {
+/** The two outgoing connections to one peer. */
+interface PeerLink {
   readonly peer: Replica;
   readonly control: Outgoing;
   readonly data: Outgoing;
-  statuses_unanswered: number;
-  values_unanswered: number;
-  /** Why this replica does not talk to the peer, as last said. */
-  objection: string | null;
+  control_unacked: number;
+  data_unacked: number;
+  /** The result of the last `onHelloAccepted`, kept so that a repeated reason is logged only once. */
+  disconnect_reason: string | null;
 }
 
+/** Listens on this replica's Paxos port, and keeps the connections to all peers open. */
 export class Transport implements Connections {
   readonly #options: TransportOptions;
   readonly #server: Server;
   readonly #incoming: Incoming;
-  readonly #peers = new Map<number, Lanes>();
+  readonly #peers = new Map<number, PeerLink>();
   #replicas: readonly Replica[];
-  readonly #teller: NodeJS.Timeout;
+  readonly #status_timer: NodeJS.Timeout;
   #closed = false;
 
   private constructor(options: TransportOptions) {
@@ -102,27 +107,27 @@ export class Transport implements Connections {
     this.#options = options;
     this.#replicas = options.replicas;
     this.#incoming = new Incoming({
-      refusal: (hello) => this.#refusal(hello),
-      admit: ({ from, report }, answer) => {
-        handshake_handler.onHello(from, report, answer);
-        this.#peers.get(from)?.control.hasten();
-        this.#peers.get(from)?.data.hasten();
+      validate: (hello) => this.#validate(hello),
+      onHello: ({ from, report }, reply) => {
+        handshake_handler.onHello(from, report, reply);
+        this.#peers.get(from)?.control.redialNow();
+        this.#peers.get(from)?.data.redialNow();
       },
-      status: (from, report) => handshake_handler.onStatus(from, report),
+      onStatus: (from, report) => handshake_handler.onStatus(from, report),
       receive,
-      warn: (message) => logger.warn(message),
+      logger,
     });
     this.#server = createServer({ noDelay: true }, (socket) => {
       if (this.#closed) socket.destroy();
       else this.#incoming.accept(socket);
     });
     for (const peer of options.replicas) {
-      if (peer.id !== identity.replica) this.#peers.set(peer.id, this.#lanesTo(peer));
+      if (peer.id !== identity.replica) this.#peers.set(peer.id, this.#linkTo(peer));
     }
-    this.#teller = setInterval(() => this.#tellRegularly(), STATUS_MS);
+    this.#status_timer = setInterval(() => this.#pingPeers(), STATUS_MS);
   }
 
-  /** Listens on the own paxos port, then dials the peers without waiting for them. Throws CONFIG if it cannot listen. */
+  /** Starts listening, then dials the peers without waiting for them. Throws CONFIG if it cannot listen. */
   static async start(options: TransportOptions): Promise<Transport> {
     const transport = new Transport(options);
     try {
@@ -131,16 +136,14 @@ export class Transport implements Connections {
       await transport.close();
       throw error;
     }
-    for (const lane of transport.#lanes()) lane.dial();
+    for (const connection of transport.#connections()) connection.dial();
     return transport;
   }
 
-  /** Queues a message to the replica at a place; it leaves with `flush` at the latest. */
-  send(place: number, message: GroupMessage): void {
-    this.#peers.get(place)?.[laneOf(message.message)].push(encodeMessage(message));
+  send(replica: number, message: GroupMessage): void {
+    this.#peers.get(replica)?.[connectionFor(message.message)].push(encodeMessage(message));
   }
 
-  /** Sends what is still queued, one frame for each connection. */
   flush(): void {
     for (const { control, data } of this.#peers.values()) {
       control.flush();
@@ -148,16 +151,14 @@ export class Transport implements Connections {
     }
   }
 
-  /** Tells all peers what this replica is now. */
   broadcastStatus(): void {
     const report = this.#options.handshake_handler.report();
-    for (const { control } of this.#peers.values()) control.tell(report);
+    for (const { control } of this.#peers.values()) control.sendStatus(report);
   }
 
-  /** Gives up all connections, and dials new ones, as its peers will: it is not who it was. */
   reconnect(): void {
-    this.#incoming.hangUp();
-    for (const lane of this.#lanes()) lane.reset();
+    this.#incoming.disconnectAll();
+    for (const connection of this.#connections()) connection.reset();
   }
 
   stats(): TransportStats {
@@ -165,46 +166,45 @@ export class Transport implements Connections {
     let sent_bytes = 0;
     let dropped_messages = 0;
     let connected_peers = 0;
-    for (const lane of this.#lanes()) {
-      sent_bytes += lane.sent_bytes;
-      dropped_messages += lane.dropped_messages;
+    for (const connection of this.#connections()) {
+      sent_bytes += connection.sent_bytes;
+      dropped_messages += connection.dropped_messages;
     }
-    for (const [place, { control, data }] of this.#peers) {
-      sent_bytes_to.set(place, control.sent_bytes + data.sent_bytes);
+    for (const [replica, { control, data }] of this.#peers) {
+      sent_bytes_to.set(replica, control.sent_bytes + data.sent_bytes);
       if (control.connected) connected_peers += 1;
     }
     const { received_bytes } = this.#incoming;
     return { sent_bytes, sent_bytes_to, received_bytes, dropped_messages, connected_peers };
   }
 
-  /** See `Connections`. Who called from a place that is not meant any more has to call again. */
   setAddresses(replicas: readonly Replica[]): void {
     this.#replicas = replicas;
-    const isThere = ({ id, host, paxos_port }: Replica): boolean =>
+    const isCurrent = ({ id, host, paxos_port }: Replica): boolean =>
       replicas.some((replica) => replica.id === id && replica.host === host && replica.paxos_port === paxos_port);
-    const gone = [...this.#peers.values()].filter(({ peer }) => !isThere(peer));
-    for (const { peer, control, data } of gone) {
+    const removed = [...this.#peers.values()].filter(({ peer }) => !isCurrent(peer));
+    for (const { peer, control, data } of removed) {
       this.#options.handshake_handler.onDisconnect(peer.id);
       control.close();
       data.close();
       this.#peers.delete(peer.id);
     }
-    if (gone.length > 0) this.#incoming.hangUp();
+    // Incoming connections are not indexed by replica, so close them all. The remaining peers redial.
+    if (removed.length > 0) this.#incoming.disconnectAll();
     for (const peer of replicas) {
       if (peer.id === this.#options.identity.replica || this.#peers.has(peer.id)) continue;
-      const lanes = this.#lanesTo(peer);
-      this.#peers.set(peer.id, lanes);
-      lanes.control.dial();
-      lanes.data.dial();
+      const link = this.#linkTo(peer);
+      this.#peers.set(peer.id, link);
+      link.control.dial();
+      link.data.dial();
     }
   }
 
-  /** Closes all connections and the port. */
   async close(): Promise<void> {
     this.#closed = true;
-    clearInterval(this.#teller);
-    for (const lane of this.#lanes()) lane.close();
-    this.#incoming.hangUp();
+    clearInterval(this.#status_timer);
+    for (const connection of this.#connections()) connection.close();
+    this.#incoming.disconnectAll();
     await new Promise<void>((resolve) => this.#server.close(() => resolve()));
   }
 
@@ -212,121 +212,129 @@ export class Transport implements Connections {
     const { identity, replicas, listen_host } = this.#options;
     const self = replicas.find((replica) => replica.id === identity.replica);
     if (self === undefined) {
-      throw new PhxError('CONFIG', `replica ${identity.replica} is not among the configured ones`);
+      throw new PhxError('CONFIG', `replica ${identity.replica} is not in the configuration`);
     }
     return new Promise((resolve, reject) => {
       this.#server.once('error', (error) => {
-        const place = `${listen_host}:${self.paxos_port}`;
-        reject(new PhxError('CONFIG', `cannot listen on paxos port ${place}: ${error.message}`, { cause: error }));
+        const address = `${listen_host}:${self.paxos_port}`;
+        reject(new PhxError('CONFIG', `cannot listen on paxos port ${address}: ${error.message}`, { cause: error }));
       });
       this.#server.listen(self.paxos_port, listen_host, () => {
         this.#server.removeAllListeners('error');
-        this.#server.on('error', (error) => this.#options.logger.warn(`paxos port: ${error.message}`));
+        this.#server.on('error', (error) =>
+          this.#options.logger.warn({ error: error.message }, 'error on the Paxos port'),
+        );
         resolve();
       });
     });
   }
 
-  #lanesTo(peer: Replica): Lanes {
+  #linkTo(peer: Replica): PeerLink {
     const { identity, logger, handshake_handler } = this.#options;
     const shared = {
       identity,
       replicas: () => this.#replicas.length,
       report: () => handshake_handler.report(),
     };
-    const nothing = (): void => undefined;
-    const lanes: Lanes = {
+    const ignore = (): void => undefined;
+    const link: PeerLink = {
       peer,
       control: new Outgoing(peer, {
         ...shared,
-        onWelcome: (report, told) => {
-          lanes.statuses_unanswered = 0;
-          const objection = handshake_handler.onHelloAccepted(peer.id, report, told);
-          if (objection !== null && objection !== lanes.objection) {
-            logger.warn(`this replica does not talk to replica ${peer.id}: ${objection}`);
+        onAccepted: (report, sent) => {
+          link.control_unacked = 0;
+          const reason = handshake_handler.onHelloAccepted(peer.id, report, sent);
+          if (reason !== null && reason !== link.disconnect_reason) {
+            logger.warn({ replica: peer.id, reason }, 'disconnecting from peer');
           }
-          lanes.objection = objection;
-          if (objection !== null) return false;
+          link.disconnect_reason = reason;
+          if (reason !== null) return false;
+          // Bootstrap may have advanced during the handshake, when no status could be sent on this connection.
           const now = handshake_handler.report();
-          if (now.agreed !== told.agreed || now.formed !== told.formed) lanes.control.tell(now);
+          if (now.agreed_members !== sent.agreed_members || now.initial_members !== sent.initial_members) {
+            link.control.sendStatus(now);
+          }
           return true;
         },
-        onAlive: () => {
-          lanes.statuses_unanswered = 0;
+        onStatusAck: () => {
+          link.control_unacked = 0;
         },
-        onRefused: ({ reason, old_folder }, told) => {
-          logger.warn(`replica ${peer.id} refused this one: ${reason}`);
-          if (old_folder) handshake_handler.onStaleFolder(peer.id, told);
+        onRefused: ({ type, reason }, sent) => {
+          logger.warn({ replica: peer.id, reason }, 'peer refused this replica');
+          if (type === 'stale') handshake_handler.onStaleFolder(peer.id, sent);
         },
         onLost: () => {
-          if (this.#peers.get(peer.id) === lanes) handshake_handler.onDisconnect(peer.id);
+          if (this.#peers.get(peer.id) === link) handshake_handler.onDisconnect(peer.id);
         },
       }),
       data: new Outgoing(peer, {
         ...shared,
-        onWelcome: () => {
-          lanes.values_unanswered = 0;
+        onAccepted: () => {
+          link.data_unacked = 0;
           return true;
         },
-        onAlive: () => {
-          lanes.values_unanswered = 0;
+        onStatusAck: () => {
+          link.data_unacked = 0;
         },
-        onRefused: nothing,
-        onLost: nothing,
+        onRefused: ignore,
+        onLost: ignore,
       }),
-      statuses_unanswered: 0,
-      values_unanswered: 0,
-      objection: null,
+      control_unacked: 0,
+      data_unacked: 0,
+      disconnect_reason: null,
     };
-    return lanes;
+    return link;
   }
 
-  *#lanes(): Generator<Outgoing> {
+  *#connections(): Generator<Outgoing> {
     for (const { control, data } of this.#peers.values()) {
       yield control;
       yield data;
     }
   }
 
-  /** On both connections: a firewall may forget one of them. */
-  #tellRegularly(): void {
-    for (const [id, lanes] of this.#peers) {
-      if (lanes.data.connected && lanes.values_unanswered >= VALUES_UNANSWERED_MAX) {
-        this.#options.logger.warn(`replica ${id} does not answer on the connection for values; connecting it anew`);
-        lanes.data.reset();
-      } else if (lanes.data.connected) {
-        lanes.values_unanswered += 1;
-        lanes.data.tell(this.#options.handshake_handler.report());
+  /** Pings both connections of each peer, because a firewall may drop just one of them. */
+  #pingPeers(): void {
+    for (const [id, link] of this.#peers) {
+      if (link.data.connected && link.data_unacked >= DATA_UNACKED_MAX) {
+        this.#options.logger.warn({ replica: id }, 'peer is not responding on the data connection; reconnecting');
+        link.data.reset();
+      } else if (link.data.connected) {
+        link.data_unacked += 1;
+        link.data.sendStatus(this.#options.handshake_handler.report());
       }
-      if (!lanes.control.connected) continue;
-      if (lanes.statuses_unanswered >= STATUSES_UNANSWERED_MAX) {
-        this.#options.logger.warn(`replica ${id} does not answer; connecting anew`);
-        lanes.control.reset();
-        lanes.data.reset();
+      if (!link.control.connected) continue;
+      if (link.control_unacked >= CONTROL_UNACKED_MAX) {
+        this.#options.logger.warn({ replica: id }, 'peer is not responding; reconnecting');
+        link.control.reset();
+        link.data.reset();
       } else {
-        lanes.statuses_unanswered += 1;
-        lanes.control.tell(this.#options.handshake_handler.report());
+        link.control_unacked += 1;
+        link.control.sendStatus(this.#options.handshake_handler.report());
       }
     }
   }
 
-  #refusal(hello: Hello): string | null {
+  /** Returns the reason to refuse a hello that does not match the configuration, or null. */
+  #validate(hello: Hello): string | null {
     const { identity, handshake_handler } = this.#options;
     const replicas = this.#replicas;
     if (hello.cluster !== identity.cluster) return `this is cluster ${identity.cluster}, not ${hello.cluster}`;
+    // Other replicas parse this text to discover the number of groups, so it must not change.
     if (hello.groups !== identity.groups) return `this cluster has ${identity.groups} groups, not ${hello.groups}`;
     if (hello.to !== identity.replica) return `this is replica ${identity.replica}, not ${hello.to}`;
-    // A store that exists grows and shrinks: its replicas get their new configuration one after the other.
-    const exists = hello.report.formed !== null || handshake_handler.report().formed !== null;
-    if (!exists && hello.replicas !== replicas.length) {
-      return `this store has ${replicas.length} replicas by its configuration, not ${hello.replicas}`;
+    // After bootstrap the counts may differ, because a resize reaches the replicas one at a time.
+    const is_bootstrapped =
+      hello.report.initial_members !== null || handshake_handler.report().initial_members !== null;
+    if (!is_bootstrapped && hello.replicas !== replicas.length) {
+      return `this store is configured with ${replicas.length} replicas, not ${hello.replicas}`;
     }
     const known = replicas.some((replica) => replica.id === hello.from && replica.id !== identity.replica);
     return known ? null : `replica ${hello.from} is not a peer`;
   }
 }
 
-function laneOf(message: PeerMessage): 'control' | 'data' {
+function connectionFor(message: PeerMessage): 'control' | 'data' {
   switch (message.type) {
     case 'accept':
     case 'accepted':
