@@ -22,7 +22,7 @@ test.serial('a store whose log is damaged sets it aside and votes again by itsel
     await load.run(100);
     cluster.stores[damaged]?.start();
     t.true(await cluster.storeLogged(damaged, 'THE LOG WAS DAMAGED'));
-    t.true(await cluster.storeLogged(damaged, 'it has no vote: its log was damaged'));
+    t.true(await cluster.storeLogged(damaged, 'has no vote: its log was damaged'));
     await load.run(100);
     items += 200;
     await cluster.storeReady(damaged);

@@ -28,9 +28,9 @@ test.serial('a new store serves nothing until all replicas are there, and then e
   cluster.stores[1]?.start();
   cluster.consumers[0]?.start();
   for (const store of [0, 1]) {
-    t.true(await cluster.storeLogged(store, 'does not serve yet: it waits to hear from replica 3'));
+    t.true(await cluster.storeLogged(store, 'does not serve yet: waiting for replica 3'));
     t.is(await answerOf(cluster, store), NO_MASTER);
-    t.true(await says(cluster, store, /^it waits to hear from replica 3 .* all 3 replicas have been up together/));
+    t.true(await says(cluster, store, /^waiting for replica 3 .* all 3 replicas are up at the same time/));
   }
   cluster.stores[2]?.start();
   await cluster.ready();
@@ -49,11 +49,11 @@ test.serial(
       await wipe(cluster, lost);
       await load.run(100);
       cluster.stores[lost]?.start();
-      t.true(await cluster.storeLogged(lost, 'its folder was empty, but the cluster exists'));
+      t.true(await cluster.storeLogged(lost, 'its data folder was empty, but the cluster already exists'));
       await load.run(100);
       items += 200;
       await cluster.storeReady(lost);
-      t.true(await cluster.storeLogged(lost, 'this replica is a member of all groups, in its own place'));
+      t.true(await cluster.storeLogged(lost, 'this replica has joined all Paxos groups'));
     }
     // The two that lost their disks are a majority now.
     await cluster.stores[1]?.kill();
@@ -78,14 +78,15 @@ test.serial('with two of three disks wiped nothing is served, and each says why'
   cluster.stores[1]?.start();
   cluster.stores[2]?.start();
   for (const store of [1, 2]) {
-    t.true(await cluster.storeLogged(store, 'does not serve yet: it waits to hear from replica 1'));
+    t.true(await cluster.storeLogged(store, 'does not serve yet: waiting for replica 1'));
     // That line may be of its first start, when replica 1 came last.
-    t.true(await says(cluster, store, /^it waits to hear from replica 1/));
+    t.true(await says(cluster, store, /^waiting for replica 1/));
     t.is(await answerOf(cluster, store), NO_MASTER);
   }
   cluster.stores[0]?.start();
-  for (const store of [1, 2]) t.true(await cluster.storeLogged(store, 'its folder was empty, but the cluster exists'));
-  t.true(await cluster.storeLogged(0, 'it votes again once 1 of replica 2'));
+  for (const store of [1, 2])
+    t.true(await cluster.storeLogged(store, 'its data folder was empty, but the cluster already exists'));
+  t.true(await cluster.storeLogged(0, 'waiting for 1 of replica 2'));
   for (const store of [0, 1, 2]) t.is(await answerOf(cluster, store), NO_MASTER);
 });
 
@@ -101,7 +102,7 @@ test.serial('a folder that was replaced by an older copy is recognised, and its 
   await wipe(cluster, 2);
   await cp(copy, cluster.storeFolder(2), { recursive: true });
   cluster.stores[2]?.start();
-  t.true(await cluster.storeLogged(2, 'it has no vote: its folder is older than what it had told the others'));
+  t.true(await cluster.storeLogged(2, 'has no vote: its data folder is stale'));
   await load.run(300);
   await cluster.storeReady(2);
   await cluster.stores[0]?.kill();
@@ -118,7 +119,7 @@ test.serial(
     await load.run(100);
     t.is(ledger.balance().acknowledged, 100);
     cluster.stores[2]?.start();
-    t.true(await cluster.storeLogged(2, 'it has no vote: its folder was empty, but the cluster exists'));
+    t.true(await cluster.storeLogged(2, 'has no vote: its data folder was empty, but the cluster already exists'));
     await cluster.storeReady(2);
     await cluster.stores[0]?.kill();
     await load.run(100);

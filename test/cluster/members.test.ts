@@ -65,7 +65,7 @@ test.serial(
     await load.run(300);
 
     await reconfigure(cluster, 5, [0, 1, 2]);
-    t.true(await cluster.storeLogged(0, 'replica 4 is in the configuration, and no member of any group'));
+    t.true(await cluster.storeLogged(0, 'replica 4 is in the configuration, but is not a member of any Paxos group'));
     const producer = await Producer.open({ global_config_path: cluster.global_config_path, ...PATIENT_PRODUCER });
     t.teardown(() => producer.close());
     const busy = new KeyedLoad({ producer, ledger, keys: 50, pause_ms: pauseOf(100) });
@@ -109,7 +109,7 @@ test.serial('what cannot be done is said, with the exit code', async (t) => {
   await cluster.stores[2]?.kill();
   const alone = await refused(cluster, /only 2 of 3/, 'remove', '2');
   t.is(alone.code, 1);
-  t.regex(alone.text, /only 2 of 3 voters answer: the group might stand still/);
+  t.regex(alone.text, /only 2 of 3 voters are reachable: the group could lose its quorum/);
   const broken = await members(cluster);
   t.is(broken.code, 1);
   t.regex(broken.text, /! replica 3: no answer/);

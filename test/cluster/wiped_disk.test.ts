@@ -19,7 +19,7 @@ test.serial(
     t.true(await ledger.reached(ledger.balance().consumed + ITEMS_BETWEEN, SETTLE_WITHIN_MS), 'two stores serve');
     cluster.stores[wiped]?.start();
     await cluster.storeReady(wiped);
-    t.true(await cluster.storeLogged(wiped, 'this replica is a member of all groups, in its own place'));
+    t.true(await cluster.storeLogged(wiped, 'this replica has joined all Paxos groups'));
     // Together with it, one of the others is a majority.
     const follower = (wiped + 1) % 3;
     await cluster.stores[follower]?.kill();

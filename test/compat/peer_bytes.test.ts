@@ -1,5 +1,7 @@
 /** Replicas of this checkout and of release 0.1.0 understand each other's bytes. */
 import test from 'ava';
+import { encodeFields } from '../../src/ts/paxos/bootstrap/json_codec.js';
+import type { NodeReport } from '../../src/ts/paxos/bootstrap/node_report.js';
 import { decodeMessages, encodeMessage } from '../../src/ts/paxos/transport/codec.js';
 import { FrameReader, frameHead } from '../../src/ts/paxos/transport/frames.js';
 import { decodeStatus, HelloReader, HelloReplyReader } from '../../src/ts/paxos/transport/handshake.js';
@@ -28,6 +30,11 @@ function fieldsOf(part: keyof typeof PARTS, hex: string | undefined): Record<str
   return JSON.parse(bytes(hex).toString('utf8', PARTS[part].json_at));
 }
 
+/** A decoded report under its wire keys. */
+function wireFields(report: NodeReport | null | undefined): unknown {
+  return report && encodeFields(report);
+}
+
 function payloadOf(frame: string): Buffer {
   return Buffer.concat([...new FrameReader().push(bytes(frame))]);
 }
@@ -49,14 +56,16 @@ test('the hello, welcome and status of release 0.1.0 are read', (t) => {
     replicas,
     ...report
   } = fieldsOf('hello', handshake.hello);
-  t.like(new HelloReader().push(bytes(handshake.hello))?.hello, { cluster, from, to, groups, replicas, report });
-  t.like(new HelloReplyReader().push(bytes(handshake.welcome))?.report, fieldsOf('welcome', handshake.welcome));
-  t.like(decodeStatus(payloadOf(handshake.status)), fieldsOf('status', handshake.status));
+  const hello = new HelloReader().push(bytes(handshake.hello))?.hello;
+  t.like(hello, { cluster, from, to, groups, replicas });
+  t.like(wireFields(hello?.report), report);
+  t.like(wireFields(new HelloReplyReader().push(bytes(handshake.welcome))), fieldsOf('welcome', handshake.welcome));
+  t.like(wireFields(decodeStatus(payloadOf(handshake.status))), fieldsOf('status', handshake.status));
 });
 
 test('the refusals of release 0.1.0 are read', (t) => {
-  t.like(refusalIn(handshake.refusal), { old_folder: false, reason: bytes(handshake.refusal).toString('utf8', 1) });
-  t.like(refusalIn(old_folder_refusal), { old_folder: true, reason: 'an older copy' });
+  t.like(refusalIn(handshake.refusal), { type: 'refused', reason: bytes(handshake.refusal).toString('utf8', 1) });
+  t.like(refusalIn(old_folder_refusal), { type: 'stale', reason: 'an older copy' });
 });
 
 test('a running replica accepts a peer of release 0.1.0, and sends every field that the peer needs', async (t) => {

@@ -6,7 +6,7 @@
 
 import type { Incarnation, NodeReport } from '../../src/ts/paxos/bootstrap/node_report.js';
 import { encodeMessage, type GroupMessage, type PeerMessage } from '../../src/ts/paxos/transport/codec.js';
-import type { HelloReply } from '../../src/ts/paxos/transport/incoming.js';
+import type { HelloReply } from '../../src/ts/paxos/transport/handshake.js';
 import type { Connections, TransportOptions, TransportStats } from '../../src/ts/paxos/transport/transport.js';
 import type { Direction, Endpoint, Parcel, SimNetwork } from './network.js';
 import type { Timeline } from './timeline.js';
@@ -117,7 +117,7 @@ export class Party implements Connections {
     const place = call.caller.endpoint.id;
     this.options.handshake_handler.onHello(place, told, (admission) => {
       if (!this.endpoint.alive) return;
-      if (admission.type === 'welcome') {
+      if (admission.type === 'accepted') {
         call.callee = this;
         this.#callers.add(call);
       }
@@ -137,7 +137,7 @@ export class Party implements Connections {
       this.hangUp(call);
       return;
     }
-    const caller = { place: call.caller.endpoint.id, birth: call.birth };
+    const caller = { replica: call.caller.endpoint.id, incarnation: call.birth };
     for (const one of received) if (this.endpoint.alive) this.options.receive(caller, one);
   }
 
@@ -189,7 +189,7 @@ class Line {
     const party = this.#party;
     const told = party.options.handshake_handler.report();
     const directions = { forth: { free_at_ms: 0 }, back: { free_at_ms: 0 } };
-    const call: Call = { caller: party, birth: told.birth, callee: null, ...directions };
+    const call: Call = { caller: party, birth: told.incarnation, callee: null, ...directions };
     this.#call = call;
     this.#say(call, 'hello', (callee) => callee.called(call, told));
     party.after(HANDSHAKE_TIMEOUT_MS, () => {
@@ -221,8 +221,8 @@ class Line {
   answered(call: Call, told: NodeReport, admission: HelloReply): void {
     if (this.#call !== call || this.connected) return;
     const { handshake_handler } = this.#party.options;
-    if (admission.type === 'old') handshake_handler.onStaleFolder(this.#to, told);
-    if (admission.type !== 'welcome') {
+    if (admission.type === 'stale') handshake_handler.onStaleFolder(this.#to, told);
+    if (admission.type !== 'accepted') {
       this.reset();
       return;
     }
@@ -235,7 +235,7 @@ class Line {
     }
     this.#backoff_ms = BACKOFF_MIN_MS;
     const now = handshake_handler.report();
-    if (now.agreed !== told.agreed || now.formed !== told.formed) this.tell();
+    if (now.agreed_members !== told.agreed_members || now.initial_members !== told.initial_members) this.tell();
   }
 
   alive(call: Call): void {

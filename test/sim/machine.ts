@@ -105,7 +105,9 @@ export class Machine {
     const copied = this.#copy?.told ?? null;
     const last = this.#remembered.get(to);
     if (copied === null || last === undefined) return false;
-    return last.birth === copied.birth ? last.position > copied.position : last.member !== null;
+    return last.incarnation === copied.incarnation
+      ? last.durable_progress > copied.durable_progress
+      : last.member_id !== null;
   }
 
   /** Whether there are entries that may be whole on the disks of others only. */
@@ -355,7 +357,7 @@ export class Machine {
 
   #putBack({ disk, ballast, damaged, told }: Copy): void {
     this.#copy = null;
-    const replaced = told !== null && told.birth !== this.#told?.birth;
+    const replaced = told !== null && told.incarnation !== this.#told?.incarnation;
     this.#replaceDisk(disk, ballast, replaced ? 'a replaced disk is put back' : 'a disk is put back');
     this.damaged = damaged;
     this.#forget(told);
@@ -364,7 +366,7 @@ export class Machine {
   /** A birth has said nothing that counts but as the members as which it voted: it may join again, as another one. */
   #forget(told: NodeReport | null): void {
     if (told === null) return;
-    for (const voter of this.#voters) if (voter.startsWith(told.birth)) this.#forgotten.add(voter);
+    for (const voter of this.#voters) if (voter.startsWith(told.incarnation)) this.#forgotten.add(voter);
   }
 
   #replaceDisk(disk: SimDisk, ballast: BallastLedger, how: string): void {
@@ -381,6 +383,6 @@ export class Machine {
 }
 
 /** Names a birth as the member as which it votes. */
-function voterOf({ birth, member }: NodeReport): string {
-  return `${birth} as ${member}`;
+function voterOf({ incarnation, member_id }: NodeReport): string {
+  return `${incarnation} as ${member_id}`;
 }

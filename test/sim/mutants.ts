@@ -67,7 +67,7 @@ export const MUTANTS: readonly Mutant[] = [
     changes: [
       {
         file: 'paxos/bootstrap/peer_memory.js',
-        from: 'return start <= known.start || position < known.position;',
+        from: 'return boot_count <= known.boot_count || durable_progress < known.durable_progress;',
         to: 'return false;',
       },
     ],
@@ -77,8 +77,8 @@ export const MUTANTS: readonly Mutant[] = [
     changes: [
       {
         file: 'paxos/bootstrap/machine.js',
-        from: 'const member = founders[place - 1] === this.#own.birth ? place : null;',
-        to: 'const member = place;',
+        from: 'const member_id = initial_members[replica - 1] === this.#own.incarnation ? replica : null;',
+        to: 'const member_id = replica;',
       },
     ],
   },
@@ -87,14 +87,14 @@ export const MUTANTS: readonly Mutant[] = [
     changes: [
       {
         file: 'paxos/bootstrap/machine.js',
-        from: `const ids = this.#named.ids.filter((id) => id !== null);
-        if (ids.length === 0 || ids.length < this.#named.ids.length)
+        from: `const member_ids = this.#join_progress.ids.filter((id) => id !== null);
+        if (member_ids.length === 0 || member_ids.length < this.#join_progress.ids.length)
             return;`,
-        to: `const ids = this.#named.ids.map(() => this.#config.place);
-        if (ids.length === 0)
+        to: `const member_ids = this.#join_progress.ids.map(() => this.#config.replica);
+        if (member_ids.length === 0)
             return;`,
       },
-      { file: 'paxos/bootstrap/peer_memory.js', from: 'peer.member >= member', to: 'false' },
+      { file: 'paxos/bootstrap/peer_memory.js', from: 'peer.member_id >= member_id', to: 'false' },
       {
         file: 'paxos/driver/sender_check.js',
         from: 'member.birth === birth || (member.birth === UNKNOWN_INCARNATION && founder) ? from : null',
@@ -107,14 +107,14 @@ export const MUTANTS: readonly Mutant[] = [
     changes: [
       {
         file: 'paxos/bootstrap/machine.js',
-        from: 'ids.length === 0 || ids.length < this.#named.ids.length',
-        to: 'ids.length === 0',
+        from: 'member_ids.length === 0 || member_ids.length < this.#join_progress.ids.length',
+        to: 'member_ids.length === 0',
       },
     ],
   },
   {
     name: 'a folder that was replaced is not found out',
-    changes: [{ file: 'paxos/bootstrap/peer_memory.js', from: 'peer.member >= member', to: 'false' }],
+    changes: [{ file: 'paxos/bootstrap/peer_memory.js', from: 'peer.member_id >= member_id', to: 'false' }],
   },
   {
     name: 'a checkpoint forgets the checksum chain',

@@ -98,7 +98,7 @@ export class Replicas {
         ...PROCESS_RUNTIME,
         connect: (options) => {
           const receive = (from: RemotePeer, received: GroupMessage): void => {
-            const passed = this.filter(from.place, id, received);
+            const passed = this.filter(from.replica, id, received);
             if (passed !== null) options.receive(from, passed);
           };
           return PROCESS_RUNTIME.connect({ ...options, receive });

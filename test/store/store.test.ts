@@ -74,7 +74,7 @@ test('refuses a data folder that was created with another number of Paxos groups
   await edit(cluster, 0, 'NGroup = 2', 'NGroup = 3');
   await t.throwsAsync(cluster.startOne(0), {
     code: 'CONFIG',
-    message: /belongs to groups 2, the configuration says 3/,
+    message: /has groups=2, but the configuration has groups=3/,
   });
 });
 
@@ -130,9 +130,7 @@ test('a new replica names the peers that it waits for, and logs no error', async
   const cluster = await StoreCluster.prepare(t, { replicas: 3 });
   const { admin_port } = await cluster.startOne(0);
   const [, second, third] = cluster.addresses.map(({ paxos_port }, i) => `replica ${i + 1} (127.0.0.1:${paxos_port})`);
-  const sentence =
-    `it waits to hear from ${second}, ${third}: ` +
-    'a new cluster forms only when all 3 replicas have been up together';
+  const sentence = `waiting for ${second}, ${third}: a new cluster bootstraps only when all 3 replicas are up at the same time`;
   t.deepEqual(await page(admin_port, '/readyz'), { status: 503, text: `${sentence}\n` });
   const line = `0 INFO this replica is new and does not serve yet: ${sentence}; until then `;
   await cluster.until('the reason is logged', () => cluster.lines.some((logged) => logged.startsWith(line)));

@@ -311,7 +311,7 @@ export class PaxosNode implements ReplicatedLog {
 
   /** Whether this replica knows that its cluster has completed bootstrap. */
   get is_bootstrapped(): boolean {
-    return this.#bootstrap.report().formed !== null;
+    return this.#bootstrap.report().initial_members !== null;
   }
 
   /** Whether this replica may vote. */

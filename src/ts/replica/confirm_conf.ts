@@ -65,7 +65,15 @@ async function withPeerGroups(
 
 /** Sends a handshake with zero groups. Every release refuses it and names its own number. Null: no usable answer. */
 function askGroups({ identity, replicas }: Cluster, peer: Replica): Promise<number | null> {
-  const report = { birth: PROBE_ID, start: 1, run: PROBE_ID, position: 0, agreed: null, formed: null, member: null };
+  const report = {
+    incarnation: PROBE_ID,
+    boot_count: 1,
+    boot_id: PROBE_ID,
+    durable_progress: 0,
+    agreed_members: null,
+    initial_members: null,
+    member_id: null,
+  };
   const { cluster, replica: from } = identity;
   return new Promise((resolve) => {
     const answer = new HelloReplyReader();

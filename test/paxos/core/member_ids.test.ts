@@ -14,8 +14,8 @@ import type { GroupMessage } from '../../../src/ts/paxos/transport/codec.js';
 import { INITIAL_CONFIGURATION } from '../bootstrap/initial_state.js';
 import { reportOf } from '../transport/sockets.js';
 
-const INCARNATION = reportOf(7).birth;
-const OTHER = reportOf(8).birth;
+const INCARNATION = reportOf(7).incarnation;
+const OTHER = reportOf(8).incarnation;
 const NEW_ID = 3 + REPLICAS_MAX;
 
 /** The initial configuration after replica 3 has rejoined as a new member. */

@@ -87,7 +87,7 @@ export class PeerRouter {
   }
 
   /** Delivers a received message to its group if its sender, addressee and contents are valid. */
-  receive({ place, birth }: RemotePeer, received: GroupMessage): void {
+  receive({ replica: place, incarnation: birth }: RemotePeer, received: GroupMessage): void {
     const { groups, bootstrap, logger, waiting_bytes, isConfigured, deliver } = this.#options;
     const { group, message } = received;
     const core = groups[group];

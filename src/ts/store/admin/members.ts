@@ -106,5 +106,5 @@ function masterOf(node: PaxosNode, group: number): number {
 
 function detailOf(outcome: ReconfigureOutcome | undefined): string {
   if (outcome === undefined || outcome.type === 'done') return '';
-  return outcome.type === 'changed' ? outcome.what : outcome.why;
+  return outcome.type === 'changed' ? outcome.description : outcome.reason;
 }
