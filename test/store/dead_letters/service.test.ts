@@ -34,18 +34,22 @@ async function setUp(view = testView(), admitRetry = (): boolean => true) {
   return { bury, list, service };
 }
 
-const letter = { queue_id: 0, cursor_id: 1n, consumer_group_id: 1, pub_id: 1, attempts: 3, reason: 'why', item };
+const dead_letter = { queue_id: 0, cursor_id: 1n, consumer_group_id: 1, pub_id: 1, attempts: 3, reason: 'why', item };
 
-test('a letter is listed without its item, and shown with it', async (t) => {
+test('a listing omits the items, and a lookup by id includes the item', async (t) => {
   const { bury, list } = await setUp();
-  t.is(await bury(letter), RetCode.OK);
-  t.is(await bury(letter, { ...letter, cursor_id: 2n, pub_id: 2 }), RetCode.OK, 'the first one is there already');
+  t.is(await bury(dead_letter), RetCode.OK);
+  t.is(
+    await bury(dead_letter, { ...dead_letter, cursor_id: 2n, pub_id: 2 }),
+    RetCode.OK,
+    'the first dead letter is a duplicate',
+  );
   const listed = await list();
   t.deepEqual(
     listed.map(({ cursor_id }) => cursor_id),
     [1n, 2n],
   );
-  t.like(listed[0], { ...letter, item: Buffer.alloc(0) });
+  t.like(listed[0], { ...dead_letter, item: Buffer.alloc(0) });
   const [shown] = await list({ letter_id: listed[0]?.letter_id });
   t.deepEqual(Buffer.from(shown?.item ?? []), Buffer.from(item));
   t.is((await list({ pub_id: 2 })).length, 1);
@@ -56,7 +60,7 @@ test('a letter is listed without its item, and shown with it', async (t) => {
 
 test('the id of a dead letter identifies its Paxos group', async (t) => {
   const { bury, list, service } = await setUp();
-  for (const queue_id of [0, 1]) await bury({ ...letter, queue_id });
+  for (const queue_id of [0, 1]) await bury({ ...dead_letter, queue_id });
   const ids = async (): Promise<bigint[]> => (await list()).map(({ letter_id }) => letter_id);
   t.deepEqual(await ids(), [2n, 3n]);
   await service.methods.DropDeadLetter(
@@ -65,34 +69,34 @@ test('the id of a dead letter identifies its Paxos group', async (t) => {
   t.deepEqual(await ids(), [2n]);
 });
 
-test('what is wrong gets a code and changes nothing', async (t) => {
+test('refuses invalid requests with an error code and stores nothing', async (t) => {
   const { bury, list, service } = await setUp();
-  const wrong: [number, Init<DeadLetter>][] = [
+  const invalid: [number, Init<DeadLetter>][] = [
     [RetCode.ARG, { cursor_id: 3n }],
     [RetCode.ARG, { cursor_id: 0n }],
     [RetCode.RANGE_PUB, { queue_id: 10 }],
     [RetCode.RANGE_CONSUMER_GROUP, { consumer_group_id: 65 }],
     [RetCode.RANGE_TOPIC, { item: encode('QItem', testItem('a', { meta: { topic_id: 1 } })) }],
   ];
-  for (const [code, change] of wrong) t.is(await bury({ ...letter, ...change }), code);
+  for (const [code, change] of invalid) t.is(await bury({ ...dead_letter, ...change }), code);
   t.is(await bury(), RetCode.ARG);
-  t.is(await bury(letter, { ...letter, queue_id: 2 }), RetCode.ARG, 'two queues');
-  await t.throwsAsync(bury({ ...letter, item: Buffer.from([0xff]) }), { code: 'PROTOBUF_PARSE' });
+  t.is(await bury(dead_letter, { ...dead_letter, queue_id: 2 }), RetCode.ARG, 'two queues');
+  await t.throwsAsync(bury({ ...dead_letter, item: Buffer.from([0xff]) }), { code: 'PROTOBUF_PARSE' });
   t.deepEqual(await list(), []);
   const other = encode('DeadLettersRequest', { topic_id: TOPIC_ID, store_id: 2 });
   t.is((await service.methods.DeadLetters(other)).result, RetCode.RANGE_STORE);
 });
 
-test('what would be more than the limit is refused', async (t) => {
-  // Each of two Paxos groups has half; a letter takes some 300 bytes.
+test('refuses a dead letter that would exceed the memory limit', async (t) => {
+  // Each of the two Paxos groups gets half of the limit, and a dead letter takes about 300 bytes.
   const { bury, list } = await setUp(testView({ dead_letter_bytes_max: 1_000 }));
-  t.is(await bury(letter), RetCode.OK);
-  t.is(await bury({ ...letter, cursor_id: 2n }), RetCode.SIZE_TOO_LARGE);
+  t.is(await bury(dead_letter), RetCode.OK);
+  t.is(await bury({ ...dead_letter, cursor_id: 2n }), RetCode.SIZE_TOO_LARGE);
   t.is((await list()).length, 1);
 });
 
-test('a letter that does not fit on a full disk is refused with the code that sends it to the file of the consumer', async (t) => {
+test('a full disk refuses a dead letter with the code that makes the consumer use its local file', async (t) => {
   const { bury, list } = await setUp(testView(), () => false);
-  t.is(await bury(letter), RetCode.SIZE_TOO_LARGE);
+  t.is(await bury(dead_letter), RetCode.SIZE_TOO_LARGE);
   t.deepEqual(await list(), []);
 });

@@ -8,7 +8,7 @@ function buried(cursor: number, changes = {}) {
   return { queue_id: 3, cursor, consumer_group: 64, pub_id: 2, attempts: 5, reason: 'wéiß nicht', item, ...changes };
 }
 
-test('BURY and DROP come back as they went in, and nothing else is read', (t) => {
+test('BURY and DROP round-trip, and truncated or padded commands are rejected', (t) => {
   const letters = [buried(1), buried(2 ** 52, { reason: '', item: Buffer.alloc(0) })];
   const bury = Buffer.concat(encodeBury(1_700_000_000_123, letters));
   t.deepEqual(decodeCommand(bury), { kind: CommandKind.bury, time_ms: 1_700_000_000_123, letters });
@@ -22,37 +22,37 @@ test('BURY and DROP come back as they went in, and nothing else is read', (t) =>
   }
 });
 
-test('a reason that is too long is cut at a character', (t) => {
+test('truncates a long reason at a character boundary', (t) => {
   const command = decodeCommand(Buffer.concat(encodeBury(1, [buried(1, { reason: `x${'é'.repeat(1_000)}` })])));
   if (command.kind !== CommandKind.bury) return t.fail('not a BURY');
   const [{ reason } = { reason: '' }] = command.letters;
   t.is(reason, `x${'é'.repeat((REASON_BYTES_MAX - 2) / 2)}`);
 });
 
-test('an item is there once for each consumer group, until it is dropped', (t) => {
-  const letters = new GroupDeadLetters();
-  t.is(letters.bury(buried(1), 10), 1);
-  t.is(letters.bury(buried(1, { consumer_group: 1 }), 20), 2);
-  t.is(letters.bury(buried(1, { reason: 'again' }), 30), 1);
-  t.like(letters.get(1), { reason: 'wéiß nicht', time_ms: 10 });
-  t.is(letters.count, 2);
-  t.true(letters.drop(1));
-  t.false(letters.drop(1));
-  t.is(letters.bury(buried(1), 40), 3);
-  letters.drop(2);
-  letters.drop(3);
-  t.is(letters.bytes, 0);
+test('stores an item once per consumer group until it is dropped', (t) => {
+  const state = new GroupDeadLetters();
+  t.is(state.bury(buried(1), 10), 1);
+  t.is(state.bury(buried(1, { consumer_group: 1 }), 20), 2);
+  t.is(state.bury(buried(1, { reason: 'again' }), 30), 1);
+  t.like(state.get(1), { reason: 'wéiß nicht', time_ms: 10 });
+  t.is(state.count, 2);
+  t.true(state.drop(1));
+  t.false(state.drop(1));
+  t.is(state.bury(buried(1), 40), 3);
+  state.drop(2);
+  state.drop(3);
+  t.is(state.bytes, 0);
 });
 
-test('a checkpoint holds all letters, and the numbers that were given', (t) => {
-  const letters = new GroupDeadLetters();
-  for (const cursor of [7, 8, 9]) letters.bury(buried(cursor), cursor);
-  letters.drop(2);
-  letters.drop(3);
-  const bytes = letters.encode();
+test('a snapshot preserves the dead letters and never reuses a number', (t) => {
+  const state = new GroupDeadLetters();
+  for (const cursor of [7, 8, 9]) state.bury(buried(cursor), cursor);
+  state.drop(2);
+  state.drop(3);
+  const bytes = state.encode();
   const restored = GroupDeadLetters.decode(bytes);
   t.deepEqual(restored.encode(), bytes);
-  t.is(restored.bytes, letters.bytes);
+  t.is(restored.bytes, state.bytes);
   t.deepEqual(
     [...restored.all()].map(({ cursor, number }) => [cursor, number]),
     [[7, 1]],

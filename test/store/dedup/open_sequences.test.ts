@@ -13,13 +13,13 @@ const step: fc.Arbitrary<Step> = fc.oneof(
     kind: fc.constant('add' as const),
     first: fc.integer({ min: 1, max: HIGHEST }),
     items: fc.integer({ min: 1, max: 8 }),
-    // Where sequence and cursor differ by the same, runs grow together.
+    // Runs merge when their cursors have the same offset from their sequence numbers.
     cursor: fc.constantFrom(100, 200, Number.MAX_SAFE_INTEGER),
   }),
   fc.record({ kind: fc.constant('settle' as const), below: fc.nat(HIGHEST) }),
 );
 
-test('runs hold what a map of sequences and cursors would hold', (t) => {
+test('behaves like a map from sequence number to cursor', (t) => {
   let settled = 0;
   fc.assert(
     fc.property(fc.array(step, { maxLength: 40 }), fc.nat(20), (steps, count) => {
@@ -55,11 +55,11 @@ test('runs hold what a map of sequences and cursors would hold', (t) => {
   t.true(settled > 100, `${settled} sequences were settled`);
 });
 
-test('an Add behind the one before it makes no new run', (t) => {
+test('an Add that continues the previous one extends its run', (t) => {
   const open = new OpenSequences();
   open.add({ first: 1, items: 100, cursor: 7 });
   open.add({ first: 101, items: 50, cursor: 107 });
   t.deepEqual(open.runs, [{ first: 1, items: 150, cursor: 7 }]);
   open.add({ first: 151, items: 1, cursor: 300 });
-  t.is(open.runs.length, 2, 'somebody else had the cursors between');
+  t.is(open.runs.length, 2, 'a gap in the cursors starts a new run');
 });

@@ -3,7 +3,7 @@ import fc from 'fast-check';
 import type { SequenceRun } from '../../../src/ts/protocol/add_sequences.js';
 import { GroupSequences, SEQUENCE_LIMITS } from '../../../src/ts/store/dedup/state.js';
 
-/** As a producer puts them: as few runs as there can be. */
+/** Groups sequence numbers into as few runs as possible, as a producer does. */
 function runsOf(sequences: readonly number[]): SequenceRun[] {
   const runs: SequenceRun[] = [];
   for (const sequence of sequences) {
@@ -15,8 +15,8 @@ function runsOf(sequences: readonly number[]): SequenceRun[] {
   return runs;
 }
 
-/** Takes items, which get the cursors from 1 on. */
-class Taker {
+/** Feeds items to a `GroupSequences` and assigns cursors from 1 to the new ones. */
+class Appender {
   last_cursor = 0;
   readonly group: GroupSequences;
 
@@ -42,39 +42,43 @@ class Taker {
   }
 }
 
-test('an item that comes again gets the cursor of the first one', (t) => {
-  const taker = new Taker();
-  t.deepEqual(taker.take([1, 2]), [1, 2]);
-  t.deepEqual(taker.take([2, 3, 0, 1, 0]), [2, 3, 4, 1, 5], 'items without a sequence are always new');
-  t.deepEqual(taker.take([1], { producer: 'b' }), [6], 'another producer');
-  t.deepEqual(taker.take([1], { queue_id: 3 }), [7], 'another queue');
+test('a duplicate item gets the cursor of the original', (t) => {
+  const appender = new Appender();
+  t.deepEqual(appender.take([1, 2]), [1, 2]);
+  t.deepEqual(appender.take([2, 3, 0, 1, 0]), [2, 3, 4, 1, 5], 'items without a sequence are always new');
+  t.deepEqual(appender.take([1], { producer: 'b' }), [6], 'another producer');
+  t.deepEqual(appender.take([1], { queue_id: 3 }), [7], 'another queue');
 });
 
-test('what is settled is forgotten, and a straggler is not taken', (t) => {
-  const taker = new Taker();
-  taker.take([1, 2, 3]);
-  t.is(taker.group.open, 3);
-  t.deepEqual(taker.take([4], { settled_below: 3 }), [4]);
-  t.is(taker.group.open, 2);
-  t.deepEqual(taker.take([1, 3], { settled_below: 1 }), [0, 3], 'its own settled_below is older');
+test('forgets settled sequence numbers and does not append a late item below them', (t) => {
+  const appender = new Appender();
+  appender.take([1, 2, 3]);
+  t.is(appender.group.open, 3);
+  t.deepEqual(appender.take([4], { settled_below: 3 }), [4]);
+  t.is(appender.group.open, 2);
+  t.deepEqual(
+    appender.take([1, 3], { settled_below: 1 }),
+    [0, 3],
+    'an older settled_below does not reopen settled numbers',
+  );
 });
 
-test('memory is bounded, and nothing is taken twice because of one bound', (t) => {
+test('enforces each limit, and the per-producer limit causes no duplicate', (t) => {
   const limits = { producers_max: 3, open_max: 4, open_total_max: 10, idle_ms_max: 1_000 };
-  const taker = new Taker(new GroupSequences(limits));
-  taker.take([1, 2, 3, 4, 5, 6]);
-  t.is(taker.group.open, 4);
-  t.deepEqual(taker.take([2, 3]), [0, 3], 'the lowest are settled');
-  for (const producer of ['b', 'c', 'd']) taker.take([1], { producer });
-  t.is(taker.group.producers, 3, 'the one that was not heard for longest is forgotten');
-  t.is(taker.group.open, 3);
-  for (const producer of ['b', 'c', 'd']) taker.take([2, 3, 4], { producer });
-  t.true(taker.group.open <= 10);
-  t.is(taker.group.producers, 2);
-  taker.take([1], { producer: 'e', at_ms: 2_001 });
-  t.is(taker.group.producers, 1, 'the others were idle for too long');
-  taker.take([2], { producer: 'e', at_ms: 5 });
-  t.deepEqual(taker.take([1], { producer: 'e', at_ms: 5 }), [taker.last_cursor - 1], 'time does not go back');
+  const appender = new Appender(new GroupSequences(limits));
+  appender.take([1, 2, 3, 4, 5, 6]);
+  t.is(appender.group.open, 4);
+  t.deepEqual(appender.take([2, 3]), [0, 3], 'the lowest are settled');
+  for (const producer of ['b', 'c', 'd']) appender.take([1], { producer });
+  t.is(appender.group.producers, 3, 'the least recently seen producer is evicted');
+  t.is(appender.group.open, 3);
+  for (const producer of ['b', 'c', 'd']) appender.take([2, 3, 4], { producer });
+  t.true(appender.group.open <= 10);
+  t.is(appender.group.producers, 2);
+  appender.take([1], { producer: 'e', at_ms: 2_001 });
+  t.is(appender.group.producers, 1, 'the others were idle for too long');
+  appender.take([2], { producer: 'e', at_ms: 5 });
+  t.deepEqual(appender.take([1], { producer: 'e', at_ms: 5 }), [appender.last_cursor - 1], 'time does not go back');
 });
 
 interface Send {
@@ -96,23 +100,23 @@ const send: fc.Arbitrary<Send> = fc.record({
   after_ms: fc.nat(100),
 });
 
-test('each sequence is taken once, whatever is sent in whatever order; and a checkpoint changes nothing', (t) => {
+test('appends each sequence number at most once in any order of sends, with or without a checkpoint', (t) => {
   let repeated = 0;
   fc.assert(
     fc.property(fc.array(send, { maxLength: 40 }), fc.nat(40), (sends, checkpoint_at) => {
-      const taker = new Taker();
-      let other = new Taker();
+      const appender = new Appender();
+      let other = new Appender();
       const first = new Map<string, number>();
       let now_ms = 1;
       for (const [n, { producer, sequences, settled_below, after_ms }] of sends.entries()) {
         now_ms += after_ms;
         if (n === checkpoint_at) {
-          const restored = new Taker(GroupSequences.decode(other.group.encode()));
+          const restored = new Appender(GroupSequences.decode(other.group.encode()));
           restored.last_cursor = other.last_cursor;
           other = restored;
         }
-        const before = taker.last_cursor;
-        const cursors = taker.take(sequences, { producer, settled_below, at_ms: now_ms });
+        const before = appender.last_cursor;
+        const cursors = appender.take(sequences, { producer, settled_below, at_ms: now_ms });
         t.deepEqual(other.take(sequences, { producer, settled_below, at_ms: now_ms }), cursors);
         for (const [position, sequence] of sequences.entries()) {
           const cursor = cursors[position] ?? 0;
@@ -124,18 +128,18 @@ test('each sequence is taken once, whatever is sent in whatever order; and a che
           } else if (cursor > 0) first.set(`${producer}${sequence}`, cursor);
         }
       }
-      t.deepEqual(other.group.encode(), taker.group.encode());
+      t.deepEqual(other.group.encode(), appender.group.encode());
     }),
     { numRuns: 300 },
   );
-  t.true(repeated > 100, `${repeated} items came again`);
+  t.true(repeated > 100, `${repeated} items were duplicates`);
 });
 
-test('a checkpoint that is cut short is refused', (t) => {
-  const taker = new Taker();
-  taker.take([1, 2]);
-  taker.take([5], { producer: 'b' });
-  const bytes = taker.group.encode();
+test('rejects a truncated section', (t) => {
+  const appender = new Appender();
+  appender.take([1, 2]);
+  appender.take([5], { producer: 'b' });
+  const bytes = appender.group.encode();
   t.is(bytes.length, 12 + 2 * 32 + 3 * 16);
   for (let length = 1; length < bytes.length; length += 1) {
     t.throws(() => GroupSequences.decode(bytes.subarray(0, length)), { code: 'LOG_CORRUPT' });

@@ -1,6 +1,6 @@
 /**
- * Goal: items that are due later come then, each once, whatever fails meanwhile, and do not hold up those behind them. Method: a real
- * cluster in this process, the SDK's producer, and everything read back; the stores themselves say that in and out agree.
+ * Checks that delayed items are delivered once, when due, despite failures, and that they do not block later items. The
+ * tests use the SDK's producer and a real cluster in this process, read every item back, and run reconciliation.
  */
 import { join } from 'node:path';
 import test, { type ExecutionContext } from 'ava';
@@ -11,7 +11,7 @@ import { Caller } from '../caller.js';
 import { NO_CURSOR } from '../requests.js';
 import { StoreCluster } from '../store_fixture.js';
 
-/** Of the only key that is used here. */
+/** All items use this key, so they go to the same queue. */
 const KEY = 7n;
 
 async function setUp(t: ExecutionContext) {
@@ -25,7 +25,7 @@ async function setUp(t: ExecutionContext) {
     connect_timeout_ms: 5_000,
   });
   t.teardown(() => producer.close());
-  // The store is seen to take each item once.
+  // The first reply shows the producer that the store deduplicates, and shows the test which queue the key uses.
   const { queue_id } = await producer.enqueue(item('first'));
   return { cluster, client, producer, caller: new Caller(t, cluster), queue_id };
 }
@@ -36,11 +36,11 @@ function item(text: string, when: { readonly delay_ms?: number; readonly deliver
 
 type SetUp = Awaited<ReturnType<typeof setUp>>;
 
-/** Fetches and acknowledges until so many texts came. */
-async function take({ caller, cluster, queue_id }: SetUp, count: number, onText = (_: string): void => undefined) {
+/** Fetches and acknowledges until `count` items have arrived, and returns their texts. */
+async function consume({ caller, cluster, queue_id }: SetUp, count: number, onText = (_: string): void => undefined) {
   const texts: string[] = [];
   let next = NO_CURSOR;
-  await cluster.until(`${count} items came`, async () => {
+  await cluster.until(`${count} items received`, async () => {
     const answer = await caller.get(queue_id, next, next);
     next = answer.next_cursor_id;
     for (const { buffer } of answer.items) {
@@ -53,7 +53,7 @@ async function take({ caller, cluster, queue_id }: SetUp, count: number, onText 
   return texts;
 }
 
-/** All replicas agree on what was added and handed out. */
+/** Asserts that reconciliation is clean on all replicas. */
 async function assertClean(t: ExecutionContext, { cluster, client, queue_id }: SetUp): Promise<void> {
   await cluster.until('acknowledgements are replicated', () =>
     [0, 1, 2].every((i) => cluster.store(i).cursors_waiting === 0),
@@ -63,16 +63,16 @@ async function assertClean(t: ExecutionContext, { cluster, client, queue_id }: S
   t.is(await reconcile({ client, addresses: cluster.addresses, queue_id, print }), 0, lines.join('\n'));
 }
 
-/** How many items a replica keeps aside. */
-async function waiting(cluster: StoreCluster, replica: number): Promise<number> {
+/** The number of delayed items on a replica. */
+async function delayedCount(cluster: StoreCluster, replica: number): Promise<number> {
   const page = await fetch(`http://127.0.0.1:${cluster.store(replica).admin_port}/metrics`);
   return Number(/^phxqueue_store_delayed_items (\d+)$/m.exec(await page.text())?.[1]);
 }
 
-test.serial('an item comes when it is due, and those behind it do not wait', async (t) => {
+test.serial('delivers a delayed item when it is due, without blocking later items', async (t) => {
   const setup = await setUp(t);
   const { producer } = setup;
-  // These are three Adds, one after the other: on a busy machine, too, all have to be there before it is due.
+  // The items go out in three consecutive Adds. The delay is long enough for all three to finish on a busy machine.
   const due_ms = Date.now() + 4_000;
   const results = await producer.enqueueAll([
     item('at a time', { deliver_at: new Date(due_ms) }),
@@ -85,16 +85,16 @@ test.serial('an item comes when it is due, and those behind it do not wait', asy
     results.map(({ placement }) => placement?.cursor),
     [NO_CURSOR, 2n, NO_CURSOR, NO_CURSOR, NO_CURSOR],
   );
-  const came_at_ms = new Map<string, number>();
-  const texts = await take(setup, 6, (text) => came_at_ms.set(text, Date.now()));
+  const received_at_ms = new Map<string, number>();
+  const texts = await consume(setup, 6, (text) => received_at_ms.set(text, Date.now()));
   t.deepEqual(texts.slice(0, 2), ['first', 'at once']);
   t.deepEqual(texts.slice(2, 4).sort(), ['long ago', 'soon']);
   t.deepEqual(texts.slice(4), ['at a time', 'later']);
-  t.true((came_at_ms.get('at a time') ?? 0) >= due_ms);
+  t.true((received_at_ms.get('at a time') ?? 0) >= due_ms);
   await assertClean(t, setup);
 });
 
-test.serial('items that wait survive restarts and checkpoints, and each comes once while masters change', async (t) => {
+test.serial('delayed items survive restarts, checkpoints and failovers, and each is delivered once', async (t) => {
   const setup = await setUp(t);
   const { producer, cluster } = setup;
   const texts = Array.from({ length: 300 }, (_, i) => `item ${i}`);
@@ -106,23 +106,23 @@ test.serial('items that wait survive restarts and checkpoints, and each comes on
     enqueued.filter(({ error }) => error !== undefined),
     [],
   );
-  // Enough for a checkpoint, so that a restart does not find all of the commands in its log.
+  // Write enough to trigger a checkpoint, so that the restart restores the delayed items from it.
   const padding = 'x'.repeat(1024 * 1024);
   for (let i = 0; i < 10; i += 1) await setup.caller.add(setup.queue_id === 0 ? 1 : 0, [padding]);
   await cluster.haltAll();
   await cluster.startAll();
   for (const replica of [0, 1, 2]) {
     // On a slow machine all may be due already.
-    const left = await waiting(cluster, replica);
-    await cluster.until('some more are due', async () => left === 0 || (await waiting(cluster, replica)) < left);
+    const left = await delayedCount(cluster, replica);
+    await cluster.until('some more are due', async () => left === 0 || (await delayedCount(cluster, replica)) < left);
     await cluster.store(replica).halt();
     await cluster.startOne(replica);
     await cluster.until('the replica is back', () => cluster.store(replica).ready().ok);
   }
-  const came = await take(setup, 1 + texts.length);
-  t.deepEqual(came.slice(1), texts, 'in the order in which they were due');
-  await cluster.until('nobody has any left', async () => {
-    const left = await Promise.all([0, 1, 2].map((replica) => waiting(cluster, replica)));
+  const received = await consume(setup, 1 + texts.length);
+  t.deepEqual(received.slice(1), texts, 'in the order in which they were due');
+  await cluster.until('no replica has delayed items', async () => {
+    const left = await Promise.all([0, 1, 2].map((replica) => delayedCount(cluster, replica)));
     return left.every((items) => items === 0);
   });
   t.deepEqual((await setup.caller.getAll(setup.queue_id)).items, []);

@@ -1,5 +1,3 @@
-/** Items that become due at the same time. */
-
 import test from 'ava';
 import { lineLogger } from '../../../src/ts/common/logger.js';
 import { encode } from '../../../src/ts/protocol/messages.js';
@@ -12,7 +10,7 @@ import { TEST_REPLICAS, testItem, testView } from '../requests.js';
 
 const QUEUES = [0, 1, 2, 3, 4];
 
-test('what is due in several queues goes into them together, not one after the other', async (t) => {
+test('releases the due items of several queues in one instance', async (t) => {
   const machine = new StoreStateMachine(1);
   const log = new MemoryLog(machine, 1, TEST_REPLICAS);
   const items = [{ due_ms: 10, sequence: 0, item: encode('QItem', testItem('a')) }];
@@ -37,5 +35,5 @@ test('what is due in several queues goes into them together, not one after the o
     QUEUES.map((queue_id) => machine.ensureQueue(queue_id).index.items),
     QUEUES.map(() => 1),
   );
-  t.is(log.appliedThrough(0) - before, 1, 'one instance took them all');
+  t.is(log.appliedThrough(0) - before, 1, 'one instance appended all items');
 });

@@ -23,7 +23,7 @@ function setUp(view = testView()) {
 
 const item = encode('QItem', testItem('a'));
 
-test('an item is due at its time, or after its delay by the clock of the store', async (t) => {
+test('an item is due at its absolute time, or after its delay on the clock of the store', async (t) => {
   const { machine, send } = setUp();
   const sent = [{ item, deliver_at_ms: 5n }, { item, delay_ms: 7n }, { item }];
   t.like(await send(sent), { code: RetCode.OK, kept_items: 3, known_items: 3, sequenced: false });
@@ -34,7 +34,7 @@ test('an item is due at its time, or after its delay by the clock of the store',
   t.is(await send([]), null);
 });
 
-test('the same sequence is taken once', async (t) => {
+test('stores an item with a repeated sequence number once', async (t) => {
   const { machine, send } = setUp();
   const sent = [{ item, delay_ms: 7n, sequence: 1n }];
   t.like(await send(sent, { producer_id: 9n }), { kept_items: 1, sequenced: true });
@@ -45,14 +45,14 @@ test('the same sequence is taken once', async (t) => {
   );
 });
 
-test('what is wrong gets a code and keeps nothing', async (t) => {
+test('refuses invalid requests with an error code and stores nothing', async (t) => {
   const { machine, log, send } = setUp();
   const due = { item, delay_ms: 7n };
   t.like(await send([due], { topic_id: 1 }), { code: RetCode.RANGE_TOPIC });
   t.like(await send([due], { store_id: 2 }), { code: RetCode.RANGE_STORE });
   t.like(await send([due], { queue_id: 10 }), { code: RetCode.RANGE_PUB });
-  const stranger = encode('QItem', testItem('a', { meta: { topic_id: 1 } }));
-  t.like(await send([due, { item: stranger }]), { code: RetCode.RANGE_TOPIC });
+  const other_topic = encode('QItem', testItem('a', { meta: { topic_id: 1 } }));
+  t.like(await send([due, { item: other_topic }]), { code: RetCode.RANGE_TOPIC });
   t.like(await send([{ item, delay_ms: BigInt(DELAY_MS_MAX) + 1n }]), { code: RetCode.ARG });
   await t.throwsAsync(send([{ item: Buffer.from([0xff]) }]), { code: 'PROTOBUF_PARSE' });
   await t.throwsAsync(send([{ item, deliver_at_ms: 2n ** 60n }]), { code: 'PROTOBUF_PARSE' });
@@ -66,14 +66,14 @@ test('what is wrong gets a code and keeps nothing', async (t) => {
   log.failure = new PhxError('PROPOSE_TIMEOUT', 'no majority');
   t.like(await send([due], {}, { gate }), { code: RetCode.PROPOSE_TIMEOUT });
   now_ms = 1_000;
-  t.false(gate.isStuck(1, 1), 'what failed is not under way any more');
+  t.false(gate.isStuck(1, 1), 'a failed proposal does not count as in flight');
   t.is(
     machine.sum(({ delayed }) => delayed.count),
     0,
   );
 });
 
-test('a request has its limits, and what waits has one of all Paxos groups together', async (t) => {
+test('enforces the request limits and one memory limit across all Paxos groups', async (t) => {
   const { send } = setUp(testView({ items_max: 2, items_byte_size_limit: 3 * item.length, delayed_bytes_max: 900 }));
   const due = { item, delay_ms: 7n };
   t.like(await send([due, due, due]), { code: RetCode.SIZE_TOO_LARGE });
@@ -84,7 +84,7 @@ test('a request has its limits, and what waits has one of all Paxos groups toget
   t.like(await send([due], { queue_id: 2 }), { code: RetCode.PROPOSE_FAST_REJECT });
 });
 
-test('what is being proposed counts against the limit, until that failed', async (t) => {
+test('items in flight count against the memory limit until their proposal fails', async (t) => {
   const { log, send } = setUp(testView({ delayed_bytes_max: 900 }));
   const due = { item, delay_ms: 7n };
   log.failure = new PhxError('PROPOSE_TIMEOUT', 'no majority');

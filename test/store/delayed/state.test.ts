@@ -13,7 +13,7 @@ function qitem(text: string): Uint8Array {
   return encode('QItem', testItem(text));
 }
 
-test('the heap gives back what was put in, the earliest first, and of one moment in the order of the numbers', (t) => {
+test('the heap pops items by due time and then by number', (t) => {
   fc.assert(
     fc.property(fc.array(fc.nat(9)), (times) => {
       const heap = new DueHeap();
@@ -29,7 +29,7 @@ test('the heap gives back what was put in, the earliest first, and of one moment
   );
 });
 
-test('what is due comes once, within limits, and again when it is given back', (t) => {
+test('returns each due item once, within the limits, and again after a requeue', (t) => {
   const group = new GroupDelayed();
   for (const due_ms of [30, 10, 20, 10, 40]) group.keep(1, due_ms, Buffer.alloc(100));
   const numbers = (now_ms: number, items_max = 10, bytes_max = 1_000): number[] =>
@@ -42,20 +42,20 @@ test('what is due comes once, within limits, and again when it is given back', (
   t.deepEqual(
     due.map(({ number }) => number),
     [1],
-    'one at least',
+    'the first item may exceed the byte limit',
   );
   t.is(group.next_due_ms, 40);
   t.true(group.take(1));
   t.false(group.take(1));
   group.requeue(due);
-  t.is(group.next_due_ms, 40, 'what was taken out does not come back');
+  t.is(group.next_due_ms, 40, 'a removed item is not requeued');
   group.requeue([{ number: 3, queue_id: 1, due_ms: 20, item: Buffer.alloc(100) }]);
   t.deepEqual(numbers(100), [3, 5]);
   for (const number of [2, 3, 4, 5]) t.true(group.take(number));
   t.deepEqual([group.count, group.bytes, group.next_due_ms], [0, 0, Number.POSITIVE_INFINITY]);
 });
 
-test('a DELAY, and an ADD of what it kept aside, come back as they went in, and not if they are cut', (t) => {
+test('DELAY and a releasing ADD round-trip, and truncated commands are rejected', (t) => {
   const items = [
     { due_ms: 2 ** 50, sequence: 7, item: Buffer.from('one') },
     { due_ms: 0, sequence: 0, item: Buffer.alloc(0) },
@@ -77,7 +77,7 @@ test('a DELAY, and an ADD of what it kept aside, come back as they went in, and 
   }
 });
 
-test('an item is appended once, however often that is proposed', (t) => {
+test('appends a delayed item once even if its release is proposed repeatedly', (t) => {
   const machine = new StoreStateMachine(2);
   let instance = 0;
   const apply = (parts: readonly Uint8Array[]): readonly unknown[] => {
@@ -92,14 +92,14 @@ test('an item is appended once, however often that is proposed', (t) => {
   const [first, second] = ['a', 'b'].map((text) => testItem(text));
   if (first === undefined || second === undefined) return t.fail('there are two items');
   t.like(apply(encodeRelease(2, [1], addBody(3, [first])))[0], { items: 1, first_cursor: 1 });
-  // Another master did not know yet.
+  // A new master proposes item 1 again, before it has applied the first release.
   t.like(apply(encodeRelease(2, [1, 2], addBody(3, [first, second])))[0], { items: 1 });
   t.like(apply(encodeRelease(2, [1, 2], addBody(3, [first, second])))[0], { items: 0 });
   t.deepEqual([machine.lastCursor(1), machine.features(1).delayed.count], [2, 0]);
   t.is(machine.ensureQueue(3).ledger.appended.items, 2);
 });
 
-test('an item with a sequence is kept aside once, and not any more once it is settled', (t) => {
+test('stores a sequenced item once, and ignores it after its number is settled', (t) => {
   const machine = new StoreStateMachine(1);
   let instance = 0;
   const delay = (sequences: readonly number[], settled_below = 0): unknown => {
@@ -110,17 +110,17 @@ test('an item with a sequence is kept aside once, and not any more once it is se
   };
   t.like(delay([1, 2]), { kept_items: 2, known_items: 2 });
   t.like(delay([2, 3]), { kept_items: 1, known_items: 2 });
-  t.true(machine.features(0).delayed.take(2), 'it is appended');
+  t.true(machine.features(0).delayed.take(2), 'item 2 is released');
   t.like(delay([2], 3), { kept_items: 0, known_items: 1 });
   t.like(delay([1, 4]), { kept_items: 1, known_items: 1 }, '1 is settled');
   t.is(machine.features(0).delayed.count, 3);
 });
 
-test('what was taken out takes no memory any more, also where nobody asks what is due', async (t) => {
+test('frees released items even on a follower, which never asks for due items', async (t) => {
   const group = new GroupDelayed();
   for (let due_ms = 1; due_ms <= 20; due_ms += 1) group.keep(1, due_ms, Buffer.alloc(100));
   const items = [...group.all()].map((item) => new WeakRef(item));
-  // The first one stays, and what is due behind it is taken out.
+  // The first item stays at the top of the heap, so the heap entries of the released items remain.
   for (let number = 2; number <= 20; number += 1) group.take(number);
   t.is(await leftOf(items, 1), 1);
 });

@@ -2,7 +2,7 @@ import test from 'ava';
 import { copyBytes } from '../../../src/ts/store/queue/copy_bytes.js';
 import { viewOf } from '../../../src/ts/store/queue/item_checksum.js';
 
-test('bytes of every length are copied to where they belong, and nothing beside them is touched', (t) => {
+test('copies ranges of every length without touching the neighbouring bytes', (t) => {
   for (let length = 0; length <= 600; length += 1) {
     const source = Uint8Array.from({ length: length + 3 }, (_, i) => 1 + (i % 251));
     const target = new Uint8Array(length + 5);

@@ -1,28 +1,29 @@
 import test from 'ava';
-import { cursorFromWire, cursorToWire, QueueCursors, WIRE_CURSOR_NONE } from '../../../src/ts/store/queue/cursors.js';
+import { WIRE_CURSOR_NONE } from '../../../src/ts/protocol/limits.js';
+import { cursorFromWire, cursorToWire, QueueCursors } from '../../../src/ts/store/queue/cursors.js';
 
 const none = { prev: 0, next: 0 };
 
-test('none on the wire is all ones, both ways', (t) => {
+test('converts "no cursor" to and from the wire value 2^64-1', (t) => {
   t.is(cursorFromWire(WIRE_CURSOR_NONE), 0);
   t.is(cursorToWire(0), WIRE_CURSOR_NONE);
   t.is(cursorFromWire(240n), 240);
   t.is(cursorFromWire(2n ** 60n), Number.POSITIVE_INFINITY);
 });
 
-test('a new group starts before the first item', (t) => {
+test('a new consumer group starts before the first item', (t) => {
   t.deepEqual(new QueueCursors().reconcile(1, none), none);
   t.deepEqual(new QueueCursors().reconcile(1, { prev: 5, next: 9 }), none);
 });
 
-test('a client that comes with the stored next goes on and acknowledges', (t) => {
+test('a client that sends the stored next cursor continues and may acknowledge', (t) => {
   const cursors = new QueueCursors();
   cursors.commit(1, { prev: 0, next: 10 });
   t.deepEqual(cursors.reconcile(1, { prev: 10, next: 10 }), { prev: 10, next: 10 });
   t.deepEqual(cursors.reconcile(1, { prev: 0, next: 10 }), { prev: 0, next: 10 });
 });
 
-test('a stale next is rewound to the last acknowledgement', (t) => {
+test('a client with a stale next cursor is rewound to the last acknowledgement', (t) => {
   const cursors = new QueueCursors();
   cursors.commit(1, { prev: 10, next: 20 });
   t.deepEqual(cursors.reconcile(1, none), { prev: 10, next: 10 });
@@ -31,7 +32,7 @@ test('a stale next is rewound to the last acknowledgement', (t) => {
   t.deepEqual(cursors.reconcile(1, { prev: 12, next: 12 }), { prev: 12, next: 12 });
 });
 
-test('to acknowledge more than was fetched is a rewind', (t) => {
+test('rewinds a client that acknowledges more than it fetched', (t) => {
   const cursors = new QueueCursors();
   cursors.commit(1, { prev: 10, next: 20 });
   t.deepEqual(cursors.reconcile(1, { prev: 21, next: 20 }), { prev: 10, next: 10 });
@@ -45,7 +46,7 @@ test('acknowledgements never go backwards', (t) => {
   t.is(cursors.of(1).prev, 10);
 });
 
-test('random starts at the acknowledgement or the given next', (t) => {
+test('a random Get starts at the acknowledged cursor or at the requested next cursor', (t) => {
   const cursors = new QueueCursors();
   cursors.commit(1, { prev: 10, next: 20 });
   t.deepEqual(cursors.reconcileRandom(1, none), { prev: 10, next: 10 });
@@ -64,7 +65,7 @@ test('a replicated acknowledgement raises prev and resets next only when it is a
   t.deepEqual(cursors.of(1), { prev: 30, next: 30, replicated_prev: 30 });
 });
 
-test('commit tells whether prev is ahead of what is replicated', (t) => {
+test('commit returns whether prev is ahead of the replicated cursor', (t) => {
   const cursors = new QueueCursors();
   t.false(cursors.commit(1, { prev: 0, next: 10 }));
   t.true(cursors.commit(1, { prev: 10, next: 10 }));

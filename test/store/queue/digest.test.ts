@@ -2,7 +2,7 @@ import test from 'ava';
 import fc from 'fast-check';
 import { extendDigest, RunningDigest } from '../../../src/ts/store/queue/digest.js';
 
-test('items in columns make the same digest as one by one, with cursors beyond 32 bits too', (t) => {
+test('extendDigest matches RunningDigest.add, including for cursors above 32 bits', (t) => {
   const uint32 = fc.integer({ min: 0, max: 2 ** 32 - 1 });
   const point = fc.record({ items: fc.nat(), a: fc.integer(), b: fc.integer() });
   const base = fc.integer({ min: 0, max: 2 ** 52 });

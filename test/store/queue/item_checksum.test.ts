@@ -11,11 +11,11 @@ import { windowOf } from './item_window.js';
 
 const checksumOf = (bytes: Uint8Array): number => itemChecksum(viewOf(bytes), 0, bytes.length);
 
-test('a flipped bit always shows, at every place and length', (t) => {
+test('a flipped bit changes the checksum at every position and length', (t) => {
   fc.assert(
-    fc.property(fc.uint8Array({ minLength: 1, maxLength: 70 }), fc.nat(), fc.nat(7), (bytes, place, bit) => {
+    fc.property(fc.uint8Array({ minLength: 1, maxLength: 70 }), fc.nat(), fc.nat(7), (bytes, position, bit) => {
       const flipped = new Uint8Array(bytes);
-      const at = place % bytes.length;
+      const at = position % bytes.length;
       flipped[at] = (bytes[at] ?? 0) ^ (1 << bit);
       t.not(checksumOf(flipped), checksumOf(bytes));
     }),
@@ -23,7 +23,7 @@ test('a flipped bit always shows, at every place and length', (t) => {
   );
 });
 
-test('it depends on the bytes alone, not on where they lie', (t) => {
+test('the checksum does not depend on the offset of the bytes', (t) => {
   fc.assert(
     fc.property(fc.uint8Array({ maxLength: 70 }), fc.nat(20), (bytes, before) => {
       const inside = Buffer.concat([Buffer.alloc(before, 1), bytes, Buffer.alloc(3, 2)]).subarray(1);
@@ -31,10 +31,10 @@ test('it depends on the bytes alone, not on where they lie', (t) => {
       if (before > 0) t.is(itemChecksum(viewOf(inside), start, start + bytes.length), checksumOf(bytes));
     }),
   );
-  t.is(checksumOf(Buffer.from('phxqueue')), 954_522_917, 'all releases agree');
+  t.is(checksumOf(Buffer.from('phxqueue')), 954_522_917, 'the checksum is the same in every release');
 });
 
-test('a reply with items of any size is read back', (t) => {
+test('computes the digest of a reply with small and large items', (t) => {
   const sizes = [70_000, 10, 200_000, 65_536];
   const stored = sizes.map((size, i) => ({ cursor: i + 1, bytes: encode('QItem', testItem('x'.repeat(size))) }));
   const { window, values } = windowOf(stored);
@@ -45,13 +45,13 @@ test('a reply with items of any size is read back', (t) => {
   t.deepEqual(digest.point(), expected.point());
 });
 
-test('a reply is read back as the items that were added, and any flipped bit of it shows', (t) => {
+test('the digest of a reply matches the appended items, and any flipped bit changes it', (t) => {
   const { cursor_id: _, ...without_cursor } = testItem('some text');
   const stored = [
     { cursor: 300, bytes: encode('QItem', { ...without_cursor, cursor_id: 5n }), is_wanted: true },
-    { cursor: 301, bytes: encode('QItem', testItem('held back')), is_wanted: false },
+    { cursor: 301, bytes: encode('QItem', testItem('filtered out')), is_wanted: false },
     { cursor: 302, bytes: encode('QItem', without_cursor), is_wanted: true },
-    { cursor: 305, bytes: encode('QItem', testItem('held back, too')), is_wanted: false },
+    { cursor: 305, bytes: encode('QItem', testItem('filtered out, too')), is_wanted: false },
   ];
   const { window, values } = windowOf(stored);
   const frame = frameItems(window, values);

@@ -1,14 +1,15 @@
 import { scanItem } from '../../../src/ts/protocol/add_request.js';
 import { ReadWindow, type Values } from '../../../src/ts/store/queue/read_window.js';
 
+/** An item to put into a test window. */
 export interface StoredItem {
   readonly cursor: number;
   readonly bytes: Uint8Array;
-  /** Whether a Get hands it out. */
+  /** Whether the Get delivers the item. True by default. */
   readonly is_wanted?: boolean;
 }
 
-/** The window of a Get that found these items, one behind the other in a value. */
+/** Builds the read window of a Get that found these items stored consecutively in one value. */
 export function windowOf(items: readonly StoredItem[]): { window: ReadWindow; values: Values } {
   const window = new ReadWindow();
   let offset = 0;

@@ -9,7 +9,7 @@ function filled(items: number): QueueIndex {
   return index;
 }
 
-test('entries come back after any cursor, across chunks', (t) => {
+test('returns the entries after any cursor, across chunks', (t) => {
   const index = filled(10_000);
   t.deepEqual(entriesAfter(index, 0, 1), [{ cursor: 10, instance: 1, offset: 1, item_bytes: 100 }]);
   t.deepEqual(entriesAfter(index, 50_005, 1)[0]?.cursor, 50_010);
@@ -22,19 +22,19 @@ test('entries come back after any cursor, across chunks', (t) => {
   t.is(index.lastCursor, 100_000);
 });
 
-test('reading stops at the byte limit but returns one entry', (t) => {
+test('reading stops at the byte limit but returns at least one entry', (t) => {
   const index = filled(10);
   t.is(entriesAfter(index, 0, 10, 250).length, 3);
   t.is(entriesAfter(index, 0, 10, 1).length, 1);
 });
 
-test('an entry takes as few bytes as its values need, a queue with one item 640 bytes', (t) => {
-  // Cursors 4 bytes, instances 2, the other three 1.
+test('compacts full chunks, and uses 640 bytes for a queue with one item', (t) => {
+  // Per entry: 4 bytes for the cursor, 2 for the instance, and 1 for each of the other three columns.
   t.true(filled(1_000_000).memoryBytes / 1_000_000 <= 9.2);
   t.is(filled(1).memoryBytes, 640);
 });
 
-test('values of any size come back out of full chunks', (t) => {
+test('compacted chunks preserve values of every width', (t) => {
   const index = new QueueIndex();
   const entries = Array.from({ length: 20_000 }, (_, at) => {
     const entry = {
@@ -49,7 +49,7 @@ test('values of any size come back out of full chunks', (t) => {
   t.deepEqual(entriesAfter(index, 0, entries.length), entries);
 });
 
-test('trim drops what is consumed and keeps the asked number', (t) => {
+test('trim removes entries up to a cursor but keeps the requested minimum', (t) => {
   const index = filled(10_000);
   t.is(index.trim(50_000, 0), 5_000);
   t.is(index.firstCursor, 50_010);
@@ -74,7 +74,7 @@ test('cursors and instances may lie further apart than 32 bits', (t) => {
   ]);
 });
 
-test('a cursor that does not increase is a defect', (t) => {
+test('rejects a cursor that does not increase', (t) => {
   const index = filled(2);
   t.throws(() => index.append(20, 3, 0, 1), { message: /increase strictly/ });
 });

@@ -1,12 +1,12 @@
-// In a file of its own: it weighs all buffers of its process.
+// This test has its own file because it measures all ArrayBuffers of the process.
 import test from 'ava';
 import { QueueIndex } from '../../../src/ts/store/queue/queue_index.js';
 import { buffersFallBelow, collect } from '../../support/collector.js';
 
 const ITEMS = 500_000;
 
-test('an index leaves no memory to collections of the whole heap, neither as it grows nor when it is trimmed', async (t) => {
-  // Ends any marking of the whole heap, during which new buffers count as alive.
+test('an index frees its unused buffers without a major GC, both when growing and when trimmed', async (t) => {
+  // Finish any major GC in progress, because buffers allocated during its marking phase count as live.
   collect();
   const before = process.memoryUsage().arrayBuffers;
   const index = new QueueIndex();

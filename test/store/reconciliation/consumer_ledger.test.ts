@@ -1,11 +1,13 @@
-/** Goal: no false alarm, whatever clients and masters do; and an alarm for whatever is wrong. */
+/**
+ * Checks that the ledger reports every faulty delivery, and reports nothing for any valid client or master behaviour.
+ */
 import test from 'ava';
 import fc from 'fast-check';
 import { type Digest, RunningDigest } from '../../../src/ts/store/queue/digest.js';
 import { type AppendDigests, ConsumerLedger, type Walk } from '../../../src/ts/store/reconciliation/consumer_ledger.js';
 import { WalkedItems } from '../../../src/ts/store/reconciliation/walked_items.js';
 
-/** A queue whose items are every third cursor. */
+/** A fake queue whose items have the cursors 3, 6, 9 and so on. */
 class Queue implements AppendDigests {
   known_from = 0;
   readonly cursors: number[] = [];
@@ -42,9 +44,9 @@ function checksumOf(cursor: number): number {
 
 type Step =
   | { readonly type: 'grow'; readonly items: number }
-  /** A Get from behind what was handed out last, or from the acknowledged cursor; of what share it acknowledges. */
+  /** A Get that continues after the last delivery, or rewinds. It acknowledges `share` of the outstanding items. */
   | { readonly type: 'get'; readonly rewinds: boolean; readonly items: number; readonly share: number }
-  /** A late reply to a Get that had begun before others. */
+  /** A late reply to a Get that started before the latest ones. */
   | { readonly type: 'late'; readonly items: number; readonly share: number }
   | { readonly type: 'replicate' }
   | { readonly type: 'failover' }
@@ -62,7 +64,7 @@ const steps: fc.Arbitrary<Step[]> = fc.array(
   { maxLength: 40 },
 );
 
-/** A master, and the one that takes over. */
+/** Simulates the ledgers of a master and of the standby replica that takes over from it. */
 class Run {
   readonly queue = new Queue();
   ledger = new ConsumerLedger();
@@ -105,8 +107,8 @@ class Run {
   }
 
   #get(from: number, items: number, share_acknowledged: number): void {
-    const handed = this.queue.cursors.filter((cursor) => cursor > this.prev && cursor <= this.next);
-    const acknowledged = handed[Math.floor(handed.length * share_acknowledged) - 1] ?? this.prev;
+    const outstanding = this.queue.cursors.filter((cursor) => cursor > this.prev && cursor <= this.next);
+    const acknowledged = outstanding[Math.floor(outstanding.length * share_acknowledged) - 1] ?? this.prev;
     this.prev = Math.max(this.prev, acknowledged);
     const walk = this.queue.walk(Math.max(from, this.prev), items);
     this.ledger.commit(walk, this.prev, this.queue, null);
@@ -114,7 +116,7 @@ class Run {
   }
 }
 
-test('nothing that clients, masters and retention may do is a difference', (t) => {
+test('reports no mismatch for valid Gets, failovers and trims', (t) => {
   let delivered = 0;
   fc.assert(
     fc.property(steps, (history) => {
@@ -131,7 +133,7 @@ test('nothing that clients, masters and retention may do is a difference', (t) =
   t.true(delivered > 200, `${delivered} items were acknowledged`);
 });
 
-test('a lost, doubled, changed or misplaced item of a reply is a difference, and told with its place', (t) => {
+test('reports a lost, duplicated, changed or reordered item with its cursor range', (t) => {
   // Six items with the cursors from 6 to 21.
   const faults: ((items: Item[]) => Item[])[] = [
     (items) => items.toSpliced(2, 1),
@@ -157,22 +159,22 @@ test('a lost, doubled, changed or misplaced item of a reply is a difference, and
     if (difference === null) return;
     ledger.settle(difference);
     t.is(ledger.acknowledged.tallies.mismatches, 1);
-    t.is(ledger.check(queue), null, 'once is enough');
+    t.is(ledger.check(queue), null, 'the mismatch is reported only once');
     ledger.commit(queue.walk(walk.end, 9), queue.walk(walk.end, 9).end, queue, null);
-    t.is(ledger.check(queue), null, 'what follows is compared again');
+    t.is(ledger.check(queue), null, 'later items are compared in a new epoch');
   }
 });
 
-test('consumers that account for every item are believed, others are not', (t) => {
+test('reports a consumer whose outcome counts do not add up to the delivered items', (t) => {
   const queue = new Queue();
   queue.grow(6);
   const ledger = new ConsumerLedger();
   ledger.commit(queue.walk(0, 4), 0, queue, null);
-  // Of four items two were held back by a rule.
+  // Two of the four items were filtered out.
   const counts = { from_cursor: 0, handled: 1, retried: 1, dead_lettered: 0, dropped: 0 };
   t.is(ledger.commit(queue.walk(12, 2), 12, queue, counts), null);
   t.like(ledger.acknowledged.tallies, { delivered: 2, passed_over: 2, handled: 1, retried: 1 });
-  // The same Get once more, and one of another owner, say nothing.
+  // A repeated Get acknowledges nothing new, so its report is not counted again.
   t.is(ledger.commit(queue.walk(12, 2), 12, queue, counts), null);
   t.is(ledger.acknowledged.tallies.handled, 1);
   const difference = ledger.commit(queue.walk(18, 2), 18, queue, { ...counts, from_cursor: 12 });

@@ -1,6 +1,6 @@
 /**
- * Goal: the comparison of in and out is no tautology. Method: three replicas in this process, over sockets and files; a fault is
- * planted into one of them, below what is compared, and has to be reported soon, with its place.
+ * Checks that reconciliation detects real faults. Each test runs three replicas in this process, with real sockets and
+ * files. It injects a fault below the layer that computes the digests, and expects a prompt report with its location.
  */
 import test, { type ExecutionContext } from 'ava';
 import { reconcile } from '../../../src/ts/cli/store_tool/reconcile.js';
@@ -16,12 +16,12 @@ import { Caller } from '../caller.js';
 import { NO_CURSOR } from '../requests.js';
 import { StoreCluster } from '../store_fixture.js';
 
-/** Promised are 5 s, where nobody has to wait for a master or a processor. */
+/** The documented bound is 5 s. This one allows for elections and a busy machine. */
 const REPORTED_WITHIN_MS = 30_000;
 const QUEUE = 3;
 const ITEMS = ['a', 'b', 'c', 'd', 'e'];
-/** Another master would not know what was handed out, and acknowledged a moment ago. */
-const STAYING = { store_paxos_master_lease: 3_000, ...STAYING_MASTERS };
+/** Avoids master changes, because a new master would not know the latest deliveries and acknowledgements. */
+const STABLE_MASTERS = { store_paxos_master_lease: 3_000, ...STAYING_MASTERS };
 
 interface Setup {
   readonly cluster: StoreCluster;
@@ -29,7 +29,7 @@ interface Setup {
   readonly reports: () => Promise<ReconciliationReport[]>;
 }
 
-/** What the tool says. */
+/** Runs the `reconcile` command and returns its exit code and output. */
 async function tool({ cluster }: Setup, known = 0): Promise<{ code: number; lines: string[] }> {
   const client = new RpcClient();
   const lines: string[] = [];
@@ -40,7 +40,7 @@ async function tool({ cluster }: Setup, known = 0): Promise<{ code: number; line
 }
 
 async function setUp(t: ExecutionContext): Promise<Setup> {
-  const cluster = await StoreCluster.start(t, { replicas: 3, topic: STAYING });
+  const cluster = await StoreCluster.start(t, { replicas: 3, topic: STABLE_MASTERS });
   const client = new RpcClient();
   t.teardown(() => client.close());
   const reports = async (): Promise<ReconciliationReport[]> => {
@@ -54,7 +54,7 @@ async function setUp(t: ExecutionContext): Promise<Setup> {
   return { cluster, caller: new Caller(t, cluster), reports };
 }
 
-/** Fetches and acknowledges all items of the queue, `limit` of 1,000 a time. */
+/** Fetches and acknowledges all items of the queue, and returns their number. */
 async function consume(caller: Caller): Promise<number> {
   let { items, next_cursor_id } = await caller.get(QUEUE, NO_CURSOR, NO_CURSOR);
   let consumed = items.length;
@@ -65,7 +65,10 @@ async function consume(caller: Caller): Promise<number> {
   return consumed;
 }
 
-/** Waits until all replicas know that so many items were acknowledged; a failover may take an acknowledgement with it. */
+/**
+ * Waits until all replicas have `items` acknowledged items. Keeps consuming, since a failover can lose an
+ * acknowledgement.
+ */
 async function acknowledged({ cluster, caller, reports }: Setup, items: number): Promise<void> {
   await cluster.until('the acknowledgement is everywhere', async () => {
     await consume(caller);
@@ -73,8 +76,8 @@ async function acknowledged({ cluster, caller, reports }: Setup, items: number):
   });
 }
 
-/** Replaces a method until the test ends. The replacement gets the object and what the method does without it. */
-function plant<Owner extends object, Args extends unknown[], Result>(
+/** Replaces a method until the test ends. `fault` receives the object, the original method and the arguments. */
+function inject<Owner extends object, Args extends unknown[], Result>(
   t: ExecutionContext,
   owner: Owner,
   name: string,
@@ -91,7 +94,7 @@ function plant<Owner extends object, Args extends unknown[], Result>(
   t.teardown(() => Object.defineProperty(owner, name, original));
 }
 
-/** Waits for a finding of this kind on some replica, and that the log and the metrics say so, too. */
+/** Waits for a finding of one of these kinds on any replica, and checks that the log, metrics and CLI show it too. */
 async function reported(
   t: ExecutionContext,
   setup: Setup,
@@ -128,7 +131,7 @@ async function reported(
   return finding;
 }
 
-test.serial('without a fault all replicas agree, and with what consumers acknowledged', async (t) => {
+test.serial('without a fault, the append and delivery digests match on all replicas', async (t) => {
   const setup = await setUp(t);
   const { cluster, caller, reports } = setup;
   for (let i = 0; i < 20; i += 1) await caller.add(QUEUE, ITEMS);
@@ -149,7 +152,7 @@ test.serial('without a fault all replicas agree, and with what consumers acknowl
   t.deepEqual([partly.code, partly.lines.at(-1)], [3, 'not every replica answered']);
 });
 
-test.serial('the accounts survive that all replicas are killed, and a failover', async (t) => {
+test.serial('the digests survive a crash of all replicas and a failover', async (t) => {
   const setup = await setUp(t);
   const { cluster, caller, reports } = setup;
   await caller.add(QUEUE, ITEMS);
@@ -173,7 +176,7 @@ test.serial('an entry that one replica lost from its index is reported', async (
   const setup = await setUp(t);
   await setup.caller.add(QUEUE, ITEMS);
   let chosen: QueueIndex | null = null;
-  plant(t, QueueIndex.prototype, 'append', (self, original, args: [number, ...unknown[]]) => {
+  inject(t, QueueIndex.prototype, 'append', (self, original, args: [number, ...unknown[]]) => {
     chosen ??= self;
     if (self !== chosen || args[0] !== ITEMS.length + 2) original(...args);
   });
@@ -186,7 +189,7 @@ test.serial('an entry that one replica lost from its index is reported', async (
 test.serial('an item that a Get skips is reported once it is acknowledged', async (t) => {
   const setup = await setUp(t);
   await setup.caller.add(QUEUE, ITEMS);
-  plant(t, QueueIndex.prototype, 'readInto', (_self, original, args: [ReadWindow, ...unknown[]]) => {
+  inject(t, QueueIndex.prototype, 'readInto', (_self, original, args: [ReadWindow, ...unknown[]]) => {
     original(...args);
     const [window] = args;
     const at = window.cursors.subarray(0, window.length).indexOf(3);
@@ -203,12 +206,12 @@ test.serial('an item that a Get skips is reported once it is acknowledged', asyn
   await setup.cluster.until('all replicas know that a master found it', async () => {
     return (await setup.reports()).every(({ mismatches, clean }) => mismatches === 1 && !clean);
   });
-  // It is reported once, and what follows is compared again.
+  // The mismatch is counted once, and later items are compared in a new epoch.
   await setup.caller.add(QUEUE, ITEMS);
   t.is(await consume(setup.caller), ITEMS.length);
   await acknowledged(setup, 2 * ITEMS.length);
   for (const { mismatches } of await setup.reports()) t.is(mismatches, 1);
-  // Restarted replicas know that there was a difference, and an operator can say that it was looked into.
+  // The mismatch count survives a restart. With `known`, an operator dismisses the mismatches already investigated.
   await setup.cluster.haltAll();
   await setup.cluster.startAll();
   t.is((await tool(setup)).code, 1);
@@ -220,10 +223,10 @@ test.serial('an instance that one replica applies twice is reported', async (t) 
   await setup.caller.add(QUEUE, ITEMS);
   let chosen: StoreStateMachine | null = null;
   let again = true;
-  plant(t, StoreStateMachine.prototype, 'apply', (self, original, args: unknown[]) => {
+  inject(t, StoreStateMachine.prototype, 'apply', (self, original, args: unknown[]) => {
     chosen ??= self;
     const results: unknown = original(...args);
-    // An audit may come first: it has no result, and adds nothing however often it is applied.
+    // An AUDIT may be applied first. Skip it: it has no result and appends nothing, even when applied twice.
     const adds = Array.isArray(results) && results.some((result: unknown) => result !== null);
     if (self === chosen && again && adds) {
       again = false;
@@ -240,7 +243,7 @@ test.serial('an instance that one replica applies twice is reported', async (t) 
 test.serial('a byte that flips between the log and the reply is reported', async (t) => {
   const setup = await setUp(t);
   const cursor = await setup.caller.add(QUEUE, ['x'.repeat(1_000)]);
-  plant(t, PaxosNode.prototype, 'value', (_self, original, args: unknown[]) => {
+  inject(t, PaxosNode.prototype, 'value', (_self, original, args: unknown[]) => {
     const value: unknown = original(...args);
     if (!(value instanceof Uint8Array)) return value;
     const flipped = new Uint8Array(value);

@@ -14,10 +14,10 @@ import { StoreCluster } from '../store_fixture.js';
 
 const QUEUE = 3;
 
-/** Another master would not know what was handed out, and acknowledged a moment ago. */
-const STAYING = { store_paxos_master_lease: 3_000, ...STAYING_MASTERS };
-/** Who keeps too much history lets go of it every second. */
-const INTERVAL = { store_make_cp_interval_s: 1, ...STAYING };
+/** Avoids master changes, because a new master would not know the latest deliveries and acknowledgements. */
+const STABLE_MASTERS = { store_paxos_master_lease: 3_000, ...STAYING_MASTERS };
+/** Also makes each replica trim its excess history every second. */
+const FREQUENT_TRIMS = { store_make_cp_interval_s: 1, ...STABLE_MASTERS };
 
 interface Setup {
   readonly cluster: StoreCluster;
@@ -32,7 +32,7 @@ async function setUp(t: ExecutionContext, topic = {}): Promise<Setup> {
   return { cluster, client, caller: new Caller(t, cluster) };
 }
 
-/** Fetches and acknowledges everything; the cursors that came. */
+/** Fetches and acknowledges all items, and returns their cursors. */
 async function consume(caller: Caller): Promise<bigint[]> {
   const cursors: bigint[] = [];
   let { items, next_cursor_id } = await caller.get(QUEUE, NO_CURSOR, NO_CURSOR);
@@ -43,14 +43,14 @@ async function consume(caller: Caller): Promise<bigint[]> {
   return cursors;
 }
 
-/** How many items of the queue a replica keeps. */
-async function kept(cluster: StoreCluster, replica: number): Promise<number> {
+/** The number of items of the queue that a replica retains. */
+async function retainedItems(cluster: StoreCluster, replica: number): Promise<number> {
   const page = await fetch(`http://127.0.0.1:${cluster.store(replica).admin_port}/status`);
   const { queues }: { queues: readonly QueueDepth[] } = JSON.parse(await page.text());
   return queues.find(({ queue }) => queue === QUEUE)?.items ?? 0;
 }
 
-/** What the tool says, once the replicas answer and there is a master. */
+/** Runs the `replay` command until it succeeds, and returns its output. */
 async function tool({ cluster, client }: Setup, request: ReplayOptions['request']): Promise<string[]> {
   let lines: string[] = [];
   await cluster.until('the tool is answered', async () => {
@@ -60,7 +60,7 @@ async function tool({ cluster, client }: Setup, request: ReplayOptions['request'
   return lines;
 }
 
-/** Waits until all replicas agree on what was delivered, and nothing was found to differ. */
+/** Asserts that reconciliation finds no mismatch and no untracked items. */
 async function clean(t: ExecutionContext, { cluster, client }: Setup): Promise<void> {
   const lines: string[] = [];
   const print = (line: string): void => void lines.push(line);
@@ -71,7 +71,7 @@ async function clean(t: ExecutionContext, { cluster, client }: Setup): Promise<v
   );
 }
 
-/** Puts an entry into the configuration; the replicas read it when they start. */
+/** Writes `replay_infos` to the topic configuration, which the replicas read when they start. */
 async function configure(cluster: StoreCluster, replay_infos: readonly object[]): Promise<void> {
   const path = join(cluster.folder, 'topic.conf');
   const file: object = JSON.parse(await readFile(path, 'utf8'));
@@ -84,72 +84,77 @@ async function replicated(cluster: StoreCluster): Promise<void> {
   });
 }
 
+test.serial('a replay by cursor redelivers the items after the cursor and reports its progress', async (t) => {
+  const setup = await setUp(t, STABLE_MASTERS);
+  const { caller, cluster } = setup;
+  for (let i = 0; i < 5; i += 1) await caller.add(QUEUE, ['a', 'b']);
+  t.is((await consume(caller)).length, 10);
+  await replicated(cluster);
+  const lines = await tool(setup, { cursor: 4 });
+  t.is(
+    lines.filter((line) => line.endsWith('consumer group 1: goes back from cursor 10 to 4')).length,
+    1,
+    lines.join('\n'),
+  );
+  t.true((await tool(setup, {})).some((line) => line.endsWith('replay of 4 to 10: at cursor 4')));
+  // A consumer that is unaware of the replay sends its old cursors.
+  const { items } = await caller.get(QUEUE, 10n, 10n);
+  t.deepEqual(
+    items.map(({ cursor_id }) => cursor_id),
+    [5n, 6n, 7n, 8n, 9n, 10n],
+  );
+  t.deepEqual(await consume(caller), [5n, 6n, 7n, 8n, 9n, 10n]);
+  await replicated(cluster);
+  t.true((await tool(setup, {})).some((line) => line.endsWith('replay of 4 to 10: done')));
+  await clean(t, setup);
+});
+
 test.serial(
-  'a replay by cursor delivers again what lies behind it, to its end, and tells how far it has come',
+  'a replay by time redelivers the items added since then, only to the selected consumer groups',
   async (t) => {
-    const setup = await setUp(t, STAYING);
+    const setup = await setUp(t, STABLE_MASTERS);
     const { caller, cluster } = setup;
-    for (let i = 0; i < 5; i += 1) await caller.add(QUEUE, ['a', 'b']);
-    t.is((await consume(caller)).length, 10);
+    await caller.add(QUEUE, ['before', 'before']);
+    const second = Math.floor(Date.now() / 1_000) + 1;
+    await cluster.until('the next second has come', () => Date.now() >= second * 1_000);
+    for (let i = 0; i < 3; i += 1) await caller.add(QUEUE, ['after']);
+    t.is((await consume(caller)).length, 5);
     await replicated(cluster);
-    const lines = await tool(setup, { cursor: 4 });
-    t.is(
-      lines.filter((line) => line.endsWith('consumer group 1: goes back from cursor 10 to 4')).length,
-      1,
-      lines.join('\n'),
-    );
-    t.true((await tool(setup, {})).some((line) => line.endsWith('replay of 4 to 10: at cursor 4')));
-    // A consumer that does not know of it goes on with the cursors that it had.
-    const { items } = await caller.get(QUEUE, 10n, 10n);
-    t.deepEqual(
-      items.map(({ cursor_id }) => cursor_id),
-      [5n, 6n, 7n, 8n, 9n, 10n],
-    );
-    t.deepEqual(await consume(caller), [5n, 6n, 7n, 8n, 9n, 10n]);
+    await tool(setup, { timestamp_s: second, consumer_group_ids: [2] });
+    await tool(setup, { timestamp_s: second, pub_ids: [7] });
+    t.deepEqual(await consume(caller), []);
+    await tool(setup, { timestamp_s: second, consumer_group_ids: [1], pub_ids: [1] });
+    t.deepEqual(await consume(caller), [3n, 4n, 5n]);
+    await tool(setup, { timestamp_s: 0 });
+    t.deepEqual(await consume(caller), [1n, 2n, 3n, 4n, 5n]);
     await replicated(cluster);
-    t.true((await tool(setup, {})).some((line) => line.endsWith('replay of 4 to 10: done')));
     await clean(t, setup);
   },
 );
 
-test.serial('a replay by time delivers again what was added then or later, and none for other groups', async (t) => {
-  const setup = await setUp(t, STAYING);
-  const { caller, cluster } = setup;
-  await caller.add(QUEUE, ['before', 'before']);
-  const second = Math.floor(Date.now() / 1_000) + 1;
-  await cluster.until('the next second has come', () => Date.now() >= second * 1_000);
-  for (let i = 0; i < 3; i += 1) await caller.add(QUEUE, ['after']);
-  t.is((await consume(caller)).length, 5);
-  await replicated(cluster);
-  await tool(setup, { timestamp_s: second, consumer_group_ids: [2] });
-  await tool(setup, { timestamp_s: second, pub_ids: [7] });
-  t.deepEqual(await consume(caller), []);
-  await tool(setup, { timestamp_s: second, consumer_group_ids: [1], pub_ids: [1] });
-  t.deepEqual(await consume(caller), [3n, 4n, 5n]);
-  await tool(setup, { timestamp_s: 0 });
-  t.deepEqual(await consume(caller), [1n, 2n, 3n, 4n, 5n]);
-  await replicated(cluster);
-  await clean(t, setup);
-});
-
-test.serial('a replay that a replica with less history goes on with says what may be missing', async (t) => {
-  const setup = await setUp(t, INTERVAL);
+test.serial('reports skipped items when a replica with less history takes over during a replay', async (t) => {
+  const setup = await setUp(t, FREQUENT_TRIMS);
   const { caller, client, cluster } = setup;
-  await cluster.until('the accounts have begun', async () => {
-    const asked = cluster.addresses.map((address) => callJson<ReconciliationReport>(client, address, 'Reconcile', ''));
-    return (await Promise.all(asked)).every((report) => typeof report !== 'string' && report.not_begun === 0);
+  await cluster.until('every Paxos group has applied its first AUDIT', async () => {
+    const reports = cluster.addresses.map((address) =>
+      callJson<ReconciliationReport>(client, address, 'Reconcile', ''),
+    );
+    return (await Promise.all(reports)).every((report) => typeof report !== 'string' && report.not_begun === 0);
   });
   await caller.add(QUEUE, ['a', 'b', 'c', 'd', 'e', 'f']);
   t.is((await consume(caller)).length, 6);
   await replicated(cluster);
-  // The others let go of everything while the first one is away.
+  // The other two replicas trim all items while the first one is down.
   await cluster.store(0).close();
-  await cluster.changeTopic({ ...INTERVAL, store_paxos_hold_log_count: 0 });
-  await cluster.until('others keep nothing', async () => (await kept(cluster, 1)) + (await kept(cluster, 2)) === 0);
-  await cluster.changeTopic(INTERVAL);
+  await cluster.changeTopic({ ...FREQUENT_TRIMS, store_paxos_hold_log_count: 0 });
+  await cluster.until(
+    'the other replicas retain no items',
+    async () => (await retainedItems(cluster, 1)) + (await retainedItems(cluster, 2)) === 0,
+  );
+  await cluster.changeTopic(FREQUENT_TRIMS);
   await cluster.startOne(0);
   await caller.add(QUEUE, ['g']);
-  await cluster.until('one that keeps everything leads', async () => {
+  await cluster.until('the replica that retains all items leads', async () => {
     if ((await tool(setup, { cursor: 1 })).some((line) => line.endsWith('goes back from cursor 6 to 1'))) return true;
     await caller.handOver(1);
     return false;
@@ -159,14 +164,14 @@ test.serial('a replay that a replica with less history goes on with says what ma
   await caller.get(QUEUE, next_cursor_id, next_cursor_id, { limit: 0 });
   await cluster.store(0).close();
   t.deepEqual(await consume(caller), [7n]);
-  await cluster.until('the rest is told as left out', async () => {
+  await cluster.until('the remaining items are reported as skipped', async () => {
     const lines: string[] = [];
     await replay({ client, addresses: cluster.addresses, request: {}, print: (line) => lines.push(line) });
     return lines.some((line) => line.endsWith('replay of 1 to 6: cut short, 3 items may not have come again'));
   });
 });
 
-test.serial('an entry of the configuration is done once, whatever restarts and leads', async (t) => {
+test.serial('a configured replay runs once, despite restarts and failovers', async (t) => {
   const setup = await setUp(t);
   const { caller, cluster } = setup;
   await caller.add(QUEUE, ['a', 'b', 'c']);
@@ -175,14 +180,14 @@ test.serial('an entry of the configuration is done once, whatever restarts and l
   await cluster.haltAll();
   const entry = { consumer_group_ids: [1], pub_ids: [], cursor_id: '1' };
   await configure(cluster, [entry]);
-  const done = (): number => cluster.lines.filter((line) => /replay_infos entry \w+ is done/.test(line)).length;
+  const done = (): number => cluster.lines.filter((line) => line.includes('applied replay_infos entry')).length;
   await cluster.startAll();
   await cluster.until('the entry is done', () => done() === 1);
   t.deepEqual(await consume(caller), [2n, 3n]);
   await replicated(cluster);
   await cluster.haltAll();
   await cluster.startAll();
-  // Another entry says when the store has looked at both.
+  // Once a second entry has run, the store must have checked the first one again too.
   await cluster.haltAll();
   await configure(cluster, [entry, { ...entry, cursor_id: '2' }]);
   await cluster.startAll();

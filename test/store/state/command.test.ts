@@ -3,7 +3,7 @@ import { encodeAudit } from '../../../src/ts/store/reconciliation/command.js';
 import { encodeReplay } from '../../../src/ts/store/replay/command.js';
 import { CommandKind, decodeCommand, encodeAdd, encodeCursors } from '../../../src/ts/store/state/command.js';
 
-test('ADD keeps the request bytes as a part of their own', (t) => {
+test('encodes an ADD without copying the request body', (t) => {
   const body = Buffer.from('08e807', 'hex');
   const parts = encodeAdd(1_700_000_000_123, body);
   t.is(parts[1], body);
@@ -16,13 +16,13 @@ test('ADD keeps the request bytes as a part of their own', (t) => {
   t.is(command.body_offset, 10);
 });
 
-test('an ADD whose sequences count is of version 2', (t) => {
+test('a sequenced ADD has version 2', (t) => {
   const bytes = Buffer.concat(encodeAdd(1, Buffer.from('08e807', 'hex'), true));
   t.is(bytes[1], 2);
   t.like(decodeCommand(bytes), { kind: CommandKind.add, timestamp_ms: 1, sequenced: true });
 });
 
-test('CURSORS comes back as it went in', (t) => {
+test('CURSORS round-trips', (t) => {
   const updates = [
     { queue_id: 0, consumer_group: 1, prev: 240 },
     { queue_id: 1999, consumer_group: 64, prev: 2 ** 52 },
@@ -32,7 +32,7 @@ test('CURSORS comes back as it went in', (t) => {
   t.deepEqual(decodeCommand(bytes), { kind: CommandKind.cursors, updates });
 });
 
-test('CURSORS with marks, AUDIT and REPLAY come back as they went in', (t) => {
+test('CURSORS with marks, AUDIT and REPLAY round-trip, and truncated commands are rejected', (t) => {
   const tallies = {
     delivered: 1,
     passed_over: 2,

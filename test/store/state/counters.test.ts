@@ -2,7 +2,7 @@ import test from 'ava';
 import { Registry } from 'prom-client';
 import { StoreCluster } from '../store_fixture.js';
 
-test('every gauge of a store that counts since the start is also a counter', async (t) => {
+test('every cumulative gauge of a store is also exported as a counter', async (t) => {
   const cluster = await StoreCluster.prepare(t, { replicas: 1 });
   const registry = new Registry();
   await cluster.startOne(0, { registry });

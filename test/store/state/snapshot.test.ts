@@ -28,15 +28,15 @@ import { trimAll } from '../trim_all.js';
 
 const GROUPS = 2;
 const GROUP = 1;
-/** Those of the group. */
+/** The queues of Paxos group `GROUP`. */
 const QUEUES = [1, 3, 5, 7];
 const CONSUMER_GROUPS = [1, 2, 64];
-/** Those that are configured for all queues but the last, which has none. */
+/** The consumer groups configured for every queue except the last, which has none. */
 const CONFIGURED = [1, 2];
-/** Bytes that stand before the commands in a value. */
+/** Size of the header before the commands in a value. */
 const VALUE_HEAD_BYTES = 20;
 
-/** What happens, in order; cursors are shares of the items that there are then. */
+/** One generated command. `share` gives a cursor as a fraction of the items that exist at that point. */
 type Step =
   | { readonly type: 'add'; readonly queue: number; readonly items: number }
   | { readonly type: 'audit' }
@@ -97,14 +97,14 @@ const command_step: fc.Arbitrary<Step> = fc.oneof(
     share: fc.nat(100).map((percent) => percent / 100),
   }),
 );
-/** Each an instance with some commands, or a trim. */
+/** A list of steps, each either the commands of one instance or a trim. */
 const history = fc.array(
   fc.oneof({ weight: 3, arbitrary: fc.array(command_step, { maxLength: 4 }) }, fc.constant('trim' as const)),
   { maxLength: 30 },
 );
 type History = typeof history extends fc.Arbitrary<infer T> ? T : never;
 
-/** The commands of an instance, laid out in its value one after the other. */
+/** Encodes the commands of one instance, with consecutive offsets in its value. */
 function commandsOf(steps: readonly Step[], last_cursor: number): Command[] {
   const commands: Command[] = [];
   let offset = VALUE_HEAD_BYTES;
@@ -177,7 +177,7 @@ function sequencedAdd({ queue, producer, first, items, settled_below }: Step & {
 function acknowledgement(step: Step & { type: 'acknowledge' }, items: number): Uint8Array[] {
   const prev = Math.floor(step.share * items);
   const { queues, consumer_groups } = step;
-  // What a master would say that it handed out; here any numbers will do.
+  // A master would send its real delivery mark. Any numbers work for this test.
   const tallies = { ...NO_MARK.tallies, delivered: prev, unaccounted: prev };
   const mark = { epoch: 1 + (prev % 2), cursor: prev, items: prev, a: -prev, b: 7, tallies };
   return encodeCursors(
@@ -189,8 +189,8 @@ function trim(machine: StoreStateMachine): void {
   trimAll(machine, (queue_id) => (queue_id === 7 ? [] : CONFIGURED));
 }
 
-/** Everything that can be asked about the group. */
-function answersOf(machine: StoreStateMachine): unknown {
+/** All observable state of the Paxos group. */
+function observe(machine: StoreStateMachine): unknown {
   return {
     last_cursor: machine.lastCursor(GROUP),
     first_needed: machine.firstNeeded(GROUP),
@@ -205,22 +205,33 @@ function answersOf(machine: StoreStateMachine): unknown {
       const { items, lastCursor, first, firstCursor } = index;
       const entries = entriesAfter(index);
       const lag = index.countAfter(machine.lastCursor(GROUP) / 2);
-      const stands = CONSUMER_GROUPS.map((consumer_group) => cursors.of(consumer_group));
-      const counts = { group, items, lastCursor, first, firstCursor, entries, lag, stands, added_items, added_bytes };
+      const positions = CONSUMER_GROUPS.map((consumer_group) => cursors.of(consumer_group));
+      const counts = {
+        group,
+        items,
+        lastCursor,
+        first,
+        firstCursor,
+        entries,
+        lag,
+        positions,
+        added_items,
+        added_bytes,
+      };
       return { ...counts, ...digestsOf(ledger, index, machine.lastCursor(GROUP)) };
     }),
   };
 }
 
-/** The digest at each cursor where it is known, and whether the index agrees with it. */
+/** The digest at each cursor where it is known, and the first mismatch in the index, if any. */
 function digestsOf(ledger: QueueLedger, index: QueueIndex, last_cursor: number): object {
   if (!Number.isFinite(ledger.known_from)) return { digests: null };
   const cursors = Array.from({ length: last_cursor + 1 }, (_, cursor) => cursor);
   const digests = cursors
     .filter((cursor) => cursor >= (index.firstCursor ?? index.lastCursor))
     .map((cursor) => ledger.digestAt(cursor));
-  const defects = Array.from({ length: index.chunks }, (_, chunk) => index.verifyChunk(chunk, ledger.appended));
-  return { digests, defect: defects.find((defect) => defect !== null) ?? null };
+  const mismatches = Array.from({ length: index.chunks }, (_, chunk) => index.verifyChunk(chunk, ledger.appended));
+  return { digests, mismatch: mismatches.find((mismatch) => mismatch !== null) ?? null };
 }
 
 function snapshotOf(machine: StoreStateMachine): string {
@@ -231,7 +242,7 @@ function retentionOf(machine: StoreStateMachine): Buffer {
   return Buffer.concat(machine.retention(GROUP));
 }
 
-/** A machine, and the instances that it applied. */
+/** A state machine and the instances that it has applied. */
 class Run {
   readonly machine = new StoreStateMachine(GROUPS);
   readonly instances: Command[][] = [];
@@ -249,7 +260,7 @@ class Run {
   }
 }
 
-/** A machine that starts from what `run` would put into a checkpoint now. */
+/** Restores a new state machine from a checkpoint of the given run. */
 function restored({ machine, instances }: Run): Run {
   const run = new Run();
   run.instances.push(...instances);
@@ -261,47 +272,47 @@ function restored({ machine, instances }: Run): Run {
   return run;
 }
 
-test('a machine restored from a snapshot answers as the one that applied everything', (t) => {
+test('a state machine restored from a checkpoint equals one that applied every command', (t) => {
   let partly_trimmed = 0;
   let audited = 0;
-  let left_out = 0;
-  let waiting = 0;
+  let with_duplicates = 0;
+  let with_delayed = 0;
   fc.assert(
     fc.property(history, history, (before, after) => {
       const whole = new Run();
       whole.play(before, true);
-      if (whole.machine.features(GROUP).delayed.count > 0) waiting += 1;
+      if (whole.machine.features(GROUP).delayed.count > 0) with_delayed += 1;
       const { first } = decodeRetention(retentionOf(whole.machine));
       if (first !== null && first.cursor > 1) partly_trimmed += 1;
-      if (sectionsOf(retentionOf(whole.machine)).has('left_out')) left_out += 1;
+      if (sectionsOf(retentionOf(whole.machine)).has('left_out')) with_duplicates += 1;
       const second = restored(whole);
-      t.deepEqual(answersOf(second.machine), answersOf(whole.machine));
+      t.deepEqual(observe(second.machine), observe(whole.machine));
       for (const { index, ledger } of second.machine.queues()) {
         if (!Number.isFinite(ledger.known_from)) continue;
         for (let i = 0; i < index.chunks; i += 1) t.is(index.verifyChunk(i, ledger.appended), null);
         if (index.items > 0) audited += 1;
       }
       for (const run of [whole, second]) run.play(after, true);
-      t.deepEqual(answersOf(second.machine), answersOf(whole.machine));
+      t.deepEqual(observe(second.machine), observe(whole.machine));
       t.is(snapshotOf(second.machine), snapshotOf(whole.machine));
       t.deepEqual(retentionOf(second.machine), retentionOf(whole.machine));
     }),
     { numRuns: 1_500 },
   );
-  t.true(waiting > 10, `${waiting} histories with items that wait until they are due`);
-  t.true(left_out > 10, `${left_out} histories with items that came again`);
-  t.true(audited > 10, `${audited} queues whose digests had begun`);
+  t.true(with_delayed > 10, `${with_delayed} histories with delayed items`);
+  t.true(with_duplicates > 10, `${with_duplicates} histories with duplicate items`);
+  t.true(audited > 10, `${audited} queues whose digests had started`);
   t.true(partly_trimmed > 10, `${partly_trimmed} histories with items trimmed and items kept`);
 });
 
-test('a snapshot does not depend on what a replica trimmed, nor on queues that were only asked for', (t) => {
+test('a snapshot does not depend on local trimming or on queues that were only read', (t) => {
   fc.assert(
     fc.property(history, (steps) => {
       const [one, other] = [new Run(), new Run()];
       for (const queue_id of [7, 5]) other.machine.ensureQueue(queue_id);
       one.play(steps, true);
       other.play(steps, false);
-      // A master knows of acknowledgements that the log does not carry yet.
+      // A master can have acknowledgements that are not replicated yet.
       other.machine.ensureQueue(3).cursors.commit(9, { prev: 1, next: 2 });
       t.is(snapshotOf(other.machine), snapshotOf(one.machine));
     }),
@@ -309,7 +320,7 @@ test('a snapshot does not depend on what a replica trimmed, nor on queues that w
   );
 });
 
-test('instances before the first one needed may be indexed again, too, without a difference', (t) => {
+test('reindexing instances before the first needed one changes nothing', (t) => {
   fc.assert(
     fc.property(history, (steps) => {
       const whole = new Run();
@@ -318,33 +329,33 @@ test('instances before the first one needed may be indexed again, too, without a
       machine.restore(GROUP, Buffer.concat(whole.machine.snapshot(GROUP)), retentionOf(whole.machine));
       for (const [i, commands] of whole.instances.entries()) machine.reindex(GROUP, i + 1, commands);
       machine.restored(GROUP);
-      t.deepEqual(answersOf(machine), answersOf(whole.machine));
+      t.deepEqual(observe(machine), observe(whole.machine));
     }),
     { numRuns: 100 },
   );
 });
 
-test('restoring replaces what there was of the group at once in the end, and nothing of another', (t) => {
+test('a restore replaces the state of one Paxos group only, and only when it finishes', (t) => {
   const run = new Run();
   run.apply(commandsOf([{ type: 'add', queue: 1, items: 3 }], 0));
   const target = new Run();
   target.apply(commandsOf([{ type: 'add', queue: 3, items: 2 }], 0));
   target.machine.apply(0, 1, [{ bytes: Buffer.concat(addOf(2, 1)), offset: 0 }]);
   const { machine } = target;
-  const before = answersOf(machine);
-  // The first attempt ends half-way: instances are missing.
+  const before = observe(machine);
+  // The first attempt is abandoned before `restored`, and the second one starts over.
   for (let attempt = 0; attempt < 2; attempt += 1) {
     machine.restore(GROUP, Buffer.concat(run.machine.snapshot(GROUP)), retentionOf(run.machine));
     machine.reindex(GROUP, 1, run.instances[0] ?? []);
-    t.deepEqual(answersOf(machine), before);
+    t.deepEqual(observe(machine), before);
   }
   machine.restored(GROUP);
   t.is(machine.queue(3), undefined);
-  t.deepEqual(answersOf(machine), answersOf(run.machine));
+  t.deepEqual(observe(machine), observe(run.machine));
   t.is(machine.queue(2)?.index.items, 1);
 });
 
-test('a group of which the log gave back too little is not served', (t) => {
+test('a restore fails if the log lacks items that the checkpoint counted', (t) => {
   const run = new Run();
   for (let i = 0; i < 3; i += 1) run.apply(commandsOf([{ type: 'add', queue: 1, items: 2 }], 2 * i));
   const machine = new StoreStateMachine(GROUPS);
@@ -353,7 +364,7 @@ test('a group of which the log gave back too little is not served', (t) => {
   t.throws(() => machine.restored(GROUP), { code: 'LOG_CORRUPT' });
 });
 
-test('without items nothing is needed', (t) => {
+test('an empty Paxos group needs no log and has an empty checkpoint', (t) => {
   const machine = new StoreStateMachine(GROUPS);
   t.is(machine.firstNeeded(GROUP), Number.POSITIVE_INFINITY);
   t.is(decodeRetention(Buffer.concat(machine.retention(GROUP))).first, null);
@@ -371,7 +382,7 @@ test('without items nothing is needed', (t) => {
   });
 });
 
-test('the tokens of locks are in a checkpoint', (t) => {
+test('a checkpoint preserves fences', (t) => {
   const machine = new StoreStateMachine(GROUPS);
   const fences = [{ queue_id: GROUP, consumer_group: 2, token: 2 ** 40 }];
   machine.apply(GROUP, 1, [{ bytes: Buffer.concat(encodeFence(fences)), offset: 0 }]);
@@ -383,7 +394,7 @@ test('the tokens of locks are in a checkpoint', (t) => {
   t.deepEqual(restored.features(GROUP).fences.list(), fences);
 });
 
-test('how much replays left out is in a checkpoint, until the next replay', (t) => {
+test('a checkpoint preserves the number of items that a replay skipped, until the next replay', (t) => {
   const replays = new GroupReplays();
   const record = { queue_id: GROUP, consumer_group: 1, target: 1, through: 9 };
   replays.record(record);
@@ -396,7 +407,7 @@ test('how much replays left out is in a checkpoint, until the next replay', (t) 
   t.is(restored.encodeGaps().length, 0);
 });
 
-test('a snapshot has this layout', (t) => {
+test('the snapshot and the retention record have the documented byte layout', (t) => {
   const run = new Run();
   run.apply([{ bytes: Buffer.concat(addOf(7, 2)), offset: 100 }]);
   run.apply([{ bytes: Buffer.concat(addOf(1, 1)), offset: 24 }]);
@@ -426,7 +437,7 @@ function sectionsOf(retention: Uint8Array): ReadonlyMap<string, Uint8Array> {
   return decodeSections(retention, 'retention', 'items', ['items', 'chains', 'left_out']);
 }
 
-/** The content of a section, found by hand. */
+/** Finds a section without using the production decoder. */
 function sectionOf(bytes: Buffer, name: string): Buffer {
   let at = 8;
   for (let left = bytes.readUInt32LE(4); left > 0; left -= 1) {
@@ -439,7 +450,7 @@ function sectionOf(bytes: Buffer, name: string): Buffer {
   throw new Error(`there is no section ${name}`);
 }
 
-test('a checkpoint of version 1 is read as it was meant', (t) => {
+test('restores a version 1 checkpoint', (t) => {
   const path = new URL('../../../test/fixtures/checkpoint_v1.json', import.meta.url);
   const { snapshot, retention, instances } = JSON.parse(readFileSync(path, 'utf8'));
   const commands = instances.map((values: string[]) => {
@@ -458,10 +469,10 @@ test('a checkpoint of version 1 is read as it was meant', (t) => {
   for (const [i, instance] of commands.entries()) machine.reindex(GROUP, i + 1, instance);
   machine.restored(GROUP);
   t.is(machine.lastCursor(GROUP), 6);
-  t.deepEqual(answersOf(machine), answersOf(whole.machine));
+  t.deepEqual(observe(machine), observe(whole.machine));
 });
 
-test('a section that this release does not know is not dropped', (t) => {
+test('rejects a snapshot with an unknown section', (t) => {
   const sections = new Map([
     ['queues', Buffer.alloc(12)],
     ['later', Buffer.from('more')],
@@ -470,11 +481,11 @@ test('a section that this release does not know is not dropped', (t) => {
   const bytes = encodeSections(sections);
   t.throws(() => decodeSnapshot(bytes), { code: 'LOG_FORMAT', message: /"later"/ });
   const known = decodeSections(bytes, 'snapshot', 'queues', ['queues', 'later', 'empty']);
-  t.deepEqual([...known.keys()], ['later', 'queues'], 'in the order of their names, and none without content');
+  t.deepEqual([...known.keys()], ['later', 'queues'], 'sections are sorted by name and empty ones are omitted');
   t.deepEqual(encodeSections(known), bytes);
 });
 
-test('cut, longer or unknown bytes are refused', (t) => {
+test('rejects truncated bytes, trailing bytes and unknown versions', (t) => {
   const run = new Run();
   run.apply(commandsOf([{ type: 'add', queue: 1, items: 3 }], 0));
   for (const [bytes, decode] of [

@@ -1,9 +1,9 @@
 /**
- * BURY puts items among the dead letters of their queue, DROP takes letters away. All integers are little-endian.
+ * BURY stores items as dead letters, and DROP deletes dead letters. All integers are little-endian.
  *
- *   BURY   kind 5 | version 1 | time u64, ms | count u32 | count x (queue_id i32, consumer group u8, pub_id i32, cursor u64,
- *          attempts u32, bytes of the reason u16, reason in UTF-8, bytes of the item u32, the item as a QItem)
- *   DROP   kind 6 | version 1 | count u32 | count x letter u64
+ *   BURY   kind 5 | version 1 | time_ms u64 | count u32 | count x (queue_id i32, consumer_group u8, pub_id i32,
+ *          cursor u64, attempts u32, reason length u16, reason in UTF-8, item length u32, the item as a QItem)
+ *   DROP   kind 6 | version 1 | count u32 | count x (number of the dead letter in its Paxos group u64)
  */
 import { assert } from '../../errors.js';
 import type { CommandFormat } from '../state/feature.js';
@@ -13,25 +13,25 @@ export const DROP_KIND = 6;
 const VERSION = 1;
 const BURY_HEADER_BYTES = 14;
 const DROP_HEADER_BYTES = 6;
-const LETTER_HEADER_BYTES = 27;
-const LETTER_ID_BYTES = 8;
+const ENTRY_HEADER_BYTES = 27;
+const ID_BYTES = 8;
 
-/** Longest reason in bytes; what is longer is cut. */
+/** Maximum length of a reason in bytes. Longer reasons are truncated. */
 export const REASON_BYTES_MAX = 1_024;
-/** Most letters in one command. */
+/** Maximum number of dead letters in one command. */
 export const DEAD_LETTERS_PER_COMMAND_MAX = 1_024;
 
-/** An item whose deliveries failed for good, for one consumer group. */
+/** An item that one consumer group has given up on. */
 export interface BuriedItem {
-  /** Where it was, and its cursor there. */
+  /** The queue in which the item last failed. `cursor` is its cursor in that queue. */
   readonly queue_id: number;
   readonly cursor: number;
   readonly consumer_group: number;
   readonly pub_id: number;
-  /** Deliveries that failed. */
+  /** Number of failed deliveries. */
   readonly attempts: number;
   readonly reason: string;
-  /** The item as a QItem. */
+  /** The encoded QItem. */
   readonly item: Uint8Array;
 }
 
@@ -64,9 +64,9 @@ export const DROP_FORMAT: CommandFormat<DropCommand> = {
   decode: decodeDrop,
 };
 
-/** BURY as the parts of a proposal. Items of one Paxos group. */
+/** Encodes a BURY. All items must belong to one Paxos group. */
 export function encodeBury(time_ms: number, letters: readonly BuriedItem[]): Uint8Array[] {
-  assert(letters.length <= DEAD_LETTERS_PER_COMMAND_MAX, 'a BURY command is bounded');
+  assert(letters.length <= DEAD_LETTERS_PER_COMMAND_MAX, 'the BURY command is within its entry limit');
   const head = Buffer.alloc(BURY_HEADER_BYTES);
   head.writeUInt8(BURY_KIND, 0);
   head.writeUInt8(VERSION, 1);
@@ -75,55 +75,54 @@ export function encodeBury(time_ms: number, letters: readonly BuriedItem[]): Uin
   return [head, ...letters.flatMap(encodeDeadLetter)];
 }
 
-/** One letter as it is in a BURY, and in a checkpoint. */
-export function encodeDeadLetter(letter: BuriedItem): Uint8Array[] {
-  const reason = cutReason(letter.reason);
-  const head = Buffer.alloc(LETTER_HEADER_BYTES + reason.length);
-  head.writeInt32LE(letter.queue_id, 0);
-  head.writeUInt8(letter.consumer_group, 4);
-  head.writeInt32LE(letter.pub_id, 5);
-  head.writeBigUInt64LE(BigInt(letter.cursor), 9);
-  head.writeUInt32LE(letter.attempts, 17);
+/** Encodes one dead letter. BURY commands and snapshots share this format. */
+export function encodeDeadLetter(dead_letter: BuriedItem): Uint8Array[] {
+  const reason = encodeReason(dead_letter.reason);
+  const head = Buffer.alloc(ENTRY_HEADER_BYTES + reason.length);
+  head.writeInt32LE(dead_letter.queue_id, 0);
+  head.writeUInt8(dead_letter.consumer_group, 4);
+  head.writeInt32LE(dead_letter.pub_id, 5);
+  head.writeBigUInt64LE(BigInt(dead_letter.cursor), 9);
+  head.writeUInt32LE(dead_letter.attempts, 17);
   head.writeUInt16LE(reason.length, 21);
   reason.copy(head, 23);
-  head.writeUInt32LE(letter.item.length, 23 + reason.length);
-  return [head, letter.item];
+  head.writeUInt32LE(dead_letter.item.length, 23 + reason.length);
+  return [head, dead_letter.item];
 }
 
-/** DROP as the parts of a proposal. Letters of one Paxos group. */
+/** Encodes a DROP. All dead letters must belong to one Paxos group. */
 export function encodeDrop(letter_ids: readonly number[]): Uint8Array[] {
-  assert(letter_ids.length <= DEAD_LETTERS_PER_COMMAND_MAX, 'a DROP command is bounded');
-  const bytes = Buffer.alloc(DROP_HEADER_BYTES + letter_ids.length * LETTER_ID_BYTES);
+  assert(letter_ids.length <= DEAD_LETTERS_PER_COMMAND_MAX, 'the DROP command is within its entry limit');
+  const bytes = Buffer.alloc(DROP_HEADER_BYTES + letter_ids.length * ID_BYTES);
   bytes.writeUInt8(DROP_KIND, 0);
   bytes.writeUInt8(VERSION, 1);
   bytes.writeUInt32LE(letter_ids.length, 2);
-  for (const [i, id] of letter_ids.entries())
-    bytes.writeBigUInt64LE(BigInt(id), DROP_HEADER_BYTES + i * LETTER_ID_BYTES);
+  for (const [i, id] of letter_ids.entries()) bytes.writeBigUInt64LE(BigInt(id), DROP_HEADER_BYTES + i * ID_BYTES);
   return [bytes];
 }
 
 function buryError(view: Buffer): string | null {
-  if (view.length < BURY_HEADER_BYTES) return 'a BURY command has a count';
+  if (view.length < BURY_HEADER_BYTES) return 'the BURY command has a truncated header';
   let at = BURY_HEADER_BYTES;
   for (let left = view.readUInt32LE(10); left > 0; left -= 1) {
     const end = deadLetterEnd(view, at);
-    if (end === null) return 'a BURY command has its letters';
+    if (end === null) return 'the BURY command has a truncated entry';
     at = end;
   }
-  return at === view.length ? null : 'a BURY command has its length';
+  return at === view.length ? null : 'the length of the BURY command does not match its count';
 }
 
 function dropError(view: Buffer): string | null {
-  if (view.length < DROP_HEADER_BYTES) return 'a DROP command has a count';
-  const bytes_expected = DROP_HEADER_BYTES + view.readUInt32LE(2) * LETTER_ID_BYTES;
-  return view.length === bytes_expected ? null : 'a DROP command has its length';
+  if (view.length < DROP_HEADER_BYTES) return 'the DROP command has a truncated header';
+  const bytes_expected = DROP_HEADER_BYTES + view.readUInt32LE(2) * ID_BYTES;
+  return view.length === bytes_expected ? null : 'the length of the DROP command does not match its count';
 }
 
 function decodeBury(view: Buffer): BuryCommand {
   const letters: BuriedItem[] = [];
   for (let at = BURY_HEADER_BYTES; at < view.length; ) {
-    const { letter, end } = decodeDeadLetter(view, at);
-    letters.push(letter);
+    const { dead_letter, end } = decodeDeadLetter(view, at);
+    letters.push(dead_letter);
     at = end;
   }
   return { kind: BURY_KIND, time_ms: Number(view.readBigUInt64LE(2)), letters };
@@ -131,26 +130,26 @@ function decodeBury(view: Buffer): BuryCommand {
 
 function decodeDrop(view: Buffer): DropCommand {
   const letter_ids: number[] = [];
-  for (let at = DROP_HEADER_BYTES; at < view.length; at += LETTER_ID_BYTES) {
+  for (let at = DROP_HEADER_BYTES; at < view.length; at += ID_BYTES) {
     letter_ids.push(Number(view.readBigUInt64LE(at)));
   }
   return { kind: DROP_KIND, letter_ids };
 }
 
-/** Where the letter at `at` ends, or null if it is cut short. */
+/** The offset after the dead letter that starts at `at`, or null if it is truncated. */
 export function deadLetterEnd(view: Buffer, at: number): number | null {
-  if (at + LETTER_HEADER_BYTES > view.length) return null;
-  const item_at = at + LETTER_HEADER_BYTES + view.readUInt16LE(at + 21);
+  if (at + ENTRY_HEADER_BYTES > view.length) return null;
+  const item_at = at + ENTRY_HEADER_BYTES + view.readUInt16LE(at + 21);
   if (item_at > view.length) return null;
   const end = item_at + view.readUInt32LE(item_at - 4);
   return end <= view.length ? end : null;
 }
 
-/** Reads a letter that is whole; its item is a view. */
-export function decodeDeadLetter(view: Buffer, at: number): { readonly letter: BuriedItem; readonly end: number } {
-  const item_at = at + LETTER_HEADER_BYTES + view.readUInt16LE(at + 21);
+/** Decodes a dead letter that `deadLetterEnd` has accepted. Its `item` is a view. */
+export function decodeDeadLetter(view: Buffer, at: number): { readonly dead_letter: BuriedItem; readonly end: number } {
+  const item_at = at + ENTRY_HEADER_BYTES + view.readUInt16LE(at + 21);
   const end = item_at + view.readUInt32LE(item_at - 4);
-  const letter = {
+  const dead_letter = {
     queue_id: view.readInt32LE(at),
     consumer_group: view.readUInt8(at + 4),
     pub_id: view.readInt32LE(at + 5),
@@ -159,11 +158,11 @@ export function decodeDeadLetter(view: Buffer, at: number): { readonly letter: B
     reason: view.toString('utf8', at + 23, item_at - 4),
     item: view.subarray(item_at, end),
   };
-  return { letter, end };
+  return { dead_letter, end };
 }
 
-/** Never in the middle of a character. */
-function cutReason(reason: string): Buffer {
+/** Encodes a reason, truncating it at a UTF-8 character boundary. */
+function encodeReason(reason: string): Buffer {
   const bytes = Buffer.from(reason, 'utf8');
   if (bytes.length <= REASON_BYTES_MAX) return bytes;
   let end = REASON_BYTES_MAX;

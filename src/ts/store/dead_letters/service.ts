@@ -1,4 +1,3 @@
-/** RPC methods for dead letters: consumers bury, operators list, look at and drop them (docs/wire-format.md). */
 import { PhxError } from '../../errors.js';
 import type { ReplicatedLog } from '../../paxos/replicated_log.js';
 import { scanItem } from '../../protocol/add_request.js';
@@ -16,18 +15,23 @@ import { type BuriedItem, DEAD_LETTERS_PER_COMMAND_MAX, encodeBury, encodeDrop }
 import { DEAD_LETTERS_FEATURE } from './feature.js';
 import { deadLetterBytes, type StoredDeadLetter } from './state.js';
 
-/** Most letters in one answer. */
+/** Maximum number of dead letters in one reply. */
 const LISTED_MAX = 1_000;
 const U32_MAX = 0xffff_ffff;
 
-interface Parts {
+interface Dependencies {
   readonly log: ReplicatedLog;
   readonly machine: StoreStateMachine;
-  /** Whether dead letters of this size fit on the disk; see retry_reserve.ts. */
+  /** Whether dead letters of this size fit on the disk; see add/retry_reserve.ts. */
   readonly admitRetry: (group: number, bytes: number) => boolean;
 }
 
-/** See the head of this file. Until `serve` is called the answer is that there is no master. */
+/**
+ * The dead-letter RPCs: consumers bury items, and operators list, read and drop them (docs/reference/wire-protocol.md).
+ * Every method returns NO_MASTER until `serve` is called.
+ *
+ * The id of a dead letter is `number * groups + group`, so it identifies the Paxos group and ascends within that group.
+ */
 export class DeadLetterService {
   readonly methods = {
     Bury: (body: Uint8Array): Promise<RpcAnswer> => this.#bury(body),
@@ -35,14 +39,14 @@ export class DeadLetterService {
     DropDeadLetter: (body: Uint8Array): Promise<RpcAnswer> => this.#drop(body),
   };
   readonly #view: () => StoreView;
-  #parts: Parts | null = null;
+  #dependencies: Dependencies | null = null;
 
   constructor(view: () => StoreView) {
     this.#view = view;
   }
 
-  serve(parts: Parts): void {
-    this.#parts = parts;
+  serve(dependencies: Dependencies): void {
+    this.#dependencies = dependencies;
   }
 
   async #bury(body: Uint8Array): Promise<RpcAnswer> {
@@ -51,19 +55,20 @@ export class DeadLetterService {
     if (first === undefined) return refused(refusal(RetCode.ARG));
     const { queue_id } = first;
     const view = this.#view();
-    const wrong = checkDestination(view, { topic_id, store_id, queue_id }) ?? checkLetters(view, queue_id, letters);
-    if (wrong !== null) return refused(wrong);
-    if (this.#parts === null) return refused(refusal(RetCode.NO_MASTER));
-    const { log, machine, admitRetry } = this.#parts;
+    const invalid =
+      checkDestination(view, { topic_id, store_id, queue_id }) ?? checkDeadLetters(view, queue_id, letters);
+    if (invalid !== null) return refused(invalid);
+    if (this.#dependencies === null) return refused(refusal(RetCode.NO_MASTER));
+    const { log, machine, admitRetry } = this.#dependencies;
     const group = groupOfQueue(queue_id, log.groups);
-    const elsewhere = checkMaster(view, log, group);
-    if (elsewhere !== null) return refused(elsewhere);
+    const not_master = checkMaster(view, log, group);
+    if (not_master !== null) return refused(not_master);
     const items = letters.map(buriedItem);
-    // The cursor of an item that is not there would be that of a later one.
+    // A cursor beyond the newest item would later belong to a different item.
     if (items.some(({ cursor }) => cursor > machine.lastCursor(group))) return refused(refusal(RetCode.ARG));
     const bytes = items.reduce((sum, item) => sum + deadLetterBytes(item), machine.features(group).dead_letters.bytes);
     if (bytes > view.dead_letter_bytes_max / log.groups) return refused(refusal(RetCode.SIZE_TOO_LARGE));
-    // This code makes the consumer write the letters to its own file and go on.
+    // On SIZE_TOO_LARGE the consumer writes the dead letters to its local file and continues.
     if (!admitRetry(group, body.length)) return refused(refusal(RetCode.SIZE_TOO_LARGE));
     const failed = await this.#propose(group, encodeBury(Date.now(), items));
     return failed ?? { result: RetCode.OK, body: [encode('BuryResponse', { redirect_addr: {} })] };
@@ -71,55 +76,55 @@ export class DeadLetterService {
 
   async #list(body: Uint8Array): Promise<RpcAnswer> {
     const request = decode('DeadLettersRequest', body);
-    const wrong = this.#checkStore(request);
-    if (wrong !== null) return refused(wrong);
-    if (this.#parts === null) return refused(refusal(RetCode.NO_MASTER));
-    const { log, machine } = this.#parts;
+    const invalid = this.#checkStore(request);
+    if (invalid !== null) return refused(invalid);
+    if (this.#dependencies === null) return refused(refusal(RetCode.NO_MASTER));
+    const { log, machine } = this.#dependencies;
     const limit = request.limit === 0 ? LISTED_MAX : Math.min(request.limit, LISTED_MAX);
-    const led = Array.from({ length: log.groups }, (_, group) => group).filter(
+    const led_groups = Array.from({ length: log.groups }, (_, group) => group).filter(
       (group) => log.mastership(group).role === 'master',
     );
-    const found = led.flatMap((group) => {
+    const found = led_groups.flatMap((group) => {
       const letters = [...machine.features(group).dead_letters.all()];
-      return letters.map((letter) => ({ letter, id: letter.number * log.groups + group }));
+      return letters.map((dead_letter) => ({ dead_letter, id: dead_letter.number * log.groups + group }));
     });
     const { letter_id, after_letter_id, consumer_group_id, pub_id } = request;
     const letters = found
       .filter(({ id }) => (letter_id === 0n ? id > after_letter_id : id === Number(letter_id)))
-      .filter(({ letter }) => consumer_group_id === 0 || letter.consumer_group === consumer_group_id)
-      .filter(({ letter }) => pub_id === 0 || letter.pub_id === pub_id)
+      .filter(({ dead_letter }) => consumer_group_id === 0 || dead_letter.consumer_group === consumer_group_id)
+      .filter(({ dead_letter }) => pub_id === 0 || dead_letter.pub_id === pub_id)
       .sort((one, other) => one.id - other.id)
       .slice(0, limit)
-      .map(({ letter, id }) => described(letter, id, letter_id !== 0n));
-    const answer = encode('DeadLettersResponse', {
+      .map(({ dead_letter, id }) => toMessage(dead_letter, id, letter_id !== 0n));
+    const reply = encode('DeadLettersResponse', {
       letters,
-      groups_led: led.length,
+      groups_led: led_groups.length,
       groups: log.groups,
-      led_group_ids: led,
+      led_group_ids: led_groups,
     });
-    return { result: RetCode.OK, body: [answer] };
+    return { result: RetCode.OK, body: [reply] };
   }
 
   async #drop(body: Uint8Array): Promise<RpcAnswer> {
     const request = decode('DropDeadLetterRequest', body);
-    const wrong = this.#checkStore(request);
-    if (wrong !== null) return refused(wrong);
-    if (this.#parts === null) return refused(refusal(RetCode.NO_MASTER));
-    const { log, machine } = this.#parts;
+    const invalid = this.#checkStore(request);
+    if (invalid !== null) return refused(invalid);
+    if (this.#dependencies === null) return refused(refusal(RetCode.NO_MASTER));
+    const { log, machine } = this.#dependencies;
     const id = Number(request.letter_id);
     const group = id % log.groups;
     const number = (id - group) / log.groups;
-    const elsewhere = checkMaster(this.#view(), log, group);
-    if (elsewhere !== null) return refused(elsewhere);
+    const not_master = checkMaster(this.#view(), log, group);
+    if (not_master !== null) return refused(not_master);
     const dropped = machine.features(group).dead_letters.get(number) !== undefined;
     const failed = dropped ? await this.#propose(group, encodeDrop([number])) : null;
     return failed ?? { result: RetCode.OK, body: [encode('DropDeadLetterResponse', { dropped, redirect_addr: {} })] };
   }
 
-  /** Null once it is applied. */
+  /** Resolves to null once the command is applied, or to the refusal if the proposal fails. */
   async #propose(group: number, command: readonly Uint8Array[]): Promise<RpcAnswer | null> {
-    if (this.#parts === null) return refused(refusal(RetCode.NO_MASTER));
-    const { log } = this.#parts;
+    if (this.#dependencies === null) return refused(refusal(RetCode.NO_MASTER));
+    const { log } = this.#dependencies;
     try {
       await log.propose(group, command, DEAD_LETTERS_FEATURE.level);
       return null;
@@ -136,8 +141,8 @@ export class DeadLetterService {
   }
 }
 
-/** Throws PROTOBUF_PARSE for an item that cannot be read. */
-function checkLetters(view: StoreView, queue_id: number, letters: readonly DeadLetter[]): Refusal | null {
+/** Validates the dead letters of a Bury request. Throws PROTOBUF_PARSE for a malformed item. */
+function checkDeadLetters(view: StoreView, queue_id: number, letters: readonly DeadLetter[]): Refusal | null {
   let bytes = 0;
   for (const { queue_id: queue, consumer_group_id, cursor_id, attempts, pub_id, item } of letters) {
     if (queue !== queue_id || pub_id < 0 || attempts > U32_MAX) return refusal(RetCode.ARG);
@@ -146,25 +151,17 @@ function checkLetters(view: StoreView, queue_id: number, letters: readonly DeadL
     if (scanItem(item).topic_id !== view.topic_id) return refusal(RetCode.RANGE_TOPIC);
     bytes += item.length;
   }
-  const is_much = letters.length > DEAD_LETTERS_PER_COMMAND_MAX || bytes > view.items_byte_size_limit;
-  return is_much ? refusal(RetCode.SIZE_TOO_LARGE) : null;
+  const is_too_large = letters.length > DEAD_LETTERS_PER_COMMAND_MAX || bytes > view.items_byte_size_limit;
+  return is_too_large ? refusal(RetCode.SIZE_TOO_LARGE) : null;
 }
 
-function buriedItem({
-  queue_id,
-  cursor_id,
-  consumer_group_id,
-  pub_id,
-  attempts,
-  reason,
-  item,
-}: DeadLetter): BuriedItem {
-  const place = { queue_id, cursor: Number(cursor_id), consumer_group: consumer_group_id };
-  return { ...place, pub_id, attempts, reason, item };
+function buriedItem(message: DeadLetter): BuriedItem {
+  const { queue_id, cursor_id, consumer_group_id, pub_id, attempts, reason, item } = message;
+  return { queue_id, cursor: Number(cursor_id), consumer_group: consumer_group_id, pub_id, attempts, reason, item };
 }
 
-function described(letter: StoredDeadLetter, id: number, with_item: boolean): DeadLetter {
-  const { queue_id, cursor, consumer_group, pub_id, attempts, time_ms, reason, item } = letter;
+function toMessage(dead_letter: StoredDeadLetter, id: number, with_item: boolean): DeadLetter {
+  const { queue_id, cursor, consumer_group, pub_id, attempts, time_ms, reason, item } = dead_letter;
   return {
     letter_id: BigInt(id),
     queue_id,

@@ -1,6 +1,5 @@
 /**
- * Where in the log items lie that were not added, because they were there already: whoever finds the items of a Paxos group again
- * in its log has to leave them out. In a checkpoint's retention it is the section "left_out":
+ * The section "left_out" of a checkpoint's retention record:
  *
  *   items u32 | items x (instance u64, offset in its value u32), ascending
  */
@@ -8,7 +7,10 @@ import { SectionReader, SectionWriter } from '../queue/sections.js';
 
 const ITEM_BYTES = 12;
 
-/** See the head of this file. Bounded as the index is: by what the log keeps. */
+/**
+ * The locations of duplicate items, which are in the log but were not appended to a queue. Rebuilding the indexes from
+ * the log must skip them. The set covers only the retained log, which bounds its size.
+ */
 export class SkippedItems {
   /** Offsets by instance, both ascending. */
   readonly #offsets = new Map<number, Set<number>>();
@@ -23,7 +25,7 @@ export class SkippedItems {
     return this.#offsets.get(instance)?.has(offset) === true;
   }
 
-  /** Forgets what lies before an instance. */
+  /** Removes the entries before `first_instance`. */
   trim(first_instance: number): void {
     for (const instance of this.#offsets.keys()) {
       if (instance >= first_instance) return;
@@ -43,13 +45,13 @@ export class SkippedItems {
     return writer.finish(items);
   }
 
-  /** Throws LOG_CORRUPT. */
+  /** Decodes the section, which may be absent. Throws LOG_CORRUPT. */
   static decode(section: Uint8Array | undefined): SkippedItems {
-    const left_out = new SkippedItems();
-    if (section === undefined) return left_out;
+    const skipped = new SkippedItems();
+    if (section === undefined) return skipped;
     const reader = new SectionReader(section, 'retention');
-    for (let left = reader.u32(); left > 0; left -= 1) left_out.add(reader.u64(), reader.u32());
+    for (let left = reader.u32(); left > 0; left -= 1) skipped.add(reader.u64(), reader.u32());
     reader.end();
-    return left_out;
+    return skipped;
   }
 }

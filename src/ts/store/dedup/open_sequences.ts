@@ -1,45 +1,44 @@
-/**
- * The sequences of one producer in one queue that may come again, and where their items are. They lie in runs whose sequences and
- * cursors both rise by one: an Add makes one run as a rule, so that it costs the same for one item and for thousands.
- */
-
-/** Items that follow each other. */
+/** Items with consecutive sequence numbers, starting at `first`, and consecutive cursors. */
 export interface Run {
   readonly first: number;
   readonly items: number;
-  /** Of the first one. */
+  /** Cursor of the first item. */
   readonly cursor: number;
 }
 
-/** See the head of this file. */
+/**
+ * The open sequence numbers of one producer in one queue, with the cursors of their items. A sequence number is open if
+ * its item was accepted and the producer may still resend it. They are stored as runs: an Add usually makes one run, so
+ * it costs the same for one item as for thousands.
+ */
 export class OpenSequences {
-  /** Ascending; no two have a sequence in common. */
+  /** Sorted and disjoint. */
   readonly #runs: Run[] = [];
   #size = 0;
 
-  /** Number of sequences. */
+  /** Number of open sequence numbers. */
   get size(): number {
     return this.#size;
   }
 
-  /** The highest one, 0 if there is none. */
+  /** The highest open sequence number, or 0 if there is none. */
   get last(): number {
     const run = this.#runs.at(-1);
     return run === undefined ? 0 : run.first + run.items - 1;
   }
 
-  /** Ascending. */
+  /** The runs in ascending order. */
   get runs(): readonly Run[] {
     return this.#runs;
   }
 
-  /** The cursor that belongs to a sequence; undefined if it is not open. */
+  /** The cursor of the item with this sequence number, or undefined if the number is not open. */
   cursorOf(sequence: number): number | undefined {
     const run = this.#runs[this.#runsBelow(sequence + 1) - 1];
     return run === undefined || sequence >= run.first + run.items ? undefined : cursorIn(run, sequence);
   }
 
-  /** None of the sequences is open. */
+  /** Adds a run. None of its sequence numbers may be open already. */
   add(run: Run): void {
     this.#size += run.items;
     const at = run.first > this.last ? this.#runs.length : this.#runsBelow(run.first);
@@ -53,7 +52,7 @@ export class OpenSequences {
     } else this.#runs.splice(at, 0, run);
   }
 
-  /** Forgets the sequences below this one. Returns how many there were. */
+  /** Removes the sequence numbers below `below`, and returns how many were removed. */
   settle(below: number): number {
     const before = this.#size;
     const reached = this.#runs.splice(0, this.#runsBelow(below));
@@ -67,7 +66,7 @@ export class OpenSequences {
     return before - this.#size;
   }
 
-  /** The lowest of the `count` highest. */
+  /** The lowest sequence number that remains if only the highest `count` are kept. */
   lowestOf(count: number): number {
     let above = this.#size - count;
     for (const { first, items } of this.#runs) {
@@ -77,7 +76,7 @@ export class OpenSequences {
     return this.last + 1;
   }
 
-  /** Number of runs that begin below a sequence. */
+  /** Number of runs that start below `sequence`. */
   #runsBelow(sequence: number): number {
     let low = 0;
     let high = this.#runs.length;
@@ -91,7 +90,8 @@ export class OpenSequences {
 }
 
 /**
- * The cursor of a sequence of the run. The highest cursor stands for items that have no place yet: all of a run have it then.
+ * The cursor for a sequence number within a run. Delayed items have no cursor yet and all use MAX_SAFE_INTEGER as a
+ * placeholder, so the result is capped there.
  */
 export function cursorIn({ first, cursor }: Run, sequence: number): number {
   return Math.min(cursor + (sequence - first), Number.MAX_SAFE_INTEGER);

@@ -1,11 +1,11 @@
 /**
- * DELAY keeps items aside until they are due. All integers are little-endian.
+ * DELAY stores items until they are due. All integers are little-endian.
  *
- *   DELAY   kind 7 | version 1 | time u64, ms | queue_id i32 | producer 8 bytes | settled_below u64 | count u32 |
- *           count x (due u64, ms | sequence u64 | bytes of the item u32 | the item as a QItem)
+ *   kind 7 | version 1 | time_ms u64 | queue_id i32 | producer 8 bytes | settled_below u64 | count u32 |
+ *   count x (due_ms u64, sequence u64, item length u32, the item as a QItem)
  *
- * The producer's id and sequences are those of the request (`sequences/group_sequences.ts`); zeros where there are none. Once due,
- * the items come again in an ADD of version 3.
+ * The producer id and sequence numbers come from the request (dedup/state.ts), and are zero if it has none. When the
+ * items are due, an ADD of version 3 carries them a second time.
  */
 import { assert } from '../../errors.js';
 import type { CommandFormat } from '../state/feature.js';
@@ -16,23 +16,23 @@ const HEADER_BYTES = 34;
 const ITEM_HEADER_BYTES = 20;
 const NO_PRODUCER = '0'.repeat(16);
 
-/** An item that is to be kept aside. */
+/** One item of a DELAY command. */
 export interface ItemToDelay {
-  /** When it is due, by the wall clock. */
+  /** The wall-clock time at which the item is due. */
   readonly due_ms: number;
-  /** 0: none. */
+  /** The producer's sequence number, or 0 if the item has none. */
   readonly sequence: number;
-  /** As a QItem. */
+  /** The encoded QItem. */
   readonly item: Uint8Array;
 }
 
 /** A decoded DELAY command. */
 export interface DelayCommand {
   readonly kind: typeof DELAY_KIND;
-  /** Wall clock of the proposer. */
+  /** The proposer's wall-clock time. */
   readonly time_ms: number;
   readonly queue_id: number;
-  /** 16 hexadecimal digits; null: the items have no sequences. */
+  /** The producer id as 16 hexadecimal digits, or null if the items have no sequence numbers. */
   readonly producer: string | null;
   readonly settled_below: number;
   readonly items: readonly ItemToDelay[];
@@ -46,7 +46,7 @@ export const DELAY_FORMAT: CommandFormat<DelayCommand> = {
   decode: decodeDelay,
 };
 
-/** DELAY as the parts of a proposal. */
+/** Encodes a DELAY. */
 export function encodeDelay(command: Omit<DelayCommand, 'kind'>): Uint8Array[] {
   const { time_ms, queue_id, producer, settled_below, items } = command;
   const head = Buffer.alloc(HEADER_BYTES);
@@ -61,13 +61,13 @@ export function encodeDelay(command: Omit<DelayCommand, 'kind'>): Uint8Array[] {
 }
 
 function delayError(view: Buffer): string | null {
-  if (view.length < HEADER_BYTES) return 'a DELAY command has a count';
+  if (view.length < HEADER_BYTES) return 'the DELAY command has a truncated header';
   let at = HEADER_BYTES;
   for (let left = view.readUInt32LE(30); left > 0; left -= 1) {
-    if (at + ITEM_HEADER_BYTES > view.length) return 'a DELAY command has its items';
+    if (at + ITEM_HEADER_BYTES > view.length) return 'the DELAY command has a truncated entry';
     at += ITEM_HEADER_BYTES + view.readUInt32LE(at + 16);
   }
-  return at === view.length ? null : 'a DELAY command has its length';
+  return at === view.length ? null : 'the length of the DELAY command does not match its count';
 }
 
 function decodeDelay(view: Buffer): DelayCommand {
@@ -91,7 +91,7 @@ function decodeDelay(view: Buffer): DelayCommand {
 }
 
 function encodeItem({ due_ms, sequence, item }: ItemToDelay): Uint8Array[] {
-  assert(Number.isSafeInteger(due_ms) && due_ms >= 0, 'an item is due at some time');
+  assert(Number.isSafeInteger(due_ms) && due_ms >= 0, 'the due time is a non-negative safe integer');
   const head = Buffer.alloc(ITEM_HEADER_BYTES);
   head.writeBigUInt64LE(BigInt(due_ms), 0);
   head.writeBigUInt64LE(BigInt(sequence), 8);

@@ -1,12 +1,10 @@
-/** What is due when: the earliest first, and of those of one moment the one that came first. */
-
-/** An item by its number, and when it is due. */
+/** The number of a delayed item and its due time. */
 export interface Due {
   readonly number: number;
   readonly due_ms: number;
 }
 
-/** A binary heap. */
+/** A binary min-heap of delayed items, ordered by due time and then by number. */
 export class DueHeap {
   readonly #entries: Due[] = [];
 

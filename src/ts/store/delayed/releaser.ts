@@ -1,8 +1,3 @@
-/**
- * On the master of a Paxos group: appends items to their queues once they are due, by its wall clock. The ADD names the items that it
- * takes out; one of which nobody knows whether it was chosen is proposed again, and does nothing the second time.
- */
-
 import { setTimeout as delay } from 'node:timers/promises';
 import type { Logger } from '../../common/logger.js';
 import { ThrottledLogger } from '../../common/throttled_logger.js';
@@ -16,30 +11,37 @@ import type { StoreStateMachine } from '../state/state_machine.js';
 import { DELAY_FEATURE } from './feature.js';
 import type { DelayedItem } from './state.js';
 
-/** Most items of one ADD. */
+/** Maximum number of items released at once. */
 const RELEASE_ITEMS_MAX = 1_000;
-/** How often a replica with items looks whether it leads, and whether the clock was set; and the pause after a failure. */
-const LOOK_MS = 100;
+/**
+ * While delayed items exist, the interval for noticing a new master or a clock change. Also the pause after a failure.
+ */
+const POLL_MS = 100;
 
+/** Dependencies of {@link Releaser}. */
 export interface ReleaserOptions {
   readonly log: Pick<ReplicatedLog, 'groups' | 'mastership' | 'propose'>;
   readonly machine: StoreStateMachine;
   readonly view: () => StoreView;
-  /** Whether the disk has room for items. */
+  /** Whether the disk has space for more items. */
   readonly hasSpace: (group: number) => boolean;
   /** Wall clock. */
   readonly now_ms: () => number;
   readonly logger: Logger;
-  /** An error that is not an operating error. Must stop the process. */
+  /** Receives unexpected errors, which are bugs. Must stop the process. */
   readonly onDefect: (error: unknown) => void;
 }
 
-/** See the head of this file. Nothing runs while no item waits. */
+/**
+ * Appends delayed items to their queues when they are due by the wall clock, in the Paxos groups that this replica
+ * leads. An ADD with an unknown outcome is proposed again; this is safe because an item can be released only once. No
+ * timer runs while there are no delayed items.
+ */
 export class Releaser {
   readonly #options: ReleaserOptions;
-  /** Groups whose items are on their way. */
+  /** Paxos groups with a release in flight. */
   readonly #releasing = new Set<number>();
-  /** By Paxos group. */
+  /** Throttled per Paxos group. */
   readonly #failures: ThrottledLogger;
   #timer: NodeJS.Timeout | null = null;
   #wakes_at_ms = Number.POSITIVE_INFINITY;
@@ -51,7 +53,7 @@ export class Releaser {
   }
 
   start(): void {
-    this.#options.machine.onDelayed = (group) => this.#kept(group);
+    this.#options.machine.onDelayed = (group) => this.#onDelayed(group);
     this.#arm();
   }
 
@@ -61,31 +63,31 @@ export class Releaser {
     if (this.#timer !== null) clearTimeout(this.#timer);
   }
 
-  /** Many items may come at a time: what is due later than the next look changes nothing. */
-  #kept(group: number): void {
+  /** Called for every DELAY, so it resets the timer only if an item is due before the timer fires. */
+  #onDelayed(group: number): void {
     const { delayed } = this.#options.machine.features(group);
     if (this.#timer === null || delayed.next_due_ms < this.#wakes_at_ms) this.#arm();
   }
 
-  /** Looks again when the next item is due. */
+  /** Sets the timer for the next due item, or for `POLL_MS` from now if that is sooner. */
   #arm(): void {
     const { machine, now_ms } = this.#options;
     if (this.#stopped || machine.sum(({ delayed }) => delayed.count) === 0) return;
     const now = now_ms();
-    let at_ms = now + LOOK_MS;
-    for (const group of this.#ready())
+    let at_ms = now + POLL_MS;
+    for (const group of this.#releasableGroups())
       at_ms = Math.min(at_ms, Math.max(machine.features(group).delayed.next_due_ms, now));
     if (this.#timer !== null) {
       if (this.#wakes_at_ms <= at_ms) return;
       clearTimeout(this.#timer);
     }
     this.#wakes_at_ms = at_ms;
-    this.#timer = setTimeout(() => this.#look(), at_ms - now);
+    this.#timer = setTimeout(() => this.#poll(), at_ms - now);
     this.#timer.unref();
   }
 
-  /** Groups that this replica leads, and whose items are not on their way already. */
-  #ready(): number[] {
+  /** The Paxos groups that have delayed items and in which this replica can start a release now. */
+  #releasableGroups(): number[] {
     const { log, machine, hasSpace } = this.#options;
     return Array.from({ length: log.groups }, (_, group) => group).filter(
       (group) =>
@@ -96,10 +98,10 @@ export class Releaser {
     );
   }
 
-  #look(): void {
+  #poll(): void {
     this.#timer = null;
     const { machine, now_ms, onDefect } = this.#options;
-    for (const group of this.#ready()) {
+    for (const group of this.#releasableGroups()) {
       if (machine.features(group).delayed.next_due_ms > now_ms()) continue;
       this.#releasing.add(group);
       this.#release(group)
@@ -112,7 +114,7 @@ export class Releaser {
     this.#arm();
   }
 
-  /** Appends what is due, until it fails or nothing is. */
+  /** Appends due items until none are left or a proposal fails. */
   async #release(group: number): Promise<void> {
     const { machine, view, now_ms } = this.#options;
     for (;;) {
@@ -123,12 +125,12 @@ export class Releaser {
         await this.#append(group, due);
       } catch (error) {
         if (!(error instanceof PhxError)) throw error;
-        const line = `group ${group}: ${due.length} delayed items are due and not appended yet: ${error.message}`;
-        this.#failures.warn(String(group), {}, line);
-        await delay(LOOK_MS, undefined, { ref: false });
+        const fields = { group, items: due.length, error: error.message };
+        this.#failures.warn(String(group), fields, 'cannot append due delayed items; will retry');
+        await delay(POLL_MS, undefined, { ref: false });
         return;
       } finally {
-        // What was appended is not there any more.
+        // `requeue` ignores the items that were appended.
         delayed.requeue(due);
       }
     }
@@ -149,7 +151,7 @@ export class Releaser {
       const numbers = items.map(({ number }) => number);
       return log.propose(group, encodeRelease(now_ms(), numbers, body), DELAY_FEATURE.level);
     });
-    // All of them, whatever became of the others: what is under way is not proposed again meanwhile.
+    // Wait for every proposal even if one fails, so that no item is proposed again while it is still in flight.
     const outcomes = await Promise.allSettled(proposals);
     const failed = outcomes.find((outcome) => outcome.status === 'rejected');
     if (failed !== undefined) throw failed.reason;

@@ -1,4 +1,3 @@
-/** The Add of items that are to be delivered later: checks them, and has them kept aside by a majority. */
 import { assert, PhxError } from '../../errors.js';
 import type { ReplicatedLog } from '../../paxos/replicated_log.js';
 import { ItemScan } from '../../protocol/add_request.js';
@@ -14,10 +13,10 @@ import { encodeDelay, type ItemToDelay } from './command.js';
 import { DELAY_FEATURE, type DelayResult } from './feature.js';
 import { delayedBytes } from './state.js';
 
-/** How far ahead an item may be due: a year and a day. */
+/** The longest allowed delay: 366 days. */
 export const DELAY_MS_MAX = 366 * 24 * 3_600_000;
 
-/** What `delayItems` needs. */
+/** Dependencies of {@link delayItems}. */
 export interface DelayDependencies {
   readonly view: StoreView;
   readonly log: ReplicatedLog;
@@ -29,15 +28,15 @@ export interface DelayDependencies {
   readonly now_ms: () => number;
 }
 
-/** An Add of delayed items that was done. */
+/** The result of a successful Add of delayed items. */
 export interface DelayedAdd extends DelayResult {
   readonly code: typeof RetCode.OK;
   readonly sequenced: boolean;
 }
 
 /**
- * Keeps the delayed items of an Add aside; null if it has none. Rejects with PhxError PROTOBUF_PARSE for a malformed item; nothing
- * was proposed then.
+ * Validates the delayed items of an Add request and replicates them. Resolves to null if the request has none. Rejects
+ * with PROTOBUF_PARSE, before proposing anything, if an item is malformed.
  */
 export async function delayItems(
   body: Uint8Array,
@@ -52,12 +51,12 @@ export async function delayItems(
   const refused = checkDestination(view, request) ?? checkItems(view, queue_id, items, time_ms);
   if (refused !== null) return refused;
   const group = groupOfQueue(queue_id, log.groups);
-  const elsewhere = checkMaster(view, log, group);
-  if (elsewhere !== null) return elsewhere;
+  const not_master = checkMaster(view, log, group);
+  if (not_master !== null) return not_master;
   if (!hasSpace(group) || gate.isStuck(group, view.propose_wait_threshold_ms))
     return refusal(RetCode.PROPOSE_FAST_REJECT);
   const memory_bytes = items.reduce((sum, { item }) => sum + delayedBytes(item), 0);
-  // Others leave as they become due: it is worth trying again.
+  // This code is retryable: memory is freed as other items become due.
   if (
     machine.sum(({ delayed }) => delayed.bytes) + machine.proposed_delay_bytes + memory_bytes >
     view.delayed_bytes_max
@@ -65,23 +64,23 @@ export async function delayItems(
     return refusal(RetCode.PROPOSE_FAST_REJECT);
   }
   const producer = isSequenced(request) ? producer_id.toString(16).padStart(16, '0') : null;
-  const command = encodeDelay({ time_ms, queue_id, producer, settled_below: safe(settled_below), items });
+  const command = encodeDelay({ time_ms, queue_id, producer, settled_below: toSafeNumber(settled_below), items });
   machine.proposed_delay_bytes += memory_bytes;
-  const under_way = gate.begin(group);
+  const in_flight = gate.begin(group);
   try {
     const { result } = await log.propose(group, command, DELAY_FEATURE.level);
-    assert(isDelayResult(result), 'a DELAY is applied as it was proposed');
+    assert(isDelayResult(result), 'applying a DELAY returns a DelayResult');
     return { code: RetCode.OK, ...result, sequenced: producer !== null };
   } catch (error) {
     if (!(error instanceof PhxError)) throw error;
     return proposalRefusal(error, () => checkMaster(view, log, group));
   } finally {
-    gate.end(group, under_way);
+    gate.end(group, in_flight);
     machine.proposed_delay_bytes -= memory_bytes;
   }
 }
 
-/** Body of the answer. */
+/** Encodes the reply to an Add of delayed items. */
 export function delayReply({ known_items, sequenced }: DelayedAdd): Uint8Array[] {
   return [
     encode('AddResponse', { redirect_addr: {}, delayed_items: known_items, ...(sequenced ? { sequenced } : {}) }),
@@ -89,11 +88,11 @@ export function delayReply({ known_items, sequenced }: DelayedAdd): Uint8Array[]
 }
 
 function itemToDelay({ item, deliver_at_ms, delay_ms, sequence }: SentItem, now_ms: number): ItemToDelay {
-  const due_ms = deliver_at_ms === 0n ? now_ms + safe(delay_ms) : safe(deliver_at_ms);
-  return { due_ms: safe(BigInt(due_ms)), sequence: safe(sequence), item };
+  const due_ms = deliver_at_ms === 0n ? now_ms + toSafeNumber(delay_ms) : toSafeNumber(deliver_at_ms);
+  return { due_ms: toSafeNumber(BigInt(due_ms)), sequence: toSafeNumber(sequence), item };
 }
 
-/** Throws PROTOBUF_PARSE for an item that cannot be read: it has to be found before a Get meets it. */
+/** Validates the items. Throws PROTOBUF_PARSE for a malformed one, which would otherwise fail a later Get. */
 function checkItems(view: StoreView, queue_id: number, items: readonly ItemToDelay[], now_ms: number): Refusal | null {
   const recipients = view.recipientsOf(queue_id);
   const scan = new ItemScan();
@@ -105,16 +104,17 @@ function checkItems(view: StoreView, queue_id: number, items: readonly ItemToDel
     if (due_ms > now_ms + DELAY_MS_MAX) return refusal(RetCode.ARG);
     bytes += item.length;
   }
-  const is_much = items.length > view.items_max || bytes > view.items_byte_size_limit;
-  return is_much ? refusal(RetCode.SIZE_TOO_LARGE) : null;
+  const is_too_large = items.length > view.items_max || bytes > view.items_byte_size_limit;
+  return is_too_large ? refusal(RetCode.SIZE_TOO_LARGE) : null;
 }
 
 function isSequenced({ producer_id, delayed_items }: AddRequest): boolean {
   return producer_id !== 0n && delayed_items.some(({ sequence }) => sequence !== 0n);
 }
 
-function safe(value: bigint): number {
-  if (value > BigInt(Number.MAX_SAFE_INTEGER)) throw new PhxError('PROTOBUF_PARSE', 'a number is above 2^53');
+function toSafeNumber(value: bigint): number {
+  if (value > BigInt(Number.MAX_SAFE_INTEGER))
+    throw new PhxError('PROTOBUF_PARSE', 'a time or sequence number of a delayed Add is 2^53 or more');
   return Number(value);
 }
 

@@ -1,32 +1,35 @@
 /**
- * The items of one Paxos group that are kept aside until they are due. Replicated state with the items' bytes in it, so that an item
- * that waits for weeks keeps no log; the master refuses what would be more than the operator's limit. When an item is due, the
- * master proposes an ADD that names its number: whoever applies it first takes the item out, so it is appended once, however often
- * that is proposed. In a checkpoint it is the section "delayed":
+ * The snapshot section "delayed":
  *
- *   items u32 | number of the newest item u64 | items x (number u64, queue_id i32, due u64, ms, bytes u32, the item as a QItem)
+ *   count u32 | newest number u64 | count x (number u64, queue_id i32, due_ms u64, bytes u32, the item as a QItem)
  */
 import { SectionReader, SectionWriter } from '../queue/sections.js';
 import { DueHeap } from './due_heap.js';
 
 const HEADER_BYTES = 12;
 const ENTRY_BYTES = 24;
-/** What an item takes besides its bytes, about. */
+/** Estimated memory of a delayed item in addition to its bytes. */
 const ITEM_OVERHEAD_BYTES = 200;
 
-/** An item that waits. */
+/** A delayed item in the replicated state. */
 export interface DelayedItem {
-  /** Of its Paxos group; later items have higher ones. */
+  /** A serial number within the Paxos group. */
   readonly number: number;
   readonly queue_id: number;
   readonly due_ms: number;
   readonly item: Uint8Array;
 }
 
-/** See the head of this file. */
+/**
+ * The delayed items of one Paxos group. The state holds a copy of each item, so an item that waits for weeks does not
+ * prevent log trimming. The master refuses items that would exceed the configured memory limit.
+ *
+ * When an item is due, the master proposes an ADD that names its number. Applying that ADD removes the item here, so
+ * the item is appended only once even if the ADD is proposed again.
+ */
 export class GroupDelayed {
   readonly #items = new Map<number, DelayedItem>();
-  /** Items that were taken out may still be in it. */
+  /** The release schedule, which is not replicated. It may still contain items that have been removed. */
   readonly #heap = new DueHeap();
   #newest = 0;
   #bytes = 0;
@@ -35,29 +38,29 @@ export class GroupDelayed {
     return this.#items.size;
   }
 
-  /** Memory that the items take, about. */
+  /** Estimated memory use. */
   get bytes(): number {
     return this.#bytes;
   }
 
-  /** By ascending number. */
+  /** All delayed items, by ascending number. */
   all(): Iterable<DelayedItem> {
     return this.#items.values();
   }
 
-  /** When the next item is due that `due` has not returned; Infinity: none. */
+  /** The earliest due time among the items that `due` has not returned, or Infinity if there are none. */
   get next_due_ms(): number {
     this.#skipTaken();
     return this.#heap.first?.due_ms ?? Number.POSITIVE_INFINITY;
   }
 
-  /** Keeps an item aside; its bytes are copied. */
+  /** Stores a copy of an item. */
   keep(queue_id: number, due_ms: number, item: Uint8Array): void {
     this.#newest += 1;
     this.#include({ number: this.#newest, queue_id, due_ms, item: Uint8Array.from(item) });
   }
 
-  /** Takes an item out, because it is appended. Returns whether it was there. */
+  /** Removes an item that is being appended to its queue. Returns whether it was present. */
   take(number: number): boolean {
     const item = this.#items.get(number);
     if (item === undefined) return false;
@@ -68,8 +71,8 @@ export class GroupDelayed {
   }
 
   /**
-   * The items that are due, the earliest first, each once: who could not append them gives them back. At least one, then no more
-   * than `items_max` and `bytes_max`. They stay here until they are taken out; this is about whose turn it is, not replicated.
+   * Takes due items off the schedule, earliest first, up to `items_max` and `bytes_max`. The first item may exceed
+   * `bytes_max`. The items stay in the replicated state until `take`; pass them to `requeue` if appending fails.
    */
   due(now_ms: number, items_max: number, bytes_max: number): DelayedItem[] {
     const found: DelayedItem[] = [];
@@ -84,7 +87,7 @@ export class GroupDelayed {
     return found;
   }
 
-  /** These are due still, unless they were taken out meanwhile. */
+  /** Puts items back on the schedule, except those that have been removed in the meantime. */
   requeue(items: readonly DelayedItem[]): void {
     for (const item of items) if (this.#items.has(item.number)) this.#enterHeap(item);
   }
@@ -99,7 +102,7 @@ export class GroupDelayed {
     return writer.finish(this.#items.size);
   }
 
-  /** Throws LOG_CORRUPT. */
+  /** Decodes the section, which may be absent. Throws LOG_CORRUPT. */
   static decode(section: Uint8Array | undefined): GroupDelayed {
     const delayed = new GroupDelayed();
     if (section === undefined || section.length === 0) return delayed;
@@ -107,8 +110,8 @@ export class GroupDelayed {
     let left = reader.u32();
     delayed.#newest = reader.u64();
     for (; left > 0; left -= 1) {
-      const place = { number: reader.u64(), queue_id: reader.i32(), due_ms: reader.u64() };
-      delayed.#include({ ...place, item: Uint8Array.from(reader.bytes(reader.u32())) });
+      const [number, queue_id, due_ms] = [reader.u64(), reader.i32(), reader.u64()];
+      delayed.#include({ number, queue_id, due_ms, item: Uint8Array.from(reader.bytes(reader.u32())) });
     }
     reader.end();
     return delayed;
@@ -120,7 +123,7 @@ export class GroupDelayed {
     this.#bytes += delayedBytes(item.item);
   }
 
-  /** Without the bytes: an item that was taken out may stay in the heap for as long as one that is due before it. */
+  /** The heap entry omits the item's bytes, because it can outlive the item until all earlier entries are popped. */
   #enterHeap({ number, due_ms }: DelayedItem): void {
     this.#heap.push({ number, due_ms });
   }
@@ -130,7 +133,7 @@ export class GroupDelayed {
   }
 }
 
-/** What an item takes in memory while it waits, about. */
+/** Estimates the memory that a delayed item uses. */
 export function delayedBytes(item: Uint8Array): number {
   return ITEM_OVERHEAD_BYTES + item.length;
 }

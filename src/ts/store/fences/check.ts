@@ -1,8 +1,7 @@
 /**
- * Only who has the lock of a queue gets its items, and acknowledges them: a Get carries the version of the lock as its token. A higher
- * one than the store knows is replicated before the Get is answered; from then on a former holder of the lock, which may have slept, is
- * refused. Consumers of the C++ original send neither a token nor a process id, even when they hold the lock, so such a Get
- * is never fenced.
+ * The fence check of a Get. A Get carries the version of the queue's lock as its token. A token higher than the stored
+ * one is replicated before the Get is answered, and from then on lower tokens are refused. Consumers of the C++
+ * original send neither a token nor a process id, even when they hold the lock, so their Gets are never fenced.
  */
 import { PhxError } from '../../errors.js';
 import type { ReplicatedLog } from '../../paxos/replicated_log.js';
@@ -16,20 +15,20 @@ import { FENCES_FEATURE } from './feature.js';
 
 type FencedRequest = Pick<GetRequest, 'queue_id' | 'consumer_group_id' | 'fence_token' | 'process_id'>;
 
-/** Whether a Get comes from who has the lock, or from a former holder. Returns null if it may be served. */
+/** Refuses a Get whose token is lower than the stored one. Returns null if the Get may be served. */
 export function checkFence(request: FencedRequest, machine: StoreStateMachine, groups: number): Refusal | null {
   const { queue_id, consumer_group_id, fence_token, process_id } = request;
   if (fence_token === 0n && process_id === 0n) return null;
-  const known = machine.features(groupOfQueue(queue_id, groups)).fences.tokenOf(queue_id, consumer_group_id);
-  return Number(fence_token) >= known ? null : refusal(RetCode.ACQUIRE_LOCK_FAIL);
+  const stored = machine.features(groupOfQueue(queue_id, groups)).fences.tokenOf(queue_id, consumer_group_id);
+  return Number(fence_token) >= stored ? null : refusal(RetCode.ACQUIRE_LOCK_FAIL);
 }
 
-/** Registers the token of a Get where it is new. Resolves to null once the Get may be served. */
+/** Like `checkFence`, but also replicates a token that is higher than the stored one. */
 export async function passFence(
   request: FencedRequest,
   log: ReplicatedLog,
   machine: StoreStateMachine,
-  whoLeads: () => Refusal | null,
+  checkMaster: () => Refusal | null,
 ): Promise<Refusal | null> {
   const { queue_id, consumer_group_id: consumer_group, fence_token } = request;
   if (fence_token > BigInt(Number.MAX_SAFE_INTEGER)) return refusal(RetCode.ARG);
@@ -43,7 +42,7 @@ export async function passFence(
     await log.propose(group, encodeFence([{ queue_id, consumer_group, token }]), FENCES_FEATURE.level);
   } catch (error) {
     if (!(error instanceof PhxError)) throw error;
-    return proposalRefusal(error, whoLeads);
+    return proposalRefusal(error, checkMaster);
   }
   return checkFence(request, machine, log.groups);
 }

@@ -1,9 +1,9 @@
 /**
- * FENCE: from now on a queue is served to a consumer group only with this token or a higher one. All integers are little-endian.
+ * FENCE sets the lowest token with which a consumer group may read a queue. All integers are little-endian.
  *
  *   kind 8 | version 1 | count u32 | count x (queue_id i32, consumer_group u8, token u64)
  *
- * Token 0: no token is needed any more.
+ * Token 0 removes the fence.
  */
 import { assert } from '../../errors.js';
 import type { CommandFormat } from '../state/feature.js';
@@ -13,14 +13,14 @@ const VERSION = 1;
 const HEADER_BYTES = 6;
 const ENTRY_BYTES = 13;
 
-/** Most fences in one FENCE (416 KiB). */
+/** Maximum number of fences in one FENCE command (416 KiB). */
 export const FENCES_MAX = 32_768;
 
-/** A token that a consumer group needs in a queue. */
+/** The lowest token with which a consumer group may read a queue. */
 export interface Fence {
   readonly queue_id: number;
   readonly consumer_group: number;
-  /** A version of the lock of queue and consumer group; 0: none. */
+  /** A version of the lock for this queue and consumer group, or 0 for no fence. */
   readonly token: number;
 }
 
@@ -38,9 +38,9 @@ export const FENCE_FORMAT: CommandFormat<FenceCommand> = {
   decode: decodeFence,
 };
 
-/** FENCE as the parts of a proposal. */
+/** Encodes a FENCE. */
 export function encodeFence(fences: readonly Fence[]): Uint8Array[] {
-  assert(fences.length <= FENCES_MAX, 'a FENCE command is bounded');
+  assert(fences.length <= FENCES_MAX, 'the FENCE command is within its entry limit');
   const bytes = Buffer.alloc(HEADER_BYTES + fences.length * ENTRY_BYTES);
   bytes.writeUInt8(FENCE_KIND, 0);
   bytes.writeUInt8(VERSION, 1);
@@ -55,9 +55,9 @@ export function encodeFence(fences: readonly Fence[]): Uint8Array[] {
 }
 
 function fenceError(view: Buffer): string | null {
-  if (view.length < HEADER_BYTES) return 'a FENCE command has a count';
+  if (view.length < HEADER_BYTES) return 'the FENCE command has a truncated header';
   const bytes_expected = HEADER_BYTES + view.readUInt32LE(2) * ENTRY_BYTES;
-  return view.length === bytes_expected ? null : 'a FENCE command has its length';
+  return view.length === bytes_expected ? null : 'the length of the FENCE command does not match its count';
 }
 
 function decodeFence(view: Buffer): FenceCommand {

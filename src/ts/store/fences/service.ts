@@ -1,56 +1,57 @@
 /**
- * The method `ResetFences` of the store service: JSON in a StringValue, both ways.
+ * The `ResetFences` RPC, which removes fences. Its request and reply are JSON in a StringValue.
  *
- *   {"queue_ids": [3], "consumer_group_ids": [1]}     forgets the tokens; an empty list: of all
+ *   {"queue_ids": [3], "consumer_group_ids": [1]}     an empty or missing list matches everything
  *
- * Needed where tokens begin anew, because the lock servers lost what they had, and where a group is to be consumed without locks again.
- * Asked of each replica: it forgets those of the Paxos groups that it leads.
+ * A reset is needed when lock versions restart because the lock servers lost their data, or when a consumer group stops
+ * using locks. Each replica resets only the Paxos groups that it leads, so a client must call every replica.
  */
 import type { ReplicatedLog } from '../../paxos/replicated_log.js';
 import type { StoreStateMachine } from '../state/state_machine.js';
 import { encodeFence, FENCES_MAX, type Fence } from './command.js';
 import { FENCES_FEATURE } from './feature.js';
 
+/** The JSON reply of `ResetFences`. */
 export interface ResetAnswer {
   /** Paxos groups that this replica leads. */
   readonly led_group_ids: readonly number[];
-  /** All of the store. */
+  /** Number of Paxos groups in the store. */
   readonly groups: number;
-  /** What was forgotten. */
+  /** The fences that were removed. */
   readonly reset: readonly Fence[];
 }
 
-/** Does what is asked; null if that cannot be understood. Rejects as a proposal does. */
+/** Handles a `ResetFences` request. Resolves to null if it is malformed, and rejects if a proposal fails. */
 export async function answerReset(
   value: string,
   log: ReplicatedLog,
   machine: StoreStateMachine,
 ): Promise<ResetAnswer | null> {
-  const asked = parse(value);
-  if (asked === null) return null;
-  const isAsked = ({ queue_id, consumer_group }: Fence): boolean =>
-    covers(asked.queue_ids, queue_id) && covers(asked.consumer_group_ids, consumer_group);
+  const request = parse(value);
+  if (request === null) return null;
+  const matches = ({ queue_id, consumer_group }: Fence): boolean =>
+    covers(request.queue_ids, queue_id) && covers(request.consumer_group_ids, consumer_group);
   const reset: Fence[] = [];
   const led_group_ids: number[] = [];
   for (let group = 0; group < log.groups; group += 1) {
     if (log.mastership(group).role !== 'master') continue;
     led_group_ids.push(group);
-    const found = machine.features(group).fences.list().filter(isAsked);
+    const found = machine.features(group).fences.list().filter(matches);
     for (let at = 0; at < found.length; at += FENCES_MAX) {
-      const some = found.slice(at, at + FENCES_MAX);
-      await log.propose(group, encodeFence(some.map((fence) => ({ ...fence, token: 0 }))), FENCES_FEATURE.level);
+      const batch = found.slice(at, at + FENCES_MAX);
+      await log.propose(group, encodeFence(batch.map((fence) => ({ ...fence, token: 0 }))), FENCES_FEATURE.level);
     }
     reset.push(...found);
   }
   return { led_group_ids, groups: log.groups, reset };
 }
 
-interface AskedReset {
+interface ResetRequest {
   readonly queue_ids: readonly number[];
   readonly consumer_group_ids: readonly number[];
 }
 
-function parse(value: string): AskedReset | null {
+function parse(value: string): ResetRequest | null {
   try {
     const parsed: unknown = JSON.parse(value === '' ? '{}' : value);
     if (typeof parsed !== 'object' || parsed === null) return null;

@@ -1,5 +1,5 @@
 /**
- * Which token a consumer group needs in a queue: replicated state of each Paxos group. In a checkpoint it is the section "fences":
+ * The snapshot section "fences":
  *
  *   fences u32 | fences x (queue i32, consumer group u32, token u64), by ascending queue and consumer group
  */
@@ -8,16 +8,16 @@ import type { Fence } from './command.js';
 
 const FENCE_BYTES = 16;
 
-/** The fences of one Paxos group. */
+/** The replicated fences of one Paxos group: the highest token seen for each queue and consumer group. */
 export class GroupFences {
   readonly #fences = new Map<string, Fence>();
 
-  /** The highest token that came for a consumer group in a queue, 0 if none did. */
+  /** The stored token of a consumer group in a queue, or 0 if there is no fence. */
   tokenOf(queue_id: number, consumer_group: number): number {
     return this.#fences.get(keyOf(queue_id, consumer_group))?.token ?? 0;
   }
 
-  /** Raises a token, or forgets it. */
+  /** Raises the stored token. A lower token is ignored, except that token 0 removes the fence. */
   set(fence: Fence): void {
     const { queue_id, consumer_group, token } = fence;
     const key = keyOf(queue_id, consumer_group);
@@ -25,7 +25,7 @@ export class GroupFences {
     else if (token > this.tokenOf(queue_id, consumer_group)) this.#fences.set(key, fence);
   }
 
-  /** By ascending queue and consumer group. */
+  /** All fences, sorted by queue and consumer group. */
   list(): Fence[] {
     const order = (one: Fence, other: Fence): number =>
       one.queue_id === other.queue_id ? one.consumer_group - other.consumer_group : one.queue_id - other.queue_id;
@@ -41,7 +41,7 @@ export class GroupFences {
     return writer.finish(fences.length);
   }
 
-  /** Throws LOG_CORRUPT. */
+  /** Decodes the section, which may be absent. Throws LOG_CORRUPT. */
   static decode(section: Uint8Array | undefined): GroupFences {
     const fences = new GroupFences();
     if (section === undefined) return fences;

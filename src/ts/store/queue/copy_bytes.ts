@@ -1,9 +1,9 @@
-/** Up to here a loop is faster than two views and a call, in bytes, and leaves no garbage. */
+/** Up to this length, a loop is faster than creating two views and calling `set`, and it allocates nothing. */
 const LOOP_BYTES_MAX = 512;
 const WORD_BYTES = 4;
 const STEP_BYTES = 4 * WORD_BYTES;
 
-/** Copies `source` from `start` to before `end` to `to` in `target`; returns where that ends. */
+/** Copies the bytes [start, end) of `source` to offset `to` of `target`. Returns the offset after the copy. */
 export function copyBytes(target: DataView, to: number, source: DataView, start: number, end: number): number {
   const length = end - start;
   if (length > LOOP_BYTES_MAX) {

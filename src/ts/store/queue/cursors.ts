@@ -1,46 +1,47 @@
 /**
- * Where the consumer groups of one queue stand. Per group: `prev` (acknowledged: a client says that it handled all up
- * to here) and `next` (handed out). Both live on the master; `prev` is also replicated, a little later, by commands.
- *
- * Inside, a cursor is a number and `cursor_none` (0) stands for "none", which sorts before every item.
+ * The positions of the consumer groups in one queue. Each has two cursors: `prev` is the last item that it
+ * acknowledged, and `next` is the last item delivered to it. The master updates both in memory, and replicates `prev`
+ * shortly afterwards with a CURSORS command.
  */
 import { assert } from '../../errors.js';
+import { WIRE_CURSOR_NONE } from '../../protocol/limits.js';
 
-/** No cursor: before the first item. */
+/** The in-memory value of "no cursor". It sorts before every item. */
 export const CURSOR_NONE = 0;
-/** What the wire says for "none". */
-export const WIRE_CURSOR_NONE = 0xffff_ffff_ffff_ffffn;
-/** Consumer groups are the bits of a 64-bit mask. */
+/** The highest consumer group id. Each consumer group is one bit of a 64-bit mask. */
 export const CONSUMER_GROUP_MAX = 64;
 
-/** A pair of cursors as a request carries it and as a reply returns it. */
+/** The two cursors of a Get request or reply. */
 export interface CursorPair {
   readonly prev: number;
   readonly next: number;
 }
 
-/** Cursor of the wire as a number. One that no item can have becomes Infinity: it equals no stored cursor. */
+/** Converts a wire cursor to a number. An impossibly large cursor becomes Infinity, which equals no stored cursor. */
 export function cursorFromWire(cursor: bigint): number {
   if (cursor === WIRE_CURSOR_NONE) return CURSOR_NONE;
   return cursor > BigInt(Number.MAX_SAFE_INTEGER) ? Number.POSITIVE_INFINITY : Number(cursor);
 }
 
-/** Where a reader begins that moves no cursors: one that no item can have would have no answer, and hide the queue. */
+/**
+ * The start cursor of a read that moves no cursors. An impossibly large cursor reads from the beginning, because it
+ * would otherwise make the queue look empty.
+ */
 export function startFromWire(cursor: bigint): number {
   const start = cursorFromWire(cursor);
   return Number.isFinite(start) ? start : CURSOR_NONE;
 }
 
-/** Cursor as the wire wants it. */
+/** Converts a cursor to its wire value. */
 export function cursorToWire(cursor: number): bigint {
   return cursor === CURSOR_NONE ? WIRE_CURSOR_NONE : BigInt(cursor);
 }
 
-/** State of one consumer group in one queue. */
+/** The cursors of one consumer group in one queue. */
 export interface GroupCursor {
   readonly prev: number;
   readonly next: number;
-  /** The `prev` that the log carries: equal on all replicas that applied as much. */
+  /** The replicated `prev`. It is equal on all replicas that have applied the same instances. */
   readonly replicated_prev: number;
 }
 
@@ -50,12 +51,12 @@ interface MutableGroupCursor {
   replicated_prev: number;
 }
 
-const NOWHERE: GroupCursor = { prev: CURSOR_NONE, next: CURSOR_NONE, replicated_prev: CURSOR_NONE };
+const NO_CURSORS: GroupCursor = { prev: CURSOR_NONE, next: CURSOR_NONE, replicated_prev: CURSOR_NONE };
 
 /** The cursors of all consumer groups of one queue. Consumer groups are 1 to 64. */
 export class QueueCursors {
   readonly #groups = new Map<number, MutableGroupCursor>();
-  /** Consumer groups that were sent back: a Get that began before that acknowledges nothing. */
+  /** Consumer groups that a replay moved back. A Get that started before the replay must not acknowledge anything. */
   readonly #replayed = new Set<number>();
   readonly #polled = new Set<number>();
 
@@ -64,30 +65,30 @@ export class QueueCursors {
     return this.#polled;
   }
 
-  /** Consumer groups that ever acknowledged or fetched here, with their cursors. */
+  /** The consumer groups that have fetched or acknowledged items of this queue, with their cursors. */
   entries(): Iterable<[number, GroupCursor]> {
     return this.#groups.entries();
   }
 
-  /** Visits the cursors that the log carries, of those consumer groups that have one. */
+  /** Calls `visit` for each consumer group that has a replicated cursor. */
   forEachReplicated(visit: (consumer_group: number, prev: number) => void): void {
     this.#groups.forEach(({ replicated_prev }, consumer_group) => {
       if (replicated_prev !== CURSOR_NONE) visit(consumer_group, replicated_prev);
     });
   }
 
-  /** State of a consumer group; all "none" if it never came. */
+  /** The cursors of a consumer group. All are `CURSOR_NONE` if it has never used the queue. */
   of(consumer_group: number): GroupCursor {
-    return this.#groups.get(consumer_group) ?? NOWHERE;
+    return this.#groups.get(consumer_group) ?? NO_CURSORS;
   }
 
   /**
-   * Decides where a Get starts. A client whose `next` is not what this master last handed out, or that acknowledges
-   * more than it fetched, is rewound to the last acknowledged cursor; an acknowledgement never goes backwards.
+   * Decides where a Get starts. A client is rewound to the last acknowledged cursor if its `next` differs from the last
+   * one that this master returned, or if it acknowledges more than it fetched. `prev` never moves backwards.
    */
-  reconcile(consumer_group: number, asked: CursorPair): CursorPair {
+  reconcile(consumer_group: number, requested: CursorPair): CursorPair {
     const stored = this.of(consumer_group);
-    let { prev, next } = asked;
+    let { prev, next } = requested;
     if (stored.next === CURSOR_NONE || stored.next !== next || prev > next) {
       prev = stored.prev;
       next = stored.prev;
@@ -95,29 +96,29 @@ export class QueueCursors {
     return { prev: Math.max(prev, stored.prev), next };
   }
 
-  /** Where a `random` Get starts: it neither sees nor moves what was handed out. */
-  reconcileRandom(consumer_group: number, asked: CursorPair): CursorPair {
+  /** Decides where a `random` Get starts. Such a Get neither reads nor moves the stored `next`. */
+  reconcileRandom(consumer_group: number, requested: CursorPair): CursorPair {
     const { prev } = this.of(consumer_group);
-    // A cursor that no item can have would hide the queue from a client that sends rubbish.
-    return { prev, next: Number.isFinite(asked.next) ? Math.max(asked.next, prev) : prev };
+    // Ignore an impossibly large cursor, which would make the queue look empty.
+    return { prev, next: Number.isFinite(requested.next) ? Math.max(requested.next, prev) : prev };
   }
 
   /**
-   * Stores what a Get returns. Returns whether `prev` is now ahead of the replicated one; null, and nothing is stored, if the Get
-   * began before the group was sent back.
+   * Stores the cursors of a Get reply, and returns whether `prev` is ahead of the replicated cursor. Returns null
+   * without moving the cursors if the Get started before a replay.
    */
-  commit(consumer_group: number, answer: CursorPair): boolean | null {
+  commit(consumer_group: number, reply: CursorPair): boolean | null {
     const stored = this.#ensure(consumer_group);
     this.#polled.add(consumer_group);
-    // Nothing is acknowledged that was not handed out since.
-    if (this.#replayed.has(consumer_group) && answer.prev > Math.max(stored.prev, stored.next)) return null;
-    stored.prev = Math.max(stored.prev, answer.prev);
-    // Not a maximum: a rewound client must find the `next` of its own reply here when it comes again.
-    if (answer.next !== CURSOR_NONE) stored.next = Math.max(answer.next, stored.prev);
+    // After a replay, only items that were delivered since the replay can be acknowledged.
+    if (this.#replayed.has(consumer_group) && reply.prev > Math.max(stored.prev, stored.next)) return null;
+    stored.prev = Math.max(stored.prev, reply.prev);
+    // `next` may move backwards: the following Get of a rewound client must match the `next` of this reply.
+    if (reply.next !== CURSOR_NONE) stored.next = Math.max(reply.next, stored.prev);
     return stored.prev > stored.replicated_prev;
   }
 
-  /** Applies a replicated acknowledgement; one that is not ahead of the local `prev` leaves the local cursors alone. */
+  /** Applies a replicated acknowledgement. It moves `prev` and `next` only if it is ahead of the local `prev`. */
   applyPrev(consumer_group: number, prev: number): void {
     const stored = this.#ensure(consumer_group);
     stored.replicated_prev = Math.max(stored.replicated_prev, prev);
@@ -127,7 +128,7 @@ export class QueueCursors {
     }
   }
 
-  /** The group goes back to `target`, here and in the log. */
+  /** Applies a replay: sets the local and the replicated cursors to `target`. */
   replay(consumer_group: number, target: number): void {
     const stored = this.#ensure(consumer_group);
     stored.prev = target;
@@ -137,10 +138,10 @@ export class QueueCursors {
   }
 
   #ensure(consumer_group: number): MutableGroupCursor {
-    assert(consumer_group >= 1 && consumer_group <= CONSUMER_GROUP_MAX, 'a consumer group is 1 to 64');
+    assert(consumer_group >= 1 && consumer_group <= CONSUMER_GROUP_MAX, 'the consumer group id is between 1 and 64');
     let stored = this.#groups.get(consumer_group);
     if (stored === undefined) {
-      stored = { ...NOWHERE };
+      stored = { ...NO_CURSORS };
       this.#groups.set(consumer_group, stored);
     }
     return stored;

@@ -1,30 +1,32 @@
 /**
- * A digest of a sequence of items: each is added by its cursor and the checksum of its bytes, and the digest depends on their
- * order. Two sequences that differ in one item always have different digests; others agree by chance once in 2^60 or so.
+ * An order-dependent digest of a sequence of items, computed from each item's cursor and checksum. Two sequences that
+ * differ in exactly one checksum always have different digests. Other sequences collide about once in 2^60.
  */
 
-/** 3 modulo 8: then two items that change places change the digest, whatever their checksums have in common. */
+/**
+ * Both multipliers are 3 modulo 8, so that swapping two items changes the digest even if their checksums are similar.
+ */
 const MULTIPLIER_A = 0x2c1b_3c6b;
 const MULTIPLIER_B = 0x297a_2d3b;
 const CURSOR_MULTIPLIER = 0x9e37_79b1;
 
-/** How many items there were, and their digest. */
+/** The number of items in a sequence and their 64-bit digest. */
 export interface Digest {
   readonly items: number;
-  /** Halves of the digest, signed. */
+  /** The two halves of the digest, as signed 32-bit integers. */
   readonly a: number;
   readonly b: number;
 }
 
-/** Before the first item. */
+/** The digest of no items. */
 export const EMPTY_DIGEST: Digest = { items: 0, a: 0, b: 0 };
 
-/** Whether two sequences are the same, as far as a digest tells. */
+/** Whether two digests have the same item count and value. */
 export function sameDigest(one: Digest, other: Digest): boolean {
   return one.items === other.items && one.a === other.a && one.b === other.b;
 }
 
-/** A sequence that grows. */
+/** A digest to which items are added one at a time. */
 export class RunningDigest implements Digest {
   items = 0;
   a = 0;
@@ -46,20 +48,20 @@ export class RunningDigest implements Digest {
     this.b = nextB(this.b, cursor, checksum);
   }
 
-  /** As a value that stays as it is. */
+  /** Returns an immutable copy. */
   point(): Digest {
     return { items: this.items, a: this.a, b: this.b };
   }
 }
 
-/** Items in columns; their cursors are relative to a base. */
+/** Items in column form. Their cursors are relative to `cursor_base`. */
 export interface DigestColumns {
   readonly cursor_base: number;
   readonly cursors: ArrayLike<number>;
   readonly checksums: ArrayLike<number>;
 }
 
-/** The sequence `before` with these items behind it: what `RunningDigest.add` makes of them, in three fifths of the time. */
+/** Returns `before` extended by the items. Equivalent to `RunningDigest.add` in a loop, but takes 60 % of the time. */
 export function extendDigest(before: Digest, { cursor_base, cursors, checksums }: DigestColumns): Digest {
   let a = before.a | 0;
   let b = before.b | 0;
@@ -78,12 +80,12 @@ function nextA(a: number, checksum: number): number {
 }
 
 function nextB(b: number, cursor: number, checksum: number): number {
-  // A cursor is a number up to 2^53; its low 32 bits take part.
+  // Only the low 32 bits of the cursor enter the digest.
   const both = checksum ^ Math.imul(cursor | 0, CURSOR_MULTIPLIER);
   return (Math.imul(b, MULTIPLIER_B) + Math.imul(both, MULTIPLIER_A)) | 0;
 }
 
-/** For people: 16 hexadecimal digits. */
+/** Formats a digest as 16 hexadecimal digits. */
 export function formatDigest({ a, b }: Digest): string {
   return [a, b].map((half) => (half >>> 0).toString(16).padStart(8, '0')).join('');
 }

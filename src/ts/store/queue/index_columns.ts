@@ -1,8 +1,8 @@
-/** The numbers of a chunk of a queue's index, in columns whose values take 1, 2 or 4 bytes each. All of them lie in one buffer. */
+/** Column storage for one chunk of a queue index. A column uses 1, 2 or 4 bytes per value; all share one buffer. */
 
 type Column = Uint8Array<ArrayBuffer> | Uint16Array<ArrayBuffer> | Uint32Array<ArrayBuffer>;
 
-/** Cursors and instances are relative to the bases of the chunk. */
+/** The columns of a chunk. Cursors and instances are relative to the chunk's `cursor_base` and `instance_base`. */
 export interface Columns {
   readonly cursors: Column;
   readonly instances: Column;
@@ -11,26 +11,27 @@ export interface Columns {
   readonly checksums: Column;
 }
 
-/** Bytes of a value of each column. */
+/** Bytes per value in each column. */
 type Widths = Readonly<Record<keyof Columns, number>>;
 
 const WIDEST: Widths = { cursors: 4, instances: 4, offsets: 4, lengths: 4, checksums: 4 };
-const NOTHING = new Uint8Array(0);
+const EMPTY = new Uint8Array(0);
 
+/** Columns with a capacity of zero. */
 export const NO_COLUMNS: Columns = {
-  cursors: NOTHING,
-  instances: NOTHING,
-  offsets: NOTHING,
-  lengths: NOTHING,
-  checksums: NOTHING,
+  cursors: EMPTY,
+  instances: EMPTY,
+  offsets: EMPTY,
+  lengths: EMPTY,
+  checksums: EMPTY,
 };
 
-/** The same with room for so many entries, of any value below 2³². */
+/** Copies the columns into ones that can hold `entries` values of up to 32 bits. */
 export function enlarged(columns: Columns, entries: number): Columns {
   return copied(columns, entries, WIDEST);
 }
 
-/** The first `count` entries, which take as few bytes as the largest values need. */
+/** Copies the first `count` entries into the narrowest columns that can hold their values. */
 export function narrowed(columns: Columns, count: number): Columns {
   return copied(columns, count, {
     cursors: widthOf(columns.cursors, count),
@@ -42,31 +43,31 @@ export function narrowed(columns: Columns, count: number): Columns {
 }
 
 /**
- * Gives the memory of these columns back soon; they are empty afterwards. It moves to a new buffer that nobody holds, which V8's next small
- * collection frees. The old one would wait for a collection of the whole heap, which may be minutes away.
+ * Frees the columns' memory promptly and leaves them empty. The transfer moves the memory to a new, unreferenced
+ * buffer, which V8's next minor GC frees. The old buffer would have to wait for a major GC, which may be minutes away.
  */
 export function release({ cursors }: Columns): void {
   structuredClone(null, { transfer: [cursors.buffer] });
 }
 
-/** As many of the entries as there is room for. */
-function copied(columns: Columns, room: number, widths: Widths): Columns {
-  const bytes = Object.values(widths).reduce((sum, width) => sum + aligned(width * room), 0);
+/** Copies up to `capacity` entries into new columns. */
+function copied(columns: Columns, capacity: number, widths: Widths): Columns {
+  const bytes = Object.values(widths).reduce((sum, width) => sum + aligned(width * capacity), 0);
   const buffer = new ArrayBuffer(bytes);
   let start = 0;
-  const place = (values: Column, width: number): Column => {
+  const copyColumn = (values: Column, width: number): Column => {
     const Numbers = width === 1 ? Uint8Array : width === 2 ? Uint16Array : Uint32Array;
-    const column = new Numbers(buffer, start, room);
-    column.set(values.subarray(0, room));
-    start += aligned(width * room);
+    const column = new Numbers(buffer, start, capacity);
+    column.set(values.subarray(0, capacity));
+    start += aligned(width * capacity);
     return column;
   };
   return {
-    cursors: place(columns.cursors, widths.cursors),
-    instances: place(columns.instances, widths.instances),
-    offsets: place(columns.offsets, widths.offsets),
-    lengths: place(columns.lengths, widths.lengths),
-    checksums: place(columns.checksums, widths.checksums),
+    cursors: copyColumn(columns.cursors, widths.cursors),
+    instances: copyColumn(columns.instances, widths.instances),
+    offsets: copyColumn(columns.offsets, widths.offsets),
+    lengths: copyColumn(columns.lengths, widths.lengths),
+    checksums: copyColumn(columns.checksums, widths.checksums),
   };
 }
 

@@ -1,10 +1,3 @@
-/**
- * The index of one queue: for each retained item where its bytes are in the log, and their checksum. It lies in chunks that keep
- * cursor and instance relative to their first entry; items are appended at the tail and trimmed at the head. An entry takes 20 bytes
- * in the newest chunk, and in the others as few as their values need, mostly 11 to 16.
- * Each chunk knows the digest of all items before it (`reconciliation/digest.ts`), as it was given from outside: so whether the
- * entries of a chunk are complete can be told from the chunk alone.
- */
 import { assert } from '../../errors.js';
 import { type Digest, EMPTY_DIGEST, extendDigest, RunningDigest, sameDigest } from './digest.js';
 import { type Columns, enlarged, NO_COLUMNS, narrowed, release } from './index_columns.js';
@@ -14,16 +7,16 @@ const ENTRIES_PER_CHUNK_MIN = 32;
 const ENTRIES_PER_CHUNK_MAX = 8192;
 const DELTA_MAX = 0xffff_ffff;
 
-/** Where one item is. */
+/** The location of one item in the log. */
 export interface IndexEntry {
   readonly cursor: number;
   readonly instance: number;
-  /** Of the item's bytes in the value of the instance. */
+  /** Offset of the item in the value of the instance. */
   readonly offset: number;
   readonly item_bytes: number;
 }
 
-/** Entries of a chunk do not add up to what was added. */
+/** A cursor range in which the digest of the index entries differs from the digest of the appended items. */
 export interface IndexMismatch {
   readonly from_cursor: number;
   readonly through_cursor: number;
@@ -32,18 +25,25 @@ export interface IndexMismatch {
 }
 
 interface Chunk {
-  /** All items before the first entry that was not trimmed. */
+  /** The digest of all items before the entry at `head`. */
   readonly digest: RunningDigest;
   readonly cursor_base: number;
   readonly instance_base: number;
   columns: Columns;
-  /** Entries before this one were trimmed. */
+  /** Position of the first entry that has not been trimmed. */
   head: number;
-  /** Entries written, trimmed ones included. */
+  /** Number of entries written, including trimmed ones. */
   count: number;
 }
 
-/** See the head of this file. Cursors must increase strictly, instances must not decrease. */
+/**
+ * Maps the cursor of each retained item of a queue to its location in the log and its checksum. Entries are appended at
+ * the tail and trimmed at the head. Cursors must increase strictly, and instances must not decrease.
+ *
+ * Entries are stored in chunks, with cursors and instances relative to the chunk's first entry. An entry takes 20 bytes
+ * in the newest chunk. Older chunks are compacted, typically to 11 to 16 bytes per entry. Each chunk also stores the
+ * digest of all earlier items, supplied by the caller, so a chunk can be verified without reading other entries.
+ */
 export class QueueIndex {
   readonly #chunks: Chunk[] = [];
   #items = 0;
@@ -52,13 +52,13 @@ export class QueueIndex {
   #digest_known_from: number;
   #digest_restarts = false;
 
-  /** `trimmed_through` is the cursor of the newest item that was there and was trimmed; 0: there was none. */
+  /** `trimmed_through` is the cursor of the newest item that has already been trimmed, or 0 if there is none. */
   constructor(trimmed_through = 0) {
     this.#last_cursor = trimmed_through;
     this.#digest_known_from = trimmed_through;
   }
 
-  /** The digest of the items up to a cursor is known for cursors from here on. */
+  /** The lowest cursor that `digestAt` accepts. */
   get digestKnownFrom(): number {
     return this.#digest_known_from;
   }
@@ -68,7 +68,7 @@ export class QueueIndex {
     return this.#chunks.length;
   }
 
-  /** Retained items. */
+  /** Number of retained items. */
   get items(): number {
     return this.#items;
   }
@@ -94,14 +94,14 @@ export class QueueIndex {
     return this.#trimmed_through;
   }
 
-  /** Bytes of memory that the entries take. */
+  /** Memory used by the entries, in bytes. */
   get memoryBytes(): number {
     let bytes = 0;
     for (const { columns } of this.#chunks) bytes += columns.cursors.buffer.byteLength;
     return bytes;
   }
 
-  /** Appends an entry at the tail; `before` is the digest of all items before it. */
+  /** Appends an entry. `before` is the digest of all earlier items. */
   append(
     cursor: number,
     instance: number,
@@ -130,8 +130,8 @@ export class QueueIndex {
   }
 
   /**
-   * Puts the entries with a cursor above `cursor` into the window, until it is full, or their items reach `bytes_max`, or there are
-   * `items_max` (at least one entry).
+   * Fills the window with the entries after `cursor`. Stops when the window is full or has reached `items_max` or
+   * `bytes_max`. The last item may exceed `bytes_max`, so a large item is still read.
    */
   readInto(window: ReadWindow, cursor: number, items_max: number, bytes_max: number): void {
     window.clear();
@@ -152,7 +152,7 @@ export class QueueIndex {
     }
   }
 
-  /** Number of retained items with a cursor above `cursor`: the lag of a consumer group that stands there. */
+  /** Number of retained items after `cursor`, which is the lag of a consumer group at that cursor. */
   countAfter(cursor: number): number {
     const first = this.#chunkAfter(cursor);
     let items = 0;
@@ -163,24 +163,30 @@ export class QueueIndex {
     return items;
   }
 
-  /** The digest begins anew behind the newest item. */
+  /** Declares that the digest restarts after the newest item. The next entry starts a new chunk. */
   restartDigest(): void {
     this.#digest_known_from = this.#last_cursor;
     this.#digest_restarts = true;
   }
 
-  /** The digest of all items up to `cursor`, which is at least `digestKnownFrom`; `appended` is that of all items. */
+  /**
+   * The digest of all items up to `cursor`, which must be at least `digestKnownFrom`. `appended` is the digest of the
+   * whole queue.
+   */
   digestAt(cursor: number, appended: Digest): Digest {
     const chunk = this.#chunks[this.#chunkAfter(cursor)];
     return chunk === undefined ? pointOf(appended) : digestBefore(chunk, entryAfter(chunk, cursor));
   }
 
-  /** Whether the entries of a chunk are those that were added; `appended` is the digest of all items. */
+  /**
+   * Checks a chunk's entries against the digests around it, and returns null if they match. `appended` is the digest of
+   * the whole queue.
+   */
   verifyChunk(chunk_number: number, appended: Digest): IndexMismatch | null {
     const chunk = this.#chunks[chunk_number];
     if (chunk === undefined || chunk.count === chunk.head) return null;
     const through_cursor = cursorAt(chunk, chunk.count - 1);
-    // Begun before the digest was.
+    // The chunk predates the start of the digest, so it cannot be verified.
     if (through_cursor <= this.#digest_known_from) return null;
     const expected = this.#chunks[chunk_number + 1]?.digest ?? appended;
     const found = digestBefore(chunk, chunk.count);
@@ -189,13 +195,13 @@ export class QueueIndex {
     return { from_cursor, through_cursor, expected: pointOf(expected), found };
   }
 
-  /** Cursor of the newest retained entry of an instance below this one, 0 if there is none. */
+  /** Cursor of the newest retained entry whose instance is below `instance`, or 0 if there is none. */
   lastCursorBefore(instance: number): number {
     const chunk = this.#chunks.findLast((each) => instanceAt(each, each.head) < instance);
     return chunk === undefined ? 0 : cursorAt(chunk, entryOfInstance(chunk, instance) - 1);
   }
 
-  /** Drops the entries with a cursor up to and including `cursor`, but keeps the newest `kept_min`. Returns how many. */
+  /** Removes the entries up to and including `cursor`, but keeps at least `kept_min`. Returns the number removed. */
   trim(cursor: number, kept_min: number): number {
     let left = Math.min(this.#items - kept_min, this.#items - this.countAfter(cursor));
     if (left <= 0) return 0;
@@ -204,9 +210,9 @@ export class QueueIndex {
     for (const chunk of this.#chunks) {
       if (left === 0) break;
       const live = chunk.count - chunk.head;
-      const gone = cursorAt(chunk, chunk.head + Math.min(live, left) - 1);
-      this.#trimmed_through = gone;
-      this.#digest_known_from = Math.max(this.#digest_known_from, gone);
+      const last_trimmed = cursorAt(chunk, chunk.head + Math.min(live, left) - 1);
+      this.#trimmed_through = last_trimmed;
+      this.#digest_known_from = Math.max(this.#digest_known_from, last_trimmed);
       if (live > left) {
         chunk.digest.set(digestBefore(chunk, chunk.head + left));
         chunk.head += left;
@@ -220,7 +226,7 @@ export class QueueIndex {
     return dropped;
   }
 
-  /** Number of the first chunk that holds an entry with a cursor above `cursor`. */
+  /** Position of the first chunk that has an entry after `cursor`. */
   #chunkAfter(cursor: number): number {
     let low = 0;
     let high = this.#chunks.length;
@@ -236,14 +242,14 @@ export class QueueIndex {
   #tailFor(cursor: number, instance: number, before: Digest): Chunk {
     const tail = this.#chunks.at(-1);
     if (tail !== undefined && !this.#digest_restarts && fits(tail, cursor, instance)) {
-      const room = tail.columns.cursors.length;
-      if (tail.count < room) return tail;
+      const capacity = tail.columns.cursors.length;
+      if (tail.count < capacity) return tail;
       if (tail.count < ENTRIES_PER_CHUNK_MAX) {
-        tail.columns = enlarged(tail.columns, 2 * room);
+        tail.columns = enlarged(tail.columns, 2 * capacity);
         return tail;
       }
     }
-    // The wide columns pass from one newest chunk to the next: they are too old for V8's small collections to give them back.
+    // Reuse the wide columns for the new chunk. They are in V8's old generation, where a minor GC would not free them.
     const columns = tail?.columns ?? enlarged(NO_COLUMNS, ENTRIES_PER_CHUNK_MIN);
     if (tail !== undefined) tail.columns = narrowed(columns, tail.count);
     const digest = new RunningDigest(before);
@@ -267,7 +273,7 @@ function instanceAt(chunk: Chunk, at: number): number {
   return chunk.instance_base + (chunk.columns.instances[at] ?? 0);
 }
 
-/** Number of the first live entry of an instance that is not below this one. */
+/** Position of the first untrimmed entry whose instance is at least `instance`. */
 function entryOfInstance(chunk: Chunk, instance: number): number {
   let low = chunk.head;
   let high = chunk.count;
@@ -288,7 +294,7 @@ function entryAt(chunk: Chunk, at: number): IndexEntry {
   };
 }
 
-/** Number of the first live entry of `chunk` with a cursor above `cursor`. */
+/** Position of the first untrimmed entry after `cursor`. */
 function entryAfter(chunk: Chunk, cursor: number): number {
   let low = chunk.head;
   let high = chunk.count;
@@ -300,7 +306,7 @@ function entryAfter(chunk: Chunk, cursor: number): number {
   return low;
 }
 
-/** The digest of all items before entry number `end` of a chunk. */
+/** The digest of all items before position `end` of a chunk. */
 function digestBefore({ digest, cursor_base, columns, head }: Chunk, end: number): Digest {
   const cursors = columns.cursors.subarray(head, end);
   return extendDigest(digest, { cursor_base, cursors, checksums: columns.checksums.subarray(head, end) });

@@ -1,23 +1,23 @@
 import { assert } from '../../errors.js';
 import { viewOf } from './item_checksum.js';
 
-/** Most items that a Get reads before it lets others run: leases are renewed there. */
+/** Maximum number of items that a Get reads before it yields to the event loop, so that leases can be renewed. */
 export const ENTRIES_MAX = 1_024;
-/** Windows that stay for the next Gets. More are at work only while Gets wait for the disk or for their turn. */
+/** Maximum size of the window pool. More windows are in use only while Gets wait for the disk or have yielded. */
 const SPARES_MAX = 8;
 const spares: ReadWindow[] = [];
 
-/** What the items of a window lie in, by instance. */
+/** The Paxos values that contain the items of a window, by instance. */
 export type Values = ReadonlyMap<number, Uint8Array>;
 
-/** The value of an instance that has items in the window. */
+/** Returns the value of an instance that has items in the window. */
 export function valueAt(values: Values, instance: number | undefined): Uint8Array {
   const value = values.get(instance ?? -1);
-  assert(value !== undefined, 'the values of a window were read');
+  assert(value !== undefined, 'the value of every item in the window has been read');
   return value;
 }
 
-/** The value that item after item of a window lies in, as a view: most lie in that of the item before. */
+/** Caches a view of the value that holds the current item. Consecutive items are usually in the same value. */
 export class CurrentValue {
   readonly #values: Values;
   #instance = -1;
@@ -38,25 +38,25 @@ export class CurrentValue {
 }
 
 /**
- * The items that a Get is reading, in columns: where they are by the index of their queue, and what was found there. An object for each
- * item would outlive V8's small collections, which copy whatever does.
+ * A batch of items that a Get is reading: their locations from the queue index, and the results of scanning them. It
+ * uses columns because per-item objects would survive V8's minor GCs, which copy every surviving object.
  */
 export class ReadWindow {
   readonly cursors = new Float64Array(ENTRIES_MAX);
   readonly instances = new Float64Array(ENTRIES_MAX);
-  /** Of the item's bytes in the value of its instance. */
+  /** Offset of each item in the value of its instance. */
   readonly offsets = new Uint32Array(ENTRIES_MAX);
   readonly lengths = new Uint32Array(ENTRIES_MAX);
-  /** Whether the consumer group gets the item: 1 or 0. */
+  /** 1 if the item is delivered to the consumer group, 0 if it is filtered out. */
   readonly wanted = new Uint8Array(ENTRIES_MAX);
-  /** The byte range of its own cursor_id, from the first byte of the item on. */
+  /** The byte range of each item's stored `cursor_id` field, relative to the start of the item. */
   readonly cursor_starts = new Uint32Array(ENTRIES_MAX);
   readonly cursor_ends = new Uint32Array(ENTRIES_MAX);
   length = 0;
-  /** Of all its items. */
+  /** Total size of the items. */
   item_bytes = 0;
 
-  /** A window for as long as `use` goes on. It may hold what an earlier Get left there. */
+  /** Lends a pooled window to `use` until its promise settles. The window may still hold data from an earlier Get. */
   static async with<T>(use: (window: ReadWindow) => Promise<T>): Promise<T> {
     const window = spares.pop() ?? new ReadWindow();
     try {
@@ -71,7 +71,7 @@ export class ReadWindow {
     this.item_bytes = 0;
   }
 
-  /** There is room for `ENTRIES_MAX` of them. */
+  /** Appends an item. The window holds at most `ENTRIES_MAX` items. */
   add(cursor: number, instance: number, offset: number, item_bytes: number): void {
     const at = this.length;
     this.cursors[at] = cursor;
@@ -82,7 +82,7 @@ export class ReadWindow {
     this.item_bytes += item_bytes;
   }
 
-  /** Leaves the items from this one on out. */
+  /** Truncates the window to `length` items. */
   cutAt(length: number): void {
     while (this.length > length) {
       this.length -= 1;

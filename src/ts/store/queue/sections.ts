@@ -1,12 +1,12 @@
 /**
- * The bytes of a snapshot and of a retention: named sections, so that what a later release adds is a section more, and what
- * there was stays as it is. All integers are little-endian.
+ * The container format of snapshots and retention records. It is a list of named sections, so a later release can add a
+ * section without changing the others. All integers are little-endian.
  *
- *   version 2   2 u16 | zero u16 | sections u32 | sections x (bytes of the name u8 | name in ASCII | bytes u32 | content)
- *   version 1   1 u16 | zero u16 | content of the only section that there was
+ *   version 2   2 u16 | zero u16 | sections u32 | sections x (name length u8 | name in ASCII | bytes u32 | content)
+ *   version 1   1 u16 | zero u16 | content of its single section
  *
- * Sections come in ascending order of their names, and one without content is left out: equal states give equal bytes. A
- * release that does not know a section stops: to drop one would lose state.
+ * Sections are sorted by name and empty ones are omitted, so equal states give equal bytes. A release stops at an
+ * unknown section, because ignoring it would lose state.
  */
 import { assert, PhxError } from '../../errors.js';
 
@@ -18,7 +18,7 @@ const NAME_BYTES_MAX = 255;
 /** The content of each section by its name. */
 export type Sections = ReadonlyMap<string, Uint8Array>;
 
-/** Puts sections together; those without bytes are left out. */
+/** Encodes the sections, omitting empty ones. */
 export function encodeSections(sections: Sections): Uint8Array {
   const present = [...sections].filter(([, content]) => content.length > 0);
   present.sort(([a], [b]) => (a < b ? -1 : 1));
@@ -27,39 +27,47 @@ export function encodeSections(sections: Sections): Uint8Array {
   head.writeUInt32LE(present.length, VERSION_BYTES);
   const parts: Uint8Array[] = [head];
   for (const [name, content] of present) {
-    assert(name.length > 0 && name.length <= NAME_BYTES_MAX, 'a section has a name');
-    const title = Buffer.alloc(1 + name.length + COUNT_BYTES);
-    title.writeUInt8(name.length, 0);
-    title.write(name, 1, 'ascii');
-    title.writeUInt32LE(content.length, 1 + name.length);
-    parts.push(title, content);
+    assert(name.length > 0 && name.length <= NAME_BYTES_MAX, 'a section name has 1 to 255 bytes');
+    const header = Buffer.alloc(1 + name.length + COUNT_BYTES);
+    header.writeUInt8(name.length, 0);
+    header.write(name, 1, 'ascii');
+    header.writeUInt32LE(content.length, 1 + name.length);
+    parts.push(header, content);
   }
   return Buffer.concat(parts);
 }
 
 /**
- * Takes sections apart (views). The content of version 1 comes as section `oldest`. Throws LOG_FORMAT for a newer version and
- * for a section that is not in `known`, LOG_CORRUPT for bytes that are neither; `what` names them in errors.
+ * Splits the bytes into views of their sections. Version 1 content is returned under the name `v1_section`. Throws
+ * LOG_FORMAT for a newer version or a section that is not in `known`, and LOG_CORRUPT for malformed bytes. `part` names
+ * the checkpoint part in error messages.
  */
-export function decodeSections(bytes: Uint8Array, what: string, oldest: string, known: readonly string[]): Sections {
+export function decodeSections(
+  bytes: Uint8Array,
+  part: string,
+  v1_section: string,
+  known: readonly string[],
+): Sections {
   const view = Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength);
   const found = view.length < VERSION_BYTES ? 0 : view.readUInt16LE(0);
-  if (found > VERSION) throw newer(what, `is of version ${found}`);
-  if (found === 1) return new Map([[oldest, view.subarray(VERSION_BYTES)]]);
-  if (found !== VERSION) throw corrupt(what, `is of version ${found}`);
-  const reader = new SectionReader(view.subarray(VERSION_BYTES), what);
+  if (found > VERSION) throw newer(part, `has version ${found}`);
+  if (found === 1) return new Map([[v1_section, view.subarray(VERSION_BYTES)]]);
+  if (found !== VERSION) throw corrupt(part, `has version ${found}`);
+  const reader = new SectionReader(view.subarray(VERSION_BYTES), part);
   const sections = new Map<string, Uint8Array>();
   for (let left = reader.u32(); left > 0; left -= 1) {
     const name = Buffer.from(reader.bytes(reader.u8())).toString('latin1');
-    if (!known.includes(name)) throw newer(what, `has a section "${name}"`);
-    if (sections.has(name)) throw corrupt(what, `has two sections "${name}"`);
+    if (!known.includes(name)) throw newer(part, `has a section "${name}"`);
+    if (sections.has(name)) throw corrupt(part, `has two sections "${name}"`);
     sections.set(name, reader.bytes(reader.u32()));
   }
   reader.end();
   return sections;
 }
 
-/** Fills bytes, more of them as needed. */
+/**
+ * Writes the content of a section. The buffer grows only in `reserve`, so call that before exceeding the initial size.
+ */
 export class SectionWriter {
   #bytes: Uint8Array;
   #view: DataView;
@@ -70,13 +78,13 @@ export class SectionWriter {
     this.#view = new DataView(this.#bytes.buffer);
   }
 
-  /** Room for a count, which `finish` fills in. */
+  /** Leaves space at the start for a count, which `finish` fills in. */
   counted(): this {
     this.#at = COUNT_BYTES;
     return this;
   }
 
-  /** Makes room for so many bytes. */
+  /** Ensures capacity for `bytes` more bytes. */
   reserve(bytes: number): void {
     if (this.#at + bytes <= this.#bytes.length) return;
     const larger = new Uint8Array(Math.max(this.#at + bytes, 2 * this.#bytes.length));
@@ -85,7 +93,7 @@ export class SectionWriter {
     this.#view = new DataView(larger.buffer);
   }
 
-  /** What was written, with the count at its head. */
+  /** Writes the leading count and returns the content. */
   finish(count: number): Uint8Array {
     this.#view.setUint32(0, count, true);
     return this.#bytes.subarray(0, this.#at);
@@ -115,18 +123,18 @@ export class SectionWriter {
   }
 }
 
-/** Reads what a `SectionWriter` wrote. */
+/** Reads the content of a section. Throws LOG_CORRUPT if it is truncated or, in `end`, has trailing bytes. */
 export class SectionReader {
-  readonly #what: string;
+  readonly #part: string;
   readonly #view: DataView;
   #at = 0;
 
-  constructor(bytes: Uint8Array, what: string) {
-    this.#what = what;
+  constructor(bytes: Uint8Array, part: string) {
+    this.#part = part;
     this.#view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength);
   }
 
-  /** A view. */
+  /** Returns a view of the next `length` bytes. */
   bytes(length: number): Uint8Array {
     const at = this.#advance(length);
     return new Uint8Array(this.#view.buffer, this.#view.byteOffset + at, length);
@@ -150,21 +158,21 @@ export class SectionReader {
   }
 
   end(): void {
-    if (this.#at !== this.#view.byteLength) throw corrupt(this.#what, 'is longer than what it holds');
+    if (this.#at !== this.#view.byteLength) throw corrupt(this.#part, 'has trailing bytes');
   }
 
   #advance(bytes: number): number {
     const at = this.#at;
-    if (at + bytes > this.#view.byteLength) throw corrupt(this.#what, 'is cut short');
+    if (at + bytes > this.#view.byteLength) throw corrupt(this.#part, 'is truncated');
     this.#at += bytes;
     return at;
   }
 }
 
-function corrupt(what: string, how: string): PhxError {
-  return new PhxError('LOG_CORRUPT', `the ${what} of a checkpoint ${how}`);
+function corrupt(part: string, problem: string): PhxError {
+  return new PhxError('LOG_CORRUPT', `the ${part} of a checkpoint ${problem}`);
 }
 
-function newer(what: string, how: string): PhxError {
-  return new PhxError('LOG_FORMAT', `the ${what} of a checkpoint ${how}: was it written by a newer release?`);
+function newer(part: string, problem: string): PhxError {
+  return new PhxError('LOG_FORMAT', `the ${part} of a checkpoint ${problem}: was it written by a newer release?`);
 }

@@ -1,10 +1,11 @@
 /**
- * AUDIT: all replicas remember, at this very instance, the digests of the queues that changed since the last one, and compare what
- * they remembered then with what the proposer did. All integers are little-endian.
+ * AUDIT compares the replicas with each other. When a replica applies it, the replica checks the digests in the command
+ * against those that it recorded at the previous AUDIT. It then records the append digests of the queues that have
+ * changed since. All integers are little-endian.
  *
  *   kind 3 | version 1 | about u64 | count u32 | count x (queue_id i32, items u64, digest 2 x i32)
  *
- * `about` is the instance of the AUDIT at which the proposer remembered these digests, 0 if there was none.
+ * `about` is the instance of the AUDIT at which the proposer recorded these digests, or 0 if there was none.
  */
 import { assert } from '../../errors.js';
 import type { Digest } from '../queue/digest.js';
@@ -15,10 +16,10 @@ const VERSION = 1;
 const HEADER_BYTES = 14;
 const ENTRY_BYTES = 20;
 
-/** Most queues in one AUDIT (320 KiB); the others come with the next one. */
+/** Maximum number of queues in one AUDIT (320 KiB). Further queues are not compared by that AUDIT. */
 export const AUDIT_ENTRIES_MAX = 16_384;
 
-/** The digest of a queue. */
+/** The append digest of one queue. */
 export interface AuditEntry extends Digest {
   readonly queue_id: number;
 }
@@ -38,9 +39,9 @@ export const AUDIT_FORMAT: CommandFormat<AuditCommand> = {
   decode: decodeAudit,
 };
 
-/** AUDIT as the parts of a proposal. */
+/** Encodes an AUDIT. */
 export function encodeAudit(about: number, entries: readonly AuditEntry[]): Uint8Array[] {
-  assert(entries.length <= AUDIT_ENTRIES_MAX, 'an AUDIT command is bounded');
+  assert(entries.length <= AUDIT_ENTRIES_MAX, 'the AUDIT command is within its entry limit');
   const bytes = Buffer.alloc(HEADER_BYTES + entries.length * ENTRY_BYTES);
   bytes.writeUInt8(AUDIT_KIND, 0);
   bytes.writeUInt8(VERSION, 1);
@@ -57,9 +58,9 @@ export function encodeAudit(about: number, entries: readonly AuditEntry[]): Uint
 }
 
 function auditError(view: Buffer): string | null {
-  if (view.length < HEADER_BYTES) return 'an AUDIT command has a count';
+  if (view.length < HEADER_BYTES) return 'the AUDIT command has a truncated header';
   const bytes_expected = HEADER_BYTES + view.readUInt32LE(10) * ENTRY_BYTES;
-  return view.length === bytes_expected ? null : 'an AUDIT command has its length';
+  return view.length === bytes_expected ? null : 'the length of the AUDIT command does not match its count';
 }
 
 function decodeAudit(view: Buffer): AuditCommand {

@@ -1,37 +1,38 @@
 /**
- * The out side of one queue and consumer group: what was handed out, computed from the bytes of the replies, and what of it was
- * acknowledged. The master keeps it as it answers; the part that is acknowledged goes to all replicas with the cursors.
+ * The delivery side of reconciliation for one queue and consumer group. The master computes a digest from the bytes of
+ * its Get replies, and replicates the acknowledged part together with the cursors.
  *
- * Its digest begins where the in side's stood at some cursor (an epoch) and goes on with the items of the replies. As long as
- * nothing was lost, doubled, reordered or changed between the log and the consumers, it equals the in side at every cursor.
+ * The delivery digest starts as a copy of the append digest at some cursor, and is extended with each acknowledged
+ * item. Each such start begins a new epoch. Unless an item was lost, duplicated, reordered or changed between the log
+ * and the reply, the two digests are equal at every cursor.
  */
 import { CURSOR_NONE } from '../queue/cursors.js';
 import { type Digest, EMPTY_DIGEST, RunningDigest, sameDigest } from '../queue/digest.js';
 import { WalkedItems } from './walked_items.js';
 
-/** Items that were handed out and not acknowledged are followed up to so many; then a new epoch begins (1.7 MB). */
-export const PENDING_ITEMS_MAX = 131_072;
+/** Maximum number of delivered but unacknowledged items that are tracked (1.7 MB). Beyond it, a new epoch starts. */
+const PENDING_ITEMS_MAX = 131_072;
 
-/** What happened to the items of a queue, for one consumer group, since the queue began. */
+/** Lifetime counters of one queue and consumer group. The keys appear in the JSON reply of `Reconcile`. */
 export interface DeliveryCounts {
   /** Acknowledged items that were in a reply. */
   readonly delivered: number;
-  /** Acknowledged items that a group mask or a skip rule held back. */
+  /** Acknowledged items that a consumer group mask or a skip rule filtered out. */
   readonly passed_over: number;
-  /** What consumers said that became of the delivered ones; those of the original say nothing. */
+  /** This and the next three counters are outcomes that consumers reported. C++ consumers report none. */
   readonly handled: number;
   readonly retried: number;
   readonly dead_lettered: number;
   readonly dropped: number;
-  /** Items that went by without being followed: let go of by a limit, or between two epochs. */
+  /** Items that were not tracked, because a limit dropped them or they fell between two epochs. */
   readonly unaccounted: number;
-  /** How often in and out differed. */
+  /** Number of mismatches found. */
   readonly mismatches: number;
 }
 
-/** What consumers did with the items of a fetch that they acknowledge. */
+/** The outcomes that a consumer reports for the items that it acknowledges. */
 export interface HandledCounts {
-  /** Where the fetch began: the acknowledged cursor of the reply. */
+  /** The acknowledged cursor in the reply that delivered the items. */
   readonly from_cursor: number;
   readonly handled: number;
   readonly retried: number;
@@ -39,43 +40,39 @@ export interface HandledCounts {
   readonly dropped: number;
 }
 
-/** The out side up to an acknowledged cursor. */
+/** The delivery digest and counters up to an acknowledged cursor. Its bytes are defined in mark_bytes.ts. */
 export interface DeliveryMark extends Digest {
-  /** 0: nothing was followed yet. */
+  /** 0 until tracking has started. */
   readonly epoch: number;
   readonly cursor: number;
   readonly tallies: DeliveryCounts;
 }
 
-/** Items that a Get walked over, in order. */
+/** The items that one Get read, delivered or filtered out, in the cursor range (start, end]. */
 export interface Walk {
-  /** The items behind this cursor, */
   readonly start: number;
-  /** up to this one. */
   readonly end: number;
   readonly items: WalkedItems;
 }
 
-/** The in side of the queue. */
+/** Access to the append digest of a queue. */
 export interface AppendDigests {
-  /** Chains are known from this cursor on. */
+  /** The lowest cursor at which the digest is known, or Infinity before the first AUDIT. */
   readonly known_from: number;
-  /** All items up to a cursor; null before `known_from`. */
+  /** The digest of all items up to `cursor`, or null if the cursor is below `known_from`. */
   digestAt(cursor: number): Digest | null;
 }
 
-/** In and out differ. */
+/** A mismatch somewhere in the cursor range (from_cursor, through_cursor]. */
 export interface Difference {
   readonly kind: 'delivery' | 'handling';
-  /** Within the items behind this cursor, */
   readonly from_cursor: number;
-  /** up to this one. */
   readonly through_cursor: number;
   readonly expected: Digest;
   readonly found: Digest;
 }
 
-const NO_TALLIES: DeliveryCounts = {
+const ZERO_COUNTS: DeliveryCounts = {
   delivered: 0,
   passed_over: 0,
   handled: 0,
@@ -86,81 +83,84 @@ const NO_TALLIES: DeliveryCounts = {
   mismatches: 0,
 };
 
-/** Nothing was followed yet. */
-export const NO_MARK: DeliveryMark = { epoch: 0, cursor: CURSOR_NONE, ...EMPTY_DIGEST, tallies: NO_TALLIES };
+/** The mark of a consumer group that has not been tracked yet. */
+export const NO_MARK: DeliveryMark = { epoch: 0, cursor: CURSOR_NONE, ...EMPTY_DIGEST, tallies: ZERO_COUNTS };
 
-/** See the head of this file. */
+/** Tracks the items delivered to one consumer group from one queue, and compares them with the appended items. */
 export class ConsumerLedger {
   #replicated: DeliveryMark = NO_MARK;
   #acknowledged: DeliveryMark = NO_MARK;
-  /** The items of replies behind the acknowledged cursor, up to `#handed_through`. */
+  /** The items read after the acknowledged cursor, up to `#delivered_through`. */
   readonly #pending = new WalkedItems();
-  #handed_through = CURSOR_NONE;
-  /** Up to here in and out were equal when they were compared. */
-  #agreed_through = CURSOR_NONE;
+  #delivered_through = CURSOR_NONE;
+  /** The cursor of the last comparison. A new mismatch must lie after it. */
+  #compared_through = CURSOR_NONE;
   #checked: DeliveryMark = NO_MARK;
 
-  /** What the log carries: equal on all replicas that applied as much. */
+  /** The replicated mark. It is equal on all replicas that have applied the same instances. */
   get replicated(): DeliveryMark {
     return this.#replicated;
   }
 
-  /** What this replica knows; ahead of the log on the master. */
+  /** This replica's latest mark. On the master it can be ahead of the replicated one. */
   get acknowledged(): DeliveryMark {
     return this.#acknowledged;
   }
 
-  /** Items that were handed out and not acknowledged. */
+  /** Number of items that were read but are not acknowledged yet. */
   get pending_items(): number {
     return this.#pending.length;
   }
 
-  /** A Get acknowledged all up to `prev`, and its reply leaves with the items of `walk`. */
+  /**
+   * Records a Get that acknowledges the items up to `prev` and replies with the items of `walk`. Returns a difference
+   * if the consumer's report does not add up to the number of delivered items.
+   */
   commit(walk: Walk, prev: number, appends: AppendDigests, report: HandledCounts | null): Difference | null {
     if (!Number.isFinite(appends.known_from)) return null;
     const before = this.#acknowledged;
-    this.#handOut(walk, appends);
+    this.#deliver(walk, appends);
     if (prev <= this.#acknowledged.cursor) return null;
-    if (prev > this.#handed_through) {
-      this.#rebase(Math.max(prev, appends.known_from), appends);
+    if (prev > this.#delivered_through) {
+      this.#startEpoch(Math.max(prev, appends.known_from), appends);
       return null;
     }
-    this.#fold(prev);
+    this.#acknowledge(prev);
     if (report === null || before.epoch !== this.#acknowledged.epoch || report.from_cursor !== before.cursor)
       return null;
     return this.#report(report, before);
   }
 
-  /** The log says what a master acknowledged. */
+  /** Applies a mark from a CURSORS command. */
   apply(mark: DeliveryMark): void {
     if (!isAhead(mark, this.#replicated)) return;
     this.#replicated = mark;
     if (isAhead(mark, this.#acknowledged)) this.#adopt(mark);
   }
 
-  /** The state of a checkpoint. */
+  /** Restores the mark from a checkpoint. */
   restore(mark: DeliveryMark): void {
     this.#replicated = mark;
     this.#checked = mark;
-    this.#agreed_through = mark.cursor;
+    this.#compared_through = mark.cursor;
     this.#adopt(mark);
   }
 
-  /** Compares what this replica knows with its own in side; null if both agree, or nothing new can be compared. */
+  /** Compares the latest mark with this replica's append digest. Returns null if they match or cannot be compared. */
   check(appends: AppendDigests): Difference | null {
     const mark = this.#acknowledged;
     if (mark === this.#checked || mark.epoch === 0) return null;
     this.#checked = mark;
     const expected = appends.digestAt(mark.cursor);
     if (expected === null) return null;
-    const from_cursor = Math.min(this.#agreed_through, mark.cursor);
-    this.#agreed_through = mark.cursor;
+    const from_cursor = Math.min(this.#compared_through, mark.cursor);
+    this.#compared_through = mark.cursor;
     if (sameDigest(expected, mark)) return null;
     const found = { items: mark.items, a: mark.a, b: mark.b };
     return { kind: 'delivery', from_cursor, through_cursor: mark.cursor, expected, found };
   }
 
-  /** The master counts a difference, and a new epoch begins at the acknowledged cursor: each is reported once. */
+  /** Counts a mismatch on the master. A delivery mismatch also starts a new epoch, so that it is reported only once. */
   settle(difference: Difference): void {
     const { tallies } = this.#acknowledged;
     const counted = { ...this.#acknowledged, tallies: { ...tallies, mismatches: tallies.mismatches + 1 } };
@@ -169,26 +169,26 @@ export class ConsumerLedger {
     this.#checked = this.#acknowledged;
   }
 
-  /** The items behind `cursor` are going to be handed out again, in a new epoch that begins with the in side's `point`. */
+  /** Applies a replay: starts `epoch` at `cursor`, where the append digest is `point`. */
   replay(epoch: number, cursor: number, point: Digest): void {
     this.#replicated = { epoch, cursor, ...point, tallies: this.#replicated.tallies };
-    this.#agreed_through = cursor;
+    this.#compared_through = cursor;
     this.#adopt(this.#replicated);
   }
 
-  #handOut({ start: walk_start, end, items }: Walk, appends: AppendDigests): void {
+  #deliver({ start: walk_start, end, items }: Walk, appends: AppendDigests): void {
     const start = Math.max(walk_start, appends.known_from);
-    if (this.#acknowledged.epoch === 0 || start > this.#handed_through) this.#rebase(start, appends);
-    // What is handed out once more takes the place of what was handed out before.
+    if (this.#acknowledged.epoch === 0 || start > this.#delivered_through) this.#startEpoch(start, appends);
+    // Redelivered items replace their earlier deliveries.
     const kept_through = Math.max(start, this.#acknowledged.cursor);
     this.#pending.dropAfter(kept_through);
     this.#pending.pushAfter(kept_through, items);
-    this.#handed_through = Math.max(end, kept_through);
-    // Somebody fetches and never acknowledges: what is too much to remember is not followed.
-    if (this.#pending.length > PENDING_ITEMS_MAX) this.#rebase(this.#handed_through, appends);
+    this.#delivered_through = Math.max(end, kept_through);
+    // Bound the memory for a consumer that fetches but never acknowledges.
+    if (this.#pending.length > PENDING_ITEMS_MAX) this.#startEpoch(this.#delivered_through, appends);
   }
 
-  #fold(prev: number): void {
+  #acknowledge(prev: number): void {
     const { epoch, tallies, items } = this.#acknowledged;
     const digest = new RunningDigest(this.#acknowledged);
     const delivered = this.#pending.takeInto(digest, prev);
@@ -219,21 +219,21 @@ export class ConsumerLedger {
     return { kind: 'handling', from_cursor: before.cursor, through_cursor: cursor, expected, found };
   }
 
-  /** Begins a new epoch where the in side stands at `cursor`. */
-  #rebase(cursor: number, appends: AppendDigests): void {
+  /** Starts a new epoch from the append digest at `cursor`. */
+  #startEpoch(cursor: number, appends: AppendDigests): void {
     const point = appends.digestAt(cursor);
     if (point === null) return;
     const { epoch, items, tallies } = this.#acknowledged;
-    // A group that comes for the first time has missed nothing.
+    // A consumer group that is tracked for the first time has missed nothing.
     const missed = epoch === 0 ? 0 : Math.max(0, point.items - items);
     const counted = { ...tallies, unaccounted: tallies.unaccounted + missed };
     this.#adopt({ epoch: epoch + 1, cursor, ...point, tallies: counted });
-    this.#agreed_through = cursor;
+    this.#compared_through = cursor;
   }
 
   #adopt(mark: DeliveryMark): void {
     this.#acknowledged = mark;
-    this.#handed_through = mark.cursor;
+    this.#delivered_through = mark.cursor;
     this.#pending.dropAfter(CURSOR_NONE);
   }
 }

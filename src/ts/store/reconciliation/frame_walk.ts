@@ -1,6 +1,7 @@
 /**
- * What a reply to a Get says, read from the very bytes that leave: each item with the store's cursor taken out of it again, so
- * that its checksum is that of the bytes that were added. Whatever went wrong on the way from the log to the reply shows here.
+ * Computes item checksums from the encoded bytes of a Get reply. The store writes its own cursor into each item of a
+ * reply, so this code first restores the item's stored cursor field. The checksum then equals the one computed at
+ * append time, unless the item was damaged between the log and the reply.
  */
 import { PhxError } from '../../errors.js';
 import { QItemTag } from '../../protocol/generated/types.js';
@@ -11,11 +12,14 @@ import { CurrentValue, type ReadWindow, type Values } from '../queue/read_window
 import type { WalkedItems } from './walked_items.js';
 
 const ITEM_TAG = 0x0a;
-/** Longer items get memory of their own. */
+/** Size of the shared scratch buffer. Longer items get their own buffer. */
 const SCRATCH_BYTES = 64 * 1024;
 const shared_scratch = viewOf(new Uint8Array(SCRATCH_BYTES));
 
-/** Adds the items of `window` to `walked`: the wanted ones as `frame` has them, which is made of them, and the others as stored. */
+/**
+ * Adds the items of `window` to `walked`. Delivered items are read from `frame`, the reply that was built from the
+ * window. Items that were filtered out are read from the stored values.
+ */
 export function walkFrame(window: ReadWindow, values: Values, frame: Uint8Array, walked: WalkedItems): void {
   const reader = new FrameReader(frame);
   walked.reserve(window.length);
@@ -31,7 +35,7 @@ export function walkFrame(window: ReadWindow, values: Values, frame: Uint8Array,
   }
 }
 
-/** Reads one item of a frame after the other. One that is not framed as it should be ends them. */
+/** Reads the items of a reply in order, and stops for good at the first malformed one. */
 class FrameReader {
   cursor = 0;
   checksum = 0;
@@ -45,7 +49,9 @@ class FrameReader {
     this.#frame = viewOf(frame);
   }
 
-  /** Whether there is one that may be item `i` of the window, which is stored in `value`. */
+  /**
+   * Reads the next item, expected to be item `i` of the window and stored in `value`. Returns false if there is none.
+   */
   next(window: ReadWindow, i: number, value: DataView): boolean {
     try {
       this.#ended ||= !this.#read(window, i, value);
@@ -68,9 +74,9 @@ class FrameReader {
     reader.pos = start + cursor_start;
     if (reader.tag() !== QItemTag.cursor_id) return false;
     this.cursor = reader.uint64Number();
-    const is_whole = reader.pos <= end && cursor_end + end - reader.pos === length;
+    const has_expected_length = reader.pos <= end && cursor_end + end - reader.pos === length;
     this.checksum = 0;
-    if (is_whole) {
+    if (has_expected_length) {
       if (this.#scratch.byteLength < length) this.#scratch = viewOf(new Uint8Array(2 * length));
       const stored = offsets[i] ?? 0;
       copyBytes(this.#scratch, 0, this.#frame, start, start + cursor_start);

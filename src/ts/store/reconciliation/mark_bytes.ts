@@ -1,14 +1,15 @@
 /**
- * A mark of the out side as bytes, little-endian: epoch u32 | cursor u64 | items u64 | digest 2 x i32 | the tallies, 8 x u64, in
- * the order in which they are declared.
+ * The byte format of a `DeliveryMark`. All integers are little-endian.
+ *
+ *   epoch u32 | cursor u64 | items u64 | digest 2 x i32 | 8 x u64, the `DeliveryCounts` in declaration order
  */
 import { type DeliveryMark, NO_MARK } from './consumer_ledger.js';
 
 export const MARK_BYTES = 92;
-const TALLIES_AT = 28;
-const TALLY_BYTES = 8;
+const COUNTS_AT = 28;
+const COUNT_BYTES = 8;
 
-/** Writes a mark into `target`, at `at`. */
+/** Writes a mark at offset `at` of `target`. */
 export function encodeMark({ epoch, cursor, items, a, b, tallies }: DeliveryMark, target: Buffer, at: number): void {
   target.writeUInt32LE(epoch, at);
   target.writeBigUInt64LE(BigInt(cursor), at + 4);
@@ -17,12 +18,12 @@ export function encodeMark({ epoch, cursor, items, a, b, tallies }: DeliveryMark
   target.writeInt32LE(b, at + 24);
   const { delivered, passed_over, handled, retried, dead_lettered, dropped, unaccounted, mismatches } = tallies;
   const counts = [delivered, passed_over, handled, retried, dead_lettered, dropped, unaccounted, mismatches];
-  for (const [i, count] of counts.entries()) target.writeBigUInt64LE(BigInt(count), at + TALLIES_AT + i * TALLY_BYTES);
+  for (const [i, count] of counts.entries()) target.writeBigUInt64LE(BigInt(count), at + COUNTS_AT + i * COUNT_BYTES);
 }
 
-/** Reads a mark at `at` of `bytes`, which are long enough. */
+/** Reads a mark at offset `at`. The caller must have checked the length. */
 export function decodeMark(bytes: Buffer, at: number): DeliveryMark {
-  const count = (i: number): number => Number(bytes.readBigUInt64LE(at + TALLIES_AT + i * TALLY_BYTES));
+  const count = (i: number): number => Number(bytes.readBigUInt64LE(at + COUNTS_AT + i * COUNT_BYTES));
   const epoch = bytes.readUInt32LE(at);
   if (epoch === 0) return NO_MARK;
   return {

@@ -6,12 +6,12 @@ import { totalsOf } from './report.js';
 
 const KINDS: readonly FindingKind[] = ['delivery', 'handling', 'index', 'divergence', 'replicated'];
 
-/** Registers what reconciliation measures. */
+/** Registers the reconciliation metrics. */
 export function observeReconciliation(registry: Registry, machine: StoreStateMachine, reconciler: Reconciler): void {
   const registers = [registry];
   const findings: Counter<'kind'> = new Counter({
     name: 'phxqueue_store_reconciliation_findings_total',
-    help: 'Differences between what went in and what came out that this replica found since its start, by kind',
+    help: 'Mismatches between appended and delivered items that this replica has found since it started, by kind',
     labelNames: ['kind'],
     registers,
     collect: () => {
@@ -20,22 +20,26 @@ export function observeReconciliation(registry: Registry, machine: StoreStateMac
     },
   });
   const gauge = (name: string, help: string, read: () => number): void => {
-    const made: Gauge = new Gauge({ name, help, registers, collect: () => made.set(read()) });
+    const metric: Gauge = new Gauge({ name, help, registers, collect: () => metric.set(read()) });
   };
   gauge(
     'phxqueue_store_reconciliation_mismatches',
-    'Differences that masters found over the life of the store, as far as this replica knows',
+    'Mismatches that masters have found over the life of the store, as known to this replica',
     () => totalsOf(machine.queues()).mismatches,
   );
   gauge(
     'phxqueue_store_reconciliation_unaccounted_items',
-    'Items that went by consumer groups without being followed: let go of by a limit, or across an interruption',
+    'Items that consumer groups passed without being tracked, because a limit dropped them or tracking was interrupted',
     () => totalsOf(machine.queues()).unaccounted,
   );
-  gauge('phxqueue_store_reconciliation_rounds', 'Rounds over all queues since the start', () => reconciler.rounds);
+  gauge(
+    'phxqueue_store_reconciliation_rounds',
+    'Reconciliation rounds completed since the start',
+    () => reconciler.rounds,
+  );
   gauge(
     'phxqueue_store_reconciliation_compared_queues',
-    "Comparisons of a queue with the master's since the start",
+    "Queue digests compared with the master's since the start",
     () => machine.audit_results.compared,
   );
 }

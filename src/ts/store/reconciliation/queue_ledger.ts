@@ -1,39 +1,37 @@
-/** The in side of one queue, computed from the bytes of the Adds as they are applied, and the out sides of its consumer groups. */
-
 import { type Digest, EMPTY_DIGEST, RunningDigest } from '../queue/digest.js';
 import type { QueueIndex } from '../queue/queue_index.js';
 import { type AppendDigests, ConsumerLedger, type DeliveryMark } from './consumer_ledger.js';
 import type { LedgerSnapshot } from './section.js';
 
-/** See the head of this file. */
+/** The reconciliation state of one queue: its append digest, and a `ConsumerLedger` for each consumer group. */
 export class QueueLedger implements AppendDigests {
-  /** All items ever added; replicated. */
+  /** The number of items ever appended, and the digest of those after `since`. Replicated. */
   readonly appended = new RunningDigest();
-  /** The digest as it was when the log last said to remember it; null after a restart from a checkpoint. */
+  /** The append digest as of the last AUDIT, or null if none has been recorded since a checkpoint was restored. */
   audited: Digest | null = EMPTY_DIGEST;
-  /** Cursor of the newest item there was when the digest began, and how many there were; replicated. */
+  /** The newest cursor and the item count at the first AUDIT, where the digest starts. Replicated. */
   since = 0;
   since_items = 0;
   readonly #groups = new Map<number, ConsumerLedger>();
   readonly #index: QueueIndex;
-  #begins_later = false;
-  readonly #isBegun: () => boolean;
+  #restart_pending = false;
+  readonly #hasStarted: () => boolean;
 
-  constructor(index: QueueIndex, isBegun: () => boolean) {
+  constructor(index: QueueIndex, hasStarted: () => boolean) {
     this.#index = index;
-    this.#isBegun = isBegun;
+    this.#hasStarted = hasStarted;
   }
 
   get known_from(): number {
-    return this.#isBegun() ? Math.max(this.since, this.#index.digestKnownFrom) : Number.POSITIVE_INFINITY;
+    return this.#hasStarted() ? Math.max(this.since, this.#index.digestKnownFrom) : Number.POSITIVE_INFINITY;
   }
 
-  /** The consumer groups that were followed here. */
+  /** The ledgers by consumer group. */
   groups(): Iterable<[number, ConsumerLedger]> {
     return this.#groups.entries();
   }
 
-  /** Whether a mark is of an epoch before that which the log carries. */
+  /** Whether a mark belongs to an epoch older than the replicated one. */
   isStale(consumer_group: number, mark: DeliveryMark): boolean {
     return mark.epoch < (this.#groups.get(consumer_group)?.replicated.epoch ?? 0);
   }
@@ -47,7 +45,7 @@ export class QueueLedger implements AppendDigests {
     return ledger;
   }
 
-  /** From here on the digest counts: on all replicas at the same instance. */
+  /** Restarts the digest after the newest item. The first AUDIT calls this, at the same instance on all replicas. */
   begin(): void {
     this.since = this.#index.lastCursor;
     this.since_items = this.appended.items;
@@ -56,29 +54,29 @@ export class QueueLedger implements AppendDigests {
     this.#index.restartDigest();
   }
 
-  /** The state of a checkpoint, before its items are found again. */
+  /** Restores the ledger from a checkpoint. Call it before the queue's items are reindexed. */
   restore({ since, since_items, appended, marks }: LedgerSnapshot): void {
     this.since = since;
     this.since_items = since_items;
     this.appended.set(appended);
     this.audited = null;
     for (const [consumer_group, mark] of marks) this.group(consumer_group).restore(mark);
-    // What is kept may begin before the digest does.
-    this.#begins_later = this.#index.digestKnownFrom < since;
+    // The oldest retained items may predate the start of the digest.
+    this.#restart_pending = this.#index.digestKnownFrom < since;
   }
 
-  /** Whether the item at `cursor`, which is found again, is the first one that the digest counts. */
+  /** Call for each reindexed item. Restarts the index's digest and returns true at the first item after `since`. */
   restartsDigestAt(cursor: number): boolean {
-    if (!this.#begins_later || cursor <= this.since) return false;
-    this.#begins_later = false;
+    if (!this.#restart_pending || cursor <= this.since) return false;
+    this.#restart_pending = false;
     this.#index.restartDigest();
     return true;
   }
 
-  /** All items that are kept were found again. */
+  /** Call after all retained items have been reindexed. */
   restored(): void {
-    if (this.#begins_later) this.#index.restartDigest();
-    this.#begins_later = false;
+    if (this.#restart_pending) this.#index.restartDigest();
+    this.#restart_pending = false;
   }
 
   digestAt(cursor: number): Digest | null {

@@ -1,61 +1,71 @@
-/**
- * Compares continuously what went into the queues with what came out, on each replica: the out sides with the own in side, the
- * index with what was added, and, by AUDIT commands that the master proposes while anything changes, the in sides of all
- * replicas. A difference is logged as an error, counted and kept; it stops nothing.
- */
-
 import { setTimeout as delay } from 'node:timers/promises';
 import type { Logger } from '../../common/logger.js';
 import { PhxError } from '../../errors.js';
 import type { ReplicatedLog } from '../../paxos/replicated_log.js';
 import type { ReadResult } from '../get/read_queue.js';
 import type { CursorPair } from '../queue/cursors.js';
+import { formatDigest } from '../queue/digest.js';
 import type { QueueState, StoreStateMachine } from '../state/state_machine.js';
 import { AUDIT_ENTRIES_MAX, encodeAudit } from './command.js';
 import type { ConsumerLedger, DeliveryMark, HandledCounts } from './consumer_ledger.js';
 import { AUDIT_FEATURE } from './feature.js';
 import { Findings } from './findings.js';
 
-/** Between two rounds; a difference between replicas shows after two of them. */
-export const RECONCILIATION_INTERVAL_MS = 1_000;
-/** How soon a group's digests begin once it has a master. */
-const BEGIN_INTERVAL_MS = 100;
+/** Interval between rounds. A divergence between replicas is detected after two rounds. */
+const RECONCILIATION_INTERVAL_MS = 1_000;
+/** How often a master tries to propose the first AUDIT of a Paxos group. */
+const FIRST_AUDIT_INTERVAL_MS = 100;
 /**
- * The index is looked through for so long at a time, with rests between, until the round is over. Without rests a request would wait in
- * each of its turns of the event loop, on each replica (docs/optimisations.md, "Tail latency").
+ * Index verification runs in slices of `SLICE_MS`, separated by pauses, for at most `ROUND_MS` per round. Without the
+ * pauses, a request would wait for a slice in every event-loop turn on every replica (docs/optimisations.md).
  */
-const TURN_MS = 0.5;
-const REST_MS = 16;
+const SLICE_MS = 0.5;
+const PAUSE_MS = 16;
 const ROUND_MS = 900;
 
+/** Dependencies of {@link Reconciler}. */
 export interface ReconcilerOptions {
   readonly log: Pick<ReplicatedLog, 'groups' | 'mastership' | 'propose'>;
   readonly machine: StoreStateMachine;
   readonly logger: Logger;
   /** Monotonic clock. */
   readonly now_ms: () => number;
-  /** An error that is not an operating error. Must stop the process. */
+  /** Receives unexpected errors, which are bugs. Must stop the process. */
   readonly onDefect: (error: unknown) => void;
 }
 
-/** See the head of this file. */
+/**
+ * Runs the reconciliation checks on a replica. Every second it compares the delivery digests and the queue indexes with
+ * the append digests. On a master it also proposes AUDIT commands while queues are changing. A mismatch is logged as an
+ * error, counted and stored, but it does not stop the store.
+ */
 export class Reconciler {
   readonly findings: Findings;
   readonly #options: ReconcilerOptions;
   readonly #auditing = new Set<number>();
   readonly #timers: NodeJS.Timeout[] = [];
   #round: Promise<void> | null = null;
-  /** Where the next round looks on: number of a queue, and of a chunk of its index. */
+  /** The queue and the index chunk at which the next round resumes. */
   #queue_at = 0;
   #chunk_at = 0;
   #rounds = 0;
 
   constructor(options: ReconcilerOptions) {
     this.#options = options;
-    this.findings = new Findings((line) => options.logger.error(line));
+    this.findings = new Findings(({ expected, found, ...where }) => {
+      const [expected_digest, found_digest] = [formatDigest(expected), formatDigest(found)];
+      const fields = {
+        ...where,
+        expected_items: expected.items,
+        found_items: found.items,
+        expected_digest,
+        found_digest,
+      };
+      options.logger.error(fields, 'RECONCILIATION: mismatch found');
+    });
   }
 
-  /** Rounds since the start. */
+  /** Number of rounds completed since the process started. */
   get rounds(): number {
     return this.#rounds;
   }
@@ -63,9 +73,9 @@ export class Reconciler {
   start(): void {
     const { machine, onDefect } = this.#options;
     const begin = setInterval(() => {
-      if (this.#hasBegun()) clearInterval(begin);
+      if (this.#allGroupsAudited()) clearInterval(begin);
       else this.#audit((group) => machine.features(group).audits.last_instance === 0);
-    }, BEGIN_INTERVAL_MS);
+    }, FIRST_AUDIT_INTERVAL_MS);
     this.#timers.push(
       begin,
       setInterval(() => {
@@ -80,7 +90,7 @@ export class Reconciler {
     for (const timer of this.#timers.splice(0)) clearInterval(timer);
   }
 
-  /** A Get is answered with what it read; in the same step as its cursors move. */
+  /** Records the reply to a Get. Call it synchronously with the update of the consumer group's cursors. */
   handedOut(
     queue: QueueState,
     consumer_group: number,
@@ -96,7 +106,7 @@ export class Reconciler {
     ledger.settle(difference);
   }
 
-  /** The out side that goes to the other replicas with an acknowledged cursor, compared before it goes. */
+  /** Checks the consumer group's latest mark, and returns it for replication with the acknowledged cursor. */
   markOf(queue: QueueState, consumer_group: number): DeliveryMark {
     const ledger = queue.ledger.group(consumer_group);
     const difference = ledger.check(queue.ledger);
@@ -107,7 +117,9 @@ export class Reconciler {
     return ledger.acknowledged;
   }
 
-  /** One round of comparisons; where the index is being looked through already, it waits for that. */
+  /**
+   * Runs one round of checks. If an index verification is already running, waits for it instead of starting another.
+   */
   async run(): Promise<void> {
     this.#checkAudits();
     this.#checkLedgers();
@@ -120,15 +132,18 @@ export class Reconciler {
 
   #checkAudits(): void {
     for (const { queue_id, instance, expected, found } of this.#options.machine.audit_results.take()) {
-      const about = { consumer_group: null, from_cursor: 0, through_cursor: this.#lastCursor(queue_id) };
-      const finding = { kind: 'divergence' as const, queue_id, ...about, expected, found };
-      this.findings.add(finding);
-      this.#options.logger.error(`queue ${queue_id}: replicas differed at instance ${instance}`);
+      const through_cursor = this.#options.machine.queue(queue_id)?.index.lastCursor ?? 0;
+      this.findings.add({
+        kind: 'divergence',
+        queue_id,
+        consumer_group: null,
+        from_cursor: 0,
+        through_cursor,
+        expected,
+        found,
+      });
+      this.#options.logger.error({ queue_id, instance }, 'replica has diverged from the master');
     }
-  }
-
-  #lastCursor(queue_id: number): number {
-    return this.#options.machine.queue(queue_id)?.index.lastCursor ?? 0;
   }
 
   #checkLedgers(): void {
@@ -149,43 +164,43 @@ export class Reconciler {
     this.findings.add({ ...difference, kind: 'replicated', queue_id: queue.queue_id, consumer_group });
   }
 
-  /** Looks through as many chunks as fit into the time of a round, and goes on from there in the next one. */
+  /** Verifies as many index chunks as fit into one round. The next round resumes where this one stops. */
   async #checkIndexes(): Promise<void> {
     const { now_ms } = this.#options;
     const queues = [...this.#options.machine.queues()];
     const ends_ms = now_ms() + ROUND_MS;
-    let turn_ends_ms = now_ms() + TURN_MS;
-    for (let looked_at = 0; looked_at < queues.length && now_ms() < ends_ms; ) {
+    let slice_ends_ms = now_ms() + SLICE_MS;
+    for (let checked = 0; checked < queues.length && now_ms() < ends_ms; ) {
       const queue = queues[this.#queue_at % queues.length];
       if (queue === undefined || this.#chunk_at >= queue.index.chunks) {
         this.#queue_at += 1;
         this.#chunk_at = 0;
-        looked_at += 1;
+        checked += 1;
         continue;
       }
       this.#checkChunk(queue, this.#chunk_at);
       this.#chunk_at += 1;
-      if (now_ms() < turn_ends_ms) continue;
-      await delay(REST_MS, undefined, { ref: false });
-      turn_ends_ms = now_ms() + TURN_MS;
+      if (now_ms() < slice_ends_ms) continue;
+      await delay(PAUSE_MS, undefined, { ref: false });
+      slice_ends_ms = now_ms() + SLICE_MS;
     }
   }
 
   #checkChunk({ queue_id, index, ledger }: QueueState, chunk: number): void {
     if (!Number.isFinite(ledger.known_from)) return;
-    const defect = index.verifyChunk(chunk, ledger.appended);
-    if (defect !== null) this.findings.add({ kind: 'index', queue_id, consumer_group: null, ...defect });
+    const mismatch = index.verifyChunk(chunk, ledger.appended);
+    if (mismatch !== null) this.findings.add({ kind: 'index', queue_id, consumer_group: null, ...mismatch });
   }
 
-  /** Whether the digests of all groups have begun. */
-  #hasBegun(): boolean {
+  /** Whether every Paxos group has applied its first AUDIT. */
+  #allGroupsAudited(): boolean {
     const { log, machine } = this.#options;
     for (let group = 0; group < log.groups; group += 1)
       if (machine.features(group).audits.last_instance === 0) return false;
     return true;
   }
 
-  /** Proposes an AUDIT for each group that this replica leads and where one is due. */
+  /** Proposes an AUDIT in each Paxos group that this replica leads and for which `isDue` is true. */
   #audit(isDue: (group: number) => boolean): void {
     const { log, machine, onDefect } = this.#options;
     for (let group = 0; group < log.groups; group += 1) {
@@ -195,7 +210,7 @@ export class Reconciler {
       log
         .propose(group, encodeAudit(machine.features(group).audits.last_instance, entries), AUDIT_FEATURE.level)
         .catch((error: unknown) => {
-          // The next round tries again.
+          // An operating error needs no handling, because the next round proposes again.
           if (!(error instanceof PhxError)) onDefect(error);
         })
         .finally(() => this.#auditing.delete(group));

@@ -1,4 +1,4 @@
-/** What the method `Reconcile` of the store service answers with, as JSON in a StringValue. */
+/** The reply of the `Reconcile` RPC, sent as JSON in a StringValue. All keys are part of the public interface. */
 import type { ReplicatedLog } from '../../paxos/replicated_log.js';
 import { formatDigest } from '../queue/digest.js';
 import type { QueueState, StoreStateMachine } from '../state/state_machine.js';
@@ -6,7 +6,7 @@ import type { DeliveryCounts } from './consumer_ledger.js';
 import { describeFinding, type FindingKind } from './findings.js';
 import type { Reconciler } from './reconciler.js';
 
-/** A difference, as `Finding` says it. */
+/** A `Finding` with its digests replaced by a description. */
 export interface ReportedFinding {
   readonly kind: FindingKind;
   readonly queue_id: number;
@@ -16,47 +16,50 @@ export interface ReportedFinding {
   readonly text: string;
 }
 
-/** A consumer group's account of a queue. */
+/** The delivery digest and counters of one consumer group in a queue. */
 export interface ReportedGroup {
   readonly consumer_group: number;
   readonly epoch: number;
   readonly acknowledged_cursor: number;
-  /** Items up to there, and their digest, as they were handed out. */
+  /** The item count and the delivery digest at the acknowledged cursor. */
   readonly items: number;
   readonly digest: string;
   readonly pending_items: number;
   readonly tallies: DeliveryCounts;
 }
 
+/** The append digest of one queue, and the deliveries to its consumer groups. */
 export interface ReportedQueue {
   readonly queue_id: number;
   readonly group: number;
   readonly last_cursor: number;
-  /** Items that were added, and their digest. */
+  /** The item count and the append digest. */
   readonly items: number;
   readonly digest: string;
   readonly consumer_groups: readonly ReportedGroup[];
 }
 
+/** The reconciliation status of one replica. */
 export interface ReconciliationReport {
   readonly replica: number;
-  /** Nothing was found, by this replica since its start, nor by a master before. */
+  /** True if this replica has found nothing since it started, and no master has ever recorded a mismatch. */
   readonly clean: boolean;
-  /** Differences that masters found, over the life of the store. */
+  /** Number of mismatches that masters have found over the life of the store. */
   readonly mismatches: number;
-  /** Items that went by without being followed. */
+  /** Number of items that consumer groups passed without being tracked. */
   readonly unaccounted: number;
-  /** Comparisons of a queue with the master's, and rounds over all queues, since the start. */
+  /** Number of queue digests compared with the master's since this process started. */
   readonly compared: number;
+  /** Number of check rounds since this process started. */
   readonly rounds: number;
-  /** Paxos groups whose digests have not begun. */
+  /** Number of Paxos groups that have not applied their first AUDIT. */
   readonly not_begun: number;
   readonly findings: readonly ReportedFinding[];
-  /** The queue that was asked for. */
+  /** The requested queue, or null if none was requested or it is unused. */
   readonly queue: ReportedQueue | null;
 }
 
-/** The report of this replica, with the account of one queue if asked for. */
+/** Builds this replica's report, with the details of one queue if `queue_id` is given. */
 export function reconciliationReport(
   log: Pick<ReplicatedLog, 'self' | 'groups'>,
   machine: StoreStateMachine,
@@ -66,8 +69,14 @@ export function reconciliationReport(
   const { mismatches, unaccounted } = totalsOf(machine.queues());
   const found = findings.all().map((finding) => {
     const { kind, consumer_group, from_cursor, through_cursor } = finding;
-    const place = { queue_id: finding.queue_id, consumer_group, from_cursor, through_cursor };
-    return { kind, ...place, text: describeFinding(finding) };
+    return {
+      kind,
+      queue_id: finding.queue_id,
+      consumer_group,
+      from_cursor,
+      through_cursor,
+      text: describeFinding(finding),
+    };
   });
   const queue = queue_id === null ? undefined : machine.queue(queue_id);
   return {
@@ -85,7 +94,7 @@ export function reconciliationReport(
   };
 }
 
-/** Over all queues and consumer groups. */
+/** Sums the mismatches and untracked items over all queues and consumer groups. */
 export function totalsOf(queues: Iterable<QueueState>): { mismatches: number; unaccounted: number } {
   const totals = { mismatches: 0, unaccounted: 0 };
   for (const { ledger } of queues) {

@@ -1,13 +1,13 @@
 /**
- * What a checkpoint holds for reconciliation, as sections (`snapshot_bytes.ts`); all integers are little-endian.
+ * The checkpoint sections of reconciliation (queue/sections.ts). All integers are little-endian.
  *
- *   state      section "reconciliation": queues u32 | instance of the last AUDIT u64 | the queues, by ascending id
- *   queue      id i32 | marks u32 | since u64 | items there were then u64 | items u64 | digest 2 x i32 |
+ *   snapshot   section "reconciliation": queues u32 | instance of the last AUDIT u64 | the queues, by ascending id
+ *   queue      id i32 | marks u32 | since u64 | since_items u64 | items u64 | digest 2 x i32 |
  *              marks x (consumer group u32, mark of 92 bytes), by ascending consumer group
  *
- *   retention  section "chains": queues u32 | queues x (id i32, items before the oldest that is kept u64, their digest 2 x i32)
+ *   retention  section "chains": queues u32 | queues x (id i32, number of trimmed items u64, their digest 2 x i32)
  *
- * Before the first AUDIT of a group there is neither.
+ * Neither section is written before the first AUDIT of the Paxos group.
  */
 
 import type { Digest } from '../queue/digest.js';
@@ -20,7 +20,7 @@ const QUEUE_BYTES = 40;
 const HEADER_BYTES = 12;
 const DIGEST_BYTES = 20;
 
-/** One queue. */
+/** The saved state of a `QueueLedger`. */
 export interface LedgerSnapshot {
   readonly since: number;
   readonly since_items: number;
@@ -28,12 +28,13 @@ export interface LedgerSnapshot {
   readonly marks: readonly (readonly [number, DeliveryMark])[];
 }
 
+/** The decoded section "reconciliation". */
 export interface ReconciliationSnapshot {
   readonly last_audit: number;
   readonly queues: ReadonlyMap<number, LedgerSnapshot>;
 }
 
-/** Of the queues of a group, in ascending order of their ids. */
+/** Encodes the section "reconciliation". The queues must be sorted by id. */
 export function encodeReconciliation(queues: readonly QueueState[], last_audit: number): Uint8Array {
   if (last_audit === 0) return new Uint8Array(0);
   const writer = new SectionWriter(HEADER_BYTES + queues.length * (QUEUE_BYTES + MARK_BYTES));
@@ -41,7 +42,7 @@ export function encodeReconciliation(queues: readonly QueueState[], last_audit: 
   let written = 0;
   for (const { queue_id, ledger } of queues) {
     const marks = [...ledger.groups()].filter(([, { replicated }]) => replicated.epoch > 0);
-    // One that no command changed may or may not be there.
+    // A Get may have created an unused queue on this replica only. Omit it, so that all replicas write the same bytes.
     if (ledger.appended.items === 0 && marks.length === 0) continue;
     written += 1;
     writer.reserve(QUEUE_BYTES + marks.length * (4 + MARK_BYTES));
@@ -57,7 +58,7 @@ export function encodeReconciliation(queues: readonly QueueState[], last_audit: 
   return writer.finish(written);
 }
 
-/** Throws LOG_CORRUPT. Without the section nothing has begun. */
+/** Decodes the section "reconciliation", which is absent before the first AUDIT. Throws LOG_CORRUPT. */
 export function decodeReconciliation(section: Uint8Array | undefined): ReconciliationSnapshot {
   const queues = new Map<number, LedgerSnapshot>();
   if (section === undefined) return { last_audit: 0, queues };
@@ -80,7 +81,7 @@ export function decodeReconciliation(section: Uint8Array | undefined): Reconcili
   return { last_audit, queues };
 }
 
-/** The digests before the oldest item that is kept of each queue, where they are known. */
+/** Encodes the section "chains": for each queue, the digest before its oldest retained item, if known. */
 export function encodeDigests(queues: readonly QueueState[], last_audit: number): Uint8Array {
   if (last_audit === 0) return new Uint8Array(0);
   const writer = new SectionWriter(4 + queues.length * DIGEST_BYTES);
@@ -96,7 +97,7 @@ export function encodeDigests(queues: readonly QueueState[], last_audit: number)
   return written === 0 ? new Uint8Array(0) : writer.finish(written);
 }
 
-/** Throws LOG_CORRUPT. */
+/** Decodes the section, which may be absent. Throws LOG_CORRUPT. */
 export function decodeDigests(section: Uint8Array | undefined): ReadonlyMap<number, Digest> {
   const digests = new Map<number, Digest>();
   if (section === undefined) return digests;

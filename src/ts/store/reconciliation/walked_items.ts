@@ -1,21 +1,21 @@
 import type { RunningDigest } from '../queue/digest.js';
 
-/** Room for up to so many items is not given back. */
-const ROOM_KEPT = 64;
+/** A capacity up to this number of items is never shrunk. */
+const CAPACITY_KEPT = 64;
 
 interface Columns {
   readonly cursors: Float64Array;
   readonly checksums: Int32Array;
-  /** 1: the item was in the reply; 0: a rule held it back. */
+  /** 1 if the item was in the reply, 0 if it was filtered out. */
   readonly delivered: Uint8Array;
 }
 
-const NO_ROOM = roomFor(0);
+const NO_COLUMNS = allocate(0);
 
-/** Items that Gets walked over, in their order: 13 bytes an item, as so many come by that an object for each would cost. */
+/** A FIFO of the items that Gets have read. It uses columns, 13 bytes per item, to avoid an object for each item. */
 export class WalkedItems {
-  #columns: Columns = NO_ROOM;
-  /** Those before it were taken out. */
+  #columns: Columns = NO_COLUMNS;
+  /** Position of the first item that has not been removed. */
   #first = 0;
   #end = 0;
 
@@ -32,7 +32,7 @@ export class WalkedItems {
     this.#end += 1;
   }
 
-  /** Adds those of `others` that are behind this cursor. */
+  /** Appends the items of `others` whose cursor is after `cursor`. */
   pushAfter(cursor: number, others: WalkedItems): void {
     this.reserve(others.length);
     const { cursors, checksums, delivered } = others.#columns;
@@ -42,14 +42,14 @@ export class WalkedItems {
     }
   }
 
-  /** Drops the last items, as long as they are behind this cursor. */
+  /** Removes items from the end while their cursor is after `cursor`. */
   dropAfter(cursor: number): void {
     const { cursors } = this.#columns;
     while (this.#end > this.#first && (cursors[this.#end - 1] ?? 0) > cursor) this.#end -= 1;
-    this.#giveRoomBack();
+    this.#shrink();
   }
 
-  /** Takes out the first items, as long as they are not behind this cursor, into the digest; returns how many were delivered. */
+  /** Moves the items up to cursor `through` into the digest, and returns how many of them were delivered. */
   takeInto(digest: RunningDigest, through: number): number {
     const { cursors, checksums, delivered } = this.#columns;
     let delivered_items = 0;
@@ -59,23 +59,23 @@ export class WalkedItems {
       digest.add(cursor, checksums[this.#first] ?? 0);
       delivered_items += delivered[this.#first] ?? 0;
     }
-    this.#giveRoomBack();
+    this.#shrink();
     return delivered_items;
   }
 
-  /** Makes room for so many more. */
+  /** Ensures capacity for `items` more items. */
   reserve(items: number): void {
-    const room = this.#columns.cursors.length;
-    if (this.#end + items <= room) return;
+    const capacity = this.#columns.cursors.length;
+    if (this.#end + items <= capacity) return;
     const needed = this.length + items;
-    // Moved to the front if at least half of the room is free there: otherwise it would be moved again and again.
-    const fits = needed <= room && 2 * this.length <= room;
-    this.#moveInto(fits ? this.#columns : roomFor(Math.max(needed, 2 * this.length)));
+    // Compact in place only if that frees at least half of the capacity; otherwise compaction would repeat too often.
+    const fits = needed <= capacity && 2 * this.length <= capacity;
+    this.#moveInto(fits ? this.#columns : allocate(Math.max(needed, 2 * this.length)));
   }
 
-  #giveRoomBack(): void {
-    const room = this.#columns.cursors.length;
-    if (room > ROOM_KEPT && 4 * this.length < room) this.#moveInto(roomFor(2 * this.length));
+  #shrink(): void {
+    const capacity = this.#columns.cursors.length;
+    if (capacity > CAPACITY_KEPT && 4 * this.length < capacity) this.#moveInto(allocate(2 * this.length));
   }
 
   #moveInto(columns: Columns): void {
@@ -89,7 +89,7 @@ export class WalkedItems {
   }
 }
 
-function roomFor(items: number): Columns {
+function allocate(items: number): Columns {
   return {
     cursors: new Float64Array(items),
     checksums: new Int32Array(items),

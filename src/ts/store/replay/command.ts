@@ -1,11 +1,11 @@
 /**
- * REPLAY: consumer groups go back to earlier items of queues, which are delivered again from there. All integers are little-endian.
+ * REPLAY moves consumer groups back in queues, so that items are delivered again. All integers are little-endian.
  *
- *   kind 4 | version 1 | bytes of the identity u8 | identity in ASCII | count u32 | count x (queue_id i32, consumer_group u8,
- *   target u64, through u64, epoch u32, items u64, digest 2 x i32)
+ *   kind 4 | version 1 | identity length u8 | identity in ASCII | count u32 | count x (queue_id i32,
+ *   consumer_group u8, target u64, through u64, epoch u32, items u64, digest 2 x i32)
  *
- * The identity is that of an entry of the configuration, empty for a command. Items behind `target` are delivered again; `through`
- * is where the group stood. A new epoch of the out side begins with the digest of all items up to the target; epoch 0: it is unknown.
+ * The identity names the `replay_infos` entry that caused the replay, and is empty for a replay requested by RPC.
+ * retention/absent_groups.ts also uses REPLAY, to record polls and to expire items.
  */
 import { assert } from '../../errors.js';
 import type { Digest } from '../queue/digest.js';
@@ -17,16 +17,20 @@ const HEADER_BYTES = 3;
 const ENTRY_BYTES = 41;
 const IDENTITY_BYTES_MAX = 64;
 
-/** Most entries in one REPLAY (656 KiB). */
+/** Maximum number of entries in one REPLAY command (656 KiB). */
 export const REPLAY_ENTRIES_MAX = 16_384;
 
-/** A consumer group that goes back in a queue. */
+/** The replay of one queue for one consumer group. */
 export interface ReplayEntry {
   readonly queue_id: number;
   readonly consumer_group: number;
+  /** The items after this cursor are delivered again. */
   readonly target: number;
+  /** The consumer group's acknowledged cursor before the replay. */
   readonly through: number;
+  /** The reconciliation epoch that the replay starts, or 0 if the digest at `target` is unknown. */
   readonly epoch: number;
+  /** The append digest at `target`, from which the new epoch starts. */
   readonly point: Digest;
 }
 
@@ -45,10 +49,10 @@ export const REPLAY_FORMAT: CommandFormat<ReplayCommand> = {
   decode: decodeReplay,
 };
 
-/** REPLAY as the parts of a proposal. */
+/** Encodes a REPLAY. */
 export function encodeReplay(identity: string, entries: readonly ReplayEntry[]): Uint8Array[] {
-  assert(identity.length <= IDENTITY_BYTES_MAX, 'an identity is short');
-  assert(entries.length <= REPLAY_ENTRIES_MAX, 'a REPLAY command is bounded');
+  assert(identity.length <= IDENTITY_BYTES_MAX, 'the replay identity is within its length limit');
+  assert(entries.length <= REPLAY_ENTRIES_MAX, 'the REPLAY command is within its entry limit');
   const count_at = HEADER_BYTES + identity.length;
   const bytes = Buffer.alloc(count_at + 4 + entries.length * ENTRY_BYTES);
   bytes.writeUInt8(REPLAY_KIND, 0);
@@ -72,9 +76,9 @@ export function encodeReplay(identity: string, entries: readonly ReplayEntry[]):
 
 function replayError(view: Buffer): string | null {
   const count_at = view.length < HEADER_BYTES ? view.length : HEADER_BYTES + view.readUInt8(2);
-  if (view.length < count_at + 4) return 'a REPLAY command has a count';
+  if (view.length < count_at + 4) return 'the REPLAY command has a truncated header';
   const bytes_expected = count_at + 4 + view.readUInt32LE(count_at) * ENTRY_BYTES;
-  return view.length === bytes_expected ? null : 'a REPLAY command has its length';
+  return view.length === bytes_expected ? null : 'the length of the REPLAY command does not match its count';
 }
 
 function decodeReplay(view: Buffer): ReplayCommand {

@@ -1,8 +1,3 @@
-/**
- * Replays: the master sends consumer groups back to earlier items, which are then delivered once more. Entries of the configuration
- * are done once each: what identifies an entry is remembered in the replicated state, so no restart or failover repeats it.
- */
-
 import { createHash } from 'node:crypto';
 import type { Logger } from '../../common/logger.js';
 import type { ReplayInfo } from '../../config/schema.js';
@@ -10,57 +5,62 @@ import { PhxError } from '../../errors.js';
 import { commandsIn } from '../../paxos/driver/recovery.js';
 import type { ReplicatedLog } from '../../paxos/replicated_log.js';
 import { CURSOR_NONE, cursorFromWire } from '../queue/cursors.js';
+import { EMPTY_DIGEST } from '../queue/digest.js';
 import { CommandKind, decodeCommand } from '../state/command.js';
 import type { QueueState, StoreStateMachine } from '../state/state_machine.js';
 import { encodeReplay, REPLAY_ENTRIES_MAX, type ReplayEntry } from './command.js';
 import { REPLAY_FEATURE } from './feature.js';
 import type { ReplayRecord } from './state.js';
 
-/** How often the configuration is looked at for entries that are not done. */
+/** How often the configuration is checked for pending entries. */
 const INTERVAL_MS = 1_000;
-/** Most entries of the configuration that a Paxos group remembers. */
-export const IDENTITIES_MAX = 1_024;
-/** Epochs that may begin between the making of a REPLAY and its application. */
-const EPOCHS_BETWEEN = 1_000;
+/** Maximum number of identities that a Paxos group records. Once it is reached, configured replays do not run. */
+const IDENTITIES_MAX = 1_024;
+/** A replay's epoch is this far ahead, so that it exceeds any epoch that starts while the REPLAY is in flight. */
+const EPOCH_MARGIN = 1_000;
 
-/** What to deliver again. */
+/** Selects the items to deliver again. */
 export interface ReplayRequest {
-  /** Empty: all. */
+  /** An empty list selects all consumer groups. */
   readonly consumer_group_ids: readonly number[];
-  /** Empty: all. */
+  /** An empty list selects all pubs. */
   readonly pub_ids: readonly number[];
-  /** The items behind this cursor; null: those that were added at `timestamp_s` or later. */
+  /** Replay the items after this cursor. If null, replay the items added at or after `timestamp_s`. */
   readonly cursor: number | null;
   readonly timestamp_s: number;
 }
 
+/** Dependencies of {@link Replayer}. */
 export interface ReplayerOptions {
   readonly log: Pick<ReplicatedLog, 'groups' | 'mastership' | 'propose' | 'value'>;
   readonly machine: StoreStateMachine;
   /** The `replay_infos` of the configuration. */
   readonly configured: () => readonly ReplayInfo[];
-  /** Whether a queue of one of these pubs (any, if empty) is for a consumer group. */
+  /** Whether the consumer group reads the queue through one of these pubs, or through any pub if the list is empty. */
   readonly isFor: (queue_id: number, consumer_group: number, pub_ids: readonly number[]) => boolean;
   readonly logger: Logger;
-  /** An error that is not an operating error. Must stop the process. */
+  /** Receives unexpected errors, which are bugs. Must stop the process. */
   readonly onDefect: (error: unknown) => void;
 }
 
-/** How far the newest replay of a queue for a consumer group has come. */
+/** The progress of the latest replay of a queue and consumer group. Its keys and values are part of the JSON reply. */
 export interface ReplayProgress {
   readonly queue_id: number;
   readonly consumer_group: number;
   readonly target: number;
   readonly through: number;
-  /** Acknowledged up to here, as the log says. */
+  /** The replicated acknowledged cursor. */
   readonly at: number;
-  /** Items of which nobody can tell that they came again, as a rule because a replica with less history led meanwhile. */
+  /** Number of items that may not have been delivered again, usually because a replica with less history took over. */
   readonly left_out: number;
-  /** Cut short: at its end, and items were left out. */
+  /** 'cut short' means that the replay reached its end but skipped items. */
   readonly state: 'under way' | 'done' | 'cut short';
 }
 
-/** See the head of this file. */
+/**
+ * Proposes replays on the master, for RPC requests and for the `replay_infos` entries of the configuration. The
+ * identity of each completed entry is replicated, so a restart or failover does not run it again.
+ */
 export class Replayer {
   readonly #options: ReplayerOptions;
   #timer: NodeJS.Timeout | null = null;
@@ -90,7 +90,7 @@ export class Replayer {
     return this.#options.log.groups;
   }
 
-  /** Replays in the Paxos groups that this replica leads; the others are for other replicas. Rejects as `propose` and `value` do. */
+  /** Runs a replay in the Paxos groups that this replica leads. Rejects if a proposal or a log read fails. */
   async replay(request: ReplayRequest): Promise<{ led_group_ids: number[]; entries: ReplayRecord[] }> {
     const { log } = this.#options;
     const entries: ReplayRecord[] = [];
@@ -103,7 +103,7 @@ export class Replayer {
     return { led_group_ids, entries };
   }
 
-  /** Of all replays that this replica knows of. */
+  /** The progress of every replay that this replica has applied. */
   progress(): ReplayProgress[] {
     const { log, machine } = this.#options;
     const progress: ReplayProgress[] = [];
@@ -131,10 +131,10 @@ export class Replayer {
           continue;
         try {
           const entries = await this.#replayGroup(group, identity, requestOf(info));
-          logger.info(`group ${group}: replay_infos entry ${identity} is done: ${entries.length} cursors went back`);
+          logger.info({ group, entry: identity, cursors: entries.length }, 'applied replay_infos entry');
         } catch (error) {
           if (!(error instanceof PhxError)) throw error;
-          logger.warn(`group ${group}: replay_infos entry ${identity} is tried again: ${error.message}`);
+          logger.warn({ group, entry: identity, error: error.message }, 'cannot apply replay_infos entry; will retry');
         }
       }
     }
@@ -150,7 +150,7 @@ export class Replayer {
       const target = await this.#targetOf(queue, request);
       for (const consumer_group of groups) {
         const through = queue.cursors.of(consumer_group).prev;
-        // Nobody is sent forward: that would skip items.
+        // Never move a cursor forward, because that would skip items.
         if (target !== null && target < through) entries.push(this.#entry(queue, consumer_group, target, through));
       }
     }
@@ -162,14 +162,14 @@ export class Replayer {
     return entries;
   }
 
-  /** The consumer groups that come here at all, of those that are asked for. */
+  /** The requested consumer groups that have acknowledged items of this queue. */
   #groupsFor({ queue_id, group, cursors }: QueueState, { consumer_group_ids, pub_ids }: ReplayRequest): number[] {
     const replays = this.#options.machine.features(group).replays;
     return [...cursors.entries()]
       .filter(([consumer_group, { prev }]) => {
-        const asked = consumer_group_ids.length === 0 || consumer_group_ids.includes(consumer_group);
+        const is_requested = consumer_group_ids.length === 0 || consumer_group_ids.includes(consumer_group);
         const has_consumed = prev > replays.expiredThrough(queue_id, consumer_group);
-        return asked && has_consumed && this.#options.isFor(queue_id, consumer_group, pub_ids);
+        return is_requested && has_consumed && this.#options.isFor(queue_id, consumer_group, pub_ids);
       })
       .map(([consumer_group]) => consumer_group);
   }
@@ -177,21 +177,23 @@ export class Replayer {
   #entry(queue: QueueState, consumer_group: number, target: number, through: number): ReplayEntry {
     const ledger = queue.ledger.group(consumer_group);
     const point = queue.ledger.digestAt(target);
-    const epoch = point === null ? 0 : Math.max(ledger.acknowledged.epoch, ledger.replicated.epoch) + EPOCHS_BETWEEN;
-    const place = { queue_id: queue.queue_id, consumer_group, target, through };
-    return { ...place, epoch, point: point ?? { items: 0, a: 0, b: 0 } };
+    const epoch = point === null ? 0 : Math.max(ledger.acknowledged.epoch, ledger.replicated.epoch) + EPOCH_MARGIN;
+    return { queue_id: queue.queue_id, consumer_group, target, through, epoch, point: point ?? EMPTY_DIGEST };
   }
 
-  /** The cursor behind which the asked items lie, at least that of the newest item that is gone; null if there are none. */
+  /**
+   * The cursor after which the requested items start, limited to the retained items. Null if the queue retains no items
+   * or the requested cursor is beyond its newest item.
+   */
   async #targetOf(queue: QueueState, { cursor, timestamp_s }: ReplayRequest): Promise<number | null> {
     const { index } = queue;
     const { firstCursor, lastCursor } = index;
     if (firstCursor === null) return null;
-    const gone = firstCursor - 1;
-    if (cursor !== null) return cursor > lastCursor ? null : Math.max(gone, cursor);
+    const trimmed_through = firstCursor - 1;
+    if (cursor !== null) return cursor > lastCursor ? null : Math.max(trimmed_through, cursor);
     const since_ms = timestamp_s * 1_000;
-    // Between these lies the newest item that was added before that time.
-    let low = gone;
+    // Binary search for the newest item that was added before `since_ms`.
+    let low = trimmed_through;
     let high = lastCursor;
     while (low < high) {
       const entry = index.after(low + Math.floor((high - low - 1) / 2));
@@ -204,18 +206,18 @@ export class Replayer {
   }
 }
 
-/** When the Add came that the item at `offset` of a value belongs to. */
+/** The timestamp of the ADD command that contains the item at `offset` of a value. */
 function addedAt(value: Uint8Array, offset: number): number {
   const command = commandsIn(value).findLast((each) => each.offset <= offset);
   const decoded = command === undefined ? null : decodeCommand(command.bytes);
   return decoded?.kind === CommandKind.add ? decoded.timestamp_ms : 0;
 }
 
-/** Equal entries are one: 16 hexadecimal digits of what they say. */
-export function identityOf({ consumer_group_ids, pub_ids, cursor_id, timestamp }: ReplayInfo): string {
+/** Identifies a configuration entry by a hash of its content, so equal entries run only once. */
+function identityOf({ consumer_group_ids, pub_ids, cursor_id, timestamp }: ReplayInfo): string {
   const sorted = (ids: readonly number[]): number[] => [...new Set(ids)].sort((one, other) => one - other);
-  const said = [sorted(consumer_group_ids), sorted(pub_ids), String(cursor_id), String(timestamp)];
-  return createHash('sha256').update(JSON.stringify(said)).digest('hex').slice(0, 16);
+  const fields = [sorted(consumer_group_ids), sorted(pub_ids), String(cursor_id), String(timestamp)];
+  return createHash('sha256').update(JSON.stringify(fields)).digest('hex').slice(0, 16);
 }
 
 function requestOf({ consumer_group_ids, pub_ids, cursor_id, timestamp }: ReplayInfo): ReplayRequest {

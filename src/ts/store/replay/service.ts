@@ -1,34 +1,35 @@
 /**
- * The method `Replay` of the store service: JSON in a StringValue, both ways.
+ * The `Replay` RPC. Its request and reply are JSON in a StringValue.
  *
- *   {"cursor": 5, "consumer_group_ids": [1], "pub_ids": []}       replays what lies behind a cursor
- *   {"timestamp_s": 1700000000, "consumer_group_ids": [1], …}     replays what was added then or later
- *   {}                                                            replays nothing, and tells how far earlier ones have come
+ *   {"cursor": 5, "consumer_group_ids": [1], "pub_ids": []}     replays the items after a cursor
+ *   {"timestamp_s": 1700000000, "consumer_group_ids": [1]}      replays the items added at or after a time
+ *   {}                                                          only reports the progress of earlier replays
  */
 import type { Replayer, ReplayProgress } from './replayer.js';
 import type { ReplayRecord } from './state.js';
 
+/** The JSON reply of `Replay`. */
 export interface ReplayAnswer {
-  /** Paxos groups that this replica leads: those that it replayed. */
+  /** The Paxos groups in which the replay ran: those that this replica leads. Empty for a progress request. */
   readonly led_group_ids: readonly number[];
-  /** All that there are. */
+  /** Number of Paxos groups in the store. */
   readonly groups: number;
-  /** The cursors that went back. */
+  /** The cursors that were moved back. */
   readonly replayed: readonly ReplayRecord[];
   readonly progress: readonly ReplayProgress[];
 }
 
-/** Does what is asked; null if that cannot be understood. Rejects as a proposal does. */
+/** Handles a `Replay` request. Resolves to null if it is malformed, and rejects if a proposal fails. */
 export async function answerReplay(value: string, replayer: Replayer): Promise<ReplayAnswer | null> {
-  const asked = parse(value === '' ? '{}' : value);
-  if (asked === null) return null;
-  const { cursor, timestamp_s, consumer_group_ids = [], pub_ids = [] } = asked;
+  const json = parse(value === '' ? '{}' : value);
+  if (json === null) return null;
+  const { cursor, timestamp_s, consumer_group_ids = [], pub_ids = [] } = json;
   const ids = [consumer_group_ids, pub_ids];
   if (!ids.every((list) => Array.isArray(list) && list.every((id) => Number.isSafeInteger(id)))) return null;
   if (cursor === undefined && timestamp_s === undefined) {
     return { led_group_ids: [], groups: replayer.groups, replayed: [], progress: replayer.progress() };
   }
-  if (!isWhole(cursor ?? 0) || !isWhole(timestamp_s ?? 0)) return null;
+  if (!isNonNegativeInteger(cursor ?? 0) || !isNonNegativeInteger(timestamp_s ?? 0)) return null;
   const request = { consumer_group_ids, pub_ids, cursor: cursor ?? null, timestamp_s: timestamp_s ?? 0 };
   const { led_group_ids, entries } = await replayer.replay(request);
   const replayed = entries.map(({ queue_id, consumer_group, target, through }) => {
@@ -37,14 +38,14 @@ export async function answerReplay(value: string, replayer: Replayer): Promise<R
   return { led_group_ids, groups: replayer.groups, replayed, progress: replayer.progress() };
 }
 
-interface AskedReplay {
+interface ReplayJson {
   readonly cursor?: number;
   readonly timestamp_s?: number;
   readonly consumer_group_ids?: readonly number[];
   readonly pub_ids?: readonly number[];
 }
 
-function parse(value: string): AskedReplay | null {
+function parse(value: string): ReplayJson | null {
   try {
     const parsed: unknown = JSON.parse(value);
     return typeof parsed === 'object' && parsed !== null ? parsed : null;
@@ -53,6 +54,6 @@ function parse(value: string): AskedReplay | null {
   }
 }
 
-function isWhole(value: number): boolean {
+function isNonNegativeInteger(value: number): boolean {
   return Number.isSafeInteger(value) && value >= 0;
 }

@@ -1,10 +1,10 @@
 /**
- * Which replays were done: replicated state of each Paxos group. In a checkpoint it is the section "replays":
+ * The snapshot section "replays":
  *
  *   records u32 | identities u32 | identities x (bytes u32, ASCII) |
  *   records x (queue i32, consumer group u32, target u64, through u64), by ascending queue and consumer group
  *
- * and, of those that left out items, the section "replay_gaps":
+ * The section "replay_gaps" lists the replays that skipped items:
  *
  *   records u32 | records x (queue i32, consumer group u32, items u64), in the same order
  */
@@ -18,18 +18,18 @@ const GAP_BYTES = 16;
 /** The newest replay of a queue for a consumer group. */
 export type ReplayRecord = Pick<ReplayEntry, 'queue_id' | 'consumer_group' | 'target' | 'through'>;
 
-/** The replays of one Paxos group. */
+/** The replicated replay history of one Paxos group: the latest replay of each queue and consumer group. */
 export class GroupReplays {
   /** Completed entries of `replay_infos`, and the poll records of retention/absent_groups.ts, in log order. */
   readonly identities = new Set<string>();
   readonly #records = new Map<string, ReplayRecord>();
-  /** Items that did not come again, by the key of their record. */
-  readonly #left_out = new Map<string, number>();
+  /** Number of items that a replay could not deliver again, keyed like `#records`. */
+  readonly #skipped = new Map<string, number>();
 
   record({ queue_id, consumer_group, target, through }: ReplayRecord): void {
     const key = keyOf(queue_id, consumer_group);
     this.#records.set(key, { queue_id, consumer_group, target, through });
-    this.#left_out.delete(key);
+    this.#skipped.delete(key);
   }
 
   /** Whether a queue was ever replayed for a consumer group. */
@@ -43,16 +43,19 @@ export class GroupReplays {
     return record?.through === CURSOR_NONE ? record.target : CURSOR_NONE;
   }
 
-  /** A consumer group went past items behind `cursor` that its master did not have any more. */
+  /**
+   * Counts items after `cursor` that a consumer group missed because its master had already trimmed them. They count
+   * only if a replay was still in progress at `cursor`.
+   */
   countSkipped(queue_id: number, consumer_group: number, cursor: number, items: number): void {
     const key = keyOf(queue_id, consumer_group);
     const through = this.#records.get(key)?.through ?? CURSOR_NONE;
-    if (cursor < through) this.#left_out.set(key, this.skippedItems(queue_id, consumer_group) + items);
+    if (cursor < through) this.#skipped.set(key, this.skippedItems(queue_id, consumer_group) + items);
   }
 
-  /** Items that the newest replay of a queue for a consumer group left out. */
+  /** Number of items that the latest replay of a queue and consumer group skipped. */
   skippedItems(queue_id: number, consumer_group: number): number {
-    return this.#left_out.get(keyOf(queue_id, consumer_group)) ?? 0;
+    return this.#skipped.get(keyOf(queue_id, consumer_group)) ?? 0;
   }
 
   records(): ReplayRecord[] {
@@ -89,7 +92,7 @@ export class GroupReplays {
     return writer.finish(gaps.length);
   }
 
-  /** Throws LOG_CORRUPT. */
+  /** Decodes the section, which may be absent. Throws LOG_CORRUPT. */
   static decode(section: Uint8Array | undefined, gaps: Uint8Array | undefined): GroupReplays {
     const replays = new GroupReplays();
     if (section === undefined) return replays;
@@ -99,8 +102,12 @@ export class GroupReplays {
       replays.identities.add(Buffer.from(reader.bytes(reader.u32())).toString('ascii'));
     }
     for (let i = 0; i < records; i += 1) {
-      const place = { queue_id: reader.i32(), consumer_group: reader.u32() };
-      replays.record({ ...place, target: reader.u64(), through: reader.u64() });
+      replays.record({
+        queue_id: reader.i32(),
+        consumer_group: reader.u32(),
+        target: reader.u64(),
+        through: reader.u64(),
+      });
     }
     reader.end();
     if (gaps !== undefined) replays.#decodeGaps(new SectionReader(gaps, 'snapshot'));
@@ -109,7 +116,7 @@ export class GroupReplays {
 
   #decodeGaps(reader: SectionReader): void {
     for (let left = reader.u32(); left > 0; left -= 1) {
-      this.#left_out.set(keyOf(reader.i32(), reader.u32()), reader.u64());
+      this.#skipped.set(keyOf(reader.i32(), reader.u32()), reader.u64());
     }
     reader.end();
   }

@@ -1,20 +1,15 @@
 /**
- * The commands that the stores replicate, as bytes. All integers are little-endian.
+ * The byte format of the replicated commands. Every command starts with `kind u8 | version u8`, and all integers are
+ * little-endian. ADD and CURSORS are defined here; each feature defines its commands in its own command.ts.
  *
- *   every command  kind u8 | version u8 | ...
- *   ADD            kind 1 | version 1 | timestamp_ms u64 | the body of the Add request as it came over HTTP
- *                         | version 2 | the same; the sequences of its items count (sequences/group_sequences.ts)
- *                         | version 3 | timestamp_ms u64 | count u32 | count x number u64 | an Add request with as many items, which
- *                                       were kept aside under these numbers until they were due (delayed/group_delayed.ts)
- *   CURSORS        kind 2 | version 1 | count u32 | count x (queue_id i32, consumer_group u8, prev u64)
- *                         | version 2 | count u32 | count x (the same, and a mark of 92 bytes: reconciliation/mark_bytes.ts)
- *   AUDIT          kind 3 | version 1 | about u64 | count u32 | count x (queue_id i32, items u64, digest 2 x i32)
- *   BURY, DROP     kind 5, 6 | version 1 | ... (dead_letters/letter_command.ts)
- *   REPLAY         kind 4 | version 1 | ... (replay/replay_command.ts)
- *   FENCE          kind 8 | version 1 | ... (fences/fence_command.ts)
- *   DELAY          kind 7 | version 1 | ... (delayed/delay_command.ts)
+ *   ADD      kind 1 | version 1 | timestamp_ms u64 | the body of the Add request, unchanged
+ *                   | version 2 | the same, but items are deduplicated by their sequence numbers (dedup/state.ts)
+ *                   | version 3 | timestamp_ms u64 | count u32 | count x number u64 | an Add request that holds the
+ *                                 delayed items with these numbers, which have become due (delayed/state.ts)
+ *   CURSORS  kind 2 | version 1 | count u32 | count x (queue_id i32, consumer_group u8, prev u64)
+ *                   | version 2 | count u32 | count x (the same, and a 92-byte mark: reconciliation/mark_bytes.ts)
  *
- * A replica that does not know a kind or version stops: to skip a command would make it differ from the others.
+ * A replica stops at an unknown kind or version, because skipping a command would make it diverge from the others.
  */
 import { assert } from '../../errors.js';
 import { BURY_KIND, DROP_KIND } from '../dead_letters/command.js';
@@ -27,7 +22,9 @@ import { REPLAY_KIND } from '../replay/command.js';
 import type { CommandFormat, CommandHandler } from './feature.js';
 import { FEATURES, type FeatureCommand } from './features.js';
 
-/** Kinds of commands. A number is never used again for something else. */
+/**
+ * Names for the `kind` of a decoded command. Dispatch goes through FEATURES and does not need a feature's name here.
+ */
 export const CommandKind = {
   add: 1,
   cursors: 2,
@@ -48,34 +45,36 @@ const RELEASE_NUMBER_BYTES = 8;
 const CURSORS_HEADER_BYTES = 6;
 const CURSOR_UPDATE_BYTES = 13;
 
-/** Most updates in one CURSORS command (at most 420 KiB). */
+/** Maximum number of updates in one CURSORS command (420 KiB). */
 export const CURSOR_UPDATES_MAX = 4096;
 
-/** The items of one Add request. */
+/** A decoded ADD command, which appends the items of one Add request to a queue. */
 export interface AddCommand {
   readonly kind: typeof CommandKind.add;
-  /** Wall clock of the proposer. */
+  /** The proposer's wall-clock time. */
   readonly timestamp_ms: number;
-  /** View of the Add request's bytes. */
+  /** A view of the Add request's bytes. */
   readonly body: Uint8Array;
-  /** Where `body` starts in the command. */
+  /** Offset of `body` in the command. */
   readonly body_offset: number;
-  /** Whether items that are there already are left out, by their sequences. */
+  /** Whether duplicate items are skipped, based on their sequence numbers. */
   readonly sequenced: boolean;
-  /** Of items that were kept aside, the number of each: those that are not there any more are left out. */
+  /**
+   * If the items are delayed items that became due, the number of each. An item that was already released is skipped.
+   */
   readonly released: readonly number[] | null;
 }
 
-/** A consumer group acknowledged all items of a queue up to `prev`. */
+/** Records that a consumer group has acknowledged all items of a queue up to `prev`. */
 export interface CursorUpdate {
   readonly queue_id: number;
   readonly consumer_group: number;
   readonly prev: number;
-  /** What was handed out up to an acknowledged cursor, where that is followed. */
+  /** The delivery digest up to the acknowledged cursor, if reconciliation tracks it. */
   readonly mark?: DeliveryMark;
 }
 
-/** Acknowledgements of some queues of a Paxos group. */
+/** A decoded CURSORS command, which replicates acknowledgements for queues of one Paxos group. */
 export interface CursorsCommand {
   readonly kind: typeof CommandKind.cursors;
   readonly updates: readonly CursorUpdate[];
@@ -105,18 +104,18 @@ const CURSORS_FORMAT: CommandFormat<CursorsCommand> = {
   decode: decodeCursors,
 };
 
-/** ADD as the parts of a proposal; the body is not copied. A sequenced one has sequences that can be read. */
+/** Encodes an ADD without copying the body. If `sequenced` is set, the body must contain valid sequence numbers. */
 export function encodeAdd(timestamp_ms: number, body: Uint8Array, sequenced = false): Uint8Array[] {
   const header = Buffer.allocUnsafe(ADD_HEADER_BYTES);
   header.writeUInt8(CommandKind.add, 0);
   header.writeUInt8(sequenced ? SEQUENCED_ADD_VERSION : COMMAND_VERSION, 1);
-  // There is one for each Add: in halves, which cost no bigint.
+  // Written as two halves to avoid allocating a bigint for every Add.
   header.writeUInt32LE(timestamp_ms % 2 ** 32, 2);
   header.writeUInt32LE(Math.floor(timestamp_ms / 2 ** 32), 6);
   return [header, body];
 }
 
-/** ADD of items that were kept aside, as the parts of a proposal; `body` has an item for each of the numbers. */
+/** Encodes an ADD that releases delayed items. `body` must hold one item for each number. */
 export function encodeRelease(timestamp_ms: number, numbers: readonly number[], body: Uint8Array): Uint8Array[] {
   const header = Buffer.alloc(RELEASE_HEADER_BYTES + numbers.length * RELEASE_NUMBER_BYTES);
   header.writeUInt8(CommandKind.add, 0);
@@ -129,9 +128,9 @@ export function encodeRelease(timestamp_ms: number, numbers: readonly number[], 
   return [header, body];
 }
 
-/** CURSORS as the parts of a proposal; takes at most `cursor_updates_max` updates. Either all have a mark, or none counts. */
+/** Encodes at most `CURSOR_UPDATES_MAX` updates. The marks are written only if every update has one. */
 export function encodeCursors(updates: readonly CursorUpdate[]): Uint8Array[] {
-  assert(updates.length <= CURSOR_UPDATES_MAX, 'a CURSORS command is bounded');
+  assert(updates.length <= CURSOR_UPDATES_MAX, 'the CURSORS command is within its entry limit');
   const marked = updates.length > 0 && updates.every(({ mark }) => mark !== undefined);
   const update_bytes = CURSOR_UPDATE_BYTES + (marked ? MARK_BYTES : 0);
   const bytes = Buffer.alloc(CURSORS_HEADER_BYTES + updates.length * update_bytes);
@@ -187,9 +186,9 @@ function addError(view: Buffer): string | null {
 }
 
 function cursorsError(view: Buffer): string | null {
-  if (view.length < CURSORS_HEADER_BYTES) return 'a CURSORS command has a count';
+  if (view.length < CURSORS_HEADER_BYTES) return 'the CURSORS command has a truncated header';
   const bytes_expected = CURSORS_HEADER_BYTES + view.readUInt32LE(2) * updateBytes(view.readUInt8(1));
-  return view.length === bytes_expected ? null : 'a CURSORS command has its length';
+  return view.length === bytes_expected ? null : 'the length of the CURSORS command does not match its count';
 }
 
 function updateBytes(version: number): number {
@@ -198,7 +197,7 @@ function updateBytes(version: number): number {
 
 function decodeAdd(view: Buffer): AddCommand {
   const version = view.readUInt8(1);
-  const released = version === RELEASE_ADD_VERSION ? numbersIn(view) : null;
+  const released = version === RELEASE_ADD_VERSION ? releasedNumbers(view) : null;
   const body_offset =
     released === null ? ADD_HEADER_BYTES : RELEASE_HEADER_BYTES + released.length * RELEASE_NUMBER_BYTES;
   return {
@@ -211,7 +210,7 @@ function decodeAdd(view: Buffer): AddCommand {
   };
 }
 
-function numbersIn(view: Buffer): number[] {
+function releasedNumbers(view: Buffer): number[] {
   return Array.from({ length: view.readUInt32LE(ADD_HEADER_BYTES) }, (_, i) =>
     Number(view.readBigUInt64LE(RELEASE_HEADER_BYTES + i * RELEASE_NUMBER_BYTES)),
   );

@@ -1,6 +1,7 @@
 /**
- * What a checkpoint holds of a Paxos group's queues, as bytes. Both parts consist of sections (`snapshot_bytes.ts`); all
- * integers are little-endian.
+ * The two parts of a Paxos group's checkpoint. The snapshot is exactly the replicated state. The retention record lists
+ * the items that this replica still keeps. Both consist of sections (queue/sections.ts), and all integers are
+ * little-endian. Features define the sections that are not shown here.
  *
  *   snapshot   section "queues": queues u32 | cursor of the group's newest item u64 | the queues, by ascending id
  *   queue      id i32 | consumer groups u32 | items and bytes ever added, cursor of the newest item: 3 x u64 |
@@ -9,8 +10,7 @@
  *   retention  section "items": queues u32 | the first item: cursor u64, instance u64, offset in its value u32 |
  *              queues x (id i32, cursor of the oldest item u64), by ascending id
  *
- * The snapshot is the replicated state and nothing else. The retention is what this replica keeps of it: queues without
- * items are not in it, and without any the first item is zero.
+ * The retention record omits queues without items. If no queue has items, the fields of the first item are zero.
  */
 
 import { SkippedItems } from '../dedup/duplicates.js';
@@ -32,38 +32,38 @@ const CURSOR_BYTES = 12;
 const ITEMS_HEADER_BYTES = 24;
 const RETAINED_QUEUE_BYTES = 12;
 
-/** One queue of a snapshot. */
+/** One queue in a decoded snapshot. */
 export interface QueueSnapshot {
   readonly queue_id: number;
   readonly added_items: number;
   readonly added_bytes: number;
   readonly last_cursor: number;
-  /** Consumer groups with the cursors that the log carries. */
+  /** Pairs of a consumer group and its replicated cursor. */
   readonly cursors: readonly (readonly [number, number])[];
 }
 
-/** The replicated state of a Paxos group. */
+/** A decoded snapshot: the replicated state of a Paxos group. */
 export interface Snapshot {
   readonly features: FeatureStates;
   readonly last_cursor: number;
   readonly queues: readonly QueueSnapshot[];
 }
 
-/** What a replica keeps of a Paxos group. */
+/** A decoded retention record: the items of a Paxos group that one replica keeps. */
 export interface GroupRetention {
-  /** The item with the lowest cursor, or null if nothing is kept. */
+  /** The retained item with the lowest cursor, or null if no item is retained. */
   readonly first: Pick<IndexEntry, 'cursor' | 'instance' | 'offset'> | null;
-  /** Per queue with items the cursor of its oldest one. */
+  /** The cursor of the oldest retained item, by queue id. */
   readonly first_cursors: ReadonlyMap<number, number>;
-  /** Per queue with items the digest of all items before them, where it is known. */
+  /** The digest of all items before the oldest retained one, by queue id. Absent if that digest is unknown. */
   readonly digests: ReadonlyMap<number, Digest>;
-  /** Items of the log, from `first` on, that were not added. */
+  /** Items in the log, from `first` on, that were not appended to a queue. */
   readonly skipped: SkippedItems;
 }
 
 /**
- * The replicated state of the queues of one Paxos group; `last_cursor` is that of the group's newest item. Nothing else runs
- * meanwhile, so no memory is taken for a queue or a cursor.
+ * Encodes the replicated state of a Paxos group. This blocks the event loop, so the section "queues" is written without
+ * allocating for each queue or cursor.
  */
 export function encodeSnapshot(group: GroupState): Uint8Array {
   const sections = new Map([['queues', encodeQueues(group.sortedQueues(), group.last_cursor)]]);
@@ -78,7 +78,7 @@ function encodeQueues(queues: readonly QueueState[], last_cursor: number): Uint8
   const cursors = new SortedCursors();
   for (const { queue_id, index, cursors: replicated, added_items, added_bytes } of queues) {
     cursors.take(replicated);
-    // One that no command changed may or may not be there.
+    // A Get may have created an unused queue on this replica only. Omit it, so that all replicas write the same bytes.
     if (added_items === 0 && cursors.count === 0) continue;
     written += 1;
     writer.reserve(QUEUE_BYTES + cursors.count * CURSOR_BYTES);
@@ -88,7 +88,7 @@ function encodeQueues(queues: readonly QueueState[], last_cursor: number): Uint8
   return writer.finish(written);
 }
 
-/** Reads a snapshot. Throws LOG_CORRUPT. */
+/** Decodes a snapshot. Throws LOG_CORRUPT, or LOG_FORMAT if a newer release wrote it. */
 export function decodeSnapshot(bytes: Uint8Array): Snapshot {
   const sections = decodeSections(bytes, 'snapshot', 'queues', SNAPSHOT_SECTIONS);
   const reader = new SectionReader(sections.get('queues') ?? new Uint8Array(0), 'snapshot');
@@ -107,7 +107,7 @@ export function decodeSnapshot(bytes: Uint8Array): Snapshot {
   return { last_cursor, queues, features: decodeFeatures(sections) };
 }
 
-/** What the queues of one Paxos group keep. */
+/** Encodes the retention record of a Paxos group. */
 export function encodeRetention(group: GroupState): Uint8Array {
   const sorted = group.sortedQueues();
   return encodeSections(
@@ -133,7 +133,7 @@ function encodeItems(queues: readonly QueueState[]): Uint8Array {
   return writer.finish(written);
 }
 
-/** Reads a retention. Throws LOG_CORRUPT. */
+/** Decodes a retention record. Throws LOG_CORRUPT, or LOG_FORMAT if a newer release wrote it. */
 export function decodeRetention(bytes: Uint8Array): GroupRetention {
   const sections = decodeSections(bytes, 'retention', 'items', RETENTION_SECTIONS);
   const reader = new SectionReader(sections.get('items') ?? new Uint8Array(0), 'retention');
@@ -157,7 +157,7 @@ export function firstItem(queues: readonly QueueState[]): IndexEntry | null {
   return lowest;
 }
 
-/** The replicated cursors of one queue after the other, by ascending consumer group. */
+/** A reusable buffer that sorts the replicated cursors of one queue by consumer group. */
 class SortedCursors {
   count = 0;
   readonly #groups = new Uint32Array(CONSUMER_GROUP_MAX);
