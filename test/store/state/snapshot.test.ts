@@ -451,7 +451,7 @@ function sectionOf(bytes: Buffer, name: string): Buffer {
 }
 
 test('restores a version 1 checkpoint', (t) => {
-  const path = new URL('../../../test/fixtures/checkpoint_v1.json', import.meta.url);
+  const path = new URL('../../../../test/fixtures/checkpoint_v1.json', import.meta.url);
   const { snapshot, retention, instances } = JSON.parse(readFileSync(path, 'utf8'));
   const commands = instances.map((values: string[]) => {
     let offset = VALUE_HEAD_BYTES;

@@ -37,7 +37,7 @@ export class GroupReplays {
     return this.#records.has(keyOf(queue_id, consumer_group));
   }
 
-  /** The cursor up to which the items of an absent consumer group have expired (retention/absent_groups.ts); 0 if none have. */
+  /** The cursor up to which an absent consumer group's items have expired, or 0; see retention/absent_groups.ts. */
   expiredThrough(queue_id: number, consumer_group: number): number {
     const record = this.#records.get(keyOf(queue_id, consumer_group));
     return record?.through === CURSOR_NONE ? record.target : CURSOR_NONE;

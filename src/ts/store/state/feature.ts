@@ -1,4 +1,6 @@
-/** The interface between the state machine and its features. To add a feature, implement it and list it in features.ts. */
+/**
+ * The interface between the state machine and its features. A new feature implements it and is listed in features.ts.
+ */
 import type { Sections } from '../queue/sections.js';
 import type { GroupState } from './group_state.js';
 import type { StoreStateMachine } from './state_machine.js';
