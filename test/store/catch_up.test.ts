@@ -196,7 +196,7 @@ test('a damaged checkpoint part is requested again', async (t) => {
   await assertConverged(t, cluster);
   t.is(damaged, 1);
   t.is(
-    cluster.lines.filter((line) => /a damaged part of a checkpoint received_parts from replica/.test(line)).length,
+    cluster.lines.filter((line) => /received a damaged checkpoint part/.test(line)).length,
     1,
   );
 });

@@ -191,7 +191,7 @@ test.serial('a second damaged log is not quarantined while the first one still e
   await t.throwsAsync(cluster.startOne(2), {
     code: 'LOG_CORRUPT',
     message:
-      /may have storedTexts a vote; it is not set aside, because .*log\.damaged-.* is still there.* delete that folder/,
+      /may have held a vote; it is not set aside, because .*log\.damaged-.* is still there.* delete that folder/,
   });
   t.deepEqual(await quarantinedLogs(cluster, 2), before);
   await rm(before[0] ?? '', { recursive: true });
@@ -206,7 +206,7 @@ test.serial('a replica refuses to start with a damaged log if quarantine is disa
     const cluster = await StoreCluster.start(t, { replicas, store_keys });
     await new Caller(t, cluster).add(0, ['one']);
     await damage(cluster, 0, 'an entry');
-    await t.throwsAsync(cluster.startOne(0), { code: 'LOG_CORRUPT', message: /may have storedTexts a vote$/ });
+    await t.throwsAsync(cluster.startOne(0), { code: 'LOG_CORRUPT', message: /may have held a vote$/ });
     t.deepEqual((await readdir(cluster.dataFolder(0))).sort(), ['identity.json', 'log']);
   }
 });

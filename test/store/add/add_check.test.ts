@@ -14,7 +14,7 @@ import { damaged, request_bytes } from '../../protocol/arbitrary_adds.js';
 import { addBody, TOPIC_ID, testItem } from '../requests.js';
 
 const NATIVE_CHECKER = nativeAddChecker();
-if (NATIVE_CHECKER === null) console.log(`tests of the NATIVE_CHECKER check are skipped: ${nativeAvailable().reason}`);
+if (NATIVE_CHECKER === null) console.log(`tests of the native check are skipped: ${nativeAvailable().reason}`);
 const CHECKERS: [string, AddChecker][] = [
   ['portable', checkAddPortably],
   ...(NATIVE_CHECKER === null ? [] : [['native', NATIVE_CHECKER] satisfies [string, AddChecker]]),
