@@ -195,8 +195,5 @@ test('a damaged checkpoint part is requested again', async (t) => {
   await cluster.start(LAGGING);
   await assertConverged(t, cluster);
   t.is(damaged, 1);
-  t.is(
-    cluster.lines.filter((line) => /received a damaged checkpoint part/.test(line)).length,
-    1,
-  );
+  t.is(cluster.lines.filter((line) => /received a damaged checkpoint part/.test(line)).length, 1);
 });

@@ -190,8 +190,7 @@ test.serial('a second damaged log is not quarantined while the first one still e
   const before = await quarantinedLogs(cluster, 2);
   await t.throwsAsync(cluster.startOne(2), {
     code: 'LOG_CORRUPT',
-    message:
-      /may have held a vote; it is not set aside, because .*log\.damaged-.* is still there.* delete that folder/,
+    message: /may have held a vote; it is not set aside, because .*log\.damaged-.* is still there.* delete that folder/,
   });
   t.deepEqual(await quarantinedLogs(cluster, 2), before);
   await rm(before[0] ?? '', { recursive: true });

@@ -36,40 +36,19 @@ export class StoreMetrics {
   constructor(registry: Registry) {
     this.registry = registry;
     this.replica = new ReplicaMetrics(registry, 'store');
-    const counter = (name: string, help: string, read: () => number, deprecated_name?: string): void => {
+    const [added, delivered] = [this.#added, this.#delivered];
+    const counter = (name: string, help: string, read: () => number): void =>
       this.replica.counter(name, help, [], (set) => set(read()));
-      if (deprecated_name !== undefined) counter(deprecated_name, `Deprecated: use ${name}`, read);
-    };
-    counter('phxqueue_store_items_added_total', 'Items appended by successful Adds', () => this.#added.items);
-    counter('phxqueue_store_item_bytes_added_total', 'Bytes of the appended items', () => this.#added.bytes);
-    counter(
-      'phxqueue_store_items_deduplicated_total',
-      'Items that successful Adds skipped as duplicates',
-      () => this.#added.repeated,
-      'phxqueue_store_items_repeated_total',
-    );
-    counter(
-      'phxqueue_store_items_delivered_total',
-      'Items delivered by Gets',
-      () => this.#delivered.items,
-      'phxqueue_store_items_got_total',
-    );
-    counter(
-      'phxqueue_store_item_bytes_delivered_total',
-      'Bytes of the delivered items',
-      () => this.#delivered.bytes,
-      'phxqueue_store_item_bytes_got_total',
-    );
-    counter(
-      'phxqueue_store_items_skipped_total',
-      'Items filtered out by a consumer group mask or a skip rule',
-      () => this.#delivered.skipped,
-    );
-    counter(
-      'phxqueue_store_cursor_jumps_total',
-      'Gets that skipped ahead because the items after their cursor were deleted',
-      () => this.#jumps,
-    );
+    counter('phxqueue_store_items_added_total', 'Items appended by successful Adds', () => added.items);
+    counter('phxqueue_store_item_bytes_added_total', 'Bytes of the appended items', () => added.bytes);
+    counter('phxqueue_store_items_deduplicated_total', 'Items that Adds skipped as duplicates', () => added.repeated);
+    counter('phxqueue_store_items_delivered_total', 'Items delivered by Gets', () => delivered.items);
+    counter('phxqueue_store_item_bytes_delivered_total', 'Bytes of the delivered items', () => delivered.bytes);
+    counter('phxqueue_store_items_skipped_total', 'Items filtered out by a mask or skip rule', () => delivered.skipped);
+    counter('phxqueue_store_cursor_jumps_total', 'Gets whose next items were already deleted', () => this.#jumps);
+    counter('phxqueue_store_items_repeated_total', 'Deprecated: use items_deduplicated_total', () => added.repeated);
+    counter('phxqueue_store_items_got_total', 'Deprecated: use items_delivered_total', () => delivered.items);
+    counter('phxqueue_store_item_bytes_got_total', 'Deprecated: use item_bytes_delivered_total', () => delivered.bytes);
   }
 
   /** Counts a Get that skipped ahead because the items after its cursor were deleted. */
@@ -137,28 +116,26 @@ export class StoreMetrics {
         }
       },
     );
-    this.replica.gauge('phxqueue_store_dead_letters', 'Stored dead letters', [], (set) =>
-      set(machine.sum(({ dead_letters }) => dead_letters.count)),
+    const gauge = (name: string, help: string, read: () => number): void =>
+      this.replica.gauge(name, help, [], (set) => set(read()));
+    gauge('phxqueue_store_dead_letters', 'Stored dead letters', () =>
+      machine.sum(({ dead_letters }) => dead_letters.count),
     );
-    this.replica.gauge('phxqueue_store_dead_letter_bytes', 'Memory used by dead letters', [], (set) =>
-      set(machine.sum(({ dead_letters }) => dead_letters.bytes)),
+    gauge('phxqueue_store_dead_letter_bytes', 'Memory used by dead letters', () =>
+      machine.sum(({ dead_letters }) => dead_letters.bytes),
     );
-    this.replica.gauge('phxqueue_store_delayed_items', 'Delayed items that are not in their queue yet', [], (set) =>
-      set(machine.sum(({ delayed }) => delayed.count)),
+    gauge('phxqueue_store_delayed_items', 'Delayed items that are not in their queue yet', () =>
+      machine.sum(({ delayed }) => delayed.count),
     );
-    this.replica.gauge('phxqueue_store_delayed_bytes', 'Memory used by delayed items', [], (set) =>
-      set(machine.sum(({ delayed }) => delayed.bytes)),
+    gauge('phxqueue_store_delayed_bytes', 'Memory used by delayed items', () =>
+      machine.sum(({ delayed }) => delayed.bytes),
     );
     this.replica.gauge('phxqueue_store_index_bytes', 'Memory used by the queue indexes', [], (set) => {
       let bytes = 0;
       for (const { index } of machine.queues()) bytes += index.memoryBytes;
       set(bytes);
     });
-    this.replica.gauge('phxqueue_store_cursors_waiting', 'Acknowledged cursors not yet replicated', [], (set) =>
-      set(cursor_sync.waiting),
-    );
-    this.replica.gauge('phxqueue_store_gets_waiting', 'Gets that are long-polling for items', [], (set) =>
-      set(long_polls.waiting),
-    );
+    gauge('phxqueue_store_cursors_waiting', 'Acknowledged cursors not yet replicated', () => cursor_sync.waiting);
+    gauge('phxqueue_store_gets_waiting', 'Gets that are long-polling for items', () => long_polls.waiting);
   }
 }

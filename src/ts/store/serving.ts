@@ -11,6 +11,7 @@ import { ProposeGate } from './add/propose_gate.js';
 import { RetryReserve } from './add/retry_reserve.js';
 import type { MembersService } from './admin/members.js';
 import type { StoreConfiguration } from './config/configuration.js';
+import type { StoreView } from './config/store_view.js';
 import { Releaser } from './delayed/releaser.js';
 import { store_events } from './events.js';
 import { backlogs } from './get/backlogs.js';
@@ -70,13 +71,9 @@ export class StoreServing implements Serving {
     const { logger, configuration, members } = options;
     this.#options = options;
     this.#running = running;
-    this.#reconciler = new Reconciler({
-      log: node,
-      machine,
-      logger,
-      now_ms: () => performance.now(),
-      onDefect: fail,
-    });
+    const now_ms = (): number => performance.now();
+    const view = (): StoreView => configuration.view;
+    this.#reconciler = new Reconciler({ log: node, machine, logger, now_ms, onDefect: fail });
     this.#replayer = new Replayer({
       log: node,
       machine,
@@ -93,22 +90,14 @@ export class StoreServing implements Serving {
         node.router.hasSpace(group) || (!log.low_on_space && node.mastership(group).role !== 'master'),
     });
     const hasSpace = (group: number): boolean => reserve.hasSpace(group);
-    this.#releaser = new Releaser({
-      log: node,
-      machine,
-      logger,
-      hasSpace,
-      now_ms: Date.now,
-      view: () => configuration.view,
-      onDefect: fail,
-    });
-    this.#absent_groups = new AbsentGroups({ log: node, logger, now_ms: () => performance.now() });
+    this.#releaser = new Releaser({ log: node, machine, logger, hasSpace, now_ms: Date.now, view, onDefect: fail });
+    this.#absent_groups = new AbsentGroups({ log: node, logger, now_ms });
     this.#stranded = new StrandedItems({
       log: node,
       machine,
-      view: () => configuration.view,
+      view,
       isDiskFull: () => log.low_on_space,
-      now_ms: () => performance.now(),
+      now_ms,
       onDropped: (...dropped) => options.retention.strandedDropped(...dropped),
     });
     this.#cursor_sync = this.#createCursorSync();
@@ -130,7 +119,7 @@ export class StoreServing implements Serving {
     this.#replayer.start();
     this.#releaser.start();
     const observed = { cursor_sync: this.#cursor_sync, long_polls: this.#long_polls, reconciler: this.#reconciler };
-    options.metrics.observe({ node, machine, ...observed, stranded: this.#stranded, view: () => configuration.view });
+    options.metrics.observe({ node, machine, ...observed, stranded: this.#stranded, view });
     this.replication = {
       log: node,
       machine,
@@ -144,7 +133,7 @@ export class StoreServing implements Serving {
       transferLeadership: (group) => this.#transferLeadership(group),
       gate: new ProposeGate({
         groups: node.groups,
-        now_ms: () => performance.now(),
+        now_ms,
         extensionMs: (group) => node.status(group).timeout_extension_ms,
       }),
     };

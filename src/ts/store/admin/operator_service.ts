@@ -40,16 +40,16 @@ export class OperatorService {
   }
 
   async #status(body: Uint8Array): Promise<RpcAnswer> {
-    const refused = this.#checkStore(decode('StatusRequest', body));
-    if (refused !== null) return refused;
+    const refused = checkStore(this.#options.view(), decode('StatusRequest', body));
+    if (refused !== null) return emptyReply(refused.code);
     const json = JSON.stringify(this.#options.status());
     return { result: RetCode.OK, body: [encode('StatusResponse', { json })] };
   }
 
   async #handOver(body: Uint8Array): Promise<RpcAnswer> {
     const request = decode('HandOverRequest', body);
-    const refused = this.#checkStore(request);
-    if (refused !== null) return refused;
+    const refused = checkStore(this.#options.view(), request);
+    if (refused !== null) return emptyReply(refused.code);
     if (this.#node === null) return emptyReply(RetCode.NO_MASTER);
     // One request at a time, because two requests with different targets would undo each other's transfers.
     if (this.#is_transferring) return emptyReply(RetCode.PROPOSE_FAST_REJECT);
@@ -77,11 +77,6 @@ export class OperatorService {
       this.#options.logger.info({ groups: handed_over, to }, 'transferred leadership at the request of an operator');
     }
     return { result: RetCode.OK, body: [encode('HandOverResponse', { handed_over, failed })] };
-  }
-
-  #checkStore(request: { readonly topic_id: number; readonly store_id: number }): RpcAnswer | null {
-    const refused = checkStore(this.#options.view(), request);
-    return refused === null ? null : emptyReply(refused.code);
   }
 }
 

@@ -105,13 +105,8 @@ export class ConfiguredView implements StoreView {
     const { topic } = this.#files;
     // Most topics have no skip rules, and reading `uin` allocates a bigint for each item.
     if (topic.skip_infos.length === 0) return false;
-    return topic.isSkipped({
-      uin: item.uin,
-      pub_id: item.pub_id,
-      handle_id: item.handle_id,
-      queue_id,
-      consumer_group_id,
-    });
+    const { uin, pub_id, handle_id } = item;
+    return topic.isSkipped({ uin, pub_id, handle_id, queue_id, consumer_group_id });
   }
 
   /** Unlike `groupsOf`, this includes ignored groups: clients other than consumers may read for them. */
