@@ -73,14 +73,14 @@ export class StoreServing implements Serving {
     this.#running = running;
     const now_ms = (): number => performance.now();
     const view = (): StoreView => configuration.view;
-    this.#reconciler = new Reconciler({ log: node, machine, logger, now_ms, onDefect: fail });
+    this.#reconciler = new Reconciler({ log: node, machine, logger, now_ms, onFatal: fail });
     this.#replayer = new Replayer({
       log: node,
       machine,
       logger,
       configured: () => configuration.view.replay_infos,
       isFor: (queue_id, group, pub_ids) => configuration.view.isFor(queue_id, group, pub_ids),
-      onDefect: fail,
+      onFatal: fail,
     });
     const reserve = new RetryReserve({
       log,
@@ -90,7 +90,7 @@ export class StoreServing implements Serving {
         node.router.hasSpace(group) || (!log.low_on_space && node.mastership(group).role !== 'master'),
     });
     const hasSpace = (group: number): boolean => reserve.hasSpace(group);
-    this.#releaser = new Releaser({ log: node, machine, logger, hasSpace, now_ms: Date.now, view, onDefect: fail });
+    this.#releaser = new Releaser({ log: node, machine, logger, hasSpace, now_ms: Date.now, view, onFatal: fail });
     this.#absent_groups = new AbsentGroups({ log: node, logger, now_ms });
     this.#stranded = new StrandedItems({
       log: node,

@@ -26,7 +26,7 @@ test('releases the due items of several queues in one instance', async (t) => {
     now_ms: () => 20,
 
     logger: lineLogger((level, line) => level === 'warn' && t.fail(line)),
-    onDefect: (error) => t.fail(String(error)),
+    onFatal: (error) => t.fail(String(error)),
   });
   t.teardown(() => releaser.stop());
   releaser.start();

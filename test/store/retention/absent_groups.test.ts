@@ -160,7 +160,7 @@ test('an expiry is not listed as a replay', async (t) => {
     configured: () => [],
     isFor: () => true,
     logger: lineLogger((_level, line) => t.fail(line)),
-    onDefect: (error) => t.fail(String(error)),
+    onFatal: (error) => t.fail(String(error)),
   });
   t.deepEqual(replayer.progress(), []);
 });

@@ -29,7 +29,7 @@ export interface ReleaserOptions {
   readonly now_ms: () => number;
   readonly logger: Logger;
   /** Receives unexpected errors, which are bugs. Must stop the process. */
-  readonly onDefect: (error: unknown) => void;
+  readonly onFatal: (error: unknown) => void;
 }
 
 /**
@@ -100,12 +100,12 @@ export class Releaser {
 
   #poll(): void {
     this.#timer = null;
-    const { machine, now_ms, onDefect } = this.#options;
+    const { machine, now_ms, onFatal } = this.#options;
     for (const group of this.#releasableGroups()) {
       if (machine.features(group).delayed.next_due_ms > now_ms()) continue;
       this.#releasing.add(group);
       this.#release(group)
-        .catch(onDefect)
+        .catch(onFatal)
         .finally(() => {
           this.#releasing.delete(group);
           this.#arm();

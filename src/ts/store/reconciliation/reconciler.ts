@@ -31,7 +31,7 @@ export interface ReconcilerOptions {
   /** Monotonic clock. */
   readonly now_ms: () => number;
   /** Receives unexpected errors, which are bugs. Must stop the process. */
-  readonly onDefect: (error: unknown) => void;
+  readonly onFatal: (error: unknown) => void;
 }
 
 /**
@@ -71,7 +71,7 @@ export class Reconciler {
   }
 
   start(): void {
-    const { machine, onDefect } = this.#options;
+    const { machine, onFatal } = this.#options;
     const begin = setInterval(() => {
       if (this.#allGroupsAudited()) clearInterval(begin);
       else this.#audit((group) => machine.features(group).audits.last_instance === 0);
@@ -80,7 +80,7 @@ export class Reconciler {
       begin,
       setInterval(() => {
         this.#audit((group) => machine.features(group).audits.is_due);
-        this.run().catch(onDefect);
+        this.run().catch(onFatal);
       }, RECONCILIATION_INTERVAL_MS),
     );
     for (const timer of this.#timers) timer.unref();
@@ -202,7 +202,7 @@ export class Reconciler {
 
   /** Proposes an AUDIT in each Paxos group that this replica leads and for which `isDue` is true. */
   #audit(isDue: (group: number) => boolean): void {
-    const { log, machine, onDefect } = this.#options;
+    const { log, machine, onFatal } = this.#options;
     for (let group = 0; group < log.groups; group += 1) {
       if (this.#auditing.has(group) || !isDue(group) || log.mastership(group).role !== 'master') continue;
       this.#auditing.add(group);
@@ -211,7 +211,7 @@ export class Reconciler {
         .propose(group, encodeAudit(machine.features(group).audits.last_instance, entries), AUDIT_FEATURE.level)
         .catch((error: unknown) => {
           // An operating error needs no handling, because the next round proposes again.
-          if (!(error instanceof PhxError)) onDefect(error);
+          if (!(error instanceof PhxError)) onFatal(error);
         })
         .finally(() => this.#auditing.delete(group));
     }

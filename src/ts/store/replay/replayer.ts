@@ -40,7 +40,7 @@ export interface ReplayerOptions {
   readonly isFor: (queue_id: number, consumer_group: number, pub_ids: readonly number[]) => boolean;
   readonly logger: Logger;
   /** Receives unexpected errors, which are bugs. Must stop the process. */
-  readonly onDefect: (error: unknown) => void;
+  readonly onFatal: (error: unknown) => void;
 }
 
 /** The progress of the latest replay of a queue and consumer group. Its keys and values are part of the JSON reply. */
@@ -73,7 +73,7 @@ export class Replayer {
   start(): void {
     this.#timer ??= setInterval(() => {
       this.#running ??= this.#runConfigured()
-        .catch(this.#options.onDefect)
+        .catch(this.#options.onFatal)
         .finally(() => {
           this.#running = null;
         });
