@@ -389,7 +389,7 @@ export class PaxosNode implements ReplicatedLog {
       },
       onIdentityChanged: () => this.router.connections?.reconnect(),
       onReportChanged: () => this.router.connections?.broadcastStatus(),
-      onBootstrapped: (founders) => this.membership.onBootstrapped(founders),
+      onBootstrapped: (initial_member_count) => this.membership.onBootstrapped(initial_member_count),
       onMayVote: () => {
         this.#dispatchToAll((group) => ({ type: 'named', self: this.#bootstrap.idIn(group) }));
         this.#dispatchToAll(() => ({ type: 'voting', allowed: true }));

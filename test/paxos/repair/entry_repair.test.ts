@@ -85,8 +85,8 @@ test('finds the members added after the checkpoint in intact entries', async (t)
   const log = await open(t, 'portable', folderInMemory(t));
   for (let instance = 1; instance <= 40; instance += 1) {
     const members = INITIAL_CONFIGURATION.members.map((member) => (member.id === 2 ? { ...member, id: 18 } : member));
-    const roster = { based_on: 0, next_id: 34, members };
-    const value = instance === 25 ? membersValue(NO_BALLOT, roster) : Buffer.from(`value ${instance}`);
+    const membership = { based_on: 0, next_id: 34, members };
+    const value = instance === 25 ? membersValue(NO_BALLOT, membership) : Buffer.from(`value ${instance}`);
     await append(log, recordOf(GROUP, { ...entry(instance, instance - 1), value }));
   }
   const broken = damaged(log, [20]);

@@ -29,12 +29,12 @@ export function initialConfigurationOf(count: number, replicas: readonly Replica
 /** Encodes configurations as the first section of a checkpoint's payload. */
 export function encodeConfigurations(configurations: readonly Configuration[]): Uint8Array[] {
   return configurations.flatMap(({ chosen_at, next_id, members }) => {
-    const roster = encodeMembership({ based_on: chosen_at, next_id, members });
+    const membership = encodeMembership({ based_on: chosen_at, next_id, members });
     const head = new Uint8Array(HEAD_BYTES);
     const view = new DataView(head.buffer);
     view.setUint32(0, members.length, true);
-    view.setUint32(4, roster.length, true);
-    return [head, roster];
+    view.setUint32(4, membership.length, true);
+    return [head, membership];
   });
 }
 
@@ -45,10 +45,10 @@ export function decodeConfigurations(bytes: Uint8Array): Configuration[] {
   for (let at = 0; at < bytes.length; ) {
     if (bytes.length < at + HEAD_BYTES) throw corrupt();
     const end = at + HEAD_BYTES + view.getUint32(at + 4, true);
-    const roster =
+    const membership =
       end > bytes.length ? null : decodeMembership(bytes.subarray(at + HEAD_BYTES, end), view.getUint32(at, true));
-    if (roster === null) throw corrupt();
-    const { based_on: chosen_at, next_id, members } = roster;
+    if (membership === null) throw corrupt();
+    const { based_on: chosen_at, next_id, members } = membership;
     configurations.push({ chosen_at, from: chosen_at === 0 ? 0 : chosen_at + MEMBERS_DELAY, next_id, members });
     at = end;
   }

@@ -128,8 +128,7 @@ export class DamagedEntries {
       if (until < from) continue;
       for await (const entry of entriesFrom(this.#log, group, from, until - 1)) {
         commit_index = Math.max(commit_index, commitIndexOf(entry));
-        const roster = membershipOf(entry.value);
-        const ids = roster?.members.map(({ id }) => id);
+        const ids = membershipOf(entry.value)?.members.map(({ id }) => id);
         if (ids !== undefined) this.#members.set(group, ids);
       }
       from = until + 1;

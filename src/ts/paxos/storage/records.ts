@@ -155,8 +155,8 @@ export async function restoreGroup(
   );
   const apply = (applied: number, value: Uint8Array): void => {
     chain.add(applied, value);
-    const roster = membershipOf(value);
-    if (roster !== null) members.learn(applied, roster);
+    const membership = membershipOf(value);
+    if (membership !== null) members.learn(applied, membership);
     members.forget(applied);
     replay.apply(applied, value);
   };
