@@ -120,13 +120,13 @@ test('a receiver that crashes while it fetches missing entries starts over, and 
   await cluster.start(LAGGING);
   const fetches = /^3 fetching entries for a checkpoint group=0 suspended=false from=\d+ through=\d+/;
   await untilFound('the replica fetches entries', () => cluster.lines.find((line) => fetches.test(line)));
-  t.false(cluster.at(LAGGING).node.status(0).stands_still);
+  t.false(cluster.at(LAGGING).node.status(0).is_suspended);
   // How many of its old entries the replica knew to be chosen at start-up depends on timing.
   t.true(cluster.at(LAGGING).machine.lastCursor(0) <= 5, 'the old state stays until all entries have arrived');
   await cluster.crash(LAGGING);
   await cluster.start(LAGGING);
   const { node } = cluster.at(LAGGING);
-  t.false(node.status(0).stands_still);
+  t.false(node.status(0).is_suspended);
   cluster.filter = passAll;
   await assertConverged(t, cluster);
 });

@@ -190,7 +190,7 @@ export class Replicas {
   async settled(): Promise<void> {
     await until('all replicas have applied the same instances', () => {
       const applied = new Set([...this.running.values()].map(({ node }) => node.appliedThrough(0)));
-      const is_suspended = [...this.running.values()].some(({ node }) => node.status(0).stands_still);
+      const is_suspended = [...this.running.values()].some(({ node }) => node.status(0).is_suspended);
       return applied.size === 1 && !is_suspended;
     });
   }

@@ -211,7 +211,7 @@ export class ReplicaMetrics {
     perGroup(
       'phxqueue_paxos_stands_still',
       '1 where this replica takes no part in the Paxos group: a state is put in place, or damaged entries are fetched',
-      (group) => (node.status(group).stands_still ? 1 : 0),
+      (group) => (node.status(group).is_suspended ? 1 : 0),
     );
     perGroup(
       'phxqueue_paxos_fetches',

@@ -8,7 +8,14 @@ function groupStatuses(node: PaxosNode) {
   return Array.from({ length: node.groups }, (_, group) => {
     const mastership = node.mastership(group);
     const master = mastership.role === 'follower' ? mastership.master : node.self;
-    const { lease_left_ms, members, checkpoint, first_retained, stands_still, ...state } = node.status(group);
+    const {
+      lease_left_ms,
+      members,
+      checkpoint,
+      first_retained,
+      is_suspended: stands_still,
+      ...state
+    } = node.status(group);
     return {
       group,
       master: mastership.role === 'unknown' ? null : master,

@@ -17,7 +17,7 @@ export interface GroupStatus {
   /** The lowest instance that the log retains. */
   readonly first_retained: number;
   /** Whether the group is suspended while it installs a checkpoint or fetches damaged entries. */
-  readonly stands_still: boolean;
+  readonly is_suspended: boolean;
   /** Whether the group is fetching entries for a received checkpoint. It keeps running meanwhile. */
   readonly fetches: boolean;
   /** Remaining time of this replica's master lease. */
@@ -46,7 +46,7 @@ const NO_CHECKPOINT = { instance: 0, first_retained: 1 } as const;
 export function groupStatus(
   core: Group,
   record: CheckpointRecord | null,
-  transfer: Pick<GroupStatus, 'stands_still' | 'fetches'>,
+  transfer: Pick<GroupStatus, 'is_suspended' | 'fetches'>,
   now_ms: number,
 ): GroupStatus {
   const { self, role, leader } = core;
@@ -60,7 +60,7 @@ export function groupStatus(
     waiting: core.waiting,
     checkpoint: instance,
     first_retained,
-    stands_still: transfer.stands_still,
+    is_suspended: transfer.is_suspended,
     fetches: transfer.fetches,
     lease_left_ms: Math.round(core.leaseLeft(now_ms)),
     lease_ms: core.lease_ms,

@@ -111,8 +111,8 @@ export class StateTransfer {
     return this.#suspensions.has(group);
   }
 
-  statusOf(group: number): Pick<GroupStatus, 'stands_still' | 'fetches'> {
-    return { stands_still: this.#suspensions.has(group), fetches: this.#installs.has(group) };
+  statusOf(group: number): Pick<GroupStatus, 'is_suspended' | 'fetches'> {
+    return { is_suspended: this.#suspensions.has(group), fetches: this.#installs.has(group) };
   }
 
   /** Names the suspended groups for operators. Empty if there are none. */
