@@ -120,7 +120,7 @@ test('who asks wrongly hears why', async (t) => {
   const [port = 0] = setting.ports;
   t.is(resultOf(await ask(t, port, 8001, 7)), RetCode.RANGE_TOPIC);
   t.is(resultOf(await ask(t, port, 9999)), RetCode.RANGE_CONSUMER);
-  t.true(setting.lines.some((line) => line.includes('9999 of topic 1000 is not in the configuration')));
+  t.true(setting.lines.some((line) => /unconfigured .* topic_id=1000 consumer=\S+:9999$/.test(line)));
 });
 
 test.serial('a scheduler tells whether it leads, and what it found at its consumers', async (t) => {

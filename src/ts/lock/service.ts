@@ -90,7 +90,7 @@ export class LockService {
       const reply = await work();
       result = reply.result;
       if (WORTH_A_LINE.has(result)) {
-        this.#refusals.warn(`${method} ${result}`, {}, `${method} refused with ${retCodeName(result)} (${result})`);
+        this.#refusals.warn(`${method} ${result}`, { method, ret: retCodeName(result) }, 'request refused');
       }
       return reply;
     } catch (error) {

@@ -1,6 +1,6 @@
 /** The method of the scheduler's RPC service: a consumer tells its load and hears what everybody weighs. */
 
-import type { Logger } from '../common/logger.js';
+import type { LogFields, Logger } from '../common/logger.js';
 import { ThrottledLogger } from '../common/throttled_logger.js';
 import { PhxError } from '../errors.js';
 import { decode, encode } from '../protocol/messages.js';
@@ -52,11 +52,11 @@ export class SchedulerService {
     const { topic_id, addr, load_info } = decode('GetAddrScaleRequest', body);
     if (!leads()) return { result: RetCode.NOT_MASTER, body: [] };
     const balance = find(topic_id);
-    if (balance === undefined) return this.#refuse(RetCode.RANGE_TOPIC, `topic ${topic_id}`);
+    if (balance === undefined) return this.#refuse(RetCode.RANGE_TOPIC, { topic_id });
     const from = addr ?? { ip: '', port: 0, paxos_port: 0 };
     const load = load_info ?? { cpu: 0, proc_used_ratio: 0 };
     if (from.ip === '' || !balance.report(from, load, now_ms())) {
-      return this.#refuse(RetCode.RANGE_CONSUMER, `consumer ${from.ip}:${from.port} of topic ${topic_id}`);
+      return this.#refuse(RetCode.RANGE_CONSUMER, { topic_id, consumer: `${from.ip}:${from.port}` });
     }
     if (!balance.ready) return { result: RetCode.NOT_READY, body: [] };
     const addr_scales = balance.scales().map(({ addr: { ip, port }, scale }) => ({
@@ -66,10 +66,10 @@ export class SchedulerService {
     return { result: RetCode.OK, body: [encode('GetAddrScaleResponse', { addr_scales })] };
   }
 
-  #refuse(result: number, who: string): RpcAnswer {
+  #refuse(result: number, sender: LogFields): RpcAnswer {
     if (WORTH_A_LINE.has(result)) {
-      const line = `GetAddrScale refused with ${retCodeName(result)} (${result}): ${who} is not in the configuration`;
-      this.#refusals.warn(`${result}`, {}, line);
+      const fields = { ret: retCodeName(result), ...sender };
+      this.#refusals.warn(`${result}`, fields, 'refused GetAddrScale from an unconfigured topic or consumer');
     }
     return { result, body: [] };
   }
