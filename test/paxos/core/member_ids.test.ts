@@ -63,30 +63,30 @@ test('member ids map back to their replica number, ascend, and run out at the ma
 });
 
 test('accepts an initial member and its successor only under their own ids', (t) => {
-  const founder = { place: 3, birth: OTHER, founder: true };
-  const successor = { place: 3, birth: INCARNATION, founder: false };
-  t.is(resolve(INITIAL_CONFIGURATION, founder, messageOf(3, 1)), 3);
+  const initial_member = { replica: 3, incarnation: OTHER, is_initial_member: true };
+  const successor = { replica: 3, incarnation: INCARNATION, is_initial_member: false };
+  t.is(resolve(INITIAL_CONFIGURATION, initial_member, messageOf(3, 1)), 3);
   t.is(resolve(REPLACED, successor, messageOf(NEW_ID, 1)), NEW_ID);
   t.is(
     resolve(INITIAL_CONFIGURATION, successor, messageOf(3, 1)),
     null,
     'a successor cannot use the id of its predecessor',
   );
-  t.is(resolve(REPLACED, founder, messageOf(NEW_ID, 1)), null);
+  t.is(resolve(REPLACED, initial_member, messageOf(NEW_ID, 1)), null);
   t.is(
-    resolve(REPLACED, { ...successor, place: 2 }, messageOf(NEW_ID, 1)),
+    resolve(REPLACED, { ...successor, replica: 2 }, messageOf(NEW_ID, 1)),
     null,
     'an id is valid only for its replica number',
   );
 });
 
 test('accepts a new member that is not known yet under the id that it sends', (t) => {
-  const successor = { place: 3, birth: INCARNATION, founder: false };
+  const successor = { replica: 3, incarnation: INCARNATION, is_initial_member: false };
   t.is(resolve(INITIAL_CONFIGURATION, successor, messageOf(NEW_ID, 1)), NEW_ID);
 });
 
 test('a replica without an id may fetch and report its progress, but may not vote', (t) => {
-  const learner = { place: 3, birth: INCARNATION, founder: false };
+  const learner = { replica: 3, incarnation: INCARNATION, is_initial_member: false };
   t.is(resolve(REPLACED, learner, messageOf(NO_ID, 1)), NEW_ID);
   t.is(
     resolve(INITIAL_CONFIGURATION, learner, messageOf(NO_ID, 1)),
@@ -100,7 +100,7 @@ test('a replica without an id may fetch and report its progress, but may not vot
 });
 
 test('drops a message that is addressed to another member', (t) => {
-  const leader = { place: 2, birth: OTHER, founder: true };
+  const leader = { replica: 2, incarnation: OTHER, is_initial_member: true };
   t.is(resolve(REPLACED, leader, messageOf(2, 3, { type: 'removed' }), NEW_ID), null);
   t.is(resolve(REPLACED, leader, messageOf(2, NEW_ID, { type: 'removed' }), NEW_ID), 2);
   t.is(resolve(REPLACED, leader, messageOf(2, 3, { type: 'removed' }), NO_ID), null);
@@ -112,18 +112,22 @@ test('drops a message that is addressed to another member', (t) => {
 });
 
 test('accepts only pre-votes and fetches that are addressed to the predecessor of a member', (t) => {
-  const founder = { place: 1, birth: OTHER, founder: true };
+  const initial_member = { replica: 1, incarnation: OTHER, is_initial_member: true };
   const ask = { type: 'pre_vote', round: 1, chosen_through: 0 } as const;
-  t.is(resolve(REPLACED, founder, messageOf(1, 3, ask), NEW_ID), 1);
-  t.is(resolve(REPLACED, founder, messageOf(1, 3, { type: 'fetch', from: 1, through: 9 }), NEW_ID), 1);
+  t.is(resolve(REPLACED, initial_member, messageOf(1, 3, ask), NEW_ID), 1);
+  t.is(resolve(REPLACED, initial_member, messageOf(1, 3, { type: 'fetch', from: 1, through: 9 }), NEW_ID), 1);
   t.is(
     resolve(
       REPLACED,
-      founder,
+      initial_member,
       messageOf(1, 3, { type: 'prepare', chosen_through: 0, ballot: nextBallot(NO_BALLOT, 1) }),
       NEW_ID,
     ),
     null,
   );
-  t.is(resolve(REPLACED, founder, messageOf(1, 2, ask), NEW_ID), null, 'the message is for another replica number');
+  t.is(
+    resolve(REPLACED, initial_member, messageOf(1, 2, ask), NEW_ID),
+    null,
+    'the message is for another replica number',
+  );
 });

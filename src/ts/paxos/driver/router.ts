@@ -87,24 +87,27 @@ export class PeerRouter {
   }
 
   /** Delivers a received message to its group if its sender, addressee and contents are valid. */
-  receive({ replica: place, incarnation: birth }: RemotePeer, received: GroupMessage): void {
+  receive({ replica, incarnation }: RemotePeer, received: GroupMessage): void {
     const { groups, bootstrap, logger, waiting_bytes, isConfigured, deliver } = this.#options;
     const { group, message } = received;
     const core = groups[group];
     if (core === undefined) return;
-    const founder = bootstrap.isInitialMember(place, birth);
-    const { configurations } = core;
-    const from = resolveSender({ self: this.#ownMemberId(group), configurations }, { place, birth, founder }, received);
+    const sender = { replica, incarnation, is_initial_member: bootstrap.isInitialMember(replica, incarnation) };
+    const from = resolveSender(
+      { self: this.#ownMemberId(group), configurations: core.configurations },
+      sender,
+      received,
+    );
     if (from === null) return;
-    if (received.lacks_space === true) this.#full_replicas.add(place);
-    else this.#full_replicas.delete(place);
+    if (received.lacks_space === true) this.#full_replicas.add(replica);
+    else this.#full_replicas.delete(replica);
     // A replica that the configuration does not list must not lead, because clients could not find it.
-    if (message.type === 'pre_vote' && !isConfigured(place)) return;
+    if (message.type === 'pre_vote' && !isConfigured(replica)) return;
     // Dropping is safe: the sender retries, as it does after a lost message.
     if (waiting_bytes() > WRITES_WAITING_BYTES_MAX && causesWrites(message)) return;
     const problem = validateMessage(from, message);
     if (problem === null) deliver(group, from, message);
-    else logger.warn({ group, replica: place, type: message.type, problem }, 'ignored an invalid peer message');
+    else logger.warn({ group, replica, type: message.type, problem }, 'ignored an invalid peer message');
   }
 
   #ownMemberId(group: number): number {

@@ -11,10 +11,10 @@ import type { GroupMessage, PeerMessage } from '../transport/codec.js';
 
 /** The peer at the other end of a connection. */
 export interface Sender {
-  readonly place: number;
-  readonly birth: Incarnation;
+  readonly replica: number;
+  readonly incarnation: Incarnation;
   /** Whether this incarnation was one of the cluster's initial members. */
-  readonly founder: boolean;
+  readonly is_initial_member: boolean;
 }
 
 /** The receiving group's local view of its membership. */
@@ -27,21 +27,21 @@ export interface Receiver {
 /** Returns the sender's member id, or null if the sender is invalid or the message is for another member. */
 export function resolveSender(
   receiver: Receiver,
-  { place, birth, founder }: Sender,
+  { replica, incarnation, is_initial_member }: Sender,
   received: GroupMessage,
 ): number | null {
   const { self, configurations } = receiver;
   const newest = configurations.at(-1);
   if (newest === undefined || !isAddressedToSelf(self, received)) return null;
   const { from, message } = received;
-  if (from === NO_ID) return isNonVoting(message) ? (memberWithIncarnation(birth, newest)?.id ?? null) : null;
-  if (replicaNumberOf(from) !== place) return null;
+  if (from === NO_ID) return isNonVoting(message) ? (memberWithIncarnation(incarnation, newest)?.id ?? null) : null;
+  if (replicaNumberOf(from) !== replica) return null;
   // An unknown id belongs to a member that was just added or has been removed. The core handles both cases.
   const member = configurations
     .findLast(({ members }) => members.some(({ id }) => id === from))
     ?.members.find(({ id }) => id === from);
   if (member === undefined) return from;
-  return member.birth === birth || (member.birth === UNKNOWN_INCARNATION && founder) ? from : null;
+  return member.birth === incarnation || (member.birth === UNKNOWN_INCARNATION && is_initial_member) ? from : null;
 }
 
 /** Whether the message is addressed to this member, or is safe to handle anyway because it binds no member. */
