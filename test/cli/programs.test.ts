@@ -111,13 +111,13 @@ test('workers do not outlive a consumer server that is killed', async (t) => {
 
 test('the echo program says what went wrong', async (t) => {
   const { folder, store, global_config_path } = await deploy(t);
-  store.addFate = () => ({ result: -10104 });
+  store.addFault = () => ({ result: -10104 });
   const echo = new Program(t, 'test_producer_echo_main', ['-f', global_config_path], folder);
   t.is(await echo.exitCode(), 1);
   t.regex(echo.output, /^produce echo "[A-Za-z0-9]{10}" failed return -10104!\n$/);
   t.regex(echo.errors, /RANGE_QUEUE/);
 
-  store.addFate = () => null;
+  store.addFault = () => null;
   const here = new Program(t, 'test_producer_echo_main', [], folder);
   t.is(await here.exitCode(), 0, 'etc/globalconfig.conf of the working directory is the default');
 });
@@ -144,7 +144,7 @@ test('a configuration that is not there, and options that are none, are one line
 
 test('a benchmark that enqueued nothing says so with its exit code', async (t) => {
   const { folder, store } = await deploy(t);
-  store.addFate = () => ({ result: -1 });
+  store.addFault = () => ({ result: -1 });
   const program = new Program(t, 'producer_benchmark_main', ['100', '1', '1', '10', '--seconds', '1'], folder);
   t.is(await program.exitCode(), 1);
   t.is(program.errors, 'producer_benchmark_main: no item was enqueued\n');

@@ -128,7 +128,7 @@ test('enqueues a failed item in its retry queue, for its consumer group only, be
   );
   store.put(0, [queueItem('a', 7n)]);
   const acknowledged_then: number[] = [];
-  store.addFate = () => {
+  store.addFault = () => {
     acknowledged_then.push(store.acknowledged(0));
     return null;
   };
@@ -185,7 +185,7 @@ test('dead-letters a failed item if its consumer group does not read the retry q
     ],
     consumer_groups: [1, 2].map((consumer_group_id) => ({ consumer_group_id, use_dynamic_scale: 0, skip_lock: 1 })),
   });
-  store.addFate = ({ items }) =>
+  store.addFault = ({ items }) =>
     items[0]?.consumer_group_ids === 1n ? { result: RetCode.RANGE_CONSUMER_GROUP } : null;
   store.put(0, [queueItem('a', 8n, { pub_id: 2, consumer_group_ids: 1n })]);
   consumer.start();
@@ -217,7 +217,7 @@ test('delays the acknowledgement until the retry queue accepts the item', async 
     WITH_RETRIES,
   );
   let tries = 0;
-  store.addFate = () => {
+  store.addFault = () => {
     tries += 1;
     return tries <= 2 ? { result: -10319 } : null;
   };

@@ -1,6 +1,6 @@
 /** A client that works with values and locks at random, and writes down what it asked for, when, and what it was answered. */
 import { setTimeout as delay } from 'node:timers/promises';
-import type { LockCalls, Written } from '../../src/ts/lock_client/lock_calls.js';
+import type { LockCalls, WriteResult } from '../../src/ts/lock_client/lock_calls.js';
 import { LockError } from '../../src/ts/lock_client/lock_error.js';
 import { RetCode } from '../../src/ts/protocol/ret_code.js';
 import type { Tenure } from './holders.js';
@@ -133,6 +133,6 @@ export class HistoryClient {
   }
 }
 
-function writeAnswer({ ret, version }: Written): Answer {
+function writeAnswer({ ret, version }: WriteResult): Answer {
   return ret === RetCode.OK ? { type: 'written', version } : { type: 'refused' };
 }

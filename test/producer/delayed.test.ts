@@ -55,7 +55,7 @@ test('an item whose fate is unknown is sent again, as due as before', async (t) 
   const { producer, store } = await start(t);
   await producer.enqueue(item('now'));
   let failures = 1;
-  store.addFate = () => {
+  store.addFault = () => {
     failures -= 1;
     return failures < 0 ? null : { result: -10318 };
   };

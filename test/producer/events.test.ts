@@ -38,7 +38,7 @@ test.serial('a producer tells what becomes of its items', async (t) => {
   t.like(heard[3]?.[1], { topic_id: 1000, items: 1, failed: 0 });
 
   heard.length = 0;
-  store.addFate = () => ({ result: RetCode.PROPOSE_FAST_REJECT });
+  store.addFault = () => ({ result: RetCode.PROPOSE_FAST_REJECT });
   await t.throwsAsync(producer.enqueue(item(1)), { instanceOf: EnqueueError });
   t.deepEqual(
     heard.map(([name]) => name),

@@ -116,7 +116,7 @@ test('without a wait, no master is an error at once', async (t) => {
 test('an Add without an answer may have been taken: it is reported, and sent nowhere else', async (t) => {
   // So long that the Add has left by then, on a busy machine too.
   const { producer, store } = await start(t, { socket_timeout_ms: 4_000 });
-  store.addFate = () => 'taken in silence';
+  store.addFault = () => 'taken in silence';
   const error = await failure(t, producer.enqueue(item('a')));
   t.like(error, { code: 'RPC_TIMEOUT', ret: -202, outcome_unknown: true, retryable: true });
   await store.until(() => store.texts(0).length > 0, 'the Add has arrived');
@@ -125,7 +125,7 @@ test('an Add without an answer may have been taken: it is reported, and sent now
 
 test('an Add whose connection breaks may have been taken', async (t) => {
   const { producer, store } = await start(t, { failover_wait_ms: 0 });
-  store.addFate = () => 'silence';
+  store.addFault = () => 'silence';
   const enqueued = failure(t, producer.enqueue(item('a')));
   await store.until(() => store.adds.some(({ replica }) => replica === 0), 'the Add arrives at the master');
   await store.stopReplica(0);
@@ -145,7 +145,7 @@ for (const [ret, outcome_unknown] of [
 ] as const) {
   test(`after code ${ret} the outcome is ${outcome_unknown ? 'unknown' : 'certain'}`, async (t) => {
     const { producer, store } = await start(t);
-    store.addFate = () => ({ result: ret });
+    store.addFault = () => ({ result: ret });
     t.like(await failure(t, producer.enqueue(item('a'))), { ret, outcome_unknown });
   });
 }
@@ -153,7 +153,7 @@ for (const [ret, outcome_unknown] of [
 test('who asks for it has items of unknown fate sent again, and gets them twice', async (t) => {
   const { producer, store } = await start(t, { retry_unknown: true });
   let first = true;
-  store.addFate = () => {
+  store.addFault = () => {
     if (!first) return null;
     first = false;
     return { result: -10318, taken: true };
@@ -166,7 +166,7 @@ test('who asks for it has items of unknown fate sent again, and gets them twice'
 test('what may have been taken once stays unknown, whatever the last try says', async (t) => {
   const { producer, store } = await start(t, { retry_unknown: true });
   let first = true;
-  store.addFate = () => {
+  store.addFault = () => {
     const fate = { result: first ? -10318 : -10319 };
     first = false;
     return fate;
@@ -179,7 +179,7 @@ test('configured retries go to other queues and stores', async (t) => {
   const { producer, stores } = await start(t, {}, deployment);
   const seen: string[] = [];
   for (const store of stores) {
-    store.addFate = ({ store_id, queue_id }) => {
+    store.addFault = ({ store_id, queue_id }) => {
       seen.push(`${store_id}/${queue_id}`);
       return seen.length < 3 ? { result: -10319 } : null;
     };
@@ -221,7 +221,7 @@ test('an enqueue ends with its time', async (t) => {
   const { producer, store } = await start(t);
   // The first call sets the topic up, which may take all of a short time.
   await producer.enqueue(item('first'));
-  store.addFate = () => 'silence';
+  store.addFault = () => 'silence';
   const error = await failure(t, producer.enqueue(item('a'), { timeout_ms: 50 }));
   t.like(error, { code: 'RPC_TIMEOUT', ret: -202, outcome_unknown: true });
 });
@@ -230,7 +230,7 @@ test('an enqueue ends at its deadline, and sends nothing after it', async (t) =>
   const { producer, store } = await start(t, { timeout_ms: 60_000 });
   // The first call sets the topic up, which may take all of a short time.
   await producer.enqueue(item('first'));
-  store.addFate = () => 'silence';
+  store.addFault = () => 'silence';
   const at = (left_ms: number) => ({ deadline: new Date(Date.now() + left_ms) });
   t.like(await failure(t, producer.enqueue(item('a'), at(50))), { code: 'RPC_TIMEOUT', outcome_unknown: true });
   const sent = store.adds.length;
@@ -284,7 +284,7 @@ test('close waits for what runs, and refuses what comes after it', async (t) => 
 
 test('more items or bytes on their way than the limits allow are refused', async (t) => {
   const { producer, store } = await start(t, { pending_items_max: 2, pending_bytes_max: 10_000 });
-  store.addFate = () => 'silence';
+  store.addFault = () => 'silence';
   const end = new AbortController();
   const first = failure(t, producer.enqueue(item('a'), { signal: end.signal }));
   t.like(await failure(t, producer.enqueueAll([item('b'), item('c')])), { code: 'PROPOSE_FAST_REJECT' });
@@ -332,7 +332,7 @@ test('many items go in few requests, within the limits, and in order per key', a
 
 test('behind a request that failed nothing is sent to the same queue', async (t) => {
   const { producer, store } = await start(t, {}, { topic: { batch_limit: 2, producer_nretry_raw_add: 3 } });
-  store.addFate = ({ items }) =>
+  store.addFault = ({ items }) =>
     items.some(({ buffer }) => buffer[0] === 0x63) ? { result: -10318, taken: true } : null;
   const results = await producer.enqueueAll([...'abcdef'].map((text) => item(text)));
   t.deepEqual(store.texts(0), ['a', 'b', 'c', 'd']);

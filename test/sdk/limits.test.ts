@@ -92,7 +92,7 @@ test('timeouts of 0, Infinity and beyond the range of a timer mean no limit', as
     const producer = new Producer({ global_config_path, idempotent: false, ...limits });
     t.teardown(() => producer.close());
     for (const options of timeout_ms === 0 ? [undefined] : [undefined, { timeout_ms }]) {
-      store.answers_after = delay(50);
+      store.add_reply_gate = delay(50);
       await t.notThrowsAsync(producer.enqueue(ITEM, options));
     }
     const { locks } = await lockSetUp(t, { timeout_ms, connect_timeout_ms: timeout_ms });

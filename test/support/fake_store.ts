@@ -18,7 +18,7 @@ export const CURSOR_NONE = 0xffff_ffff_ffff_ffffn;
 const HOST = '127.0.0.1';
 
 /** What becomes of an Add in place of success: a code, with or without taking the items; or no answer at all. */
-export type AddFate = { readonly result: number; readonly taken?: boolean } | 'silence' | 'taken in silence';
+export type AddFault = { readonly result: number; readonly taken?: boolean } | 'silence' | 'taken in silence';
 
 /** An Add that arrived. */
 export interface SeenAdd {
@@ -37,9 +37,9 @@ export class FakeStore {
   /** Which replica leads; null: none. */
   master: number | null = 0;
   /** Decides the fate of an Add at the master; null: it succeeds. */
-  addFate: (request: AddRequest) => AddFate | null = () => null;
+  addFault: (request: AddRequest) => AddFault | null = () => null;
   /** Adds at all replicas are answered after this. */
-  answers_after: Promise<unknown> = Promise.resolve();
+  add_reply_gate: Promise<unknown> = Promise.resolve();
   /** Code that Gets at the master fail with. */
   get_result: number = RetCode.OK;
   /** How many tokens a TakeTokens gets at the master; null: the store knows no such method. */
@@ -50,7 +50,7 @@ export class FakeStore {
   readonly tokens_asked: TakeTokensRequest[] = [];
   tokens_granted = 0;
   /** Takes several Adds in one request; a store of the C++ original does not. */
-  takes_many = false;
+  supports_add_many = false;
   /** How many Adds each AddMany had that was taken. */
   readonly many: number[] = [];
   /** All Adds, redirected ones too, in order of arrival. */
@@ -176,18 +176,18 @@ export class FakeStore {
     this.adds.push({ replica, request });
     const reply = this.#refusal(replica) ?? this.#take(request);
     this.#changed();
-    return reply === null ? new Promise(() => undefined) : this.answers_after.then(() => reply);
+    return reply === null ? new Promise(() => undefined) : this.add_reply_gate.then(() => reply);
   }
 
   async #addMany(replica: number, body: Uint8Array): Promise<RpcAnswer> {
-    if (!this.takes_many) return answer(RetCode.SYS, new Uint8Array());
+    if (!this.supports_add_many) return answer(RetCode.SYS, new Uint8Array());
     this.many.push(decode('AddManyRequest', body).adds.length);
     return addMany(body, (add) => this.#add(replica, add));
   }
 
   /** Takes the items, or does what the test wants; null: it never answers. */
   #take(request: AddRequest): RpcAnswer | null {
-    const fate = this.addFate(request) ?? { result: RetCode.OK, taken: true };
+    const fate = this.addFault(request) ?? { result: RetCode.OK, taken: true };
     if (fate === 'silence') return null;
     const taken = fate === 'taken in silence' || fate.taken === true;
     const cursors = taken ? this.#put(request) : [];

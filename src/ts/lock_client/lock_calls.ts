@@ -29,7 +29,7 @@ export interface CallLimits {
 }
 
 /** What a write came to: `version` is that of the record written, 0n where none was. */
-export interface Written {
+export interface WriteResult {
   readonly ret: number;
   readonly version: bigint;
 }
@@ -97,7 +97,7 @@ export class LockCalls {
     return result === RetCode.OK ? (decode('GetLockInfoResponse', body).lock_info ?? null) : null;
   }
 
-  async setString(info: StringInfo, limits: CallLimits): Promise<Written> {
+  async setString(info: StringInfo, limits: CallLimits): Promise<WriteResult> {
     const string_info = { ...info, key: wireKey(info.key) };
     const encodeFor = (target: Addr): Uint8Array =>
       encode('SetStringRequest', { string_info, exact: true, ...this.#head(target) });
@@ -105,7 +105,7 @@ export class LockCalls {
     return this.#write({ method: 'SetString', key, encodeFor, expected, value }, limits);
   }
 
-  async deleteString(key: string, version: bigint, limits: CallLimits): Promise<Written> {
+  async deleteString(key: string, version: bigint, limits: CallLimits): Promise<WriteResult> {
     const encodeFor = (target: Addr): Uint8Array =>
       encode('DeleteStringRequest', {
         string_key_info: { key: wireKey(key), version },
@@ -115,7 +115,7 @@ export class LockCalls {
     return this.#write({ method: 'DeleteString', key, encodeFor, expected: version, value: null }, limits);
   }
 
-  async acquireLock(info: LockInfo, limits: CallLimits): Promise<Written> {
+  async acquireLock(info: LockInfo, limits: CallLimits): Promise<WriteResult> {
     const lock_info = { ...info, lock_key: wireKey(info.lock_key) };
     const encodeFor = (target: Addr): Uint8Array =>
       encode('AcquireLockRequest', { lock_info, exact: true, ...this.#head(target) });
@@ -132,7 +132,7 @@ export class LockCalls {
     return { topic_id, lock_id, master_addr: { ip, port, paxos_port } };
   }
 
-  async #write(write: Write, limits: CallLimits): Promise<Written> {
+  async #write(write: Write, limits: CallLimits): Promise<WriteResult> {
     const { method, key, encodeFor, expected, value, idempotent = false } = write;
     const until_ms = performance.now() + limits.timeout_ms;
     const remaining = (): CallLimits => ({ ...limits, timeout_ms: until_ms - performance.now() });
@@ -147,7 +147,7 @@ export class LockCalls {
   }
 
   /** Reads the version of a write that succeeded, for the C++ original, whose replies lack it. */
-  async #readVersion(method: string, key: string, value: Uint8Array, limits: CallLimits): Promise<Written> {
+  async #readVersion(method: string, key: string, value: Uint8Array, limits: CallLimits): Promise<WriteResult> {
     const done = `${method} of ${JSON.stringify(key)} was carried out, but its version`;
     let record: StringInfo | null;
     try {

@@ -25,7 +25,7 @@ import {
   FOREVER,
   LockCalls,
   type LockRoute,
-  type Written,
+  type WriteResult,
 } from './lock_calls.js';
 import { LockError } from './lock_error.js';
 
@@ -348,7 +348,7 @@ export class LockClient {
     return lock;
   }
 
-  #set(key: string, value: Uint8Array | string, version: bigint, options: WriteOptions): Promise<Written> {
+  #set(key: string, value: Uint8Array | string, version: bigint, options: WriteOptions): Promise<WriteResult> {
     const { lease_ms = Number.POSITIVE_INFINITY, signal } = options;
     if (!(lease_ms >= 1)) throw new LockError(RetCode.ARG, `a lease of ${lease_ms} ms is not at least 1 ms`);
     const lease_time_ms = lease_ms > Number.MAX_SAFE_INTEGER ? FOREVER : BigInt(Math.ceil(lease_ms));
@@ -362,7 +362,7 @@ export class LockClient {
   }
 
   /** Null where nobody knows what became of a call, and asking helps. */
-  async #unlessUnknown(call: Promise<Written>): Promise<Written | null> {
+  async #unlessUnknown(call: Promise<WriteResult>): Promise<WriteResult | null> {
     try {
       return await call;
     } catch (error) {

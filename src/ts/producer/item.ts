@@ -7,7 +7,7 @@ import { RetCode } from '../protocol/ret_code.js';
 import type { Due } from '../store_client/add_body.js';
 import { EnqueueError } from '../store_client/enqueue_error.js';
 import type { BufferContent, ContentEncoder, ObjectContent } from './content.js';
-import type { Outgoing } from './send/pending.js';
+import type { EncodedItem } from './send/pending.js';
 
 const UINT64_MAX = 0xffff_ffff_ffff_ffffn;
 const INT32_MIN = -(2 ** 31);
@@ -67,7 +67,7 @@ export const ITEM_FIELDS: NamesOf<EnqueueItem> = {
 };
 
 /** Checks an item and encodes it as a QItem. Throws EnqueueError, whose message names the field that is wrong. */
-export function outgoing(item: EnqueueItem, topic: TopicConfig, encoder: ContentEncoder, now_ms: number): Outgoing {
+export function outgoing(item: EnqueueItem, topic: TopicConfig, encoder: ContentEncoder, now_ms: number): EncodedItem {
   const { pub_id, handle_id, client_id = '' } = item;
   const { topic_id } = topic.topic;
   const uin = uinOf(item);

@@ -20,8 +20,8 @@ import { StoreClient } from '../store_client/store_client.js';
 import { ContentEncoder } from './content.js';
 import { producer_events } from './events.js';
 import { type EnqueueItem, ITEM_FIELDS, type ItemFields, outgoing } from './item.js';
-import { CallLimit } from './send/call_deadline.js';
-import type { Outgoing, Placement, SendResult } from './send/pending.js';
+import { CallDeadline } from './send/call_deadline.js';
+import type { EncodedItem, Placement, SendResult } from './send/pending.js';
 import { Sender } from './send/sender.js';
 
 /** Settings of a producer. */
@@ -124,9 +124,9 @@ export class Producer {
   readonly #pending_items_max: number;
   readonly #pending_bytes_max: number;
   /** The limits of the calls that run. */
-  readonly #running = new Set<CallLimit>();
+  readonly #running = new Set<CallDeadline>();
   /** Of the last call that had none of its own. */
-  #usual_limit: CallLimit | null = null;
+  #usual_limit: CallDeadline | null = null;
   /** When that was, by `Date.now()`. */
   #usual_ms = 0;
   #pending_items = 0;
@@ -281,7 +281,7 @@ export class Producer {
   }
 
   /** Encodes the items of a call and takes them in. Throws EnqueueError if they are not to be sent. */
-  #beginAll(items: readonly EnqueueItem[], limit: CallLimit, now_ms: number) {
+  #beginAll(items: readonly EnqueueItem[], limit: CallDeadline, now_ms: number) {
     try {
       for (const item of items) this.#item_fields.check(item);
       const topic_ids = new Set(items.map((item) => this.#topicIdOf(item)));
@@ -299,7 +299,7 @@ export class Producer {
   }
 
   /** Takes in a call whose items take so many bytes. Throws EnqueueError if too much is on its way. */
-  #begin(items: number, bytes: number, limit: CallLimit): void {
+  #begin(items: number, bytes: number, limit: CallDeadline): void {
     if (this.#pending_items + items > this.#pending_items_max) {
       const message = `more than ${this.#pending_items_max} items on their way in this producer; try again later`;
       throw new EnqueueError(RetCode.PROPOSE_FAST_REJECT, message);
@@ -314,7 +314,7 @@ export class Producer {
     this.#running.add(limit);
   }
 
-  #end(topic_id: number, items: number, bytes: number, limit: CallLimit, failed: number): void {
+  #end(topic_id: number, items: number, bytes: number, limit: CallDeadline, failed: number): void {
     this.#pending_items -= items;
     this.#pending_bytes -= bytes;
     if (limit.end()) this.#running.delete(limit);
@@ -324,14 +324,14 @@ export class Producer {
   }
 
   /** Calls that begin in the same millisecond share their limit, if they have none of their own. Throws EnqueueError after `close`. */
-  #limitOf(options: EnqueueOptions, now_ms: number): CallLimit {
+  #limitOf(options: EnqueueOptions, now_ms: number): CallDeadline {
     if (this.#closed !== undefined) {
       throw new EnqueueError(RetCode.UNINIT, 'the producer is closed', { code: 'CLOSED' });
     }
     const is_usual = options === NO_OPTIONS;
     if (is_usual && this.#usual_limit !== null && this.#usual_ms === now_ms) return this.#usual_limit;
     this.#enqueue_options.check(options);
-    const limit = new CallLimit(timeoutOf(options, this.#timeout_ms), options.signal);
+    const limit = new CallDeadline(timeoutOf(options, this.#timeout_ms), options.signal);
     if (is_usual) {
       this.#usual_limit = limit;
       this.#usual_ms = now_ms;
@@ -353,7 +353,7 @@ function timeoutOf({ timeout_ms, deadline }: EnqueueOptions, usual_ms: number): 
 }
 
 /** Bytes of an item. Throws EnqueueError SIZE_TOO_LARGE if they are more than a request may hold. */
-function sizeOf({ bytes }: Outgoing, { topic }: TopicFiles): number {
+function sizeOf({ bytes }: EncodedItem, { topic }: TopicFiles): number {
   const limit_bytes = topic.topic.items_byte_size_limit;
   if (bytes.length <= limit_bytes) return bytes.length;
   const message = `an item of ${bytes.length} bytes is above items_byte_size_limit, ${limit_bytes} bytes`;

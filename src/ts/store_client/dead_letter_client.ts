@@ -11,7 +11,7 @@ import {
 import type { GlobalConfig, StoreConfig, TopicFiles } from '../config/global_config.js';
 import type { ConfigWatch } from '../config/watch.js';
 import { PhxError } from '../errors.js';
-import { CallLimit } from '../producer/send/call_deadline.js';
+import { CallDeadline } from '../producer/send/call_deadline.js';
 import type { Placement } from '../producer/send/pending.js';
 import { FAILOVER_BACKOFF, Sender } from '../producer/send/sender.js';
 import { rewriteItem } from '../protocol/item_rewrite.js';
@@ -174,15 +174,15 @@ export class DeadLetters {
     this.#sender.use(this.#files);
   }
 
-  #newLimit(): CallLimit {
-    return new CallLimit(this.#timeout_ms);
+  #newLimit(): CallDeadline {
+    return new CallDeadline(this.#timeout_ms);
   }
 
-  #drop(store_id: number, letter_id: bigint, limit: CallLimit): Promise<boolean> {
+  #drop(store_id: number, letter_id: bigint, limit: CallDeadline): Promise<boolean> {
     return this.#overFailover(limit, () => this.#dropAtMaster(store_id, letter_id, limit));
   }
 
-  async #dropAtMaster(store_id: number, letter_id: bigint, { until_ms }: CallLimit): Promise<boolean> {
+  async #dropAtMaster(store_id: number, letter_id: bigint, { until_ms }: CallDeadline): Promise<boolean> {
     const { addrs } = this.#storeOf(store_id);
     const { topic_id } = this.#files.info;
     const { result, body } = await this.#masters.call({
@@ -200,7 +200,7 @@ export class DeadLetters {
   }
 
   /** The letters of each Paxos group, from a replica that leads it; whether the others answer does not matter. */
-  #collect(store_id: number, request: Init<DeadLettersRequest>, limit: CallLimit): Promise<DeadLetter[]> {
+  #collect(store_id: number, request: Init<DeadLettersRequest>, limit: CallDeadline): Promise<DeadLetter[]> {
     const found = new Map<number, DeadLetter[]>();
     let groups = 1;
     return this.#overFailover(limit, async () => {
@@ -227,7 +227,7 @@ export class DeadLetters {
     store_id: number,
     addr: Addr,
     request: Init<DeadLettersRequest>,
-    limit: CallLimit,
+    limit: CallDeadline,
   ): Promise<{ by_group: Map<number, DeadLetter[]>; groups: number }> {
     let page = await this.#ask(store_id, addr, request, limit);
     const by_group = new Map<number, DeadLetter[]>(page.led_group_ids.map((group) => [group, []]));
@@ -242,8 +242,8 @@ export class DeadLetters {
   }
 
   /** Repeats a call that fails in a way that may pass, for as long as a failover may take. */
-  async #overFailover<T>(limit: CallLimit, call: () => Promise<T>): Promise<T> {
-    let failover: CallLimit | undefined;
+  async #overFailover<T>(limit: CallDeadline, call: () => Promise<T>): Promise<T> {
+    let failover: CallDeadline | undefined;
     const backoff = new Backoff(FAILOVER_BACKOFF);
     for (;;) {
       try {
@@ -252,7 +252,7 @@ export class DeadLetters {
         const may_pass = error instanceof EnqueueError ? error.passing : error instanceof PhxError && error.retryable;
         if (!may_pass || failover?.over === true) throw error;
         // From the first failure on: a leader that hangs may have taken longer than all of the wait.
-        failover ??= new CallLimit(this.#failover_wait_ms);
+        failover ??= new CallDeadline(this.#failover_wait_ms);
         await limit.pause(Math.min(backoff.next(), failover.left_ms));
         if (isExpired(limit.until_ms)) throw error;
       }
@@ -268,7 +268,7 @@ export class DeadLetters {
     store_id: number,
     addr: Addr,
     request: Init<DeadLettersRequest>,
-    limit: CallLimit,
+    limit: CallDeadline,
   ): Promise<DeadLettersResponse> {
     const asked = encode('DeadLettersRequest', { topic_id: this.#files.info.topic_id, store_id, ...request });
     const options = { timeout_ms: attemptTimeoutMs(limit.until_ms, true) };

@@ -107,12 +107,12 @@ export class StoreClient {
   }
 
   /** The master of a queue, if it is known and takes several Adds in one request; else null. */
-  masterForMany(route_key: string): Addr | null {
+  masterForAddMany(route_key: string): Addr | null {
     return this.#masterWith(this.#add_many, route_key);
   }
 
   /** The same for several Gets. */
-  masterForManyGets(route_key: string): Addr | null {
+  masterForGetMany(route_key: string): Addr | null {
     return this.#masterWith(this.#get_many, route_key);
   }
 

@@ -240,7 +240,7 @@ test('resends the items of a rejected retry batch one by one, and dead-letters o
     WITH_RETRIES,
   );
   // Simulates a store whose size limit is lower than the consumer's.
-  store.addFate = ({ items }) => (items.some(({ buffer }) => buffer.length > 5) ? { result: 10108 } : null);
+  store.addFault = ({ items }) => (items.some(({ buffer }) => buffer.length > 5) ? { result: 10108 } : null);
   store.put(0, [queueItem('a', 1n), queueItem('too large', 1n), queueItem('b', 1n)]);
   consumer.start();
   await store.until(() => store.acknowledged(0) === 3 && store.acknowledged(1) === 2, 'the retries are done');

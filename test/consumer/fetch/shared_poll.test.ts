@@ -24,7 +24,7 @@ function pollOf(
   const requests: (number | readonly number[])[] = [];
   const waits_ms: (number | undefined)[] = [];
   const poll = new LongPoll({
-    masterForManyGets: () => (supports_get_many ? master : null),
+    masterForGetMany: () => (supports_get_many ? master : null),
     get: async ({ queue_id }, { wait_ms }) => {
       requests.push(queue_id);
       waits_ms.push(wait_ms);

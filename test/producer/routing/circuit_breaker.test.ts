@@ -60,7 +60,7 @@ async function start(t: ExecutionContext, topic: Readonly<Record<string, unknown
   const home = (await producer.enqueue(item)).store_id;
   const store = deployed.stores.find(({ store_id }) => store_id === home);
   if (store === undefined) throw new Error('the item is in no store');
-  store.addFate = () => ({ result: RetCode.PROPOSE_FAST_REJECT });
+  store.addFault = () => ({ result: RetCode.PROPOSE_FAST_REJECT });
   return { producer, item, home, store };
 }
 
@@ -77,7 +77,7 @@ test.serial('a store that fails is left alone for a while where retries switch s
   const seen = store.adds.length;
   for (let i = 0; i < 3; i += 1) t.not((await producer.enqueue(item)).store_id, home);
   t.is(store.adds.length, seen, 'nothing was sent there');
-  store.addFate = () => null;
+  store.addFault = () => null;
   while (heard.length < 2) await producer.enqueue(item);
   t.deepEqual(heard.at(-1), `${home} is back`);
   t.is((await producer.enqueue(item)).store_id, home);

@@ -9,9 +9,9 @@ import { PATIENCE_MS, PATIENT_PRODUCER } from '../../support/patience.js';
 const limits = { ...PATIENT_PRODUCER, socket_timeout_ms: PATIENCE_MS };
 
 /** A store of ten queues; the producer has seen its master, and whether it takes several Adds at a time. */
-async function start(t: ExecutionContext, takes_many: boolean, deployment: DeploymentOptions = {}) {
+async function start(t: ExecutionContext, supports_add_many: boolean, deployment: DeploymentOptions = {}) {
   const { store, global_config_path } = await deploy(t, { queue_infos: [quickQueue(1, '0-9')], ...deployment });
-  store.takes_many = takes_many;
+  store.supports_add_many = supports_add_many;
   store.sequencing = true;
   const producer = new Producer({ global_config_path, ...limits });
   t.teardown(() => producer.close());
@@ -21,7 +21,7 @@ async function start(t: ExecutionContext, takes_many: boolean, deployment: Deplo
   await producer.enqueueAll(Array.from({ length: 100 }, (_, n) => item('second', n)));
   // That it has heard the answer shows only in what it sends.
   const deadline_ms = performance.now() + PATIENCE_MS;
-  while (takes_many && !store.many.some((adds) => adds > 0)) {
+  while (supports_add_many && !store.many.some((adds) => adds > 0)) {
     if (performance.now() > deadline_ms) throw new Error('no Adds share a request');
     await producer.enqueueAll(Array.from({ length: 100 }, (_, n) => item('further', n)));
   }
@@ -35,19 +35,19 @@ function item(buffer: string, n = 0) {
 }
 
 /** Holds the answers of a store back until it is called. */
-function hold(store: { answers_after: Promise<unknown> }): () => void {
+function hold(store: { add_reply_gate: Promise<unknown> }): () => void {
   let go = (): void => undefined;
-  store.answers_after = new Promise<void>((resolve) => {
+  store.add_reply_gate = new Promise<void>((resolve) => {
     go = resolve;
   });
   return () => go();
 }
 
-for (const takes_many of [false, true]) {
-  const by = takes_many ? 'a store that takes many Adds at once' : 'a store of the original';
+for (const supports_add_many of [false, true]) {
+  const by = supports_add_many ? 'a store that takes many Adds at once' : 'a store of the original';
 
   test(`what comes while a request is under way gathers, and leaves together, to ${by}`, async (t) => {
-    const { store, producer, all } = await start(t, takes_many);
+    const { store, producer, all } = await start(t, supports_add_many);
     const before = all().length;
     const go = hold(store);
     const enqueued: Promise<{ queue_id: number; cursor: bigint }>[] = [];
@@ -66,18 +66,18 @@ for (const takes_many of [false, true]) {
       const at = store.items(queue_id).find(({ cursor_id }) => cursor_id === cursor);
       t.is(Buffer.from(at?.buffer ?? []).toString(), `${Math.floor(n / 100)}/${n % 100}`);
     }
-    t.deepEqual(store.many, takes_many ? [10, 10] : []);
+    t.deepEqual(store.many, supports_add_many ? [10, 10] : []);
   });
 
-  test(`an Add of many calls has ${takes_many ? 'more than' : 'at most'} batch_limit items, to ${by}`, async (t) => {
-    const { store, producer } = await start(t, takes_many);
+  test(`an Add of many calls has ${supports_add_many ? 'more than' : 'at most'} batch_limit items, to ${by}`, async (t) => {
+    const { store, producer } = await start(t, supports_add_many);
     const go = hold(store);
     const first = producer.enqueue(item('first'));
     await store.until(() => store.adds.length === 1, 'the first request');
     const enqueued = Array.from({ length: 250 }, (_, n) => producer.enqueue(item(`${n}`)));
     go();
     await Promise.all([first, ...enqueued]);
-    t.is(store.adds.length, takes_many ? 2 : 4);
+    t.is(store.adds.length, supports_add_many ? 2 : 4);
     const { queue_id } = await first;
     const texts = store.texts(queue_id).slice(-enqueued.length);
     t.deepEqual(
@@ -156,7 +156,7 @@ test('what fills a request does not wait for the answer to the one before it', a
 
 test('requests that get no answer keep nobody else from his', async (t) => {
   const { store, producer } = await start(t, true);
-  store.addFate = ({ items }) => (Buffer.from(items[0]?.buffer ?? []).toString() === 'stuck' ? 'silence' : null);
+  store.addFault = ({ items }) => (Buffer.from(items[0]?.buffer ?? []).toString() === 'stuck' ? 'silence' : null);
   const aborted = new AbortController();
   const stuck: Promise<unknown>[] = [];
   for (let n = 0; n < 4; n += 1) {
@@ -201,7 +201,7 @@ test('when the master has changed, each Add of a request finds the new one', asy
 test('a server that knows the method no longer gets its items one Add after the other, each once', async (t) => {
   const { store, producer, all } = await start(t, true);
   const before = all().length;
-  store.takes_many = false;
+  store.supports_add_many = false;
   const results = await producer.enqueueAll(Array.from({ length: 100 }, (_, n) => item(`${n}`, n)));
   t.true(results.every(({ placement }) => placement !== undefined));
   t.is(all().length, before + 100);
@@ -249,7 +249,7 @@ test('where the configuration says so, an Add waits until it is half full, or fl
 
 test('what a store finds wrong with the item of one caller costs no other one his', async (t) => {
   const { store, producer } = await start(t, true);
-  store.addFate = ({ items }) => {
+  store.addFault = ({ items }) => {
     return items.some(({ buffer }) => Buffer.from(buffer).toString() === 'wrong') ? { result: RetCode.ARG } : null;
   };
   const outcomes = await Promise.allSettled(['a', 'wrong', 'b'].map((text) => producer.enqueue(item(text))));
@@ -261,8 +261,8 @@ test('what a store finds wrong with the item of one caller costs no other one hi
 
 test('what certainly was not taken has a new number when it is sent again', async (t) => {
   const { store, producer } = await start(t, false);
-  store.addFate = () => {
-    store.addFate = () => null;
+  store.addFault = () => {
+    store.addFault = () => null;
     return { result: RetCode.NO_MASTER };
   };
   store.master = null;

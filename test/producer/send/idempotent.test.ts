@@ -29,7 +29,7 @@ test('an item that was taken without an answer is sent again to its queue, and i
   const store = stores.find(({ store_id }) => store_id === first.store_id);
   if (store === undefined) return t.fail('it went to no store');
   const seen = store.adds.length;
-  store.addFate = () => (store.adds.length > seen + 2 ? null : { result: -10318, taken: true });
+  store.addFault = () => (store.adds.length > seen + 2 ? null : { result: -10318, taken: true });
   const again = await Promise.all([producer.enqueue(item('a')), producer.enqueue(item('b'))]);
   for (const { store_id, queue_id } of again) t.deepEqual([store_id, queue_id], [first.store_id, first.queue_id]);
   t.deepEqual(all().sort(), ['a', 'b', 'first']);
@@ -42,7 +42,7 @@ test('whoever bears an item twice does not wait for a store that hangs', async (
   const first = await producer.enqueue(item('first'));
   const store = stores.find(({ store_id }) => store_id === first.store_id);
   if (store === undefined) return t.fail('it went to no store');
-  store.addFate = () => ({ result: -10318 });
+  store.addFault = () => ({ result: -10318 });
   const seen = store.adds.length;
   t.not((await producer.enqueue(item('a'))).store_id, first.store_id);
   const [one, again, ...others] = store.adds.slice(seen).map(({ request }) => request.sequence_runs);
@@ -55,8 +55,8 @@ test('after an unknown outcome it stays, even when the queue then has no master 
   const first = await producer.enqueue(item('first'));
   const store = stores.find(({ store_id }) => store_id === first.store_id);
   if (store === undefined) return t.fail('it went to no store');
-  store.addFate = () => {
-    store.addFate = () => null;
+  store.addFault = () => {
+    store.addFault = () => null;
     store.master = null;
     return { result: -10318, taken: true };
   };
@@ -77,7 +77,7 @@ test('when nothing was taken it may go elsewhere, with a number of that queue', 
   const first = await producer.enqueue(item('first'));
   const store = stores.find(({ store_id }) => store_id === first.store_id);
   if (store === undefined) return t.fail('it went to no store');
-  store.addFate = () => ({ result: -10319 });
+  store.addFault = () => ({ result: -10319 });
   const second = await producer.enqueue(item('a'));
   t.not(second.store_id, first.store_id);
   t.deepEqual(all().sort(), ['a', 'first']);
@@ -87,7 +87,7 @@ test('a store that does not look at the numbers gets an item of unknown fate onc
   const { producer, stores, all } = await start(t);
   for (const store of stores) {
     store.sequencing = false;
-    store.addFate = () => ({ result: -10318, taken: true });
+    store.addFault = () => ({ result: -10318, taken: true });
   }
   const error = await t.throwsAsync(producer.enqueue(item('a')), { instanceOf: EnqueueError });
   t.like(error, { outcome_unknown: true, ret: -10318 });
@@ -101,11 +101,11 @@ test('numbers of calls that have ended are settled, those of calls that run are 
   if (store === undefined) return t.fail('it went to no store');
   const requestOf = (text: string) =>
     store.adds.find(({ request }) => Buffer.from(request.items[0]?.buffer ?? []).toString() === text)?.request;
-  store.addFate = () => 'silence';
+  store.addFault = () => 'silence';
   const aborted = new AbortController();
   const held = producer.enqueue(item('held'), { signal: aborted.signal });
   await store.until(() => requestOf('held') !== undefined, 'the held item arrives');
-  store.addFate = () => null;
+  store.addFault = () => null;
   await producer.enqueue(item('second'));
   t.like(requestOf('second'), { settled_below: 2n, sequence_runs: [{ first: 3n, items: 1 }] });
   aborted.abort();

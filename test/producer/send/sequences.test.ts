@@ -17,7 +17,7 @@ async function start(t: ExecutionContext, options: Partial<ProducerOptions> = {}
     pubs: [1, 2].map((id) => ({ pub_id: id, queue_info_ids: [id], consumer_group_ids: [1] })),
   });
   store.sequencing = true;
-  store.takes_many = true;
+  store.supports_add_many = true;
   const limits = { ...PATIENT_PRODUCER, socket_timeout_ms: PATIENCE_MS };
   const producer = new Producer({ global_config_path, ...limits, ...options });
   t.teardown(() => producer.close());
@@ -32,7 +32,7 @@ function item(buffer: string, pub_id = 1) {
 /** Enqueues an item whose requests hang, or only the first of them; it has arrived when this resolves. */
 async function hang(store: FakeStore, producer: Producer, options: EnqueueOptions = {}, times = 1_000) {
   let left = times;
-  store.addFate = ({ items }) => {
+  store.addFault = ({ items }) => {
     if (left === 0 || !items.some(({ buffer }) => Buffer.from(buffer).toString() === 'held')) return null;
     left -= 1;
     return 'silence';

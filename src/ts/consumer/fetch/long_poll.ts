@@ -46,13 +46,13 @@ const ABORTED: PollOutcome = { ret: RetCode.SYS, response: undefined, waited: fa
  * them has items. Busy and idle queues each send their own request.
  */
 export class LongPoll {
-  readonly #client: Pick<StoreClient, 'get' | 'getMany' | 'masterForManyGets'>;
+  readonly #client: Pick<StoreClient, 'get' | 'getMany' | 'masterForGetMany'>;
   readonly #now_ms: () => number;
   /** Gets that wait to be sent together, by the address of their master. */
   readonly #batches = new Map<string, SharedGet[]>();
 
   constructor(
-    client: Pick<StoreClient, 'get' | 'getMany' | 'masterForManyGets'>,
+    client: Pick<StoreClient, 'get' | 'getMany' | 'masterForGetMany'>,
     now_ms: () => number = () => performance.now(),
   ) {
     this.#client = client;
@@ -61,7 +61,7 @@ export class LongPoll {
 
   /** Sends a Get to the queue's master. Never rejects. */
   get(get: OneGet, activity: Activity, signal: AbortSignal): Promise<PollOutcome> {
-    const master = activity === 'quiet' ? this.#client.masterForManyGets(routeKey(get.route)) : null;
+    const master = activity === 'quiet' ? this.#client.masterForGetMany(routeKey(get.route)) : null;
     if (master === null)
       return this.#sendSingle(get, activity === 'busy' ? GET_WAIT_IN_FLIGHT_MS : GET_WAIT_MS, signal);
     if (signal.aborted) return Promise.resolve(ABORTED);

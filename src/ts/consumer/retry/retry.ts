@@ -7,8 +7,8 @@ import type { Logger } from '../../common/logger.js';
 import type { TopicFiles } from '../../config/global_config.js';
 import { servesPub } from '../../config/serves_pub.js';
 import { PhxError } from '../../errors.js';
-import { CallLimit } from '../../producer/send/call_deadline.js';
-import type { Outgoing } from '../../producer/send/pending.js';
+import { CallDeadline } from '../../producer/send/call_deadline.js';
+import type { EncodedItem } from '../../producer/send/pending.js';
 import type { Sender } from '../../producer/send/sender.js';
 import { encodeFetchedItem } from '../../protocol/item_rewrite.js';
 import { WIRE_CURSOR_NONE } from '../../protocol/limits.js';
@@ -96,7 +96,7 @@ export class Retry {
 
   /** Enqueues items in their retry queues. Resolves to the errors of those that were not enqueued. */
   async #send(items: readonly QItem[], queue: AssignedQueue, signal: AbortSignal): Promise<Map<QItem, EnqueueError>> {
-    const limit = new CallLimit(FORWARD_TIMEOUT_MS, signal);
+    const limit = new CallDeadline(FORWARD_TIMEOUT_MS, signal);
     const results = await this.#sender.send(
       items.map((item) => this.#retryCopy(item, queue)),
       limit,
@@ -115,7 +115,7 @@ export class Retry {
   }
 
   /** Builds the copy of an item that goes to the retry queue. */
-  #retryCopy(item: QItem, { consumer_group_id }: AssignedQueue): Outgoing {
+  #retryCopy(item: QItem, { consumer_group_id }: AssignedQueue): EncodedItem {
     const now_ms = Date.now();
     const count = item.count + 1;
     const bytes = encodeFetchedItem({

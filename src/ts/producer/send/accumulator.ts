@@ -116,7 +116,7 @@ export class Outbox {
 
   /** Where an Add has to stand as things are now. */
   #lineOf(key: string, route: Route): Line {
-    const master = this.#client.masterForMany(routeKey(route));
+    const master = this.#client.masterForAddMany(routeKey(route));
     const line_key = master === null ? key : `${master.ip}:${master.port}`;
     let line = this.#lines.get(line_key);
     if (line === undefined) {

@@ -15,7 +15,7 @@ const TIGHT_MS = 100;
  * How far a call may go: until its caller aborts it or its time is over. Calls that begin together share one if they may take the same
  * time. It has no timer of its own: what a call waits for looks at `until_ms`, and so one timer does for many calls.
  */
-export class CallLimit {
+export class CallDeadline {
   readonly #timeout_ms: number;
   /** When the call began, by `performance.now()`. */
   readonly began_ms = performance.now();

@@ -3,7 +3,7 @@
 import type { Addr } from '../../protocol/messages.js';
 import type { Due } from '../../store_client/add_body.js';
 import type { AddedItems, Route } from '../../store_client/store_client.js';
-import type { CallLimit, Ending } from './call_deadline.js';
+import type { CallDeadline, Ending } from './call_deadline.js';
 
 /**
  * Items and bytes of an Add of many calls that goes to a store which takes many Adds at once, where the topic's limits for an Add of one
@@ -44,12 +44,12 @@ export interface Landed {
 
 /** Items of one call that travel in one Add. */
 export abstract class Parcel implements Ending {
-  readonly limit: CallLimit;
+  readonly limit: CallDeadline;
   /** Null: not handed in yet. */
   #add: OpenAdd | null = null;
   #over = false;
 
-  constructor(limit: CallLimit) {
+  constructor(limit: CallDeadline) {
     this.limit = limit;
   }
 

@@ -7,7 +7,7 @@ import type { Choice, Selectable } from '../routing/selector.js';
 import type { SentItem } from './open_batch.js';
 
 /** An item as it is sent: what decides where it goes, and its bytes as a QItem. */
-export interface Outgoing extends Selectable {
+export interface EncodedItem extends Selectable {
   readonly bytes: Uint8Array;
   /** Null or left out: now. */
   readonly due?: Due | null;
@@ -53,7 +53,7 @@ export class Pending implements SentItem, Selectable {
   /** Trying again is in vain. */
   final = false;
 
-  constructor({ pub_id, count, uin, bytes, due = null }: Outgoing, key: number) {
+  constructor({ pub_id, count, uin, bytes, due = null }: EncodedItem, key: number) {
     this.pub_id = pub_id;
     this.count = count;
     this.uin = uin;

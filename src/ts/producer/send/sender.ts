@@ -8,9 +8,9 @@ import { producer_events } from '../events.js';
 import { StoreBlocks } from '../routing/circuit_breaker.js';
 import { type Choice, NOWHERE, Selector } from '../routing/selector.js';
 import { Outbox } from './accumulator.js';
-import type { CallLimit } from './call_deadline.js';
+import type { CallDeadline } from './call_deadline.js';
 import { type AddLimits, type Landed, Parcel } from './open_batch.js';
-import { type Outgoing, Pending, type Placement, type SendResult } from './pending.js';
+import { type EncodedItem, Pending, type Placement, type SendResult } from './pending.js';
 import { Sequences } from './sequences.js';
 import { LoneItem, type Resolve } from './single_send.js';
 
@@ -34,7 +34,7 @@ export interface SendOptions {
   /** Failures in a row after which a store is avoided, if retries may switch stores; 0 or left out: never. */
   readonly store_failures_max?: number;
   /** Hears that a call of `sendOne` ended, before its caller does: the length of its item, its limit, and whether it failed. */
-  readonly onLoneEnd?: (item_bytes: number, limit: CallLimit, failed: boolean) => void;
+  readonly onLoneEnd?: (item_bytes: number, limit: CallDeadline, failed: boolean) => void;
 }
 
 /** Items of a call that go to one queue together. */
@@ -43,7 +43,7 @@ class Part extends Parcel {
   readonly #resolve: (landed: Landed) => void;
   readonly #reject: (cause: unknown) => void;
 
-  constructor(size: number, limit: CallLimit, resolve: (landed: Landed) => void, reject: (cause: unknown) => void) {
+  constructor(size: number, limit: CallDeadline, resolve: (landed: Landed) => void, reject: (cause: unknown) => void) {
     super(limit);
     this.size = size;
     this.#resolve = resolve;
@@ -108,7 +108,7 @@ export class Sender {
   }
 
   /** Sends items; resolves to their results in the same order. */
-  async send(items: readonly Outgoing[], limit: CallLimit): Promise<SendResult[]> {
+  async send(items: readonly EncodedItem[], limit: CallDeadline): Promise<SendResult[]> {
     // Items without a key that are handed in together go together, into one queue.
     const key = this.#selector.randomKey();
     const all = items.map((item) => new Pending(item, key));
@@ -117,7 +117,7 @@ export class Sender {
   }
 
   /** Sends one item, and resolves its caller's promise. */
-  sendOne(item: Outgoing, limit: CallLimit, resolve: Resolve): void {
+  sendOne(item: EncodedItem, limit: CallDeadline, resolve: Resolve): void {
     const place = this.#plainPlace(item, limit);
     if (place === null) {
       resolve(this.#sendLone(new Pending(item, this.#selector.randomKey()), limit, 0));
@@ -135,7 +135,7 @@ export class Sender {
    * Where a lone item goes; null if there is more to it than to send it there. Items without an ordering key that gather go in runs
    * of `batch_limit`, for one queue each: an Add for each queue would be a quarter more work for the stores.
    */
-  #plainPlace(item: Outgoing, limit: CallLimit): Place | null {
+  #plainPlace(item: EncodedItem, limit: CallDeadline): Place | null {
     const { pub_id, uin, bytes, due = null } = item;
     if (bytes.length > this.#limits.bytes_max || limit.is_tight) return null;
     const last = this.#last_place;
@@ -181,7 +181,7 @@ export class Sender {
   };
 
   /** What `sendOne` does where there is more to an item than its first try. Throws EnqueueError. */
-  async #sendLone(pending: Pending, limit: CallLimit, attempt: number): Promise<Placement> {
+  async #sendLone(pending: Pending, limit: CallDeadline, attempt: number): Promise<Placement> {
     let failed = true;
     try {
       await this.#sendAll([pending], limit, attempt);
@@ -195,7 +195,7 @@ export class Sender {
   }
 
   /** Sends items until they are taken, or nothing more can be done for them. From attempt 1 on the first try was made, and failed. */
-  async #sendAll(all: readonly Pending[], limit: CallLimit, attempt: number): Promise<void> {
+  async #sendAll(all: readonly Pending[], limit: CallDeadline, attempt: number): Promise<void> {
     const wait_until_ms = performance.now() + this.#options.failover_wait_ms;
     try {
       const failed = await this.#round(this.#refuseTooLarge(all), limit, attempt);
@@ -206,7 +206,7 @@ export class Sender {
   }
 
   /** Round after round of what failed in the first one, as long as that may help. */
-  async #sendAgain(failed: readonly Pending[], wait_until_ms: number, limit: CallLimit): Promise<void> {
+  async #sendAgain(failed: readonly Pending[], wait_until_ms: number, limit: CallDeadline): Promise<void> {
     const backoff = new Backoff(FAILOVER_BACKOFF);
     let open = failed;
     for (;;) {
@@ -247,7 +247,7 @@ export class Sender {
   }
 
   /** One try and the configured retries; returns the items that failed. From attempt 1 on that many tries of the round were made. */
-  async #round(items: readonly Pending[], limit: CallLimit, begin = 0): Promise<readonly Pending[]> {
+  async #round(items: readonly Pending[], limit: CallDeadline, begin = 0): Promise<readonly Pending[]> {
     if (begin === 0) for (const pending of items) pending.tried = null;
     let again = begin === 0 ? items : this.#toRetry(items, begin, limit);
     for (let attempt = begin; again.length > 0; attempt += 1) {
@@ -259,7 +259,7 @@ export class Sender {
   }
 
   /** Those of the items that failed with which another try of the round is worth making, after so many. */
-  #toRetry(items: readonly Pending[], tries: number, limit: CallLimit): readonly Pending[] {
+  #toRetry(items: readonly Pending[], tries: number, limit: CallDeadline): readonly Pending[] {
     if (tries > this.#files.topic.topic.producer_nretry_raw_add) return [];
     return items.filter((pending) => this.#mayRetry(pending, limit));
   }
@@ -302,7 +302,7 @@ export class Sender {
   }
 
   /** Sends request after request, and stops at the first that fails: what comes behind must not get ahead. */
-  async #sendGroup({ choice, members }: Group, limit: CallLimit): Promise<void> {
+  async #sendGroup({ choice, members }: Group, limit: CallDeadline): Promise<void> {
     const { topic_id, store_id, queue_id } = choice.route;
     if (choice.drop_all) {
       producer_events.drop.publish({ topic_id, queue_id, items: members.length });
@@ -383,7 +383,7 @@ export class Sender {
   }
 
   /** Sends items in one Add, with those of others. Throws EnqueueError. */
-  #add({ route, key }: Choice, part: readonly Pending[], limit: CallLimit): Promise<Landed> {
+  #add({ route, key }: Choice, part: readonly Pending[], limit: CallDeadline): Promise<Landed> {
     if (limit.over) throw limit.error(false);
     for (const pending of part) this.#number(pending, key);
     return new Promise((resolve, reject) => {
@@ -413,7 +413,7 @@ export class Sender {
     return addrs === undefined ? pinned : { ...pinned, route: { ...pinned.route, addrs } };
   }
 
-  #mayRetry(pending: Pending, limit: CallLimit): boolean {
+  #mayRetry(pending: Pending, limit: CallDeadline): boolean {
     const { decisive: error, final } = pending;
     if (error === undefined || final || limit.over) return false;
     if (error.outcome_unknown) return this.#options.retry_unknown || isSafeAgain(pending);

@@ -1,8 +1,8 @@
 import type { Due } from '../../store_client/add_body.js';
 import type { Choice, Selectable } from '../routing/selector.js';
-import type { CallLimit } from './call_deadline.js';
+import type { CallDeadline } from './call_deadline.js';
 import { type Landed, Parcel, type SentItem } from './open_batch.js';
-import type { Outgoing, Placement } from './pending.js';
+import type { EncodedItem, Placement } from './pending.js';
 
 /** Answers a caller; a promise that rejects answers him with its error. */
 export type Resolve = (placement: Placement | Promise<Placement>) => void;
@@ -27,11 +27,11 @@ export class LoneItem extends Parcel implements SentItem, Selectable {
   readonly #onEnd: (item: LoneItem, landed: Landed | null, cause: unknown) => void;
 
   constructor(
-    { pub_id, count, uin, bytes, due = null }: Outgoing,
+    { pub_id, count, uin, bytes, due = null }: EncodedItem,
     key: number,
     choice: Choice,
     sequence: number,
-    limit: CallLimit,
+    limit: CallDeadline,
     resolve: Resolve,
     onEnd: (item: LoneItem, landed: Landed | null, cause: unknown) => void,
   ) {
