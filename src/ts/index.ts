@@ -34,6 +34,13 @@ export {
 export { LockError } from './lock_client/lock_error.js';
 export { paxos_events } from './paxos/events.js';
 export type { BufferContent, ObjectContent } from './producer/content.js';
+export {
+  DeadLetters,
+  type DeadLettersOptions,
+  type LetterFilter,
+  type OpenedLetter,
+  type StoredLetter,
+} from './producer/dead_letter_client.js';
 export { type ProducerEvents, producer_events } from './producer/events.js';
 export type { EnqueueItem, ItemFields } from './producer/item.js';
 export { type EnqueueOptions, Producer, type ProducerOptions } from './producer/producer.js';
@@ -45,11 +52,4 @@ export { CallError } from './rpc/client/call_error.js';
 export { rpc_events } from './rpc/events.js';
 export { scheduler_events } from './scheduler/events.js';
 export { store_events } from './store/events.js';
-export {
-  DeadLetters,
-  type DeadLettersOptions,
-  type LetterFilter,
-  type OpenedLetter,
-  type StoredLetter,
-} from './store_client/dead_letter_client.js';
 export { EnqueueError } from './store_client/enqueue_error.js';

@@ -1,9 +1,9 @@
 import { fileURLToPath } from 'node:url';
 import test from 'ava';
 import type { LocalCluster } from '../../harness/local_cluster.js';
+import { DeadLetters } from '../../src/ts/producer/dead_letter_client.js';
 import type { EnqueueItem } from '../../src/ts/producer/item.js';
 import type { Producer } from '../../src/ts/producer/producer.js';
-import { DeadLetters } from '../../src/ts/store_client/dead_letter_client.js';
 import { EnqueueError } from '../../src/ts/store_client/enqueue_error.js';
 import { PATIENCE_MS, until } from '../support/patience.js';
 import { assertBalanced, deploy, SETTLE_WITHIN_MS } from './fixture.js';

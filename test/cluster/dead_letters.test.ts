@@ -4,8 +4,8 @@
  */
 import test from 'ava';
 import { storeTool } from '../../src/ts/cli/store_tool.js';
+import { DeadLetters } from '../../src/ts/producer/dead_letter_client.js';
 import { Producer } from '../../src/ts/producer/producer.js';
-import { DeadLetters } from '../../src/ts/store_client/dead_letter_client.js';
 import { PATIENCE_MS, PATIENT_PRODUCER, until } from '../support/patience.js';
 import { PATIENT_STORES, prepare, STAYING_MASTERS } from './fixture.js';
 

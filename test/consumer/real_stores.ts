@@ -3,7 +3,7 @@ import type { ExecutionContext } from 'ava';
 import type { LocalClusterOptions } from '../../harness/local_cluster.js';
 import { loadGlobalConfig } from '../../src/ts/config/global_config.js';
 import { Consumer, type ConsumerOptions } from '../../src/ts/consumer/consumer.js';
-import { DeadLetters } from '../../src/ts/store_client/dead_letter_client.js';
+import { DeadLetters } from '../../src/ts/producer/dead_letter_client.js';
 import { PATIENT_STORES, prepare, says } from '../cluster/fixture.js';
 import { PATIENCE_MS } from '../support/patience.js';
 import { Lines } from '../support/workers.js';

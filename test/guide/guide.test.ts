@@ -13,11 +13,11 @@ import { config_events } from '../../src/ts/config/watch.js';
 import { consumer_events } from '../../src/ts/consumer/events.js';
 import { lock_events } from '../../src/ts/lock/events.js';
 import { paxos_events } from '../../src/ts/paxos/events.js';
+import { DeadLetters } from '../../src/ts/producer/dead_letter_client.js';
 import { producer_events } from '../../src/ts/producer/events.js';
 import { rpc_events } from '../../src/ts/rpc/events.js';
 import { scheduler_events } from '../../src/ts/scheduler/events.js';
 import { store_events } from '../../src/ts/store/events.js';
-import { DeadLetters } from '../../src/ts/store_client/dead_letter_client.js';
 import { PATIENT_STORES, prepare, STAYING_MASTERS } from '../cluster/fixture.js';
 import { PATIENCE_MS } from '../support/patience.js';
 

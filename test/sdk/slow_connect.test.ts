@@ -1,11 +1,11 @@
 // Loopback connects at once, so this file delays every connect of its process.
 import { Socket } from 'node:net';
 import test from 'ava';
+import { DeadLetters } from '../../src/ts/producer/dead_letter_client.js';
 import { Producer } from '../../src/ts/producer/producer.js';
 import { encode } from '../../src/ts/protocol/messages.js';
 import { RetCode } from '../../src/ts/protocol/ret_code.js';
 import { RpcClient } from '../../src/ts/rpc/client/client.js';
-import { DeadLetters } from '../../src/ts/store_client/dead_letter_client.js';
 import { deploy } from '../support/deployment.js';
 
 const ROUND_TRIP_MS = 350;

@@ -1,6 +1,6 @@
 /** `store_tool_main dead-letters`: items whose deliveries failed for good: lists, shows, puts into a queue again, drops. */
 import { PhxError } from '../../errors.js';
-import { DeadLetters, type OpenedLetter, type StoredLetter } from '../../store_client/dead_letter_client.js';
+import { DeadLetters, type OpenedLetter, type StoredLetter } from '../../producer/dead_letter_client.js';
 import { numberOption } from './numbers.js';
 import { parsedArguments, TARGET_USAGE, Target, target_options } from './target.js';
 import { STATUS, type ToolFunction, type ToolOutput, UsageError } from './tool.js';

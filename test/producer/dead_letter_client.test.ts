@@ -1,8 +1,8 @@
 // Goal: each letter is found once while Paxos groups move. Method: replicas that lead other groups with each answer.
 import test, { type ExecutionContext } from 'ava';
+import { DeadLetters } from '../../src/ts/producer/dead_letter_client.js';
 import { decode, encode } from '../../src/ts/protocol/messages.js';
 import { RetCode } from '../../src/ts/protocol/ret_code.js';
-import { DeadLetters } from '../../src/ts/store_client/dead_letter_client.js';
 import { deploy } from '../support/deployment.js';
 import { originalServer } from '../support/original_server.js';
 import { PATIENCE_MS } from '../support/patience.js';

@@ -11,9 +11,6 @@ import {
 import type { GlobalConfig, StoreConfig, TopicFiles } from '../config/global_config.js';
 import type { ConfigWatch } from '../config/watch.js';
 import { PhxError } from '../errors.js';
-import { CallDeadline } from '../producer/send/call_deadline.js';
-import type { Placement } from '../producer/send/pending.js';
-import { FAILOVER_BACKOFF, Sender } from '../producer/send/sender.js';
 import { rewriteItem } from '../protocol/item_rewrite.js';
 import {
   type Addr,
@@ -28,8 +25,11 @@ import {
 import { RetCode, retCodeName } from '../protocol/ret_code.js';
 import { RpcClient } from '../rpc/client/client.js';
 import { attemptTimeoutMs, isExpired, MasterClient } from '../rpc/client/master_client.js';
-import { EnqueueError } from './enqueue_error.js';
-import { CURSOR_UNKNOWN, StoreClient } from './store_client.js';
+import { EnqueueError } from '../store_client/enqueue_error.js';
+import { CURSOR_UNKNOWN, StoreClient } from '../store_client/store_client.js';
+import { CallDeadline } from './send/call_deadline.js';
+import type { Placement } from './send/pending.js';
+import { FAILOVER_BACKOFF, Sender } from './send/sender.js';
 
 /** The default `timeout_ms` is `failover_wait_ms` plus this, in milliseconds. */
 const ANSWER_MS = 25_000;
