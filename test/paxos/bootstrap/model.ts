@@ -214,7 +214,7 @@ export class Model {
     if (disk === undefined || disk.own.incarnation !== copy.own.incarnation || copy.own.initial_members === null)
       return;
     if (this.#isStaleToAll(replica, copy))
-      this.forbidden.set(copy.own.incarnation, 'every peer acceptsHello that its folder is stale');
+      this.forbidden.set(copy.own.incarnation, 'every peer knows that its folder is stale');
   }
 
   /** Whether every peer remembers a newer state than the disk holds. */
