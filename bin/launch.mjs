@@ -1,4 +1,4 @@
-// Runs a compiled program; the files beside this one give it the names under which people start it.
+// Each program in this folder is a small script that calls `launch` with its compiled module.
 import { existsSync } from 'node:fs';
 
 /** Calls `main` of a module under dist/src/ts/ with the command-line arguments. */

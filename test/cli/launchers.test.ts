@@ -5,15 +5,21 @@ import { join, resolve } from 'node:path';
 import test from 'ava';
 import { NODE_ARGS } from '../../harness/local_cluster.js';
 
-test('no shebang needs more than BusyBox offers', (t) => {
+test('every shebang works with BusyBox', (t) => {
   const launchers = readdirSync('bin').flatMap((name) => (name.includes('.') ? [] : `bin/${name}`));
   for (const path of [...launchers, 'log/clear_log.sh', 'data/clear_data.sh']) {
     t.regex(readFileSync(path, 'utf8'), /^#!(\/bin\/sh|\/usr\/bin\/env node)\n/, path);
   }
 });
 
+test('the command-line reference has a section for every program', (t) => {
+  const page = readFileSync('docs/reference/cli.md', 'utf8');
+  for (const name of readdirSync('bin').filter((file) => !file.includes('.')))
+    t.true(page.includes(`\n## ${name}\n`), name);
+});
+
 for (const [name, node_args] of Object.entries(NODE_ARGS)) {
-  test(`${name}_main keeps its pid and arguments, and gets a local cluster's Node.js options, through a symlink`, (t) => {
+  test(`${name}_main keeps its pid and arguments behind a symlink, and has the harness's Node.js options`, (t) => {
     const folder = mkdtempSync(join(tmpdir(), 'phxqueue-launcher-'));
     t.teardown(() => rmSync(folder, { recursive: true, force: true }));
     const link = join(folder, 'a link');

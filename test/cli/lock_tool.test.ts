@@ -20,8 +20,8 @@ async function tool(...args: readonly string[]): Promise<Run> {
   return { code, output, errors };
 }
 
-test('all functions, at whoever leads', async (t) => {
-  // The group is not brought home meanwhile: the tool does not wait for a master.
+test('each method reaches the master of its key', async (t) => {
+  // Leader balancing is held off, because the tool does not wait while a group has no master.
   const topic = { lock_paxos_master_lease: 5_000, lock_adjust_master_rate_time_interval_s: 3_600 };
   const cluster = await LockCluster.start(t, { replicas: 3, topic });
   const conf = join(cluster.folder, 'client.conf');
@@ -47,14 +47,25 @@ test('all functions, at whoever leads', async (t) => {
   t.regex((await call('GetLockInfo')).output, /^GetLockInfo return 10104\n/);
 });
 
-test('what is not understood is one line', async (t) => {
-  t.regex((await tool('--help')).output, /^lock_tool_main: .*\n\nusage: /);
+test('Upgrade prints the warnings of the client configuration', async (t) => {
+  const cluster = await LockCluster.start(t, { replicas: 1 });
+  const conf = join(cluster.folder, 'client.conf');
+  const server = cluster.addresses.map(({ ip, port }) => `IP = ${ip}\nPort = ${port}\n`).join('');
+  writeFileSync(conf, `[Server]\nServerCount = 1\n[Server0]\n${server}[Server1]\n${server}`);
+  const { code, errors } = await tool('-c', conf, '-f', 'Upgrade', '-t', '1000', '-l', '1', '--dry-run');
+  t.is(code, 0, errors);
+  t.regex(errors, /^warning: .*Server1/);
+});
+
+test('invalid arguments produce a one-line error', async (t) => {
+  t.regex((await tool('--help')).output, /^Usage: lock_tool_main /);
   const conf = resolve('etc/lock_client.conf');
   for (const [args, pattern] of [
-    [['-f', 'GetString'], /-c FILE and -f/],
+    [['-f', 'GetString'], /-c\/--conf is required/],
     [['-c', conf, '-f', 'Nothing'], /one of PHXEcho, /],
     [['-c', 'nowhere.conf', '-f', 'GetString'], /nowhere\.conf: no such file/],
-    [['-c', conf, '-f', 'GetString', '-r', 'x'], /-r x: must be a number/],
+    [['-c', conf, '-f', 'GetString', '-r', 'x'], /-r\/--version must be an integer .*, not "x"/],
+    [['-c', conf, '-f', 'SetString', '--dry-run'], /apply only to -f Upgrade/],
   ] as const) {
     const { code, errors } = await tool(...args);
     t.is(code, 1);

@@ -6,7 +6,7 @@ import test, { type ExecutionContext } from 'ava';
 import { CONSUMER_PORT, type Deployment, deploy } from '../support/deployment.js';
 import { PATIENCE_MS, until } from '../support/patience.js';
 
-/** A program of bin/ as a process, whose output can be waited for. */
+/** Runs a program from bin/ as a child process, and lets a test wait for its output. */
 class Program {
   readonly child: ChildProcess;
   output = '';
@@ -28,22 +28,22 @@ class Program {
   }
 
   match(pattern: RegExp): Promise<RegExpExecArray> {
-    return new Promise((resolve_match, reject) => {
-      const printError = (): void => reject(new Error(`no ${pattern} in:\n${this.output}\n${this.errors}`));
-      const timer = setTimeout(printError, PATIENCE_MS);
+    return new Promise((resolveMatch, reject) => {
+      const onTimeout = (): void => reject(new Error(`no ${pattern} in:\n${this.output}\n${this.errors}`));
+      const timer = setTimeout(onTimeout, PATIENCE_MS);
       const check = (): void => {
         const found = pattern.exec(this.output);
         if (found === null) return;
         clearTimeout(timer);
         this.#watchers.delete(check);
-        resolve_match(found);
+        resolveMatch(found);
       };
       this.#watchers.add(check);
       check();
     });
   }
 
-  /** The exit code, null after a signal; resolves when all processes that hold the output have gone. */
+  /** Resolves once every process that shares the output pipes has ended. The exit code is null after a signal. */
   async exitCode(): Promise<unknown> {
     const [code] = await this.#closed;
     return code;
@@ -66,7 +66,7 @@ function consumerMain(t: ExecutionContext, { folder, global_config_path }: Deplo
   return new Program(t, 'consumer_main', ['-c', 'consumer.conf'], folder);
 }
 
-test('what the echo program enqueues, the consumer server prints and logs', async (t) => {
+test('the consumer server prints and logs the item that the echo program enqueues', async (t) => {
   const deployed = await deploy(t);
   const { folder, store, global_config_path } = deployed;
   const consumer = consumerMain(t, deployed);
@@ -83,7 +83,7 @@ test('what the echo program enqueues, the consumer server prints and logs', asyn
   const page = async (path: string): Promise<Response> => fetch(`http://127.0.0.1:${admin_port}${path}`);
   t.is((await page('/healthz')).status, 200);
   // The worker that has no queue may still be starting.
-  await until('it is ready', async () => (await page('/readyz')).ok);
+  await until('the consumer is ready', async () => (await page('/readyz')).ok);
   t.is((await page('/readyz')).status, 200);
   const metrics = await (await page('/metrics')).text();
   t.regex(metrics, /^phxqueue_consumer_items_handled_total [01]$/m);
@@ -105,11 +105,11 @@ test('workers do not outlive a consumer server that is killed', async (t) => {
   await consumer.match(/serves 1 queues/);
   await deployed.store.until(() => deployed.store.gets.length > 0, 'a worker fetches');
   consumer.child.kill('SIGKILL');
-  // The workers hold the other end of the output.
+  // The workers inherit the output pipes, so this resolves only after they have ended too.
   t.is(await consumer.exitCode(), null);
 });
 
-test('the echo program says what went wrong', async (t) => {
+test('the echo program reports a failed enqueue, and has a default configuration path', async (t) => {
   const { folder, store, global_config_path } = await deploy(t);
   store.addFault = () => ({ result: -10104 });
   const echo = new Program(t, 'test_producer_echo_main', ['-f', global_config_path], folder);
@@ -118,11 +118,11 @@ test('the echo program says what went wrong', async (t) => {
   t.regex(echo.errors, /RANGE_QUEUE/);
 
   store.addFault = () => null;
-  const here = new Program(t, 'test_producer_echo_main', [], folder);
-  t.is(await here.exitCode(), 0, 'etc/globalconfig.conf of the working directory is the default');
+  const with_default = new Program(t, 'test_producer_echo_main', [], folder);
+  t.is(await with_default.exitCode(), 0, 'etc/globalconfig.conf of the working directory is the default');
 });
 
-test('a configuration that is not there, and options that are none, are one line', async (t) => {
+test('a missing configuration or an invalid argument produces a one-line error', async (t) => {
   const { folder } = await deploy(t);
   for (const [name, args, pattern] of [
     ['test_producer_echo_main', ['-f', 'nowhere.conf'], /^test_producer_echo_main: .*nowhere\.conf.*\n$/],
@@ -138,11 +138,11 @@ test('a configuration that is not there, and options that are none, are one line
   for (const name of ['test_producer_echo_main', 'producer_benchmark_main']) {
     const help = new Program(t, name, ['--help'], folder);
     t.is(await help.exitCode(), 0);
-    t.regex(help.output, /usage:/);
+    t.regex(help.output, /^Usage: /);
   }
 });
 
-test('a benchmark that enqueued nothing says so with its exit code', async (t) => {
+test('the benchmark exits with 1 if it enqueued nothing', async (t) => {
   const { folder, store } = await deploy(t);
   store.addFault = () => ({ result: -1 });
   const program = new Program(t, 'producer_benchmark_main', ['100', '1', '1', '10', '--seconds', '1'], folder);
@@ -150,7 +150,7 @@ test('a benchmark that enqueued nothing says so with its exit code', async (t) =
   t.is(program.errors, 'producer_benchmark_main: no item was enqueued\n');
 });
 
-test('the benchmark enqueues at its rate and prints its block, after a time or at Ctrl-C', async (t) => {
+test('the benchmark enqueues items, and prints its report after --seconds or at Ctrl-C', async (t) => {
   const { folder, store } = await deploy(t);
   const timed = new Program(t, 'producer_benchmark_main', ['200', '2', '3', '10', '--seconds', '1'], folder);
   t.is(await timed.exitCode(), 0, timed.errors);
@@ -167,7 +167,7 @@ test('the benchmark enqueues at its rate and prints its block, after a time or a
 
   const endless = new Program(t, 'producer_benchmark_main', ['100', '5', '2', '1', '1'], folder);
   await endless.match(/start run/);
-  await store.until(() => store.items(0).length > Number(total), 'it enqueues');
+  await store.until(() => store.items(0).length > Number(total), 'the benchmark enqueues');
   endless.child.kill('SIGINT');
   t.is(await endless.exitCode(), 0, endless.errors);
   t.regex(endless.output, /^--\tp50\/p99\/p99\.9_usetime\(ms\):\t/m);

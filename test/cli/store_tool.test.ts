@@ -2,7 +2,7 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import test, { type ExecutionContext } from 'ava';
-import { newestGroups, type Said, viewOf } from '../../src/ts/cli/store_tool/members_view.js';
+import { type MembersReply, membersJson, membersView, newestGroups } from '../../src/ts/cli/store_tool/members_view.js';
 import { storeTool } from '../../src/ts/cli/store_tool.js';
 import { lineLogger } from '../../src/ts/common/logger.js';
 import type { GroupMembers, MembersResponse } from '../../src/ts/protocol/messages.js';
@@ -10,7 +10,6 @@ import { RpcServer } from '../../src/ts/rpc/server/server.js';
 
 const HOST = '127.0.0.1';
 
-/** Runs the program. */
 async function run(...args: string[]): Promise<{ code: number; out: string; err: string }> {
   const out: string[] = [];
   const err: string[] = [];
@@ -18,8 +17,8 @@ async function run(...args: string[]): Promise<{ code: number; out: string; err:
   return { code, out: out.join('\n'), err: err.join('\n') };
 }
 
-/** A file in a folder of its own. */
-function fileWith(t: ExecutionContext, text: string): string {
+/** Writes a client configuration into a temporary folder, and returns its path. */
+function clientConfWith(t: ExecutionContext, text: string): string {
   const folder = mkdtempSync(join(tmpdir(), 'phxqueue-store-tool-'));
   t.teardown(() => rmSync(folder, { recursive: true, force: true }));
   const file = join(folder, 'client.conf');
@@ -27,7 +26,7 @@ function fileWith(t: ExecutionContext, text: string): string {
   return file;
 }
 
-test('in the form of the original a server sends the text back', async (t) => {
+test("the C++ original's syntax echoes a text from a server", async (t) => {
   const server = await RpcServer.listen({
     host: HOST,
     port: 0,
@@ -36,7 +35,7 @@ test('in the form of the original a server sends the text back', async (t) => {
     logger: lineLogger((_level, line) => t.log(line)),
   });
   t.teardown(() => server.close(0));
-  const file = fileWith(t, `[Server]\nServerCount = 1\n\n[Server0]\nIP = ${HOST}\nPort = ${server.port}\n`);
+  const file = clientConfWith(t, `[Server]\nServerCount = 1\n\n[Server0]\nIP = ${HOST}\nPort = ${server.port}\n`);
   t.deepEqual(await run('-c', file, '-f', 'PHXEcho', '-s', 'hello'), {
     code: 0,
     out: 'PHXEcho return 0\nresp: {\nhello\n}',
@@ -48,27 +47,27 @@ test('in the form of the original a server sends the text back', async (t) => {
   t.is(gone.out, 'PHXEcho return -1');
 });
 
-test('wrong usage is exit status 2, with what to do instead', async (t) => {
-  const file = fileWith(t, '[Server]\nServerCount = 1\n');
+test('invalid arguments exit with 2 and an explanation', async (t) => {
+  const file = clientConfWith(t, '[Server]\nServerCount = 1\n');
   for (const [args, reason] of [
-    [[], /no function is named: use .*members/],
-    [['member'], /member is no function: use .*members/],
-    [['members', 'promote'], /members promote: use list, add or remove/],
-    [['members', 'add'], /one PLACE/],
-    [['members', 'list', '1'], /one PLACE/],
-    [['members', 'add', '1', '2'], /2 is too much/],
-    [['members', 'remove', '1', '--learner'], /--learner goes with add/],
-    [['members', 'add', '1', '--timeout', '0'], /--timeout takes seconds/],
+    [[], /missing command: use .*members/],
+    [['member'], /unknown command "member": use .*members/],
+    [['members', 'promote'], /must be one of list, add, remove, not "promote"/],
+    [['members', 'add'], /one REPLICA/],
+    [['members', 'list', '1'], /one REPLICA/],
+    [['members', 'add', '1', '2'], /unexpected argument "2"/],
+    [['members', 'remove', '1', '--learner'], /--learner applies only to add/],
+    [['members', 'add', '1', '--timeout', '0'], /--timeout must be a positive number of seconds/],
     [['members', '--group', '1'], /Unknown option '--group'/],
     [['members', '-f', '/nowhere'], /\/nowhere/],
-    [['members', 'add', 'x', '-f', 'etc/globalconfig.conf'], /x is no PLACE/],
+    [['members', 'add', 'x', '-f', 'etc/globalconfig.conf'], /REPLICA must be a replica number .*, not "x"/],
     [
       ['members', '--topic', 'no', '-f', 'etc/globalconfig.conf'],
-      /name one with --topic: etc\/globalconfig.conf has test/,
+      /select a topic with --topic: etc\/globalconfig.conf has test/,
     ],
-    [['members', '--store', '7', '-f', 'etc/globalconfig.conf'], /name one with --store: topic test has 1/],
+    [['members', '--store', '7', '-f', 'etc/globalconfig.conf'], /select a store with --store: topic test has 1/],
     [['-c', file, '-f', 'PHXEcho', '-s', 'x'], /Server0.IP: missing/],
-    [['-c', file, '-f', 'Add'], /only -f PHXEcho is known/],
+    [['-c', file, '-f', 'Add'], /must be one of PHXEcho, not "Add"/],
     [['-c', '/nowhere', '-f', 'PHXEcho', '-s', 'x'], /no such file/],
   ] as const) {
     const { code, err } = await run(...args);
@@ -77,13 +76,13 @@ test('wrong usage is exit status 2, with what to do instead', async (t) => {
   }
 });
 
-test('the program and its functions say how they are used', async (t) => {
+test('the program and its subcommands have help texts', async (t) => {
   const whole = await run('--help');
   t.is(whole.code, 0);
-  t.regex(whole.out, /members +the replicas of a store[\s\S]*-c <client.conf> -f PHXEcho/);
+  t.regex(whole.out, /-c FILE -f PHXEcho[\s\S]*members +List, add or remove the replicas of a store/);
   const members = await run('members', '--help');
   t.is(members.code, 0);
-  t.regex(members.out, /members add PLACE \[--learner\]/);
+  t.regex(members.out, /members add REPLICA \[--learner\]/);
 });
 
 function group(
@@ -93,27 +92,26 @@ function group(
   voters: number[],
   learners: number[] = [],
 ): GroupMembers {
-  const member = (votes: boolean) => (place: number) => {
-    return { member_id: place, place, votes, birth: '0'.repeat(16), host: HOST, paxos_port: 1 };
+  const member = (votes: boolean) => (replica: number) => {
+    return { member_id: replica, place: replica, votes, birth: '0'.repeat(16), host: HOST, paxos_port: 1 };
   };
   const members = [...voters.map(member(true)), ...learners.map(member(false))];
   return { group_id, master, chosen_at, members, outcome: 0, detail: '' };
 }
 
-function said(place: number, groups: GroupMembers[], more: Partial<MembersResponse> = {}): Said {
-  const addr = { ip: HOST, port: 5_000 + place, paxos_port: 6_000 + place };
-  const response = { place, places: 3, votes: true, obstacle: '', mismatch: '', groups, joining: [], ...more };
-  return { place, addr, response, reason: '' };
+function reply(replica: number, groups: GroupMembers[], more: Partial<MembersResponse> = {}): MembersReply {
+  const response = { place: replica, places: 3, votes: true, obstacle: '', mismatch: '', groups, joining: [], ...more };
+  return { replica, address: `${HOST}:${5_000 + replica}`, response, reason: '' };
 }
 
-test('what the replicas say is put together: the newest members, who leads, what is wrong', (t) => {
-  const behind = [group(0, 0n, 1, [1, 2]), group(1, 0n, 2, [1, 2])];
+test('the members view combines the newest membership, the masters and the problems of all replicas', (t) => {
+  const stale = [group(0, 0n, 1, [1, 2]), group(1, 0n, 2, [1, 2])];
   const newest = [group(0, 9n, 1, [1, 2, 3]), group(1, 8n, 2, [1, 2], [3])];
-  const all = [said(1, newest), said(2, behind), said(3, newest, { votes: false, obstacle: 'it waits' })];
+  const all = [reply(1, newest), reply(2, stale), reply(3, newest, { votes: false, obstacle: 'it waits' })];
   t.deepEqual(newestGroups(all), newest);
-  const view = viewOf(all);
+  const view = membersView(all);
   t.deepEqual(
-    view.places.map(({ voter_in, learner_in, leads, votes }) => [voter_in, learner_in, leads, votes]),
+    view.replicas.map(({ voter_in, learner_in, leads, votes }) => [voter_in, learner_in, leads, votes]),
     [
       [2, 0, 1, true],
       [2, 0, 1, true],
@@ -121,14 +119,19 @@ test('what the replicas say is put together: the newest members, who leads, what
     ],
   );
   t.deepEqual(view.problems, ['replica 3: it waits']);
-  const silent: Said = { ...said(2, []), response: null, reason: 'refused' };
-  const broken = viewOf([said(1, newest, { mismatch: 'they differ' }), silent]);
+  t.is(
+    membersJson(membersView([reply(1, [group(0, 0n, 1, [1])])])),
+    '{"groups":1,"places":[{"place":1,"address":"127.0.0.1:5001","voter_in":1,"learner_in":0,"leads":1,"votes":true,' +
+      '"state":""}],"masterless":[],"problems":[]}',
+  );
+  const unreachable: MembersReply = { ...reply(2, []), response: null, reason: 'refused' };
+  const broken = membersView([reply(1, newest, { mismatch: 'they differ' }), unreachable]);
   t.deepEqual(broken.problems, [
     'replica 2: no answer: refused',
     'replica 3: not in the configuration',
     'by the configuration of replica 1: they differ',
     'groups without a master: 1',
   ]);
-  const [first] = viewOf([said(1, newest, { place: 2 })]).problems;
+  const [first] = membersView([reply(1, newest, { place: 2 })]).problems;
   t.is(first, 'replica 1: it takes itself for replica 2: its configuration is another one');
 });

@@ -10,7 +10,10 @@ import { StoreCluster } from '../store/store_fixture.js';
 
 const CLUSTER = { topic_id: 1000, id: 1 };
 
-/** Three members with two groups behind a fake client. A port is a replica number; port 4 is no member. */
+/**
+ * Simulates three members with two Paxos groups. A port is a replica number, and port 4 is not a member. `states` gives
+ * a replica's highest supported level (default 1), or marks it as down or as a release without feature levels.
+ */
 function fakeCluster(states: Record<number, 'down' | 'old' | number> = {}, levels = [0, 0]) {
   const call = async ({ port }: { port: number }, _service: string, _method: string, body: Uint8Array) => {
     const state = states[port] ?? 1;
@@ -64,20 +67,20 @@ test('an upgrade is refused while a member is too old, down or not listed', asyn
   }
 });
 
-test('an interrupted upgrade is finished, although a removed replica is still in the files', async (t) => {
+test('an interrupted upgrade can be finished while a removed replica is still configured', async (t) => {
   const { run, levels } = fakeCluster({ 4: 'down' }, [1, 0]);
   t.is((await run({}, [1, 2, 3, 4])).outcome, 'raised');
   t.deepEqual(levels, [1, 1]);
 });
 
 test('a server refuses an Upgrade request that is malformed or meant for another cluster', async (t) => {
-  const ask = (value: string) => answerUpgrade(encode('StringValue', { value }), CLUSTER, null);
+  const call = (value: string) => answerUpgrade(encode('StringValue', { value }), CLUSTER, null);
   for (const value of ['', 'null', '{"topic_id":1000,"id":1}', '{"topic_id":1000,"id":1,"level":-1}']) {
-    await t.throwsAsync(ask(value), { code: 'PROTOBUF_PARSE' });
+    await t.throwsAsync(call(value), { code: 'PROTOBUF_PARSE' });
   }
-  t.is((await ask('{"topic_id":7,"id":1,"level":1}')).result, RetCode.RANGE_TOPIC);
-  t.is((await ask('{"topic_id":1000,"id":2,"level":1}')).result, RetCode.ARG);
-  t.is((await ask('{"topic_id":1000,"id":1,"level":1}')).result, RetCode.NO_MASTER);
+  t.is((await call('{"topic_id":7,"id":1,"level":1}')).result, RetCode.RANGE_TOPIC);
+  t.is((await call('{"topic_id":1000,"id":2,"level":1}')).result, RetCode.ARG);
+  t.is((await call('{"topic_id":1000,"id":1,"level":1}')).result, RetCode.NO_MASTER);
 });
 
 test('store_tool_main upgrade reports the level of real stores, and rejects stray arguments', async (t) => {

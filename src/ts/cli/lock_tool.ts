@@ -1,218 +1,152 @@
-/** The program lock_tool_main: one call of the lock servers, at whoever leads the key. */
-import { parseArgs } from 'node:util';
+/** `lock_tool_main`: makes one call to the lock service. Its short options and output are those of the C++ original. */
+import { CONSOLE_OUTPUT, defineCommand, type Parsed, runCommand, UsageError } from '../common/command_line.js';
 import { loadClientConf } from '../config/client_conf.js';
-import { PhxError } from '../errors.js';
-import { type Addr, decode, encode, type MessageName } from '../protocol/messages.js';
+import { UINT64_MAX } from '../protocol/limits.js';
+import { type Addr, decode, encode } from '../protocol/messages.js';
 import { RetCode, retCodeName } from '../protocol/ret_code.js';
 import { RpcClient } from '../rpc/client/client.js';
 import { MasterClient } from '../rpc/client/master_client.js';
-import { describeUpgrade, type UpgradeOptions, upgrade } from './upgrade.js';
+import { printWarnings } from './options.js';
+import { printUpgradeResult, UPGRADE_OPTIONS, upgrade } from './upgrade.js';
 
-const ALL_ONES = '18446744073709551615';
+/** The command table of `lock_tool_main`. */
+export const COMMAND = defineCommand({
+  name: 'lock_tool_main',
+  summary: 'Call a method of the lock service.',
+  usage: [
+    '-c FILE -f PHXEcho -s TEXT',
+    '-c FILE -f GetString -t TOPIC -l LOCK -k KEY',
+    '-c FILE -f SetString -t TOPIC -l LOCK -k KEY -s VALUE [-r VERSION] [-T MS]',
+    '-c FILE -f DeleteString -t TOPIC -l LOCK -k KEY [-r VERSION]',
+    '-c FILE -f GetLockInfo -t TOPIC -l LOCK -k KEY',
+    '-c FILE -f AcquireLock -t TOPIC -l LOCK -k KEY -s CLIENT [-r VERSION] [-T MS]',
+    '-c FILE -f Upgrade -t TOPIC -l LOCK [--level N] [--dry-run]',
+  ],
+  description: `Calls one method of the lock service, following redirects to the master of the key. Prints the return
+    code and the response as JSON.
 
-const USAGE = `lock_tool_main: calls a function of the lock servers, and goes to the one that leads the key
+    \`Upgrade\` raises the feature level after every lock server runs the new release. This cannot be undone. See
+    docs/operations/upgrades.md.`,
+  options: {
+    conf: {
+      type: 'string',
+      short: 'c',
+      placeholder: 'FILE',
+      required: true,
+      description: 'The client configuration, which lists the lock servers.',
+    },
+    function: {
+      type: 'string',
+      short: 'f',
+      placeholder: 'METHOD',
+      required: true,
+      choices: ['PHXEcho', 'GetString', 'SetString', 'DeleteString', 'GetLockInfo', 'AcquireLock', 'Upgrade'],
+      description: 'The RPC method.',
+    },
+    topic: { type: 'integer', short: 't', placeholder: 'TOPIC', default: 0, description: 'The topic id.' },
+    lock: { type: 'integer', short: 'l', placeholder: 'LOCK', default: 0, description: 'The lock id.' },
+    key: { type: 'string', short: 'k', placeholder: 'KEY', default: '', description: 'The key.' },
+    text: {
+      type: 'string',
+      short: 's',
+      placeholder: 'TEXT',
+      default: '',
+      description: 'The text to echo, the value to set, or the client id that acquires the lock.',
+    },
+    version: {
+      type: 'uint64',
+      short: 'r',
+      placeholder: 'VERSION',
+      description: `The version that the key must have. The default, 2^64-1, matches any version for \`SetString\` and
+        \`DeleteString\`, and no version for \`AcquireLock\`.`,
+    },
+    lease: {
+      type: 'uint64',
+      short: 'T',
+      placeholder: 'MS',
+      description: `The lease in milliseconds. 0 deletes the value or releases the lock. The default, 2^64-1, never
+        expires.`,
+    },
+    ...UPGRADE_OPTIONS,
+  },
+  examples: ['-c etc/lock_client.conf -f GetLockInfo -t 1000 -l 1 -k my-lock'],
+  exit_codes: { 0: 'The call returned 0.', 1: 'The call failed, or the arguments or the configuration are invalid.' },
+  usage_exit_code: 1,
+});
 
-usage: lock_tool_main -c FILE -f FUNCTION [options]
+type Values = Parsed<typeof COMMAND.options>['values'];
+type Method = Exclude<Values['function'], 'Upgrade'>;
 
-  PHXEcho       -s TEXT
-  GetString     -t TOPIC -l LOCK -k KEY
-  SetString     -t TOPIC -l LOCK -k KEY -s VALUE [-r VERSION] [-T LEASE]
-  DeleteString  -t TOPIC -l LOCK -k KEY [-r VERSION]
-  GetLockInfo   -t TOPIC -l LOCK -k KEY
-  AcquireLock   -t TOPIC -l LOCK -k KEY -s CLIENT [-r VERSION] [-T LEASE]
-  Upgrade       -t TOPIC -l LOCK [--level N] [--dry-run]
+/** The master client may resend these methods after an unknown outcome. */
+const READ_ONLY_METHODS: readonly Method[] = ['PHXEcho', 'GetString', 'GetLockInfo'];
 
-  -c FILE       addresses of the servers, for example etc/lock_client.conf
-  -t, -l        topic id and lock id
-  -r VERSION    version that the key must have; default 2^64-1, which is any (of AcquireLock: none)
-  -T LEASE      milliseconds; default 2^64-1, which is for ever; 0 deletes or releases
-  --level N     the feature level to reach; default: the highest that every server supports
-  --dry-run     Upgrade checks the servers, but changes nothing
-  --help        this text
-
-Upgrade raises the feature level after every server runs the new release. It cannot be undone; see docs/upgrades.md.
-`;
-
-interface Arguments {
-  readonly key: string;
-  readonly text: string;
-  readonly topic_id: number;
-  readonly lock_id: number;
-  readonly version: bigint;
-  readonly lease_ms: bigint;
+/** The entry point that bin/lock_tool_main calls. */
+export async function main(args: readonly string[]): Promise<void> {
+  process.exitCode = await runCommand(COMMAND, args, CONSOLE_OUTPUT, ({ values }) => run(values));
 }
 
-/** One function: its request, and how its reply is read. */
-interface Tool {
-  readonly response: MessageName;
-  readonly writes: boolean;
-  readonly encode: (args: Arguments, master_addr: Addr) => Uint8Array;
-}
-
-const TOOLS: ReadonlyMap<string, Tool> = new Map<string, Tool>([
-  ['PHXEcho', { response: 'StringValue', writes: false, encode: ({ text }) => encode('StringValue', { value: text }) }],
-  [
-    'GetString',
-    {
-      response: 'GetStringResponse',
-      writes: false,
-      encode: ({ key, ...args }, addr) => encode('GetStringRequest', { ...headOf(args, addr), key }),
-    },
-  ],
-  [
-    'GetLockInfo',
-    {
-      response: 'GetLockInfoResponse',
-      writes: false,
-      encode: ({ key, ...args }, addr) => encode('GetLockInfoRequest', { ...headOf(args, addr), lock_key: key }),
-    },
-  ],
-  [
-    'SetString',
-    {
-      response: 'SetStringResponse',
-      writes: true,
-      encode: ({ key, version, text, lease_ms, ...args }, addr) => {
-        const string_info = { key, version, value: Buffer.from(text), lease_time_ms: lease_ms };
-        return encode('SetStringRequest', { ...headOf(args, addr), string_info });
-      },
-    },
-  ],
-  [
-    'DeleteString',
-    {
-      response: 'DeleteStringResponse',
-      writes: true,
-      encode: ({ key, version, ...args }, addr) =>
-        encode('DeleteStringRequest', { ...headOf(args, addr), string_key_info: { key, version } }),
-    },
-  ],
-  [
-    'AcquireLock',
-    {
-      response: 'AcquireLockResponse',
-      writes: true,
-      encode: ({ key, version, text, lease_ms, ...args }, addr) => {
-        const lock_info = { lock_key: key, version, client_id: text, lease_time_ms: lease_ms };
-        return encode('AcquireLockRequest', { ...headOf(args, addr), lock_info });
-      },
-    },
-  ],
-]);
-
-/** Runs the program with its command-line arguments; sets the exit code. */
-export async function main(argv: readonly string[]): Promise<void> {
-  try {
-    await run(argv);
-  } catch (error) {
-    const text = error instanceof PhxError || error instanceof TypeError ? error.message : String(error);
-    process.stderr.write(`lock_tool_main: ${text}\n`);
-    process.exitCode = 1;
-  }
-}
-
-async function run(argv: readonly string[]): Promise<void> {
-  const { values } = parseArgs({
-    args: [...argv],
-    options: {
-      conf: { type: 'string', short: 'c' },
-      function: { type: 'string', short: 'f', default: '' },
-      topic: { type: 'string', short: 't', default: '0' },
-      lock: { type: 'string', short: 'l', default: '0' },
-      key: { type: 'string', short: 'k', default: '' },
-      version: { type: 'string', short: 'r', default: ALL_ONES },
-      text: { type: 'string', short: 's', default: '' },
-      lease: { type: 'string', short: 'T', default: ALL_ONES },
-      level: { type: 'string' },
-      'dry-run': { type: 'boolean', default: false },
-      help: { type: 'boolean', short: 'h', default: false },
-    },
-  });
-  if (values.help) {
-    process.stdout.write(USAGE);
-    return;
-  }
-  const topic_id = Number(u64('-t', values.topic));
-  const lock_id = Number(u64('-l', values.lock));
-  if (values.function === 'Upgrade' && values.conf !== undefined) {
-    const level = values.level === undefined ? null : Number(u64('--level', values.level));
-    await raiseLevel(values.conf, { cluster: { topic_id, id: lock_id }, level, dry_run: values['dry-run'] });
-    return;
-  }
+async function run(values: Values): Promise<number> {
+  const { function: method, level, 'dry-run': dry_run } = values;
   // A write must not be carried out when its caller expects a dry run.
-  if (values['dry-run'] || values.level !== undefined) {
-    throw new PhxError('CONFIG', '--level and --dry-run need -c FILE and -f Upgrade');
+  if (method !== 'Upgrade' && (dry_run || level !== null)) {
+    throw new UsageError('--level and --dry-run apply only to -f Upgrade');
   }
-  const tool = TOOLS.get(values.function);
-  if (tool === undefined || values.conf === undefined) {
-    throw new PhxError(
-      'CONFIG',
-      `-c FILE and -f, one of ${[...TOOLS.keys(), 'Upgrade'].join(', ')}, are needed (see --help)`,
-    );
-  }
-  const { key, text } = values;
-  const numbers = { version: u64('-r', values.version), lease_ms: u64('-T', values.lease) };
-  const args = { key, text, topic_id, lock_id, ...numbers };
-  await call(values.function, tool, args, values.conf);
-}
-
-async function raiseLevel(
-  conf_path: string,
-  options: Pick<UpgradeOptions, 'cluster' | 'level' | 'dry_run'>,
-): Promise<void> {
-  const { servers, connect_timeout_ms } = loadClientConf(conf_path);
-  const client = new RpcClient({ connect_timeout_ms });
-  try {
-    const result = await upgrade({ client, service: 'lock', addresses: servers, ...options });
-    const failed = result.reasons.length > 0;
-    (failed ? process.stderr : process.stdout).write(`${describeUpgrade(result).join('\n')}\n`);
-    if (failed) process.exitCode = 1;
-  } finally {
-    await client.close();
-  }
-}
-
-async function call(method: string, tool: Tool, args: Arguments, conf_path: string): Promise<void> {
-  const onWarning = (line: string): void => void process.stderr.write(`warning: ${line}\n`);
-  const { servers, connect_timeout_ms, socket_timeout_ms } = loadClientConf(conf_path, { onWarning });
+  const { servers, connect_timeout_ms, socket_timeout_ms } = loadClientConf(values.conf, printWarnings(CONSOLE_OUTPUT));
   const client = new RpcClient({ connect_timeout_ms, socket_timeout_ms });
   try {
+    if (method === 'Upgrade') {
+      const cluster = { topic_id: values.topic, id: values.lock };
+      const outcome = await upgrade({ client, service: 'lock', cluster, addresses: servers, level, dry_run });
+      printUpgradeResult(outcome, CONSOLE_OUTPUT);
+      return outcome.reasons.length === 0 ? 0 : 1;
+    }
     const { result, body } = await new MasterClient(client).call({
-      route: args.key,
+      route: values.key,
       service: 'lock',
       method,
-      idempotent: !tool.writes,
+      idempotent: READ_ONLY_METHODS.includes(method),
       candidates: servers.map((server) => ({ ...server, paxos_port: 0 })),
-      encodeFor: (target) => tool.encode(args, target),
+      encodeFor: (target) => encodeRequest(method, values, target),
+      // Every response of the lock service has `redirect_addr` under the same field number.
       redirectOf: (reply) => decode('AcquireLockResponse', reply).redirect_addr ?? null,
     });
-    process.stdout.write(`${method} return ${result}\n${dump(decode(tool.response, body))}\n`);
-    if (result === RetCode.OK) return;
-    process.stderr.write(`${retCodeName(result)}\n`);
-    process.exitCode = 1;
+    const response = decode(method === 'PHXEcho' ? 'StringValue' : `${method}Response`, body);
+    console.log(`${method} return ${result}\n${JSON.stringify(response, printableValue, 2)}`);
+    if (result === RetCode.OK) return 0;
+    console.error(retCodeName(result));
+    return 1;
   } finally {
     await client.close();
   }
 }
 
-function headOf({ topic_id, lock_id }: Pick<Arguments, 'topic_id' | 'lock_id'>, { ip, port, paxos_port }: Addr) {
-  return { topic_id, lock_id, master_addr: { ip, port, paxos_port } };
+function encodeRequest(method: Method, values: Values, { ip, port, paxos_port }: Addr): Uint8Array {
+  const { key, text } = values;
+  const version = values.version ?? UINT64_MAX;
+  const lease_time_ms = values.lease ?? UINT64_MAX;
+  const common = { topic_id: values.topic, lock_id: values.lock, master_addr: { ip, port, paxos_port } };
+  switch (method) {
+    case 'PHXEcho':
+      return encode('StringValue', { value: text });
+    case 'GetString':
+      return encode('GetStringRequest', { key, ...common });
+    case 'SetString': {
+      const string_info = { key, version, value: Buffer.from(text), lease_time_ms };
+      return encode('SetStringRequest', { string_info, ...common });
+    }
+    case 'DeleteString':
+      return encode('DeleteStringRequest', { string_key_info: { key, version }, ...common });
+    case 'GetLockInfo':
+      return encode('GetLockInfoRequest', { lock_key: key, ...common });
+    case 'AcquireLock': {
+      const lock_info = { lock_key: key, version, client_id: text, lease_time_ms };
+      return encode('AcquireLockRequest', { lock_info, ...common });
+    }
+  }
 }
 
-function u64(option: string, text: string): bigint {
-  const value = /^\d{1,20}$/.test(text) ? BigInt(text) : -1n;
-  if (value >= 0n && value <= BigInt(ALL_ONES)) return value;
-  throw new PhxError('CONFIG', `${option} ${text}: must be a number from 0 to 2^64-1`);
-}
-
-/** A message as JSON; bytes as text, numbers of 64 bits in quotes. */
-function dump(message: object): string {
-  return JSON.stringify(
-    message,
-    (_, value: unknown) => {
-      if (typeof value === 'bigint') return String(value);
-      return value instanceof Uint8Array ? Buffer.from(value).toString() : value;
-    },
-    2,
-  );
+/** A JSON replacer that prints bytes as text and 64-bit numbers as strings. */
+function printableValue(_key: string, value: unknown): unknown {
+  if (typeof value === 'bigint') return String(value);
+  return value instanceof Uint8Array ? Buffer.from(value).toString() : value;
 }

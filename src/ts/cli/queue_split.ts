@@ -1,17 +1,17 @@
-/** Checks of `config_check_main` on how the hash ring splits the queues among the consumers. */
+/** Checks how the hash ring splits the queues among the consumers, for `config_check_main`. */
 import type { ConsumerConfig, TopicFiles } from '../config/global_config.js';
 import { problemLine } from '../config/report.js';
 import { assignQueues, groupsServed } from '../consumer/assignment/assignment.js';
 
-/** Largest sum of the consumers' scales for which the ring is computed; each unit is one point. */
+/** The largest ring that the check computes. Each unit of a consumer's scale is one point on the ring. */
 const RING_POINTS_MAX = 1_000_000;
 
-/** One warning for each consumer group in which a consumer gets far more or far fewer queues than its scale suggests. */
-export function lopsidedSplits(files: TopicFiles): string[] {
-  const place = { file: files.info.consumer_config_path, key: 'consumers' };
+/** Warns about each consumer group in which a consumer gets far more or far fewer queues than its scale suggests. */
+export function unevenSplitWarnings(files: TopicFiles): string[] {
+  const location = { file: files.info.consumer_config_path, key: 'consumers' };
   if (ringPoints(files.consumers) > RING_POINTS_MAX) {
-    const what = `the scales add up to more than ${RING_POINTS_MAX}, so the split of the queues is not checked`;
-    return [problemLine(place, what, 'use smaller scales: each unit costs memory in every consumer')];
+    const problem = `the scales add up to more than ${RING_POINTS_MAX}, so the split of the queues is not checked`;
+    return [problemLine(location, problem, 'use smaller scales: each unit costs memory in every consumer')];
   }
   const assigned = new Map(files.consumers.map((consumer) => [consumer, assignQueues(files, consumer)]));
   return files.topic.consumer_groups.flatMap(({ consumer_group_id: group }) => {
@@ -21,25 +21,28 @@ export function lopsidedSplits(files: TopicFiles): string[] {
     );
     const total = counts.reduce((sum, count) => sum + count, 0);
     const shares = members.map(({ scale }) => (total * scale) / ringPoints(members));
-    if (!counts.some((count, i) => isLopsided(count, shares[i] ?? 0))) return [];
+    if (!counts.some((count, i) => isUneven(count, shares[i] ?? 0))) return [];
     const split = members.map(({ addr, scale }, i) => `${addr.ip}:${addr.port} (scale ${scale}) gets ${counts[i]}`);
-    const what = `the ${total} queues of consumer group ${group} are split unevenly: ${split.join(', ')}`;
-    return [problemLine(place, what, 'use more queues, or try other scales or ports for the consumers')];
+    const problem = `the ${total} queues of consumer group ${group} are split unevenly: ${split.join(', ')}`;
+    return [problemLine(location, problem, 'use more queues, or try other scales or ports for the consumers')];
   });
 }
 
 /**
- * The most queues that a consumer can be given; 0 if the ring is too large to compute. In a group with a scheduler, a
- * consumer gets all queues while the others are down.
+ * Returns the most queues that a consumer can be assigned, or 0 if the ring is too large to compute. In a consumer
+ * group with a scheduler, the worst case is that all other consumers are down.
  */
-export function queuesAtMost(files: TopicFiles, own: ConsumerConfig): number {
+export function assignedQueuesMax(files: TopicFiles, own: ConsumerConfig): number {
   if (ringPoints(files.consumers) > RING_POINTS_MAX) return 0;
-  const alone = (addr: ConsumerConfig['addr']): number => (addr === own.addr ? Math.min(own.scale, 1) : 0);
-  return assignQueues(files, own, alone).length;
+  const weightOf = (addr: ConsumerConfig['addr']): number => (addr === own.addr ? Math.min(own.scale, 1) : 0);
+  return assignQueues(files, own, weightOf).length;
 }
 
-/** True for no queue where at least one is due, or for half or twice the share if that is two or more queues off. */
-function isLopsided(count: number, share: number): boolean {
+/**
+ * A count is uneven if it is 0 although the fair share is at least 1, or if it differs from the share both by a factor
+ * of 2 and by at least 2 queues.
+ */
+function isUneven(count: number, share: number): boolean {
   if (count === 0 && share >= 1) return true;
   return Math.abs(count - share) >= 2 && (count <= share / 2 || count >= share * 2);
 }

@@ -1,86 +1,79 @@
-/** `store_tool_main`: asks the replicas of a store about it, and changes it for operators. docs/operations.md shows how. */
-import { parseArgs } from 'node:util';
-import { PhxError } from '../errors.js';
-import { deadLetters } from './store_tool/dead_letters.js';
-import { ping } from './store_tool/echo.js';
-import { masters } from './store_tool/masters.js';
-import { members } from './store_tool/members.js';
-import { peek } from './store_tool/peek.js';
-import { ECHO_USAGE, echo } from './store_tool/phx_echo.js';
-import { queues } from './store_tool/queues.js';
-import { reconcileFunction } from './store_tool/reconcile.js';
-import { replayFunction } from './store_tool/replay.js';
-import { resetFencesFunction } from './store_tool/reset_fences.js';
-import { status } from './store_tool/status.js';
-import { TARGET_USAGE, target_options } from './store_tool/target.js';
-import { STATUS, type ToolFunction, type ToolOutput, UsageError } from './store_tool/tool.js';
-import { handOver } from './store_tool/transfer_leadership.js';
-import { upgradeFunction } from './store_tool/upgrade.js';
+/**
+ * `store_tool_main`: inspects and administers a running store over RPC. The folder store_tool/ has one file for each
+ * subcommand, and the code that they share.
+ */
+import {
+  CONSOLE_OUTPUT,
+  type CommandOutput,
+  defineCommand,
+  findSubcommand,
+  printHelp,
+  reportFailure,
+  splitArguments,
+} from '../common/command_line.js';
+import { EXIT_USAGE, TARGET_OPTIONS, USAGE_EXIT_CODES } from './store_tool/command.js';
+import { DEAD_LETTERS_COMMAND } from './store_tool/dead_letters.js';
+import { ECHO_COMMAND } from './store_tool/echo.js';
+import { MASTERS_COMMAND } from './store_tool/masters.js';
+import { MEMBERS_COMMAND } from './store_tool/members.js';
+import { PEEK_COMMAND } from './store_tool/peek.js';
+import { PHX_ECHO_COMMAND, runPhxEcho } from './store_tool/phx_echo.js';
+import { QUEUES_COMMAND } from './store_tool/queues.js';
+import { RECONCILE_COMMAND } from './store_tool/reconcile.js';
+import { REPLAY_COMMAND } from './store_tool/replay.js';
+import { RESET_FENCES_COMMAND } from './store_tool/reset_fences.js';
+import { STATUS_COMMAND } from './store_tool/status.js';
+import { TRANSFER_LEADERSHIP_COMMAND } from './store_tool/transfer_leadership.js';
+import { UPGRADE_COMMAND } from './store_tool/upgrade.js';
 
-const FUNCTIONS: readonly ToolFunction[] = [
-  status,
-  masters,
-  queues,
-  peek,
-  reconcileFunction,
-  replayFunction,
-  resetFencesFunction,
-  deadLetters,
-  handOver,
-  members,
-  upgradeFunction,
-  ping,
+const SUBCOMMANDS = [
+  STATUS_COMMAND,
+  MASTERS_COMMAND,
+  QUEUES_COMMAND,
+  PEEK_COMMAND,
+  RECONCILE_COMMAND,
+  REPLAY_COMMAND,
+  RESET_FENCES_COMMAND,
+  DEAD_LETTERS_COMMAND,
+  TRANSFER_LEADERSHIP_COMMAND,
+  MEMBERS_COMMAND,
+  UPGRADE_COMMAND,
+  ECHO_COMMAND,
 ];
 
-const USAGE = `Usage: store_tool_main [-f FILE] FUNCTION [arguments]
-       store_tool_main FUNCTION --help
+/** The command table of `store_tool_main`. */
+export const COMMAND = defineCommand({
+  name: 'store_tool_main',
+  summary: 'Inspect and administer a running store.',
+  usage: ['COMMAND [options]', 'COMMAND --help', ...PHX_ECHO_COMMAND.usage],
+  description: `Inspects and administers a running store. Every command accepts the options below, before or after its
+    name. A replica number is the position of a replica in the store's \`addrs\`, starting at 1; \`--json\` output calls
+    it \`place\`.
 
-${FUNCTIONS.map(({ name, summary }) => `  ${name.padEnd(18)}  ${summary}`).join('\n')}
+    ${PHX_ECHO_COMMAND.description}`,
+  subcommands: SUBCOMMANDS,
+  options: TARGET_OPTIONS,
+  examples: ['status', '-f etc/globalconfig.conf --topic test --store 1 queues', ...PHX_ECHO_COMMAND.examples],
+  exit_codes: { 0: 'The command succeeded.', 1: 'The command failed or found a problem.', ...USAGE_EXIT_CODES },
+  usage_exit_code: EXIT_USAGE,
+});
 
-Options of all functions:
-${TARGET_USAGE}
-
-${ECHO_USAGE}
-
-Exit status: 0 done, and nothing is wrong; 1 not done, or something is wrong; 2 wrong usage or configuration.`;
-
-/** The program: returns its exit status. */
-export async function storeTool(args: readonly string[], output: ToolOutput): Promise<number> {
+/** Runs the program and resolves to its exit code. */
+export async function storeTool(args: readonly string[], output: CommandOutput): Promise<number> {
+  if (args.includes('-c')) return runPhxEcho(args, output);
   try {
-    if (args.includes('-c')) return await echo(args, output);
-    const { positionals, values } = parseArgs({
-      args: [...args],
-      options: target_options,
-      allowPositionals: true,
-      strict: false,
-    });
-    const [name] = positionals;
-    const wanted = FUNCTIONS.find((candidate) => candidate.name === name);
-    if (name === undefined && values['help'] === true) {
-      output.print(USAGE);
-      return STATUS.fine;
-    }
-    const names = FUNCTIONS.map((candidate) => candidate.name).join(', ');
-    if (wanted === undefined) {
-      throw new UsageError(`${name === undefined ? 'no function is named' : `${name} is no function`}: use ${names}`);
-    }
-    if (values['help'] === true) {
-      output.print(wanted.usage);
-      return STATUS.fine;
-    }
-    return await wanted.run(args, output);
+    // The subcommand's own options are unknown until the subcommand is, so this first pass is lenient.
+    const { values, positionals } = splitArguments(COMMAND, args, false);
+    const wants_help = values['help'] === true;
+    if (wants_help && positionals.length === 0) return printHelp(COMMAND, output);
+    const subcommand = findSubcommand(SUBCOMMANDS, positionals[0]);
+    return wants_help ? printHelp(subcommand, output) : await subcommand.run(args, output);
   } catch (error) {
-    if (!(error instanceof UsageError || (error instanceof PhxError && error.code === 'CONFIG'))) throw error;
-    output.printError(`store_tool_main: ${error.message}`);
-    if (error instanceof UsageError) output.printError('see store_tool_main --help');
-    return STATUS.usage;
+    return reportFailure(COMMAND, error, output);
   }
 }
 
-/** Runs the program with the arguments of the command line, and leaves its exit status. */
+/** The entry point that bin/store_tool_main calls. */
 export async function main(args: readonly string[]): Promise<void> {
-  process.exitCode = await storeTool(args, {
-    print: (line) => console.log(line),
-    printError: (line) => console.error(line),
-  });
+  process.exitCode = await storeTool(args, CONSOLE_OUTPUT);
 }

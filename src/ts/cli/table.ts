@@ -1,32 +1,40 @@
-/** Tables and sizes for people. */
+/** Formats tables, counts and sizes for the terminal. */
 
-/** Lines of a table: the first `words` columns are set left, the others right. */
-export function table(head: readonly string[], rows: readonly (readonly string[])[], words: number): string[] {
-  const all = [head, ...rows];
-  const widths = head.map((_, column) => Math.max(...all.map((row) => row[column]?.length ?? 0)));
-  return all.map((row) => {
+const BYTE_UNITS = ['KiB', 'MiB', 'GiB', 'TiB'];
+
+/**
+ * Returns the lines of a table. The first `left_columns` columns are left-aligned, the rest right-aligned. Null prints
+ * as "-".
+ */
+export function formatTable(
+  header: readonly string[],
+  rows: readonly (readonly (string | number | null)[])[],
+  left_columns: number,
+): string[] {
+  const lines = [header, ...rows].map((row) => row.map((cell) => String(cell ?? '-')));
+  const widths = header.map((_, column) => Math.max(...lines.map((row) => row[column]?.length ?? 0)));
+  return lines.map((row) => {
     const cells = row.map((cell, column) => {
       const width = widths[column] ?? 0;
-      return column < words ? cell.padEnd(width) : cell.padStart(width);
+      return column < left_columns ? cell.padEnd(width) : cell.padStart(width);
     });
     return cells.join('  ').trimEnd();
   });
 }
 
-/** A number and what it counts. */
-export function counted(count: number, one: string, many = `${one}s`): string {
-  return `${count} ${count === 1 ? one : many}`;
+/** Formats a count with its noun: "1 segment", "2 segments". */
+export function formatCount(count: number, singular: string, plural = `${singular}s`): string {
+  return `${count} ${count === 1 ? singular : plural}`;
 }
 
-const UNITS = ['KiB', 'MiB', 'GiB', 'TiB'];
-
-export function bytesText(bytes: number): string {
+/** Formats a size in binary units: "1.5 KiB". */
+export function formatBytes(bytes: number): string {
   let value = bytes;
   let unit = 'B';
-  for (const larger of UNITS) {
+  for (const larger of BYTE_UNITS) {
     if (value < 1024) break;
     value /= 1024;
     unit = larger;
   }
-  return `${unit === 'B' || Number.isInteger(value) ? value : value.toFixed(1)} ${unit}`;
+  return `${Number.isInteger(value) ? value : value.toFixed(1)} ${unit}`;
 }

@@ -1,5 +1,6 @@
 /** Raises the feature level of a store or a lock: the client side of the RPC method `Upgrade`. */
 import { setTimeout as sleep } from 'node:timers/promises';
+import type { CommandOutput, Options } from '../common/command_line.js';
 import { PhxError } from '../errors.js';
 import { type Addr, decode, encode } from '../protocol/messages.js';
 import { RetCode, retCodeName, TransportResult } from '../protocol/ret_code.js';
@@ -11,8 +12,18 @@ const CALL_TIMEOUT_MS = 10_000;
 const UPGRADE_TIMEOUT_MS = 30_000;
 const RETRY_MS = 100;
 
+/** The command-line options of an upgrade. */
+export const UPGRADE_OPTIONS = {
+  level: {
+    type: 'integer',
+    placeholder: 'N',
+    description: 'The feature level to reach. By default, the highest that every replica supports.',
+  },
+  'dry-run': { type: 'boolean', description: 'Check whether the upgrade is possible, but change nothing.' },
+} as const satisfies Options;
+
 /** The replicas to upgrade, and the level to reach. */
-export interface UpgradeOptions {
+interface UpgradeOptions {
   readonly client: Pick<RpcClient, 'call'>;
   readonly service: 'store' | 'lock';
   readonly cluster: ClusterId;
@@ -24,38 +35,41 @@ export interface UpgradeOptions {
 }
 
 /** The outcome of an upgrade. `--json` prints it. */
-export interface UpgradeResult {
+interface UpgradeResult {
   readonly outcome: 'raised' | 'unchanged' | 'possible' | 'refused' | 'incomplete';
   /** The lowest level of any group on any replica that answered; null if none answered. */
   readonly level: number | null;
   readonly target_level: number | null;
+  /** The reasons why the upgrade was refused or is incomplete; empty on success. */
   readonly reasons: readonly string[];
 }
 
-interface Survey {
-  readonly answers: readonly UpgradeResponse[];
+/** The result of calling every replica once. */
+interface Round {
+  readonly responses: readonly UpgradeResponse[];
   readonly reasons: readonly string[];
 }
 
 /** Checks every member, then raises the level of all Paxos groups. It is safe to repeat after an interruption. */
 export async function upgrade(options: UpgradeOptions): Promise<UpgradeResult> {
   const deadline_ms = performance.now() + UPGRADE_TIMEOUT_MS;
-  let survey = await askAll(options, 0);
-  const target = options.level ?? lowest(survey.answers.map(({ level_max }) => level_max));
+  // A request for level 0 only reads each replica's state.
+  let round = await callAll(options, 0);
+  const target = options.level ?? lowest(round.responses.map(({ level_max }) => level_max));
   const result = (outcome: UpgradeResult['outcome'], reasons: readonly string[] = []): UpgradeResult => ({
     outcome,
-    level: levelOf(survey),
+    level: lowestLevel(round),
     target_level: target,
     reasons,
   });
-  const reasons = [...survey.reasons, ...(target === null ? [] : levelRefusals(survey, target))];
+  const reasons = [...round.reasons, ...(target === null ? [] : levelRefusals(round, target))];
   if (target === null || reasons.length > 0) return result('refused', reasons);
-  if (levelOf(survey) === target) return result('unchanged');
+  if (lowestLevel(round) === target) return result('unchanged');
   if (options.dry_run) return result('possible');
   for (;;) {
-    survey = await askAll(options, target);
-    if (survey.reasons.length > 0) return result('incomplete', survey.reasons);
-    if ((levelOf(survey) ?? 0) >= target) return result('raised');
+    round = await callAll(options, target);
+    if (round.reasons.length > 0) return result('incomplete', round.reasons);
+    if ((lowestLevel(round) ?? 0) >= target) return result('raised');
     if (performance.now() > deadline_ms) {
       return result('incomplete', ['a Paxos group has no master, or a replica is still catching up']);
     }
@@ -63,43 +77,54 @@ export async function upgrade(options: UpgradeOptions): Promise<UpgradeResult> {
   }
 }
 
-/** Describes the result for an operator, one line for each element. */
-export function describeUpgrade({ outcome, level, target_level, reasons }: UpgradeResult): string[] {
+/** Prints the result as text. A failure goes to standard error. */
+export function printUpgradeResult(
+  { outcome, level, target_level, reasons }: UpgradeResult,
+  output: CommandOutput,
+): void {
   const summaries = {
     raised: `raised the feature level to ${level}`,
     unchanged: `the feature level is already ${level}`,
     possible: `the feature level is ${level} and can be raised to ${target_level}`,
     refused: 'the feature level was not changed:',
-    incomplete: `some Paxos groups may be at feature level ${target_level} already; fix this and run the command again:`,
+    incomplete: `some Paxos groups may be at feature level ${target_level} already; fix this and repeat the command:`,
   };
-  return [summaries[outcome], ...reasons.map((reason) => `  ${reason}`)];
+  const print = reasons.length === 0 ? output.print : output.printError;
+  for (const line of [summaries[outcome], ...reasons.map((reason) => `  ${reason}`)]) print(line);
 }
 
-function levelRefusals({ answers }: Survey, target: number): string[] {
-  const reached = Math.max(...answers.flatMap(({ levels }) => levels));
+/**
+ * The replicas also reject a level that one of them does not support, but only when they are asked to raise it. The
+ * tool needs its own check for a dry run, and to refuse before any Paxos group has changed.
+ */
+function levelRefusals({ responses }: Round, target: number): string[] {
+  const reached = Math.max(...responses.flatMap(({ levels }) => levels));
   if (reached > target) return [`the cluster has reached feature level ${reached}, and a level cannot be lowered`];
-  return answers
+  return responses
     .filter(({ level_max }) => level_max < target)
     .map(({ replica, level_max }) => `replica ${replica} supports only feature level ${level_max}`);
 }
 
-async function askAll(options: UpgradeOptions, level: number): Promise<Survey> {
+async function callAll(options: UpgradeOptions, level: number): Promise<Round> {
   const request: UpgradeRequest = { level, ...options.cluster };
-  const replies = await Promise.all(options.addresses.map((address) => ask(options, address, request)));
-  const answers = replies.filter((reply) => typeof reply !== 'string');
+  const replies = await Promise.all(options.addresses.map((address) => callReplica(options, address, request)));
+  const responses = replies.filter((reply) => typeof reply !== 'string');
   const failures = replies.filter((reply) => typeof reply === 'string');
-  if (answers.length === 0) return { answers, reasons: failures };
-  // An address that does not answer matters only if it belongs to a member: a removed replica may still be in the files.
-  const members = new Set(answers.flatMap((answer) => answer.members));
-  const silent = [...members].filter((member) => !answers.some(({ replica }) => replica === member));
-  if (silent.length > 0) {
-    return { answers, reasons: [...failures, `every member must confirm, but replica ${silent.join(', ')} did not`] };
+  if (responses.length === 0) return { responses, reasons: failures };
+  // Only members have to answer, because a removed replica may still be listed in the configuration.
+  const members = new Set(responses.flatMap((answer) => answer.members));
+  const unconfirmed = [...members].filter((member) => !responses.some(({ replica }) => replica === member));
+  if (unconfirmed.length > 0) {
+    return {
+      responses,
+      reasons: [...failures, `every member must confirm, but replica ${unconfirmed.join(', ')} did not`],
+    };
   }
-  return { answers, reasons: [...new Set(answers.flatMap(({ refusals }) => refusals))] };
+  return { responses, reasons: [...new Set(responses.flatMap(({ refusals }) => refusals))] };
 }
 
-/** Returns the replica's response, or a sentence that says why there is none. */
-async function ask(
+/** Returns the replica's response, or the reason why the call failed. */
+async function callReplica(
   { client, service }: UpgradeOptions,
   { ip, port }: Pick<Addr, 'ip' | 'port'>,
   request: UpgradeRequest,
@@ -127,8 +152,8 @@ async function ask(
   }
 }
 
-function levelOf({ answers }: Survey): number | null {
-  return lowest(answers.flatMap(({ levels }) => levels));
+function lowestLevel({ responses }: Round): number | null {
+  return lowest(responses.flatMap(({ levels }) => levels));
 }
 
 function lowest(values: readonly number[]): number | null {

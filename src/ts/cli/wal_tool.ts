@@ -1,82 +1,83 @@
-/** `wal_tool`: looks into the log of a store. docs/operations.md shows how. */
+/**
+ * `wal_tool`: reads, checks and repairs the write-ahead log (WAL) of a store, directly from its files. The folder
+ * wal_tool/ has one file for each subcommand, and the log reader that they share. docs/on-disk-format.md describes the
+ * files.
+ */
 import type { Writable } from 'node:stream';
+import { type Command, defineCommand, findSubcommand, printHelp, reportFailure } from '../common/command_line.js';
 import { PhxError } from '../errors.js';
-import { parseCommand, UsageError } from './wal_tool/arguments.js';
-import { dump } from './wal_tool/dump.js';
-import { inspect } from './wal_tool/inspect.js';
-import { Output } from './wal_tool/output.js';
-import { Progress } from './wal_tool/progress.js';
-import { repair } from './wal_tool/repair.js';
-import { goneNote } from './wal_tool/survey.js';
-import { verify } from './wal_tool/verify.js';
-import { heldNote, LogFolder } from './wal_tool/wal_folder.js';
+import { BufferedOutput } from './wal_tool/buffered_output.js';
+import { ERROR_EXIT_CODES, EXIT_ERROR } from './wal_tool/command.js';
+import { DUMP_COMMAND } from './wal_tool/dump.js';
+import { INSPECT_COMMAND } from './wal_tool/inspect.js';
+import { ProgressLine } from './wal_tool/progress.js';
+import { REPAIR_COMMAND } from './wal_tool/repair.js';
+import { VERIFY_COMMAND } from './wal_tool/verify.js';
 
-const STATUS = { fine: 0, problems: 1, failed: 2 } as const;
+const SUBCOMMANDS = [INSPECT_COMMAND, VERIFY_COMMAND, DUMP_COMMAND, REPAIR_COMMAND];
 
-/** Takes a line that is no result. */
-type Complain = (line: string) => void;
+/** Advice by the code of a PhxError or of a system error. */
+const ERROR_ADVICE: Readonly<Record<string, string>> = {
+  LOG_LOCKED: ': stop it first',
+  LOG_FORMAT: '; use the wal_tool of the release that wrote it',
+  EACCES: ': run the tool as the user that runs the store',
+  EPERM: ': run the tool as the user that runs the store',
+};
 
-/** Does what the arguments say; returns the exit status. */
-async function run(args: readonly string[], output: Output, progress: Progress, printError: Complain): Promise<number> {
-  const command = parseCommand(args);
-  switch (command.name) {
-    case 'help':
-      await output.put(command.text);
-      return STATUS.fine;
-    case 'inspect':
-      await inspect(await LogFolder.open(command.folder), command.json, output, progress);
-      return STATUS.fine;
-    case 'verify': {
-      const problems = await verify(await LogFolder.open(command.folder), command.json, output, progress);
-      return problems === 0 ? STATUS.fine : STATUS.problems;
-    }
-    case 'dump': {
-      const folder = await LogFolder.open(command.folder);
-      if (folder.holder !== null) printError(`note: ${heldNote(folder)}`);
-      const gone = await dump(folder, command.options, output);
-      for (const id of gone) printError(`note: ${goneNote(id)}`);
-      return STATUS.fine;
-    }
-    case 'repair': {
-      const left = await repair(command.folder, command.write, output, progress);
-      return left === 0 ? STATUS.fine : STATUS.problems;
-    }
-  }
-}
+/** The command table of `wal_tool`. */
+export const COMMAND = defineCommand({
+  name: 'wal_tool',
+  summary: 'Inspect, verify and repair the write-ahead log of a store.',
+  usage: [
+    'inspect FOLDER [--json]',
+    'verify FOLDER [--json]',
+    'dump FOLDER [options]',
+    'repair FOLDER [--write]',
+    'COMMAND --help',
+  ],
+  description: `Reads the write-ahead log of a store directly from its files. Only \`repair --write\` changes anything.
+    The other commands also work while the store is running, and on a read-only file system.`,
+  subcommands: SUBCOMMANDS,
+  options: {},
+  examples: ['verify data/store.0'],
+  exit_codes: { 0: 'The command succeeded.', 1: '`verify` or `repair` found a problem.', ...ERROR_EXIT_CODES },
+  usage_exit_code: EXIT_ERROR,
+});
 
-/** What to tell about an error that is no defect of this program, or null. */
-function messageOf(error: unknown): string | null {
-  if (error instanceof UsageError) return error.message;
-  if (error instanceof PhxError) {
-    const advice = error.code === 'LOG_LOCKED' ? ': stop it first' : error.code === 'LOG_FORMAT' ? NEWER : '';
-    return `${error.message}${advice}`;
-  }
-  if (!(error instanceof Error) || !('syscall' in error)) return null;
-  const denied = 'code' in error && (error.code === 'EACCES' || error.code === 'EPERM');
-  return `${error.message}${denied ? ': run it as the user of the store' : ''}`;
-}
-
-const NEWER = '; use the wal_tool of the release that wrote it';
-
-/** The program: writes its results to `stdout` and returns its exit status. */
-export async function walTool(args: readonly string[], stdout: Writable, printError: Complain): Promise<number> {
-  const output = new Output(stdout);
-  const progress = new Progress(process.stderr);
+/** Runs the program, writes its results to `stdout`, and resolves to its exit code. */
+export async function walTool(
+  [word = 'help', ...args]: readonly string[],
+  stdout: Writable,
+  printError: (line: string) => void,
+): Promise<number> {
+  const output = new BufferedOutput(stdout);
+  const progress = new ProgressLine(process.stderr);
+  // Only the help is printed this way, and it fits into the buffer.
+  const tools = { output, progress, print: (line: string) => void output.line(line), printError };
+  let command: Command = COMMAND;
   try {
-    const status = await run(args, output, progress, printError);
+    const subcommand = ['help', '--help', '-h'].includes(word) ? null : findSubcommand(SUBCOMMANDS, word);
+    command = subcommand ?? COMMAND;
+    const exit_code = subcommand === null ? printHelp(COMMAND, tools) : await subcommand.run(args, tools);
     await output.flush();
-    return status;
+    return exit_code;
   } catch (error) {
-    progress.end();
-    const message = messageOf(error);
-    if (message === null) throw error;
+    progress.clear();
     await output.flush();
-    printError(`wal_tool: ${message}`);
-    return STATUS.failed;
+    reportFailure(command, withAdvice(error), tools);
+    return EXIT_ERROR;
   }
 }
 
-/** Runs the program with the arguments of the command line, and leaves its exit status. */
+/** The entry point that bin/wal_tool calls. */
 export async function main(args: readonly string[]): Promise<void> {
   process.exitCode = await walTool(args, process.stdout, (line) => console.error(line));
+}
+
+/** Converts an error of the log or of the file system into a PhxError with advice. Returns other errors unchanged. */
+function withAdvice(error: unknown): unknown {
+  const is_expected = error instanceof PhxError || (error instanceof Error && 'syscall' in error);
+  if (!is_expected) return error;
+  const advice = 'code' in error ? ERROR_ADVICE[String(error.code)] : undefined;
+  return new PhxError('LOG_IO', `${error.message}${advice ?? ''}`, { cause: error });
 }

@@ -120,7 +120,9 @@ export function parseCommand<O extends Options>(command: Command<O>, args: reado
   return { values: Object.fromEntries(entries), positionals };
 }
 
-/** Separates options from positional arguments, and leaves the values as text. Only `strict` rejects unknown options. */
+/**
+ * Separates options from positional arguments, and leaves the values as text. Only `strict` rejects unknown options.
+ */
 export function splitArguments(
   command: Command,
   args: readonly string[],
@@ -254,5 +256,10 @@ function twoColumns(rows: readonly (readonly [string, string])[]): string {
 
 /** Breaks text into lines of at most `columns` characters, unless a single word is longer. */
 function wrap(text: string, columns: number): string[] {
-  return text.replace(/\s+/g, ' ').match(new RegExp(`\\S.{0,${columns - 1}}(?= |$)|\\S+`, 'g')) ?? [];
+  return (
+    text
+      .trim()
+      .replace(/\s+/g, ' ')
+      .match(new RegExp(`\\S.{0,${columns - 1}}(?= |$)|\\S+`, 'g')) ?? []
+  );
 }

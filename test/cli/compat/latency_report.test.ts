@@ -1,9 +1,9 @@
 import test from 'ava';
 import { LatencyReport } from '../../../src/ts/cli/compat/latency_report.js';
 
-test('a block counts codes, times and rests, and starts over', (t) => {
+test('a report covers the return codes, latencies and sleep time of one period', (t) => {
   const report = new LatencyReport();
-  for (const usetime_ms of [0.5, 1, 4.9, 30, 1500]) report.record(0, usetime_ms);
+  for (const latency_ms of [0.5, 1, 4.9, 30, 1500]) report.record(0, latency_ms);
   for (let n = 0; n < 5; n += 1) report.record(n === 0 ? -202 : 10105, 3);
   report.recordSleep(15_000);
   t.is(report.total, 10);

@@ -10,7 +10,8 @@ function run(...args: readonly string[]) {
   return { status, stdout: String(stdout), stderr: String(stderr) };
 }
 
-async function stores(t: ExecutionContext, producer_retry_switch_store: number) {
+/** Deploys three stores, and computes the expected output with the producer's own selector. */
+async function deployStores(t: ExecutionContext, producer_retry_switch_store: number) {
   const { global_config_path } = await deploy(t, { stores: 3, topic: { producer_retry_switch_store } });
   const selector = new Selector(
     loadGlobalConfig(global_config_path).requireTopic('test', { file: 'test', key: 'topic' }),
@@ -24,25 +25,25 @@ async function stores(t: ExecutionContext, producer_retry_switch_store: number) 
   return { global_config_path, expected: lines.join('') };
 }
 
-test('it says where the producer goes, with retries that switch stores and without', async (t) => {
+test('prints the stores that the producer selects, with and without switching stores on retries', async (t) => {
   for (const switches of [0, 1]) {
-    const { global_config_path, expected } = await stores(t, switches);
+    const { global_config_path, expected } = await deployStores(t, switches);
     const args = ['-f', global_config_path, '-t', '1000', '-p', '1', '-u', '123', ...(switches === 1 ? ['-r'] : [])];
     t.deepEqual(run(...args), { status: 0, stdout: expected, stderr: '' });
   }
 });
 
-test('what is missing or unknown is said', async (t) => {
+test('missing arguments and unknown ids are reported', async (t) => {
   const { global_config_path } = await deploy(t);
-  const wrong: [RegExp, string[]][] = [
-    [/-u: a whole number is needed/, ['-t', '1000', '-p', '1']],
-    [/-u: above/, ['-t', '1000', '-p', '1', '-u', `${2n ** 64n}`]],
+  const cases: [RegExp, string[]][] = [
+    [/-u\/--uin is required/, ['-t', '1000', '-p', '1']],
+    [/-u\/--uin must be an integer from 0 to 18446744073709551615/, ['-t', '1000', '-p', '1', '-u', `${2n ** 64n}`]],
     [/no topic 7/, ['-t', '7', '-p', '1', '-u', '1']],
     [/no pub 7/, ['-t', '1000', '-p', '7', '-u', '1']],
   ];
-  for (const [message, args] of wrong) {
+  for (const [message, args] of cases) {
     const { status, stderr } = run('-f', global_config_path, ...args);
     t.deepEqual([status, message.test(stderr)], [1, true], stderr);
   }
-  t.regex(run('--help').stdout, /^test_selector_main: /);
+  t.regex(run('--help').stdout, /^Usage: test_selector_main /);
 });

@@ -8,22 +8,22 @@ import { Caller } from '../../store/caller.js';
 import { NO_CURSOR } from '../../store/requests.js';
 import { StoreCluster } from '../../store/store_fixture.js';
 
-interface Ran {
+interface Outcome {
   readonly status: number;
   readonly lines: readonly string[];
-  readonly complaints: readonly string[];
+  readonly errors: readonly string[];
 }
 
-async function run(cluster: StoreCluster, ...args: string[]): Promise<Ran> {
+async function run(cluster: StoreCluster, ...args: string[]): Promise<Outcome> {
   const lines: string[] = [];
-  const complaints: string[] = [];
-  const output = { print: (line: string) => lines.push(line), printError: (line: string) => complaints.push(line) };
+  const errors: string[] = [];
+  const output = { print: (line: string) => lines.push(line), printError: (line: string) => errors.push(line) };
   const status = await storeTool(['-f', join(cluster.folder, 'global.conf'), ...args], output);
-  return { status, lines, complaints };
+  return { status, lines, errors };
 }
 
-/** A program beside this process, which goes on: the stores are in it. */
-function runBeside(
+/** Runs a program without blocking the event loop, because the stores run in this process. */
+function runProgram(
   program: string,
   args: readonly string[],
 ): Promise<{ status: number; output: string; errors: string }> {
@@ -34,27 +34,27 @@ function runBeside(
   });
 }
 
-async function three(t: ExecutionContext): Promise<{ cluster: StoreCluster; caller: Caller }> {
-  // So long that no replica loses its lease for want of a processor; nor are groups brought home meanwhile.
+async function startThreeReplicas(t: ExecutionContext): Promise<{ cluster: StoreCluster; caller: Caller }> {
+  // Masters must not change: the lease is long enough for a busy machine, and leader balancing is held off.
   const topic = { store_paxos_master_lease: 5_000, ...STAYING_MASTERS };
   const cluster = await StoreCluster.start(t, { replicas: 3, groups: 2, topic });
   return { cluster, caller: new Caller(t, cluster) };
 }
 
-/** Place of the replica that leads a group. */
+/** Resolves to the replica number of a Paxos group's master. */
 async function masterOf(cluster: StoreCluster, group: number): Promise<number> {
   const { lines } = await run(cluster, 'masters', '--json');
   return JSON.parse(lines[0] ?? '')[group].place;
 }
 
-test('echo, status and masters ask each replica', async (t) => {
-  const { cluster } = await three(t);
-  const echo = await run(cluster, 'echo', 'who is there');
+test('echo, status and masters query each replica', async (t) => {
+  const { cluster } = await startThreeReplicas(t);
+  const echo = await run(cluster, 'echo', 'any text');
   t.is(echo.status, 0);
-  t.regex(echo.lines[2] ?? '', /^replica 3 \(127\.0\.0\.1:\d+\): "who is there" in \d+(\.\d)? ms$/);
+  t.regex(echo.lines[2] ?? '', /^replica 3 \(127\.0\.0\.1:\d+\): "any text" in \d+(\.\d)? ms$/);
 
   const status = await run(cluster, 'status');
-  t.is(status.status, 0, status.complaints.join());
+  t.is(status.status, 0, status.errors.join());
   t.is(status.lines.length, 4);
   t.regex(status.lines[1] ?? '', /^1 {2}.*ready +votes +2 peers +leads \d of 2/);
   const pages = JSON.parse((await run(cluster, 'status', '--json')).lines.join(''));
@@ -71,30 +71,30 @@ test('echo, status and masters ask each replica', async (t) => {
   t.is(map[1].address, `127.0.0.1:${cluster.addresses[map[1].place - 1]?.port}`);
 });
 
-test('a replica that is away is named, and the exit status says so', async (t) => {
-  const { cluster } = await three(t);
+test('an unreachable replica is named, and the exit code is 1', async (t) => {
+  const { cluster } = await startThreeReplicas(t);
   await cluster.store(2).close();
   const status = await run(cluster, 'status');
   t.is(status.status, 1);
   t.regex(status.lines[3] ?? '', /^3 .*no answer/);
   t.is((await run(cluster, 'echo')).status, 1);
   const masters = await run(cluster, 'masters');
-  t.regex(masters.complaints[0] ?? '', /^replica 3 \(127\.0\.0\.1:\d+\): no answer: /);
+  t.regex(masters.errors[0] ?? '', /^replica 3 \(127\.0\.0\.1:\d+\): no answer: /);
 });
 
-test('queues shows depth and lag as masters see them', async (t) => {
-  const { cluster, caller } = await three(t);
+test('queues shows depth and lag as the masters report them', async (t) => {
+  const { cluster, caller } = await startThreeReplicas(t);
   const first = Number(await caller.add(4, ['a', 'b', 'c']));
   await caller.add(5, ['d']);
   const { next_cursor_id } = await caller.get(4, NO_CURSOR, NO_CURSOR);
   await caller.get(4, BigInt(first), next_cursor_id);
   const { status, lines } = await run(cluster, 'queues', '--json');
   t.is(status, 0);
-  const [four, five] = JSON.parse(lines[0] ?? '');
-  t.like(four, { queue: 4, group: 0, items: 3, first_cursor: first, last_cursor: first + 2 });
+  const [queue_4, queue_5] = JSON.parse(lines[0] ?? '');
+  t.like(queue_4, { queue: 4, group: 0, items: 3, first_cursor: first, last_cursor: first + 2 });
   const lag = { consumer_group: 1, acknowledged: first, handed_out: first + 2, lag_items: 2 };
-  t.deepEqual(four.consumer_groups, [lag]);
-  t.like(five, { queue: 5, group: 1, items: 1 });
+  t.deepEqual(queue_4.consumer_groups, [lag]);
+  t.like(queue_5, { queue: 5, group: 1, items: 1 });
   const table = await run(cluster, 'queues', '--queue', '4', '--lagging');
   t.is(table.lines.length, 2);
   t.regex(table.lines[1] ?? '', new RegExp(`^ +4 +3 +${first} +${first + 2} +1 +${first} +${first + 2} +2$`));
@@ -103,7 +103,7 @@ test('queues shows depth and lag as masters see them', async (t) => {
 });
 
 test('peek shows items and acknowledges nothing', async (t) => {
-  const { cluster, caller } = await three(t);
+  const { cluster, caller } = await startThreeReplicas(t);
   const first = await caller.add(4, ['a', 'b', 'c']);
   const { status, lines } = await run(cluster, 'peek', '--queue', '4', '--group', '1', '--json');
   t.is(status, 0);
@@ -116,12 +116,12 @@ test('peek shows items and acknowledges nothing', async (t) => {
   const after = await run(cluster, 'peek', '--queue', '4', '--group', '1', '--after', String(first), '--count', '1');
   t.is(after.lines.length, 1);
   t.regex(after.lines[0] ?? '', /^\d+ 2023-11-14T22:13:20\.005Z pub 1 handle 2 uin 7 count 0: "b"$/);
-  t.is((await caller.getAll(4)).items.length, 3, 'they are all still there');
+  t.is((await caller.getAll(4)).items.length, 3, 'no item was acknowledged');
   t.is((await run(cluster, 'peek', '--queue', '77', '--group', '1')).status, 1, 'no such queue');
 });
 
-test('reset-fences lets consumers without locks in again', async (t) => {
-  const { cluster, caller } = await three(t);
+test('reset-fences lets consumers without locks fetch again', async (t) => {
+  const { cluster, caller } = await startThreeReplicas(t);
   await caller.add(4, ['a']);
   await caller.get(4, NO_CURSOR, NO_CURSOR, { fence_token: 12n });
   await t.throwsAsync(caller.get(4, NO_CURSOR, NO_CURSOR, { process_id: 1n }), { message: 'Get: 10302' });
@@ -129,18 +129,18 @@ test('reset-fences lets consumers without locks in again', async (t) => {
   await t.throwsAsync(caller.get(4, NO_CURSOR, NO_CURSOR, { process_id: 1n }), { message: 'Get: 10302' });
   const { status, lines } = await run(cluster, 'reset-fences', '--queue', '4', '--group', '1');
   t.is(status, 0);
-  t.regex(lines.join('\n'), /queue 4, consumer group 1: token 12 is forgotten/);
+  t.regex(lines.join('\n'), /queue 4, consumer group 1: cleared token 12/);
   t.is((await caller.get(4, NO_CURSOR, NO_CURSOR, { process_id: 1n })).items.length, 1);
 });
 
-// By itself: a hand-over has little time, and the stores of the other tests start in this very thread.
-test.serial('hand-over lets another replica lead', async (t) => {
-  const { cluster } = await three(t);
+// Serial, because a transfer has a short deadline, and the other tests start their stores in the same thread.
+test.serial('transfer-leadership and its alias hand-over move a group to another master', async (t) => {
+  const { cluster } = await startThreeReplicas(t);
   const before = await masterOf(cluster, 0);
   const to = (before % 3) + 1;
-  const { status, lines, complaints } = await run(cluster, 'hand-over', '--group', '0', '--to', String(to));
-  t.is(status, 0, complaints.join());
-  t.deepEqual(lines, ['handed over: group 0']);
+  const { status, lines, errors } = await run(cluster, 'transfer-leadership', '--group', '0', '--to', String(to));
+  t.is(status, 0, errors.join());
+  t.deepEqual(lines, ['transferred: group 0']);
   t.is(await masterOf(cluster, 0), to);
   t.true(cluster.lines.some((line) => line.includes(`request of an operator groups=0 to=${to}`)));
 
@@ -150,10 +150,10 @@ test.serial('hand-over lets another replica lead', async (t) => {
   t.not(await masterOf(cluster, 0), to);
   const again = await run(cluster, 'hand-over', '--group', '0', '--from', String(to));
   t.is(again.status, 1);
-  t.regex(again.lines[0] ?? '', /nothing to hand over/);
+  t.regex(again.lines[0] ?? '', /nothing to transfer/);
 });
 
-test('wrong usage is said, with exit status 2', async (t) => {
+test('invalid arguments are reported with exit code 2', async (t) => {
   const cluster = await StoreCluster.prepare(t, { replicas: 1 });
   for (const args of [
     [],
@@ -164,33 +164,34 @@ test('wrong usage is said, with exit status 2', async (t) => {
     ['hand-over', '--from', '9'],
     ['status', '--unknown'],
   ]) {
-    const { status, complaints } = await run(cluster, ...args);
+    const { status, errors } = await run(cluster, ...args);
     t.is(status, 2, args.join(' '));
-    t.regex(complaints[0] ?? '', /^store_tool_main: /);
+    t.regex(errors[0] ?? '', /^store_tool_main: /);
   }
 });
 
-test('each function has help, and is in the list and in the documentation', async (t) => {
+test("each subcommand has help, and appears in the program's help and in the reference", async (t) => {
   const cluster = await StoreCluster.prepare(t, { replicas: 1 });
   const { status, lines } = await run(cluster, '--help');
   t.is(status, 0);
-  const page = readFileSync('docs/operations.md', 'utf8');
-  for (const name of ['status', 'masters', 'queues', 'peek', 'hand-over', 'echo']) {
+  const page = readFileSync('docs/reference/cli.md', 'utf8');
+  t.regex(lines.join('\n'), /^ {2}hand-over +Alias of `transfer-leadership`/m);
+  for (const name of ['status', 'masters', 'queues', 'peek', 'transfer-leadership', 'echo']) {
     t.regex(lines.join('\n'), new RegExp(`^ {2}${name} `, 'm'));
     t.true(page.includes(`store_tool_main ${name}`), `${name} is documented`);
     const help = await run(cluster, name, '--help');
     t.is(help.status, 0);
     t.regex(help.lines[0] ?? '', /^Usage: store_tool_main /);
-    t.regex(help.lines[0] ?? '', /Exit status: 0/);
+    t.regex(help.lines[0] ?? '', /Exit codes:\n {2}0 /);
   }
 });
 
-test('test_get_main prints what a queue has, and each Get acknowledges what the one before printed', async (t) => {
-  const { cluster, caller } = await three(t);
+test('test_get_main prints the items of a queue, and each Get acknowledges those of the previous one', async (t) => {
+  const { cluster, caller } = await startThreeReplicas(t);
   await caller.add(4, ['a', 'b']);
   const get = (...more: string[]) => {
     const args = ['-f', join(cluster.folder, 'global.conf'), '-t', '1000', '-s', '1', '-q', '4', '-c', '1', ...more];
-    return runBeside(resolve('bin/test_get_main'), args);
+    return runProgram(resolve('bin/test_get_main'), args);
   };
   const random = await get('-r', '--count', '2');
   t.regex(random.output, /^ret 0 OK items 2 .*\n {2}cursor_id \d+ handle_id 2 uin 7 pub_id 1 count 0 "a"$/m);
@@ -201,6 +202,6 @@ test('test_get_main prints what a queue has, and each Get acknowledges what the 
   t.is((await caller.getAll(4)).items.length, 0);
   const wrong = await get('-q', '77', '--count', '5');
   t.is(wrong.status, 1);
-  t.is(wrong.output.trim().split('\n').length, 1, 'it ends with the first negative code');
-  t.regex((await runBeside(resolve('bin/test_get_main'), ['--help'])).output, /It ACKNOWLEDGES/);
+  t.is(wrong.output.trim().split('\n').length, 1, 'it stops at the first negative code');
+  t.regex((await runProgram(resolve('bin/test_get_main'), ['--help'])).output, /It ACKNOWLEDGES/);
 });

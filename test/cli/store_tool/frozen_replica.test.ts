@@ -9,7 +9,7 @@ import { StoreCluster } from '../../store/store_fixture.js';
 interface Outcome {
   readonly status: number;
   readonly text: string;
-  /** The largest number of replicas that had an open request at the same time. */
+  /** The largest number of replicas that had a request in flight at the same time. */
   readonly concurrent: number;
 }
 
@@ -39,10 +39,10 @@ for (const [command, status, message] of [
   ['reconcile', 3, /not every replica answered/],
   ['reset-fences', 1, /no replica answered: check "store_tool_main status"/],
   ['replay --cursor 0', 1, /has not responded for 4000 ms; it may still carry out Replay/],
-  ['hand-over --group 0', 1, /has not responded for 4000 ms; it may still carry out HandOver/],
+  ['transfer-leadership --group 0', 1, /has not responded for 4000 ms; it may still carry out HandOver/],
   ['members add 3 --timeout 1', 1, /^replica 3: .* 3000 ms/],
 ] as const) {
-  test(`${command} asks frozen replicas in parallel and gives up at its limit`, async (t) => {
+  test(`${command} calls frozen replicas in parallel and gives up at its limit`, async (t) => {
     const outcome = await runAgainstFrozen(t, command.split(' '));
     t.like(outcome, { status, concurrent: 3 });
     t.regex(outcome.text, message);

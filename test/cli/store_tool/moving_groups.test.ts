@@ -1,4 +1,5 @@
-// Goal: a Paxos group that moves while the replicas are asked in turn does not hide one that nobody answered for.
+// If a Paxos group changes its master during a command, two replicas report it. Counting it twice would hide another
+// group that no master reported.
 import test from 'ava';
 import { storeTool } from '../../../src/ts/cli/store_tool.js';
 import { encode } from '../../../src/ts/protocol/messages.js';
@@ -6,7 +7,7 @@ import { RetCode } from '../../../src/ts/protocol/ret_code.js';
 import { deploy } from '../../support/deployment.js';
 
 for (const args of [['replay', '--cursor', '0'], ['reset-fences']]) {
-  test(`${args[0]} counts a group once that two replicas answer for`, async (t) => {
+  test(`${args[0]} counts a Paxos group once if two replicas report it`, async (t) => {
     const { store, global_config_path } = await deploy(t);
     store.operatorAnswer = (replica) => {
       const answer = { led_group_ids: replica < 2 ? [0] : [], groups: 2, replayed: [], progress: [], reset: [] };

@@ -1,5 +1,4 @@
-// Goal: wal_tool dump prints what is asked for, whole, explains what a store wrote, and ends when nobody reads on.
-// Method: runs of it; the bodies are made by the code that a store makes them with.
+// Tests `wal_tool dump`. The record bodies come from the same encoders that a store uses.
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import test from 'ava';
@@ -9,40 +8,40 @@ import { recordOf } from '../../../src/ts/paxos/storage/records.js';
 import { encodeAdd, encodeCursors } from '../../../src/ts/store/state/command.js';
 import { addBody, testItem } from '../../store/requests.js';
 import { entry, state } from '../../wal/fixture.js';
-import { closedLog, program, walTool } from './fixture.js';
+import { closedLog, PROGRAM, walTool } from './fixture.js';
 
-async function dumped(folder: string, ...options: string[]) {
+async function dumpRecords(folder: string, ...options: string[]) {
   const run = await walTool('dump', folder, ...options);
   return run.lines.map((line) => JSON.parse(line));
 }
 
-test('filters and forms of bodies', async (t) => {
-  const odd = Buffer.from([0xff, 0x22, 0x5c, 0x0a, 0xe2, 0x82, 0xac]);
+test('filters select records, and bodies are printed in each encoding', async (t) => {
+  const binary = Buffer.from([0xff, 0x22, 0x5c, 0x0a, 0xe2, 0x82, 0xac]);
   const long = Buffer.alloc(150_001, '€"');
   const appends = [
     [entry(1, 1, 'one'), state(1, 0, 'promise'), entry(2, 1, '')],
-    [entry(1, 2, odd), entry(1, 3, long)],
+    [entry(1, 2, binary), entry(1, 3, long)],
   ];
   const folder = await closedLog(t, appends, 512 * 1024);
   const keys = async (...options: string[]) => {
-    return (await dumped(folder, ...options)).map(({ kind, group, instance }) => `${kind} ${group} ${instance}`);
+    return (await dumpRecords(folder, ...options)).map(({ kind, group, instance }) => `${kind} ${group} ${instance}`);
   };
   t.deepEqual(await keys('--group', '2'), ['entry 2 1']);
   t.deepEqual(await keys('--kind', 'state'), ['state 1 0']);
   t.deepEqual(await keys('--kind', 'entry', '--group', '1', '--from', '2'), ['entry 1 2', 'entry 1 3']);
   t.deepEqual(await keys('--from', '1', '--through', '1'), ['entry 1 1', 'entry 2 1']);
-  const [none] = await dumped(folder);
+  const [none] = await dumpRecords(folder);
   t.false('body' in none);
-  for (const form of ['hex', 'base64', 'text'] as const) {
-    const bodies = (await dumped(folder, '--bodies', form)).map(({ body }) => body);
-    const expected = ['one', 'promise', '', odd, long].map((body) => {
-      return Buffer.from(body).toString(form === 'text' ? 'utf8' : form);
+  for (const encoding of ['hex', 'base64', 'text'] as const) {
+    const bodies = (await dumpRecords(folder, '--bodies', encoding)).map(({ body }) => body);
+    const expected = ['one', 'promise', '', binary, long].map((body) => {
+      return Buffer.from(body).toString(encoding === 'text' ? 'utf8' : encoding);
     });
-    t.deepEqual(bodies, expected, form);
+    t.deepEqual(bodies, expected, encoding);
   }
 });
 
-test('what a store wrote is explained, and what is not known is said to be so', async (t) => {
+test('--decode decodes the records of a store, and marks everything else as unknown', async (t) => {
   const ballot = ballotFrom(5 * 65536 + 2);
   const add = encodeAdd(1_700_000_000_123, addBody(3, [testItem('paid'), testItem('due', { pub_id: 4 })]));
   const updates = [{ queue_id: 3, consumer_group: 1, prev: 99 }];
@@ -59,7 +58,7 @@ test('what a store wrote is explained, and what is not known is said to be so', 
     [write(3, newer), write(4, new Uint8Array(3)), entry(0, 5, 'short'), entry(0, 6, 'x'.repeat(40)), state(0, 9, '')],
   ];
   const folder = await closedLog(t, appends);
-  const decoded = (await dumped(folder, '--decode')).map((record) => record.decoded);
+  const decoded = (await dumpRecords(folder, '--decode')).map((record) => record.decoded);
   const number = { number: 327682, round: 5, replica: 2 };
   t.deepEqual(decoded[0], { type: 'promise', ballot: number });
   t.deepEqual(decoded[1], { type: 'longest_grant', lease_ms: 400 });
@@ -76,12 +75,12 @@ test('what a store wrote is explained, and what is not known is said to be so', 
   t.deepEqual(decoded[3].value, { type: 'noop', origin: number, commands: [] });
   t.regex(decoded[4].value.unknown, /value of unknown kind 7/);
   t.regex(decoded[5].value.unknown, /3 bytes that no release writes/);
-  t.regex(decoded[6].unknown, /entry 5 of 5 bytes/);
+  t.regex(decoded[6].unknown, /entry 5 is too short: 5 bytes/);
   t.is(decoded[7].unknown, 'no entry of a store');
   t.is(decoded[8].unknown, 'state slot 9');
 });
 
-test('a reader that goes away ends it quietly; one that is slow loses nothing', async (t) => {
+test('a closed pipe ends the dump without an error, and a slow reader loses nothing', async (t) => {
   const instances = Array.from({ length: 2000 }, (_, index) => index + 1);
   const folder = await closedLog(
     t,
@@ -89,7 +88,7 @@ test('a reader that goes away ends it quietly; one that is slow loses nothing', 
     256 * 1024,
   );
   const start = () => {
-    const args = [program, 'dump', folder, '--bodies', 'hex'];
+    const args = [PROGRAM, 'dump', folder, '--bodies', 'hex'];
     const child = spawn(process.execPath, args, { stdio: ['ignore', 'pipe', 'pipe'] });
     let errors = '';
     child.stderr.setEncoding('utf8').on('data', (text: string) => {
@@ -97,10 +96,10 @@ test('a reader that goes away ends it quietly; one that is slow loses nothing', 
     });
     return { child, closed: once(child, 'close').then(([status]) => ({ status, errors })) };
   };
-  const left = start();
-  await once(left.child.stdout, 'data');
-  left.child.stdout.destroy();
-  t.deepEqual(await left.closed, { status: 0, errors: '' });
+  const closed_early = start();
+  await once(closed_early.child.stdout, 'data');
+  closed_early.child.stdout.destroy();
+  t.deepEqual(await closed_early.closed, { status: 0, errors: '' });
 
   const slow = start();
   let text = '';

@@ -4,7 +4,7 @@ import { NO_BALLOT, nextBallot } from '../../../src/ts/paxos/core/ballot.js';
 import { membersValue } from '../../../src/ts/paxos/core/value.js';
 import { recordOf } from '../../../src/ts/paxos/storage/records.js';
 
-test('a members value is explained, and a ballot of a new member names its place', (t) => {
+test('a membership value is decoded, and a ballot shows the replica number instead of the member id', (t) => {
   const ballot = nextBallot(NO_BALLOT, 19);
   const members = [
     { id: 19, role: 'voter' as const, birth: '00000000000000ab', host: '127.0.0.1', port: 5_003, site: '' },
@@ -15,6 +15,12 @@ test('a members value is explained, and a ballot of a new member names its place
   t.deepEqual(explain('entry', 9, Buffer.concat(record.body)), {
     ballot: explained,
     chosen_through: 8,
-    value: { type: 'members', origin: explained, based_on: 7, next_id: 20, members },
+    value: {
+      type: 'members',
+      origin: explained,
+      based_on: 7,
+      next_id: 20,
+      members: [{ id: 19, role: 'voter', birth: '00000000000000ab', host: '127.0.0.1', port: 5_003, site: '' }],
+    },
   });
 });

@@ -1,4 +1,4 @@
-/** What the tests of `wal_tool` share: runs of the program, logs to look at, and the whole state of a folder. */
+/** Helpers for the tests of `wal_tool`: they run the program, create logs, and detect changes to a folder. */
 import { spawn } from 'node:child_process';
 import { lstatSync, readdirSync, readFileSync } from 'node:fs';
 import { join, resolve } from 'node:path';
@@ -11,6 +11,7 @@ import { append, filesOf, folderInMemory, open, putFiles } from '../../wal/fixtu
 
 export const SEGMENT_HEADER_BYTES = 4096;
 
+/** The exit code and output of a program. */
 export interface Run {
   readonly status: number | null;
   readonly stdout: string;
@@ -18,9 +19,10 @@ export interface Run {
   readonly lines: readonly string[];
 }
 
-export const program = resolve('bin/wal_tool');
+/** The path of the executable. */
+export const PROGRAM = resolve('bin/wal_tool');
 
-/** Runs the program in this process: a hundred times as often as it could be started in the same time. */
+/** Runs the program in this process, which is much faster than spawning it. */
 export async function walTool(...args: string[]): Promise<Run> {
   const output = new PassThrough();
   const written = text(output);
@@ -33,15 +35,16 @@ export async function walTool(...args: string[]): Promise<Run> {
   return { status, stdout, stderr, lines: linesOf(stdout) };
 }
 
-/** Runs it as an operator does, beside what this process does. */
+/** Runs the program as a child process, so that this process can keep writing to the log. */
 export function startWalTool(...args: string[]): Promise<Run> {
-  return runToEnd(process.execPath, [program, ...args]);
+  return runToEnd(process.execPath, [PROGRAM, ...args]);
 }
 
 function linesOf(stdout: string): readonly string[] {
   return stdout.split('\n').slice(0, -1);
 }
 
+/** Spawns a command and collects its output. */
 export function runToEnd(command: string, args: readonly string[]): Promise<Run> {
   return new Promise((done, reject) => {
     const child = spawn(command, args, { stdio: ['ignore', 'pipe', 'pipe'] });
@@ -56,7 +59,7 @@ export function runToEnd(command: string, args: readonly string[]): Promise<Run>
   });
 }
 
-/** A log that was closed: each list of records is an append of its own. */
+/** Creates a cleanly closed log, with one append for each list of records. Resolves to its folder. */
 export async function closedLog(
   t: ExecutionContext,
   appends: LogRecord[][],
@@ -70,7 +73,7 @@ export async function closedLog(
   return folder;
 }
 
-/** The same as a kill leaves it, with marks that lag behind. */
+/** Like `closedLog`, but copies the files before closing. As after a kill, the high-water marks lag the records. */
 export async function killedLog(
   t: ExecutionContext,
   appends: LogRecord[][],
@@ -85,8 +88,8 @@ export async function killedLog(
   return killed;
 }
 
-/** Everything about the files of a folder and the folder itself that a program which only reads must leave alone. */
-export function stateOf(folder: string): unknown {
+/** Captures the contents and metadata of a folder and its files, so that a comparison detects any write. */
+function folderState(folder: string): unknown {
   const files = readdirSync(folder)
     .sort()
     .map((name) => {
@@ -99,27 +102,21 @@ export function stateOf(folder: string): unknown {
   return { files, mtimeNs, ctimeNs };
 }
 
-export const reading_commands = [
-  ['inspect'],
-  ['inspect', '--json'],
-  ['verify'],
-  ['verify', '--json'],
-  ['dump'],
-  ['repair'],
-];
+const READ_ONLY_COMMANDS = [['inspect'], ['inspect', '--json'], ['verify'], ['verify', '--json'], ['dump'], ['repair']];
 
-/** Runs all commands that only read; fails if one of them changed anything. Returns the runs by their arguments. */
-export async function readAll(t: ExecutionContext, folder: string): Promise<Map<string, Run>> {
-  const before = stateOf(folder);
+/** Runs every read-only command and asserts that it changes nothing. Resolves to the runs, keyed by their arguments. */
+export async function runReadOnlyCommands(t: ExecutionContext, folder: string): Promise<Map<string, Run>> {
+  const before = folderState(folder);
   const runs = new Map<string, Run>();
-  for (const [command = '', ...options] of reading_commands) {
+  for (const [command = '', ...options] of READ_ONLY_COMMANDS) {
     const run = await walTool(command, folder, ...options);
-    t.deepEqual(stateOf(folder), before, `${command} leaves everything as it is`);
+    t.deepEqual(folderState(folder), before, `${command} changes nothing`);
     runs.set([command, ...options].join(' '), run);
   }
   return runs;
 }
 
-export function flip(bytes: Buffer, at: number): void {
+/** Flips one bit of the byte at an offset. */
+export function flipBit(bytes: Buffer, at: number): void {
   bytes[at] = (bytes[at] ?? 0) ^ 0x04;
 }

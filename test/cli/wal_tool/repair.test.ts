@@ -1,85 +1,88 @@
-// Goal: wal_tool repair does what opening does with a torn tail, and nothing else. Method: the end of a log that was
-// killed is torn at different places; one copy is opened, the other one repaired.
+// `wal_tool repair` must treat a torn tail exactly as the log engine does on opening, and change nothing else. The
+// tests tear the last append at several offsets, open one copy of the log, repair another, and compare the two.
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import test, { type ExecutionContext } from 'ava';
 import { entry, filesOf, folderInMemory, open, putFiles, state } from '../../wal/fixture.js';
-import { closedLog, flip, killedLog, readAll, SEGMENT_HEADER_BYTES, walTool } from './fixture.js';
+import { closedLog, flipBit, killedLog, runReadOnlyCommands, SEGMENT_HEADER_BYTES, walTool } from './fixture.js';
 
-const FIRST = '0000000001.seg';
+const FIRST_SEGMENT = '0000000001.seg';
 const APPENDS = [[entry(1, 1, 'kept')], [entry(1, 2, 'torn'), state(1, 0, 'torn, too')]];
-const torn_at = SEGMENT_HEADER_BYTES + 48;
-const end = torn_at + 48 + 56;
+const TORN_AT = SEGMENT_HEADER_BYTES + 48;
+const APPEND_END = TORN_AT + 48 + 56;
 
-/** A log whose last append was written up to `cut`; behind it lies what was there before. */
+/**
+ * Creates a log whose last append stops at offset `cut`. The bytes after it simulate the stale data of a reused file.
+ */
 async function tornLog(t: ExecutionContext, cut: number): Promise<string> {
   const folder = await killedLog(t, APPENDS);
-  const path = join(folder, FIRST);
+  const path = join(folder, FIRST_SEGMENT);
   const bytes = readFileSync(path);
   bytes.fill(0x51, cut);
   writeFileSync(path, bytes);
   return folder;
 }
 
-for (const [what, cut, key] of [
-  ['body of the first record', torn_at + 42, ' group 1 instance 2'],
-  ['header of the second record', torn_at + 48 + 20, ''],
-  ['body of the second record', end - 8, ' group 1 instance 0'],
+for (const [part, cut, key] of [
+  ['body of the first record', TORN_AT + 42, ' group 1 instance 2'],
+  ['header of the second record', TORN_AT + 48 + 20, ''],
+  ['body of the second record', APPEND_END - 8, ' group 1 instance 0'],
 ] as const) {
-  test(`torn in the ${what}: reported, wiped only on demand, and as opening does it`, async (t) => {
+  test(`a tear in the ${part} is reported, and --write erases it as the engine does`, async (t) => {
     const folder = await tornLog(t, cut);
     const torn = filesOf(folder);
-    const runs = await readAll(t, folder);
+    const runs = await runReadOnlyCommands(t, folder);
     const verified = runs.get('verify');
     t.is(verified?.status, 1);
     t.regex(
       verified?.stdout ?? '',
-      new RegExp(`^torn tail: segment 1 offset ${torn_at}${key}: \\d+ bytes of an append`),
+      new RegExp(`^torn tail: segment 1 offset ${TORN_AT}${key}: \\d+ bytes of an append`),
     );
     t.regex(verified?.stdout ?? '', /^0 corrupt, 1 torn: 1 segment, 1 record,/m);
     t.regex(runs.get('inspect')?.stdout ?? '', /^0000000001\.seg +2 +torn /m);
     const statuses = runs.get('dump')?.lines.map((line) => JSON.parse(line).status);
-    t.deepEqual(statuses, cut > torn_at + 48 + 40 ? ['sound', 'torn', 'torn'] : ['sound', 'torn']);
-    const proposed = runs.get('repair');
-    t.is(proposed?.status, 1);
-    t.regex(
-      proposed?.stdout ?? '',
-      new RegExp(`^would wipe \\d+ bytes of 0000000001.seg from offset ${torn_at} on: add`),
-    );
+    t.deepEqual(statuses, cut > TORN_AT + 48 + 40 ? ['sound', 'torn', 'torn'] : ['sound', 'torn']);
+    const dry_run = runs.get('repair');
+    t.is(dry_run?.status, 1);
+    t.regex(dry_run?.stdout ?? '', new RegExp(`^would erase \\d+ bytes of 0000000001.seg from offset ${TORN_AT}: add`));
 
     const opened = putFiles(join(folderInMemory(t), 'log'), torn);
     const log = await open(t, 'portable', opened);
     t.true(log.recovery.torn_bytes > 0);
     await log.close();
     const run = await walTool('repair', folder, '--write');
-    t.is(run.stdout, `wiped ${log.recovery.torn_bytes} bytes of 0000000001.seg from offset ${torn_at} on\n`);
+    t.is(run.stdout, `erased ${log.recovery.torn_bytes} bytes of 0000000001.seg from offset ${TORN_AT}\n`);
     t.deepEqual([run.status, run.stderr], [0, '']);
     const repaired = filesOf(folder);
-    t.deepEqual(repaired.get(FIRST), filesOf(opened).get(FIRST));
-    t.deepEqual(new Map([...repaired, [FIRST, null]]), new Map([...torn, [FIRST, null]]), 'nothing else changed');
+    t.deepEqual(repaired.get(FIRST_SEGMENT), filesOf(opened).get(FIRST_SEGMENT));
+    t.deepEqual(
+      new Map([...repaired, [FIRST_SEGMENT, null]]),
+      new Map([...torn, [FIRST_SEGMENT, null]]),
+      'nothing else changed',
+    );
     t.is((await walTool('verify', folder)).status, 0);
-    t.is((await walTool('repair', folder, '--write')).stdout, 'no torn tail: there is nothing to wipe\n');
+    t.is((await walTool('repair', folder, '--write')).stdout, 'no torn tail: there is nothing to erase\n');
     t.deepEqual(filesOf(folder), repaired);
   });
 }
 
-test('corruption is never touched, beside a torn tail or without one', async (t) => {
-  const folder = await tornLog(t, end - 8);
-  const path = join(folder, FIRST);
+test('corruption is never touched, with or without a torn tail', async (t) => {
+  const folder = await tornLog(t, APPEND_END - 8);
+  const path = join(folder, FIRST_SEGMENT);
   const bytes = readFileSync(path);
-  flip(bytes, bytes.indexOf('kept'));
+  flipBit(bytes, bytes.indexOf('kept'));
   writeFileSync(path, bytes);
   const run = await walTool('repair', folder, '--write');
-  t.is(run.status, 1, 'damage is left');
-  t.regex(run.stdout, /^stays as it is: corruption: segment 1 offset 4096 group 1 instance 1: the body/);
-  t.regex(run.stdout, /^wiped /m);
-  const wiped = readFileSync(path);
-  t.deepEqual(wiped.subarray(0, torn_at), bytes.subarray(0, torn_at));
+  t.is(run.status, 1, 'the corruption remains');
+  t.regex(run.stdout, /^not repaired: corruption: segment 1 offset 4096 group 1 instance 1: the body/);
+  t.regex(run.stdout, /^erased /m);
+  const erased = readFileSync(path);
+  t.deepEqual(erased.subarray(0, TORN_AT), bytes.subarray(0, TORN_AT));
 
   const clean = await closedLog(t, APPENDS);
-  const damaged = readFileSync(join(clean, FIRST));
-  flip(damaged, end - 10);
-  writeFileSync(join(clean, FIRST), damaged);
+  const damaged = readFileSync(join(clean, FIRST_SEGMENT));
+  flipBit(damaged, APPEND_END - 10);
+  writeFileSync(join(clean, FIRST_SEGMENT), damaged);
   const files = filesOf(clean);
   const refused = await walTool('repair', clean, '--write');
   t.is(refused.status, 1);
@@ -87,8 +90,8 @@ test('corruption is never touched, beside a torn tail or without one', async (t)
   t.deepEqual(filesOf(clean), files);
 });
 
-test('a log that a process holds is not repaired', async (t) => {
-  const folder = await tornLog(t, end - 8);
+test('a log that is in use is not repaired', async (t) => {
+  const folder = await tornLog(t, APPEND_END - 8);
   const log = await open(t, 'portable', folder);
   const files = filesOf(folder);
   const run = await walTool('repair', folder, '--write');

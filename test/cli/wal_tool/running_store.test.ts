@@ -1,5 +1,4 @@
-// Goal: wal_tool reads the log of a running store, says that it runs, and takes nothing that moves for damage. Method:
-// it is run again and again while a writer fills, removes and recycles segments, and over the folder of a serving store.
+// `wal_tool` must read a log that is in use, note that it is in use, and never mistake concurrent changes for damage.
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { closeSync, openSync, readdirSync, statSync } from 'node:fs';
@@ -7,7 +6,7 @@ import { watch } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import test from 'ava';
-import { LogFolder } from '../../../src/ts/cli/wal_tool/wal_folder.js';
+import { WalFolder } from '../../../src/ts/cli/wal_tool/wal_folder.js';
 import { RpcClient } from '../../../src/ts/rpc/client/client.js';
 import type { LogFile } from '../../../src/ts/wal/files.js';
 import { isLockName } from '../../../src/ts/wal/folder_lock.js';
@@ -19,11 +18,11 @@ import { append, entry, folderInMemory, open, state, temporaryFolder } from '../
 import { startWalTool } from './fixture.js';
 
 const ROUNDS = process.env['PHXQUEUE_TEST_FULL'] === '1' ? 50 : 4;
-/** Entries that are kept: what takes longer to write than to read. */
-const LAG = 2000;
-const HELD = /a living process holds the folder \(lock-[0-9a-f]{16}\)/;
+/** Writing this many entries takes longer than one run of the tool, so each run finds some of them. */
+const RETAINED_ENTRIES = 2000;
+const IN_USE_NOTE = /a living process holds the folder \(lock-[0-9a-f]{16}\)/;
 
-test('while segments are filled, removed and recycled, nothing looks damaged', async (t) => {
+test('reports no damage while a writer fills, deletes and recycles segments', async (t) => {
   const folder = join(temporaryFolder(t), 'log');
   const log = await open(t, 'portable', folder, { segment_bytes: 32 * 1024 });
   let instance = 0;
@@ -36,7 +35,7 @@ test('while segments are filled, removed and recycled, nothing looks damaged', a
         entry(1, instance, Buffer.alloc((instance * 131) % 6000, instance)),
         state(1, 0, String(instance)),
       );
-      if (instance % 50 === 0) log.truncate(1, instance - LAG);
+      if (instance % 50 === 0) log.truncate(1, instance - RETAINED_ENTRIES);
     }
   };
   const writers = [write(), write(), write()];
@@ -44,12 +43,12 @@ test('while segments are filled, removed and recycled, nothing looks damaged', a
     const before = instance;
     const verified = await startWalTool('verify', folder);
     t.deepEqual([verified.status, verified.stderr], [0, ''], verified.stdout);
-    t.regex(verified.stdout, HELD);
+    t.regex(verified.stdout, IN_USE_NOTE);
     const inspected = JSON.parse((await startWalTool('inspect', folder, '--json')).stdout);
     t.regex(inspected.holder, /^lock-/);
     t.is(inspected.problems, 0, JSON.stringify(inspected));
     const dumped = await startWalTool('dump', folder, '--bodies', 'base64');
-    t.regex(dumped.stderr, HELD);
+    t.regex(dumped.stderr, IN_USE_NOTE);
     t.is(dumped.status, 0);
     const records = dumped.lines.map((line) => JSON.parse(line));
     t.true(records.some(({ kind }) => kind === 'entry'));
@@ -57,32 +56,32 @@ test('while segments are filled, removed and recycled, nothing looks damaged', a
       records.filter(({ status }) => status === 'damaged'),
       [],
     );
-    t.true(instance > before, 'the writer went on');
+    t.true(instance > before, 'the writer made progress');
   }
   stopped = true;
   await Promise.all(writers);
-  t.is(readdirSync(folder).filter(isLockName).length, 1, 'the lock is where it was');
-  await append(log, entry(2, 1, 'and takes more'));
+  t.is(readdirSync(folder).filter(isLockName).length, 1, 'the lock is untouched');
+  await append(log, entry(2, 1, 'one more'));
   await log.close();
   t.is((await startWalTool('verify', folder)).status, 0);
 });
 
-test('a batch that is written while the newest segment is read is no damage; what stays damaged is', async (t) => {
+test('a fault in the newest segment counts as damage only if a second read finds it again', async (t) => {
   const path = join(folderInMemory(t), 'log');
   const log = await open(t, 'portable', path);
   for (let instance = 1; instance <= 4; instance++) await append(log, entry(1, instance, 'x'.repeat(100)));
   const record_bytes = 40 + 104;
   const [second, third] = [4096 + record_bytes, 4096 + 2 * record_bytes];
-  let readings = 0;
-  // Pages of the first reading are older than those behind them; the disk's own damage is there each time.
+  let reads = 0;
+  // The first read sees the second record unwritten, as if it raced with the append. Every read sees the third damaged.
   const openFile = async (name: string): Promise<LogFile> => {
     const file = await openToRead(name);
     const read = async (target: Uint8Array, position: number): Promise<number> => {
       const filled = await file.read(target, position);
       if (!name.endsWith('.seg') || target.length <= 4096) return filled;
-      readings++;
+      reads++;
       target.fill(0x51, third, third + 50);
-      if (readings === 1) target.fill(0, second, second + 50);
+      if (reads === 1) target.fill(0, second, second + 50);
       return filled;
     };
     return {
@@ -93,10 +92,10 @@ test('a batch that is written while the newest segment is read is no damage; wha
       close: () => file.close(),
     };
   };
-  const folder = await LogFolder.open(path, { openFile });
+  const folder = await WalFolder.open(path, { openFile });
   const instances: number[] = [];
   const found = await folder.scan(1, ({ instance }) => instances.push(instance));
-  t.is(readings, 3, 'until two of them agree');
+  t.is(reads, 3, 'it reads until two consecutive reads agree');
   t.deepEqual(
     found?.scan.corrupt.map(({ offset }) => offset),
     [third],
@@ -105,10 +104,10 @@ test('a batch that is written while the newest segment is read is no damage; wha
   await log.close();
 });
 
-test('the log of another process: held while it lives, killed at any moment it is clean or torn', async (t) => {
+test("another process's log is in use while it runs, and is clean or torn after a kill", async (t) => {
   const folder = join(folderInMemory(t), 'log');
   const appender = fileURLToPath(new URL('../../wal/appender.js', import.meta.url));
-  // Into a file: a pipe that is not emptied in time would stop the writer.
+  // The output goes to a file, because a full pipe would block the writer.
   const numbers = join(dirname(folder), 'numbers');
   const stdout = openSync(numbers, 'w');
   const child = spawn(process.execPath, [appender, 'portable', folder, '1'], { stdio: ['ignore', stdout, 'inherit'] });
@@ -119,7 +118,7 @@ test('the log of another process: held while it lives, killed at any moment it i
   for (let round = 0; round < 3; round++) {
     const verified = await startWalTool('verify', folder);
     t.deepEqual([verified.status, verified.stderr], [0, ''], verified.stdout);
-    t.regex(verified.stdout, HELD);
+    t.regex(verified.stdout, IN_USE_NOTE);
   }
   const refused = await startWalTool('repair', folder, '--write');
   t.is(refused.status, 2);
@@ -138,7 +137,7 @@ test('the log of another process: held while it lives, killed at any moment it i
   t.is((await startWalTool('verify', folder)).status, 0);
 });
 
-test('the data folder of a store that serves: its items can be read', async (t) => {
+test('decodes the items in the data folder of a running store', async (t) => {
   const cluster = await StoreCluster.start(t, { replicas: 1 });
   const client = new RpcClient();
   t.teardown(() => client.close());
@@ -151,7 +150,7 @@ test('the data folder of a store that serves: its items can be read', async (t) 
   const folder = cluster.dataFolder(0);
   const verified = await startWalTool('verify', folder);
   t.is(verified.status, 0, verified.stdout);
-  t.regex(verified.stdout, HELD);
+  t.regex(verified.stdout, IN_USE_NOTE);
   const { lines } = await startWalTool('dump', folder, '--kind', 'entry', '--decode');
   const commands = lines.flatMap((line) => JSON.parse(line).decoded.value.commands);
   const adds = commands.filter(({ type }) => type === 'add');

@@ -1,60 +1,54 @@
-/** The program test_producer_echo_main: enqueues one item that consumers print. */
+/**
+ * `test_producer_echo_main`: enqueues one item, which the sample consumer prints.
+ *
+ * This folder holds the test programs of the C++ original. They keep its program names, short options and output.
+ */
 import { randomInt } from 'node:crypto';
-import { parseArgs } from 'node:util';
-import { PhxError } from '../../errors.js';
+import { CONSOLE_OUTPUT, defineCommand, runCommand } from '../../common/command_line.js';
 import { Producer } from '../../producer/producer.js';
 import { retCodeName } from '../../protocol/ret_code.js';
 import { EnqueueError } from '../../store_client/enqueue_error.js';
-import { GLOBAL_CONFIG_PATH } from '../defaults.js';
-
-const USAGE = `test_producer_echo_main: enqueues ten random characters; a consumer prints them
-
-usage: test_producer_echo_main [-f FILE]
-
-  -f, --config FILE   global configuration (default ${GLOBAL_CONFIG_PATH})
-  --help              this text
-`;
+import { CONFIG_OPTION } from '../options.js';
 
 const ECHO_HANDLE_ID = 2;
 const PUB_ID = 1;
 const ALPHANUMERICS = 'ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789';
-const CHARACTERS = 10;
+const TEXT_LENGTH = 10;
 
-/** Runs the program with its command-line arguments; sets the exit code. */
-export async function main(argv: readonly string[]): Promise<void> {
-  let producer: Producer | undefined;
-  try {
-    const { values } = parseArgs({
-      args: [...argv],
-      options: {
-        config: { type: 'string', short: 'f', default: GLOBAL_CONFIG_PATH },
-        help: { type: 'boolean', short: 'h', default: false },
-      },
-    });
-    if (values.help) {
-      process.stdout.write(USAGE);
-      return;
-    }
-    producer = new Producer({ global_config_path: values.config });
-    await echo(producer);
-  } catch (error) {
-    const text = error instanceof PhxError || error instanceof TypeError ? error.message : String(error);
-    process.stderr.write(`test_producer_echo_main: ${text}\n`);
-    process.exitCode = 1;
-  } finally {
-    await producer?.close();
-  }
+/** The command table of `test_producer_echo_main`. */
+export const COMMAND = defineCommand({
+  name: 'test_producer_echo_main',
+  summary: 'Enqueue one test item.',
+  usage: ['[-f FILE]'],
+  description: `Enqueues ${TEXT_LENGTH} random characters to pub ${PUB_ID} with handle id ${ECHO_HANDLE_ID}. The sample
+    handler of \`consumer_main\` prints them, which tests a cluster from end to end.`,
+  options: { config: CONFIG_OPTION },
+  examples: ['-f etc/globalconfig.conf'],
+  exit_codes: {
+    0: 'The item was enqueued.',
+    1: 'The enqueue failed, or the arguments or the configuration are invalid.',
+  },
+  usage_exit_code: 1,
+});
+
+/** The entry point that bin/test_producer_echo_main calls. */
+export async function main(args: readonly string[]): Promise<void> {
+  process.exitCode = await runCommand(COMMAND, args, CONSOLE_OUTPUT, ({ values }) => enqueueEcho(values.config));
 }
 
-async function echo(producer: Producer): Promise<void> {
-  const text = Array.from({ length: CHARACTERS }, () => ALPHANUMERICS.charAt(randomInt(ALPHANUMERICS.length))).join('');
+async function enqueueEcho(global_config_path: string): Promise<number> {
+  const producer = new Producer({ global_config_path });
+  const text = Array.from({ length: TEXT_LENGTH }, () => ALPHANUMERICS[randomInt(ALPHANUMERICS.length)]).join('');
   try {
     await producer.enqueue({ pub_id: PUB_ID, handle_id: ECHO_HANDLE_ID, buffer: text });
-    process.stdout.write(`produce echo "${text}" succeeded!\n`);
+    console.log(`produce echo "${text}" succeeded!`);
+    return 0;
   } catch (error) {
     if (!(error instanceof EnqueueError)) throw error;
-    process.stdout.write(`produce echo "${text}" failed return ${error.ret}!\n`);
-    process.stderr.write(`${retCodeName(error.ret)}: ${error.message}\n`);
-    process.exitCode = 1;
+    console.log(`produce echo "${text}" failed return ${error.ret}!`);
+    console.error(`${retCodeName(error.ret)}: ${error.message}`);
+    return 1;
+  } finally {
+    await producer.close();
   }
 }

@@ -1,84 +1,56 @@
-/** The program test_selector_main: says which store a key goes to, and where its retries go. */
-import { parseArgs } from 'node:util';
+/** `test_selector_main`: prints the stores that a key is routed to. */
+import { CONSOLE_OUTPUT, defineCommand, runCommand, UsageError } from '../../common/command_line.js';
 import { loadGlobalConfig, type StoreConfig } from '../../config/global_config.js';
 import { servesPub } from '../../config/serves_pub.js';
-import { PhxError } from '../../errors.js';
 import { RetCode } from '../../protocol/ret_code.js';
 import { StoreRing, storeKey } from '../../protocol/ring.js';
-import { GLOBAL_CONFIG_PATH } from '../defaults.js';
-
-const USAGE = `test_selector_main: says which store a key goes to, in three attempts one after the other
-
-usage: test_selector_main [-f FILE] -t TOPIC_ID -p PUB_ID -u UIN [-r]
-
-  -f, --config FILE   global configuration (default ${GLOBAL_CONFIG_PATH})
-  -t, --topic ID      topic
-  -p, --pub ID        pub: only stores that serve it are asked
-  -u, --uin KEY       key, from 0 to 2^64-1
-  -r, --retry         retries go to other stores, as with producer_retry_switch_store 1
-  --help              this text
-
-Prints a line for each attempt: return code and store.
-`;
+import { CONFIG_OPTION, printWarnings } from '../options.js';
 
 const ATTEMPTS = 3;
-const UINT64_MAX = 0xffff_ffff_ffff_ffffn;
 
-interface Asked {
-  readonly config: string;
-  readonly topic_id: number;
-  readonly pub_id: number;
-  readonly uin: bigint;
-  readonly switches: boolean;
-}
-
-/** Runs the program with its command-line arguments; sets the exit code. */
-export async function main(argv: readonly string[]): Promise<void> {
-  try {
-    const asked = parse(argv);
-    process.stdout.write(asked === null ? USAGE : attempts(asked).join(''));
-  } catch (error) {
-    const text = error instanceof PhxError || error instanceof TypeError ? error.message : String(error);
-    process.stderr.write(`test_selector_main: ${text}\n`);
-    process.exitCode = 1;
-  }
-}
-
-function parse(argv: readonly string[]): Asked | null {
-  const { values } = parseArgs({
-    args: [...argv],
-    options: {
-      config: { type: 'string', short: 'f', default: GLOBAL_CONFIG_PATH },
-      topic: { type: 'string', short: 't' },
-      pub: { type: 'string', short: 'p' },
-      uin: { type: 'string', short: 'u' },
-      retry: { type: 'boolean', short: 'r', default: false },
-      help: { type: 'boolean', short: 'h', default: false },
+/** The command table of `test_selector_main`. */
+export const COMMAND = defineCommand({
+  name: 'test_selector_main',
+  summary: 'Show which store a producer selects for a key.',
+  usage: ['[-f FILE] -t TOPIC -p PUB -u UIN [-r]'],
+  description: `Computes the store that a producer selects for a key on each of its first ${ATTEMPTS} attempts, without
+    contacting any server. Prints one line for each attempt: the return code and the store id.`,
+  options: {
+    config: CONFIG_OPTION,
+    topic: { type: 'integer', short: 't', placeholder: 'TOPIC', required: true, description: 'The topic id.' },
+    pub: {
+      type: 'integer',
+      short: 'p',
+      placeholder: 'PUB',
+      required: true,
+      description: 'The pub id. Only stores that serve this pub are candidates.',
     },
-  });
-  if (values.help) return null;
-  const uin = wholeNumber('-u', values.uin);
-  if (uin > UINT64_MAX) throw new TypeError('-u: above 2^64-1');
-  const [topic_id, pub_id] = [Number(wholeNumber('-t', values.topic)), Number(wholeNumber('-p', values.pub))];
-  return { config: values.config, topic_id, pub_id, uin, switches: values.retry };
-}
+    uin: { type: 'uint64', short: 'u', placeholder: 'UIN', required: true, description: 'The key, from 0 to 2^64-1.' },
+    retry: {
+      type: 'boolean',
+      short: 'r',
+      description: 'Send retries to other stores, as with `producer_retry_switch_store` 1.',
+    },
+  },
+  examples: ['-t 1000 -p 1 -u 42'],
+  exit_codes: { 0: 'The command succeeded.', 1: 'The arguments or the configuration are invalid.' },
+  usage_exit_code: 1,
+});
 
-function wholeNumber(name: string, text: string | undefined): bigint {
-  if (text === undefined || !/^\d+$/.test(text)) throw new TypeError(`${name}: a whole number is needed`);
-  return BigInt(text);
-}
-
-function attempts({ config, topic_id, pub_id, uin, switches }: Asked): string[] {
-  const onWarning = (line: string): void => void process.stderr.write(`warning: ${line}\n`);
-  const files = loadGlobalConfig(config, { onWarning }).topicById(topic_id);
-  if (files === undefined) throw new PhxError('CONFIG', `${config} has no topic ${topic_id}`);
-  if (files.topic.pub(pub_id) === undefined) throw new PhxError('CONFIG', `topic ${topic_id} has no pub ${pub_id}`);
-  const ring = new StoreRing(files.stores.filter((store) => servesPub(store, pub_id)));
-  const tried = new Set<StoreConfig>();
-  return Array.from({ length: ATTEMPTS }, (_, attempt) => {
-    const store = ring.select(storeKey(topic_id, uin, switches ? attempt : null), switches ? tried : new Set());
-    if (store === undefined) return `${RetCode.RANGE_STORE} -1\n`;
-    tried.add(store);
-    return `${RetCode.OK} ${store.store_id}\n`;
+/** The entry point that bin/test_selector_main calls. */
+export async function main(args: readonly string[]): Promise<void> {
+  process.exitCode = await runCommand(COMMAND, args, CONSOLE_OUTPUT, ({ values }) => {
+    const { config, topic, pub, uin, retry } = values;
+    const files = loadGlobalConfig(config, printWarnings(CONSOLE_OUTPUT)).topicById(topic);
+    if (files === undefined) throw new UsageError(`${config} has no topic ${topic}`);
+    if (files.topic.pub(pub) === undefined) throw new UsageError(`topic ${topic} has no pub ${pub}`);
+    const ring = new StoreRing(files.stores.filter((store) => servesPub(store, pub)));
+    const excluded = new Set<StoreConfig>();
+    for (let attempt = 0; attempt < ATTEMPTS; attempt += 1) {
+      const store = ring.select(storeKey(topic, uin, retry ? attempt : null), excluded);
+      console.log(store === undefined ? `${RetCode.RANGE_STORE} -1` : `${RetCode.OK} ${store.store_id}`);
+      if (retry && store !== undefined) excluded.add(store);
+    }
+    return 0;
   });
 }

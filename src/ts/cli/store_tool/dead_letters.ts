@@ -1,139 +1,120 @@
-/** `store_tool_main dead-letters`: items whose deliveries failed for good: lists, shows, puts into a queue again, drops. */
-import { PhxError } from '../../errors.js';
+import { parseChoice, parseInteger, UsageError } from '../../common/command_line.js';
 import { DeadLetters, type OpenedLetter, type StoredLetter } from '../../producer/dead_letter_client.js';
-import { numberOption } from './numbers.js';
-import { parsedArguments, TARGET_USAGE, Target, target_options } from './target.js';
-import { STATUS, type ToolFunction, type ToolOutput, UsageError } from './tool.js';
+import { defineSubcommand, EXIT_FAILED, EXIT_OK } from './command.js';
 
+/** `show` prints at most this much of a payload as text. */
 const TEXT_BYTES_MAX = 200;
 
-export const deadLetters: ToolFunction = {
-  name: 'dead-letters',
-  summary: 'items whose deliveries failed for good: list, show, redrive, drop',
-  usage: `Usage: store_tool_main [-f FILE] dead-letters list [--group G] [--pub P]
-       store_tool_main [-f FILE] dead-letters show LETTER...
-       store_tool_main [-f FILE] dead-letters redrive (LETTER... | --all) [--group G] [--pub P]
-       store_tool_main [-f FILE] dead-letters drop (LETTER... | --all) [--group G] [--pub P]
-
-Items whose retry chain is at its end lie among the dead letters of their store until somebody takes them away. LETTER is the first number
-of a line of the list. redrive puts the item into the first queue of its pub, for the consumer group that could not handle it alone, and
-drops the letter once it is there; if it is interrupted in between, the item comes twice. --json applies to list and show.
-
-  --group G           only of this consumer group
-  --pub P             only of this pub
-  --all               all letters that the list has
-${TARGET_USAGE}
-
-Exit status: 0 done; 1 not, or not all: a replica does not answer, or there is no such letter; 2 wrong usage.`,
-  run: async (args, output) => {
-    const { values, positionals } = parsedArguments(args, {
-      ...target_options,
-      group: { type: 'string' },
-      pub: { type: 'string' },
-      all: { type: 'boolean', default: false },
-    });
-    const [action, ...names] = positionals.filter((word) => word !== 'dead-letters');
-    const filter = {
-      consumer_group_id: idOption(values.group, '--group'),
-      pub_id: idOption(values.pub, '--pub'),
-    };
-    const target = Target.open(values, output);
-    const { store_id } = target.store;
-    const { topic_name } = target.files.info;
-    await target.close();
-    const letters = new DeadLetters({ global_config_path: values.config, topic: topic_name });
+/** `store_tool_main dead-letters`: lists, shows, re-enqueues and deletes dead letters. */
+export const DEAD_LETTERS_COMMAND = defineSubcommand(
+  {
+    name: 'dead-letters',
+    summary: 'List, show, re-enqueue or delete dead letters.',
+    usage: [
+      'list [--group G] [--pub P] [options]',
+      'show ID... [options]',
+      'redrive (ID... | --all) [--group G] [--pub P] [options]',
+      'drop (ID... | --all) [--group G] [--pub P] [options]',
+    ],
+    description:
+      'A dead letter is an item that failed its last retry. The store keeps it until you redrive or drop it.',
+    arguments: {
+      list: 'Print one line for each dead letter.',
+      show: 'Print dead letters with their payloads.',
+      redrive: `Enqueue the item in the first queue of its pub, only for the consumer group that failed, and then delete
+        the dead letter. If the command is interrupted between the two steps, repeating it duplicates the item.`,
+      drop: 'Delete dead letters.',
+      ID: 'The id of a dead letter, which is the first number on its line in `list`.',
+    },
+    options: {
+      group: {
+        type: 'integer',
+        min: 1,
+        placeholder: 'G',
+        description: 'Limit `list` and `--all` to this consumer group.',
+      },
+      pub: { type: 'integer', min: 1, placeholder: 'P', description: 'Limit `list` and `--all` to this pub.' },
+      all: { type: 'boolean', description: 'Redrive or drop every dead letter that `list` would print.' },
+      json: { type: 'boolean', description: 'Print JSON: an array for `list`, one object per line for `show`.' },
+    },
+    examples: ['list', 'show 3', 'redrive --all --group 1'],
+    exit_codes: { 0: 'The command succeeded.', 1: 'A request failed, or a dead letter does not exist.' },
+  },
+  async ({ values, positionals: [word = '', ...id_texts], target, print, printError }) => {
+    const action = parseChoice('the action', word, ['list', 'show', 'redrive', 'drop']);
+    const { store_id } = target.ids;
+    // An id of 0 matches every consumer group or pub.
+    const filter = { consumer_group_id: values.group ?? 0, pub_id: values.pub ?? 0 };
+    const client = new DeadLetters({ global_config_path: target.config_path, topic: target.topic_name });
     try {
-      if (action === 'list') return await list(await letters.list(store_id, filter), values.json, output);
-      if (action !== 'show' && action !== 'redrive' && action !== 'drop') {
-        throw new UsageError('dead-letters: say list, show, redrive or drop');
+      if (action === 'list') {
+        const dead_letters = await client.list(store_id, filter);
+        if (values.json) print(JSON.stringify(dead_letters.map(summaryJson)));
+        else for (const dead_letter of dead_letters) print(summaryLine(dead_letter));
+        return EXIT_OK;
       }
-      const all = values.all && action !== 'show';
-      if (names.length > 0 && values.all) throw new UsageError(`dead-letters ${action}: name letters, or say --all`);
-      if (names.length === 0 && !all) throw new UsageError(`dead-letters ${action}: say which letters`);
-      const ids = all ? (await letters.list(store_id, filter)).map(({ letter_id }) => letter_id) : names.map(letterId);
-      let missing = 0;
+      if (id_texts.length > 0 && values.all) throw new UsageError('pass either ids or --all, not both');
+      if (id_texts.length === 0 && (action === 'show' || !values.all)) {
+        throw new UsageError(`${action} needs the id of a dead letter`);
+      }
+      const ids = values.all
+        ? (await client.list(store_id, filter)).map(({ letter_id }) => letter_id)
+        : id_texts.map((text) => parseInteger('ID', text));
+      let exit_code = EXIT_OK;
       for (const id of ids) {
-        const line = await act(letters, action, store_id, id, values.json);
-        if (line === null) missing += 1;
-        if (line === null)
-          output.printError(`there is no letter ${id}; "dead-letters list" shows the letters of this store`);
-        else output.print(line);
+        const text = await perform(client, action, store_id, id, values.json);
+        if (text !== null) print(text);
+        else {
+          printError(`dead letter ${id} does not exist; "dead-letters list" shows the dead letters of this store`);
+          exit_code = EXIT_FAILED;
+        }
       }
-      return missing === 0 ? STATUS.fine : STATUS.problems;
-    } catch (error) {
-      if (!(error instanceof PhxError) || error.code === 'CONFIG') throw error;
-      output.printError(error.message);
-      return STATUS.problems;
+      return exit_code;
     } finally {
-      await letters.close();
+      await client.close();
     }
   },
-};
+);
 
-/** 0 if the option is not given: any. */
-function idOption(text: string | undefined, option: string): number {
-  const id = numberOption(text, option);
-  if (id === 0) throw new UsageError(`${option} takes an id, from 1 on`);
-  return id ?? 0;
-}
-
-/** What was done, or null if there is no such letter. */
-async function act(
-  letters: DeadLetters,
+/**
+ * Applies an action to one dead letter. Resolves to the text to print, or to null if the dead letter does not exist.
+ */
+async function perform(
+  client: DeadLetters,
   action: 'show' | 'redrive' | 'drop',
   store_id: number,
   id: bigint,
   json: boolean,
 ): Promise<string | null> {
   if (action === 'show') {
-    const letter = await letters.show(store_id, id);
-    return letter === null ? null : shown(letter, json);
+    const dead_letter = await client.show(store_id, id);
+    return dead_letter && formatWithPayload(dead_letter, json);
   }
-  if (action === 'drop') return (await letters.drop(store_id, id)) ? `dropped ${id}` : null;
-  const placement = await letters.redrive(store_id, id);
-  if (placement === null) return null;
-  return `${id} is in queue ${placement.queue_id} of store ${placement.store_id} at cursor ${placement.cursor}`;
+  if (action === 'drop') return (await client.drop(store_id, id)) ? `dropped ${id}` : null;
+  const result = await client.redrive(store_id, id);
+  return result && `${id} is in queue ${result.queue_id} of store ${result.store_id} at cursor ${result.cursor}`;
 }
 
-function list(found: readonly StoredLetter[], json: boolean, { print }: ToolOutput): number {
-  if (json) print(JSON.stringify(found.map(plain)));
-  else for (const letter of found) print(lineOf(letter));
-  return STATUS.fine;
-}
-
-function lineOf({
-  letter_id,
-  time,
-  queue_id,
-  cursor,
-  consumer_group_id,
-  pub_id,
-  attempts,
-  reason,
-}: StoredLetter): string {
-  const where = `queue ${queue_id} cursor ${cursor} group ${consumer_group_id} pub ${pub_id}`;
-  return `${letter_id} ${time.toISOString()} ${where} attempts ${attempts}: ${reason}`;
-}
-
-function shown(letter: OpenedLetter, json: boolean): string {
-  const { buffer, meta } = letter.item;
+function formatWithPayload(dead_letter: OpenedLetter, json: boolean): string {
+  const { buffer, buffer_type, meta } = dead_letter.item;
   const keys = { handle_id: meta?.handle_id ?? 0, uin: String(meta?.uin ?? 0n), client_id: meta?.client_id ?? '' };
   if (json) {
     const buffer_base64 = Buffer.from(buffer).toString('base64');
-    return JSON.stringify({ ...plain(letter), ...keys, buffer_type: letter.item.buffer_type, buffer_base64 });
+    return JSON.stringify({ ...summaryJson(dead_letter), ...keys, buffer_type, buffer_base64 });
   }
   const text = JSON.stringify(Buffer.from(buffer.subarray(0, TEXT_BYTES_MAX)).toString());
-  return `${lineOf(letter)}\n  handle ${keys.handle_id} uin ${keys.uin}, ${buffer.length} bytes: ${text}`;
+  return `${summaryLine(dead_letter)}\n  handle ${keys.handle_id} uin ${keys.uin}, ${buffer.length} bytes: ${text}`;
 }
 
-/** Numbers of 64 bits are strings: JSON readers would round them. */
-function plain({ letter_id, cursor, time, store_id, queue_id, ...rest }: StoredLetter) {
-  const { consumer_group_id, pub_id, attempts, reason } = rest;
-  const place = { letter_id: String(letter_id), store_id, queue_id, cursor: String(cursor) };
-  return { ...place, time: time.toISOString(), consumer_group_id, pub_id, attempts, reason };
+function summaryLine(dead_letter: StoredLetter): string {
+  const { letter_id, time, queue_id, cursor, consumer_group_id, pub_id, attempts, reason } = dead_letter;
+  const origin = `queue ${queue_id} cursor ${cursor} group ${consumer_group_id} pub ${pub_id}`;
+  return `${letter_id} ${time.toISOString()} ${origin} attempts ${attempts}: ${reason}`;
 }
 
-function letterId(text: string): bigint {
-  if (!/^\d{1,15}$/.test(text)) throw new UsageError(`${text} is no letter`);
-  return BigInt(text);
+/** 64-bit numbers are strings, because JSON parsers would round them. */
+function summaryJson(dead_letter: StoredLetter): object {
+  const { letter_id, store_id, queue_id, cursor, time, consumer_group_id, pub_id, attempts, reason } = dead_letter;
+  const origin = { letter_id: String(letter_id), store_id, queue_id, cursor: String(cursor) };
+  return { ...origin, time: time.toISOString(), consumer_group_id, pub_id, attempts, reason };
 }

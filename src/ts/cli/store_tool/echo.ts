@@ -1,47 +1,40 @@
-/** `store_tool_main echo`: whether the replicas answer. */
 import { decode, encode } from '../../protocol/messages.js';
-import { parsedArguments, TARGET_USAGE, Target, target_options } from './target.js';
-import { STATUS, type ToolFunction, UsageError } from './tool.js';
+import { defineSubcommand, EXIT_FAILED, EXIT_OK } from './command.js';
+import { callReplica } from './replica_call.js';
 
 const TIMEOUT_MS = 3_000;
 
-export const ping: ToolFunction = {
-  name: 'echo',
-  summary: 'whether each replica answers, and how fast',
-  usage: `Usage: store_tool_main [-f FILE] echo [TEXT]
-
-Sends the text (default "hello") to each replica, which sends it back. Says nothing about whether it can serve: see status.
-
-${TARGET_USAGE}
-
-Exit status: 0 all answer; 1 one does not; 2 wrong usage.`,
-  run: async (args, output) => {
-    const { values, positionals } = parsedArguments(args, target_options);
-    const [, text = 'hello', ...more] = positionals;
-    if (more.length > 0) throw new UsageError(`${more.join(' ')} is too much`);
-    const target = Target.open(values, output);
-    try {
-      const body = encode('StringValue', { value: text });
-      const answers = await Promise.all(
-        target.store.addrs.map(async (addr, index) => {
-          const began_ms = performance.now();
-          const reply = await target.call(addr, 'PHXEcho', body, TIMEOUT_MS);
-          const elapsed_ms = Number((performance.now() - began_ms).toFixed(1));
-          const said = { place: index + 1, address: `${addr.ip}:${addr.port}`, elapsed_ms };
-          if (reply.body === null) return { ...said, text: null, reason: reply.reason };
-          return { ...said, text: decode('StringValue', reply.body).value, reason: '' };
-        }),
-      );
-      if (values.json) output.print(JSON.stringify(answers));
-      else {
-        for (const { place, address, elapsed_ms, text: answer, reason } of answers) {
-          const what = answer === null ? `no answer: ${reason}` : `${JSON.stringify(answer)} in ${elapsed_ms} ms`;
-          output.print(`replica ${place} (${address}): ${what}`);
-        }
-      }
-      return answers.every((answer) => answer.text === text) ? STATUS.fine : STATUS.problems;
-    } finally {
-      await target.close();
-    }
+/** `store_tool_main echo`: pings every replica. */
+export const ECHO_COMMAND = defineSubcommand(
+  {
+    name: 'echo',
+    summary: 'Ping each replica and show its response time.',
+    usage: ['[TEXT] [options]'],
+    description: `Sends a text to each replica, which sends it back. A replica that answers is not necessarily ready to
+      serve; use \`status\` to check that.`,
+    arguments: { TEXT: 'The text to send. Default: `hello`.' },
+    arguments_max: 1,
+    options: { json: { type: 'boolean', description: 'Print a JSON array with one object per replica.' } },
+    examples: [''],
+    exit_codes: { 0: 'Every replica answered.', 1: 'A replica did not answer.' },
   },
-};
+  async ({ values, positionals: [sent = 'hello'], target, print }) => {
+    const request = encode('StringValue', { value: sent });
+    const results = await Promise.all(
+      target.addresses.map(async (addr, index) => {
+        const start_ms = performance.now();
+        const { address, body, reason } = await callReplica(target.client, addr, 'PHXEcho', request, TIMEOUT_MS);
+        const elapsed_ms = Number((performance.now() - start_ms).toFixed(1));
+        return { replica: index + 1, address, elapsed_ms, text: body && decode('StringValue', body).value, reason };
+      }),
+    );
+    if (values.json) print(JSON.stringify(results.map(({ replica, ...rest }) => ({ place: replica, ...rest }))));
+    else {
+      for (const { replica, address, elapsed_ms, text, reason } of results) {
+        const outcome = text === null ? `no answer: ${reason}` : `${JSON.stringify(text)} in ${elapsed_ms} ms`;
+        print(`replica ${replica} (${address}): ${outcome}`);
+      }
+    }
+    return results.every(({ text }) => text === sent) ? EXIT_OK : EXIT_FAILED;
+  },
+);

@@ -1,49 +1,68 @@
-/** Methods of the store service whose requests and answers are JSON in a StringValue. */
+/** Calls the store methods whose request and response are JSON inside a protobuf StringValue. */
 import { PhxError } from '../../errors.js';
 import { type Addr, decode, encode } from '../../protocol/messages.js';
-import { RetCode } from '../../protocol/ret_code.js';
-import type { RpcClient } from '../../rpc/client/client.js';
-import { refusalText, watchedCall } from './watched_call.js';
+import { type Client, callReplica, formatAddress } from './replica_call.js';
 
 const TIMEOUT_MS = 5_000;
 
-/** What a replica answers, as its method says it does; or why there is no answer. */
-export async function callJson<Answer extends object>(
-  client: Pick<RpcClient, 'call'>,
-  address: Addr,
+/** Resolves to the parsed response, which is not validated, or to the reason why the call failed. */
+export async function callJson<Response extends object>(
+  client: Client,
+  addr: Addr,
   method: string,
   value: string,
   timeout_ms: number = TIMEOUT_MS,
-): Promise<Answer | string> {
+): Promise<Response | string> {
+  const { body, reason } = await callReplica(client, addr, method, encode('StringValue', { value }), timeout_ms);
   try {
-    const { result, body } = await watchedCall(client, address, method, encode('StringValue', { value }), timeout_ms);
-    if (result !== RetCode.OK) return refusalText(result);
-    return JSON.parse(decode('StringValue', body).value);
+    return body === null ? reason : JSON.parse(decode('StringValue', body).value);
   } catch (error) {
     if (error instanceof PhxError) return error.message;
     throw error;
   }
 }
 
-/** Asks all replicas at once, so that frozen ones cost one time limit in total. `place` is a replica's ip:port. */
-export function askAllJson<Answer extends object>(
-  client: Pick<RpcClient, 'call'>,
-  addresses: readonly Addr[],
-  method: string,
-  value: string,
-  timeout_ms: number = TIMEOUT_MS,
-): Promise<{ place: string; answer: Answer | string }[]> {
-  return Promise.all(
-    addresses.map(async (address) => ({
-      place: `${address.ip}:${address.port}`,
-      answer: await callJson<Answer>(client, address, method, value, timeout_ms),
-    })),
-  );
+/** The fields with which a replica reports the Paxos groups that it applied a request to. */
+interface MasterResponse {
+  readonly led_group_ids: readonly number[];
+  /** The number of Paxos groups of the store. */
+  readonly groups: number;
 }
 
-/** The closing line of a command that needs the master of every Paxos group. `groups` is 0 if no replica answered. */
-export function coverageLine(reached: number, groups: number, done: string): string {
-  if (groups === 0) return 'no replica answered: check "store_tool_main status", then repeat the command';
+/** The replicas of one store, and a destination for text. */
+export interface ReplicaSet {
+  readonly client: Client;
+  readonly addresses: readonly Addr[];
+  readonly print: (line: string) => void;
+}
+
+/**
+ * Sends a request that each replica applies to the Paxos groups it leads, and prints `describe` of each response. The
+ * calls run in parallel, so several frozen replicas cost only one timeout.
+ */
+export async function callMasters<Response extends MasterResponse>(
+  { client, addresses, print }: ReplicaSet,
+  { method, request, timeout_ms }: { method: string; request: object; timeout_ms?: number },
+  describe: (response: Response) => string[],
+): Promise<{ all_answered: boolean; all_reached: boolean; summary: string }> {
+  const replies = await Promise.all(
+    addresses.map(async (addr) => {
+      return { addr, response: await callJson<Response>(client, addr, method, JSON.stringify(request), timeout_ms) };
+    }),
+  );
+  for (const { addr, response } of replies) {
+    const lines = typeof response === 'string' ? [response] : describe(response);
+    for (const line of lines) print(`${formatAddress(addr)}: ${line}`);
+  }
+  const responses = replies.flatMap(({ response }) => (typeof response === 'string' ? [] : [response]));
+  const groups = responses.at(-1)?.groups ?? 0;
+  // Two replicas report the same group if its master changes between their calls.
+  const reached = new Set(responses.flatMap(({ led_group_ids }) => led_group_ids)).size;
+  const all_reached = groups > 0 && reached === groups;
   const advice = ': no master answered for the others; check "store_tool_main masters", then repeat the command';
-  return `${reached} of ${groups} Paxos groups were ${done}${reached === groups ? '' : advice}`;
+  const summary =
+    groups === 0
+      ? 'no replica answered: check "store_tool_main status", then repeat the command'
+      : `${reached} of ${groups} Paxos groups were reached${all_reached ? '' : advice}`;
+  return { all_answered: responses.length === replies.length, all_reached, summary };
 }

@@ -1,46 +1,41 @@
-/** `store_tool_main masters`: who leads which Paxos group. */
 import { groupList } from '../../replica/leadership/master_watch.js';
-import { table } from '../table.js';
-import { askStatus, mastersOf, silences } from './status_view.js';
-import { parsedArguments, TARGET_USAGE, Target, target_options } from './target.js';
-import { STATUS, type ToolFunction } from './tool.js';
+import { formatTable } from '../table.js';
+import { defineSubcommand, EXIT_FAILED, EXIT_OK } from './command.js';
+import { fetchStatus, groupsLedBy } from './status_view.js';
 
-export const masters: ToolFunction = {
-  name: 'masters',
-  summary: 'who leads which Paxos group',
-  usage: `Usage: store_tool_main [-f FILE] masters
-
-The master map: a line for each replica with the Paxos groups that it leads. Queue q belongs to group q mod NGroup. With
---json one list of {"group", "place", "address"}; a group without a master has null.
-
-${TARGET_USAGE}
-
-Exit status: 0 each group has a master; 1 one has none; 2 wrong usage.`,
-  run: async (args, output) => {
-    const { values } = parsedArguments(args, target_options);
-    const target = Target.open(values, output);
-    try {
-      const answers = await askStatus(target);
-      const map = mastersOf(answers);
-      const addressOf = (place: number | null): string | null => {
-        const addr = place === null ? undefined : target.store.addrs[place - 1];
-        return addr === undefined ? null : `${addr.ip}:${addr.port}`;
-      };
-      const masterless = [...map.keys()].filter((group) => map[group] === null);
-      if (values.json) {
-        output.print(JSON.stringify(map.map((place, group) => ({ group, place, address: addressOf(place) }))));
-      } else {
-        const rows = answers.map(({ place }) => {
-          const led = [...map.keys()].filter((group) => map[group] === place);
-          return [String(place), addressOf(place) ?? '', led.length === 0 ? 'none' : groupList(led)];
-        });
-        for (const line of table(['place', 'address', 'leads'], rows, 3)) output.print(line);
-        if (masterless.length > 0) output.print(`! without a master: ${groupList(masterless)}`);
-      }
-      for (const line of silences(answers)) output.printError(line);
-      return map.length > 0 && masterless.length === 0 ? STATUS.fine : STATUS.problems;
-    } finally {
-      await target.close();
-    }
+/** `store_tool_main masters`: prints the master of each Paxos group. */
+export const MASTERS_COMMAND = defineSubcommand(
+  {
+    name: 'masters',
+    summary: 'Show the master of each Paxos group.',
+    usage: ['[options]'],
+    description: `Prints one line for each replica, with the Paxos groups that it leads. Queue q belongs to group q mod
+      \`NGroup\`.`,
+    options: {
+      json: {
+        type: 'boolean',
+        description: `Print a JSON array of objects with \`group\`, \`place\` (the master's replica number) and
+          \`address\`. The last two are null for a group without a master.`,
+      },
+    },
+    examples: [''],
+    exit_codes: { 0: 'Every Paxos group has a master.', 1: 'A Paxos group has no master.' },
   },
-};
+  async ({ values, target, print, printError }) => {
+    const { replicas, masters, errors } = await fetchStatus(target);
+    const masterless = groupsLedBy(masters, null);
+    if (values.json) {
+      const addressOf = (master: number | null) => replicas.find(({ replica }) => replica === master)?.address ?? null;
+      print(JSON.stringify(masters.map((master, group) => ({ group, place: master, address: addressOf(master) }))));
+    } else {
+      const rows = replicas.map(({ replica, address }) => {
+        const groups = groupsLedBy(masters, replica);
+        return [replica, address, groups.length === 0 ? 'none' : groupList(groups)];
+      });
+      for (const line of formatTable(['replica', 'address', 'leads'], rows, 3)) print(line);
+      if (masterless.length > 0) print(`! without a master: ${groupList(masterless)}`);
+    }
+    for (const line of errors) printError(line);
+    return masters.length > 0 && masterless.length === 0 ? EXIT_OK : EXIT_FAILED;
+  },
+);

@@ -1,102 +1,106 @@
-/** What the replicas of a store say of its members, put together. */
-import type { Addr, GroupMembers, MembersResponse } from '../../protocol/messages.js';
+/** Combines the replicas' responses to the method `Members` into one view of the membership. */
+import type { GroupMembers, MembersResponse } from '../../protocol/messages.js';
 
-/** What one replica said, or why it said nothing. */
-export interface Said {
-  readonly place: number;
-  readonly addr: Addr;
+/** The outcome of a `Members` call to one replica. */
+export interface MembersReply {
+  readonly replica: number;
+  readonly address: string;
+  /** Null if the call failed. */
   readonly response: MembersResponse | null;
+  /** The reason for the failure; empty on success. */
   readonly reason: string;
 }
 
-/** A place of the configuration or of the members. */
-export interface PlaceView {
-  readonly place: number;
-  /** `ip:port`, empty if it is not in the configuration. */
+/** A replica that is in the configuration, or is a member of a Paxos group, or both. */
+interface ReplicaView {
+  readonly replica: number;
+  /** `ip:port`; empty if the replica is not in the configuration. */
   readonly address: string;
+  /** The numbers of Paxos groups in which the replica is a voter, a learner and the master. */
   readonly voter_in: number;
   readonly learner_in: number;
   readonly leads: number;
-  /** Whether it takes part in votes; null if it does not answer. */
+  /** Whether the replica currently votes; null if it did not answer. */
   readonly votes: boolean | null;
-  /** What is wrong with it, or keeps it from voting; empty if nothing is. */
+  /** The replica's problem, such as the reason why it cannot vote; empty if it has none. */
   readonly state: string;
 }
 
+/** The membership of a store. `members list --json` prints it, so its keys and texts must not change. */
 export interface MembersView {
+  /** The number of Paxos groups. */
   readonly groups: number;
-  readonly places: readonly PlaceView[];
-  /** Groups of which nobody says that it leads them. */
+  readonly replicas: readonly ReplicaView[];
+  /** The Paxos groups that no replica claims to lead. */
   readonly masterless: readonly number[];
-  /** What somebody should do something about. */
+  /** The problems that need an operator's attention. */
   readonly problems: readonly string[];
 }
 
-/** Each group by the replica that has seen its newest members. */
-export function newestGroups(said: readonly Said[]): GroupMembers[] {
+/** Returns the newest membership that any replica reports for each Paxos group, indexed by group. */
+export function newestGroups(replies: readonly MembersReply[]): GroupMembers[] {
   const newest: GroupMembers[] = [];
-  for (const { response } of said) {
-    for (const group of response?.groups ?? []) {
-      const known = newest[group.group_id];
-      if (known === undefined || group.chosen_at > known.chosen_at) newest[group.group_id] = group;
-    }
+  for (const group of replies.flatMap(({ response }) => response?.groups ?? [])) {
+    const known = newest[group.group_id];
+    if (known === undefined || group.chosen_at > known.chosen_at) newest[group.group_id] = group;
   }
   return newest;
 }
 
-export function viewOf(said: readonly Said[]): MembersView {
-  const newest = newestGroups(said);
-  const leads = (place: number): number[] =>
-    said
-      .filter((each) => each.place === place)
-      .flatMap(({ response }) => response?.groups ?? [])
-      .flatMap(({ group_id, master }) => (master === place ? [group_id] : []));
-  const led = new Set(said.flatMap(({ place }) => leads(place)));
-  const masterless = newest.flatMap(({ group_id }) => (led.has(group_id) ? [] : [group_id]));
-  const numbers = new Set([...said.map(({ place }) => place), ...newest.flatMap(placesOf)]);
-  const places = [...numbers]
+/** Builds the view from the replies of all configured replicas. */
+export function membersView(replies: readonly MembersReply[]): MembersView {
+  const newest = newestGroups(replies);
+  // The protocol calls a replica number `place`.
+  const members = newest.flatMap((group) => group.members);
+  const led = replies.flatMap(
+    ({ replica, response }) => response?.groups.filter(({ master }) => master === replica) ?? [],
+  );
+  const led_ids = new Set(led.map(({ group_id }) => group_id));
+  const masterless = newest.flatMap(({ group_id }) => (led_ids.has(group_id) ? [] : [group_id]));
+  const replicas = [...new Set([...replies.map(({ replica }) => replica), ...members.map(({ place }) => place)])]
     .sort((a, b) => a - b)
-    .map((place) => {
-      const replica = said.find((each) => each.place === place);
-      const as = (votes: boolean): number =>
-        newest.filter(({ members }) => members.some((member) => member.place === place && member.votes === votes))
-          .length;
-      const address = replica === undefined ? '' : `${replica.addr.ip}:${replica.addr.port}`;
+    .map((replica): ReplicaView => {
+      const reply = replies.find((each) => each.replica === replica);
+      const groupsAs = (votes: boolean): number =>
+        newest.filter((group) => group.members.some((each) => each.place === replica && each.votes === votes)).length;
       return {
-        place,
-        address,
-        voter_in: as(true),
-        learner_in: as(false),
-        leads: leads(place).length,
-        votes: replica?.response?.votes ?? null,
-        state: stateOf(replica),
+        replica,
+        address: reply?.address ?? '',
+        voter_in: groupsAs(true),
+        learner_in: groupsAs(false),
+        leads: led.filter(({ master }) => master === replica).length,
+        votes: reply?.response?.votes ?? null,
+        state: replicaProblem(reply),
       };
     });
-  return { groups: newest.length, places, masterless, problems: problemsOf(said, places, masterless) };
+  const problems = [
+    ...replicas.flatMap(({ replica, state }) => (state === '' ? [] : [`replica ${replica}: ${state}`])),
+    ...configMismatches(replies),
+    ...(masterless.length === 0 ? [] : [`groups without a master: ${masterless.join(', ')}`]),
+  ];
+  return { groups: newest.length, replicas, masterless, problems };
 }
 
-function placesOf({ members }: GroupMembers): number[] {
-  return members.map(({ place }) => place);
+/** Formats the view for `--json`, which calls a replica number `place`. */
+export function membersJson({ groups, replicas, masterless, problems }: MembersView): string {
+  const places = replicas.map(({ replica, ...rest }) => ({ place: replica, ...rest }));
+  return JSON.stringify({ groups, places, masterless, problems });
 }
 
-function stateOf(replica: Said | undefined): string {
-  if (replica === undefined) return 'not in the configuration';
-  const { response, reason, place } = replica;
+function replicaProblem(reply: MembersReply | undefined): string {
+  if (reply === undefined) return 'not in the configuration';
+  const { response, reason, replica } = reply;
   if (response === null) return `no answer: ${reason}`;
-  if (response.place !== place)
-    return `it takes itself for replica ${response.place}: its configuration is another one`;
-  return response.obstacle;
+  if (response.place === replica) return response.obstacle;
+  return `it takes itself for replica ${response.place}: its configuration is another one`;
 }
 
-function problemsOf(said: readonly Said[], places: readonly PlaceView[], masterless: readonly number[]): string[] {
-  const problems = places.flatMap(({ place, state }) => (state === '' ? [] : [`replica ${place}: ${state}`]));
-  const mismatches = new Map<string, number[]>();
-  for (const { place, response } of said) {
+/** Returns one line for each distinct difference that replicas see between their configuration and the membership. */
+function configMismatches(replies: readonly MembersReply[]): string[] {
+  const reporters = new Map<string, number[]>();
+  for (const { replica, response } of replies) {
     if (response === null || response.mismatch === '') continue;
-    mismatches.set(response.mismatch, [...(mismatches.get(response.mismatch) ?? []), place]);
+    reporters.set(response.mismatch, [...(reporters.get(response.mismatch) ?? []), replica]);
   }
-  for (const [mismatch, by] of mismatches)
-    problems.push(`by the configuration of replica ${by.join(', ')}: ${mismatch}`);
-  if (masterless.length > 0) problems.push(`groups without a master: ${masterless.join(', ')}`);
-  return problems;
+  return [...reporters].map(([text, replicas]) => `by the configuration of replica ${replicas.join(', ')}: ${text}`);
 }

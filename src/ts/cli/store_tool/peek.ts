@@ -1,72 +1,59 @@
-/** `store_tool_main peek`: shows items without taking them. */
+import { WIRE_CURSOR_NONE } from '../../protocol/limits.js';
 import { type Addr, decode, encode, type GetResponse, type QItem } from '../../protocol/messages.js';
 import { RetCode } from '../../protocol/ret_code.js';
-import { numberOption } from './numbers.js';
-import { askStatus, mastersOf, queuesOf, silences } from './status_view.js';
-import { parsedArguments, type Reply, TARGET_USAGE, Target, target_options } from './target.js';
-import { STATUS, type ToolFunction, UsageError } from './tool.js';
+import { defineSubcommand, EXIT_FAILED, EXIT_OK } from './command.js';
+import { callReplica, type Reply } from './replica_call.js';
+import { fetchStatus } from './status_view.js';
+import type { Target } from './target.js';
 
 const TIMEOUT_MS = 5_000;
-const ITEMS_DEFAULT = 10;
-const ITEMS_AT_ONCE_MAX = 100;
-const CURSOR_NONE = 0xffff_ffff_ffff_ffffn;
-const GROUP_MAX = 64;
+const PAGE_ITEMS_MAX = 100;
+/** The text output shows at most this much of a payload. */
 const TEXT_BYTES_MAX = 80;
 
-export const peek: ToolFunction = {
-  name: 'peek',
-  summary: 'show items of a queue without acknowledging them',
-  usage: `Usage: store_tool_main [-f FILE] peek --queue Q --group G [--after CURSOR] [--count N]
+/** `store_tool_main peek`: prints items without moving any cursor. */
+export const PEEK_COMMAND = defineSubcommand(
+  {
+    name: 'peek',
+    summary: 'Show the items of a queue without acknowledging them.',
+    usage: ['--queue Q --group G [--after CURSOR] [--count N] [options]'],
+    description: `Prints the items that a consumer group would receive next. It omits items that are addressed to other
+      consumer groups or that match a skip rule. No cursor moves.
 
-Items of queue Q that consumer group G has not acknowledged, and would get: those of other groups, and those that a skip rule takes
-away, are not shown. No cursor moves, nothing is acknowledged. It works with stores of the C++ original, too.
-A queue that was removed from the configuration can be read as long as the store keeps its items.
-
-  --queue Q           the queue
-  --group G           the consumer group
-  --after CURSOR      begin behind this cursor (default: behind what the group acknowledged)
-  --count N           at most so many items (default ${ITEMS_DEFAULT})
-${TARGET_USAGE}
-
-With --json a line for each item, the buffer in base64.
-
-Exit status: 0; 1 no replica answers for that queue; 2 wrong usage.`,
-  run: async (args, output) => {
-    const { values } = parsedArguments(args, {
-      ...target_options,
-      queue: { type: 'string' },
-      group: { type: 'string' },
-      after: { type: 'string' },
-      count: { type: 'string' },
-    });
-    const queue_id = numberOption(values.queue, '--queue');
-    const consumer_group_id = numberOption(values.group, '--group');
-    if (queue_id === null || consumer_group_id === null) throw new UsageError('peek: name --queue and --group');
-    if (consumer_group_id < 1 || consumer_group_id > GROUP_MAX)
-      throw new UsageError(`peek: --group is 1 to ${GROUP_MAX}`);
-    const after = numberOption(values.after, '--after');
-    let left = numberOption(values.count, '--count') ?? ITEMS_DEFAULT;
-    const target = Target.open(values, output);
-    const reader = new QueueReader(target, queue_id, consumer_group_id);
-    try {
-      for (let next_cursor_id = after === null ? CURSOR_NONE : BigInt(after); left > 0; ) {
-        const page = await reader.read(next_cursor_id, Math.min(left, ITEMS_AT_ONCE_MAX));
-        if (typeof page === 'string') {
-          output.printError(`queue ${queue_id}: ${page}`);
-          return STATUS.problems;
-        }
-        for (const item of page.items) output.print(values.json ? JSON.stringify(itemJson(item)) : itemText(item));
-        left -= page.items.length;
-        // A Get may find nothing among many items that are for others; one that gets no further has seen all.
-        if (page.next_cursor_id === next_cursor_id || page.next_cursor_id === CURSOR_NONE) break;
-        next_cursor_id = page.next_cursor_id;
-      }
-      return STATUS.fine;
-    } finally {
-      await target.close();
-    }
+      The command also works with stores of the C++ original. It can read a queue that was removed from the
+      configuration, as long as the store retains its items.`,
+    options: {
+      queue: { type: 'integer', required: true, placeholder: 'Q', description: 'The queue.' },
+      group: { type: 'integer', required: true, min: 1, max: 64, placeholder: 'G', description: 'The consumer group.' },
+      after: {
+        type: 'integer',
+        placeholder: 'CURSOR',
+        description: 'Start after this cursor, instead of after the last acknowledged item.',
+      },
+      count: { type: 'integer', default: 10, placeholder: 'N', description: 'Print at most this many items.' },
+      json: { type: 'boolean', description: 'Print one JSON object per line, with the payload in base64.' },
+    },
+    examples: ['--queue 0 --group 1 --count 5'],
+    exit_codes: { 0: 'The queue was read.', 1: 'No replica could serve the queue.' },
   },
-};
+  async ({ values, target, print, printError }) => {
+    const reader = new QueueReader(target, values.queue, values.group);
+    let cursor = values.after === null ? WIRE_CURSOR_NONE : BigInt(values.after);
+    for (let remaining = values.count; remaining > 0; ) {
+      const page = await reader.read(cursor, Math.min(remaining, PAGE_ITEMS_MAX));
+      if (typeof page === 'string') {
+        printError(`queue ${values.queue}: ${page}`);
+        return EXIT_FAILED;
+      }
+      for (const item of page.items) print(values.json ? JSON.stringify(itemJson(item)) : itemText(item));
+      remaining -= page.items.length;
+      // A page is also empty if all its items are for other groups. The queue ends where the cursor stops advancing.
+      if (page.next_cursor_id === cursor || page.next_cursor_id === WIRE_CURSOR_NONE) break;
+      cursor = page.next_cursor_id;
+    }
+    return EXIT_OK;
+  },
+);
 
 type Page = Pick<GetResponse, 'items' | 'next_cursor_id'>;
 
@@ -75,7 +62,7 @@ class QueueReader {
   readonly #target: Target;
   readonly #queue_id: number;
   readonly #consumer_group_id: number;
-  /** Set once the stores have refused the queue: its master, and the cursor that the group has acknowledged. */
+  /** Set once the store has rejected a Get: the queue's master, and the group's last acknowledged cursor. */
   #removed: { readonly master: Addr; readonly acknowledged: bigint } | null = null;
 
   constructor(target: Target, queue_id: number, consumer_group_id: number) {
@@ -84,64 +71,62 @@ class QueueReader {
     this.#consumer_group_id = consumer_group_id;
   }
 
-  /** The group's items after a cursor, or the reason why they cannot be read. */
-  async read(next_cursor_id: bigint, limit: number): Promise<Page | string> {
+  /** Resolves to the group's items after `cursor`, or to the reason why they cannot be read. */
+  async read(cursor: bigint, limit: number): Promise<Page | string> {
     if (this.#removed === null) {
-      const replies = await this.#get(this.#request(next_cursor_id, limit));
+      const replies = await this.#get(this.#request(cursor, limit));
       if (replies instanceof Uint8Array) return decode('GetResponse', replies);
-      const is_removed = replies.some((reply) => reply.body === null && reply.result === RetCode.RANGE_PUB);
-      if (!is_removed) return replies.map(reasonOf).join('; ');
+      if (!replies.some(({ result }) => result === RetCode.RANGE_PUB)) return replies.map(describeFailure).join('; ');
       const found = await this.#findRemoved();
       if (typeof found === 'string') return found;
       this.#removed = found;
     }
     const { master, acknowledged } = this.#removed;
-    const after = next_cursor_id === CURSOR_NONE || next_cursor_id < acknowledged ? acknowledged : next_cursor_id;
-    const reply = await this.#target.call(master, 'Peek', this.#request(after, limit), TIMEOUT_MS);
-    if (reply.body === null) return reasonOf(reply);
+    const after = cursor === WIRE_CURSOR_NONE || cursor < acknowledged ? acknowledged : cursor;
+    const reply = await callReplica(this.#target.client, master, 'Peek', this.#request(after, limit), TIMEOUT_MS);
+    if (reply.body === null) return describeFailure(reply);
     const page = decode('GetResponse', reply.body);
     const group_bit = 1n << BigInt(this.#consumer_group_id - 1);
     const items = page.items.filter((item) => (item.consumer_group_ids & group_bit) !== 0n);
     return { items, next_cursor_id: page.next_cursor_id };
   }
 
-  /** Asks all replicas at once and returns the master's answer without waiting for the others, or else all their replies. */
-  async #get(body: Uint8Array): Promise<Uint8Array | Reply[]> {
-    const calls = this.#target.store.addrs.map((addr) => this.#target.call(addr, 'Get', body, TIMEOUT_MS));
+  /**
+   * Calls all replicas in parallel. Resolves to the first successful response or, if all calls fail, to all replies.
+   */
+  async #get(request: Uint8Array): Promise<Uint8Array | Reply[]> {
+    const { client, addresses } = this.#target;
+    const calls = addresses.map((addr) => callReplica(client, addr, 'Get', request, TIMEOUT_MS));
     const all = Promise.all(calls);
     return Promise.race(calls.map(async (call) => (await call).body ?? (await all)));
   }
 
   async #findRemoved(): Promise<{ master: Addr; acknowledged: bigint } | string> {
-    const answers = await askStatus(this.#target);
-    const masters = mastersOf(answers);
-    const master = answers.find(({ place }) => place === masters[this.#queue_id % masters.length])?.addr;
-    if (master === undefined) {
-      return ['it is not configured, and no master answered for it', ...silences(answers)].join('; ');
-    }
-    const queue = queuesOf(answers).find((each) => each.queue === this.#queue_id);
+    const { masters, queues, errors } = await fetchStatus(this.#target);
+    const master = this.#target.addresses.find((_, index) => index + 1 === masters[this.#queue_id % masters.length]);
+    if (master === undefined) return ['it is not configured, and no master answered for it', ...errors].join('; ');
+    const queue = queues.find((each) => each.queue === this.#queue_id);
     if (queue === undefined) return 'it is not configured and has no items; "store_tool_main queues" lists the queues';
     const lag = queue.consumer_groups.find(({ consumer_group }) => consumer_group === this.#consumer_group_id);
     return { master, acknowledged: BigInt(lag?.acknowledged ?? 0) };
   }
 
   #request(next_cursor_id: bigint, limit: number): Uint8Array {
-    const { files, store } = this.#target;
     return encode('GetRequest', {
-      topic_id: files.info.topic_id,
-      store_id: store.store_id,
       queue_id: this.#queue_id,
       consumer_group_id: this.#consumer_group_id,
-      prev_cursor_id: CURSOR_NONE,
+      prev_cursor_id: WIRE_CURSOR_NONE,
       next_cursor_id,
       limit,
+      // A random read moves no cursor.
       random: true,
+      ...this.#target.ids,
     });
   }
 }
 
-function reasonOf(reply: Reply): string {
-  return `${reply.addr.ip}:${reply.addr.port}: ${reply.body === null ? reply.reason : ''}`;
+function describeFailure({ address, reason }: Reply): string {
+  return `${address}: ${reason}`;
 }
 
 function itemJson({ cursor_id, pub_id, count, atime, atime_ms, consumer_group_ids, buffer, buffer_type, meta }: QItem) {
@@ -151,7 +136,7 @@ function itemJson({ cursor_id, pub_id, count, atime, atime_ms, consumer_group_id
     handle_id: meta?.handle_id ?? 0,
     uin: String(meta?.uin ?? 0n),
     count,
-    enqueued_at: timeOf(atime, atime_ms),
+    enqueued_at: formatTime(atime, atime_ms),
     consumer_group_ids: String(consumer_group_ids),
     client_id: meta?.client_id ?? '',
     buffer_type,
@@ -160,14 +145,14 @@ function itemJson({ cursor_id, pub_id, count, atime, atime_ms, consumer_group_id
 }
 
 function itemText({ cursor_id, pub_id, count, atime, atime_ms, buffer, meta }: QItem): string {
-  const shown = JSON.stringify(Buffer.from(buffer.subarray(0, TEXT_BYTES_MAX)).toString());
+  const payload = JSON.stringify(Buffer.from(buffer.subarray(0, TEXT_BYTES_MAX)).toString());
   const rest = buffer.length > TEXT_BYTES_MAX ? ` and ${buffer.length - TEXT_BYTES_MAX} more bytes` : '';
   const keys = `pub ${pub_id} handle ${meta?.handle_id ?? 0} uin ${meta?.uin ?? 0n} count ${count}`;
-  return `${cursor_id} ${timeOf(atime, atime_ms)} ${keys}: ${shown}${rest}`;
+  return `${cursor_id} ${formatTime(atime, atime_ms)} ${keys}: ${payload}${rest}`;
 }
 
-/** What a producer's clock said; an item may have any number there. */
-function timeOf(atime: bigint, atime_ms: number): string {
+/** The producer sets the timestamp, so it may be outside the range of a Date. */
+function formatTime(atime: bigint, atime_ms: number): string {
   const time = new Date(Number(atime) * 1_000 + atime_ms);
   return Number.isNaN(time.getTime()) ? `${atime} s` : time.toISOString();
 }

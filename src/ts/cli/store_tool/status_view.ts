@@ -1,142 +1,101 @@
-/** What the replicas of a store say of themselves, read from their status pages. */
+/** Fetches the status pages of all replicas of a store, and combines them into one view. */
 import { PhxError } from '../../errors.js';
-import type { Addr } from '../../protocol/messages.js';
 import { decode, encode } from '../../protocol/messages.js';
 import type { Target } from './target.js';
 
 const TIMEOUT_MS = 5_000;
 
-export interface LagView {
-  readonly consumer_group: number;
-  readonly acknowledged: number | null;
-  readonly handed_out: number | null;
-  readonly lag_items: number;
-}
-
-export interface QueueView {
-  readonly queue: number;
-  readonly group: number;
-  readonly items: number;
-  /** Unacknowledged items whose consumer group is no longer configured for the queue. */
-  readonly stranded_items: number;
-  readonly first_cursor: number | null;
-  readonly last_cursor: number | null;
-  readonly consumer_groups: readonly LagView[];
-}
-
-/** What one replica says. */
-export interface ReplicaView {
-  readonly ready: boolean;
-  /** Why it is not. */
-  readonly reason: string;
-  readonly votes: boolean;
-  readonly connected_peers: number;
-  /** By Paxos group: the place of its master as far as this replica knows, null if it knows of none. */
-  readonly masters: readonly (number | null)[];
-  readonly queues: readonly QueueView[];
-}
-
-/** A replica's answer; `view` is null if there is none, and `reason` says why. */
-export interface Answer {
-  readonly place: number;
-  readonly addr: Addr;
-  readonly view: ReplicaView | null;
-  /** The whole page. */
+/** The status of one replica. A replica that did not answer has a null `page`, and empty values in the other fields. */
+interface ReplicaStatus extends ReturnType<typeof parsePage> {
+  readonly replica: number;
+  readonly address: string;
+  /** The whole status page. */
   readonly page: unknown;
-  readonly reason: string;
+  /** The reason why the call failed; empty on success. */
+  readonly error: string;
 }
 
-/** Asks all replicas of a store. */
-export async function askStatus(target: Target): Promise<Answer[]> {
-  const { files, store } = target;
-  const body = encode('StatusRequest', { topic_id: files.info.topic_id, store_id: store.store_id });
-  const replies = await target.callAll('Status', body, TIMEOUT_MS);
-  return replies.map((reply, index) => {
-    const said = { place: index + 1, addr: reply.addr };
-    if (reply.body === null) return { ...said, view: null, page: null, reason: reply.reason };
-    const page: unknown = JSON.parse(decode('StatusResponse', reply.body).json);
-    return { ...said, view: replicaView(page), page, reason: '' };
+/** The combined status of a store. */
+interface StoreStatus {
+  readonly replicas: readonly ReplicaStatus[];
+  /** For each Paxos group, the replica that reports itself as the master, or null. Empty if no replica answered. */
+  readonly masters: readonly (number | null)[];
+  /** Each queue as its master reports it, in ascending order. Queues without a master are missing. */
+  readonly queues: readonly ReturnType<typeof parseQueue>[];
+  /** One line for each replica that did not answer. */
+  readonly errors: readonly string[];
+}
+
+/** Calls the method `Status` on all replicas. */
+export async function fetchStatus(target: Target): Promise<StoreStatus> {
+  const replies = await target.callAll('Status', encode('StatusRequest', target.ids), TIMEOUT_MS);
+  const replicas = replies.map(({ address, body, reason }, index): ReplicaStatus => {
+    const page: unknown = body && JSON.parse(decode('StatusResponse', body).json);
+    return { replica: index + 1, address, page, error: reason, ...parsePage(page ?? {}) };
   });
-}
-
-/** Who leads each Paxos group: the place of a replica that says of itself that it does; null where none does. */
-export function mastersOf(answers: readonly Answer[]): (number | null)[] {
-  const groups = Math.max(0, ...answers.map(({ view }) => view?.masters.length ?? 0));
-  return Array.from({ length: groups }, (_, group) => {
-    return answers.find(({ place, view }) => view?.masters[group] === place)?.place ?? null;
+  const groups = Math.max(0, ...replicas.map(({ known_masters }) => known_masters.length));
+  const masters = Array.from({ length: groups }, (_, group) => {
+    return replicas.find(({ replica, known_masters }) => known_masters[group] === replica)?.replica ?? null;
   });
-}
-
-/** Each queue as the master of its group sees it, ascending. Queues of groups without a master are missing. */
-export function queuesOf(answers: readonly Answer[]): QueueView[] {
-  const masters = mastersOf(answers);
-  return answers
-    .flatMap(({ place, view }) => view?.queues.filter(({ group }) => masters[group] === place) ?? [])
+  const queues = replicas
+    .flatMap(({ replica, queues }) => queues.filter(({ group }) => masters[group] === replica))
     .sort((a, b) => a.queue - b.queue);
-}
-
-/** A line for each replica that did not answer. */
-export function silences(answers: readonly Answer[]): string[] {
-  return answers.flatMap(({ place, addr, view, reason }) =>
-    view === null ? [`replica ${place} (${addr.ip}:${addr.port}): no answer: ${reason}`] : [],
+  const errors = replicas.flatMap(({ replica, address, page, error }) =>
+    page === null ? [`replica ${replica} (${address}): no answer: ${error}`] : [],
   );
+  return { replicas, masters, queues, errors };
 }
 
-type Fields = Readonly<Record<string, unknown>>;
+/** Returns the Paxos groups that a replica leads or, for null, the groups without a master. */
+export function groupsLedBy(masters: StoreStatus['masters'], replica: number | null): number[] {
+  return [...masters.keys()].filter((group) => masters[group] === replica);
+}
 
-function replicaView(page: unknown): ReplicaView {
-  const fields = fieldsOf(page);
-  const ready = fieldsOf(fields['ready']);
+function parsePage(page: unknown) {
+  const fields = asObject(page);
+  const ready = asObject(fields['ready']);
   return {
     ready: ready['ok'] === true,
-    reason: typeof ready['reason'] === 'string' ? ready['reason'] : '',
+    not_ready_reason: typeof ready['reason'] === 'string' ? ready['reason'] : '',
     votes: fields['votes'] === true,
-    connected_peers: numberOf(fields['connected_peers']),
-    masters: listOf(fields['groups']).map((group) => numberOrNull(fieldsOf(group)['master'])),
-    queues: listOf(fields['queues']).map(queueView),
+    connected_peers: asNumber(fields['connected_peers']) ?? 0,
+    known_masters: asArray(fields['groups']).map((group) => asNumber(asObject(group)['master'])),
+    queues: asArray(fields['queues']).map(parseQueue),
   };
 }
 
-function queueView(value: unknown): QueueView {
-  const fields = fieldsOf(value);
+/** `queues --json` prints the result, so its keys must not change. */
+function parseQueue(value: unknown) {
+  const fields = asObject(value);
   return {
-    queue: numberOf(fields['queue']),
-    group: numberOf(fields['group']),
-    items: numberOf(fields['items']),
-    stranded_items: numberOf(fields['stranded_items']),
-    first_cursor: numberOrNull(fields['first_cursor']),
-    last_cursor: numberOrNull(fields['last_cursor']),
-    consumer_groups: listOf(fields['consumer_groups']).map((lag) => {
-      const { consumer_group, acknowledged, handed_out, lag_items } = fieldsOf(lag);
-      return {
-        consumer_group: numberOf(consumer_group),
-        acknowledged: numberOrNull(acknowledged),
-        handed_out: numberOrNull(handed_out),
-        lag_items: numberOf(lag_items),
-      };
-    }),
+    queue: asNumber(fields['queue']) ?? 0,
+    group: asNumber(fields['group']) ?? 0,
+    items: asNumber(fields['items']) ?? 0,
+    stranded_items: asNumber(fields['stranded_items']) ?? 0,
+    first_cursor: asNumber(fields['first_cursor']),
+    last_cursor: asNumber(fields['last_cursor']),
+    consumer_groups: asArray(fields['consumer_groups'])
+      .map(asObject)
+      .map((lag) => ({
+        consumer_group: asNumber(lag['consumer_group']) ?? 0,
+        acknowledged: asNumber(lag['acknowledged']),
+        handed_out: asNumber(lag['handed_out']),
+        lag_items: asNumber(lag['lag_items']) ?? 0,
+      })),
   };
 }
 
-function isFields(value: unknown): value is Fields {
-  return typeof value === 'object' && value !== null && !Array.isArray(value);
-}
-
-/** A store that is still reading its log has less to say. */
-function fieldsOf(value: unknown): Fields {
+/** A missing object counts as empty, because a store omits parts of its page while it reads its log at startup. */
+function asObject(value: unknown): Readonly<Record<string, unknown>> {
   if (value === undefined) return {};
-  if (!isFields(value)) throw new PhxError('PROTOBUF_PARSE', 'the status of a store is not what it should be');
-  return value;
+  if (typeof value === 'object' && value !== null && !Array.isArray(value)) return { ...value };
+  throw new PhxError('PROTOBUF_PARSE', 'a store sent a malformed status page');
 }
 
-function listOf(value: unknown): readonly unknown[] {
+function asArray(value: unknown): readonly unknown[] {
   return Array.isArray(value) ? value : [];
 }
 
-function numberOf(value: unknown): number {
-  return typeof value === 'number' ? value : 0;
-}
-
-function numberOrNull(value: unknown): number | null {
+function asNumber(value: unknown): number | null {
   return typeof value === 'number' ? value : null;
 }

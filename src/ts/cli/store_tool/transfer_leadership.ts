@@ -1,87 +1,76 @@
-/** `store_tool_main hand-over`: lets other replicas lead. */
+import { UsageError } from '../../common/command_line.js';
 import { decode, encode } from '../../protocol/messages.js';
 import { groupList } from '../../replica/leadership/master_watch.js';
-import { numberOption } from './numbers.js';
-import { parsedArguments, type Reply, TARGET_USAGE, Target, target_options } from './target.js';
-import { STATUS, type ToolFunction, UsageError } from './tool.js';
+import { defineSubcommand, EXIT_FAILED, EXIT_OK } from './command.js';
+import { callReplica } from './replica_call.js';
 
-/** A group takes some round trips, or the time of two leases if it does not come about. */
+/** The transfer of one group takes a few round trips, or two lease periods if it fails. */
 const TIMEOUT_MS = 120_000;
 
-export const handOver: ToolFunction = {
-  name: 'hand-over',
-  summary: 'let other replicas lead: one Paxos group, or all of a replica',
-  usage: `Usage: store_tool_main [-f FILE] hand-over (--group G | --from PLACE) [--to PLACE]
+/** `store_tool_main transfer-leadership`, also called `hand-over`: moves Paxos groups to other masters. */
+export const TRANSFER_LEADERSHIP_COMMAND = defineSubcommand(
+  {
+    name: 'transfer-leadership',
+    alias: 'hand-over',
+    summary: 'Move the leadership of Paxos groups to another replica.',
+    usage: ['(--group G | --from REPLICA) [--to REPLICA] [options]'],
+    description: `Asks the current master to transfer its leadership. This takes a few round trips, during which clients
+      are redirected; no request fails. REPLICA is a replica number: a position in the store's \`addrs\`, starting at 1.
 
-The replica that leads hands the leadership over: a few round trips, in which clients are sent on; no request fails. PLACE is the
-position of a replica in the store's "addrs", counted from 1. After store_adjust_master_rate_time_interval_s groups are brought home
-again (docs/operations.md); a store that stops hands over by itself.
-
-  --group G           that Paxos group, whoever leads it (queue q belongs to group q mod NGroup)
-  --from PLACE        all groups that this replica leads; with --group that one, if it leads it
-  --to PLACE          who is to lead (default: for each group the replica that is best caught up)
-${TARGET_USAGE}
-
-Exit status: 0 handed over; 1 not, or not all: the other one does not answer, lags behind, or has no vote; 2 wrong usage.`,
-  run: async (args, output) => {
-    const { values } = parsedArguments(args, {
-      ...target_options,
-      group: { type: 'string' },
-      from: { type: 'string' },
-      to: { type: 'string' },
-    });
-    const group = numberOption(values.group, '--group');
-    const from = numberOption(values.from, '--from');
-    const to = numberOption(values.to, '--to');
-    if (group === null && from === null) throw new UsageError('hand-over: say what, with --group or --from');
-    const target = Target.open(values, output);
-    try {
-      const { files, store } = target;
-      const asked = store.addrs.filter((_, index) => from === null || index + 1 === from);
-      for (const place of [from, to]) {
-        if (place === null || (place >= 1 && place <= store.addrs.length)) continue;
-        throw new UsageError(`${place} is no PLACE: store ${store.store_id} has replicas 1 to ${store.addrs.length}`);
-      }
-      const body = encode('HandOverRequest', {
-        topic_id: files.info.topic_id,
-        store_id: store.store_id,
-        group_ids: group === null ? [] : [group],
-        place: to ?? 0,
-      });
-      const replies = await Promise.all(asked.map((addr) => target.call(addr, 'HandOver', body, TIMEOUT_MS)));
-      const { handed_over, failed, silent } = sum(replies);
-      if (values.json) output.print(JSON.stringify({ handed_over, failed, silent }));
-      else if (handed_over.length > 0) output.print(`handed over: ${groupList(handed_over)}`);
-      else if (failed.length === 0)
-        output.print(
-          'nothing to hand over: no replica that answered leads those groups; see "store_tool_main masters"',
-        );
-      if (failed.length > 0) {
-        const advice = 'the new master must be up, caught up and a voter; see "store_tool_main status"';
-        output.printError(`not handed over: ${groupList(failed)}: ${advice}`);
-      }
-      for (const line of silent) output.printError(line);
-      // Of a single group it is enough that the one that leads answers.
-      const done = failed.length === 0 && (silent.length === 0 || handed_over.length > 0);
-      return done && (handed_over.length > 0 || group === null) ? STATUS.fine : STATUS.problems;
-    } finally {
-      await target.close();
-    }
+      After \`store_adjust_master_rate_time_interval_s\`, groups move back to their preferred leaders. You do not need
+      this command before you stop a replica, because a graceful shutdown transfers leadership itself.`,
+    options: {
+      group: {
+        type: 'integer',
+        placeholder: 'G',
+        description: 'Transfer this Paxos group. Queue q belongs to group q mod `NGroup`.',
+      },
+      from: {
+        type: 'integer',
+        placeholder: 'REPLICA',
+        description: 'Transfer the groups that this replica leads. With `--group`, only that group.',
+      },
+      to: {
+        type: 'integer',
+        placeholder: 'REPLICA',
+        description: 'The new master. By default, each group goes to its most up-to-date follower.',
+      },
+      json: { type: 'boolean', description: 'Print a JSON object with `handed_over`, `failed` and `silent`.' },
+    },
+    examples: ['--group 0 --to 2', '--from 1'],
+    exit_codes: {
+      0: 'The leadership was transferred.',
+      1: 'A transfer failed, for example because the new master is down, lags or is not a voter.',
+    },
   },
-};
-
-function sum(replies: readonly Reply[]) {
-  const handed_over: number[] = [];
-  const failed: number[] = [];
-  const silent: string[] = [];
-  for (const reply of replies) {
-    if (reply.body === null) silent.push(`${reply.addr.ip}:${reply.addr.port}: no answer: ${reply.reason}`);
-    else {
-      const answer = decode('HandOverResponse', reply.body);
-      handed_over.push(...answer.handed_over);
-      failed.push(...answer.failed);
+  async ({ values: { group, from, to, json }, target: { client, addresses, ids }, print, printError }) => {
+    if (group === null && from === null) throw new UsageError('--group or --from is required');
+    for (const replica of [from, to]) {
+      if (replica === null || (replica >= 1 && replica <= addresses.length)) continue;
+      throw new UsageError(`replica ${replica} does not exist: store ${ids.store_id} has 1 to ${addresses.length}`);
     }
-  }
-  const ascending = (a: number, b: number): number => a - b;
-  return { handed_over: handed_over.sort(ascending), failed: failed.sort(ascending), silent };
-}
+    const request = encode('HandOverRequest', { group_ids: group === null ? [] : [group], place: to ?? 0, ...ids });
+    const sources = addresses.filter((_, index) => from === null || index + 1 === from);
+    const replies = await Promise.all(
+      sources.map((addr) => callReplica(client, addr, 'HandOver', request, TIMEOUT_MS)),
+    );
+    const responses = replies.flatMap(({ body }) => (body === null ? [] : [decode('HandOverResponse', body)]));
+    const transferred = responses.flatMap((response) => response.handed_over).sort((a, b) => a - b);
+    const failed = responses.flatMap((response) => response.failed).sort((a, b) => a - b);
+    const errors = replies.flatMap(({ address, body, reason }) => (body ? [] : [`${address}: no answer: ${reason}`]));
+
+    if (json) print(JSON.stringify({ handed_over: transferred, failed, silent: errors }));
+    else if (transferred.length > 0) print(`transferred: ${groupList(transferred)}`);
+    else if (failed.length === 0) {
+      print('nothing to transfer: no replica that answered leads those groups; see "store_tool_main masters"');
+    }
+    if (failed.length > 0) {
+      const advice = 'the new master must be up, caught up and a voter; see "store_tool_main status"';
+      printError(`not transferred: ${groupList(failed)}: ${advice}`);
+    }
+    for (const line of errors) printError(line);
+    // Only the master has to answer. With --from alone, a replica that leads nothing also counts as a success.
+    const is_done = transferred.length > 0 || (group === null && errors.length === 0);
+    return is_done && failed.length === 0 ? EXIT_OK : EXIT_FAILED;
+  },
+);

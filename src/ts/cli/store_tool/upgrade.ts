@@ -1,45 +1,32 @@
+import { printUpgradeResult, UPGRADE_OPTIONS, upgrade } from '../upgrade.js';
+import { defineSubcommand, EXIT_FAILED, EXIT_OK } from './command.js';
+
 /** `store_tool_main upgrade`: raises the feature level of a store. */
-import { describeUpgrade, upgrade } from '../upgrade.js';
-import { numberOption } from './numbers.js';
-import { parsedArguments, TARGET_USAGE, Target, target_options } from './target.js';
-import { STATUS, type ToolFunction, UsageError } from './tool.js';
+export const UPGRADE_COMMAND = defineSubcommand(
+  {
+    name: 'upgrade',
+    summary: 'Raise the feature level after a rolling upgrade.',
+    usage: ['[--level N] [--dry-run] [options]'],
+    description: `Raises the store's feature level, which allows newer commands in its log. This cannot be undone: older
+      releases can no longer join the store or open its data.
 
-/** The `upgrade` function of the store tool. */
-export const upgradeFunction: ToolFunction = {
-  name: 'upgrade',
-  summary: 'raise the feature level after every replica runs the new release',
-  usage: `Usage: store_tool_main [-f FILE] upgrade [--level N] [--dry-run]
-
-Raises the store's feature level, which allows newer commands in its log. This cannot be undone: older releases can no longer join
-the store or open its data. The command is refused while a member is too old or unreachable. Repeat it if it was interrupted.
-See docs/upgrades.md.
-
-  --level N           the level to reach (default: the highest that every replica supports)
-  --dry-run           check the members and print the current level, but change nothing
-${TARGET_USAGE}
-
-Exit status: 0 the store is at the level, or the dry run found no problem; 1 refused or incomplete; 2 wrong usage.`,
-  run: async (args, output) => {
-    const { values, positionals } = parsedArguments(args, {
-      ...target_options,
-      level: { type: 'string' },
-      'dry-run': { type: 'boolean', default: false },
-    });
-    // An upgrade cannot be undone, so a word such as "status" must not be ignored.
-    if (positionals.length > 1) throw new UsageError(`upgrade takes no argument "${positionals[1]}"`);
-    const level = numberOption(values.level, '--level');
-    const target = Target.open(values, output);
-    try {
-      const { client, files, store } = target;
-      const cluster = { topic_id: files.info.topic_id, id: store.store_id };
-      const dry_run = values['dry-run'];
-      const result = await upgrade({ client, service: 'store', cluster, addresses: store.addrs, level, dry_run });
-      const failed = result.reasons.length > 0;
-      if (values.json) output.print(JSON.stringify(result));
-      else for (const line of describeUpgrade(result)) (failed ? output.printError : output.print)(line);
-      return failed ? STATUS.problems : STATUS.fine;
-    } finally {
-      await target.close();
-    }
+      The command is refused while a member is too old or unreachable. Repeat it if it was interrupted. See
+      docs/operations/upgrades.md.`,
+    // An upgrade cannot be undone, so a stray word such as "status" must not be ignored.
+    arguments_max: 0,
+    options: { ...UPGRADE_OPTIONS, json: { type: 'boolean', description: 'Print the result as a JSON object.' } },
+    examples: ['--dry-run', ''],
+    exit_codes: {
+      0: 'The store is at the level, or the dry run found no problem.',
+      1: 'The upgrade was refused or is incomplete.',
+    },
   },
-};
+  async ({ values, target: { client, addresses, ids }, ...output }) => {
+    const cluster = { topic_id: ids.topic_id, id: ids.store_id };
+    const { level, 'dry-run': dry_run } = values;
+    const result = await upgrade({ client, service: 'store', cluster, addresses, level, dry_run });
+    if (values.json) output.print(JSON.stringify(result));
+    else printUpgradeResult(result, output);
+    return result.reasons.length === 0 ? EXIT_OK : EXIT_FAILED;
+  },
+);

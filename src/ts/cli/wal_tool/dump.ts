@@ -1,5 +1,5 @@
-/** `wal_tool dump`: the records as JSON lines. */
 import { StringDecoder } from 'node:string_decoder';
+import { type Options, type Parsed, UsageError } from '../../common/command_line.js';
 import { RecordKind } from '../../wal/engine.js';
 import {
   EngineKind,
@@ -9,14 +9,15 @@ import {
   type RecordHeader,
   SEGMENT_HEADER_BYTES,
 } from '../../wal/format/format.js';
-import { type FaultyPlace, headersOf } from '../../wal/format/segment_scan.js';
-import type { BodyForm, DumpOptions } from './arguments.js';
+import { headersOf } from '../../wal/format/segment_scan.js';
+import type { BufferedOutput } from './buffered_output.js';
+import { defineSubcommand, EXIT_OK } from './command.js';
 import { explain } from './explain.js';
-import type { Output } from './output.js';
-import type { FoundSegment, LogFolder } from './wal_folder.js';
+import { inUseNote, removedNote } from './log_scan.js';
+import { type LoadedSegment, WalFolder } from './wal_folder.js';
 
-/** Bodies are printed in pieces of this size; a multiple of 3, so that base64 can be put together. */
-const PIECE_BYTES = 48 * 1024;
+/** Bodies are encoded in chunks of this size. It is a multiple of 3, so that base64 chunks need no padding. */
+const CHUNK_BYTES = 48 * 1024;
 
 const KIND_NAMES: Readonly<Record<number, string>> = {
   [RecordKind.entry]: 'entry',
@@ -25,111 +26,137 @@ const KIND_NAMES: Readonly<Record<number, string>> = {
   [EngineKind.mark]: 'mark',
 };
 
-/**
- * Prints the records that are asked for, until nobody reads any more. Returns the segments that were removed before
- * they could be read.
- */
-export async function dump(folder: LogFolder, options: DumpOptions, output: Output): Promise<number[]> {
-  const gone: number[] = [];
-  for (const id of folder.segments.ids) {
-    if (output.closed) break;
-    const found = await folder.scan(id, () => undefined);
-    if (found === null) gone.push(id);
-    else await dumpSegment(found, options, output);
-  }
-  return gone;
-}
+const OPTIONS = {
+  kind: {
+    type: 'string',
+    placeholder: 'KIND',
+    choices: ['entry', 'state', 'all'],
+    default: 'all',
+    description: 'Only records of this kind. Seals, and the marks of format version 1, appear only without any filter.',
+  },
+  group: { type: 'integer', placeholder: 'N', max: 0xffff_ffff, description: 'Only records of this Paxos group.' },
+  from: { type: 'integer', placeholder: 'I', description: 'The first instance or, for state records, slot.' },
+  through: { type: 'integer', placeholder: 'I', description: 'The last instance or, for state records, slot.' },
+  bodies: {
+    type: 'string',
+    placeholder: 'ENCODING',
+    choices: ['none', 'hex', 'base64', 'text'],
+    default: 'none',
+    description: 'Add each body under the key `body`. `text` is UTF-8.',
+  },
+  decode: { type: 'boolean', description: 'Add the ballots, commands and items of each body under the key `decoded`.' },
+} as const satisfies Options;
 
-async function dumpSegment(found: FoundSegment, options: DumpOptions, output: Output): Promise<void> {
-  const { id, bytes, seed, scan } = found;
-  const header = emptyHeader();
-  const places = scan.corrupt.filter(({ fault }) => fault === 'header' || fault === 'no seal');
+type DumpOptions = Parsed<typeof OPTIONS>['values'] & { readonly from: number; readonly through: number };
+
+/** `wal_tool dump`: prints the records of a log as JSON lines. */
+export const DUMP_COMMAND = defineSubcommand(
+  {
+    name: 'dump',
+    summary: 'Print the records as JSON lines.',
+    usage: ['FOLDER [options]'],
+    description: `Prints one JSON object per record, in log order, with the keys \`segment\`, \`offset\`, \`kind\`,
+      \`group\`, \`instance\`, \`bytes\` (the size of the body), \`flags\`, \`body_crc\` and \`status\`. The status is
+      \`sound\` (valid), \`damaged\` or \`torn\`. A damaged region without a readable record header has the kind null.`,
+    options: OPTIONS,
+    examples: ['data/store.0 --kind entry --group 0 --from 1 --through 10 --decode'],
+    exit_codes: { 0: 'The log was read, even if it is damaged. Use `verify` to check for damage.' },
+  },
+  async (path, values, { output, printError }) => {
+    const options = { ...values, from: values.from ?? 0, through: values.through ?? Number.MAX_SAFE_INTEGER };
+    if (options.from > options.through) {
+      throw new UsageError(`--from ${options.from} is greater than --through ${options.through}`);
+    }
+    const folder = await WalFolder.open(path);
+    if (folder.holder !== null) printError(`note: ${inUseNote(folder)}`);
+    for (const id of folder.segments.ids) {
+      if (output.closed) break;
+      const segment = await folder.scan(id, () => undefined);
+      if (segment === null) printError(`note: ${removedNote(id)}`);
+      else await dumpSegment(segment, options, output);
+    }
+    return EXIT_OK;
+  },
+);
+
+async function dumpSegment(segment: LoadedSegment, options: DumpOptions, output: BufferedOutput): Promise<void> {
+  const { id, bytes, seed, scan } = segment;
   const damaged = new Set(scan.corrupt.map(({ offset }) => offset));
-  let next = 0;
-  const putPlacesBefore = async (end: number): Promise<void> => {
-    if (!everythingIsWanted(options)) return;
-    for (let place = places[next]; place !== undefined && place.offset < end; place = places[++next]) {
-      await output.line(placeLine(place));
+  // A gap is damage without a record header. It has no key, so no filter can match it.
+  const gaps = isUnfiltered(options)
+    ? scan.corrupt.filter(({ fault }) => fault === 'header' || fault === 'no seal')
+    : [];
+  let next_gap = 0;
+  const printGapsBefore = async (end: number): Promise<void> => {
+    for (let gap = gaps[next_gap]; gap !== undefined && gap.offset < end; gap = gaps[++next_gap]) {
+      const no_header = { kind: null, group: null, instance: null, bytes: null, flags: null, body_crc: null };
+      await output.line(
+        JSON.stringify({ segment: id, offset: gap.offset, ...no_header, status: 'damaged', fault: gap.fault }),
+      );
     }
   };
-  for (const at of headersOf(bytes, seed, SEGMENT_HEADER_BYTES, scan.end + scan.torn_bytes, header)) {
-    await putPlacesBefore(at);
+  // The iterator overwrites `header` for each record.
+  const header = emptyHeader();
+  for (const offset of headersOf(bytes, seed, SEGMENT_HEADER_BYTES, scan.end + scan.torn_bytes, header)) {
+    await printGapsBefore(offset);
     if (output.closed) return;
-    if (!isWanted(header, options)) continue;
-    const status = damaged.has(at) ? 'damaged' : at < scan.end ? 'sound' : 'torn';
-    const start = at + RECORD_HEADER_BYTES;
-    const body = bytes.subarray(start, start + header.body_bytes);
-    await putRecord(recordOf(id, at, header, status), body, options, output);
+    if (!matchesFilter(header, options)) continue;
+    const status = damaged.has(offset) ? 'damaged' : offset < scan.end ? 'sound' : 'torn';
+    const start = offset + RECORD_HEADER_BYTES;
+    await printRecord(
+      recordJson(id, offset, header, status),
+      bytes.subarray(start, start + header.body_bytes),
+      options,
+      output,
+    );
   }
-  await putPlacesBefore(Number.POSITIVE_INFINITY);
+  await printGapsBefore(Number.POSITIVE_INFINITY);
 }
 
-function everythingIsWanted({ kind, group, from, through }: DumpOptions): boolean {
+function isUnfiltered({ kind, group, from, through }: DumpOptions): boolean {
   return kind === 'all' && group === null && from === 0 && through === Number.MAX_SAFE_INTEGER;
 }
 
-/** Whether a record has a key: seals and marks have none. */
-function isKeyed(kind: number): boolean {
+/** Entry records and state records have a key (group and instance); seals and marks do not. */
+function hasKey({ kind }: RecordHeader): boolean {
   return kind === RecordKind.entry || kind === RecordKind.state;
 }
 
-function isWanted(header: RecordHeader, options: DumpOptions): boolean {
-  if (!isKeyed(header.kind)) return everythingIsWanted(options);
+function matchesFilter(header: RecordHeader, options: DumpOptions): boolean {
+  if (!hasKey(header)) return isUnfiltered(options);
   const { kind, group, from, through } = options;
-  const right_kind = kind === 'all' || header.kind === RecordKind[kind];
-  return (
-    right_kind && (group === null || header.group === group) && header.instance >= from && header.instance <= through
-  );
+  if (kind !== 'all' && header.kind !== RecordKind[kind]) return false;
+  return (group === null || header.group === group) && header.instance >= from && header.instance <= through;
 }
 
-function placeLine({ segment, offset, fault }: FaultyPlace): string {
-  const nothing = { group: null, instance: null, bytes: null, flags: null, body_crc: null };
-  return JSON.stringify({ segment, offset, kind: null, ...nothing, status: 'damaged', fault });
-}
-
-interface DumpedRecord {
-  readonly segment: number;
-  readonly offset: number;
-  readonly kind: string;
-  readonly group: number | null;
-  readonly instance: number | null;
-  readonly bytes: number;
-  readonly flags: readonly string[];
-  readonly body_crc: string;
-  readonly status: string;
-}
-
-function recordOf(segment: number, offset: number, header: RecordHeader, status: string): DumpedRecord {
-  const { kind, body_bytes, body_crc } = header;
-  const { group, instance } = isKeyed(kind) ? header : { group: null, instance: null };
+function recordJson(segment: number, offset: number, header: RecordHeader, status: string) {
+  const { group, instance } = hasKey(header) ? header : { group: null, instance: null };
+  const kind = KIND_NAMES[header.kind] ?? String(header.kind);
   const flags = (header.flags & FLAG_CONTINUES) === 0 ? [] : ['continues'];
-  const crc = body_crc.toString(16).padStart(8, '0');
-  const name = KIND_NAMES[kind] ?? String(kind);
-  return { segment, offset, kind: name, group, instance, bytes: body_bytes, flags, body_crc: crc, status };
+  const body_crc = header.body_crc.toString(16).padStart(8, '0');
+  return { segment, offset, kind, group, instance, bytes: header.body_bytes, flags, body_crc, status };
 }
 
-async function putRecord(record: DumpedRecord, body: Buffer, options: DumpOptions, output: Output): Promise<void> {
+async function printRecord(
+  record: ReturnType<typeof recordJson>,
+  body: Buffer,
+  { decode, bodies }: DumpOptions,
+  output: BufferedOutput,
+): Promise<void> {
   const { kind, instance, status } = record;
-  const explains = options.decode && instance !== null && status !== 'damaged';
-  const decoded = explains ? { decoded: explain(kind, instance, body) } : {};
-  const line = JSON.stringify({ ...record, ...decoded });
-  if (options.bodies === 'none' || instance === null) {
-    await output.line(line);
-    return;
+  const decoded = decode && instance !== null && status !== 'damaged' ? explain(kind, instance, body) : undefined;
+  const line = JSON.stringify({ ...record, decoded });
+  if (bodies === 'none' || instance === null) return output.line(line);
+  // The body is streamed into the object, so that a large one never becomes a single string.
+  await output.write(`${line.slice(0, -1)},"body":"`);
+  const decoder = new StringDecoder('utf8');
+  for (let at = 0; at < body.length; at += CHUNK_BYTES) {
+    const chunk = body.subarray(at, at + CHUNK_BYTES);
+    await output.write(bodies === 'text' ? escapeJson(decoder.write(chunk)) : chunk.toString(bodies));
   }
-  await output.put(`${line.slice(0, -1)},"body":"`);
-  for (const piece of piecesOf(body, options.bodies)) await output.put(piece);
-  await output.line('"}');
+  await output.line(`${escapeJson(decoder.end())}"}`);
 }
 
-/** A body as the inside of a JSON string, in pieces. */
-function* piecesOf(body: Buffer, form: BodyForm): Generator<string, void, void> {
-  const decoder = new StringDecoder('utf8');
-  const quoted = (text: string): string => JSON.stringify(text).slice(1, -1);
-  for (let at = 0; at < body.length; at += PIECE_BYTES) {
-    const piece = body.subarray(at, at + PIECE_BYTES);
-    if (form === 'text') yield quoted(decoder.write(piece));
-    else yield piece.toString(form === 'hex' ? 'hex' : 'base64');
-  }
-  if (form === 'text') yield quoted(decoder.end());
+function escapeJson(text: string): string {
+  return JSON.stringify(text).slice(1, -1);
 }

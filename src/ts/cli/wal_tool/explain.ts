@@ -1,4 +1,7 @@
-/** What a store wrote into the body of a record, as plain values. Never fails: says what it does not know. */
+/**
+ * Decodes record bodies for `wal_tool dump --decode`. Every printed key is spelled out here, so that renaming a field
+ * in memory cannot change the output.
+ */
 import { PhxError } from '../../errors.js';
 import { type Ballot, replicaOf, roundOf } from '../../paxos/core/ballot.js';
 import { replicaNumberOf } from '../../paxos/core/member_ids.js';
@@ -6,33 +9,46 @@ import { commandsOf, isAcceptable, membershipOf, originOf } from '../../paxos/co
 import { decodeLevelRecord } from '../../paxos/features/levels.js';
 import { entryOf, stateOf } from '../../paxos/storage/records.js';
 import { scanAddRequest, scanItem } from '../../protocol/add_request.js';
+import type { DeliveryMark } from '../../store/reconciliation/consumer_ledger.js';
 import { CommandKind, commandError, decodeCommand } from '../../store/state/command.js';
 
-/** Explains the body of an entry or state record; a part that is not what a store writes becomes `{ unknown: why }`. */
+/**
+ * Decodes the body of an entry record or a state record. A part that cannot be decoded becomes `{ unknown: reason }`.
+ */
 export function explain(kind: string, instance: number, body: Uint8Array): unknown {
-  return known(() => (kind === 'state' ? explainState(instance, body) : explainEntry(instance, body)));
+  return orUnknown(() => (kind === 'state' ? explainState(instance, body) : explainEntry(instance, body)));
 }
 
 function explainState(slot: number, body: Uint8Array): unknown {
   const state = stateOf(slot, body);
-  if (state === null) return unknown(`state slot ${slot}`);
-  return state.type === 'promise' ? { type: state.type, ballot: ballotOf(state.ballot) } : state;
+  if (state === null) return { unknown: `state slot ${slot}` };
+  if (state.type === 'promise') return { type: 'promise', ballot: explainBallot(state.ballot) };
+  return { type: 'longest_grant', lease_ms: state.lease_ms };
 }
 
 function explainEntry(instance: number, body: Uint8Array): unknown {
   const { ballot, chosen_through, value } = entryOf(instance, body);
-  if (!Number.isSafeInteger(ballot) || !Number.isSafeInteger(chosen_through)) return unknown('no entry of a store');
-  return { ballot: ballotOf(ballot), chosen_through, value: known(() => explainValue(value)) };
+  if (!Number.isSafeInteger(ballot) || !Number.isSafeInteger(chosen_through)) return { unknown: 'no entry of a store' };
+  return { ballot: explainBallot(ballot), chosen_through, value: orUnknown(() => explainValue(value)) };
 }
 
 function explainValue(value: Uint8Array): unknown {
-  if (!isAcceptable(value)) return unknown(`${value.length} bytes that no release writes as a value`);
-  const origin = ballotOf(originOf(value));
-  const roster = membershipOf(value);
-  if (roster !== null) return { type: 'members', origin, ...roster };
+  if (!isAcceptable(value)) return { unknown: `${value.length} bytes that no release writes as a value` };
+  const origin = explainBallot(originOf(value));
+  const membership = membershipOf(value);
+  if (membership !== null) {
+    const members = membership.members.map(({ id, role, birth, host, port, site }) => ({
+      id,
+      role,
+      birth,
+      host,
+      port,
+      site,
+    }));
+    return { type: 'members', origin, based_on: membership.based_on, next_id: membership.next_id, members };
+  }
   const commands = commandsOf(value).map(({ offset, length }) => {
-    const command = value.subarray(offset, offset + length);
-    return known(() => explainCommand(command));
+    return orUnknown(() => explainCommand(value.subarray(offset, offset + length)));
   });
   return { type: value[0] === 0 ? 'noop' : 'batch', origin, commands };
 }
@@ -40,53 +56,84 @@ function explainValue(value: Uint8Array): unknown {
 function explainCommand(bytes: Uint8Array): unknown {
   const level = decodeLevelRecord(bytes);
   if (level !== null) return { type: 'feature_level', level };
-  const defect = commandError(bytes);
-  if (defect !== null) return unknown(defect);
+  const error = commandError(bytes);
+  if (error !== null) return { unknown: error };
   const command = decodeCommand(bytes);
-  if (command.kind === CommandKind.cursors) return { type: 'cursors', updates: command.updates };
-  if (command.kind === CommandKind.audit) return { type: 'audit', about: command.about, queues: command.entries };
-  if (command.kind === CommandKind.replay) {
-    return { type: 'replay', identity: command.identity, entries: command.entries };
+  switch (command.kind) {
+    case CommandKind.cursors: {
+      const updates = command.updates.map(({ mark, queue_id, consumer_group, prev }) => {
+        return { mark: mark && explainMark(mark), queue_id, consumer_group, prev };
+      });
+      return { type: 'cursors', updates };
+    }
+    case CommandKind.audit: {
+      const queues = command.entries.map(({ queue_id, items, a, b }) => ({ queue_id, items, a, b }));
+      return { type: 'audit', about: command.about, queues };
+    }
+    case CommandKind.replay: {
+      const entries = command.entries.map(({ queue_id, consumer_group, target, through, epoch, point }) => {
+        return {
+          queue_id,
+          consumer_group,
+          target,
+          through,
+          epoch,
+          point: { items: point.items, a: point.a, b: point.b },
+        };
+      });
+      return { type: 'replay', identity: command.identity, entries };
+    }
+    case CommandKind.drop:
+      return { type: 'drop', letters: command.letter_ids };
+    case CommandKind.bury: {
+      const letters = command.letters.map(({ queue_id, consumer_group, pub_id, cursor, attempts, reason, item }) => {
+        return { queue_id, consumer_group, pub_id, cursor, attempts, reason, bytes: item.length };
+      });
+      return { type: 'bury', time_ms: command.time_ms, letters };
+    }
+    case CommandKind.fence: {
+      const fences = command.fences.map(({ queue_id, consumer_group, token }) => ({ queue_id, consumer_group, token }));
+      return { type: 'fence', fences };
+    }
+    case CommandKind.delay: {
+      const items = command.items.map(({ due_ms, item }) => ({ due_ms, item: explainItem(item) }));
+      return { type: 'delay', time_ms: command.time_ms, queue_id: command.queue_id, items };
+    }
+    case CommandKind.add: {
+      const { timestamp_ms, body, released } = command;
+      const { topic_id, store_id, queue_id, items: spans } = scanAddRequest(body);
+      const items = Array.from({ length: spans.length }, (_, i) =>
+        explainItem(body.subarray(spans.startOf(i), spans.endOf(i))),
+      );
+      return { type: 'add', timestamp_ms, topic_id, store_id, queue_id, items, released: released ?? undefined };
+    }
   }
-  if (command.kind === CommandKind.drop) return { type: 'drop', letters: command.letter_ids };
-  if (command.kind === CommandKind.bury) {
-    const letters = command.letters.map(({ item, ...letter }) => ({ ...letter, bytes: item.length }));
-    return { type: 'bury', time_ms: command.time_ms, letters };
-  }
-  if (command.kind === CommandKind.fence) return { type: 'fence', fences: command.fences };
-  if (command.kind === CommandKind.delay) {
-    const items = command.items.map(({ due_ms, item }) => ({ due_ms, item: known(() => explainItem(item)) }));
-    return { type: 'delay', time_ms: command.time_ms, queue_id: command.queue_id, items };
-  }
-  const { timestamp_ms, body, released } = command;
-  const { topic_id, store_id, queue_id, items } = scanAddRequest(body);
-  const explained = Array.from({ length: items.length }, (_, i) => {
-    return known(() => explainItem(body.subarray(items.startOf(i), items.endOf(i))));
-  });
-  const delayed = released === null ? {} : { released };
-  return { type: 'add', timestamp_ms, topic_id, store_id, queue_id, items: explained, ...delayed };
 }
 
-/** Numbers of 64 bits are strings: JSON readers would round them. */
+function explainMark({ epoch, cursor, items, a, b, tallies: counters }: DeliveryMark): unknown {
+  const { delivered, passed_over, handled, retried, dead_lettered, dropped, unaccounted, mismatches } = counters;
+  const tallies = { delivered, passed_over, handled, retried, dead_lettered, dropped, unaccounted, mismatches };
+  return { epoch, cursor, items, a, b, tallies };
+}
+
+/** 64-bit numbers are strings, because JSON parsers would round them. */
 function explainItem(item: Uint8Array): unknown {
-  const { topic_id, pub_id, handle_id, uin, consumer_group_ids, atime, atime_ms, count } = scanItem(item);
-  const keys = { topic_id, pub_id, handle_id, uin: String(uin), consumer_group_ids: String(consumer_group_ids) };
-  return { ...keys, atime, atime_ms, count, bytes: item.length };
+  return orUnknown(() => {
+    const { topic_id, pub_id, handle_id, uin, consumer_group_ids, atime, atime_ms, count } = scanItem(item);
+    const keys = { topic_id, pub_id, handle_id, uin: String(uin), consumer_group_ids: String(consumer_group_ids) };
+    return { ...keys, atime, atime_ms, count, bytes: item.length };
+  });
 }
 
-function ballotOf(ballot: Ballot): unknown {
+function explainBallot(ballot: Ballot): unknown {
   return { number: ballot, round: roundOf(ballot), replica: replicaNumberOf(replicaOf(ballot)) };
 }
 
-function unknown(why: string): unknown {
-  return { unknown: why };
-}
-
-function known(read: () => unknown): unknown {
+function orUnknown(decode: () => unknown): unknown {
   try {
-    return read();
+    return decode();
   } catch (error) {
-    if (error instanceof PhxError) return unknown(error.message);
+    if (error instanceof PhxError) return { unknown: error.message };
     throw error;
   }
 }

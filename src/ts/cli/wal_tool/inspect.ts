@@ -1,193 +1,166 @@
-/** `wal_tool inspect`: what the folder holds. */
-
 import { isLockName } from '../../wal/folder_lock.js';
-import { retiredSegmentName, segmentName, segmentOfRetiredName, segmentOfSpareName } from '../../wal/format/format.js';
-import { bytesText, counted, table } from '../table.js';
-import { type GroupFinding, LiveIndex } from './live_index.js';
-import type { Output } from './output.js';
-import type { Progress } from './progress.js';
-import { Repairs } from './superseded.js';
-import { type SegmentFinding, survey } from './survey.js';
-import { type FoundMarksFile, type LogFolder, otherNames } from './wal_folder.js';
+import { segmentName, segmentOfRetiredName, segmentOfSpareName } from '../../wal/format/format.js';
+import { formatBytes, formatCount, formatTable } from '../table.js';
+import { defineSubcommand, EXIT_OK } from './command.js';
+import { type GroupSummary, LiveIndex } from './live_index.js';
+import { scanLog } from './log_scan.js';
+import type { ProgressLine } from './progress.js';
+import { isLogFile, type MarksFile, WalFolder } from './wal_folder.js';
 
-interface SizedFile {
-  readonly name: string;
-  readonly size_bytes: number;
-}
+/** The table of groups shows at most this many holes for each. */
+const HOLES_SHOWN_MAX = 3;
 
-type InspectedSegment = ReturnType<typeof segmentOf>;
+/** `wal_tool inspect`: summarizes the contents of a log. */
+export const INSPECT_COMMAND = defineSubcommand(
+  {
+    name: 'inspect',
+    summary: 'Summarize the segments, high-water marks and Paxos groups.',
+    usage: ['FOLDER [--json]'],
+    description: `Prints the log's format version, identity and high-water marks, a table of segments, a table of Paxos
+      groups, and totals.
 
-/** Prints tables, or one JSON document. */
-export async function inspect(folder: LogFolder, json: boolean, output: Output, progress: Progress): Promise<void> {
-  const report = await inspection(folder, progress);
-  if (json) {
-    await output.line(JSON.stringify(report, null, 2));
-    return;
-  }
-  for (const line of linesOf(report)) await output.line(line);
-}
+      A record is "live" if it is the latest one with its key, and "dead" otherwise. The log does not record
+      truncations, so the store may need fewer records than are live.`,
+    options: { json: { type: 'boolean', description: 'Print one JSON document instead of tables.' } },
+    examples: ['data/store.0'],
+    exit_codes: { 0: 'The log was read, even if it is damaged. Use `verify` to check for damage.' },
+  },
+  async (path, { json }, { output, progress }) => {
+    const report = await buildReport(await WalFolder.open(path), progress);
+    for (const line of json ? [JSON.stringify(report, null, 2)] : formatReport(report)) await output.line(line);
+    return EXIT_OK;
+  },
+);
 
-type Inspection = Awaited<ReturnType<typeof inspection>>;
+type Report = Awaited<ReturnType<typeof buildReport>>;
 
-async function inspection(folder: LogFolder, progress: Progress) {
+/** `--json` prints the result, so its keys must not change. */
+async function buildReport(folder: WalFolder, progress: ProgressLine) {
   const index = new LiveIndex();
-  const repairs = new Repairs();
-  const found = await survey(folder, progress, (segment, record) => {
-    index.put(segment, record);
-    repairs.put(segment, record);
+  const scan = await scanLog(folder, progress, (segment, record) => index.add(segment, record));
+  const segments = scan.segments.map((segment) => {
+    const counts = index.counts(segment.id);
+    const dead_records = segment.records - counts.live_records;
+    const dead_bytes = counts.record_bytes - counts.live_bytes;
+    return { name: segmentName(segment.id), ...segment, ...counts, dead_records, dead_bytes };
   });
-  const problems = repairs.part(found.problems).open;
-  const segments = found.segments.map((segment) => segmentOf(segment, index));
   const groups = index.groups();
-  const versions = new Set(found.segments.map(({ version }) => version).filter((version) => version !== null));
-  const spares = await sized(folder, (name) => segmentOfSpareName(name) !== null);
-  const retired = await sized(folder, (name) => segmentOfRetiredName(name) !== null);
-  const sum = (of: (segment: InspectedSegment) => number): number =>
-    segments.reduce((total, one) => total + of(one), 0);
-  const beside_bytes = [...spares, ...retired].reduce((total, { size_bytes }) => total + size_bytes, 0);
+  const spares = await fileSizes(folder, (name) => segmentOfSpareName(name) !== null);
+  const retired = await fileSizes(folder, (name) => segmentOfRetiredName(name) !== null);
   return {
     folder: folder.path,
-    format_versions: [...versions].sort((a, b) => a - b),
+    format_versions: [...new Set(segments.flatMap(({ version }) => version ?? []))].sort((a, b) => a - b),
     identity: folder.identity?.toString('hex') ?? null,
     holder: folder.holder,
-    marks: folder.marks === null ? null : marksOf(folder.marks),
+    marks: folder.marks && marksReport(folder.marks),
     segments,
     missing_segments: folder.segments.missing,
     removed_segments: folder.segments.removed,
     spares,
     retired,
     locks_left: folder.names.filter((name) => isLockName(name) && name !== folder.holder),
-    other_files: otherNames(folder.names),
+    other_files: folder.names.filter((name) => !isLogFile(name) && !isLockName(name)),
     groups,
     totals: {
       segments: segments.length,
       groups: groups.length,
-      entries: sum(({ entries }) => entries),
-      states: sum(({ states }) => states),
-      record_bytes: sum(({ record_bytes }) => record_bytes),
-      live_records: sum(({ live_records }) => live_records),
-      live_bytes: sum(({ live_bytes }) => live_bytes),
-      disk_bytes: sum(({ size_bytes }) => size_bytes) + beside_bytes,
+      entries: sum(segments, 'entries'),
+      states: sum(segments, 'states'),
+      record_bytes: sum(segments, 'record_bytes'),
+      live_records: sum(segments, 'live_records'),
+      live_bytes: sum(segments, 'live_bytes'),
+      disk_bytes: sum([...segments, ...spares, ...retired], 'size_bytes'),
     },
-    problems: problems.length,
-    notes: found.notes,
+    problems: scan.problems.length,
+    notes: scan.notes,
   };
 }
 
-function segmentOf(found: SegmentFinding, index: LiveIndex) {
-  const counts = index.counts(found.id);
-  const dead_records = found.records - counts.live_records;
-  const dead_bytes = counts.record_bytes - counts.live_bytes;
-  return { name: segmentName(found.id), ...found, ...counts, dead_records, dead_bytes };
+function sum<Key extends string>(rows: readonly Record<NoInfer<Key>, number>[], key: Key): number {
+  return rows.reduce((total, row) => total + row[key], 0);
 }
 
-function marksOf({ size_bytes, copies, newest }: FoundMarksFile) {
-  return {
-    size_bytes,
-    copies: copies.map(({ state, copy }) => ({ state, newest: copy !== null && copy === newest, ...copy })),
-  };
+function marksReport({ size_bytes, slots, newest }: MarksFile) {
+  const copies = slots.map(({ state, copy }) => {
+    if (copy === null) return { state, newest: false };
+    const { sequence, segments, clean, lost } = copy;
+    const durable = { segment: copy.durable.segment, offset: copy.durable.offset };
+    return { state, newest: copy === newest, sequence, durable, segments, clean, lost };
+  });
+  return { size_bytes, copies };
 }
 
-async function sized(folder: LogFolder, wanted: (name: string) => boolean): Promise<SizedFile[]> {
-  const files: SizedFile[] = [];
-  for (const name of folder.names.filter(wanted)) {
+async function fileSizes(folder: WalFolder, matches: (name: string) => boolean) {
+  const files = [];
+  for (const name of folder.names.filter(matches)) {
     const size_bytes = await folder.sizeOf(name);
     if (size_bytes !== null) files.push({ name, size_bytes });
   }
   return files;
 }
 
-function linesOf(report: Inspection): string[] {
+function formatReport(report: Report): string[] {
   const { totals, problems } = report;
-  const damage =
-    problems === 0 ? 'no problems were found' : `${counted(problems, 'problem')}: wal_tool verify says which`;
+  const verdict =
+    problems === 0 ? 'no problems were found' : `${formatCount(problems, 'problem')}: see "wal_tool verify"`;
   return [
     `folder    ${report.folder}`,
-    `held by   ${report.holder ?? 'nobody'}`,
+    `lock      ${report.holder ?? 'none'}`,
     `format    version ${report.format_versions.join(' and ') || 'unknown'}`,
     `identity  ${report.identity ?? 'unknown'}`,
-    ...marksLines(report.marks),
+    ...formatMarks(report.marks),
     '',
-    ...segmentLines(report.segments),
+    ...formatSegments(report.segments),
     ...report.missing_segments.map((id) => `${segmentName(id)}  missing`),
-    ...[...report.spares, ...report.retired].map(({ name, size_bytes }) => {
-      const what = name === retiredSegmentName(segmentOfRetiredName(name) ?? 0) ? 'retired' : 'spare';
-      return `${name}  ${what}, ${bytesText(size_bytes)}`;
-    }),
+    ...report.spares.map(({ name, size_bytes }) => `${name}  spare, ${formatBytes(size_bytes)}`),
+    ...report.retired.map(({ name, size_bytes }) => `${name}  retired, ${formatBytes(size_bytes)}`),
     '',
-    ...groupLines(report.groups),
+    ...formatGroups(report.groups),
     '',
-    `totals    ${counted(totals.entries, 'entry', 'entries')}, ${counted(totals.states, 'state')} in ` +
-      `${counted(totals.segments, 'segment')} and ${counted(totals.groups, 'group')}`,
-    `          ${bytesText(totals.record_bytes)} of records, ${bytesText(totals.live_bytes)} live, ` +
-      `${bytesText(totals.disk_bytes)} on disk`,
-    `          ${damage}`,
+    `totals    ${formatCount(totals.entries, 'entry', 'entries')}, ${formatCount(totals.states, 'state')} in ` +
+      `${formatCount(totals.segments, 'segment')} and ${formatCount(totals.groups, 'group')}`,
+    `          ${formatBytes(totals.record_bytes)} of records, ${formatBytes(totals.live_bytes)} live, ` +
+      `${formatBytes(totals.disk_bytes)} on disk`,
+    `          ${verdict}`,
     ...report.notes.map((note) => `note      ${note}`),
   ];
 }
 
-function marksLines(marks: Inspection['marks']): string[] {
+function formatMarks(marks: Report['marks']): string[] {
   if (marks === null) return ['marks     none'];
   return marks.copies.map((copy, index) => {
-    const head = index === 0 ? 'marks     ' : '          ';
-    if (copy.durable === undefined) return `${head}copy ${index}: ${copy.state}`;
-    const { sequence, durable, segments, clean, lost } = copy;
-    const flags = [copy.newest === true ? 'newest' : '', clean === true ? 'clean' : '', lost === true ? 'lost' : ''];
-    const said = [
-      `sequence ${sequence}`,
-      `durable up to segment ${durable.segment} offset ${durable.offset}`,
-      `lists ${counted(segments?.length ?? 0, 'segment')}`,
-      ...flags.filter((flag) => flag !== ''),
+    const label = `${index === 0 ? 'marks     ' : '          '}copy ${index}`;
+    if (copy.durable === undefined) return `${label}: ${copy.state}`;
+    const facts = [
+      `sequence ${copy.sequence}`,
+      `durable up to segment ${copy.durable.segment} offset ${copy.durable.offset}`,
+      `lists ${formatCount(copy.segments.length, 'segment')}`,
+      ...(['newest', 'clean', 'lost'] as const).filter((flag) => copy[flag]),
     ];
-    return `${head}copy ${index}: ${said.join(', ')}`;
+    return `${label}: ${facts.join(', ')}`;
   });
 }
 
-function segmentLines(segments: readonly InspectedSegment[]): string[] {
-  const rows = segments.map((one) => [
-    one.name,
-    one.version === null ? '?' : String(one.version),
-    one.state,
-    bytesText(one.size_bytes),
-    String(one.end),
-    String(one.entries),
-    String(one.states),
-    String(one.live_records),
-    bytesText(one.live_bytes),
-    String(one.dead_records),
-    String(one.torn_bytes),
-  ]);
-  const head = [
-    'segment',
-    'version',
-    'state',
-    'size',
-    'end',
-    'entries',
-    'states',
-    'live',
-    'live bytes',
-    'dead',
-    'torn',
-  ];
-  return table(head, rows, 3);
+function formatSegments(segments: Report['segments']): string[] {
+  const rows = segments.map((segment) => {
+    const { name, version, state, size_bytes, end, entries, states, live_records, dead_records, torn_bytes } = segment;
+    const records = [entries, states, live_records, formatBytes(segment.live_bytes), dead_records];
+    return [name, version ?? '?', state, formatBytes(size_bytes), end, ...records, torn_bytes];
+  });
+  const record_columns = ['entries', 'states', 'live', 'live bytes', 'dead'];
+  return formatTable(['segment', 'version', 'state', 'size', 'end', ...record_columns, 'torn'], rows, 3);
 }
 
-function groupLines(groups: readonly GroupFinding[]): string[] {
-  const rows = groups.map(({ group, entries, first, last, missing, holes, states }) => [
-    String(group),
-    String(entries),
-    first === null ? '-' : String(first),
-    last === null ? '-' : String(last),
-    String(missing),
-    states.join(' ') || '-',
-    holesText(holes),
-  ]);
-  return table(['group', 'entries', 'first', 'last', 'missing', 'state slots', 'holes'], rows, 0);
+function formatGroups(groups: readonly GroupSummary[]): string[] {
+  const rows = groups.map(({ group, entries, first, last, missing, holes, states }) => {
+    return [group, entries, first, last, missing, states.join(' ') || null, formatHoles(holes) || null];
+  });
+  return formatTable(['group', 'entries', 'first', 'last', 'missing', 'state slots', 'holes'], rows, 0);
 }
 
-function holesText(holes: GroupFinding['holes']): string {
-  const named = holes.slice(0, 3).map(({ first, last }) => (first === last ? String(first) : `${first}..${last}`));
-  if (holes.length > named.length) named.push('…');
-  return named.join(' ') || '-';
+function formatHoles(holes: GroupSummary['holes']): string {
+  const shown = holes
+    .slice(0, HOLES_SHOWN_MAX)
+    .map(({ first, last }) => (first === last ? first : `${first}..${last}`));
+  return `${shown.join(' ')}${holes.length > shown.length ? ' …' : ''}`;
 }

@@ -1,15 +1,14 @@
-/** Which records are the latest of their key, as opening would have it: 12 bytes of memory an entry. */
 import { RecordKind } from '../../wal/engine.js';
 import { recordBytes } from '../../wal/format/format.js';
 import type { ScannedRecord } from '../../wal/format/segment_scan.js';
-import { EntryIndex, type InstanceRun } from '../../wal/portable/entry_index.js';
+import { EntryIndex } from '../../wal/portable/entry_index.js';
 import { StateTable } from '../../wal/portable/state_table.js';
 
-/** Holes of a group that are named one by one. */
+/** The most holes that are listed for one group. */
 const HOLES_MAX = 100;
 
-/** Of a segment. Dead: a later record has the same key. */
-export interface RecordCounts {
+/** The record counts of one segment. `inspect --json` prints these keys. */
+interface RecordCounts {
   entries: number;
   states: number;
   record_bytes: number;
@@ -17,34 +16,39 @@ export interface RecordCounts {
   live_bytes: number;
 }
 
-export interface GroupFinding {
+/** The live records of one Paxos group. `inspect --json` prints these keys. */
+export interface GroupSummary {
   readonly group: number;
-  /** Latest ones: each instance counts once. */
+  /** The number of instances that have an entry. */
   readonly entries: number;
-  /** Null if it has no entries. */
+  /** The lowest and the highest instance; null if the group has no entries. */
   readonly first: number | null;
   readonly last: number | null;
-  /** Instances between first and last that are not there. */
+  /** The number of instances between `first` and `last` that have no entry. */
   readonly missing: number;
-  /** The first 100 gaps. */
-  readonly holes: readonly InstanceRun[];
-  /** Slots of its state records, ascending. */
+  /** The first `HOLES_MAX` ranges of missing instances. */
+  readonly holes: readonly { readonly first: number; readonly last: number }[];
+  /** The slots of the group's state records, in ascending order. */
   readonly states: readonly number[];
 }
 
+/**
+ * Counts the live records of a log. A record is live unless a later record has the same key (kind, group, and instance
+ * or slot). It uses the same index as the log engine, which takes 12 bytes of memory per entry.
+ */
 export class LiveIndex {
-  private readonly entries = new EntryIndex();
-  private readonly states = new StateTable();
-  private readonly slots = new Map<number, Set<number>>();
-  private readonly segments = new Map<number, RecordCounts>();
-  private readonly unlive = (segment: number, _offset: number, body_bytes: number): void => {
+  readonly #entries = new EntryIndex();
+  readonly #states = new StateTable();
+  readonly #slots_by_group = new Map<number, Set<number>>();
+  readonly #counts_by_segment = new Map<number, RecordCounts>();
+  readonly #onReplaced = (segment: number, _offset: number, body_bytes: number): void => {
     const counts = this.counts(segment);
     counts.live_records--;
     counts.live_bytes -= recordBytes(body_bytes);
   };
 
-  /** Takes each entry and state record of the log, in order. */
-  put(segment: number, { kind, group, instance, offset, body_bytes }: ScannedRecord): void {
+  /** Adds an entry record or a state record. Records must be added in log order. */
+  add(segment: number, { kind, group, instance, offset, body_bytes }: ScannedRecord): void {
     const counts = this.counts(segment);
     const bytes = recordBytes(body_bytes);
     counts.record_bytes += bytes;
@@ -52,45 +56,45 @@ export class LiveIndex {
     counts.live_bytes += bytes;
     if (kind === RecordKind.entry) {
       counts.entries++;
-      this.entries.set(group, instance, segment, offset, body_bytes, this.unlive);
+      this.#entries.set(group, instance, segment, offset, body_bytes, this.#onReplaced);
       return;
     }
     counts.states++;
-    const slots = this.slots.get(group);
-    if (slots === undefined) this.slots.set(group, new Set([instance]));
-    else slots.add(instance);
-    const previous = this.states.set(group, instance, { segment, offset, body_bytes, body: null });
-    if (previous !== null) this.unlive(previous.segment, previous.offset, previous.body_bytes);
+    this.#slots_by_group.set(group, (this.#slots_by_group.get(group) ?? new Set<number>()).add(instance));
+    const previous = this.#states.set(group, instance, { segment, offset, body_bytes, body: null });
+    if (previous !== null) this.#onReplaced(previous.segment, previous.offset, previous.body_bytes);
   }
 
+  /** Returns the counts of a segment. */
   counts(segment: number): RecordCounts {
-    const known = this.segments.get(segment);
+    const known = this.#counts_by_segment.get(segment);
     if (known !== undefined) return known;
     const counts = { entries: 0, states: 0, record_bytes: 0, live_records: 0, live_bytes: 0 };
-    this.segments.set(segment, counts);
+    this.#counts_by_segment.set(segment, counts);
     return counts;
   }
 
-  groups(): GroupFinding[] {
-    const groups = new Set([...this.entries.groups(), ...this.states.groups()]);
-    return [...groups].sort((a, b) => a - b).map((group) => this.groupOf(group));
+  /** Returns a summary of each group that has records, in ascending order. */
+  groups(): GroupSummary[] {
+    const groups = new Set([...this.#entries.groups(), ...this.#states.groups()]);
+    return [...groups].sort((a, b) => a - b).map((group) => this.#summarize(group));
   }
 
-  private groupOf(group: number): GroupFinding {
-    const holes: InstanceRun[] = [];
+  #summarize(group: number): GroupSummary {
+    const holes = [];
     let entries = 0;
     let missing = 0;
-    let end: number | null = null;
-    for (const { first, last } of this.entries.runs(group)) {
+    let previous_last: number | null = null;
+    for (const { first, last } of this.#entries.runs(group)) {
       entries += last - first + 1;
-      if (end !== null) {
-        missing += first - end - 1;
-        if (holes.length < HOLES_MAX) holes.push({ first: end + 1, last: first - 1 });
+      if (previous_last !== null) {
+        missing += first - previous_last - 1;
+        if (holes.length < HOLES_MAX) holes.push({ first: previous_last + 1, last: first - 1 });
       }
-      end = last;
+      previous_last = last;
     }
-    const { first, last } = this.entries.bounds(group) ?? { first: null, last: null };
-    const states = [...(this.slots.get(group) ?? [])].sort((a, b) => a - b);
+    const { first, last } = this.#entries.bounds(group) ?? { first: null, last: null };
+    const states = [...(this.#slots_by_group.get(group) ?? [])].sort((a, b) => a - b);
     return { group, entries, first, last, missing, holes, states };
   }
 }

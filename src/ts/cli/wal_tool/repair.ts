@@ -1,56 +1,69 @@
-/** `wal_tool repair`: wipes a torn tail, as opening the log does. */
 import { join } from 'node:path';
+import { PhxError } from '../../errors.js';
 import { lockFolder } from '../../wal/folder_lock.js';
 import { segmentName } from '../../wal/format/format.js';
 import { NodeFiles } from '../../wal/node_files.js';
 import { wipe } from '../../wal/portable/recovery.js';
-import { UsageError } from './arguments.js';
-import type { Output } from './output.js';
-import type { Progress } from './progress.js';
-import { Repairs } from './superseded.js';
-import { type SegmentFinding, survey } from './survey.js';
-import { problemText } from './verify.js';
-import { LogFolder } from './wal_folder.js';
+import { defineSubcommand, EXIT_ERROR, EXIT_OK, EXIT_PROBLEMS, type Tools } from './command.js';
+import { describeProblem, type SegmentSummary, scanLog } from './log_scan.js';
+import { WalFolder } from './wal_folder.js';
 
-/** Returns how many problems are left. */
-export async function repair(path: string, write: boolean, output: Output, progress: Progress): Promise<number> {
-  const folder = await LogFolder.open(path);
-  if (!write) return mend(folder, write, output, progress);
-  const lock = await lockFolder(folder.path);
-  try {
-    // What was seen before the lock was taken may have changed.
-    return await mend(await LogFolder.open(path, { own_lock: true }), write, output, progress);
-  } finally {
-    await lock.release();
-  }
-}
+/** `wal_tool repair`: erases a torn tail, as the store does at startup. */
+export const REPAIR_COMMAND = defineSubcommand(
+  {
+    name: 'repair',
+    summary: 'Erase the unfinished write that a crash left at the end of the log.',
+    usage: ['FOLDER [--write]'],
+    description: `Reports a torn tail: the last write, left unfinished by a crash. With \`--write\`, erases it exactly
+      as the store does at startup. The command never touches corruption of durable data, and refuses to write to a log
+      that another process has open.`,
+    options: { write: { type: 'boolean', description: 'Erase the torn tail. Without it, the command is a dry run.' } },
+    examples: ['data/store.0 --write'],
+    exit_codes: {
+      0: 'No problem remains.',
+      1: 'The log has corruption or, without `--write`, a torn tail.',
+      [EXIT_ERROR]: 'The arguments are invalid, or the folder cannot be read or is in use.',
+    },
+  },
+  async (path, { write }, tools) => {
+    const folder = await WalFolder.open(path);
+    const lock = write ? await lockFolder(folder.path) : null;
+    try {
+      // The files may have changed before the lock was taken.
+      const current = write ? await WalFolder.open(path, { holds_lock: true }) : folder;
+      return (await repair(current, write, tools)) === 0 ? EXIT_OK : EXIT_PROBLEMS;
+    } finally {
+      await lock?.release();
+    }
+  },
+);
 
-async function mend(folder: LogFolder, write: boolean, output: Output, progress: Progress): Promise<number> {
+/** Resolves to the number of problems that remain. */
+async function repair(folder: WalFolder, write: boolean, { output, progress }: Tools): Promise<number> {
   if (folder.is_mixed) {
-    throw new UsageError(`${folder.path} mixes files of several logs: put each where it belongs (wal_tool verify)`);
+    const advice = '"wal_tool verify" shows which files to move out';
+    throw new PhxError('LOG_IDENTITY', `${folder.path} mixes files of several logs; ${advice}`);
   }
-  const repairs = new Repairs();
-  const found = await survey(folder, progress, (segment, record) => repairs.put(segment, record));
-  const { open } = repairs.part(found.problems);
-  const damage = open.filter(({ kind }) => kind === 'corruption');
-  const torn = found.segments.find(({ torn_bytes }) => torn_bytes > 0);
-  for (const note of found.notes) await output.line(`note: ${note}`);
-  for (const problem of damage) await output.line(`stays as it is: ${problemText(problem)}`);
+  const { segments, problems, notes } = await scanLog(folder, progress);
+  const corruptions = problems.filter(({ kind }) => kind === 'corruption');
+  const torn = segments.find(({ torn_bytes }) => torn_bytes > 0);
+  for (const note of notes) await output.line(`note: ${note}`);
+  for (const problem of corruptions) await output.line(`not repaired: ${describeProblem(problem)}`);
   if (torn === undefined) {
-    await output.line('no torn tail: there is nothing to wipe');
-    return damage.length;
+    await output.line('no torn tail: there is nothing to erase');
+    return corruptions.length;
   }
-  const place = `${torn.torn_bytes} bytes of ${segmentName(torn.id)} from offset ${torn.end} on`;
+  const range = `${torn.torn_bytes} bytes of ${segmentName(torn.id)} from offset ${torn.end}`;
   if (!write) {
-    await output.line(folder.holder === null ? `would wipe ${place}: add --write` : `being written: ${place}`);
-    return open.length;
+    await output.line(folder.holder === null ? `would erase ${range}: add --write` : `being written: ${range}`);
+    return problems.length;
   }
-  await wipeTail(folder, torn);
-  await output.line(`wiped ${place}`);
-  return damage.length;
+  await eraseTail(folder, torn);
+  await output.line(`erased ${range}`);
+  return corruptions.length;
 }
 
-async function wipeTail(folder: LogFolder, { id, end, torn_bytes }: SegmentFinding): Promise<void> {
+async function eraseTail(folder: WalFolder, { id, end, torn_bytes }: SegmentSummary): Promise<void> {
   const file = await new NodeFiles().open(join(folder.path, segmentName(id)));
   try {
     await wipe(file, end, torn_bytes);

@@ -1,56 +1,48 @@
-/** `wal_tool verify`: what is wrong with the log. */
+import { formatBytes, formatCount } from '../table.js';
+import { defineSubcommand, EXIT_OK, EXIT_PROBLEMS } from './command.js';
+import { describeLocation, describeProblem, scanLog } from './log_scan.js';
+import { WalFolder } from './wal_folder.js';
 
-import { bytesText, counted } from '../table.js';
-import type { Output } from './output.js';
-import type { Progress } from './progress.js';
-import { Repairs } from './superseded.js';
-import { type Problem, type Survey, survey } from './survey.js';
-import type { LogFolder } from './wal_folder.js';
+/** `wal_tool verify`: lists the damage in a log. */
+export const VERIFY_COMMAND = defineSubcommand(
+  {
+    name: 'verify',
+    summary: 'Check every checksum and list the damage.',
+    usage: ['FOLDER [--json]'],
+    description: `Reads the whole log and prints each problem with its segment and offset and, if they are known, its
+      Paxos group and instance.
 
-/** Prints each problem, or one JSON document; returns how many there are. */
-export async function verify(folder: LogFolder, json: boolean, output: Output, progress: Progress): Promise<number> {
-  const repairs = new Repairs();
-  const found = await survey(folder, progress, (segment, record) => repairs.put(segment, record));
-  const { open, repaired } = repairs.part(found.problems);
-  if (json) {
-    const { path, holder } = folder;
-    const report = { folder: path, holder, ...totalsOf(found), problems: open, repaired, notes: found.notes };
-    await output.line(JSON.stringify(report, null, 2));
-    return open.length;
-  }
-  for (const note of found.notes) await output.line(`note: ${note}`);
-  for (const problem of repaired) {
-    await output.line(`note: repaired by a later record: ${placeText(problem)}: ${problem.what}`);
-  }
-  for (const problem of open) await output.line(problemText(problem));
-  await output.line(summary(found, open));
-  return open.length;
-}
+      "corruption" means that durable data can no longer be read. The store corrects a single flipped bit, fetches a
+      chosen entry from its peers, or else quarantines the log.
 
-/** A problem as a line. */
-export function problemText(problem: Problem): string {
-  return `${problem.kind}: ${placeText(problem)}: ${problem.what}`;
-}
+      "torn tail" is the last write, left unfinished by a crash. The store erases it at startup, and so does
+      \`repair --write\`.
 
-function placeText({ segment, offset, group, instance }: Problem): string {
-  if (segment === null) return 'log';
-  const place = `segment ${segment} offset ${offset}`;
-  return group === null ? place : `${place} group ${group} instance ${instance}`;
-}
-
-function totalsOf({ segments }: Survey): { segments: number; records: number; bytes: number } {
-  let records = 0;
-  let bytes = 0;
-  for (const segment of segments) {
-    records += segment.records;
-    bytes += segment.size_bytes;
-  }
-  return { segments: segments.length, records, bytes };
-}
-
-function summary(found: Survey, open: readonly Problem[]): string {
-  const { segments, records, bytes } = totalsOf(found);
-  const torn = open.filter(({ kind }) => kind === 'torn tail').length;
-  const what = open.length === 0 ? 'clean' : `${open.length - torn} corrupt, ${torn} torn`;
-  return `${what}: ${counted(segments, 'segment')}, ${counted(records, 'record')}, ${bytesText(bytes)}`;
-}
+      A damaged record that a later record has replaced is listed as a note, and does not count as a problem.`,
+    options: { json: { type: 'boolean', description: 'Print one JSON document instead of lines.' } },
+    examples: ['data/store.0'],
+    exit_codes: { 0: 'The log has no problems.', 1: 'The log has corruption or a torn tail.' },
+  },
+  async (path, { json }, { output, progress }) => {
+    const folder = await WalFolder.open(path);
+    const { segments, problems, repaired, notes } = await scanLog(folder, progress);
+    const records = segments.reduce((sum, segment) => sum + segment.records, 0);
+    const bytes = segments.reduce((sum, segment) => sum + segment.size_bytes, 0);
+    if (json) {
+      const totals = { folder: folder.path, holder: folder.holder, segments: segments.length, records, bytes };
+      await output.line(JSON.stringify({ ...totals, problems, repaired, notes }, null, 2));
+    } else {
+      const torn = problems.filter(({ kind }) => kind === 'torn tail').length;
+      const verdict = problems.length === 0 ? 'clean' : `${problems.length - torn} corrupt, ${torn} torn`;
+      const totals = [formatCount(segments.length, 'segment'), formatCount(records, 'record'), formatBytes(bytes)];
+      const lines = [
+        ...notes.map((note) => `note: ${note}`),
+        ...repaired.map((problem) => `note: repaired by a later record: ${describeLocation(problem)}: ${problem.what}`),
+        ...problems.map(describeProblem),
+        `${verdict}: ${totals.join(', ')}`,
+      ];
+      for (const line of lines) await output.line(line);
+    }
+    return problems.length === 0 ? EXIT_OK : EXIT_PROBLEMS;
+  },
+);

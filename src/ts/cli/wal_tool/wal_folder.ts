@@ -1,8 +1,9 @@
-/** A log's folder as a reader sees it. Takes no lock: the files of a running store move while they are read. */
 import { readdir, stat } from 'node:fs/promises';
 import { join } from 'node:path';
+import { UsageError } from '../../common/command_line.js';
+import { PhxError } from '../../errors.js';
 import { LOG_FOLDER } from '../../replica/wal/log_folder.js';
-import { findHolder, isLockName } from '../../wal/folder_lock.js';
+import { findHolder } from '../../wal/folder_lock.js';
 import {
   readSegmentHeader,
   SEGMENT_BYTES_MAX,
@@ -26,232 +27,217 @@ import {
 import { durableEnd, listSegments, type SegmentList } from '../../wal/format/segment_list.js';
 import { type ScannedRecord, type SegmentScan, scanSegment } from '../../wal/format/segment_scan.js';
 import { openToRead } from '../../wal/node_files.js';
-import { UsageError } from './arguments.js';
 
-/** Looks at a folder whose segments are being removed, before what is missing counts as missing. */
-const LOOKS_MAX = 5;
-/** Readings of a segment that is being written, before what they agree on is taken. */
-const READINGS_MAX = 5;
+/** The most times that the folder of a running store is listed before an absent segment counts as missing. */
+const LISTINGS_MAX = 5;
+/** The most times that the newest segment of a running store is read to tell damage from a write in flight. */
+const READS_MAX = 5;
 
-/** A place for a copy of the high-water marks. */
-export interface FoundCopy {
+/** One of the two slots in the marks file, each of which holds a copy of the high-water marks. */
+interface MarksSlot {
+  /** `sound` means valid. `inspect --json` prints these words. */
   readonly state: 'sound' | 'blank' | 'unreadable';
-  /** Null unless it is sound. */
+  /** Null, like `identity`, unless the slot is valid. */
   readonly copy: MarksCopy | null;
   readonly identity: Buffer | null;
 }
 
-export interface FoundMarksFile {
+/** The parsed marks file. */
+export interface MarksFile {
   readonly size_bytes: number;
-  readonly copies: readonly FoundCopy[];
+  readonly slots: readonly MarksSlot[];
+  /** The valid copy with the highest sequence number. */
   readonly newest: MarksCopy | null;
-  /** A crash may have made a copy unreadable. */
-  readonly crash_explains: boolean;
+  /** Whether a crash may have interrupted a write to the other slot, so that an unreadable copy is not corruption. */
+  readonly may_be_torn: boolean;
 }
 
-/** A segment as it was read. `bytes` are valid until the next one is read. */
-export interface FoundSegment {
+/** A segment that has been read and scanned. */
+export interface LoadedSegment {
   readonly id: number;
+  /** Valid only until the next segment is read, because the buffer is reused. */
   readonly bytes: Buffer;
-  /** Null if it is damaged. It may be the header of another segment or log. */
+  /** Null if the header is damaged. A valid header may still belong to another segment or log. */
   readonly header: SegmentHeader | null;
+  /** The seed of the record checksums. */
   readonly seed: number;
   readonly scan: SegmentScan;
 }
 
 type OpenFile = typeof openToRead;
+type OnRecord = (record: ScannedRecord) => void;
 
-export interface ReadOptions {
-  /** This process has taken the folder's lock: there is no other holder. */
-  readonly own_lock?: boolean;
-  /** How files are opened; tests look over its shoulder. */
+interface OpenOptions {
+  /** This process holds the folder's lock, so no other process is writing. */
+  readonly holds_lock?: boolean;
+  /** Replaces the function that opens files, for tests. */
   readonly openFile?: OpenFile;
 }
 
-interface Look {
-  readonly holder: string | null;
-  readonly names: readonly string[];
-  readonly marks: FoundMarksFile | null;
-  readonly segments: SegmentList;
-}
+type Listing = Pick<WalFolder, 'holder' | 'names' | 'marks' | 'segments'>;
 
-export class LogFolder implements Look {
+/** Reads the files of a log without locking them. It tolerates a running store that changes the files meanwhile. */
+export class WalFolder {
   readonly path: string;
-  /** Lock of the living process that holds the folder, or null. */
+  /** The name of the lock of the running process that has the log open, or null. */
   readonly holder: string | null;
+  /** The names of all files in the folder. */
   readonly names: readonly string[];
-  readonly marks: FoundMarksFile | null;
+  readonly marks: MarksFile | null;
   readonly segments: SegmentList;
-  /** Of the segments and the spare, by the names of their files; null where damaged. */
+  /** The headers of the segments and the spare segments, by file name. A damaged header is null. */
   readonly headers: ReadonlyMap<string, SegmentHeader | null>;
-  /** Whose log it is, or null if nothing readable says so. */
+  /** The log's identity, from the marks or else from a segment header. Null if neither is readable. */
   readonly identity: Buffer | null;
-  private readonly openFile: OpenFile;
-  private buffer = Buffer.alloc(0);
+  readonly #openFile: OpenFile;
+  #buffer = Buffer.alloc(0);
 
-  private constructor(
-    path: string,
-    look: Look,
-    headers: ReadonlyMap<string, SegmentHeader | null>,
-    openFile: OpenFile,
-  ) {
-    this.openFile = openFile;
+  private constructor(path: string, listing: Listing, headers: WalFolder['headers'], openFile: OpenFile) {
+    this.#openFile = openFile;
     this.path = path;
-    this.holder = look.holder;
-    this.names = look.names;
-    this.marks = look.marks;
-    this.segments = look.segments;
+    this.holder = listing.holder;
+    this.names = listing.names;
+    this.marks = listing.marks;
+    this.segments = listing.segments;
     this.headers = headers;
-    const newest = look.marks?.copies.find(({ copy }) => copy !== null && copy === look.marks?.newest);
+    const newest = listing.marks?.slots.find(({ copy }) => copy !== null && copy === listing.marks?.newest);
     const first = [...headers.values()].find((header) => header !== null);
     this.identity = newest?.identity ?? first?.identity ?? null;
   }
 
   /**
-   * Looks at the log in `path`, or in the data folder `path`.
-   *
-   * @throws UsageError if there is none, PhxError LOG_CORRUPT for a format of newer software, errors of the file system
+   * Lists the log in `path`, which is a log folder or a store's data folder. Throws UsageError if there is no log,
+   * PhxError LOG_FORMAT if a newer release wrote it, and errors of the file system.
    */
-  static async open(path: string, options: ReadOptions = {}): Promise<LogFolder> {
-    const openFile = options.openFile ?? openToRead;
-    const folder = await logFolderOf(path);
-    let look = await lookAt(folder, options);
-    // The marks were read before the names: what has been removed in between is no longer listed at the next look.
-    for (let looks = 1; looks < LOOKS_MAX && look.holder !== null && look.segments.missing.length > 0; looks++) {
-      look = await lookAt(folder, options);
+  static async open(path: string, { holds_lock = false, openFile = openToRead }: OpenOptions = {}): Promise<WalFolder> {
+    const folder = await findLogFolder(path);
+    let listing = await list(folder, holds_lock, openFile);
+    // A running store may delete a segment after the marks were read. The segment then seems to be missing, until the
+    // next listing reads the updated marks.
+    for (let n = 1; n < LISTINGS_MAX && listing.holder !== null && listing.segments.missing.length > 0; n++) {
+      listing = await list(folder, holds_lock, openFile);
     }
     const headers = new Map<string, SegmentHeader | null>();
-    const spares = look.names.filter((name) => segmentOfSpareName(name) !== null);
-    for (const name of [...look.segments.ids.map(segmentName), ...spares]) {
-      const block = await readHead(openFile, join(folder, name), SEGMENT_HEADER_BYTES);
+    const spares = listing.names.filter((name) => segmentOfSpareName(name) !== null);
+    for (const name of [...listing.segments.ids.map(segmentName), ...spares]) {
+      const block = await readPrefix(openFile, join(folder, name), SEGMENT_HEADER_BYTES);
       if (block !== null) headers.set(name, readSegmentHeader(block));
     }
-    return new LogFolder(folder, look, headers, openFile);
+    return new WalFolder(folder, listing, headers, openFile);
   }
 
-  /** Whether there are files of more than one log. Opening refuses such a folder. */
+  /** Whether the folder has files of more than one log. A store refuses to open such a folder. */
   get is_mixed(): boolean {
-    const copies = this.marks?.copies ?? [];
-    const identities = [...this.headers.values(), ...copies].map((found) => found?.identity?.toString('hex'));
-    return new Set(identities.filter((identity) => identity !== undefined)).size > 1;
+    const sources = [...this.headers.values(), ...(this.marks?.slots ?? [])];
+    return new Set(sources.flatMap((source) => source?.identity?.toString('hex') ?? [])).size > 1;
   }
 
-  /** The newest segment, 0 if there is none. */
-  get newest(): number {
+  /** The id of the newest segment, or 0 if there is none. */
+  get newest_segment(): number {
     return this.segments.ids.at(-1) ?? 0;
   }
 
-  /** Size of a file in bytes, null if it is gone. */
+  /** Resolves to the size of a file in bytes, or to null if the file has been deleted. */
   async sizeOf(name: string): Promise<number | null> {
-    return (await unlessGone(stat(join(this.path, name))))?.size ?? null;
+    return (await nullIfMissing(stat(join(this.path, name))))?.size ?? null;
   }
 
   /**
-   * Reads and scans a segment. Null if it was removed since the folder was looked at. A batch that is being written
-   * while it is read may look like damage; damage stays where it is, so only what the next reading finds again counts.
+   * Reads and scans a segment. Resolves to null if the running store has deleted it since `open`.
+   *
+   * A concurrent write to the newest segment can look like damage. Real damage does not move, so a fault counts only if
+   * two consecutive reads find it at the same offset.
    */
-  async scan(id: number, deliver: (record: ScannedRecord) => void): Promise<FoundSegment | null> {
-    const moves = this.holder !== null && id === this.newest;
-    let before = new Set<number>();
-    for (let readings = 1; ; readings++) {
-      const bytes = await this.read(id);
-      if (bytes === null) return null;
-      if (!moves) return this.scanBytes(id, bytes, deliver);
-      const offsets = this.scanBytes(id, bytes, () => undefined).scan.corrupt.map(({ offset }) => offset);
-      if (readings === READINGS_MAX || offsets.every((offset) => before.has(offset))) {
-        const { scan, ...found } = this.scanBytes(id, bytes, deliver);
-        return { ...found, scan: { ...scan, corrupt: scan.corrupt.filter(({ offset }) => before.has(offset)) } };
+  async scan(id: number, onRecord: OnRecord): Promise<LoadedSegment | null> {
+    const may_change = this.holder !== null && id === this.newest_segment;
+    let previous = new Set<number>();
+    for (let reads = 1; ; reads++) {
+      const bytes = await this.#read(id);
+      if (bytes === null) {
+        if (this.holder !== null) return null;
+        throw new PhxError('LOG_IO', `another program deleted ${segmentName(id)} while ${this.path} was being read`);
       }
-      before = new Set(offsets);
+      if (!may_change) return this.#scanBytes(id, bytes, onRecord);
+      const offsets = this.#scanBytes(id, bytes, () => undefined).scan.corrupt.map(({ offset }) => offset);
+      if (reads === READS_MAX || offsets.every((offset) => previous.has(offset))) {
+        const { scan, ...segment } = this.#scanBytes(id, bytes, onRecord);
+        return { ...segment, scan: { ...scan, corrupt: scan.corrupt.filter(({ offset }) => previous.has(offset)) } };
+      }
+      previous = new Set(offsets);
     }
   }
 
-  private scanBytes(id: number, bytes: Buffer, deliver: (record: ScannedRecord) => void): FoundSegment {
+  #scanBytes(id: number, bytes: Buffer, onRecord: OnRecord): LoadedSegment {
     const header = readSegmentHeader(bytes);
-    const own = header !== null && header.segment === id ? header.identity : null;
-    const seed = segmentSeed(own ?? this.identity ?? Buffer.alloc(0), id);
+    const own_identity = header !== null && header.segment === id ? header.identity : null;
+    const seed = segmentSeed(own_identity ?? this.identity ?? Buffer.alloc(0), id);
     const durable_end = durableEnd(id, this.segments.ids, this.marks?.newest ?? null);
-    return { id, bytes, header, seed, scan: scanSegment(bytes, id, seed, durable_end, deliver) };
+    return { id, bytes, header, seed, scan: scanSegment(bytes, id, seed, durable_end, onRecord) };
   }
 
-  private async read(id: number): Promise<Buffer | null> {
+  /** Resolves to null if the segment has been deleted. */
+  async #read(id: number): Promise<Buffer | null> {
     const path = join(this.path, segmentName(id));
-    const file = await unlessGone(this.openFile(path));
-    if (file === null) return this.gone(id);
+    const file = await nullIfMissing(this.#openFile(path));
+    if (file === null) return null;
     try {
       const size_bytes = await file.size();
-      if (size_bytes > SEGMENT_BYTES_MAX) throw new UsageError(`${path} is larger than a segment can be (1 GiB)`);
-      if (this.buffer.length < size_bytes) this.buffer = Buffer.from(new ArrayBuffer(size_bytes));
-      const filled = await file.read(this.buffer.subarray(0, size_bytes), 0);
-      // A file that lost its name is used for another segment. A name is never used again.
-      if ((await unlessGone(stat(path))) === null) return this.gone(id);
-      return this.buffer.subarray(0, filled);
+      if (size_bytes > SEGMENT_BYTES_MAX)
+        throw new PhxError('LOG_CORRUPT', `${path} exceeds the segment limit of 1 GiB`);
+      if (this.#buffer.length < size_bytes) this.#buffer = Buffer.from(new ArrayBuffer(size_bytes));
+      const filled = await file.read(this.#buffer.subarray(0, size_bytes), 0);
+      // The store recycles a file by renaming it, and never reuses a name. If the name still exists, the bytes are
+      // therefore those of this segment.
+      return (await nullIfMissing(stat(path))) === null ? null : this.#buffer.subarray(0, filled);
     } finally {
       await file.close();
     }
   }
-
-  private gone(id: number): null {
-    if (this.holder !== null) return null;
-    throw new UsageError(`${segmentName(id)} vanished while ${this.path} was read: something removes files there`);
-  }
 }
 
-/** Says that the folder is in use. */
-export function heldNote({ holder }: LogFolder): string {
-  return `a living process holds the folder (${holder}): its tail may move while it is read`;
-}
-
-/** Whether a file of this name belongs to a log. */
-function isLogFile(name: string): boolean {
+/** Returns whether a file name is that of a segment or of the marks. */
+export function isLogFile(name: string): boolean {
   const segment = segmentOfName(name) ?? segmentOfSpareName(name) ?? segmentOfRetiredName(name);
   return segment !== null || name === MARKS_NAME || name === UNFINISHED_MARKS_NAME;
 }
 
-/** Names that are neither files of a log nor locks. */
-export function otherNames(names: readonly string[]): string[] {
-  return names.filter((name) => !isLogFile(name) && !isLockName(name));
-}
-
-async function logFolderOf(path: string): Promise<string> {
+async function findLogFolder(path: string): Promise<string> {
   for (const folder of [path, join(path, LOG_FOLDER)]) {
-    const names = await unlessGone(readdir(folder)).catch((error: NodeJS.ErrnoException) => {
+    const names = await nullIfMissing(readdir(folder)).catch((error: NodeJS.ErrnoException) => {
       if (error.code !== 'ENOTDIR') throw error;
-      if (folder === path) throw new UsageError(`${path} is a file: give the folder that it lies in`);
+      if (folder === path) throw new UsageError(`${path} is a file: pass the folder that contains it`);
       return null;
     });
-    if (names === null && folder === path) throw new UsageError(`${path} does not exist: give a log or data folder`);
+    if (names === null && folder === path) throw new UsageError(`${path} does not exist: pass a log or data folder`);
     if (names?.some(isLogFile) === true) return folder;
   }
-  const advice = 'give a log folder (with 0000000001.seg or the like) or the DataDirPath of a store';
-  throw new UsageError(`${path} holds no log: ${advice}`);
+  const advice = 'pass a log folder (with files such as 0000000001.seg) or the DataDirPath of a store';
+  throw new UsageError(`${path} contains no log: ${advice}`);
 }
 
-async function lookAt(folder: string, { own_lock = false, openFile = openToRead }: ReadOptions): Promise<Look> {
-  const holder = own_lock ? null : await findHolder(folder);
+async function list(folder: string, holds_lock: boolean, openFile: OpenFile): Promise<Listing> {
+  const holder = holds_lock ? null : await findHolder(folder);
   const marks = await readMarksFile(openFile, join(folder, MARKS_NAME));
   const names = (await readdir(folder)).sort();
   return { holder, names, marks, segments: listSegments(names, marks?.newest ?? null) };
 }
 
-async function readMarksFile(openFile: OpenFile, path: string): Promise<FoundMarksFile | null> {
-  const head = await readHead(openFile, path, MARKS_BYTES);
-  if (head === null) return null;
-  const bytes = Buffer.concat([head, Buffer.alloc(MARKS_BYTES - head.length)]);
-  const copies = readSlots(bytes).map((slot, index): FoundCopy => {
+async function readMarksFile(openFile: OpenFile, path: string): Promise<MarksFile | null> {
+  const prefix = await readPrefix(openFile, path, MARKS_BYTES);
+  if (prefix === null) return null;
+  // Pads a short file with zeros.
+  const bytes = Buffer.concat([prefix], MARKS_BYTES);
+  const slots = readSlots(bytes).map((slot, index): MarksSlot => {
     if (slot !== null) return { state: 'sound', ...slot };
     return { state: slotIsBlank(bytes, index) ? 'blank' : 'unreadable', copy: null, identity: null };
   });
-  const sound = copies.map(({ copy }) => copy).filter((copy) => copy !== null);
-  const newest = sound.reduce<MarksCopy | null>((best, copy) => {
-    return best === null || copy.sequence > best.sequence ? copy : best;
-  }, null);
-  return { size_bytes: head.length, copies, newest, crash_explains: crashExplains(bytes, newest) };
+  const [newest = null] = slots.flatMap(({ copy }) => copy ?? []).sort((a, b) => b.sequence - a.sequence);
+  return { size_bytes: prefix.length, slots, newest, may_be_torn: crashExplains(bytes, newest) };
 }
 
-/** The first `bytes_max` bytes of a file, null if it is gone. */
-async function readHead(openFile: OpenFile, path: string, bytes_max: number): Promise<Buffer | null> {
-  const file = await unlessGone(openFile(path));
+/** Resolves to the first `bytes_max` bytes of a file, or to null if the file does not exist. */
+async function readPrefix(openFile: OpenFile, path: string, bytes_max: number): Promise<Buffer | null> {
+  const file = await nullIfMissing(openFile(path));
   if (file === null) return null;
   try {
     const bytes = Buffer.alloc(bytes_max);
@@ -261,7 +247,7 @@ async function readHead(openFile: OpenFile, path: string, bytes_max: number): Pr
   }
 }
 
-async function unlessGone<T>(promise: Promise<T>): Promise<T | null> {
+function nullIfMissing<T>(promise: Promise<T>): Promise<T | null> {
   return promise.catch((error: NodeJS.ErrnoException) => {
     if (error.code !== 'ENOENT') throw error;
     return null;
