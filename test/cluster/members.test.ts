@@ -90,7 +90,7 @@ test.serial(
     for (const place of ['5', '4']) {
       const removed = await members(cluster, 'remove', place);
       t.is(removed.code, 0, removed.text);
-      t.regex(removed.text, /is no member any more: stop it/);
+      t.regex(removed.text, /was removed from all groups: stop it/);
       await cluster.stores[Number(place) - 1]?.stop();
     }
     over.abort();

@@ -39,9 +39,9 @@ export interface ServerArguments {
 const BOOTSTRAP_SWITCHES: Options = {
   'form-with-majority': {
     type: 'boolean',
-    description: `Bootstrap a NEW cluster with a majority of its replicas, without waiting for the rest. Pass it to every
-      replica of that majority. Never use it on a cluster that has served requests: if one of those replicas has lost
-      its disk, the cluster's data is lost. See docs/internals/bootstrap.md.`,
+    description: `Bootstrap a NEW cluster with a majority of its replicas, without waiting for the rest. Pass it to
+      every replica of that majority. Never use it on a cluster that has served requests: if one of those replicas has
+      lost its disk, the cluster's data is lost. See docs/internals/bootstrap.md.`,
   },
 };
 
@@ -105,7 +105,10 @@ export function serverCommand({ name, summary, example_conf, switches = {} }: Se
   });
 }
 
-/** Parses a server's arguments. Returns null after printing the help, or after printing an error and setting the exit code. */
+/**
+ * Parses a server's arguments. Returns null after printing the help, or after printing an error and setting the exit
+ * code.
+ */
 export function parseServerArguments(server: ServerDescription, argv: readonly string[]): ServerArguments | null {
   const command = serverCommand(server);
   try {

@@ -66,7 +66,7 @@ async function clean(t: ExecutionContext, { cluster, client }: Setup): Promise<v
   const print = (line: string): void => void lines.push(line);
   t.is(await reconcile({ client, addresses: cluster.addresses, queue_id: QUEUE, print }), 0, lines.join('\n'));
   t.false(
-    lines.some((line) => line.includes('without being followed')),
+    lines.some((line) => line.includes('items were not tracked')),
     lines.join('\n'),
   );
 }
@@ -92,7 +92,7 @@ test.serial('a replay by cursor redelivers the items after the cursor and report
   await replicated(cluster);
   const lines = await tool(setup, { cursor: 4 });
   t.is(
-    lines.filter((line) => line.endsWith('consumer group 1: goes back from cursor 10 to 4')).length,
+    lines.filter((line) => line.endsWith('consumer group 1: rewound from cursor 10 to 4')).length,
     1,
     lines.join('\n'),
   );
@@ -155,7 +155,7 @@ test.serial('reports skipped items when a replica with less history takes over d
   await cluster.startOne(0);
   await caller.add(QUEUE, ['g']);
   await cluster.until('the replica that retains all items leads', async () => {
-    if ((await tool(setup, { cursor: 1 })).some((line) => line.endsWith('goes back from cursor 6 to 1'))) return true;
+    if ((await tool(setup, { cursor: 1 })).some((line) => line.endsWith('rewound from cursor 6 to 1'))) return true;
     await caller.handOver(1);
     return false;
   });
@@ -167,7 +167,7 @@ test.serial('reports skipped items when a replica with less history takes over d
   await cluster.until('the remaining items are reported as skipped', async () => {
     const lines: string[] = [];
     await replay({ client, addresses: cluster.addresses, request: {}, print: (line) => lines.push(line) });
-    return lines.some((line) => line.endsWith('replay of 1 to 6: cut short, 3 items may not have come again'));
+    return lines.some((line) => line.endsWith('replay of 1 to 6: cut short, 3 items may not have been redelivered'));
   });
 });
 
