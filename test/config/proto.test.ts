@@ -2,23 +2,23 @@ import { readFileSync } from 'node:fs';
 import test from 'ava';
 import protobuf from 'protobufjs';
 import type { Field } from '../../src/ts/config/fields.js';
-import type { Place } from '../../src/ts/config/report.js';
+import type { ConfigLocation } from '../../src/ts/config/report.js';
 import {
-  consumer_config,
-  global_config,
-  lock_config,
-  scheduler_config,
-  store_config,
-  topic_config,
+  CONSUMER_CONFIG,
+  GLOBAL_CONFIG,
+  LOCK_CONFIG,
+  SCHEDULER_CONFIG,
+  STORE_CONFIG,
+  TOPIC_CONFIG,
 } from '../../src/ts/config/schema.js';
 
 const files: readonly [string, string, Field<unknown>][] = [
-  ['globalconfig', 'GlobalConfig', global_config],
-  ['topicconfig', 'TopicConfig', topic_config],
-  ['storeconfig', 'StoreConfig', store_config],
-  ['consumerconfig', 'ConsumerConfig', consumer_config],
-  ['schedulerconfig', 'SchedulerConfig', scheduler_config],
-  ['lockconfig', 'LockConfig', lock_config],
+  ['globalconfig', 'GlobalConfig', GLOBAL_CONFIG],
+  ['topicconfig', 'TopicConfig', TOPIC_CONFIG],
+  ['storeconfig', 'StoreConfig', STORE_CONFIG],
+  ['consumerconfig', 'ConsumerConfig', CONSUMER_CONFIG],
+  ['schedulerconfig', 'SchedulerConfig', SCHEDULER_CONFIG],
+  ['lockconfig', 'LockConfig', LOCK_CONFIG],
 ];
 
 /** Defaults that are ours; schema.ts says why. */
@@ -46,8 +46,8 @@ function protoRoot(name: string): protobuf.Root {
 }
 
 const complaints: string[] = [];
-const note = ({ key }: Place, what: string): void => void complaints.push(`${key}: ${what}`);
-const report = { error: note, oversight: note, warning: note };
+const note = ({ key }: ConfigLocation, what: string): void => void complaints.push(`${key}: ${what}`);
+const report = { error: note, strictError: note, warning: note };
 
 for (const [name, message, schema] of files) {
   test(`${name}.proto and the schema have the same keys, types and defaults`, (t) => {

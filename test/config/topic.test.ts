@@ -1,13 +1,13 @@
 import test from 'ava';
 import { runtimeReporter } from '../../src/ts/config/report.js';
-import { topic_config } from '../../src/ts/config/schema.js';
+import { TOPIC_CONFIG } from '../../src/ts/config/schema.js';
 import { TopicConfig } from '../../src/ts/config/topic.js';
 import { topicFile } from './files.js';
 
 function topicOf(changes: Readonly<Record<string, unknown>> = {}): TopicConfig {
   const report = runtimeReporter(() => undefined);
   const at = { file: 'topic.conf', key: '' };
-  return new TopicConfig(topic_config.read(topicFile(changes), { ...at, report }), at, report);
+  return new TopicConfig(TOPIC_CONFIG.read(topicFile(changes), { ...at, report }), at, report);
 }
 
 test('the queues of a queue_info are its ranges in ascending order', (t) => {

@@ -2,15 +2,15 @@
 import { mock } from 'node:test';
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import test from 'ava';
-import { HeapKeeper, type HeapKeeperParts, KEPT_HEAP_BYTES_MAX } from '../../src/ts/ops/periodic_gc.js';
+import { GC_HEAP_BYTES_MAX, PeriodicGc, type PeriodicGcOptions } from '../../src/ts/ops/periodic_gc.js';
 import { collect } from '../support/collector.js';
 
 /** The looks, of six, at which a collection was begun. Without `between` they share a turn, in which no WeakRef is cleared. */
-async function begunAt(parts: Partial<HeapKeeperParts>, between?: () => void): Promise<number[]> {
+async function begunAt(parts: Partial<PeriodicGcOptions>, between?: () => void): Promise<number[]> {
   const begun: number[] = [];
   let look = 1;
-  const busy = { work: () => look, heapBytes: () => KEPT_HEAP_BYTES_MAX };
-  const keeper = new HeapKeeper({ beginCollection: () => begun.push(look), ...busy, ...parts });
+  const busy = { work: () => look, heapBytes: () => GC_HEAP_BYTES_MAX };
+  const keeper = new PeriodicGc({ beginCollection: () => begun.push(look), ...busy, ...parts });
   for (; look <= 6; look += 1) {
     keeper.look();
     if (between !== undefined) await nextTurn().then(between);
@@ -32,7 +32,7 @@ test.serial('nothing is begun where V8 collects by itself', async (t) => {
 
 test.serial('a store at rest, and a large heap, are left alone', async (t) => {
   t.deepEqual(await begunAt({ work: () => 7 }), []);
-  t.deepEqual(await begunAt({ heapBytes: () => KEPT_HEAP_BYTES_MAX + 1 }), []);
+  t.deepEqual(await begunAt({ heapBytes: () => GC_HEAP_BYTES_MAX + 1 }), []);
 });
 
 test.serial('keepers that start together collect at different times, at least twice a minute, until they stop', (t) => {
@@ -45,7 +45,7 @@ test.serial('keepers that start together collect at different times, at least tw
   const first_s: number[] = [];
   const second_s: number[] = [];
   const keepers = [first_s, second_s].map((begun_s) =>
-    new HeapKeeper({ work: () => now_s, heapBytes: () => 0, beginCollection: () => begun_s.push(now_s) }).start(),
+    new PeriodicGc({ work: () => now_s, heapBytes: () => 0, beginCollection: () => begun_s.push(now_s) }).start(),
   );
   runUntil(3_600);
   t.true(first_s.length >= 120);

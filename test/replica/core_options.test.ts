@@ -1,6 +1,6 @@
 import test from 'ava';
 import { runtimeReporter } from '../../src/ts/config/report.js';
-import { topic_config } from '../../src/ts/config/schema.js';
+import { TOPIC_CONFIG } from '../../src/ts/config/schema.js';
 import { coreOptions as lockOptions } from '../../src/ts/lock/options.js';
 import { coreOptions as storeOptions } from '../../src/ts/store/config/paxos_options.js';
 
@@ -11,7 +11,7 @@ for (const [key, optionsOf] of [
   test(`the lease adapts unless ${key} is set`, (t) => {
     const rangeOf = (keys: Readonly<Record<string, number>>): number[] => {
       const context = { file: 'topic.conf', key: '', report: runtimeReporter(() => undefined) };
-      const { topic } = topic_config.read({ topic: { topic_id: 1, ...keys } }, context);
+      const { topic } = TOPIC_CONFIG.read({ topic: { topic_id: 1, ...keys } }, context);
       const { lease_ms, lease_max_ms } = optionsOf(topic, 1);
       return [lease_ms, lease_max_ms];
     };

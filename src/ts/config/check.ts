@@ -6,12 +6,12 @@ import { camelCase, type Field } from './fields.js';
 import { readGlobalConfig, type TopicFiles } from './global_config.js';
 import { SILENT_REPORTER, StrictReporter } from './report.js';
 import {
+  CONSUMER_CONFIG,
   type ConsumerConfig,
-  consumer_config,
-  lock_config,
-  scheduler_config,
-  store_config,
-  topic_config,
+  LOCK_CONFIG,
+  SCHEDULER_CONFIG,
+  STORE_CONFIG,
+  TOPIC_CONFIG,
 } from './schema.js';
 import { folderIdentity } from './server/existing_data.js';
 import { folderOwner, ownConsumer, ownLock, ownScheduler, ownStore } from './server/own_address.js';
@@ -48,10 +48,10 @@ interface CheckOptions {
 
 /** The files that a global file names, other than the topic's, by their top-level key. */
 const LIST_FILES: Readonly<Record<string, Field<unknown>>> = {
-  stores: store_config,
-  consumers: consumer_config,
-  scheduler: scheduler_config,
-  locks: lock_config,
+  stores: STORE_CONFIG,
+  consumers: CONSUMER_CONFIG,
+  scheduler: SCHEDULER_CONFIG,
+  locks: LOCK_CONFIG,
 };
 
 /**
@@ -103,7 +103,7 @@ function checkJson(path: string, content: string, options: CheckOptions): Findin
   if (!has('topic_infos')) {
     if (has('consumer')) return checkConsumer(path, options);
     if (has('topic') || has('queue_infos')) {
-      return { values: valueLines(new TopicConfig(topic_config.read(value, at), at, report)), topics: [] };
+      return { values: valueLines(new TopicConfig(TOPIC_CONFIG.read(value, at), at, report)), topics: [] };
     }
     const schema = Object.entries(LIST_FILES).find(([key]) => has(key))?.[1];
     if (schema !== undefined) return { values: valueLines(schema.read(value, at)), topics: [] };

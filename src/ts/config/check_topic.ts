@@ -1,7 +1,7 @@
 /** What the files of a topic must fulfil together, beyond each value by itself. */
 import type { TopicFiles } from './global_config.js';
 import { isNoIp, namedScheduler } from './named_scheduler.js';
-import type { Place, Reporter } from './report.js';
+import type { ConfigLocation, Reporter } from './report.js';
 import { isScheduler } from './server/own_address.js';
 import { servesPub } from './serves_pub.js';
 
@@ -10,7 +10,7 @@ const CPP_QUEUE_ID_MAX = 1999;
 
 /** Reports what is wrong with a topic. */
 export function checkTopic(files: TopicFiles, report: Reporter): void {
-  const topic_at = (key: string): Place => ({ file: files.info.topic_config_path, key });
+  const topic_at = (key: string): ConfigLocation => ({ file: files.info.topic_config_path, key });
   checkTopicNumbers(files, topic_at, report);
   checkNamedScheduler(files, topic_at, report);
   checkQueueInfos(files, topic_at, report);
@@ -21,7 +21,7 @@ export function checkTopic(files: TopicFiles, report: Reporter): void {
   checkEndpoints(files, report);
 }
 
-type TopicPlace = (key: string) => Place;
+type TopicPlace = (key: string) => ConfigLocation;
 
 function checkTopicNumbers({ topic: { topic } }: TopicFiles, at: TopicPlace, report: Reporter): void {
   for (const [key, value] of [
@@ -39,12 +39,12 @@ function checkTopicNumbers({ topic: { topic } }: TopicFiles, at: TopicPlace, rep
   }
   if (topic.consumer_lock_interval_s >= topic.consumer_lock_lease_time_s) {
     const what = `${topic.consumer_lock_interval_s} s is not below consumer_lock_lease_time_s (${topic.consumer_lock_lease_time_s} s)`;
-    report.oversight(at('topic.consumer_lock_interval_s'), what, 'renew locks before they run out');
+    report.strictError(at('topic.consumer_lock_interval_s'), what, 'renew locks before they run out');
   }
   const handles = new Set<number>();
   for (const [i, handle_id] of topic.handle_ids.entries()) {
     if (handles.has(handle_id)) {
-      report.oversight(at(`topic.handle_ids[${i}]`), `handle ${handle_id} is given twice`, 'remove one of the two');
+      report.strictError(at(`topic.handle_ids[${i}]`), `handle ${handle_id} is given twice`, 'remove one of the two');
     }
     handles.add(handle_id);
   }
@@ -55,11 +55,11 @@ function checkNamedScheduler(files: TopicFiles, at: TopicPlace, report: Reporter
   const place = at('topic.scheduler_master_ip');
   if (isNoIp(ip) !== (port === 0)) {
     const what = 'scheduler_master_ip and scheduler_master_port work only together';
-    report.oversight(place, what, 'give both or neither');
+    report.strictError(place, what, 'give both or neither');
   }
   const named = namedScheduler(files);
   if (named === null || isScheduler(files, named)) return;
-  report.oversight(
+  report.strictError(
     place,
     `${ip}:${port} is no scheduler of the topic, so none leads`,
     'name one that is listed, or none',
@@ -71,7 +71,7 @@ function checkQueueInfos({ topic }: TopicFiles, at: TopicPlace, report: Reporter
   for (const [i, info] of topic.queue_infos.entries()) {
     const key = `queue_infos[${i}]`;
     const queues = topic.queuesOf(info.queue_info_id);
-    if (queues.length === 0) report.oversight(at(`${key}.ranges`), 'has no queue', 'add a range such as "0-9"');
+    if (queues.length === 0) report.strictError(at(`${key}.ranges`), 'has no queue', 'add a range such as "0-9"');
     const strays = new Set<number>();
     const seen = new Set<number>();
     for (const queue_id of queues) {
@@ -82,20 +82,21 @@ function checkQueueInfos({ topic }: TopicFiles, at: TopicPlace, report: Reporter
     }
     for (const other of strays) {
       const where = other === info.queue_info_id ? 'itself' : `queue_info ${other}`;
-      report.oversight(at(`${key}.ranges`), `overlaps with ${where}`, 'give each queue to one range');
+      report.strictError(at(`${key}.ranges`), `overlaps with ${where}`, 'give each queue to one range');
     }
     const last = queues.at(-1) ?? 0;
     if (last > CPP_QUEUE_ID_MAX) {
       const what = `queue ${last} is above ${CPP_QUEUE_ID_MAX}, which stores of the C++ original cannot hold`;
       report.warning(at(`${key}.ranges`), what, 'use smaller ids if such stores take part');
     }
-    if (info.count === 0) report.oversight(at(`${key}.count`), 'is 0, so no item comes here', 'give 1 or more, or -1');
+    if (info.count === 0)
+      report.strictError(at(`${key}.count`), 'is 0, so no item comes here', 'give 1 or more, or -1');
     if (!used.has(info.queue_info_id)) report.warning(at(key), 'no pub uses it', 'name it in a pub or remove it');
   }
 }
 
 function checkPubs({ topic, stores }: TopicFiles, at: TopicPlace, report: Reporter): void {
-  if (topic.pubs.length === 0) report.oversight(at('pubs'), 'there is no pub, so nothing can be enqueued', 'add one');
+  if (topic.pubs.length === 0) report.strictError(at('pubs'), 'there is no pub, so nothing can be enqueued', 'add one');
   for (const [i, pub] of topic.pubs.entries()) {
     const key = `pubs[${i}]`;
     if (pub.queue_info_ids.length === 0) {
@@ -106,10 +107,10 @@ function checkPubs({ topic, stores }: TopicFiles, at: TopicPlace, report: Report
       const place = at(`${key}.queue_info_ids[${j}]`);
       if (info === undefined) report.error(place, `there is no queue_info ${queue_info_id}`, 'add it to queue_infos');
       else if (info.count === -1 && j < pub.queue_info_ids.length - 1) {
-        report.oversight(place, 'has count -1, so nothing gets past it', 'make it the last one of the chain');
+        report.strictError(place, 'has count -1, so nothing gets past it', 'make it the last one of the chain');
       }
       if (pub.queue_info_ids.indexOf(queue_info_id) < j) {
-        report.oversight(place, `queue_info ${queue_info_id} is given twice`, 'remove one of the two');
+        report.strictError(place, `queue_info ${queue_info_id} is given twice`, 'remove one of the two');
       }
     }
     if (pub.consumer_group_ids.length === 0) {
@@ -121,7 +122,7 @@ function checkPubs({ topic, stores }: TopicFiles, at: TopicPlace, report: Report
       report.error(place, `there is no consumer group ${group}`, 'add it to consumer_groups');
     }
     if (!stores.some((store) => servesPub(store, pub.pub_id) && store.scale > 0)) {
-      report.oversight(
+      report.strictError(
         at(key),
         `no store with a scale above 0 serves pub ${pub.pub_id}`,
         'add it to the pub_ids of one',
@@ -141,7 +142,7 @@ function checkRules({ topic }: TopicFiles, at: TopicPlace, report: Reporter): vo
   const checkRule = (rule: Readonly<Record<keyof typeof known, number>>, key: string): void => {
     for (const field of ['pub_id', 'consumer_group_id', 'queue_info_id', 'handle_id'] as const) {
       if (rule[field] === -1 || known[field](rule[field])) continue;
-      report.oversight(at(`${key}.${field}`), `there is no ${field} ${rule[field]}`, 'correct it or remove the rule');
+      report.strictError(at(`${key}.${field}`), `there is no ${field} ${rule[field]}`, 'correct it or remove the rule');
     }
   };
   for (const [i, rule] of topic.skip_infos.entries()) checkRule(rule, `skip_infos[${i}]`);
@@ -151,7 +152,7 @@ function checkRules({ topic }: TopicFiles, at: TopicPlace, report: Reporter): vo
     const pub = topic.pub(rule.pub_id);
     if (pub !== undefined && !pub.consumer_group_ids.includes(rule.consumer_group_id)) {
       const what = `group ${rule.consumer_group_id} does not consume pub ${rule.pub_id}`;
-      report.oversight(at(`${key}.consumer_group_id`), what, 'correct it or remove the rule');
+      report.strictError(at(`${key}.consumer_group_id`), what, 'correct it or remove the rule');
     }
   }
   for (const [i, rule] of topic.replay_infos.entries()) {
@@ -160,7 +161,7 @@ function checkRules({ topic }: TopicFiles, at: TopicPlace, report: Reporter): vo
       for (const id of rule[field]) {
         if (isKnown(id)) continue;
         const what = `there is no ${field.slice(0, -1)} ${id}`;
-        report.oversight(at(`replay_infos[${i}].${field}`), what, 'correct it or remove the rule');
+        report.strictError(at(`replay_infos[${i}].${field}`), what, 'correct it or remove the rule');
       }
     }
   }
@@ -192,14 +193,14 @@ function checkStores({ info, stores, locks }: TopicFiles, report: Reporter): voi
 
 function checkConsumers({ info, topic, consumers }: TopicFiles, report: Reporter): void {
   for (const [i, consumer] of consumers.entries()) {
-    const at = (key: string): Place => ({ file: info.consumer_config_path, key: `consumers[${i}].${key}` });
+    const at = (key: string): ConfigLocation => ({ file: info.consumer_config_path, key: `consumers[${i}].${key}` });
     if (consumer.addr.paxos_port !== 0) {
       report.error(at('addr.paxos_port'), 'a consumer has none', 'remove it');
     }
     for (const [j, group] of consumer.consumer_group_ids.entries()) {
       if (topic.consumerGroup(group) !== undefined) continue;
       const what = `there is no consumer group ${group}`;
-      report.oversight(at(`consumer_group_ids[${j}]`), what, `add it to ${info.topic_config_path} or remove it here`);
+      report.strictError(at(`consumer_group_ids[${j}]`), what, `add it to ${info.topic_config_path} or remove it here`);
     }
   }
 }
@@ -208,7 +209,7 @@ function checkConsumers({ info, topic, consumers }: TopicFiles, report: Reporter
 interface Listener {
   readonly service: 'store' | 'lock server' | 'scheduler';
   readonly endpoint: string;
-  readonly place: Place;
+  readonly place: ConfigLocation;
 }
 
 function listenersOf({ info, stores, locks, scheduler }: TopicFiles): Listener[] {
@@ -236,11 +237,11 @@ function checkEndpoints(files: TopicFiles, report: Reporter): void {
     place: { file: files.info.consumer_config_path, key: `consumers[${i}].addr` },
   }));
   for (const claims of [listenersOf(files), identities]) {
-    const taken = new Map<string, Place>();
+    const taken = new Map<string, ConfigLocation>();
     for (const { endpoint, place } of claims) {
       const other = taken.get(endpoint);
       if (other === undefined) taken.set(endpoint, place);
-      else report.oversight(place, `${endpoint} is also that of ${other.key} in ${other.file}`, 'give each its own');
+      else report.strictError(place, `${endpoint} is also that of ${other.key} in ${other.file}`, 'give each its own');
     }
   }
 }
@@ -262,7 +263,7 @@ export function checkSharedEndpoints(topics: readonly TopicFiles[], report: Repo
         `topic "${topic}" lists ${endpoint}, which is a ${other.service} of topic "${other.topic}", ` +
         'but a store or lock server serves only one topic';
       const unless = service === 'lock server' ? ', or remove its lock_config_path if it needs no locks' : '';
-      report.oversight(place, what, `give topic "${topic}" its own ${service}s${unless}`);
+      report.strictError(place, what, `give topic "${topic}" its own ${service}s${unless}`);
     }
   }
 }

@@ -58,6 +58,6 @@ export function loadClientConf(path: string, options: LoadOptions = {}): ClientC
 function unusedSection(count: number): Field<void> {
   return {
     absent: () => undefined,
-    read: (_, at) => at.report.oversight(at, `is not used, because ServerCount is ${count}`, 'raise ServerCount'),
+    read: (_, at) => at.report.strictError(at, `is not used, because ServerCount is ${count}`, 'raise ServerCount'),
   };
 }

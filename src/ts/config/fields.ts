@@ -3,13 +3,13 @@
  * to the reporter; if that does not throw, reading goes on with the default.
  */
 import { isIPv4 } from 'node:net';
-import type { Place, Reporter } from './report.js';
+import type { ConfigLocation, Reporter } from './report.js';
 import { nearestName } from './syntax/nearest.js';
 import { PERCENT_UNITS, sizeUnits, timeUnits, type Units, wholeNumberOf } from './syntax/quantity.js';
 import { isGarbled, NOT_UTF8 } from './syntax/text_file.js';
 
 /** Where a value stands, and who hears about problems with it. */
-export interface Context extends Place {
+export interface Context extends ConfigLocation {
   readonly report: Reporter;
 }
 
@@ -153,7 +153,7 @@ export function text(fallback = ''): Field<string> {
     absent: raw.absent,
     read: (value, at) => {
       const found = raw.read(value, at);
-      if (isGarbled(found)) at.report.oversight(at, `${show(found)} ${NOT_UTF8}`, 'save the file as UTF-8');
+      if (isGarbled(found)) at.report.strictError(at, `${show(found)} ${NOT_UTF8}`, 'save the file as UTF-8');
       return found;
     },
   };
@@ -258,7 +258,7 @@ function givenKeys(value: unknown, spellings: ReadonlyMap<string, string>, at: C
   for (const [spelling, raw] of Object.entries(value)) {
     const key = spellings.get(spelling);
     if (key === undefined) reportUnknown(spelling, new Set(spellings.values()), at);
-    else if (given.has(key)) at.report.oversight(childOf(at, spelling), 'given in both spellings', 'remove one');
+    else if (given.has(key)) at.report.strictError(childOf(at, spelling), 'given in both spellings', 'remove one');
     else given.set(key, raw);
   }
   return given;
@@ -267,7 +267,7 @@ function givenKeys(value: unknown, spellings: ReadonlyMap<string, string>, at: C
 function reportUnknown(key: string, known: Iterable<string>, at: Context): void {
   const nearest = nearestName(key, known);
   const fix = nearest === undefined ? 'remove it' : `did you mean ${nearest}?`;
-  at.report.oversight(childOf(at, key), 'unknown key', fix);
+  at.report.strictError(childOf(at, key), 'unknown key', fix);
 }
 
 function childOf(at: Context, key: string): Context {

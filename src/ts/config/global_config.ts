@@ -1,19 +1,19 @@
 /** The global configuration file and the five files that it names for each topic, loaded and checked together. */
 import { checkSharedEndpoints, checkTopic } from './check_topic.js';
 import type { Field } from './fields.js';
-import { configError, type LoadOptions, type Place, type Reporter, reporterOf } from './report.js';
+import { type ConfigLocation, configError, type LoadOptions, type Reporter, reporterOf } from './report.js';
 import {
+  CONSUMER_CONFIG,
   type ConsumerConfig,
-  consumer_config,
-  global_config,
+  GLOBAL_CONFIG,
+  LOCK_CONFIG,
   type LockConfig,
-  lock_config,
+  SCHEDULER_CONFIG,
   type SchedulerConfig,
+  STORE_CONFIG,
   type StoreConfig,
-  scheduler_config,
-  store_config,
+  TOPIC_CONFIG,
   type TopicInfo,
-  topic_config,
 } from './schema.js';
 import { parseJson } from './syntax/json_file.js';
 import { nearestName } from './syntax/nearest.js';
@@ -61,7 +61,7 @@ export class GlobalConfig {
   }
 
   /** The topic that a file names at `at`. Throws PhxError CONFIG if there is none of that name. */
-  requireTopic(name: string, at: Place): TopicFiles {
+  requireTopic(name: string, at: ConfigLocation): TopicFiles {
     const topic = this.#by_name.get(name);
     if (topic !== undefined) return topic;
     const nearest = nearestName(name, this.#by_name.keys());
@@ -92,7 +92,7 @@ export function readGlobalConfig(
     const value = parseJson(text, name, report);
     return value === undefined ? null : schema.read(value, { file: name, key: '', report });
   };
-  const file = read(path, global_config);
+  const file = read(path, GLOBAL_CONFIG);
   const infos = file?.topic_infos ?? [];
   const at = { file: path, key: 'topic_infos' };
   if (file !== null && infos.length === 0) report.error(at, 'has no topic', 'add one');
@@ -104,7 +104,11 @@ export function readGlobalConfig(
     const key = `topic_infos[${i}]`;
     if (names.has(info.topic_name)) {
       const place = { file: path, key: `${key}.topic_name` };
-      report.oversight(place, `${JSON.stringify(info.topic_name)} is given twice`, 'give each topic a name of its own');
+      report.strictError(
+        place,
+        `${JSON.stringify(info.topic_name)} is given twice`,
+        'give each topic a name of its own',
+      );
       continue;
     }
     names.add(info.topic_name);
@@ -116,13 +120,13 @@ export function readGlobalConfig(
 }
 
 /** Reads a file. Null if that failed and the reporter did not throw. `named_at`: what names the file. */
-type ReadFile = <T>(file: string, schema: Field<T>, named_at?: Place) => T | null;
+type ReadFile = <T>(file: string, schema: Field<T>, named_at?: ConfigLocation) => T | null;
 
-function readTopic(info: TopicInfo, at: Place, read: ReadFile, report: Reporter): TopicFiles | null {
+function readTopic(info: TopicInfo, at: ConfigLocation, read: ReadFile, report: Reporter): TopicFiles | null {
   /** Null too where no path is given. */
   const readNamed = <T>(key: `${string}_config_path` & keyof TopicInfo, schema: Field<T>): T | null =>
     info[key] === '' ? null : read(info[key], schema, { file: at.file, key: `${at.key}.${key}` });
-  const topic_file = readNamed('topic_config_path', topic_config);
+  const topic_file = readNamed('topic_config_path', TOPIC_CONFIG);
   if (topic_file === null) return null;
   const topic_at = { file: info.topic_config_path, key: '' };
   if (topic_file.topic.topic_id !== info.topic_id) {
@@ -130,10 +134,10 @@ function readTopic(info: TopicInfo, at: Place, read: ReadFile, report: Reporter)
     report.error({ ...topic_at, key: 'topic.topic_id' }, what, 'make the two equal');
   }
   const topic = new TopicConfig(topic_file, topic_at, report);
-  const stores = readNamed('store_config_path', store_config);
-  const consumers = readNamed('consumer_config_path', consumer_config);
-  const scheduler = readNamed('scheduler_config_path', scheduler_config);
-  const locks = readNamed('lock_config_path', lock_config);
+  const stores = readNamed('store_config_path', STORE_CONFIG);
+  const consumers = readNamed('consumer_config_path', CONSUMER_CONFIG);
+  const scheduler = readNamed('scheduler_config_path', SCHEDULER_CONFIG);
+  const locks = readNamed('lock_config_path', LOCK_CONFIG);
   const stores_at = { file: info.store_config_path, key: 'stores' };
   const locks_at = { file: info.lock_config_path, key: 'locks' };
   const files: TopicFiles = {

@@ -1,5 +1,5 @@
 import { type Field, list, rawText } from './fields.js';
-import type { Place, Reporter } from './report.js';
+import type { ConfigLocation, Reporter } from './report.js';
 
 /** Most queues of one queue_info: a slip such as `0-20000000` must not fill the memory. */
 export const QUEUES_PER_INFO_MAX = 100_000;
@@ -35,7 +35,7 @@ export const QUEUE_RANGES: Field<readonly string[]> = {
 };
 
 /** The queue ids of `ranges`, each `"a-b"` or `"a"`, ascending by range. A bad range is reported and left out. */
-export function queuesOfRanges(ranges: readonly string[], at: Place, report: Reporter): readonly number[] {
+export function queuesOfRanges(ranges: readonly string[], at: ConfigLocation, report: Reporter): readonly number[] {
   const bounds: [number, number][] = [];
   let count = 0;
   for (const [i, range] of ranges.entries()) {

@@ -1,7 +1,7 @@
 import { PhxError } from '../errors.js';
 
 /** A spot in a configuration file: `key` is a path such as `stores[0].addrs[1].port`, empty for the file itself. */
-export interface Place {
+export interface ConfigLocation {
   readonly file: string;
   readonly key: string;
 }
@@ -9,13 +9,13 @@ export interface Place {
 /** Takes what is found wrong in configuration files. */
 export interface Reporter {
   /** What cannot be worked with. */
-  error(place: Place, what: string, fix: string): void;
+  error(place: ConfigLocation, what: string, fix: string): void;
   /** What a running program can live with, but a check must not let pass: an unknown key, an id given twice. */
-  oversight(place: Place, what: string, fix: string): void;
+  strictError(place: ConfigLocation, what: string, fix: string): void;
   /** What is legal and still probably not meant. */
-  warning(place: Place, what: string, fix: string): void;
+  warning(place: ConfigLocation, what: string, fix: string): void;
   /** Reports input that is valid here, but that the programs of the C++ original refuse or misread. */
-  cppProblem?(place: Place, what: string, fix: string): void;
+  cppProblem?(place: ConfigLocation, what: string, fix: string): void;
 }
 
 /** Options of all functions that load a configuration file. */
@@ -36,29 +36,29 @@ export function reporterOf(options: LoadOptions): Reporter {
 }
 
 /** The one line that says what is wrong: `file: key: what; fix`. */
-export function problemLine({ file, key }: Place, what: string, fix: string): string {
+export function problemLine({ file, key }: ConfigLocation, what: string, fix: string): string {
   return `${file}: ${key === '' ? '' : `${key}: `}${what}; ${fix}`.replaceAll(/\s*[\r\n]+\s*/g, ' ');
 }
 
 /** The PhxError CONFIG of a problem. */
-export function configError(place: Place, what: string, fix: string): PhxError {
+export function configError(place: ConfigLocation, what: string, fix: string): PhxError {
   return new PhxError('CONFIG', problemLine(place, what, fix));
 }
 
 /** For programs that run: the first error throws PhxError CONFIG, everything else goes to `onWarning` as one line. */
 export function runtimeReporter(onWarning: (line: string) => void): Reporter {
-  const warn = (place: Place, what: string, fix: string): void => onWarning(problemLine(place, what, fix));
+  const warn = (place: ConfigLocation, what: string, fix: string): void => onWarning(problemLine(place, what, fix));
   return {
     error: (place, what, fix) => {
       throw configError(place, what, fix);
     },
-    oversight: warn,
+    strictError: warn,
     warning: warn,
   };
 }
 
 /** Ignores every problem, for a trial reading. */
-export const SILENT_REPORTER: Reporter = { error: () => {}, oversight: () => {}, warning: () => {} };
+export const SILENT_REPORTER: Reporter = { error: () => {}, strictError: () => {}, warning: () => {} };
 
 /** For the check: collects everything and never throws. */
 export class StrictReporter implements Reporter {
@@ -66,19 +66,19 @@ export class StrictReporter implements Reporter {
   readonly warnings: string[] = [];
   readonly cpp_problems: string[] = [];
 
-  error(place: Place, what: string, fix: string): void {
+  error(place: ConfigLocation, what: string, fix: string): void {
     this.errors.push(problemLine(place, what, fix));
   }
 
-  oversight(place: Place, what: string, fix: string): void {
+  strictError(place: ConfigLocation, what: string, fix: string): void {
     this.error(place, what, fix);
   }
 
-  warning(place: Place, what: string, fix: string): void {
+  warning(place: ConfigLocation, what: string, fix: string): void {
     this.warnings.push(problemLine(place, what, fix));
   }
 
-  cppProblem(place: Place, what: string, fix: string): void {
+  cppProblem(place: ConfigLocation, what: string, fix: string): void {
     this.cpp_problems.push(problemLine(place, what, fix));
   }
 }

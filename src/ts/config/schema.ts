@@ -45,7 +45,7 @@ const topic_info = message({
   scheduler_config_path: text(),
   lock_config_path: text(),
 });
-export const global_config = message({ topic_infos: required(list(topic_info)) });
+export const GLOBAL_CONFIG = message({ topic_infos: required(list(topic_info)) });
 
 // An absent scale is 0 in the original, and such a store or consumer is never chosen: nobody can have meant that.
 const own_scale = int32(100);
@@ -69,16 +69,16 @@ const store = message({
   pub_ids: list(int32()),
   preferred_site: text(),
 });
-export const store_config = message({ stores: list(store) });
+export const STORE_CONFIG = message({ stores: list(store) });
 
 const consumer = message({ addr, scale, consumer_group_ids: list(group_id) });
-export const consumer_config = message({ consumers: list(consumer) });
+export const CONSUMER_CONFIG = message({ consumers: list(consumer) });
 
 const scheduler = message({ addrs: list(addr) });
-export const scheduler_config = message({ scheduler });
+export const SCHEDULER_CONFIG = message({ scheduler });
 
 const lock = message({ lock_id: id, addrs: required(list(addr)), scale: int32(100) });
-export const lock_config = message({ locks: list(lock) });
+export const LOCK_CONFIG = message({ locks: list(lock) });
 
 const topic = message({
   topic_id: id,
@@ -220,7 +220,7 @@ const replay_info = message({
   timestamp: uint64(0n),
 });
 
-export const topic_config = message({
+export const TOPIC_CONFIG = message({
   topic,
   queue_infos: list(queue_info),
   pubs: list(pub),
@@ -245,4 +245,4 @@ export type SkipInfo = ValueOf<typeof skip_info>;
 export type FreqInfo = ValueOf<typeof freq_info>;
 export type ReplayInfo = ValueOf<typeof replay_info>;
 /** The whole of a topic's file. */
-export type TopicFile = ValueOf<typeof topic_config>;
+export type TopicFile = ValueOf<typeof TOPIC_CONFIG>;

@@ -1,5 +1,5 @@
 import { queuesOfRanges } from './queue_ranges.js';
-import type { Place, Reporter } from './report.js';
+import type { ConfigLocation, Reporter } from './report.js';
 import type { ConsumerGroup, FreqInfo, Pub, QueueInfo, ReplayInfo, SkipInfo, Topic, TopicFile } from './schema.js';
 
 export type { ConsumerGroup, FreqInfo, Pub, QueueInfo, ReplayInfo, SkipInfo, Topic } from './schema.js';
@@ -35,7 +35,7 @@ export class TopicConfig {
   readonly #handle_ranks: ReadonlyMap<number, number>;
 
   /** `at` is the place of the file: bad ranges and ids given twice are reported there. */
-  constructor(file: TopicFile, at: Place, report: Reporter) {
+  constructor(file: TopicFile, at: ConfigLocation, report: Reporter) {
     this.topic = file.topic;
     this.skip_infos = file.skip_infos;
     this.freq_infos = file.freq_infos;
@@ -163,19 +163,19 @@ export class TopicConfig {
 export function firstById<T>(
   elements: readonly T[],
   idOf: (element: T) => number,
-  at: Place,
+  at: ConfigLocation,
   report: Reporter,
 ): ReadonlyMap<number, T> {
   const found = new Map<number, T>();
   for (const [i, element] of elements.entries()) {
     const id = idOf(element);
-    if (found.has(id)) report.oversight(childOf(at, `[${i}]`), `id ${id} is given twice`, 'remove one of the two');
+    if (found.has(id)) report.strictError(childOf(at, `[${i}]`), `id ${id} is given twice`, 'remove one of the two');
     else found.set(id, element);
   }
   return found;
 }
 
-function childOf(at: Place, key: string): Place {
+function childOf(at: ConfigLocation, key: string): ConfigLocation {
   const joined = at.key === '' || key.startsWith('[') ? `${at.key}${key}` : `${at.key}.${key}`;
   return { file: at.file, key: joined };
 }

@@ -10,9 +10,9 @@
 const LOOK_MIN_MS = 5_000;
 const LOOK_MAX_MS = 15_000;
 /** A larger heap is left to V8: the cost of a collection grows with it. */
-export const KEPT_HEAP_BYTES_MAX = 64 * 1024 * 1024;
+export const GC_HEAP_BYTES_MAX = 64 * 1024 * 1024;
 
-export interface HeapKeeperParts {
+export interface PeriodicGcOptions {
   /** A count that rises while the store works. One at rest makes little garbage, and is left alone. */
   readonly work: () => number;
   /** Bytes of V8's heap that are in use. */
@@ -22,13 +22,13 @@ export interface HeapKeeperParts {
 }
 
 /** See the head of this file. */
-export class HeapKeeper {
-  readonly #parts: HeapKeeperParts;
+export class PeriodicGc {
+  readonly #parts: PeriodicGcOptions;
   /** Garbage of the last look: only a collection of the whole heap clears a WeakRef. Null after a look that began one. */
   #witness: WeakRef<object> | null = null;
   #work = 0;
 
-  constructor(parts: HeapKeeperParts) {
+  constructor(parts: PeriodicGcOptions) {
     this.#parts = parts;
   }
 
@@ -51,7 +51,7 @@ export class HeapKeeper {
     const work_before = this.#work;
     this.#work = work();
     const is_uncollected = this.#witness?.deref() !== undefined;
-    const is_due = is_uncollected && this.#work > work_before && heapBytes() <= KEPT_HEAP_BYTES_MAX;
+    const is_due = is_uncollected && this.#work > work_before && heapBytes() <= GC_HEAP_BYTES_MAX;
     this.#witness = is_due ? null : new WeakRef({});
     if (is_due) beginCollection();
   }

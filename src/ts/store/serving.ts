@@ -2,7 +2,7 @@ import { performance } from 'node:perf_hooks';
 import { getHeapStatistics } from 'node:v8';
 import type { Logger } from '../common/logger.js';
 import type { ServerSettings } from '../config/server/server_conf.js';
-import { HeapKeeper } from '../ops/periodic_gc.js';
+import { PeriodicGc } from '../ops/periodic_gc.js';
 import { repeat } from '../ops/repeat.js';
 import type { Running, Serving } from '../replica/replica_server.js';
 import { loadNative } from '../wal/native_binding.js';
@@ -206,11 +206,11 @@ export class StoreServing implements Serving {
   }
 
   /** Returns null with the portable log engine, because starting a collection needs the native addon. */
-  #createPeriodicGc(): HeapKeeper | null {
+  #createPeriodicGc(): PeriodicGc | null {
     const { log } = this.#running;
     const native = log.engine === 'native' ? loadNative() : null;
     if (native === null || 'reason' in native) return null;
-    return new HeapKeeper({
+    return new PeriodicGc({
       work: () => log.stats().appended_records,
       heapBytes: () => getHeapStatistics().used_heap_size,
       beginCollection: native.binding.beginCollection,

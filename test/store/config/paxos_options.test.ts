@@ -1,12 +1,12 @@
 import test from 'ava';
 import { runtimeReporter } from '../../../src/ts/config/report.js';
-import { ITEMS_BYTES_MAX, type Topic, topic_config } from '../../../src/ts/config/schema.js';
+import { ITEMS_BYTES_MAX, TOPIC_CONFIG, type Topic } from '../../../src/ts/config/schema.js';
 import { DEFAULT_CORE_OPTIONS } from '../../../src/ts/paxos/core/types.js';
 import { addBodyBytesMax, checkpointOptions, coreOptions } from '../../../src/ts/store/config/paxos_options.js';
 
 function topicOf(keys: Readonly<Record<string, number>>): Topic {
   const report = runtimeReporter(() => undefined);
-  return topic_config.read({ topic: { topic_id: 1, ...keys } }, { file: 'topic.conf', key: '', report }).topic;
+  return TOPIC_CONFIG.read({ topic: { topic_id: 1, ...keys } }, { file: 'topic.conf', key: '', report }).topic;
 }
 
 test('a topic without Paxos settings gets the default timing', (t) => {

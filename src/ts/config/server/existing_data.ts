@@ -61,11 +61,11 @@ export function chooseDataFolder(setting: PathSetting, owner: () => FolderOwner 
   const what = `the data is in ${from}, where an earlier release put it by misreading this path, so that folder stays in use`;
   if (expansion.path === null) {
     const fix = `stop the server, move the contents of ${from} to the folder that is meant, and ${expansion.fix}`;
-    report.oversight(setting, `${expansion.what}; ${what}`, fix);
+    report.strictError(setting, `${expansion.what}; ${what}`, fix);
   } else {
     const to = `"${resolve(base, expansion.path)}"`;
     const clear = has_data ? `move away the other data that is in ${to}, ` : '';
-    report.oversight(
+    report.strictError(
       setting,
       what,
       `stop the server, ${clear}move the contents of ${from} to ${to}, and start it again`,

@@ -1,7 +1,7 @@
 /** Finds a server in the configuration by its own address. */
 
 import type { TopicFiles } from '../global_config.js';
-import { configError, type Place } from '../report.js';
+import { type ConfigLocation, configError } from '../report.js';
 import type { ConsumerConfig, LockConfig, StoreConfig } from '../schema.js';
 import type { FolderOwner } from './existing_data.js';
 
@@ -132,7 +132,7 @@ export function ownConsumer(
   throw notListed(place, `${own.ip}:${own.port}`, files.info.consumer_config_path, endpoints);
 }
 
-function notListed(place: Place, own: string, listed_in: string, endpoints: readonly string[]) {
+function notListed(place: ConfigLocation, own: string, listed_in: string, endpoints: readonly string[]) {
   const listed = endpoints.length === 0 ? 'nobody' : endpoints.slice(0, 10).join(', ');
   const where = listed_in === '' ? 'the configuration' : listed_in;
   return configError(place, `${own} is not in ${where}, which lists ${listed}`, 'correct one of the two files');

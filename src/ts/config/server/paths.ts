@@ -35,7 +35,7 @@ export function expandPath({ written, file, key, report }: PathSetting): Expansi
   if (variables.length > 0) report.cppProblem?.({ file, key }, 'uses a variable', 'write the path out');
   if (/\\|%\w+%|^~[^/]/.test(written)) {
     const fix = `separate folders with /, and write variables as \${NAME} and the home folder as ~/`;
-    report.oversight({ file, key }, `"${written}" is taken literally`, fix);
+    report.strictError({ file, key }, `"${written}" is taken literally`, fix);
   }
   return { path: expandHome(written.replaceAll(VARIABLE, substitute)) };
 }
@@ -54,12 +54,12 @@ export function chooseLogFolder(setting: PathSetting): string {
   if (expansion.path === previous) return previous;
   const fallback = `so the log goes to "${previous}", as in earlier releases`;
   if (expansion.path === null) {
-    report.oversight(setting, `${expansion.what}, ${fallback}`, expansion.fix);
+    report.strictError(setting, `${expansion.what}, ${fallback}`, expansion.fix);
     return previous;
   }
   const { path } = expansion;
   if (!canWriteTo(resolve(base, path))) {
-    report.oversight(setting, `"${path}" cannot be written to, ${fallback}`, 'name a writable folder');
+    report.strictError(setting, `"${path}" cannot be written to, ${fallback}`, 'name a writable folder');
     return previous;
   }
   if (existsSync(resolve(base, previous))) {
@@ -77,7 +77,7 @@ export function chooseGlobalFile(setting: PathSetting): string {
   if (expansion.path === previous) return previous;
   if (isFile(resolve(base, previous))) {
     const what = `"${previous}" is used instead of "${written}", because earlier releases read that file`;
-    report.oversight(setting, what, 'write only the path that is meant, or rename the file');
+    report.strictError(setting, what, 'write only the path that is meant, or rename the file');
     return previous;
   }
   if (expansion.path === null) report.error(setting, expansion.what, expansion.fix);

@@ -24,7 +24,7 @@ import {
   text,
 } from '../fields.js';
 import { type GlobalConfig, readGlobalConfig } from '../global_config.js';
-import { type LoadOptions, type Place, type Reporter, reporterOf, SILENT_REPORTER } from '../report.js';
+import { type ConfigLocation, type LoadOptions, type Reporter, reporterOf, SILENT_REPORTER } from '../report.js';
 import { IniFile, plainLine } from '../syntax/ini.js';
 import { parseJson } from '../syntax/json_file.js';
 import { readTextFile } from '../syntax/text_file.js';
@@ -279,7 +279,7 @@ export function loadConsumerConf(path: string, options: LoadOptions = {}): Consu
 
 function modulesOf(
   handlers: readonly { readonly handle_id: number; readonly module: string }[],
-  place: Place,
+  place: ConfigLocation,
   report: Reporter,
 ): Readonly<Record<number, string>> {
   const by_id = firstById(handlers, ({ handle_id }) => handle_id, place, report);
@@ -396,7 +396,7 @@ class ServerFile<T extends CommonSections> {
     if (change === undefined || previous === undefined) return written;
     if (this.#global(global_config_path).topicByName(previous) === undefined) return written;
     const what = `topic "${previous}" is used instead of "${written}", as in earlier releases`;
-    this.#report.oversight(change.place, what, 'start a comment with #, or put the name in quotes');
+    this.#report.strictError(change.place, what, 'start a comment with #, or put the name in quotes');
     return previous;
   }
 
@@ -411,7 +411,7 @@ class ServerFile<T extends CommonSections> {
       return recorded === undefined ? { groups: written, previous_groups: previous } : { groups: written };
     }
     const what = `${written} is not used: earlier releases skipped this line, and the data folder has ${previous} Paxos groups`;
-    this.#report.oversight(change.place, what, `write ${plainLine(key, previous)}`);
+    this.#report.strictError(change.place, what, `write ${plainLine(key, previous)}`);
     return { groups: previous };
   }
 
@@ -421,7 +421,7 @@ class ServerFile<T extends CommonSections> {
     const change = this.#ini.worked_before && this.#ini.wasSkipped(key) ? this.#ini.takeChange(key) : undefined;
     if (change === undefined) return false;
     const what = `${JSON.stringify(change.value)} is not used: earlier releases skipped this line, and it ${risk}`;
-    this.#report.oversight(change.place, what, `to use it, write ${plainLine(key, change.value)}`);
+    this.#report.strictError(change.place, what, `to use it, write ${plainLine(key, change.value)}`);
     return true;
   }
 

@@ -3,12 +3,12 @@
  * file that they accepted must still work, so both readings are compared key by key.
  */
 import { type Field, MISSING, type Shape } from '../fields.js';
-import { type Place, type Reporter, SILENT_REPORTER } from '../report.js';
+import { type ConfigLocation, type Reporter, SILENT_REPORTER } from '../report.js';
 import { type IniLine, type IniText, parseIni } from './ini_syntax.js';
 
 /** A key whose value differs from the one that earlier releases took from the same file. */
 export interface Change {
-  readonly place: Place;
+  readonly place: ConfigLocation;
   /** The text that earlier releases read; undefined if they skipped the line. */
   readonly previous_text: string | undefined;
   /** The value that earlier releases used, which is the default if they skipped the line. */
@@ -97,7 +97,7 @@ export class IniFile<T> {
     for (const line of lines) {
       if (assigned.has(line) || line.value === '') continue;
       if (line.section === null) {
-        this.#report.oversight(line.place, `${line.key} stands before any [Section]`, 'move it into its section');
+        this.#report.strictError(line.place, `${line.key} stands before any [Section]`, 'move it into its section');
         continue;
       }
       const section = spelling(line.section, this.#shape);
@@ -109,7 +109,7 @@ export class IniFile<T> {
       else if (other === undefined) this.#add({ section, key, field, line, previous_text: undefined });
       else {
         const fix = `remove one, ${other.line.place.key} counts`;
-        this.#report.oversight(line.place, `${key} is given twice in [${section}]`, fix);
+        this.#report.strictError(line.place, `${key} is given twice in [${section}]`, fix);
       }
     }
   }
@@ -122,7 +122,7 @@ export class IniFile<T> {
     if (section !== line.section) {
       if (!this.worked_before) return false;
       const what = `${line.key} counts for [${section}], because earlier releases skipped the indented [${line.section}]`;
-      this.#report.oversight(line.place, what, 'move the key into the section that is meant, and remove the indent');
+      this.#report.strictError(line.place, what, 'move the key into the section that is meant, and remove the indent');
     }
     this.#add({ section, key: line.key, field, line, previous_text: value });
     return true;
@@ -150,7 +150,7 @@ export class IniFile<T> {
     const was_valid = previous_text === undefined || before.error === undefined;
     if (now.error !== undefined && was_valid && this.worked_before) {
       const used = previous_text === undefined ? 'the line is skipped' : `${JSON.stringify(previous_text)} is used`;
-      this.#report.oversight(place, `${now.error.what}, so ${used}, as in earlier releases`, now.error.fix);
+      this.#report.strictError(place, `${now.error.what}, so ${used}, as in earlier releases`, now.error.fix);
       return previous_text;
     }
     if (now.error === undefined && was_valid && now.value !== before.value) {
@@ -167,7 +167,7 @@ export class IniFile<T> {
     if (!trial(field, Object.fromEntries(sections.get(name) ?? [])).lacks_key) return;
     sections.delete(name);
     for (const key of this.#changes.keys()) if (key.startsWith(`${name}.`)) this.#changes.delete(key);
-    this.#report.oversight(
+    this.#report.strictError(
       place,
       'lacks a required key and is skipped, as in earlier releases',
       'complete or remove it',

@@ -1,9 +1,9 @@
 /** Splits a .conf file into section headers and `Key = value` lines. */
-import type { Place, Reporter } from '../report.js';
+import type { ConfigLocation, Reporter } from '../report.js';
 
 /** A `Key = value` line. */
 export interface IniLine {
-  readonly place: Place;
+  readonly place: ConfigLocation;
   /** The section that the line stands in, as spelled; null before the first header. */
   readonly section: string | null;
   readonly key: string;
@@ -35,17 +35,17 @@ export function parseIni(content: string, file: string, report: Reporter): IniTe
   const rows = content.replace(/^\uFEFF/, '').split(/\r\n|\n|\r/);
   for (const [i, row] of rows.entries()) {
     if (COMMENT_LINE.test(row)) continue;
-    const place: Place = { file, key: `line ${i + 1}` };
+    const place: ConfigLocation = { file, key: `line ${i + 1}` };
     const [, section, rest = ''] = /^\s*\[([^\]]*)\](.*)/.exec(row) ?? [];
     if (section !== undefined) {
       sections.push(section.trim());
       if (row.startsWith('[')) first_word_sections.push(section.trim());
-      if (!COMMENT_LINE.test(rest)) report.oversight(place, notRead(rest.trim()), 'put it on a line of its own');
+      if (!COMMENT_LINE.test(rest)) report.strictError(place, notRead(rest.trim()), 'put it on a line of its own');
       continue;
     }
     const [, key, written] = /^\s*([^\s=:]+)\s*[=:](.*)/s.exec(row) ?? [];
     if (key === undefined || written === undefined) {
-      report.oversight(place, notRead(row), 'write "Key = value", or # for a comment');
+      report.strictError(place, notRead(row), 'write "Key = value", or # for a comment');
       continue;
     }
     const word = /^[^\s=:]+[ \t]*=[ \t]*(\S+)/.exec(row)?.[1];

@@ -1,7 +1,7 @@
 /** Reads the text of a configuration file, in the encodings that editors save. */
 import { readFileSync, statSync } from 'node:fs';
 import { resolve } from 'node:path';
-import type { Place, Reporter } from '../report.js';
+import type { ConfigLocation, Reporter } from '../report.js';
 
 /** Longest configuration file that is read, in bytes. */
 export const CONFIG_FILE_BYTES_MAX = 16 * 1024 * 1024;
@@ -23,13 +23,13 @@ export function readTextFile(
   file: string,
   base: string | undefined,
   report: Reporter,
-  named_at?: Place,
+  named_at?: ConfigLocation,
 ): string | null {
   const bytes = readBytes(file, base, report, named_at);
   return bytes === null ? null : decode(bytes, { file, key: '' }, report);
 }
 
-function readBytes(file: string, base: string | undefined, report: Reporter, named_at?: Place): Buffer | null {
+function readBytes(file: string, base: string | undefined, report: Reporter, named_at?: ConfigLocation): Buffer | null {
   const path = resolve(base ?? '.', file);
   let size: number;
   try {
@@ -45,7 +45,7 @@ function readBytes(file: string, base: string | undefined, report: Reporter, nam
   return null;
 }
 
-function reportMissing(file: string, path: string, report: Reporter, named_at: Place | undefined): void {
+function reportMissing(file: string, path: string, report: Reporter, named_at: ConfigLocation | undefined): void {
   if (named_at === undefined) report.error({ file, key: '' }, 'no such file', `create ${path} or give another path`);
   else if (isGarbled(file)) report.error(named_at, `${JSON.stringify(file)} ${NOT_UTF8}`, 'save the file as UTF-8');
   else {
@@ -54,7 +54,7 @@ function reportMissing(file: string, path: string, report: Reporter, named_at: P
   }
 }
 
-function decode(bytes: Buffer, place: Place, report: Reporter): string | null {
+function decode(bytes: Buffer, place: ConfigLocation, report: Reporter): string | null {
   const head = bytes.toString('hex', 0, 4);
   if (/^(?:fffe0000|0000feff)$/.test(head)) {
     report.error(place, 'is in UTF-32', 'save it as UTF-8');
