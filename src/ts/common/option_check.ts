@@ -1,5 +1,5 @@
 /** Checks of the option objects that applications pass to the clients. Mistakes cause warnings, not errors. */
-import { nearestName } from '../config/syntax/nearest.js';
+import { nearestName } from './nearest.js';
 import { limitMs } from './timers.js';
 
 /** The maximum number of unknown names that one `NameCheck` reports. */

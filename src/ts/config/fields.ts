@@ -3,8 +3,8 @@
  * to the reporter; if that does not throw, reading goes on with the default.
  */
 import { isIPv4 } from 'node:net';
+import { nearestName } from '../common/nearest.js';
 import type { ConfigLocation, Reporter } from './report.js';
-import { nearestName } from './syntax/nearest.js';
 import { PERCENT_UNITS, sizeUnits, timeUnits, type Units, wholeNumberOf } from './syntax/quantity.js';
 import { isGarbled, NOT_UTF8 } from './syntax/text_file.js';
 

@@ -1,4 +1,6 @@
 /** The global configuration file and the five files that it names for each topic, loaded and checked together. */
+
+import { nearestName } from '../common/nearest.js';
 import { checkSharedEndpoints, checkTopic } from './check_topic.js';
 import type { Field } from './fields.js';
 import { type ConfigLocation, configError, type LoadOptions, type Reporter, reporterOf } from './report.js';
@@ -16,7 +18,6 @@ import {
   type TopicInfo,
 } from './schema.js';
 import { parseJson } from './syntax/json_file.js';
-import { nearestName } from './syntax/nearest.js';
 import { readTextFile } from './syntax/text_file.js';
 import { firstById, TopicConfig } from './topic.js';
 
