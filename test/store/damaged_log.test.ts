@@ -91,7 +91,11 @@ test.serial(
     }
     await cluster.startAll();
     const lines = cluster.lines.join('\n');
-    for (const line of [/0 INFO group 0: instances 20 to 21,/, /0 INFO .* 25 to 25,/, /1 INFO .* 18 to 18,/]) {
+    for (const line of [
+      /0 INFO fetching damaged entries group=0 .*from=20 through=21\b/,
+      /0 INFO .* from=25 through=25\b/,
+      /1 INFO .* from=18 through=18\b/,
+    ]) {
       t.regex(lines, line);
     }
     for (const replica of [0, 1]) t.deepEqual(await quarantinedLogs(cluster, replica), []);
@@ -151,7 +155,7 @@ test.serial(
     for (const replica of [0, 1, 2]) await cluster.startOne(replica);
     for (const replica of [0, 1, 2]) {
       await cluster.until('all replicas have connected', () =>
-        /in: it joins that one, and never/.test(cluster.store(replica).ready().reason),
+        /existing cluster: after log damage, a replica never/.test(cluster.store(replica).ready().reason),
       );
       const [folder] = await quarantinedLogs(cluster, replica);
       t.regex(await page(cluster, replica, '/readyz'), new RegExp(`a damaged log was set aside as ${folder}`));
@@ -161,7 +165,7 @@ test.serial(
     for (const replica of [0, 1, 2]) await cluster.startOne(replica);
     for (const replica of [0, 1, 2]) {
       await cluster.until('all replicas have connected', () =>
-        /in: it joins that one, and never/.test(cluster.store(replica).ready().reason),
+        /existing cluster: after log damage, a replica never/.test(cluster.store(replica).ready().reason),
       );
     }
     await cluster.close();
