@@ -204,7 +204,7 @@ test('with --form-with-majority, one lost disk can lead to a second cluster', (t
   for (const replica of [1, 2]) model.apply({ type: 'form_with_majority', replica });
   model.settle();
   t.deepEqual(model.voting(), [1, 2]);
-  // After the wipe, only replica 1 acceptsHello the cluster, and it is down.
+  // After the wipe, only replica 1 knows the cluster, and it is down.
   model.processes.clear();
   model.apply({ type: 'wipe', replica: 2 });
   for (const replica of [2, 3]) model.start(replica);

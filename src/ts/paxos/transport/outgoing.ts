@@ -31,11 +31,11 @@ interface OutgoingOptions {
    */
   readonly onAccepted: (report: NodeReport, sent: NodeReport) => boolean;
   /** The peer refused the hello that carried `sent`. Not called for a repeat of the previous refusal. */
-  readonly onRefused: (refusal: HelloRefusal, sent: NodeReport) => void;
+  readonly onRefused?: (refusal: HelloRefusal, sent: NodeReport) => void;
   /** The peer acknowledged a status. */
   readonly onStatusAck: () => void;
   /** A connection that the peer had accepted has closed. */
-  readonly onLost: () => void;
+  readonly onLost?: () => void;
 }
 
 /** The dialer side of one peer connection. It batches messages into frames, and redials with exponential backoff. */
@@ -91,7 +91,7 @@ export class Outgoing {
       this.#dropParts();
       const refusal = reader.refusal();
       if (refusal !== null && sent !== null) this.#onRefused(refusal, sent);
-      if (lost) this.#options.onLost();
+      if (lost) this.#options.onLost?.();
       if (!this.#closed) this.#redialLater();
     });
     socket.connect(this.#peer.paxos_port, this.#peer.host);
@@ -203,7 +203,7 @@ export class Outgoing {
     const key = refusal.type === 'stale' ? `${sent.incarnation} ${refusal.reason}` : refusal.reason;
     if (key === this.#last_refusal) return;
     this.#last_refusal = key;
-    this.#options.onRefused(refusal, sent);
+    this.#options.onRefused?.(refusal, sent);
   }
 
   #redialLater(): void {

@@ -166,12 +166,10 @@ export class Transport implements Connections {
     let sent_bytes = 0;
     let dropped_messages = 0;
     let connected_peers = 0;
-    for (const connection of this.#connections()) {
-      sent_bytes += connection.sent_bytes;
-      dropped_messages += connection.dropped_messages;
-    }
     for (const [replica, { control, data }] of this.#peers) {
       sent_bytes_to.set(replica, control.sent_bytes + data.sent_bytes);
+      sent_bytes += control.sent_bytes + data.sent_bytes;
+      dropped_messages += control.dropped_messages + data.dropped_messages;
       if (control.connected) connected_peers += 1;
     }
     const { received_bytes } = this.#incoming;
@@ -209,7 +207,7 @@ export class Transport implements Connections {
   }
 
   #listen(): Promise<void> {
-    const { identity, replicas, listen_host } = this.#options;
+    const { identity, replicas, listen_host, logger } = this.#options;
     const self = replicas.find((replica) => replica.id === identity.replica);
     if (self === undefined) {
       throw new PhxError('CONFIG', `replica ${identity.replica} is not in the configuration`);
@@ -221,9 +219,7 @@ export class Transport implements Connections {
       });
       this.#server.listen(self.paxos_port, listen_host, () => {
         this.#server.removeAllListeners('error');
-        this.#server.on('error', (error) =>
-          this.#options.logger.warn({ error: error.message }, 'error on the Paxos port'),
-        );
+        this.#server.on('error', (error) => logger.warn({ error: error.message }, 'error on the Paxos port'));
         resolve();
       });
     });
@@ -231,12 +227,7 @@ export class Transport implements Connections {
 
   #linkTo(peer: Replica): PeerLink {
     const { identity, logger, handshake_handler } = this.#options;
-    const shared = {
-      identity,
-      replicas: () => this.#replicas.length,
-      report: () => handshake_handler.report(),
-    };
-    const ignore = (): void => undefined;
+    const shared = { identity, replicas: () => this.#replicas.length, report: () => handshake_handler.report() };
     const link: PeerLink = {
       peer,
       control: new Outgoing(peer, {
@@ -276,8 +267,6 @@ export class Transport implements Connections {
         onStatusAck: () => {
           link.data_unacked = 0;
         },
-        onRefused: ignore,
-        onLost: ignore,
       }),
       control_unacked: 0,
       data_unacked: 0,
@@ -286,11 +275,8 @@ export class Transport implements Connections {
     return link;
   }
 
-  *#connections(): Generator<Outgoing> {
-    for (const { control, data } of this.#peers.values()) {
-      yield control;
-      yield data;
-    }
+  #connections(): Outgoing[] {
+    return [...this.#peers.values()].flatMap(({ control, data }) => [control, data]);
   }
 
   /** Pings both connections of each peer, because a firewall may drop just one of them. */
