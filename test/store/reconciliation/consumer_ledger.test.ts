@@ -126,7 +126,7 @@ test('reports no mismatch for valid Gets, failovers and trims', (t) => {
         run.check();
       }
       t.is(run.alarms, 0);
-      delivered += run.ledger.acknowledged.tallies.delivered;
+      delivered += run.ledger.acknowledged.counters.delivered;
     }),
     { numRuns: 2_000 },
   );
@@ -158,7 +158,7 @@ test('reports a lost, duplicated, changed or reordered item with its cursor rang
     t.like(difference, { kind: 'delivery', from_cursor: 3, through_cursor: walk.end });
     if (difference === null) return;
     ledger.settle(difference);
-    t.is(ledger.acknowledged.tallies.mismatches, 1);
+    t.is(ledger.acknowledged.counters.mismatches, 1);
     t.is(ledger.check(queue), null, 'the mismatch is reported only once');
     ledger.commit(queue.walk(walk.end, 9), queue.walk(walk.end, 9).end, queue, null);
     t.is(ledger.check(queue), null, 'later items are compared in a new epoch');
@@ -173,10 +173,10 @@ test('reports a consumer whose outcome counts do not add up to the delivered ite
   // Two of the four items were filtered out.
   const counts = { from_cursor: 0, handled: 1, retried: 1, dead_lettered: 0, dropped: 0 };
   t.is(ledger.commit(queue.walk(12, 2), 12, queue, counts), null);
-  t.like(ledger.acknowledged.tallies, { delivered: 2, passed_over: 2, handled: 1, retried: 1 });
+  t.like(ledger.acknowledged.counters, { delivered: 2, filtered: 2, handled: 1, retried: 1 });
   // A repeated Get acknowledges nothing new, so its report is not counted again.
   t.is(ledger.commit(queue.walk(12, 2), 12, queue, counts), null);
-  t.is(ledger.acknowledged.tallies.handled, 1);
+  t.is(ledger.acknowledged.counters.handled, 1);
   const difference = ledger.commit(queue.walk(18, 2), 18, queue, { ...counts, from_cursor: 12 });
   t.like(difference, {
     kind: 'handling',

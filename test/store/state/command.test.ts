@@ -33,9 +33,9 @@ test('CURSORS round-trips', (t) => {
 });
 
 test('CURSORS with marks, AUDIT and REPLAY round-trip, and truncated commands are rejected', (t) => {
-  const tallies = {
+  const counters = {
     delivered: 1,
-    passed_over: 2,
+    filtered: 2,
     handled: 3,
     retried: 4,
     dead_lettered: 5,
@@ -43,7 +43,7 @@ test('CURSORS with marks, AUDIT and REPLAY round-trip, and truncated commands ar
     unaccounted: 7,
     mismatches: 2 ** 40,
   };
-  const mark = { epoch: 3, cursor: 2 ** 52, items: 2 ** 51, a: -1, b: 2 ** 31 - 1, tallies };
+  const mark = { epoch: 3, cursor: 2 ** 52, items: 2 ** 51, a: -1, b: 2 ** 31 - 1, counters };
   const updates = [{ queue_id: 7, consumer_group: 64, prev: 2 ** 52, mark }];
   const marked = Buffer.concat(encodeCursors(updates));
   t.deepEqual([marked.length, marked[1]], [6 + 13 + 92, 2]);

@@ -178,8 +178,8 @@ function acknowledgement(step: Step & { type: 'acknowledge' }, items: number): U
   const prev = Math.floor(step.share * items);
   const { queues, consumer_groups } = step;
   // A master would send its real delivery mark. Any numbers work for this test.
-  const tallies = { ...NO_MARK.tallies, delivered: prev, unaccounted: prev };
-  const mark = { epoch: 1 + (prev % 2), cursor: prev, items: prev, a: -prev, b: 7, tallies };
+  const counters = { ...NO_MARK.counters, delivered: prev, unaccounted: prev };
+  const mark = { epoch: 1 + (prev % 2), cursor: prev, items: prev, a: -prev, b: 7, counters };
   return encodeCursors(
     queues.flatMap((queue_id) => consumer_groups.map((consumer_group) => ({ queue_id, consumer_group, prev, mark }))),
   );

@@ -13,12 +13,12 @@ import { WalkedItems } from './walked_items.js';
 /** Maximum number of delivered but unacknowledged items that are tracked (1.7 MB). Beyond it, a new epoch starts. */
 const PENDING_ITEMS_MAX = 131_072;
 
-/** Lifetime counters of one queue and consumer group. The keys appear in the JSON reply of `Reconcile`. */
+/** Lifetime counters of one queue and consumer group. */
 export interface DeliveryCounts {
   /** Acknowledged items that were in a reply. */
   readonly delivered: number;
   /** Acknowledged items that a consumer group mask or a skip rule filtered out. */
-  readonly passed_over: number;
+  readonly filtered: number;
   /** This and the next three counters are outcomes that consumers reported. C++ consumers report none. */
   readonly handled: number;
   readonly retried: number;
@@ -45,7 +45,7 @@ export interface DeliveryMark extends Digest {
   /** 0 until tracking has started. */
   readonly epoch: number;
   readonly cursor: number;
-  readonly tallies: DeliveryCounts;
+  readonly counters: DeliveryCounts;
 }
 
 /** The items that one Get read, delivered or filtered out, in the cursor range (start, end]. */
@@ -74,7 +74,7 @@ export interface Difference {
 
 const ZERO_COUNTS: DeliveryCounts = {
   delivered: 0,
-  passed_over: 0,
+  filtered: 0,
   handled: 0,
   retried: 0,
   dead_lettered: 0,
@@ -84,7 +84,7 @@ const ZERO_COUNTS: DeliveryCounts = {
 };
 
 /** The mark of a consumer group that has not been tracked yet. */
-export const NO_MARK: DeliveryMark = { epoch: 0, cursor: CURSOR_NONE, ...EMPTY_DIGEST, tallies: ZERO_COUNTS };
+export const NO_MARK: DeliveryMark = { epoch: 0, cursor: CURSOR_NONE, ...EMPTY_DIGEST, counters: ZERO_COUNTS };
 
 /** Tracks the items delivered to one consumer group from one queue, and compares them with the appended items. */
 export class ConsumerLedger {
@@ -162,8 +162,8 @@ export class ConsumerLedger {
 
   /** Counts a mismatch on the master. A delivery mismatch also starts a new epoch, so that it is reported only once. */
   settle(difference: Difference): void {
-    const { tallies } = this.#acknowledged;
-    const counted = { ...this.#acknowledged, tallies: { ...tallies, mismatches: tallies.mismatches + 1 } };
+    const { counters } = this.#acknowledged;
+    const counted = { ...this.#acknowledged, counters: { ...counters, mismatches: counters.mismatches + 1 } };
     this.#acknowledged =
       difference.kind === 'delivery' ? { ...counted, ...difference.expected, epoch: counted.epoch + 1 } : counted;
     this.#checked = this.#acknowledged;
@@ -171,7 +171,7 @@ export class ConsumerLedger {
 
   /** Applies a replay: starts `epoch` at `cursor`, where the append digest is `point`. */
   replay(epoch: number, cursor: number, point: Digest): void {
-    this.#replicated = { epoch, cursor, ...point, tallies: this.#replicated.tallies };
+    this.#replicated = { epoch, cursor, ...point, counters: this.#replicated.counters };
     this.#compared_through = cursor;
     this.#adopt(this.#replicated);
   }
@@ -189,31 +189,31 @@ export class ConsumerLedger {
   }
 
   #acknowledge(prev: number): void {
-    const { epoch, tallies, items } = this.#acknowledged;
+    const { epoch, counters, items } = this.#acknowledged;
     const digest = new RunningDigest(this.#acknowledged);
     const delivered = this.#pending.takeInto(digest, prev);
-    const passed_over = digest.items - items - delivered;
+    const filtered = digest.items - items - delivered;
     const counted = {
-      ...tallies,
-      delivered: tallies.delivered + delivered,
-      passed_over: tallies.passed_over + passed_over,
+      ...counters,
+      delivered: counters.delivered + delivered,
+      filtered: counters.filtered + filtered,
     };
-    this.#acknowledged = { epoch, cursor: prev, ...digest.point(), tallies: counted };
+    this.#acknowledged = { epoch, cursor: prev, ...digest.point(), counters: counted };
   }
 
   #report({ handled, retried, dead_lettered, dropped }: HandledCounts, before: DeliveryMark): Difference | null {
-    const { tallies, cursor } = this.#acknowledged;
+    const { counters, cursor } = this.#acknowledged;
     this.#acknowledged = {
       ...this.#acknowledged,
-      tallies: {
-        ...tallies,
-        handled: tallies.handled + handled,
-        retried: tallies.retried + retried,
-        dead_lettered: tallies.dead_lettered + dead_lettered,
-        dropped: tallies.dropped + dropped,
+      counters: {
+        ...counters,
+        handled: counters.handled + handled,
+        retried: counters.retried + retried,
+        dead_lettered: counters.dead_lettered + dead_lettered,
+        dropped: counters.dropped + dropped,
       },
     };
-    const expected = { ...EMPTY_DIGEST, items: tallies.delivered - before.tallies.delivered };
+    const expected = { ...EMPTY_DIGEST, items: counters.delivered - before.counters.delivered };
     const found = { ...EMPTY_DIGEST, items: handled + retried + dead_lettered + dropped };
     if (found.items === expected.items) return null;
     return { kind: 'handling', from_cursor: before.cursor, through_cursor: cursor, expected, found };
@@ -223,11 +223,11 @@ export class ConsumerLedger {
   #startEpoch(cursor: number, appends: AppendDigests): void {
     const point = appends.digestAt(cursor);
     if (point === null) return;
-    const { epoch, items, tallies } = this.#acknowledged;
+    const { epoch, items, counters } = this.#acknowledged;
     // A consumer group that is tracked for the first time has missed nothing.
     const missed = epoch === 0 ? 0 : Math.max(0, point.items - items);
-    const counted = { ...tallies, unaccounted: tallies.unaccounted + missed };
-    this.#adopt({ epoch: epoch + 1, cursor, ...point, tallies: counted });
+    const counted = { ...counters, unaccounted: counters.unaccounted + missed };
+    this.#adopt({ epoch: epoch + 1, cursor, ...point, counters: counted });
     this.#compared_through = cursor;
   }
 

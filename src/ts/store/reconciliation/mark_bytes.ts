@@ -10,15 +10,15 @@ const COUNTS_AT = 28;
 const COUNT_BYTES = 8;
 
 /** Writes a mark at offset `at` of `target`. */
-export function encodeMark({ epoch, cursor, items, a, b, tallies }: DeliveryMark, target: Buffer, at: number): void {
+export function encodeMark({ epoch, cursor, items, a, b, counters }: DeliveryMark, target: Buffer, at: number): void {
   target.writeUInt32LE(epoch, at);
   target.writeBigUInt64LE(BigInt(cursor), at + 4);
   target.writeBigUInt64LE(BigInt(items), at + 12);
   target.writeInt32LE(a, at + 20);
   target.writeInt32LE(b, at + 24);
-  const { delivered, passed_over, handled, retried, dead_lettered, dropped, unaccounted, mismatches } = tallies;
-  const counts = [delivered, passed_over, handled, retried, dead_lettered, dropped, unaccounted, mismatches];
-  for (const [i, count] of counts.entries()) target.writeBigUInt64LE(BigInt(count), at + COUNTS_AT + i * COUNT_BYTES);
+  const { delivered, filtered, handled, retried, dead_lettered, dropped, unaccounted, mismatches } = counters;
+  const fields = [delivered, filtered, handled, retried, dead_lettered, dropped, unaccounted, mismatches];
+  for (const [i, count] of fields.entries()) target.writeBigUInt64LE(BigInt(count), at + COUNTS_AT + i * COUNT_BYTES);
 }
 
 /** Reads a mark at offset `at`. The caller must have checked the length. */
@@ -32,9 +32,9 @@ export function decodeMark(bytes: Buffer, at: number): DeliveryMark {
     items: Number(bytes.readBigUInt64LE(at + 12)),
     a: bytes.readInt32LE(at + 20),
     b: bytes.readInt32LE(at + 24),
-    tallies: {
+    counters: {
       delivered: count(0),
-      passed_over: count(1),
+      filtered: count(1),
       handled: count(2),
       retried: count(3),
       dead_lettered: count(4),

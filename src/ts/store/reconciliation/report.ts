@@ -25,7 +25,8 @@ export interface ReportedGroup {
   readonly items: number;
   readonly digest: string;
   readonly pending_items: number;
-  readonly tallies: DeliveryCounts;
+  /** The `DeliveryCounts`, with `filtered` under its released name. */
+  readonly tallies: Omit<DeliveryCounts, 'filtered'> & { readonly passed_over: number };
 }
 
 /** The append digest of one queue, and the deliveries to its consumer groups. */
@@ -99,8 +100,8 @@ export function totalsOf(queues: Iterable<QueueState>): { mismatches: number; un
   const totals = { mismatches: 0, unaccounted: 0 };
   for (const { ledger } of queues) {
     for (const [, { acknowledged }] of ledger.groups()) {
-      totals.mismatches += acknowledged.tallies.mismatches;
-      totals.unaccounted += acknowledged.tallies.unaccounted;
+      totals.mismatches += acknowledged.counters.mismatches;
+      totals.unaccounted += acknowledged.counters.unaccounted;
     }
   }
   return totals;
@@ -109,7 +110,9 @@ export function totalsOf(queues: Iterable<QueueState>): { mismatches: number; un
 function queueReport({ queue_id, group, index, ledger }: QueueState): ReportedQueue {
   const { appended } = ledger;
   const consumer_groups = [...ledger.groups()].map(([consumer_group, { acknowledged, pending_items }]) => {
-    const { epoch, cursor, items, tallies } = acknowledged;
+    const { epoch, cursor, items } = acknowledged;
+    const { delivered, filtered, ...others } = acknowledged.counters;
+    const tallies = { delivered, passed_over: filtered, ...others };
     const digest = formatDigest(acknowledged);
     return { consumer_group, epoch, acknowledged_cursor: cursor, items, digest, pending_items, tallies };
   });

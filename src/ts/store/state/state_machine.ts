@@ -214,9 +214,9 @@ export class StoreStateMachine implements StateMachine {
       // Ignore the marks that a snapshot would omit: those without a cursor, and those before the first AUDIT.
       if (mark === undefined || mark.epoch === 0 || prev === CURSOR_NONE || audits.last_instance === 0) continue;
       const deliveries = ledger.group(consumer_group);
-      const { unaccounted } = deliveries.replicated.tallies;
+      const { unaccounted } = deliveries.replicated.counters;
       deliveries.apply(mark);
-      const missed = deliveries.replicated.tallies.unaccounted - unaccounted;
+      const missed = deliveries.replicated.counters.unaccounted - unaccounted;
       if (missed > 0) replays.countSkipped(queue_id, consumer_group, before, missed);
     }
     return null;
