@@ -110,8 +110,17 @@ function explainCommand(bytes: Uint8Array): unknown {
   }
 }
 
-function explainMark({ epoch, cursor, items, a, b, tallies: counters }: DeliveryMark): unknown {
-  const { delivered, passed_over, handled, retried, dead_lettered, dropped, unaccounted, mismatches } = counters;
+function explainMark({ epoch, cursor, items, a, b, counters }: DeliveryMark): unknown {
+  const {
+    delivered,
+    filtered: passed_over,
+    handled,
+    retried,
+    dead_lettered,
+    dropped,
+    unaccounted,
+    mismatches,
+  } = counters;
   const tallies = { delivered, passed_over, handled, retried, dead_lettered, dropped, unaccounted, mismatches };
   return { epoch, cursor, items, a, b, tallies };
 }
