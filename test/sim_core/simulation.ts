@@ -235,10 +235,10 @@ export class Simulation {
       case 'transferred':
         this.#markReached('the leadership is transferred');
         break;
-      case 'gave_way':
+      case 'stepped_down':
         this.#markReached('a leader that cannot apply chosen values steps down');
         break;
-      case 'differs':
+      case 'chain_mismatch':
         // A message that a replica sent before its repair may arrive after it.
         if (!this.#ever_corrupted.has(replica.id) && !this.#ever_corrupted.has(effect.peer))
           throw new Error(`replica ${effect.peer} and replica ${replica.id} applied different values`);

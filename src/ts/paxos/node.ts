@@ -159,7 +159,7 @@ export class PaxosNode implements ReplicatedLog {
       replica: this.self,
       replicas: options.replicas,
       setAddresses: (replicas) => this.router.connections?.setAddresses(replicas),
-      setMayLead: (allowed) => this.#dispatchToAll(() => ({ type: 'standing', allowed })),
+      setMayLead: (allowed) => this.#dispatchToAll(() => ({ type: 'may_lead', allowed })),
       bootstrap: this.#bootstrap,
       logger: options.logger,
       monotonic_ms: () => runtime.monotonic_ms(),
@@ -391,13 +391,13 @@ export class PaxosNode implements ReplicatedLog {
       onReportChanged: () => this.router.connections?.broadcastStatus(),
       onBootstrapped: (initial_member_count) => this.membership.onBootstrapped(initial_member_count),
       onMayVote: () => {
-        this.#dispatchToAll((group) => ({ type: 'named', self: this.#bootstrap.idIn(group) }));
+        this.#dispatchToAll((group) => ({ type: 'set_member_id', self: this.#bootstrap.idIn(group) }));
         this.#dispatchToAll(() => ({ type: 'voting', allowed: true }));
         this.#tick();
       },
       onVoteRevoked: () => {
         this.#dispatchToAll(() => ({ type: 'voting', allowed: false }));
-        this.#dispatchToAll(() => ({ type: 'named', self: NO_ID }));
+        this.#dispatchToAll(() => ({ type: 'set_member_id', self: NO_ID }));
         this.#dirty.clear();
         this.leader_transfers.cancelAll();
         // Pending proposals may still be chosen, but this replica will not learn the outcome.
@@ -525,10 +525,10 @@ export class PaxosNode implements ReplicatedLog {
       case 'transferred':
         this.#options.logger.info({ group, to: replicaNumberOf(effect.to) }, 'transferred leadership');
         break;
-      case 'gave_way':
+      case 'stepped_down':
         this.#logStepDown(group, replicaNumberOf(effect.to), effect.missing);
         break;
-      case 'differs':
+      case 'chain_mismatch':
         this.#options.logger.warn(
           { group, replica: replicaNumberOf(effect.peer), at_or_before_instance: effect.instance },
           'a peer applied different values; waiting for a majority to show which replica diverged',

@@ -184,10 +184,10 @@ export class Probe {
       case 'transferred':
         this.transfers.push(`to ${effect.to}`);
         break;
-      case 'gave_way':
+      case 'stepped_down':
         this.transfers.push(`stepped down for ${effect.to}, missing ${effect.missing}`);
         break;
-      case 'differs':
+      case 'chain_mismatch':
         this.differences.push(`${effect.peer} at ${effect.instance}`);
         break;
       case 'transfer_refused':

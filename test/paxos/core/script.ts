@@ -352,10 +352,10 @@ export class Script {
       case 'transferred':
         this.#line(`${node.id} has transferred the leadership to ${effect.to}`);
         break;
-      case 'gave_way':
+      case 'stepped_down':
         this.#line(`${node.id} steps down for ${effect.to}, missing ${effect.missing} chosen values`);
         break;
-      case 'differs':
+      case 'chain_mismatch':
         this.#line(`${node.id} finds that ${effect.peer} differs at ${effect.instance}`);
         break;
       case 'transfer_refused':

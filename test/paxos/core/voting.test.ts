@@ -72,11 +72,11 @@ test('votes again once voting is enabled', (t) => {
 
 test('a non-voting replica can change its member id, and then votes under the new id', (t) => {
   const probe = nonVoting();
-  probe.step({ type: 'named', self: 0 });
+  probe.step({ type: 'set_member_id', self: 0 });
   t.is(probe.group.self, 0);
   probe.receive(3, heartbeatAt(next, 0));
   t.is(probe.take('heartbeat_reply')[0]?.granted, false);
-  probe.step({ type: 'named', self: 2 });
+  probe.step({ type: 'set_member_id', self: 2 });
   probe.step({ type: 'voting', allowed: true });
   probe.pass(450);
   const round = probe.take('pre_vote').at(-1)?.round ?? 0;
@@ -87,7 +87,7 @@ test('a non-voting replica can change its member id, and then votes under the ne
 
 test('a voting replica cannot change its member id', (t) => {
   const probe = new Probe();
-  t.throws(() => probe.step({ type: 'named', self: 2 }), {
+  t.throws(() => probe.step({ type: 'set_member_id', self: 2 }), {
     message: /only a non-voting follower can change its member id/,
   });
 });

@@ -38,7 +38,7 @@ export function compareChains(state: GroupState, leader: Leader, from: number, t
   } else if (!state.members.isQuorum(next, (id) => (leader.comparisons.get(id)?.differs_at ?? null) === null)) {
     throw diverged(state, theirs.instance, 'no majority agrees with the values that this replica applied');
   } else if (isNew) {
-    state.emit({ type: 'differs', peer: from, instance: theirs.instance });
+    state.emit({ type: 'chain_mismatch', peer: from, instance: theirs.instance });
   }
 }
 

@@ -79,10 +79,10 @@ export class Group {
       case 'voting':
         onVoting(state, input.allowed);
         break;
-      case 'named':
+      case 'set_member_id':
         state.setMemberId(input.self);
         break;
-      case 'standing':
+      case 'may_lead':
         state.may_lead = input.allowed;
         break;
       case 'snapshot_installed':

@@ -101,7 +101,7 @@ function stepDownIfLagging(state: GroupState, leader: Leader): void {
   if (chosen_through >= commit_index.through) return;
   if (now_ms - leader.since_ms <= state.extended(2 * config.options.fetch_timeout_ms)) return;
   giveUpLease(state, leader, state.isVoter(commit_index.from) ? commit_index.from : null);
-  state.emit({ type: 'gave_way', to: commit_index.from, missing: commit_index.through - chosen_through });
+  state.emit({ type: 'stepped_down', to: commit_index.from, missing: commit_index.through - chosen_through });
 }
 
 /**
@@ -119,7 +119,7 @@ function stepDownIfDiskHangs(state: GroupState): void {
     const to = bestSuccessor(state, role);
     if (to === null) return;
     giveUpLease(state, role, to);
-    state.emit({ type: 'gave_way', to, missing: 0 });
+    state.emit({ type: 'stepped_down', to, missing: 0 });
   }
 }
 

@@ -143,12 +143,12 @@ export type Input =
    * Sets the member id of this replica, which must be non-voting; 0 means that it is not a member. The replica must
    * never have voted under the new id.
    */
-  | { readonly type: 'named'; readonly self: number }
+  | { readonly type: 'set_member_id'; readonly self: number }
   /**
    * Sets whether this replica may lead. If not (clients do not know its address), it transfers its leadership and
    * starts no elections.
    */
-  | { readonly type: 'standing'; readonly allowed: boolean }
+  | { readonly type: 'may_lead'; readonly allowed: boolean }
   /** A snapshot from a peer is complete and durable on this replica. */
   | { readonly type: 'snapshot_installed'; readonly snapshot: Snapshot }
   /** The log has been trimmed: `from` is its first instance. */
@@ -231,9 +231,9 @@ export type Effect =
    * This leader stepped down in favour of `to`. Either it could not fetch `missing` chosen values from `to` in time, or
    * `missing` is 0 and its own disk hangs.
    */
-  | { readonly type: 'gave_way'; readonly to: number; readonly missing: number }
+  | { readonly type: 'stepped_down'; readonly to: number; readonly missing: number }
   /** A peer and this leader applied different values at or before `instance`. Neither side has a majority yet. */
-  | { readonly type: 'differs'; readonly peer: number; readonly instance: number }
+  | { readonly type: 'chain_mismatch'; readonly peer: number; readonly instance: number }
   | { readonly type: 'transfer_refused'; readonly reason: TransferRefusal; readonly master: number | null }
   /** Send a snapshot to a peer that needs instances that were trimmed from the log. Repeated on each of its fetches. */
   | { readonly type: 'serve_snapshot'; readonly to: number }
