@@ -97,7 +97,7 @@ export const MUTANTS: readonly Mutant[] = [
       { file: 'paxos/bootstrap/peer_memory.js', from: 'peer.member_id >= member_id', to: 'false' },
       {
         file: 'paxos/driver/sender_check.js',
-        from: 'member.birth === incarnation || (member.birth === UNKNOWN_INCARNATION && is_initial_member) ? from : null',
+        from: 'member.incarnation === incarnation || (member.incarnation === UNKNOWN_INCARNATION && is_initial_member) ? from : null',
         to: 'from',
       },
     ],

@@ -37,5 +37,5 @@ export class Replica {
 
 /** The member record of a simulated replica, without a role. */
 export function memberOf(id: number): Omit<Member, 'role'> {
-  return { id, birth: id.toString(16).padStart(16, '0'), host: '127.0.0.1', port: 5_000 + id, site: '' };
+  return { id, incarnation: id.toString(16).padStart(16, '0'), host: '127.0.0.1', port: 5_000 + id, site: '' };
 }

@@ -7,7 +7,7 @@ import { recordOf } from '../../../src/ts/paxos/storage/records.js';
 test('a membership value is decoded, and a ballot shows the replica number instead of the member id', (t) => {
   const ballot = nextBallot(NO_BALLOT, 19);
   const members = [
-    { id: 19, role: 'voter' as const, birth: '00000000000000ab', host: '127.0.0.1', port: 5_003, site: '' },
+    { id: 19, role: 'voter' as const, incarnation: '00000000000000ab', host: '127.0.0.1', port: 5_003, site: '' },
   ];
   const value = membersValue(ballot, { based_on: 7, next_id: 20, members });
   const record = recordOf(0, { type: 'entry', instance: 9, ballot, chosen_through: 8, value });

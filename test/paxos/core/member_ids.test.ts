@@ -24,7 +24,7 @@ const REPLACED: Configuration = {
   from: 69,
   next_id: NEW_ID + 1,
   members: INITIAL_CONFIGURATION.members.map((member) =>
-    member.id === 3 ? { ...member, id: NEW_ID, birth: INCARNATION } : member,
+    member.id === 3 ? { ...member, id: NEW_ID, incarnation: INCARNATION } : member,
   ),
 };
 

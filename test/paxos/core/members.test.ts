@@ -21,7 +21,9 @@ function replaced(): Members {
 
 const member = fc.record({
   role: fc.constantFrom('voter' as const, 'learner' as const),
-  birth: fc.bigInt({ min: 0n, max: 2n ** 64n - 1n }).map((birth) => birth.toString(16).padStart(16, '0')),
+  incarnation: fc
+    .bigInt({ min: 0n, max: 2n ** 64n - 1n })
+    .map((incarnation) => incarnation.toString(16).padStart(16, '0')),
   host: fc.string({ maxLength: 60 }),
   port: fc.nat({ max: 65_535 }),
   site: fc.string({ unit: 'grapheme', maxLength: 20 }),

@@ -94,7 +94,7 @@ test('refuses invalid changes', (t) => {
     { type: 'replace', id: 3, by: memberOf(2) },
     { type: 'replace', id: 3, by: memberOf(3) },
     { type: 'add_learner', member: memberOf(65_536) },
-    { type: 'add_learner', member: { ...memberOf(4), birth: 'none' } },
+    { type: 'add_learner', member: { ...memberOf(4), incarnation: 'none' } },
   ];
   for (const change of changes) cluster.ask(change);
   t.deepEqual(

@@ -19,7 +19,7 @@ import { batchValue, commandsOf } from '../../../src/ts/paxos/core/value.js';
 
 /** The member record for `id`, without a role. */
 export function memberOf(id: number): Omit<Member, 'role'> {
-  return { id, birth: id.toString(16).padStart(16, '0'), host: '127.0.0.1', port: 5_000 + id, site: '' };
+  return { id, incarnation: id.toString(16).padStart(16, '0'), host: '127.0.0.1', port: 5_000 + id, site: '' };
 }
 
 /** An initial configuration in which all of `ids` are voters. */

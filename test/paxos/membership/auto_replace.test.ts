@@ -15,7 +15,7 @@ const joiner: Joiner = { replica: REPLICA, incarnation: reportOf(7).incarnation 
 const next: Joiner = { replica: REPLICA, incarnation: reportOf(8).incarnation };
 
 function member(id: number, incarnation: string, role: Member['role']): Member {
-  return { id, birth: incarnation, role, host: REPLICA.host, port: REPLICA.paxos_port, site: '' };
+  return { id, incarnation, role, host: REPLICA.host, port: REPLICA.paxos_port, site: '' };
 }
 
 /** Returns the initial configuration without the ids in `omitted`, plus the `added` members. */
@@ -39,12 +39,12 @@ test('handles a second disk loss while the replacement is a learner or a voter',
   t.like(replacementStep(with_learner, next), {
     type: 'replace',
     id: ID,
-    by: { id: ID + REPLICAS_MAX, birth: next.incarnation },
+    by: { id: ID + REPLICAS_MAX, incarnation: next.incarnation },
   });
   const with_voter = members([3], member(ID, joiner.incarnation, 'voter'));
   t.like(replacementStep(with_voter, next), {
     type: 'add_learner',
-    member: { id: ID + REPLICAS_MAX, birth: next.incarnation },
+    member: { id: ID + REPLICAS_MAX, incarnation: next.incarnation },
   });
   const both = members(
     [3],
@@ -64,7 +64,7 @@ test('never makes a joiner a voter if its replica has no voter', (t) => {
   const lost = members([3], member(ID, next.incarnation, 'learner'));
   t.like(
     replacementStep(lost, joiner),
-    { type: 'replace', id: ID, by: { birth: joiner.incarnation } },
+    { type: 'replace', id: ID, by: { incarnation: joiner.incarnation } },
     'a learner is replaced by a learner',
   );
 });

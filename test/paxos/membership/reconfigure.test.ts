@@ -27,7 +27,7 @@ function members(...added: readonly Member[]): Configuration {
 }
 
 function member(id: number, incarnation: string, role: Member['role']): Member {
-  return { id, birth: incarnation, role, host: REPLICA.host, port: REPLICA.paxos_port, site: '' };
+  return { id, incarnation, role, host: REPLICA.host, port: REPLICA.paxos_port, site: '' };
 }
 
 const learner = member(4, joiner.incarnation, 'learner');
@@ -56,7 +56,7 @@ test('removes a voter before the learner that would replace it', (t) => {
 test('adds only a connected joiner, and replaces a learner that lost its disk', (t) => {
   t.like(nextStep(INITIAL_CONFIGURATION, 4, 'voter', null), { type: 'waits' });
   t.like(nextStep(members(learner), 4, 'voter', null), { type: 'waits' });
-  const change = { type: 'replace', id: 4, by: { id: 4 + REPLICAS_MAX, birth: other } };
+  const change = { type: 'replace', id: 4, by: { id: 4 + REPLICAS_MAX, incarnation: other } };
   t.like(nextStep(members(learner), 4, 'voter', { ...joiner, incarnation: other }), { type: 'change', change });
   const full = { ...INITIAL_CONFIGURATION, next_id: 65_536 };
   t.like(nextStep(full, 4, 'voter', joiner), { type: 'refused' });

@@ -37,10 +37,10 @@ function explainValue(value: Uint8Array): unknown {
   const origin = explainBallot(originOf(value));
   const membership = membershipOf(value);
   if (membership !== null) {
-    const members = membership.members.map(({ id, role, birth, host, port, site }) => ({
+    const members = membership.members.map(({ id, role, incarnation, host, port, site }) => ({
       id,
       role,
-      birth,
+      birth: incarnation,
       host,
       port,
       site,

@@ -21,7 +21,7 @@ export function initialConfigurationOf(count: number, replicas: readonly Replica
     Array.from({ length: count }, (_, index) => {
       const id = index + 1;
       const { host, paxos_port: port } = replicas.find((replica) => replica.id === id) ?? UNKNOWN_ADDRESS;
-      return { id, role: 'voter', birth: UNKNOWN_INCARNATION, host, port, site: '' };
+      return { id, role: 'voter', incarnation: UNKNOWN_INCARNATION, host, port, site: '' };
     }),
   );
 }

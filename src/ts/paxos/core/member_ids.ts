@@ -38,7 +38,7 @@ export function nextFreeId(replica: number, { next_id }: Configuration): number 
 
 /** The member of a configuration that has the given incarnation. */
 export function memberWithIncarnation(incarnation: string, { members }: Configuration): Member | undefined {
-  return members.find((member) => member.birth === incarnation);
+  return members.find((member) => member.incarnation === incarnation);
 }
 
 /** For each Paxos group, the id under which its newest configuration lists an incarnation as a voter, or null. */

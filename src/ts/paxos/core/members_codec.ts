@@ -21,7 +21,7 @@ export interface Member {
   readonly id: number;
   readonly role: MemberRole;
   /** Identifies the data folder with which the member joined: 16 hexadecimal digits. */
-  readonly birth: string;
+  readonly incarnation: string;
   readonly host: string;
   readonly port: number;
   /** Label of the site where the member runs; may be empty. */
@@ -51,7 +51,7 @@ export function encodeMembership(membership: MembershipValue): Uint8Array {
     view.setUint8(offset + 5, host.length);
     view.setUint8(offset + 6, site.length);
     view.setUint32(offset + 8, member.port, true);
-    view.setBigUint64(offset + 12, BigInt(`0x${member.birth}`), true);
+    view.setBigUint64(offset + 12, BigInt(`0x${member.incarnation}`), true);
     body.set(host, offset + MEMBER_HEADER_BYTES);
     body.set(site, offset + MEMBER_HEADER_BYTES + host.length);
     offset += MEMBER_HEADER_BYTES + host.length + site.length;
@@ -75,7 +75,7 @@ export function decodeMembership(body: Uint8Array, count: number): MembershipVal
     members.push({
       id: view.getUint32(offset, true),
       role: view.getUint8(offset + 4) === 1 ? 'voter' : 'learner',
-      birth: view
+      incarnation: view
         .getBigUint64(offset + 12, true)
         .toString(16)
         .padStart(16, '0'),
@@ -94,10 +94,10 @@ export function isValidMembership({ next_id, members }: Omit<MembershipValue, 'b
   const ids = new Set(members.map(({ id }) => id));
   if (ids.size !== members.length || !members.some(({ role }) => role === 'voter')) return false;
   return members.every(
-    ({ id, birth, host, site, port }) =>
+    ({ id, incarnation, host, site, port }) =>
       id > 0 &&
       id < next_id &&
-      /^[0-9a-f]{16}$/.test(birth) &&
+      /^[0-9a-f]{16}$/.test(incarnation) &&
       port < 65_536 &&
       textBytes(host).length <= TEXT_BYTES_MAX &&
       textBytes(site).length <= TEXT_BYTES_MAX,

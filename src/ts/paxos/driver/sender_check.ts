@@ -41,7 +41,9 @@ export function resolveSender(
     .findLast(({ members }) => members.some(({ id }) => id === from))
     ?.members.find(({ id }) => id === from);
   if (member === undefined) return from;
-  return member.birth === incarnation || (member.birth === UNKNOWN_INCARNATION && is_initial_member) ? from : null;
+  return member.incarnation === incarnation || (member.incarnation === UNKNOWN_INCARNATION && is_initial_member)
+    ? from
+    : null;
 }
 
 /** Whether the message is addressed to this member, or is safe to handle anyway because it binds no member. */

@@ -118,7 +118,7 @@ export function addAsLearner(newest: Configuration, { replica, incarnation }: Jo
   if (id === null) return null;
   const member: Omit<Member, 'role'> = {
     id,
-    birth: incarnation,
+    incarnation,
     host: replica.host,
     port: replica.paxos_port,
     site: '',
@@ -148,5 +148,5 @@ export function describeChange(change: MembersChange): string {
 }
 
 function describeMember(member: Omit<Member, 'role'>): string {
-  return `member ${member.id} (replica ${replicaNumberOf(member.id)}, incarnation ${member.birth})`;
+  return `member ${member.id} (replica ${replicaNumberOf(member.id)}, incarnation ${member.incarnation})`;
 }

@@ -207,7 +207,7 @@ export class Membership {
  */
 export function countVoters(configurations: readonly Configuration[], joining: ReadonlySet<Incarnation>): number {
   const [first = new Set<number>(), ...others] = configurations.map(({ members }) => {
-    const voters = members.filter((member) => member.role === 'voter' && !joining.has(member.birth));
+    const voters = members.filter((member) => member.role === 'voter' && !joining.has(member.incarnation));
     return new Set(voters.map(({ id }) => replicaNumberOf(id)));
   });
   return [...first].filter((replica) => others.every((voters) => voters.has(replica))).length;

@@ -189,7 +189,8 @@ export function nextStep(newest: Configuration, replica: number, target: TargetR
   }
   if (target === 'learner' && learner !== undefined) return { type: 'done' };
   if (joiner === null) return wait(`replica ${replica} has not connected to join: start it with an empty data folder`);
-  if (learner?.birth === joiner.incarnation) return { type: 'change', change: { type: 'promote', id: learner.id } };
+  if (learner?.incarnation === joiner.incarnation)
+    return { type: 'change', change: { type: 'promote', id: learner.id } };
   const change = addAsLearner(newest, joiner);
   if (change === null) return { type: 'refused', reason: `replica ${replica} has run out of member ids` };
   return { type: 'change', change };

@@ -80,7 +80,7 @@ function responseOf(node: PaxosNode, outcomes: ReadonlyMap<number, ReconfigureOu
       group_id,
       master: masterOf(node, group_id),
       chosen_at: BigInt(chosen_at),
-      members: members.map(({ id, role, birth, host, port }) => {
+      members: members.map(({ id, role, incarnation: birth, host, port }) => {
         return { member_id: id, place: replicaNumberOf(id), votes: role === 'voter', birth, host, paxos_port: port };
       }),
       outcome: OUTCOMES.indexOf(outcome?.type ?? null),
