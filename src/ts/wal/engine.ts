@@ -1,15 +1,17 @@
 /**
- * What a log engine promises. Two engines implement it, `native.ts` (the Rust addon) and `portable.ts` (TypeScript);
- * both write the same bytes (docs/on-disk-format.md) and either opens what the other wrote.
+ * The write-ahead log. This file defines the contract that two engines implement: `native.ts` (the Rust addon) and
+ * `portable.ts` (TypeScript). Both write the same bytes (docs/on-disk-format.md), so either opens the other's files.
  *
- * A log holds records of many groups. The key of a record is (kind, group, instance); of two records with one key the
- * later wins. `entry` records are large and stay on disk, `state` records are small (a promise, an identity) and their
- * latest version is kept in memory; for these `instance` is a slot number that the caller chooses.
+ * One log holds the records of many groups. A record's key is (kind, group, instance), and the later of two records
+ * with the same key wins. `entry` records are large and stay on disk. `state` records are small (a Paxos promise, for
+ * example) and their latest version is kept in memory; their `instance` is a slot number that the caller chooses.
+ *
+ * A record is live until a later record supersedes it or it is truncated. After that it is dead.
  */
 export const RecordKind = { entry: 1, state: 2 } as const;
 export type RecordKind = (typeof RecordKind)[keyof typeof RecordKind];
 
-/** One record to append. The engine concatenates the parts of `body`; it neither keeps nor changes them afterwards. */
+/** A record to append. The engine concatenates the parts of `body`, and neither keeps nor modifies them. */
 export interface LogRecord {
   readonly kind: RecordKind;
   /** 0 to 2^32 - 1. */
@@ -19,21 +21,21 @@ export interface LogRecord {
   readonly body: readonly Uint8Array[];
 }
 
-/** An entry as read back. */
+/** An entry returned by a read. */
 export interface LogEntry {
   readonly instance: number;
   readonly body: Uint8Array;
 }
 
-/** Lowest and highest instance of the entries that a group holds (there may be holes between). */
+/** The lowest and highest instance of a group's entries. There may be gaps between them. */
 export interface InstanceBounds {
   readonly first: number;
   readonly last: number;
 }
 
 /**
- * A record that was found damaged and is not a torn tail. `group` is null where the header itself is unreadable, and where
- * a whole segment is missing (offset 0) or the high-water marks are (segment 0).
+ * A damaged record that is not part of a torn tail. `group` and `instance` are null if the key is unknown: the header
+ * is unreadable, a whole segment is missing (offset 0), or the high-water marks are missing (segment 0).
  */
 export interface CorruptRecord {
   readonly segment: number;
@@ -42,7 +44,7 @@ export interface CorruptRecord {
   readonly instance: number | null;
 }
 
-/** What opening found. */
+/** The result of scanning the files when the log was opened. */
 export interface RecoveryReport {
   readonly segments: number;
   readonly records: number;
@@ -50,55 +52,64 @@ export interface RecoveryReport {
   /** Bytes of an unfinished write that were wiped from the end of the newest segment. */
   readonly torn_bytes: number;
   readonly corrupt: readonly CorruptRecord[];
-  /** Unreadable copies of the file of high-water marks (0 to 2) that no crash explains. They were written anew. */
+  /** Copies of the high-water marks (0 to 2) that were unreadable although no crash explains it. */
   readonly damaged_marks: number;
   readonly elapsed_ms: number;
 }
 
+/** Sizes of the log, and counters since it was opened. */
 export interface LogStats {
   readonly segments: number;
-  /** Bytes of all files of the log: segments, the spare and the retired ones. */
+  /** Total size of the segments, the spare and the retired segment files. */
   readonly disk_bytes: number;
   /** Bytes of the records that are not superseded or truncated. */
   readonly live_bytes: number;
   readonly appended_records: number;
-  /** State records among them, counted when `append` accepts them. */
+  /** The state records among `appended_records`, counted when `append` accepts them. */
   readonly appended_states: number;
   readonly appended_bytes: number;
-  /** Bytes of records that were copied out of sparse segments. */
+  /** Bytes that compaction copied out of sparse segments. */
   readonly rewritten_bytes: number;
-  /** Bytes of the blocks that were written: of records, and of segments that were prepared. */
+  /** Bytes written in whole disk blocks, for records and for preparing segments. */
   readonly written_bytes: number;
   readonly syncs: number;
   readonly index_bytes: number;
 }
 
+/** Options that both engines accept. */
 export interface LogOptions {
-  /** Folder of the log; made if missing (its parent must exist). One process at a time: LOG_LOCKED. */
+  /** Created if missing; its parent must exist. Opening fails with LOG_LOCKED while another log has it open. */
   readonly folder: string;
-  /** 16 bytes naming cluster and replica; a folder written under another identity is refused: LOG_IDENTITY. */
+  /** 16 bytes that identify the cluster and replica. A folder with another identity is refused with LOG_IDENTITY. */
   readonly identity: Uint8Array;
-  /** Size of a segment file in bytes; a record must fit into one segment. Default 32 MiB. */
+  /**
+   * Size of a segment file. An append must fit into one segment.
+   * @default 32 MiB
+   */
   readonly segment_bytes?: number;
-  /** UNSAFE when false: appends are reported durable without a sync. For experiments only. Default true. */
+  /**
+   * UNSAFE when false: appends are reported durable without a sync. For experiments only.
+   * @default true
+   */
   readonly sync?: boolean;
   /**
-   * Files of removed segments that are kept to be used again, which saves filling new ones: as many as are expected to be
-   * needed, at most so many. Default 2, which are kept in any case.
+   * Maximum number of removed segment files that are kept for reuse, which avoids zero-filling new ones. The engine
+   * keeps as many as it expects to need, and always allows for two.
+   * @default 2
    */
   readonly retired_max?: number;
 }
 
 /**
- * The log. All errors are PhxError with a LOG_* code. After a failed write or sync the log is poisoned: that append and
- * every later one fail with LOG_POISONED and nothing is retried; reads of what was durable go on.
+ * An open log. All errors are PhxError with a LOG_* code. A failed write or sync poisons the log: that append and every
+ * later one fail with LOG_POISONED and nothing is retried. Durable records stay readable.
  */
 export interface LogEngine {
   readonly engine: 'native' | 'portable';
   readonly recovery: RecoveryReport;
   /**
-   * No segment could be prepared for what comes next: the disk is full. Callers refuse new work while it holds; what is
-   * left of the newest segment serves the rest. It ends by itself when there is space again.
+   * True while the disk is too full to prepare the next segment. Callers then refuse new work, so that the rest of the
+   * newest segment is left for essential writes. It resets automatically when space is available.
    */
   readonly low_on_space: boolean;
 
@@ -122,28 +133,28 @@ export interface LogEngine {
   append(records: readonly LogRecord[], done: (error: Error | null) => void): void;
 
   /**
-   * Body of an entry, checksum verified, or null where there is none. An entry may be read from the moment its `done`
-   * was called. Rejects with LOG_CORRUPT. The returned bytes are the caller's.
+   * Returns the body of an entry after verifying its checksum, or null if there is no such entry. An entry is readable
+   * once its `done` was called. Rejects with LOG_CORRUPT. The caller owns the returned bytes.
    */
   read(group: number, instance: number): Promise<Uint8Array | null>;
 
   /**
-   * Entries of `group` with from <= instance <= through in ascending order, holes left out, until `bytes_max` bytes of
-   * bodies are reached (at least one entry where there is any). Rejects with LOG_CORRUPT at the first damaged one.
-   * A loop that awaits read after read does not hold up the event loop, even if all that it reads is in memory.
+   * Returns the entries of `group` with from <= instance <= through in ascending order, skipping gaps, up to
+   * `bytes_max` bytes of bodies (but at least one entry, if any exists). Rejects with LOG_CORRUPT at the first damaged
+   * one. A loop that awaits read after read does not block the event loop, even if all the data is cached.
    */
   readRange(group: number, from: number, through: number, bytes_max: number): Promise<LogEntry[]>;
 
   /**
-   * Declares the entries of `group` below `before` dead; their segments are deleted once nothing live is in them, and
-   * what lives in sparse ones is moved, so that the files take at most about twice the bytes that live. The caller has made
-   * durable whatever replaces the entries. Not itself durable: after a crash dead entries may come back.
+   * Marks the entries of `group` below `before` as dead. Segments without live records are removed and sparse ones are
+   * compacted, so that the files take at most about twice the live bytes. The caller must first make durable whatever
+   * replaces the entries. Truncation itself is not durable: dead entries may reappear when the log is reopened.
    */
   truncate(group: number, before: number): void;
 
   stats(): LogStats;
 
-  /** Resolves when nothing waits to be written, moved, deleted or prepared (or only waits for space on the disk). */
+  /** Resolves when no write or maintenance work is pending, except for work that is waiting for disk space. */
   settled(): Promise<void>;
 
   /** Waits for pending appends, syncs, releases the folder. Later calls fail with LOG_CLOSED. */

@@ -1,25 +1,25 @@
 import { isDiskFull, systemCode } from '../common/disk.js';
 
 /**
- * The file operations that the portable engine stands on. A simulator puts its own disk here; `node_files.ts` is the
- * real one. All errors are the implementation's own (an Error with `code` on Node); the engine wraps them.
+ * The file operations that the portable engine uses. `node_files.ts` implements them on the real disk, and simulators
+ * supply their own. Methods reject with the implementation's errors, which the engine wraps.
  */
 export interface LogFiles {
-  /** Makes the folder if it is missing (not its parent) and makes the new name durable. */
+  /** Creates the folder (but not its parent) if it is missing, and makes its name durable. */
   makeFolder(folder: string): Promise<void>;
 
-  /** Takes the folder for this process. Rejects with PhxError LOG_LOCKED while another holder lives. */
+  /** Locks the folder. Rejects with PhxError LOG_LOCKED if it is already locked. */
   lockFolder(folder: string): Promise<FolderLock>;
 
   /** Names of the files in the folder, in any order. */
   list(folder: string): Promise<string[]>;
 
-  /** Opens an existing file to read and write. */
+  /** Opens an existing file for reading and writing. */
   open(path: string): Promise<LogFile>;
 
   /**
-   * Makes an empty file, which is to take so many bytes, and opens it to read and write; replaces one that exists. Rejects where
-   * the disk has no room for them: to find that out by writing would take it from all others.
+   * Creates or truncates a file that will grow to `bytes`, and opens it for reading and writing. Rejects if the disk
+   * lacks that much free space, because finding out by writing would fill the disk for every other user.
    */
   create(path: string, bytes: number): Promise<LogFile>;
 
@@ -33,31 +33,33 @@ export interface LogFiles {
   syncFolder(folder: string): Promise<void>;
 }
 
+/** An exclusive lock on a log folder. */
 export interface FolderLock {
   release(): Promise<void>;
 }
 
+/** An open file. */
 export interface LogFile {
   size(): Promise<number>;
 
   /** Fills `target` from `position` on; returns the bytes read, fewer only at the end of the file. */
   read(target: Uint8Array, position: number): Promise<number>;
 
-  /** Writes the buffers one after the other at `position`, all of them; grows the file as needed. */
+  /** Writes all buffers consecutively from `position`, growing the file as needed. */
   write(buffers: readonly Uint8Array[], position: number): Promise<void>;
 
-  /** Makes what was written durable, and the size as far as it is needed to read it (fdatasync). */
+  /** Makes the written data durable, with the metadata needed to read it (fdatasync). */
   sync(): Promise<void>;
 
   close(): Promise<void>;
 }
 
-/** Whether the disk is full, the quota exhausted, or no descriptor left: that passes, other errors do not. */
+/** Whether the disk, the quota or the file descriptors are exhausted. Unlike other errors, these are transient. */
 export function isLackOfSpace(error: unknown): boolean {
   return isDiskFull(error) || isLackOfDescriptors(error);
 }
 
-/** Whether the process, or the machine, has as many files open as it may. */
+/** Whether the process or the system has reached its limit of open files. */
 export function isLackOfDescriptors(error: unknown): boolean {
   const code = systemCode(error);
   return code === 'EMFILE' || code === 'ENFILE';

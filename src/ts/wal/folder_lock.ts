@@ -1,8 +1,8 @@
 /**
- * One process at a time in a folder. The holder listens on a Unix socket in it; the kernel closes the socket with the
- * process, however it ends, and across containers, so that a leftover file is told from a holder by connecting to it.
- * Each claimant binds a name of its own first and looks at the others afterwards: of two that come at once at least one
- * sees the other. Both engines do the same (crates/wal/src/lock.rs).
+ * An exclusive lock on a folder. The holder listens on a Unix socket inside it. The kernel closes the socket however
+ * the process ends, so connecting to it distinguishes a holder from a stale file, even across containers. Each
+ * contender binds its own name first and checks the other sockets afterwards, so of two simultaneous contenders at
+ * least one sees the other. The native engine uses the same scheme (crates/wal/src/lock.rs).
  */
 import { randomBytes } from 'node:crypto';
 import { closeSync, constants, openSync } from 'node:fs';
@@ -14,18 +14,18 @@ import type { FolderLock } from './files.js';
 
 const LOCK_NAME = /^lock-[0-9a-f]{16}$/;
 
-/** A Unix socket's path may have 107 bytes at most; a longer one goes by way of the folder's descriptor. */
+/** A Unix socket path is limited to 107 bytes. Longer paths are reached through the folder's descriptor in /proc. */
 const SOCKET_PATH_BYTES_MAX = 100;
 
-/** Whether `name` is a lock of this scheme, held or left behind. */
+/** Whether `name` is the file name of a lock, held or stale. */
 export function isLockName(name: string): boolean {
   return LOCK_NAME.test(name);
 }
 
 /**
- * Takes the folder.
+ * Locks the folder.
  *
- * @throws PhxError LOG_LOCKED while another holder lives (in this process or another one)
+ * @throws PhxError LOG_LOCKED if this process or another one already holds the lock
  */
 export async function lockFolder(folder: string): Promise<FolderLock> {
   const name = `lock-${randomBytes(8).toString('hex')}`;
@@ -42,12 +42,12 @@ export async function lockFolder(folder: string): Promise<FolderLock> {
     await chmod(join(folder, name), 0o666).catch(() => undefined);
     for (const other of await readdir(folder)) {
       if (other === name || !isLockName(other)) continue;
-      if (await answers(socketPath(other))) {
+      if (await isListening(socketPath(other))) {
         throw new PhxError('LOG_LOCKED', `${folder} is in use by another process (its lock is ${other})`);
       }
       await unlink(join(folder, other)).catch(ignoreMissing);
     }
-    // A claimant that looked before this one listened may have taken its socket for a leftover.
+    // Another contender may have probed our socket before it was listening, and deleted it as stale.
     await stat(join(folder, name)).catch((cause: unknown) => {
       throw new PhxError('LOG_LOCKED', `${folder} is being opened by another process`, { retryable: true, cause });
     });
@@ -58,12 +58,12 @@ export async function lockFolder(folder: string): Promise<FolderLock> {
   return { release };
 }
 
-/** Name of the lock by which a living process holds the folder, or null. Changes nothing. */
+/** Returns the name of the lock that a running process holds, or null. Does not modify the folder. */
 export async function findHolder(folder: string): Promise<string | null> {
   const folderDescriptor = openSync(folder, constants.O_RDONLY | constants.O_DIRECTORY);
   try {
     for (const name of await readdir(folder)) {
-      if (isLockName(name) && (await answers(socketPathOf(folder, folderDescriptor, name)))) return name;
+      if (isLockName(name) && (await isListening(socketPathOf(folder, folderDescriptor, name)))) return name;
     }
     return null;
   } finally {
@@ -91,15 +91,15 @@ function listen(path: string): Promise<Server> {
   });
 }
 
-/** Closing removes the socket's file, too. */
+/** Closing the server also removes the socket file. */
 function closeServer(server: Server): Promise<void> {
   return new Promise((resolve) => {
     server.close(() => resolve());
   });
 }
 
-/** Only a refused connection or a missing file says that nobody holds the lock. */
-function answers(path: string): Promise<boolean> {
+/** Errors other than a refused connection or a missing file count as a held lock, to be safe. */
+function isListening(path: string): Promise<boolean> {
   return new Promise((resolve) => {
     const socket = connect(path);
     socket.once('connect', () => {

@@ -1,4 +1,6 @@
-/** The log engine of the Rust addon. It keeps queue, index and files; here remain the callbacks. */
+/**
+ * The native engine. The Rust addon owns the write queue, the index and the files; this wrapper keeps the callbacks.
+ */
 
 import { WorkBudget } from '../common/work_budget.js';
 import { PhxError } from '../errors.js';
@@ -12,14 +14,8 @@ import {
   RecordKind,
   type RecoveryReport,
 } from './engine.js';
-import {
-  checkKey,
-  RECORD_HEADER_BYTES,
-  recordBytes,
-  SEGMENT_BYTES_DEFAULT,
-  SEGMENT_HEADER_BYTES,
-} from './format/format.js';
-import { GatheredAppends } from './native_appends.js';
+import { checkKey, recordBytes, SEGMENT_BYTES_DEFAULT } from './format/format.js';
+import { AppendBuffer } from './native_appends.js';
 import {
   fromNativeError,
   loadNative,
@@ -28,14 +24,14 @@ import {
   type NativeLog,
 } from './native_binding.js';
 import { PendingAppends } from './native_pending.js';
-import { type AppendDone, PENDING_BYTES_MAX } from './portable/append_queue.js';
+import { type AppendDone, checkAppendSize, closedError } from './portable/append_queue.js';
 import { RETIRED_MIN } from './portable/spare_segments.js';
 import { checkOptions } from './portable.js';
 
 /**
- * Opens the log of a folder with the native engine.
+ * Opens the log in a folder with the native engine.
  *
- * @throws PhxError LOG_LOCKED, LOG_IDENTITY, LOG_FORMAT (newer software wrote it), LOG_IO; CONFIG where there is no addon
+ * @throws PhxError LOG_LOCKED, LOG_IDENTITY, LOG_FORMAT (written by a newer release), LOG_IO; CONFIG without the addon
  */
 export async function openNative(options: LogOptions): Promise<LogEngine> {
   const native = loadNative();
@@ -49,40 +45,41 @@ export async function openNative(options: LogOptions): Promise<LogEngine> {
   }
 }
 
-/** Entries of a range that are read without a thread; more of them, or what is not in memory, one thread reads. */
+/** Most entries read synchronously from the page cache. Longer ranges and uncached data are read on a worker thread. */
 const CACHED_ENTRIES_MAX = 1024;
-const PLACE_FIELDS = 3;
-/** Most bytes that reads without a thread hand out in one callback, where a read counts as `READ_BYTES_MIN` at least. */
+const LOCATION_FIELDS = 3;
+/** Most bytes that synchronous reads return per event loop callback. Each read counts as at least `READ_BYTES_MIN`. */
 const CALLBACK_BYTES_MAX = 256 * 1024;
 const READ_BYTES_MIN = 1024;
-/** Once so many bytes were read and wait to be handed out, threads read. The addon takes one where the places of entries find no room. */
-const WAITING_BYTES_MAX = 2 * 1024 * 1024;
-const NO_ROOM = new Float64Array(1);
 /**
- * How often the process gives memory back, in milliseconds. Records, and what they are made of, come and go in all sizes: between what
- * stays there would be ever more that lies empty.
+ * While this many bytes of synchronous reads await delivery, further reads use a worker thread. Passing `EMPTY_SCRATCH`
+ * forces that, because the addon goes to a thread whenever the entry locations do not fit into the scratch array.
  */
-const GIVE_BACK_MS = 10_000;
+const WAITING_BYTES_MAX = 2 * 1024 * 1024;
+const EMPTY_SCRATCH = new Float64Array(1);
+/**
+ * Interval for returning free heap memory to the OS. Records of all sizes fragment the heap, so it would keep growing.
+ */
+const RELEASE_MEMORY_MS = 10_000;
 
 class NativeEngine implements LogEngine {
   readonly engine = 'native';
   readonly recovery: RecoveryReport;
   private readonly log: NativeLog;
   private readonly pending: PendingAppends;
-  /** Most bytes that one append may take. */
-  private readonly room_bytes: number;
-  /** What was appended in this turn. */
-  private readonly gathered = new GatheredAppends();
-  /** Scratch of `append` and `readRange`. */
+  private readonly segment_bytes: number;
+  /** Appends of this event loop turn that the addon has not received yet. */
+  private readonly buffered = new AppendBuffer();
+  /** Scratch arrays for `append` and `readRange`. */
   private readonly body_bytes: number[] = [];
-  private readonly places = new Float64Array(1 + CACHED_ENTRIES_MAX * PLACE_FIELDS);
+  private readonly places = new Float64Array(1 + CACHED_ENTRIES_MAX * LOCATION_FIELDS);
   private readonly read_budget = new WorkBudget(CALLBACK_BYTES_MAX);
-  /** Those that are under way on other threads. */
+  /** Reads in flight on worker threads. */
   private readonly reads = new Set<Promise<NativeEntries>>();
-  /** The addon keeps the process alive. */
+  /** Whether the addon is keeping the process alive. */
   private held = false;
   private closing: Promise<void> | null = null;
-  private readonly giving_back: NodeJS.Timeout;
+  private readonly release_memory_timer: NodeJS.Timeout;
   private appended_records = 0;
   private appended_states = 0;
   private appended_bytes = 0;
@@ -90,8 +87,8 @@ class NativeEngine implements LogEngine {
   static async open(binding: NativeBinding, options: LogOptions, segment_bytes: number): Promise<NativeEngine> {
     const pending = new PendingAppends();
     const { folder, identity, sync = true, retired_max = RETIRED_MIN } = options;
-    const sizes = { segmentBytes: segment_bytes, retiredMax: retired_max };
-    const log = await binding.openLog({ folder, identity, sync, ...sizes }, pending.committed);
+    const native_options = { folder, identity, sync, segmentBytes: segment_bytes, retiredMax: retired_max };
+    const log = await binding.openLog(native_options, pending.committed);
     return new NativeEngine(log, pending, segment_bytes, binding.giveMemoryBack);
   }
 
@@ -103,7 +100,7 @@ class NativeEngine implements LogEngine {
   ) {
     this.log = log;
     this.pending = pending;
-    this.room_bytes = segment_bytes - SEGMENT_HEADER_BYTES - RECORD_HEADER_BYTES;
+    this.segment_bytes = segment_bytes;
     pending.onEmpty = () => this.rest();
     pending.low_on_space = log.lowOnSpace();
     const { segments, records, bytes, tornBytes, damagedMarks, elapsedMs, ...found } = log.recovery();
@@ -112,7 +109,7 @@ class NativeEngine implements LogEngine {
     });
     const damage = { torn_bytes: tornBytes, corrupt, damaged_marks: damagedMarks };
     this.recovery = { segments, records, bytes, ...damage, elapsed_ms: elapsedMs };
-    this.giving_back = setInterval(giveMemoryBack, GIVE_BACK_MS).unref();
+    this.release_memory_timer = setInterval(giveMemoryBack, RELEASE_MEMORY_MS).unref();
   }
 
   get low_on_space(): boolean {
@@ -133,7 +130,7 @@ class NativeEngine implements LogEngine {
   }
 
   state(group: number, slot: number): Uint8Array | null {
-    return translated(() => this.log.state(group, slot));
+    return translateErrors(() => this.log.state(group, slot));
   }
 
   append(records: readonly LogRecord[], done: AppendDone): void {
@@ -144,7 +141,7 @@ class NativeEngine implements LogEngine {
     }
     const bytes = this.measure(records);
     if (this.pending.low_on_space) this.appendNow(records);
-    else this.gather(records);
+    else this.appendBuffered(records);
     this.pending.push(done, bytes);
     this.appended_records += records.length;
     for (const { kind } of records) if (kind === RecordKind.state) this.appended_states++;
@@ -159,17 +156,17 @@ class NativeEngine implements LogEngine {
 
   async readRange(group: number, from: number, through: number, bytes_max: number): Promise<LogEntry[]> {
     this.checkOpen();
-    const room = this.read_budget.waiting < WAITING_BYTES_MAX ? this.places : NO_ROOM;
-    const read = translated(() => this.log.readRange(group, from, through, bytes_max, room));
+    const scratch = this.read_budget.waiting < WAITING_BYTES_MAX ? this.places : EMPTY_SCRATCH;
+    const read = translateErrors(() => this.log.readRange(group, from, through, bytes_max, scratch));
     if (read instanceof Uint8Array) {
-      const entries = entriesIn(read, room, 1, room[0] ?? 0);
+      const entries = entriesIn(read, scratch, 1, scratch[0] ?? 0);
       await this.read_budget.spend(Math.max(read.length, READ_BYTES_MIN));
       return entries;
     }
     this.reads.add(read);
     try {
       const { bytes, places } = await read;
-      return entriesIn(bytes, places, 0, places.length / PLACE_FIELDS);
+      return entriesIn(bytes, places, 0, places.length / LOCATION_FIELDS);
     } catch (error) {
       throw fromNativeError(error);
     } finally {
@@ -212,15 +209,15 @@ class NativeEngine implements LogEngine {
   }
 
   private async shutDown(): Promise<void> {
-    clearInterval(this.giving_back);
+    clearInterval(this.release_memory_timer);
     this.flush();
-    // Here, not in the addon: whoever waited there would hold a thread that the reads may need.
+    // Wait here rather than in the addon, where waiting would occupy a thread that the reads may need.
     await Promise.allSettled(this.reads);
     await this.log.close().catch((error: unknown) => {
       throw fromNativeError(error);
     });
     await this.pending.whenEmpty();
-    // The addon holds on to what it calls until its own object is collected: that must not hold on to this one.
+    // The addon references its callback until it is garbage-collected. That reference must not keep this engine alive.
     this.pending.onEmpty = () => undefined;
   }
 
@@ -228,9 +225,9 @@ class NativeEngine implements LogEngine {
     if (this.closing !== null) throw closedError();
   }
 
-  /** Checks what needs no look into the addon; returns the bytes that the records take, and fills `body_bytes`. */
+  /** Validates an append without calling the addon. Fills `body_bytes` and returns the size of the records on disk. */
   private measure(records: readonly LogRecord[]): number {
-    const { body_bytes, room_bytes, pending } = this;
+    const { body_bytes } = this;
     body_bytes.length = 0;
     let total = 0;
     for (const { kind, group, instance, body } of records) {
@@ -240,43 +237,37 @@ class NativeEngine implements LogEngine {
       body_bytes.push(bytes);
       total += recordBytes(bytes);
     }
-    if (total > room_bytes) {
-      throw new PhxError('SIZE_TOO_LARGE', `an append of ${total} bytes does not fit into a segment (${room_bytes})`);
-    }
-    if (pending.bytes + total > PENDING_BYTES_MAX) {
-      const message = `${pending.bytes} bytes wait for the disk (limit ${PENDING_BYTES_MAX})`;
-      throw new PhxError('PROPOSE_FAST_REJECT', message, { retryable: true });
-    }
+    checkAppendSize(total, this.segment_bytes, this.pending.bytes);
     return total;
   }
 
-  /** The addon looks whether there is room. */
+  /** Submits an append immediately, so that the addon can refuse it with LOG_FULL. */
   private appendNow(records: readonly LogRecord[]): void {
     this.flush();
-    const { gathered, log } = this;
-    gathered.add(records, this.body_bytes);
+    const { buffered, log } = this;
+    buffered.add(records, this.body_bytes);
     try {
-      translated(() => log.append(gathered.keys, gathered.items, gathered.small, gathered.parts));
-      this.pending.handed_over += gathered.appends;
+      translateErrors(() => log.append(buffered.keys, buffered.items, buffered.small, buffered.parts));
+      this.pending.submitted += buffered.appends;
     } finally {
-      gathered.clear();
+      buffered.clear();
     }
   }
 
-  /** What else is appended in this turn joins the same batch. */
-  private gather(records: readonly LogRecord[]): void {
-    if (this.gathered.empty) queueMicrotask(this.flush);
-    this.gathered.add(records, this.body_bytes);
-    const { gathered, pending } = this;
-    if (gathered.full || (pending.handed_over === 0 && gathered.worth_a_write)) this.flush();
+  /** Buffers an append, so that the other appends of this turn join the same batch. */
+  private appendBuffered(records: readonly LogRecord[]): void {
+    if (this.buffered.empty) queueMicrotask(this.flush);
+    this.buffered.add(records, this.body_bytes);
+    const { buffered, pending } = this;
+    if (buffered.full || (pending.submitted === 0 && buffered.is_worth_writing)) this.flush();
   }
 
   private readonly flush = (): void => {
-    const { gathered, log } = this;
-    if (gathered.empty) return;
-    log.appendAccepted(gathered.keys, gathered.items, gathered.small, gathered.parts);
-    this.pending.handed_over += gathered.appends;
-    gathered.clear();
+    const { buffered, log } = this;
+    if (buffered.empty) return;
+    log.appendAccepted(buffered.keys, buffered.items, buffered.small, buffered.parts);
+    this.pending.submitted += buffered.appends;
+    buffered.clear();
   };
 
   private hold(): void {
@@ -292,25 +283,21 @@ class NativeEngine implements LogEngine {
   }
 }
 
-/** `count` entries, whose places begin at `at`. */
+/** Unpacks `count` entries from `bytes`. Their locations start at index `at` of `places`. */
 function entriesIn(bytes: Uint8Array, places: Float64Array, at: number, count: number): LogEntry[] {
   const { buffer, byteOffset } = bytes;
   const entries: LogEntry[] = [];
-  for (let place = at; place < at + count * PLACE_FIELDS; place += PLACE_FIELDS) {
-    const start = byteOffset + (places[place + 1] ?? 0);
-    entries.push({ instance: places[place] ?? 0, body: new Uint8Array(buffer, start, places[place + 2] ?? 0) });
+  for (let index = at; index < at + count * LOCATION_FIELDS; index += LOCATION_FIELDS) {
+    const start = byteOffset + (places[index + 1] ?? 0);
+    entries.push({ instance: places[index] ?? 0, body: new Uint8Array(buffer, start, places[index + 2] ?? 0) });
   }
   return entries;
 }
 
-function translated<T>(call: () => T): T {
+function translateErrors<T>(call: () => T): T {
   try {
     return call();
   } catch (error) {
     throw fromNativeError(error);
   }
-}
-
-function closedError(): PhxError {
-  return new PhxError('LOG_CLOSED', 'the log is closed');
 }

@@ -1,30 +1,33 @@
-/**
- * Gathers the appends of one turn of the event loop in the form in which they go over to the addon
- * (crates/wal/src/node_append.rs): what crosses the boundary costs more than what it carries.
- */
 import type { LogRecord } from './engine.js';
 
-/** Numbers of each record: kind (plus LAST if it ends its append), group, instance, where its body is. */
+/**
+ * Numbers per record: kind (plus LAST if it ends its append), group, instance, and a body descriptor. The descriptor is
+ * -1 - length for a small body, and the number of parts for any other.
+ */
 const FIELDS = 4;
 const LAST = 16;
-/** Bodies up to this size are copied next to each other, which is cheaper than to hand over the arrays. */
+/** Bodies up to this size are copied into one array, which is cheaper than passing each array to the addon. */
 const SMALL_BYTES_MAX = 1024;
 
-/** From here on they go over before the turn ends: the writer begins with them while more are gathered. */
+/** At these sizes the buffer is flushed before the turn ends, so that the writer thread can start on it. */
 const ITEMS_FULL = 512;
 const BYTES_FULL = 256 * 1024;
-/** So do as many while nothing else is being written: then the writer and this thread work at the same time. */
-const ITEMS_WORTH_A_WRITE = 32;
-const BYTES_WORTH_A_WRITE = 64 * 1024;
-/** Larger scratch, for an append of very many records, is given up after it. */
+/** Lower thresholds that apply while the writer thread is idle, so that both threads work in parallel. */
+const EARLY_FLUSH_ITEMS = 32;
+const EARLY_FLUSH_BYTES = 64 * 1024;
+/** Scratch arrays that a very large append has grown beyond these sizes are released afterwards. */
 const ITEMS_KEPT_MAX = 4 * ITEMS_FULL;
 const SMALL_KEPT_MAX = 4 * BYTES_FULL;
 
-export class GatheredAppends {
+/**
+ * Buffers the appends of one event loop turn in the layout that the addon reads (crates/wal/src/node_append.rs). A call
+ * into the addon costs more than copying its data, so appends cross in batches.
+ */
+export class AppendBuffer {
   keys = new Float64Array(2 * ITEMS_FULL * FIELDS);
   items = 0;
   appends = 0;
-  /** Small bodies, one after the other. */
+  /** The small bodies, concatenated. */
   small = new Uint8Array(2 * BYTES_FULL);
   /** Parts of the other bodies. */
   parts: Uint8Array[] = [];
@@ -39,24 +42,24 @@ export class GatheredAppends {
     return this.items >= ITEMS_FULL || this.bytes >= BYTES_FULL;
   }
 
-  get worth_a_write(): boolean {
-    return this.items >= ITEMS_WORTH_A_WRITE || this.bytes >= BYTES_WORTH_A_WRITE;
+  get is_worth_writing(): boolean {
+    return this.items >= EARLY_FLUSH_ITEMS || this.bytes >= EARLY_FLUSH_BYTES;
   }
 
   private get bytes(): number {
     return this.small_bytes + this.part_bytes;
   }
 
-  /** `bytes` has the length of the body of each record. */
+  /** Adds one append. `bytes` holds the body length of each record. */
   add(records: readonly LogRecord[], bytes: readonly number[]): void {
     this.appends++;
     let left = records.length;
-    if (left === 0) this.item(LAST, 0, 0, 0);
+    if (left === 0) this.addKey(LAST, 0, 0, 0);
     for (const { kind, group, instance, body } of records) {
       const body_bytes = bytes[records.length - left] ?? 0;
       left--;
       const small = body_bytes <= SMALL_BYTES_MAX;
-      this.item(left === 0 ? kind + LAST : kind, group, instance, small ? -1 - body_bytes : body.length);
+      this.addKey(left === 0 ? kind + LAST : kind, group, instance, small ? -1 - body_bytes : body.length);
       if (small) {
         this.copy(body, body_bytes);
       } else {
@@ -76,7 +79,7 @@ export class GatheredAppends {
     this.part_bytes = 0;
   }
 
-  private item(kind: number, group: number, instance: number, body: number): void {
+  private addKey(kind: number, group: number, instance: number, body: number): void {
     let at = this.items * FIELDS;
     if (at === this.keys.length) {
       const larger = new Float64Array(this.keys.length * 2);

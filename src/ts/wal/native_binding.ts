@@ -1,12 +1,13 @@
 /**
- * The addon as TypeScript sees it (crates/wal/src/node.rs), and how it is found. Errors of the addon carry their code
+ * Declares the interface of the Rust addon (crates/wal/src/node.rs) and loads it. The addon's errors carry their code
  * at the start of the message: `LOG_LOCKED: ...`.
  */
 
 import { createRequire } from 'node:module';
 import { errorMessage, PhxError } from '../errors.js';
 
-export interface NativeOptions {
+/** The addon's form of `LogOptions`. */
+interface NativeOptions {
   readonly folder: string;
   readonly identity: Uint8Array;
   readonly segmentBytes: number;
@@ -14,14 +15,15 @@ export interface NativeOptions {
   readonly retiredMax: number;
 }
 
-export interface NativeCorruptRecord {
+interface NativeCorruptRecord {
   readonly segment: number;
   readonly offset: number;
   readonly group?: number;
   readonly instance?: number;
 }
 
-export interface NativeRecovery {
+/** The addon's form of `RecoveryReport`. */
+interface NativeRecovery {
   readonly segments: number;
   readonly records: number;
   readonly bytes: number;
@@ -31,7 +33,8 @@ export interface NativeRecovery {
   readonly elapsedMs: number;
 }
 
-export interface NativeStats {
+/** The part of `LogStats` that the addon counts. */
+interface NativeStats {
   readonly segments: number;
   readonly diskBytes: number;
   readonly liveBytes: number;
@@ -47,29 +50,29 @@ export interface NativeEntries {
   readonly places: Float64Array;
 }
 
-/** One log. Its methods do not wait for the disk, except those that return a promise. */
+/** An open log in the addon. Only the methods that return a promise wait for the disk. */
 export interface NativeLog {
   recovery(): NativeRecovery;
-  /** As it is now; of changes `committed` is told. */
+  /** The current value. Later changes are reported through the `NativeCommitted` callback. */
   lowOnSpace(): boolean;
   groups(): number[];
-  /** First and last instance, or nothing. */
+  /** The first and last instance, or an empty array. */
   bounds(group: number): number[];
   has(group: number, instance: number): boolean;
   state(group: number, slot: number): Uint8Array | null;
   /**
-   * Copies one append into the queue, or refuses it. The arguments are as `GatheredAppends` makes them: `keys` has four
-   * numbers for each of the `records`.
+   * Copies one append into the write queue, or throws if it is refused. `AppendBuffer` builds the arguments; `keys`
+   * holds four numbers per record.
    */
   append(keys: Float64Array, records: number, small: Uint8Array, parts: readonly Uint8Array[]): void;
-  /** The same of the appends of a turn, which were found fit to be taken. */
+  /** Like `append`, for several appends that the caller has already validated and accepted. */
   appendAccepted(keys: Float64Array, records: number, small: Uint8Array, parts: readonly Uint8Array[]): void;
-  /** Keeps the process alive until `rest`: something is pending. */
+  /** Keeps the process alive until `rest` is called. */
   hold(): void;
   rest(): void;
   /**
-   * At once what is in memory, unless it is much: then `places` gets the number of entries, then instance, start and length of
-   * each. Else a promise.
+   * Returns the bytes synchronously if the range is short and cached. `places` then receives the number of entries,
+   * followed by the instance, start and length of each. Otherwise returns a promise.
    */
   readRange(
     group: number,
@@ -79,16 +82,16 @@ export interface NativeLog {
     places: Float64Array,
   ): Uint8Array | Promise<NativeEntries>;
   truncate(group: number, before: number): void;
-  /** Asks for an answer by `settled` of NativeCommitted, and only so, to keep the order of what is told. */
+  /** Requests a notification when the log is idle. It arrives through `NativeCommitted`, in order with the commits. */
   settle(): void;
   stats(): NativeStats;
-  /** Writes what waits and the marks, releases the folder. */
+  /** Writes the pending appends and the marks, and unlocks the folder. */
   close(): Promise<void>;
 }
 
 /**
- * Called after each commit with the number of appends it completed, with the number of calls of `settle` that are answered,
- * and where `lowOnSpace` changed; `failure` ends all other appends.
+ * Called by the addon after each commit, with the number of completed appends, the number of answered `settle` calls,
+ * and `lowOnSpace` if it changed. A `failure` fails all remaining appends.
  */
 export type NativeCommitted = (
   appends: number,
@@ -97,41 +100,43 @@ export type NativeCommitted = (
   failure?: string | null,
 ) => void;
 
+/** The exports of the addon. */
 export interface NativeBinding {
-  /** Must be that of this file: an addon of other sources may lie in native/. */
+  /** Must equal this file's BINDING_VERSION. The addon in native/ may have been built from other sources. */
   readonly BINDING_VERSION: number;
   openLog(options: NativeOptions, committed: NativeCommitted): Promise<NativeLog>;
   /**
-   * Scans an Add request (crates/wal/src/node_add.rs). Returns the byte at which the envelope is malformed, or -1; `result`
-   * gets topic, store, queue, number of items, their bytes, those of another topic, the byte of a malformed item or -1,
-   * and the two halves of the mask of the consumer groups that all items are addressed to.
+   * Scans an Add request (crates/wal/src/node_add.rs). Returns the offset at which the envelope is malformed, or -1.
+   * `result` receives: topic, store, queue, number of items, their total bytes, number of items of another topic,
+   * offset of a malformed item or -1, and both halves of the mask of the consumer groups that every item is addressed
+   * to.
    */
   scanAddRequestBody(body: Uint8Array, ownTopicId: number, result: Int32Array): number;
-  /** The CRC-32 of zlib, continued from `before`, that of the bytes before these. */
+  /** zlib's CRC-32, continuing from the checksum `before`. */
   crc32(bytes: Uint8Array, before: number): number;
   /**
-   * Gives the system the memory that lies empty between what is in use. Takes another thread a tenth of a millisecond for each MiB of it,
-   * and who wants memory meanwhile waits for that.
+   * Returns free heap pages to the OS. It runs on another thread for about 0.1 ms per MiB, and blocks allocations
+   * meanwhile.
    */
   giveMemoryBack(): Promise<void>;
-  /** Has V8 begin a collection of its whole heap, which goes on in steps and on other threads. */
+  /** Starts an incremental, concurrent garbage collection of the whole V8 heap. */
   beginCollection(): void;
 }
 
-/** Rises with every change of these declarations, in crates/wal/src/node.rs too. */
+/** Increment it here and in crates/wal/src/node.rs whenever the interface changes. */
 const BINDING_VERSION = 8;
 
 type Loaded = { readonly binding: NativeBinding } | { readonly reason: string };
 
 let loaded: Loaded | null = null;
 
-/** The addon, or why there is none; looked for once. */
+/** Loads the addon on the first call. Returns it, or the reason why it is unavailable. */
 export function loadNative(): Loaded {
   loaded ??= load();
   return loaded;
 }
 
-/** The addon if this process looked for it before, and found it: it does not load it for the sake of little things. */
+/** Returns the addon only if it is already loaded. For callers whose gain would not justify loading it. */
 export function nativeInUse(): NativeBinding | null {
   return loaded !== null && 'binding' in loaded ? loaded.binding : null;
 }
@@ -141,10 +146,10 @@ function load(): Loaded {
   try {
     addon = createRequire(import.meta.url)('#native');
   } catch (error) {
-    return { reason: reasonOf(error) };
+    return { reason: describeLoadError(error) };
   }
   if (isBinding(addon)) return { binding: addon };
-  return { reason: 'the native addon does not fit this version (npm run build makes it anew)' };
+  return { reason: 'the native addon was built for another version; rebuild it with npm run build' };
 }
 
 function isBinding(addon: unknown): addon is NativeBinding {
@@ -153,16 +158,15 @@ function isBinding(addon: unknown): addon is NativeBinding {
   return ['openLog', 'scanAddRequestBody', 'crc32', 'giveMemoryBack', 'beginCollection'].every((name) => name in addon);
 }
 
-function reasonOf(error: unknown): string {
+function describeLoadError(error: unknown): string {
   const missing = error instanceof Error && 'code' in error && error.code === 'MODULE_NOT_FOUND';
-  if (missing) return 'the native addon is not built (npm run build makes it where Rust 1.88 or newer is installed)';
-  const message = errorMessage(error);
-  return `the native addon does not load here: ${message.split('\n')[0] ?? ''}`;
+  if (missing) return 'the native addon is not built (install Rust 1.88 or newer and run npm run build)';
+  return `the native addon cannot be loaded: ${errorMessage(error).split('\n')[0] ?? ''}`;
 }
 
 const CODED_MESSAGE = /^(LOG_[A-Z]+|SIZE_TOO_LARGE|PROPOSE_FAST_REJECT): (.*)$/s;
 
-/** The error of ours that an error of the addon stands for. One without a code is a defect and stays what it is. */
+/** Converts an error of the addon into a PhxError. An error without a known code is a bug and is returned unchanged. */
 export function fromNativeError(error: unknown): unknown {
   const match = error instanceof Error ? CODED_MESSAGE.exec(error.message) : null;
   const message = match?.[2] ?? '';

@@ -1,4 +1,3 @@
-/** What the native engine waits for: appends that are not durable yet, and answers to `settled`. */
 import { assert, PhxError } from '../errors.js';
 import { fromNativeError } from './native_binding.js';
 import type { AppendDone } from './portable/append_queue.js';
@@ -8,17 +7,18 @@ interface Pending {
   readonly bytes: number;
 }
 
+/** Tracks the appends and `settled` calls that the addon has not completed yet, and runs their callbacks in order. */
 export class PendingAppends {
   failure: PhxError | null = null;
   /** Bytes of the appends that are not durable yet. */
   bytes = 0;
   low_on_space = false;
-  /** Nothing is waited for any more. */
+  /** Called when nothing is pending any more. */
   onEmpty: () => void = () => undefined;
-  /** How many of the appends that are not durable yet were handed over; the others are being gathered. */
-  handed_over = 0;
+  /** Pending appends that the addon has received. The others are still in the `AppendBuffer`. */
+  submitted = 0;
   private appends: Pending[] = [];
-  /** How many of `appends` have ended. */
+  /** Number of completed appends at the start of `appends`. */
   private ended = 0;
   private settling: (() => void)[] = [];
   private waiting: (() => void) | null = null;
@@ -32,14 +32,14 @@ export class PendingAppends {
     this.bytes += bytes;
   }
 
-  /** Resolves at the next answer. */
+  /** Resolves when the addon answers the matching `settle` call. */
   settled(): Promise<void> {
     return new Promise((resolve) => {
       this.settling.push(resolve);
     });
   }
 
-  /** Told by the addon, in order. */
+  /** The `NativeCommitted` callback. */
   readonly committed = (
     appends: number,
     settled: number,
@@ -59,7 +59,7 @@ export class PendingAppends {
     this.waiting?.();
   };
 
-  /** Resolves when nothing is waited for. */
+  /** Resolves when nothing is pending. */
   async whenEmpty(): Promise<void> {
     if (this.empty) return;
     await new Promise<void>((resolve) => {
@@ -68,7 +68,7 @@ export class PendingAppends {
   }
 
   private end(appends: number, failure: PhxError | null): void {
-    this.handed_over = Math.max(0, this.handed_over - appends);
+    this.submitted = Math.max(0, this.submitted - appends);
     const end = this.ended + appends;
     assert(end <= this.appends.length, 'no more appends complete than were made');
     while (this.ended < end) {

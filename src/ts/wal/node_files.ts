@@ -1,4 +1,4 @@
-/** The real disk behind `LogFiles`. All calls run on libuv's threads, none on the event loop. */
+/** Implements `LogFiles` on the real file system. File I/O runs on libuv's thread pool, not on the event loop. */
 import { close, constants, fdatasync, fstat, fsync, open, read, write, writev } from 'node:fs';
 import { mkdir, readdir, rename, statfs, unlink } from 'node:fs/promises';
 import { dirname } from 'node:path';
@@ -61,7 +61,7 @@ class NodeFile implements LogFile {
     await closeDescriptor(this.descriptor);
   }
 
-  /** Writes `buffer` from `from` on; `position` is the place of its first byte. */
+  /** Finishes a short write of `buffer` from index `from`. `position` is the file offset of the buffer's first byte. */
   private async writeRest(buffer: Uint8Array, from: number, position: number): Promise<void> {
     let at = from;
     while (at < buffer.length) {
@@ -81,14 +81,14 @@ function closeDescriptor(descriptor: number): Promise<void> {
   return call<void>((done) => close(descriptor, (error) => done(error ?? null, undefined)));
 }
 
-/** Opens an existing file to read only. */
+/** Opens an existing file read-only. */
 export async function openToRead(path: string): Promise<LogFile> {
   return new NodeFile(await openDescriptor(path, constants.O_RDONLY));
 }
 
-/** The files of this machine. */
+/** The real file system. */
 export class NodeFiles implements LogFiles {
-  /** Descriptors of the folders that are locked: no sync of them lacks one. */
+  /** Open descriptors of the locked folders, so that syncing one cannot fail for lack of descriptors. */
   private readonly folders = new Map<string, number>();
 
   async makeFolder(folder: string): Promise<void> {
@@ -97,7 +97,7 @@ export class NodeFiles implements LogFiles {
     } catch (error) {
       if (!(error instanceof Error && 'code' in error && error.code === 'EEXIST')) throw error;
     }
-    // Also for a folder that exists: whoever made it may have died before its name was durable.
+    // Sync even if the folder existed: the process that created it may have died before its name was durable.
     await this.syncFolder(dirname(folder));
   }
 
@@ -128,7 +128,8 @@ export class NodeFiles implements LogFiles {
 
   async create(path: string, bytes: number): Promise<LogFile> {
     const { bavail, bsize } = await statfs(dirname(path));
-    if (bavail * bsize < bytes) throw Object.assign(new Error(`no room for ${bytes} bytes`), { code: 'ENOSPC' });
+    if (bavail * bsize < bytes)
+      throw Object.assign(new Error(`not enough disk space for ${bytes} bytes`), { code: 'ENOSPC' });
     return new NodeFile(await openDescriptor(path, constants.O_RDWR | constants.O_CREAT | constants.O_TRUNC));
   }
 

@@ -4,17 +4,19 @@ import { openNative } from './native.js';
 import { loadNative } from './native_binding.js';
 import { openPortable } from './portable.js';
 
-/** `auto` is the native engine where its addon loads, else the portable one. */
+/** `auto` selects the native engine if the addon loads, and the portable engine otherwise. */
 export type EngineChoice = 'auto' | 'native' | 'portable';
 
+/** Options of `openLog`. */
 export interface OpenLogOptions extends LogOptions {
   readonly engine: EngineChoice;
 }
 
 /**
- * Opens the log of a folder.
+ * Opens the log in a folder with the chosen engine.
  *
- * @throws PhxError LOG_LOCKED, LOG_IDENTITY, LOG_FORMAT (newer software wrote it), LOG_IO; CONFIG for `native` without addon
+ * @throws PhxError LOG_LOCKED, LOG_IDENTITY, LOG_FORMAT (written by a newer release), LOG_IO; CONFIG if `native` is
+ *   chosen and the addon is unavailable
  */
 export async function openLog(options: OpenLogOptions): Promise<LogEngine> {
   const { engine, ...rest } = options;
@@ -22,7 +24,7 @@ export async function openLog(options: OpenLogOptions): Promise<LogEngine> {
   return native ? openNative(rest) : openPortable(rest);
 }
 
-/** Whether the native engine can be used, and if not, why (else an empty reason). */
+/** Whether the native engine can be used. `reason` explains why not, and is empty if it can. */
 export function nativeAvailable(): { available: boolean; reason: string } {
   const native = loadNative();
   return 'reason' in native ? { available: false, reason: native.reason } : { available: true, reason: '' };

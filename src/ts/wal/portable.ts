@@ -1,6 +1,6 @@
 /**
- * The log engine in TypeScript. Same files as the native one; used where there is no addon, and on a simulated disk.
- * It reads no clock and starts no timers but those it is given.
+ * The portable engine, written in TypeScript; its parts are in portable/. It is used when the addon is unavailable, and
+ * on simulated disks. Files, clock and timers are injected, so that simulations are deterministic.
  */
 
 import { join } from 'node:path';
@@ -17,6 +17,7 @@ import {
 } from './engine.js';
 import type { FolderLock, LogFiles } from './files.js';
 import {
+  BLOCK_BYTES,
   blockBytes,
   decodeRecordHeader,
   emptyHeader,
@@ -30,28 +31,26 @@ import {
 } from './format/format.js';
 import type { LogPosition, Marks } from './format/marks.js';
 import { NodeFiles } from './node_files.js';
-import { type AppendDone, AppendQueue, type Batch, type RecordKeys } from './portable/append_queue.js';
+import { type AppendDone, AppendQueue, type Batch, closedError, type RecordKeys } from './portable/append_queue.js';
 import type { LogContents } from './portable/contents.js';
 import { EntryReader } from './portable/entry_reader.js';
-import { Keeper, type KeptLog, type Later } from './portable/maintenance.js';
+import { type MaintainedLog, Maintenance, type StartTimer } from './portable/maintenance.js';
 import { type RecoveredLog, recoverLog } from './portable/recovery.js';
 import type { OpenFiles } from './portable/segment_file.js';
 import { RETIRED_MIN, type SpareSegments } from './portable/spare_segments.js';
 
-const BLOCK_BYTES = 4096;
-
-/** What the engine gets from outside; the defaults are this machine's. */
+/** The engine's dependencies. They default to the real file system, clock and timers. */
 export interface PortableEnvironment {
   readonly files?: LogFiles;
   /** Milliseconds, monotonic; only for `recovery.elapsed_ms`. */
   readonly clock_ms?: () => number;
-  readonly later?: Later;
+  readonly later?: StartTimer;
 }
 
 /**
- * Opens the log of a folder with the portable engine.
+ * Opens the log in a folder with the portable engine.
  *
- * @throws PhxError LOG_LOCKED, LOG_IDENTITY, LOG_FORMAT (newer software wrote it), LOG_IO
+ * @throws PhxError LOG_LOCKED, LOG_IDENTITY, LOG_FORMAT (written by a newer release), LOG_IO
  */
 export async function openPortable(options: LogOptions, environment: PortableEnvironment = {}): Promise<LogEngine> {
   const { folder, identity, segment_bytes = SEGMENT_BYTES_DEFAULT, sync = true, retired_max = RETIRED_MIN } = options;
@@ -66,14 +65,14 @@ export async function openPortable(options: LogOptions, environment: PortableEnv
     const recovered = await recoverLog(files, { folder, identity, segment_bytes, retired_max });
     const recovery = { ...recovered.report, elapsed_ms: clock_ms() - started_ms };
     const settings = { folder, identity, segment_bytes, sync, retired_max };
-    return new PortableLog(settings, files, lock, recovered, recovery, environment.later ?? processLater);
+    return new PortableLog(settings, files, lock, recovered, recovery, environment.later ?? startUnrefTimer);
   } catch (error) {
     await lock?.release();
     throw error instanceof PhxError ? error : ioError(`cannot open the log in ${folder}`, error);
   }
 }
 
-/** States what both engines ask of their options. */
+/** Asserts the limits on options that both engines share. */
 export function checkOptions(identity: Uint8Array, segment_bytes: number): void {
   assert(identity.length === IDENTITY_BYTES, `identity has ${IDENTITY_BYTES} bytes`);
   const inRange = segment_bytes >= SEGMENT_BYTES_MIN && segment_bytes <= SEGMENT_BYTES_MAX;
@@ -84,13 +83,13 @@ function ioError(what: string, cause: unknown): PhxError {
   return new PhxError('LOG_IO', `${what}: ${errorMessage(cause)}`, { cause });
 }
 
-function processLater(delay_ms: number, run: () => void): () => void {
+function startUnrefTimer(delay_ms: number, run: () => void): () => void {
   const timer = setTimeout(run, delay_ms);
   timer.unref();
   return () => clearTimeout(timer);
 }
 
-class PortableLog implements LogEngine, KeptLog {
+class PortableLog implements LogEngine, MaintainedLog {
   readonly engine = 'portable';
   readonly recovery: RecoveryReport;
   readonly folder: string;
@@ -102,22 +101,22 @@ class PortableLog implements LogEngine, KeptLog {
   readonly marks: Marks;
   readonly missing: readonly number[];
   readonly marks_lost: boolean;
-  /** The segment being written. Those before it are complete. */
+  /** Id of the segment being written. All earlier segments are sealed. */
   active: number;
   durable: LogPosition;
-  /** All before it is written. */
+  /** Everything before this position is written, though not necessarily synced. */
   private written: LogPosition;
   private readonly open_files: OpenFiles;
   private readonly segment_bytes: number;
   private readonly sync: boolean;
   private readonly lock: FolderLock;
   private readonly reader: EntryReader;
-  private readonly keeper: Keeper;
+  private readonly maintenance: Maintenance;
   private running = false;
-  /** The writer waits for a segment. */
-  private starving = false;
+  /** The writer is waiting for the next segment to be prepared. */
+  private awaiting_spare = false;
   /** The batch that is being written. */
-  private in_work: Batch | null = null;
+  private in_flight: Batch | null = null;
   private waiters: (() => void)[] = [];
   private failure: PhxError | null = null;
   private closing: Promise<void> | null = null;
@@ -133,7 +132,7 @@ class PortableLog implements LogEngine, KeptLog {
     lock: FolderLock,
     recovered: RecoveredLog,
     recovery: RecoveryReport,
-    later: Later,
+    later: StartTimer,
   ) {
     const { contents, open_files, spares, marks, missing, marks_lost, tail } = recovered;
     this.folder = options.folder;
@@ -154,12 +153,12 @@ class PortableLog implements LogEngine, KeptLog {
     this.durable = this.written;
     this.queue = new AppendQueue(options.identity, options.segment_bytes, tail, () => !this.low_on_space);
     this.reader = new EntryReader(contents, options.identity);
-    this.keeper = new Keeper(this, later, tail.sealed);
-    this.keeper.wake();
+    this.maintenance = new Maintenance(this, later, tail.sealed);
+    this.maintenance.wake();
   }
 
   get low_on_space(): boolean {
-    return this.keeper.low_on_space;
+    return this.maintenance.low_on_space;
   }
 
   groups(): number[] {
@@ -203,7 +202,7 @@ class PortableLog implements LogEngine, KeptLog {
   truncate(group: number, before: number): void {
     this.checkOpen();
     this.contents.truncate(group, before);
-    this.keeper.wake();
+    this.maintenance.wake();
   }
 
   stats(): LogStats {
@@ -215,7 +214,7 @@ class PortableLog implements LogEngine, KeptLog {
       appended_records: this.appended_records,
       appended_states: this.appended_states,
       appended_bytes: this.appended_bytes,
-      rewritten_bytes: this.keeper.rewritten_bytes,
+      rewritten_bytes: this.maintenance.rewritten_bytes,
       written_bytes: this.written_bytes + this.spares.written_bytes,
       syncs: this.syncs,
       index_bytes: entries.bytes,
@@ -224,8 +223,8 @@ class PortableLog implements LogEngine, KeptLog {
 
   async settled(): Promise<void> {
     for (;;) {
-      if (this.keeper.busy) await this.keeper.changed();
-      else if (this.running && !(this.starving && this.low_on_space)) await this.changed();
+      if (this.maintenance.busy) await this.maintenance.changed();
+      else if (this.running && !(this.awaiting_spare && this.low_on_space)) await this.changed();
       else return;
     }
   }
@@ -241,8 +240,8 @@ class PortableLog implements LogEngine, KeptLog {
     if (!this.running && this.failure === null) void this.run();
   }
 
-  addKeysInWork(keys: RecordKeys): void {
-    if (this.in_work !== null) keys.addBatch(this.in_work);
+  addInFlightKeys(keys: RecordKeys): void {
+    if (this.in_flight !== null) keys.addBatch(this.in_flight);
   }
 
   async syncWritten(): Promise<void> {
@@ -253,26 +252,26 @@ class PortableLog implements LogEngine, KeptLog {
   }
 
   spareChanged(): void {
-    this.tell();
+    this.notifyWaiters();
   }
 
   fail(error: unknown): void {
     if (error instanceof AssertionError) throw error;
     const cause = errorMessage(error);
     this.failure ??= new PhxError('LOG_POISONED', `a write or sync of the log failed: ${cause}`, { cause: error });
-    this.keeper.halt();
+    this.maintenance.halt();
     if (!this.running) this.failPending(this.failure);
-    this.tell();
+    this.notifyWaiters();
   }
 
   private async shutDown(): Promise<void> {
-    this.tell();
+    this.notifyWaiters();
     while (this.running) await this.changed();
-    await this.keeper.stop();
+    await this.maintenance.stop();
     await this.reader.whenIdle();
     try {
       if (this.failure === null) await this.syncWritten();
-      if (this.failure === null) await this.marks.writeClean(this.keeper.marksRecord());
+      if (this.failure === null) await this.marks.writeClean(this.maintenance.marksRecord());
     } catch (error) {
       throw ioError('the log is closed, but its marks could not be written', error);
     } finally {
@@ -294,41 +293,41 @@ class PortableLog implements LogEngine, KeptLog {
     if (this.closing !== null) throw closedError();
   }
 
-  /** Resolves when something that is waited for may have happened: look again. */
+  /** Resolves at the next state change. The caller must check its condition again. */
   private async changed(): Promise<void> {
     await new Promise<void>((resolve) => {
       this.waiters.push(resolve);
     });
   }
 
-  private tell(): void {
+  private notifyWaiters(): void {
     const waiters = this.waiters;
     this.waiters = [];
     for (const resolve of waiters) resolve();
   }
 
-  /** Writes batch after batch until nothing waits. Rejects only with an exception of a `done`, which is a defect. */
+  /** Writes batches until the queue is empty. Rejects only on a bug: a failed assertion, or a `done` that throws. */
   private async run(): Promise<void> {
     this.running = true;
-    // What else is appended in this turn joins the first batch.
+    // Yield, so that the other appends of this turn join the first batch.
     await Promise.resolve();
     while (this.failure === null) {
       const batch = this.queue.take();
       if (batch === null) break;
-      this.in_work = batch;
+      this.in_flight = batch;
       try {
         await this.commit(batch);
       } catch (error) {
         if (isFull(error)) this.failure ??= error;
         else this.fail(error);
       }
-      this.in_work = null;
+      this.in_flight = null;
       for (const done of batch.done) done(this.failure);
     }
     if (this.failure !== null) this.failPending(this.failure);
-    // In one step with the last look at the queue: an append from now on starts the next run.
+    // No await may separate this from the last `take`, or an append in between would never be written.
     this.running = false;
-    this.tell();
+    this.notifyWaiters();
   }
 
   private failPending(failure: PhxError): void {
@@ -348,35 +347,35 @@ class PortableLog implements LogEngine, KeptLog {
       await file.writable.sync();
       this.syncs++;
     }
-    // The keeper may have failed meanwhile: then nothing is reported durable any more.
+    // Maintenance may have poisoned the log meanwhile. After that, nothing may be reported durable.
     if (this.failure !== null) throw this.failure;
     this.written_bytes += blockBytes(batch.start, end);
     this.written = { segment: batch.segment, offset: end };
     if (this.sync) this.durable = this.written;
     this.index(batch);
     this.queue.recycle(batch);
-    this.keeper.wake();
+    this.maintenance.wake();
   }
 
-  /** Goes on in the spare, which the keeper has prepared or is preparing. */
+  /** Switches to the next segment, waiting until maintenance has prepared the spare. */
   private async rotate(id: number): Promise<void> {
     while (!this.spares.has(id)) {
       if (this.failure !== null) throw this.failure;
       if (this.closing !== null && this.low_on_space) throw fullError();
-      this.starving = true;
-      this.tell();
+      this.awaiting_spare = true;
+      this.notifyWaiters();
       await this.changed();
     }
-    this.starving = false;
+    this.awaiting_spare = false;
     await this.syncWritten();
     const file = await this.spares.take(id);
     this.spares.taken();
     const { file: sealed } = this.contents.segment(this.active);
     this.contents.addSegment(id, this.open_files.hold(join(this.folder, segmentName(id)), file), this.segment_bytes);
     this.active = id;
-    // From now on it is only read.
+    // The sealed segment is read-only, so its file may be closed while idle.
     await sealed.release();
-    this.keeper.wake();
+    this.maintenance.wake();
   }
 
   /** Makes the records of a durable batch visible. */
@@ -387,7 +386,7 @@ class PortableLog implements LogEngine, KeptLog {
       decodeRecordHeader(batch.buffer, at, header);
       const { kind, group, instance, body_bytes } = header;
       if (kind !== RecordKind.entry && kind !== RecordKind.state) continue;
-      // A copy of what has died or got a successor meanwhile is dead on arrival.
+      // Ignore a compaction copy whose original was truncated or superseded meanwhile.
       if (copied_from !== 0 && this.contents.segmentOf(kind, group, instance) !== copied_from) continue;
       const start = at + RECORD_HEADER_BYTES;
       const isState = kind === RecordKind.state;
@@ -398,12 +397,10 @@ class PortableLog implements LogEngine, KeptLog {
   }
 }
 
-function closedError(): PhxError {
-  return new PhxError('LOG_CLOSED', 'the log is closed');
-}
-
 function fullError(): PhxError {
-  return new PhxError('LOG_FULL', 'the log was closed before there was space for what waited', { retryable: true });
+  return new PhxError('LOG_FULL', 'the log was closed before there was space for the pending appends', {
+    retryable: true,
+  });
 }
 
 function isFull(error: unknown): error is PhxError {

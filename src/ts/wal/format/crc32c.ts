@@ -1,8 +1,8 @@
-/** CRC-32C (Castagnoli), slicing by 8: eight bytes cost eight table look-ups that do not wait for each other. */
+/** CRC-32C (Castagnoli) with the slicing-by-8 algorithm: eight independent table lookups per eight bytes. */
 
 const POLYNOMIAL_REFLECTED = 0x82f63b78;
 const SLICES = 8;
-/** Fewer bytes are not worth a view. */
+/** For shorter inputs, creating a DataView costs more than it saves. */
 const VIEW_BYTES_MIN = 64;
 
 const TABLE = makeTable();
@@ -37,7 +37,7 @@ export function crc32c(bytes: Uint8Array, start = 0, end = bytes.length, crc = 0
   return ~state >>> 0;
 }
 
-/** The same for who has a view already: to make one costs as much as the checksum of some dozen bytes. */
+/** Like `crc32c`, for callers that already have a DataView. Creating one costs as much as dozens of input bytes. */
 export function crc32cOfView(view: DataView, start: number, end: number, crc = 0): number {
   let state = ~crc;
   let at = start;
@@ -58,7 +58,7 @@ export function crc32cOfView(view: DataView, start: number, end: number, crc = 0
   return ~state >>> 0;
 }
 
-/** CRC-32C continued by the four bytes of `value`, little-endian. */
+/** Continues `crc` with the four little-endian bytes of `value`. */
 export function crc32cU32(value: number, crc: number): number {
   const low = value ^ ~crc;
   const state =

@@ -1,21 +1,25 @@
-/** The bytes of the log, as tabled in docs/on-disk-format.md. All numbers are little-endian. */
+/**
+ * This folder encodes, decodes and scans the files of the log (docs/on-disk-format.md). This file covers segment
+ * headers, record headers and file names. All numbers are little-endian.
+ */
 import { assert, PhxError } from '../../errors.js';
 import { RecordKind } from '../engine.js';
 import { crc32c, crc32cOfView, crc32cU32 } from './crc32c.js';
 
+/** The format version that is written. */
 export const FORMAT_VERSION = 2;
 /** Oldest version that is still read. */
 const FORMAT_VERSION_MIN = 1;
 export const IDENTITY_BYTES = 16;
 
-/** The header has a block of its own, so that no torn write of a record can damage it. Records start behind it. */
+/** The header fills a whole block, so that a torn write of a record cannot damage it. Records start after it. */
 export const SEGMENT_HEADER_BYTES = 4096;
 const SEGMENT_HEADER_USED_BYTES = 56;
 const SEGMENT_HEADER_PADDING = Buffer.alloc(SEGMENT_HEADER_BYTES - SEGMENT_HEADER_USED_BYTES);
 const SEGMENT_MAGIC = Buffer.from('PHXQWAL\n', 'latin1');
 
-/** What the disk writes at least. */
-const BLOCK_BYTES = 4096;
+/** The smallest unit that the disk writes. */
+export const BLOCK_BYTES = 4096;
 
 /** Bytes of the blocks that a write from `start` to `end` touches. */
 export function blockBytes(start: number, end: number): number {
@@ -25,7 +29,7 @@ export function blockBytes(start: number, end: number): number {
 export const SEGMENT_BYTES_DEFAULT = 32 * 1024 * 1024;
 export const SEGMENT_BYTES_MIN = 8 * 1024;
 export const SEGMENT_BYTES_MAX = 1024 * 1024 * 1024;
-export const SEGMENT_ID_MAX = 0xffff_ffff;
+const SEGMENT_ID_MAX = 0xffff_ffff;
 
 export const RECORD_HEADER_BYTES = 40;
 const RECORD_MARKER_LOW = 0x51;
@@ -34,57 +38,58 @@ const RECORD_MARKER = RECORD_MARKER_LOW | (RECORD_MARKER_HIGH << 8);
 
 const GROUP_MAX = 0xffff_ffff;
 
-/** Kinds that only the engine writes; the kinds of engine.ts are 1 and 2. */
+/** Record kinds that callers never see. Kinds 1 and 2 are `RecordKind`. */
 export const EngineKind = {
-  /** Last record of a segment that is full: whatever follows in the file is meaningless. */
+  /** The last record of a full segment. The bytes after it are meaningless. */
   seal: 3,
   /** Has no key, and readers skip it. Version 1 wrote one at a clean close; a repair writes one over a hole. */
   mark: 4,
 } as const;
 
-/** The next record belongs to the same append: all of them or none. */
+/** Header flag: the next record belongs to the same atomic append. */
 export const FLAG_CONTINUES = 1;
 
 const KIND_MAX = 4;
 const TWO_32 = 0x1_0000_0000;
 
-/** The fields of a record header. Reused by its readers, hence mutable. */
+/** The fields of a record header. Mutable, so that readers can reuse one object. */
 export interface RecordHeader {
   kind: number;
   flags: number;
   group: number;
   instance: number;
   body_bytes: number;
-  /** Offset in the segment at which the group commit of this record began: all before it was durable by then. */
+  /** Offset at which this record's batch (group commit) began. All earlier bytes were durable by then. */
   batch: number;
-  /** Checksum of the header before; of the first record of a segment: the segment's seed. */
+  /** Checksum of the previous record's header, or the segment's seed for its first record. */
   link: number;
   body_crc: number;
   header_crc: number;
 }
 
+/** Returns a zeroed header to read into. */
 export function emptyHeader(): RecordHeader {
   return { kind: 0, flags: 0, group: 0, instance: 0, body_bytes: 0, batch: 0, link: 0, body_crc: 0, header_crc: 0 };
 }
 
-/** States what every caller must keep to. */
+/** Asserts that a record's key is within the limits of the format. */
 export function checkKey(kind: number, group: number, instance: number): void {
   assert(kind === RecordKind.entry || kind === RecordKind.state, 'kind is entry or state');
   assert(Number.isSafeInteger(group) && group >= 0 && group <= GROUP_MAX, 'group is an integer from 0 to 2^32 - 1');
   assert(Number.isSafeInteger(instance) && instance >= 0, 'instance is an integer from 0 to 2^53 - 1');
 }
 
-/** Bytes that a record with a body of `body_bytes` takes: header, body, padding to 8. */
+/** Size of a record on disk: header, body, and padding to a multiple of 8. */
 export function recordBytes(body_bytes: number): number {
   return RECORD_HEADER_BYTES + Math.ceil(body_bytes / 8) * 8;
 }
 
-/** Start of every checksum of a segment: what carries another id or identity never passes as a record of this one. */
+/** The initial value of a segment's header checksums. It makes records of another segment or log fail verification. */
 export function segmentSeed(identity: Uint8Array, segment: number): number {
   return crc32cU32(0, crc32cU32(segment, crc32c(identity)));
 }
 
-/** Writes a record header at `at` of `target`, for the position `offset` of the segment; returns its checksum. */
+/** Writes a record header at index `at` of `target` and returns its checksum. `offset` is its segment offset. */
 export function writeRecordHeader(
   target: DataView,
   at: number,
@@ -108,7 +113,7 @@ export function writeRecordHeader(
   return crc;
 }
 
-/** Reads the fields without checking them: only for bytes that this process framed itself. */
+/** Decodes a header without verifying it. Use it only for bytes that this process encoded. */
 export function decodeRecordHeader(source: Buffer, at: number, out: RecordHeader): void {
   out.kind = source[at + 2] ?? 0;
   out.flags = source[at + 3] ?? 0;
@@ -122,10 +127,10 @@ export function decodeRecordHeader(source: Buffer, at: number, out: RecordHeader
 }
 
 /**
- * Reads the header at `at` of `source`, which lies at `offset` of the segment. False where there is no header of this
- * segment and position. A sound header of a kind or with flags that this version does not know is refused, not skipped.
+ * Verifies and decodes the header at index `at` of `source`, which was read from `offset` of the segment. Returns false
+ * if the bytes are not a valid header for that segment and offset.
  *
- * @throws PhxError LOG_FORMAT for a sound header of an unknown kind
+ * @throws PhxError LOG_FORMAT if a valid header has an unknown kind or flag; skipping such a record would lose data
  */
 export function readRecordHeader(source: Buffer, at: number, offset: number, seed: number, out: RecordHeader): boolean {
   if (source[at] !== RECORD_MARKER_LOW || source[at + 1] !== RECORD_MARKER_HIGH) return false;
@@ -133,11 +138,13 @@ export function readRecordHeader(source: Buffer, at: number, offset: number, see
   if (crc32c(source, at, at + 36, crc32cU32(offset, seed)) !== source.readUInt32LE(at + 36)) return false;
   decodeRecordHeader(source, at, out);
   if (out.kind < 1 || out.kind > KIND_MAX || out.flags > FLAG_CONTINUES || source.readUInt32LE(at + 32) !== 0) {
-    throw new PhxError('LOG_FORMAT', `log record of unknown kind ${out.kind}, flags ${out.flags}: newer software?`);
+    const message = `log record of unknown kind ${out.kind}, flags ${out.flags}: was it written by a newer release?`;
+    throw new PhxError('LOG_FORMAT', message);
   }
   return true;
 }
 
+/** Encodes the first block of a segment file. */
 export function encodeSegmentHeader(identity: Uint8Array, segment: number, segment_bytes: number): Buffer {
   const block = Buffer.alloc(SEGMENT_HEADER_BYTES);
   block.set(SEGMENT_MAGIC, 0);
@@ -150,7 +157,7 @@ export function encodeSegmentHeader(identity: Uint8Array, segment: number, segme
   return block;
 }
 
-/** What a sound segment header says. */
+/** The fields of a segment header. */
 export interface SegmentHeader {
   readonly version: number;
   readonly identity: Buffer;
@@ -159,9 +166,9 @@ export interface SegmentHeader {
 }
 
 /**
- * Reads the first block of a segment file; null if it is damaged.
+ * Decodes the first block of a segment file. Returns null if it is damaged.
  *
- * @throws PhxError LOG_FORMAT for a sound header of an unknown version
+ * @throws PhxError LOG_FORMAT if a valid header has an unknown version
  */
 export function readSegmentHeader(block: Buffer): SegmentHeader | null {
   if (block.length < SEGMENT_HEADER_BYTES) return null;
@@ -179,9 +186,9 @@ export function readSegmentHeader(block: Buffer): SegmentHeader | null {
 }
 
 /**
- * The same, of this segment; null if it is damaged or that of another one.
+ * Like `readSegmentHeader`, but also returns null if the header belongs to another segment.
  *
- * @throws PhxError LOG_IDENTITY for a sound header of another identity, LOG_CORRUPT for one of an unknown version
+ * @throws PhxError LOG_IDENTITY if the header has another identity, LOG_FORMAT if it has an unknown version
  */
 export function checkSegmentHeader(block: Buffer, identity: Uint8Array, segment: number): SegmentHeader | null {
   const header = readSegmentHeader(block);
@@ -190,7 +197,7 @@ export function checkSegmentHeader(block: Buffer, identity: Uint8Array, segment:
   return header.segment === segment ? header : null;
 }
 
-/** @throws PhxError LOG_IDENTITY if they differ */
+/** Throws LOG_IDENTITY if the identity found in a file is not the expected one. */
 export function checkIdentity(found: Buffer, own: Uint8Array): void {
   if (found.equals(own)) return;
   const [theirs, ours] = [found.toString('hex'), Buffer.from(own).toString('hex')];
@@ -204,29 +211,29 @@ export function segmentName(segment: number): string {
   return `${String(segment).padStart(10, '0')}.seg`;
 }
 
-/** Name of the spare: a segment that is prepared and not yet part of the log. */
+/** File name of the spare: the next segment, which is prepared but not yet part of the log. */
 export function spareSegmentName(segment: number): string {
   return `${segmentName(segment)}.new`;
 }
 
-/** Name of a segment that was removed from the log, whose file waits to become a spare. */
+/** File name of a retired segment: one that was removed from the log and is kept for reuse as a spare. */
 export function retiredSegmentName(segment: number): string {
   return `${segmentName(segment)}.old`;
 }
 
-/** Id of a segment by its file name, or null for any other file. */
+/** Parses the id from a segment's file name. Returns null for any other name. */
 export function segmentOfName(name: string): number | null {
   const match = SEGMENT_NAME.exec(name);
   const segment = Number(match?.[1] ?? 0);
   return segment >= 1 && segment <= SEGMENT_ID_MAX ? segment : null;
 }
 
-/** Id in the name of a spare, or null for any other file. */
+/** Parses the id from a spare's file name. Returns null for any other name. */
 export function segmentOfSpareName(name: string): number | null {
   return name.endsWith('.seg.new') ? segmentOfName(name.slice(0, -4)) : null;
 }
 
-/** Id in the name of a retired segment, or null for any other file. */
+/** Parses the id from a retired segment's file name. Returns null for any other name. */
 export function segmentOfRetiredName(name: string): number | null {
   return name.endsWith('.seg.old') ? segmentOfName(name.slice(0, -4)) : null;
 }

@@ -1,6 +1,7 @@
 /**
- * The high-water marks: which segments there must be, and up to where the log is durable. They tell a torn tail from damage
- * within the last batch, and notice a segment file that is gone. Two copies, written in turn (docs/on-disk-format.md).
+ * The high-water marks file records which segments must exist and how far the log is durable. Recovery uses it to
+ * distinguish a torn tail from damage in the last batch, and to detect missing segment files. The file holds two
+ * copies, which are written alternately (docs/on-disk-format.md).
  */
 import { join } from 'node:path';
 import { assert } from '../../errors.js';
@@ -12,7 +13,7 @@ export const MARKS_NAME = 'marks';
 /** Name of the file until its first copy is durable. */
 export const UNFINISHED_MARKS_NAME = 'marks.new';
 
-/** Most segments that the marks can list; the log grows no further. */
+/** The maximum number of segments that the marks can list, and hence that a log can have. */
 export const SEGMENTS_MAX = 16_000;
 
 const SLOTS = 2;
@@ -25,18 +26,18 @@ const MAGIC = Buffer.from('PHXQMRK\n', 'latin1');
 const FLAG_CLEAN = 1;
 const FLAG_LOST = 2;
 
-/** Behind the first copy, in one sector: a crash tears it nowhere. */
+/** Offset of the "opened" stamp. It follows the first copy and lies within one sector, so a crash cannot tear it. */
 export const OPENED_AT = SLOT_BYTES - 512;
 const OPENED_BYTES = 20;
 const OPENED_MAGIC = Buffer.from('PHXQOPN\n', 'latin1');
 
-/** A position of the log: all before it. */
+/** A byte position in the log. */
 export interface LogPosition {
   readonly segment: number;
   readonly offset: number;
 }
 
-/** What a copy says. */
+/** The content of the marks. */
 export interface MarksRecord {
   /** All records before it are durable. */
   readonly durable: LogPosition;
@@ -44,7 +45,7 @@ export interface MarksRecord {
   readonly segments: readonly number[];
   /** Written by a clean close. */
   readonly clean: boolean;
-  /** Marks were missing or unreadable once: nobody knows what else is. */
+  /** The marks were missing or unreadable at some point, so segments may have been lost undetected. */
   readonly lost: boolean;
 }
 
@@ -58,21 +59,21 @@ interface Slot {
   readonly copy: MarksCopy;
 }
 
-/** What reading the file found. */
+/** The result of reading the marks file. */
 export interface FoundMarks {
-  /** The newest sound copy, or null. */
+  /** The newest valid copy, or null. */
   readonly record: MarksRecord | null;
   /** Unreadable copies that a crash does not explain. */
   readonly damaged: number;
   readonly sequence: number;
 }
 
-/** The file of an open log. */
+/** The marks file of an open log. */
 export class Marks {
   private readonly file: LogFile;
   private readonly identity: Uint8Array;
   private sequence: number;
-  /** Both copies are of a clean close. */
+  /** The newest copy was written by a clean close, and the "opened" stamp has not been written yet. */
   private was_clean: boolean;
 
   private constructor(file: LogFile, identity: Uint8Array, sequence: number, was_clean: boolean) {
@@ -82,7 +83,7 @@ export class Marks {
     this.was_clean = was_clean;
   }
 
-  /** Makes the file, with one copy of `record`. */
+  /** Creates the file with one copy of `record`. */
   static async create(files: LogFiles, folder: string, identity: Uint8Array, record: MarksRecord): Promise<Marks> {
     const unfinished = join(folder, UNFINISHED_MARKS_NAME);
     const file = await files.create(unfinished, MARKS_BYTES);
@@ -100,10 +101,10 @@ export class Marks {
   }
 
   /**
-   * Opens the file that is there. The copy that holds is durable when this resolves: it is written again where it is, because
-   * it may have been read from memory whose sync never came or failed.
+   * Opens the existing file. The newest copy is rewritten in place and synced, because it may have come from the page
+   * cache after a sync that failed or never ran.
    *
-   * @throws PhxError LOG_IDENTITY if it belongs to another identity
+   * @throws PhxError LOG_IDENTITY if the file belongs to another identity
    */
   static async open(
     files: LogFiles,
@@ -126,10 +127,10 @@ export class Marks {
     }
   }
 
-  /** Writes a copy, durable when this resolves. One call at a time. */
+  /** Writes and syncs the next copy. Calls must not overlap. */
   async write(record: MarksRecord): Promise<void> {
     if (this.was_clean) {
-      // One of them is about to be written over: that it is unreadable after a crash is no damage.
+      // A clean copy is about to be overwritten. The stamp shows recovery that a torn copy is not damage.
       await this.file.write([encodeOpened(this.sequence)], OPENED_AT);
       await this.file.sync();
       this.was_clean = false;
@@ -140,7 +141,7 @@ export class Marks {
     await this.file.sync();
   }
 
-  /** Writes both copies: what one of them loses from now on is damage. */
+  /** Writes both copies with the clean flag. From then on, an unreadable copy counts as damage. */
   async writeClean(record: MarksRecord): Promise<void> {
     for (let slot = 0; slot < SLOTS; slot++) await this.write({ ...record, clean: true });
   }
@@ -150,47 +151,47 @@ export class Marks {
   }
 }
 
-/** Where the copy with this number is. */
+/** File offset of the copy with this sequence number. */
 function slotStart(sequence: number): number {
   return (sequence % SLOTS) * SLOT_BYTES;
 }
 
 /**
- * Reads the bytes of the file.
+ * Decodes the marks file.
  *
  * @throws PhxError LOG_IDENTITY if a copy belongs to another identity
  */
 export function readMarks(bytes: Buffer, identity: Uint8Array): FoundMarks {
-  const sound: MarksCopy[] = [];
+  const valid: MarksCopy[] = [];
   for (const slot of readSlots(bytes)) {
     if (slot === null) continue;
     checkIdentity(slot.identity, identity);
-    sound.push(slot.copy);
+    valid.push(slot.copy);
   }
-  sound.sort((a, b) => b.sequence - a.sequence);
-  const newest = sound[0] ?? null;
-  const damaged = crashExplains(bytes, newest) ? 0 : SLOTS - sound.length;
+  valid.sort((a, b) => b.sequence - a.sequence);
+  const newest = valid[0] ?? null;
+  const damaged = crashExplains(bytes, newest) ? 0 : SLOTS - valid.length;
   return { record: newest, damaged, sequence: newest?.sequence ?? 0 };
 }
 
-/** Whether a copy beside the newest sound one may be unreadable because a crash cut its write short. */
+/** Whether a write interrupted by a crash could explain that the copy other than `newest` is unreadable. */
 export function crashExplains(bytes: Buffer, newest: MarksCopy | null): boolean {
   return newest !== null && (!newest.clean || readOpened(bytes) === newest.sequence);
 }
 
-/** The copies in the bytes of the file, null where there is no sound one, each with the identity that it belongs to. */
+/** Decodes both copies, each with its identity. An invalid copy is null. */
 export function readSlots(bytes: Buffer): readonly (Slot | null)[] {
   return Array.from({ length: SLOTS }, (_, slot) => {
     return readSlot(bytes.subarray(slot * SLOT_BYTES, (slot + 1) * SLOT_BYTES));
   });
 }
 
-/** Whether a place for a copy was never written. */
+/** Whether a copy's slot is all zeros, as it is before its first write. */
 export function slotIsBlank(bytes: Buffer, slot: number): boolean {
   return bytes.subarray(slot * SLOT_BYTES, (slot + 1) * SLOT_BYTES).every((byte) => byte === 0);
 }
 
-/** Says that the log was opened whose clean copy has this number. */
+/** Encodes the stamp which records that the log was reopened after the clean close with this sequence number. */
 function encodeOpened(sequence: number): Buffer {
   const bytes = Buffer.alloc(OPENED_BYTES);
   bytes.set(OPENED_MAGIC, 0);
@@ -201,13 +202,13 @@ function encodeOpened(sequence: number): Buffer {
 
 function readOpened(bytes: Buffer): number | null {
   const opened = bytes.subarray(OPENED_AT, OPENED_AT + OPENED_BYTES);
-  const sound = opened.subarray(0, 8).equals(OPENED_MAGIC) && crc32c(opened, 0, 16) === opened.readUInt32LE(16);
-  return sound ? Number(opened.readBigUInt64LE(8)) : null;
+  const valid = opened.subarray(0, 8).equals(OPENED_MAGIC) && crc32c(opened, 0, 16) === opened.readUInt32LE(16);
+  return valid ? Number(opened.readBigUInt64LE(8)) : null;
 }
 
 function encodeSlot(identity: Uint8Array, record: MarksRecord, sequence: number): Buffer {
   const { durable, segments, clean, lost } = record;
-  assert(segments.length <= SEGMENTS_MAX, 'the marks list all segments');
+  assert(segments.length <= SEGMENTS_MAX, 'the number of segments is within the limit of the marks');
   const crc_at = HEAD_BYTES + 4 * segments.length;
   const bytes = Buffer.alloc(crc_at + 4);
   bytes.set(MAGIC, 0);
@@ -226,7 +227,7 @@ function encodeSlot(identity: Uint8Array, record: MarksRecord, sequence: number)
 }
 
 function readSlot(bytes: Buffer): Slot | null {
-  assert(bytes.length === SLOT_BYTES, 'a copy has its size');
+  assert(bytes.length === SLOT_BYTES, 'a slot of the marks has its full size');
   if (!bytes.subarray(0, MAGIC.length).equals(MAGIC) || bytes.readUInt32LE(8) !== MARKS_VERSION) return null;
   const count = bytes.readUInt32LE(12);
   if (count > SEGMENTS_MAX) return null;

@@ -1,30 +1,32 @@
-/** Which segments a log consists of: what the names of its files and the high-water marks say together. */
+/** Determines the segments of a log from its file names and its high-water marks. */
 import { segmentOfName } from './format.js';
 import type { MarksRecord } from './marks.js';
 
+/** The segment ids of a log folder, by status. */
 export interface SegmentList {
-  /** Segments whose files are there, ascending. */
+  /** Segments of the log whose files exist, ascending. */
   readonly ids: readonly number[];
-  /** Files of segments that the marks say are removed: they are no part of the log. */
+  /** Files left over from an interrupted removal. They are not part of the log. */
   readonly removed: readonly number[];
-  /** Segments that the marks list and whose files are gone. */
+  /** Segments that the marks list but whose files do not exist. */
   readonly missing: readonly number[];
 }
 
+/** Compares the file names in a log folder with the segments that the marks list. */
 export function listSegments(names: readonly string[], record: MarksRecord | null): SegmentList {
   const found = names.map(segmentOfName).filter((id) => id !== null);
   const listed = new Set(record?.segments ?? []);
   const highest = record?.segments.at(-1) ?? 0;
   const isRemoved = (id: number): boolean => id < highest && !listed.has(id);
-  const there = new Set(found);
+  const present = new Set(found);
   return {
     ids: found.filter((id) => !isRemoved(id)).sort((a, b) => a - b),
     removed: found.filter(isRemoved),
-    missing: [...listed].filter((id) => !there.has(id)),
+    missing: [...listed].filter((id) => !present.has(id)),
   };
 }
 
-/** Up to where the segment `id` was durable, as far as is known. */
+/** The offset before which segment `id` is known to be durable. Infinite if the whole segment is. */
 export function durableEnd(id: number, ids: readonly number[], record: MarksRecord | null): number {
   const durable = record?.durable ?? { segment: 0, offset: 0 };
   if (id !== ids.at(-1) || durable.segment > id) return Number.POSITIVE_INFINITY;

@@ -1,10 +1,10 @@
 /**
- * Reads one segment file: which records are in it, where it ends, and whether what is bad is a torn tail or corruption.
+ * Scans one segment file for its records and its end, and classifies invalid bytes as a torn tail or as corruption.
  *
- * A batch is written only after the batch before it is durable. So a bad place is corruption, never a torn tail, if any
- * record behind it belongs to a batch that began behind it (`batch` of its header), if the high-water marks say that it was
- * durable, or if the segment is not the newest. Else it lies in the last batch, which may not have been durable yet, and is
- * discarded with all that follows.
+ * A batch is written only after the previous batch is durable. An invalid record is therefore corruption if a later
+ * record belongs to a batch that began after it (the header's `batch` field), if the high-water marks cover it, or if
+ * the segment is not the newest. Otherwise it lies in the last batch, which may never have become durable. It is then a
+ * torn tail, and is discarded together with everything after it.
  */
 
 import { type CorruptRecord, RecordKind } from '../engine.js';
@@ -20,7 +20,7 @@ import {
   SEGMENT_HEADER_BYTES,
 } from './format.js';
 
-/** A record found: its place, and whether its body is damaged (then its header is sound and its key known). */
+/** A record with a valid header. `damaged` means that its body, its padding or its link is invalid. */
 export interface ScannedRecord {
   readonly kind: number;
   readonly group: number;
@@ -30,22 +30,23 @@ export interface ScannedRecord {
   readonly damaged: boolean;
 }
 
-/** What is wrong with a place of a segment. */
+/** The check that failed at an offset of a segment. */
 export type Fault = 'header' | 'link' | 'length' | 'body' | 'padding' | 'no seal';
 
-/** A bad place, and what is wrong with it. */
+/** The location of a fault, and the check that failed there. */
 export interface FaultyPlace extends CorruptRecord {
   readonly fault: Fault;
 }
 
+/** The result of scanning a segment. */
 export interface SegmentScan {
-  /** Position behind the last record: where the next one goes. */
+  /** Offset after the last record, where the next record would be written. */
   readonly end: number;
   /** Checksum of the last header: the link of the next record. */
   readonly link: number;
-  /** Closed by a seal, or damaged up to its end: no record may be appended. */
+  /** The segment is sealed, or damaged up to its end. No record may be appended to it. */
   readonly ended: boolean;
-  /** Bytes behind `end` up to the last record header of this segment: never durable. */
+  /** Length of the torn tail, from `end` through the last valid record header. */
   readonly torn_bytes: number;
   /** Where the torn tail became unreadable, or null if there is none. */
   readonly torn: FaultyPlace | null;
@@ -55,10 +56,10 @@ export interface SegmentScan {
 }
 
 /**
- * Scans the bytes of a segment file and calls `deliver` for each record of the two kinds of engine.ts in order.
+ * Scans the bytes of a segment file and calls `deliver` for each entry and state record, in order.
  *
- * @param durable_end everything before this offset was durable: infinite for all but the newest segment, for that one what
- *   the high-water marks say
+ * @param durable_end everything before this offset was durable: taken from the high-water marks for the newest segment,
+ *   infinite for the others
  */
 export function scanSegment(
   bytes: Buffer,
@@ -70,7 +71,7 @@ export function scanSegment(
   const header = emptyHeader();
   const corrupt: FaultyPlace[] = [];
   /** Records of an append whose last record has not been seen yet. */
-  const held: ScannedRecord[] = [];
+  const unfinished: ScannedRecord[] = [];
   let at = SEGMENT_HEADER_BYTES;
   let appendStart = at;
   let appendLink = seed;
@@ -78,55 +79,55 @@ export function scanSegment(
   let chained = true;
   let sealed = false;
   let torn: FaultyPlace | null = null;
-  /** Of the sound headers behind the first bad place that may be torn. */
-  let behind: HeadersBehind | null = null;
+  /** Cached result of `headersAfter`, so that each fault does not rescan the rest of the segment. */
+  let later: LaterHeaders | null = null;
 
-  const release = (): void => {
-    for (const record of held) deliver(record);
-    held.length = 0;
+  const deliverAppend = (): void => {
+    for (const record of unfinished) deliver(record);
+    unfinished.length = 0;
     appendStart = at;
     appendLink = link;
   };
   const wasDurable = (position: number): boolean => {
     if (position < durable_end) return true;
-    if (behind === null || position >= behind.batch) behind = headersBehind(bytes, position, seed);
-    return position < behind.batch;
+    if (later === null || position >= later.batch) later = headersAfter(bytes, position, seed);
+    return position < later.batch;
   };
 
   while (!sealed && at < bytes.length) {
-    const sound = readRecordHeader(bytes, at, at, seed, header);
-    const unlinked = sound && chained && header.link !== link;
-    const fault = !sound ? 'header' : unlinked ? 'link' : bodyFault(bytes, at, header);
+    const valid = readRecordHeader(bytes, at, at, seed, header);
+    const unlinked = valid && chained && header.link !== link;
+    const fault = !valid ? 'header' : unlinked ? 'link' : bodyFault(bytes, at, header);
     if (fault !== null) {
-      // What does not link up may be sound itself: what is lost lies before it, and nobody knows its key. A mark or seal has none.
-      const keyed = sound && !unlinked && (header.kind === RecordKind.entry || header.kind === RecordKind.state);
+      // A broken link means that an earlier record was lost, whose key is unknown. Marks and seals have no key either.
+      const keyed = valid && !unlinked && (header.kind === RecordKind.entry || header.kind === RecordKind.state);
       const { group, instance } = keyed ? header : { group: null, instance: null };
-      const place: FaultyPlace = { segment, offset: at, group, instance, fault };
+      const location: FaultyPlace = { segment, offset: at, group, instance, fault };
       if (!wasDurable(at)) {
-        torn = place;
+        torn = location;
         break;
       }
-      corrupt.push(place);
+      corrupt.push(location);
     }
-    chained = sound;
-    if (!sound) {
+    chained = valid;
+    if (!valid) {
       at = nextHeader(bytes, at + 8, seed, header);
-      release();
+      deliverAppend();
       continue;
     }
     if (header.kind === EngineKind.seal) sealed = true;
-    else if (header.kind !== EngineKind.mark) held.push(toScanned(header, at, fault !== null));
+    else if (header.kind !== EngineKind.mark) unfinished.push(toScanned(header, at, fault !== null));
     at += recordBytes(header.body_bytes);
     link = header.header_crc;
     if ((header.flags & FLAG_CONTINUES) !== 0) continue;
-    release();
+    deliverAppend();
   }
-  // A file that was cut by a former version, or just so, goes on behind its end.
-  const goes_on = !sealed && (at < bytes.length || (at === bytes.length && chained && at >= durable_end));
-  if (!goes_on) {
-    // Only a sealed segment has a successor, or is full: an end without a seal means that records are missing.
+  // Version 1 segments grow with each append, so an unsealed segment may end exactly at the end of its file.
+  const is_appendable = !sealed && (at < bytes.length || (at === bytes.length && chained && at >= durable_end));
+  if (!is_appendable) {
+    // A segment that was finished must end with a seal. Without one, records are missing.
     if (!sealed && chained) corrupt.push({ segment, offset: at, group: null, instance: null, fault: 'no seal' });
-    release();
+    deliverAppend();
     return { end: at, link, ended: true, torn_bytes: 0, torn: null, sealed, corrupt };
   }
   const torn_bytes = tornEnd(bytes, appendStart, at, seed) - appendStart;
@@ -135,8 +136,8 @@ export function scanSegment(
 }
 
 /**
- * Offsets of the sound record headers of a segment in [from, through), each read into `header`; what is unreadable
- * between them is left out. Ends behind a seal.
+ * Yields the offsets of the valid record headers in [from, through), decoding each into `header`. Skips unreadable
+ * ranges and stops after a seal.
  */
 export function* headersOf(
   bytes: Buffer,
@@ -172,7 +173,7 @@ function bodyFault(bytes: Buffer, at: number, header: RecordHeader): Fault | nul
   return null;
 }
 
-/** Position of the next sound header at `from` or behind, or the end of the bytes. */
+/** Offset of the first valid header at or after `from`, or `bytes.length` if there is none. */
 function nextHeader(bytes: Buffer, from: number, seed: number, header: RecordHeader): number {
   for (let at = from; at + RECORD_HEADER_BYTES <= bytes.length; at += 8) {
     if (readRecordHeader(bytes, at, at, seed, header)) return at;
@@ -180,15 +181,15 @@ function nextHeader(bytes: Buffer, from: number, seed: number, header: RecordHea
   return bytes.length;
 }
 
-interface HeadersBehind {
-  /** Highest batch start that one of them names, or the position: all before was durable. */
+interface LaterHeaders {
+  /** The highest `batch` of these headers, at least the search position. Everything before it was durable. */
   readonly batch: number;
-  /** End of the last of them, or the position. */
+  /** The end of the last header, or the search position if there is none. */
   readonly end: number;
 }
 
-/** The sound headers behind `position`. */
-function headersBehind(bytes: Buffer, position: number, seed: number): HeadersBehind {
+/** Summarises the valid headers after `position`. */
+function headersAfter(bytes: Buffer, position: number, seed: number): LaterHeaders {
   const header = emptyHeader();
   let at = nextHeader(bytes, position + 8, seed, header);
   let batch = position;
@@ -201,11 +202,11 @@ function headersBehind(bytes: Buffer, position: number, seed: number): HeadersBe
   return { batch, end };
 }
 
-/** End of the last sound header that was never durable; the records from `start` to `bad` are such, too. */
+/** End of the torn tail that begins at `start` and has its first fault at `bad`: the end of its last valid header. */
 function tornEnd(bytes: Buffer, start: number, bad: number, seed: number): number {
-  const { end } = headersBehind(bytes, bad, seed);
+  const { end } = headersAfter(bytes, bad, seed);
   if (end > bad) return end;
   const header = emptyHeader();
-  const badHeaderIsSound = readRecordHeader(bytes, bad, bad, seed, header);
-  return badHeaderIsSound ? bad + RECORD_HEADER_BYTES : Math.max(start, bad);
+  const isBadHeaderValid = readRecordHeader(bytes, bad, bad, seed, header);
+  return isBadHeaderValid ? bad + RECORD_HEADER_BYTES : Math.max(start, bad);
 }

@@ -1,7 +1,6 @@
 /**
- * Frames appended records and gathers them into batches: what is appended while one batch is being written and synced
- * makes up the next one. Positions, links and checksums are settled at once, because batches are written in order and a
- * failed one ends the log.
+ * The write queue of the portable engine. Offsets, links and checksums are assigned at append time. That is safe
+ * because batches are written in order, and a failed batch poisons the log.
  */
 import { assert, PhxError } from '../../errors.js';
 import type { LogRecord } from '../engine.js';
@@ -19,39 +18,41 @@ import {
   writeRecordHeader,
 } from '../format/format.js';
 
-/** A batch is closed when it holds this much: one write and one sync. */
-export const BATCH_BYTES_MAX = 8 * 1024 * 1024;
+/** Maximum size of a batch, unless a single append is larger. */
+const BATCH_BYTES_MAX = 8 * 1024 * 1024;
 
-/** Appends are refused while more than this waits to be written. */
-export const PENDING_BYTES_MAX = 256 * 1024 * 1024;
+/** Appends are refused if they would take the unwritten bytes above this limit. */
+const PENDING_BYTES_MAX = 256 * 1024 * 1024;
 
 const BATCH_BYTES_INITIAL = 64 * 1024;
 const BATCH_BYTES_KEPT_MAX = 4 * 1024 * 1024;
 
+/** Called once per append: with null when it is durable, or with the error. */
 export type AppendDone = (error: Error | null) => void;
 
-/** Where the next record goes. */
+/** The position and link of the next record. */
 export interface LogTail {
   readonly segment: number;
   readonly offset: number;
   readonly link: number;
-  /** The segment takes no record any more, and there is no space for the next one yet. */
+  /** The segment is sealed, and there was no disk space for the next one. */
   readonly sealed: boolean;
 }
 
-/** One write: framed records that follow each other in one segment. */
+/** Consecutive encoded records of one segment, which share one write and one sync. */
 export interface Batch {
   readonly segment: number;
   readonly start: number;
   buffer: Buffer;
-  /** Of `buffer`: numbers are written through it, which costs less than the methods of Buffer. */
+  /** A view of `buffer`. Writing numbers through it is faster than through Buffer's methods. */
   view: DataView;
   used_bytes: number;
   readonly done: AppendDone[];
-  /** Segment that the records were copied from, 0 for records that are new. */
+  /** The source segment if the records are compaction copies, and 0 otherwise. */
   readonly copied_from: number;
 }
 
+/** Encodes records into batches. Appends that arrive while one batch is being written form the next (group commit). */
 export class AppendQueue {
   private readonly identity: Uint8Array;
   private readonly segment_bytes: number;
@@ -61,12 +62,12 @@ export class AppendQueue {
   private offset: number;
   private link: number;
   private seed: number;
-  /** The log was opened behind a seal, and nothing was appended since. */
+  /** The log was opened with a sealed newest segment, and nothing has been appended since. */
   private sealed: boolean;
   private pending_bytes = 0;
   private readonly mayRotate: () => boolean;
 
-  /** `mayRotate` says whether there is, or may soon be, a segment to go on in when the present one is full. */
+  /** `mayRotate` returns false if there is no disk space for another segment. */
   constructor(identity: Uint8Array, segment_bytes: number, tail: LogTail, mayRotate: () => boolean) {
     this.identity = identity;
     this.mayRotate = mayRotate;
@@ -78,19 +79,15 @@ export class AppendQueue {
     this.seed = segmentSeed(identity, tail.segment);
   }
 
-  get empty(): boolean {
-    return this.batches.length === 0;
-  }
-
   /**
-   * Frames the records behind all others; `done` goes to the batch that takes them. Returns the framed bytes.
+   * Queues the records as one atomic append, and returns their size on disk.
    *
-   * @throws PhxError SIZE_TOO_LARGE if the records do not fit into one segment, PROPOSE_FAST_REJECT if too much waits,
-   *   LOG_FULL if they need another segment and there is no space for one; nothing is changed then
+   * @throws PhxError SIZE_TOO_LARGE if the records do not fit into one segment, PROPOSE_FAST_REJECT if the queue is
+   *   full, LOG_FULL if they need another segment and there is no space for it; nothing is queued then
    */
   append(records: readonly LogRecord[], done: AppendDone): number {
     const bytes = this.measure(records);
-    this.makeRoom(bytes, 0);
+    this.rotateIfFull(bytes, 0);
     const batch = this.openBatch(bytes, 0);
     let at = 0;
     for (const record of records) {
@@ -102,14 +99,14 @@ export class AppendQueue {
   }
 
   /**
-   * Appends copies of records that lie in the segment `copied_from`, each for itself, in a batch of their own. There must
-   * be one at least, and `fits` must have said that there is room.
+   * Queues compaction copies of records from segment `copied_from`. Each is a separate append, and they never share a
+   * batch with new records. `records` must not be empty. If space is low, the caller must check `fits` first.
    */
   appendCopies(records: readonly LogRecord[], copied_from: number, done: AppendDone): void {
     let batch: Batch | null = null;
     for (const record of records) {
       const bytes = recordBytes(bodyBytes(record.body));
-      this.makeRoom(bytes, copied_from);
+      this.rotateIfFull(bytes, copied_from);
       batch = this.openBatch(bytes, copied_from);
       this.frame(batch, record.kind, 0, record);
     }
@@ -117,17 +114,17 @@ export class AppendQueue {
     batch.done.push(done);
   }
 
-  /** Whether records of `bytes` in all fit into the present segment. */
+  /** Whether records with a total size of `bytes`, and a seal, fit into the current segment. */
   fits(bytes: number): boolean {
     return !this.sealed && this.offset + bytes + RECORD_HEADER_BYTES <= this.segment_bytes;
   }
 
-  /** The keys of all records that wait here. */
+  /** Adds the keys of all queued records to `keys`. */
   addKeysTo(keys: RecordKeys): void {
     for (const batch of this.batches) keys.addBatch(batch);
   }
 
-  /** The oldest batch, no longer open to appends; the caller gives its buffer back with `recycle`. */
+  /** Removes and returns the oldest batch. The caller returns its buffer with `recycle`. */
   take(): Batch | null {
     const batch = this.batches.shift() ?? null;
     if (batch !== null) this.pending_bytes -= batch.used_bytes;
@@ -144,19 +141,12 @@ export class AppendQueue {
       checkKey(record.kind, record.group, record.instance);
       bytes += recordBytes(bodyBytes(record.body));
     }
-    const room_bytes = this.segment_bytes - SEGMENT_HEADER_BYTES - RECORD_HEADER_BYTES;
-    if (bytes > room_bytes) {
-      throw new PhxError('SIZE_TOO_LARGE', `an append of ${bytes} bytes does not fit into a segment (${room_bytes})`);
-    }
-    if (this.pending_bytes + bytes > PENDING_BYTES_MAX) {
-      const message = `${this.pending_bytes} bytes wait for the disk (limit ${PENDING_BYTES_MAX})`;
-      throw new PhxError('PROPOSE_FAST_REJECT', message, { retryable: true });
-    }
+    checkAppendSize(bytes, this.segment_bytes, this.pending_bytes);
     return bytes;
   }
 
-  /** Seals the segment and goes on to the next one if `bytes` and a seal do not fit. */
-  private makeRoom(bytes: number, copied_from: number): void {
+  /** Seals the current segment and starts the next one if `bytes` do not fit. */
+  private rotateIfFull(bytes: number, copied_from: number): void {
     if (bytes === 0 || this.fits(bytes)) return;
     if (!this.mayRotate()) {
       const message = 'the newest segment of the log is full, and the disk has no space for another';
@@ -170,12 +160,12 @@ export class AppendQueue {
     this.link = this.seed;
   }
 
-  /** The batch that takes the next `bytes`, with room for them in its buffer. */
+  /** Returns the batch for the next `bytes`, growing its buffer or starting a new batch as needed. */
   private openBatch(bytes: number, copied_from: number): Batch {
     const last = this.batches[this.batches.length - 1];
     const needed = (last?.used_bytes ?? 0) + bytes;
-    const alike = last !== undefined && last.segment === this.segment && last.copied_from === copied_from;
-    if (alike && needed <= BATCH_BYTES_MAX) {
+    const can_join = last !== undefined && last.segment === this.segment && last.copied_from === copied_from;
+    if (can_join && needed <= BATCH_BYTES_MAX) {
       if (needed > last.buffer.length) {
         last.buffer = grow(last.buffer, last.used_bytes, needed);
         last.view = viewOf(last.buffer);
@@ -224,7 +214,24 @@ export class AppendQueue {
   }
 }
 
-/** Keys of records that were appended and are not in the index yet. */
+/** Throws SIZE_TOO_LARGE if an append exceeds one segment, and PROPOSE_FAST_REJECT if the write queue is full. */
+export function checkAppendSize(bytes: number, segment_bytes: number, pending_bytes: number): void {
+  const capacity = segment_bytes - SEGMENT_HEADER_BYTES - RECORD_HEADER_BYTES;
+  if (bytes > capacity) {
+    throw new PhxError('SIZE_TOO_LARGE', `an append of ${bytes} bytes does not fit into a segment (${capacity})`);
+  }
+  if (pending_bytes + bytes > PENDING_BYTES_MAX) {
+    const message = `${pending_bytes} bytes wait for the disk (limit ${PENDING_BYTES_MAX})`;
+    throw new PhxError('PROPOSE_FAST_REJECT', message, { retryable: true });
+  }
+}
+
+/** The error for any use of a closed log. */
+export function closedError(): PhxError {
+  return new PhxError('LOG_CLOSED', 'the log is closed');
+}
+
+/** A set of the keys of records that were appended but are not in the index yet. */
 export class RecordKeys {
   private readonly keys = new Set<string>();
 

@@ -1,4 +1,3 @@
-/** What a log holds: entries, states and segments, with the count of what lives in each segment. */
 import { assert } from '../../errors.js';
 import { RecordKind } from '../engine.js';
 import { RECORD_HEADER_BYTES, recordBytes, SEGMENT_HEADER_BYTES } from '../format/format.js';
@@ -6,25 +5,27 @@ import { EntryIndex } from './entry_index.js';
 import type { SegmentFile } from './segment_file.js';
 import { StateTable } from './state_table.js';
 
-/** A segment file and how much of it lives. Its counts are changed by `LogContents` only, which keeps sums of them. */
+/**
+ * A segment file and its live-record accounting. Only `LogContents` changes the live counts, as it keeps their sums.
+ */
 export interface Segment {
   readonly id: number;
   readonly file: SegmentFile;
   readonly size_bytes: number;
-  /** Records of which the index or the state table holds the place, and their bytes. */
+  /** Records that the entry index or the state table points to. */
   live_records: number;
   live_bytes: number;
-  /** Damaged records without a key: nobody can tell that they are dead, so the segment stays. */
+  /** Number of damaged ranges with an unknown key. They might hold live records, so the segment is never removed. */
   unreadable: number;
-  /** Offsets of live records that are damaged: they are neither dropped nor copied. */
+  /** Offsets of damaged live records. Compaction neither drops nor copies them. */
   readonly damaged: Set<number>;
   readers: number;
   /** Removed; the file is closed when the last reader is done. */
   retired: boolean;
 }
 
-/** A record by its place. */
-export interface PlacedRecord {
+/** A record's key and location. */
+export interface LocatedRecord {
   readonly kind: number;
   readonly group: number;
   readonly instance: number;
@@ -33,6 +34,7 @@ export interface PlacedRecord {
   readonly body_bytes: number;
 }
 
+/** The in-memory view of a log: its entry index, its state records, and the live data in each segment. */
 export class LogContents {
   readonly entries = new EntryIndex();
   readonly states = new StateTable();
@@ -40,9 +42,9 @@ export class LogContents {
   readonly segments = new Map<number, Segment>();
   private size_bytes = 0;
   private live = 0;
-  /** How many segments are dead. The newest may be among them. */
+  /** Number of segments without live or unreadable records, possibly including the newest. */
   private dead = 0;
-  private readonly unlive = (id: number, offset: number, body_bytes: number): void => {
+  private readonly markDead = (id: number, offset: number, body_bytes: number): void => {
     const segment = this.segment(id);
     const bytes = recordBytes(body_bytes);
     segment.live_records--;
@@ -52,7 +54,7 @@ export class LogContents {
     if (isDead(segment)) this.dead++;
   };
 
-  /** Bytes of the records that live. */
+  /** Total size of the live records. */
   get live_bytes(): number {
     return this.live;
   }
@@ -90,19 +92,19 @@ export class LogContents {
     if (isDead(segment)) this.dead--;
   }
 
-  /** Something in the segment cannot be read, and nobody knows what it is. */
+  /** Records damage with an unknown key, which pins the segment. */
   noteUnreadable(segment: Segment): void {
     if (isDead(segment)) this.dead--;
     segment.unreadable++;
   }
 
-  /** The live record at this place is damaged. */
+  /** Records that the live record at `offset` is damaged. */
   noteDamaged(segment: Segment, offset: number): void {
     segment.damaged.add(offset);
   }
 
-  /** Takes the record in place of an older one of the same key. A state record needs its `body`, null if damaged. */
-  put(record: PlacedRecord, body: Buffer | null): void {
+  /** Indexes a record, superseding any older one with its key. Pass a state record's `body`, or null if damaged. */
+  put(record: LocatedRecord, body: Buffer | null): void {
     const { kind, group, instance, segment: id, offset, body_bytes } = record;
     const segment = this.segment(id);
     const bytes = recordBytes(body_bytes);
@@ -111,38 +113,38 @@ export class LogContents {
     segment.live_bytes += bytes;
     this.live += bytes;
     if (kind === RecordKind.entry) {
-      this.entries.set(group, instance, id, offset, body_bytes, this.unlive);
+      this.entries.set(group, instance, id, offset, body_bytes, this.markDead);
       return;
     }
     const previous = this.states.set(group, instance, { segment: id, offset, body_bytes, body });
-    if (previous !== null) this.unlive(previous.segment, previous.offset, previous.body_bytes);
+    if (previous !== null) this.markDead(previous.segment, previous.offset, previous.body_bytes);
   }
 
-  /** Whether the record at this place is the one that holds for its key. */
-  isLive({ kind, group, instance, segment, offset }: PlacedRecord): boolean {
-    const place = this.placeOf(kind, group, instance);
-    return place !== null && place.segment === segment && place.offset === offset;
+  /** Whether the record at this location is the current version of its key. */
+  isLive({ kind, group, instance, segment, offset }: LocatedRecord): boolean {
+    const location = this.locationOf(kind, group, instance);
+    return location !== null && location.segment === segment && location.offset === offset;
   }
 
-  /** Segment of the record that holds for a key, 0 if there is none. */
+  /** The segment that holds the current version of a key, or 0 if there is none. */
   segmentOf(kind: number, group: number, instance: number): number {
-    return this.placeOf(kind, group, instance)?.segment ?? 0;
+    return this.locationOf(kind, group, instance)?.segment ?? 0;
   }
 
   truncate(group: number, before: number): void {
-    this.entries.truncate(group, before, this.unlive);
+    this.entries.truncate(group, before, this.markDead);
   }
 
-  /** Segments before `active` in which nothing lives. */
+  /** The segments before `active` that can be removed. */
   deadBefore(active: number): Segment[] {
-    // Asked at each commit, of a log that may have thousands of segments.
+    // Fast path: this runs at every commit, and a log may have thousands of segments.
     if (this.dead === (isDead(this.segment(active)) ? 1 : 0)) return [];
     return [...this.segments.values()].filter((segment) => segment.id < active && isDead(segment));
   }
 
   /**
-   * The segment before `active` that is rewritten next, or null: the one with the fewest live bytes, if the sealed segments take
-   * more than twice the bytes that live in them and `slack_bytes`.
+   * Picks the sealed segment with the fewest live bytes for compaction. Returns null if the sealed segments take at
+   * most twice their live bytes plus `slack_bytes`, or if none of them qualifies.
    */
   sparseBefore(active: number, slack_bytes: number): Segment | null {
     const { size_bytes, live_bytes } = this.segment(active);
@@ -151,7 +153,7 @@ export class LogContents {
     let sparsest: Segment | null = null;
     for (const segment of this.segments.values()) {
       if (segment.id >= active || segment.unreadable > 0 || segment.damaged.size > 0) continue;
-      if (!isWorthMoving(segment)) continue;
+      if (!isWorthCompacting(segment)) continue;
       if (sparsest === null || segment.live_bytes < sparsest.live_bytes) sparsest = segment;
     }
     return sparsest;
@@ -161,8 +163,8 @@ export class LogContents {
     for (const segment of this.segments.values()) await segment.file.close();
   }
 
-  private placeOf(kind: number, group: number, instance: number): { segment: number; offset: number } | null {
-    return kind === RecordKind.entry ? this.entries.get(group, instance) : this.states.place(group, instance);
+  private locationOf(kind: number, group: number, instance: number): { segment: number; offset: number } | null {
+    return kind === RecordKind.entry ? this.entries.get(group, instance) : this.states.latest(group, instance);
   }
 }
 
@@ -171,9 +173,9 @@ function isDead({ live_records, unreadable }: Segment): boolean {
 }
 
 /**
- * Whether at most half of what fits into the segment lives. Of more, the copies might fill the newest segment no better than
- * the segment was filled, and the moving would never end.
+ * Whether at most half of the segment's capacity is live. Copies of a fuller segment might pack no better than the
+ * original, and compaction would never end.
  */
-function isWorthMoving({ size_bytes, live_bytes }: Segment): boolean {
+function isWorthCompacting({ size_bytes, live_bytes }: Segment): boolean {
   return 2 * live_bytes <= size_bytes - SEGMENT_HEADER_BYTES - RECORD_HEADER_BYTES;
 }

@@ -1,31 +1,33 @@
 /**
- * Where the entries are: per group, pages of 256 instances in typed arrays (12 bytes an entry). Pages, not one vector:
- * a hole of any width costs nothing, and truncation frees whole pages.
+ * Maps (group, instance) to an entry's location on disk. Each group has typed-array pages of 256 instances, at 12 bytes
+ * per entry. With pages, a gap of any width costs nothing and truncation frees memory without copying.
  */
 const PAGE_ENTRIES = 256;
 const FIELDS = 3;
 const PAGE_WORDS = PAGE_ENTRIES * FIELDS + 1;
+/** Index of a page's last word, which counts its entries. */
 const USED = PAGE_ENTRIES * FIELDS;
 
-/** A record's place. `segment` 0 means none. */
+/** A record's location on disk. In a page, segment 0 marks an empty slot. */
 export interface Location {
   readonly segment: number;
   readonly offset: number;
   readonly body_bytes: number;
 }
 
+/** An entry's instance and location. */
 export interface LocatedEntry extends Location {
   readonly instance: number;
 }
 
-/** Instances without a hole between them. */
+/** A range of consecutive instances. */
 export interface InstanceRun {
   readonly first: number;
   readonly last: number;
 }
 
-/** Told of each place that holds no live entry any more. */
-export type Removed = (segment: number, offset: number, body_bytes: number) => void;
+/** Called with the location of each entry that is superseded or truncated. */
+type Removed = (segment: number, offset: number, body_bytes: number) => void;
 
 /** Index of one group. */
 class GroupIndex {
@@ -163,7 +165,7 @@ function clear(page: Uint32Array, slots: number, removed: Removed): void {
   }
 }
 
-/** Index of all groups. A group that holds no entry is not in it. */
+/** The entry index of all groups. Groups without entries are dropped from it. */
 export class EntryIndex {
   private readonly byGroup = new Map<number, GroupIndex>();
 
@@ -171,14 +173,14 @@ export class EntryIndex {
     return this.byGroup.keys();
   }
 
-  /** Bytes that the pages take. */
+  /** Memory used by the pages. */
   get bytes(): number {
     let pages = 0;
     for (const group of this.byGroup.values()) pages += group.pageCount;
     return pages * PAGE_WORDS * 4;
   }
 
-  /** `removed` is told of the entry that was there before. */
+  /** Sets an entry's location. Calls `removed` for the entry that it supersedes, if any. */
   set(group: number, instance: number, segment: number, offset: number, body_bytes: number, removed: Removed): void {
     let index = this.byGroup.get(group);
     if (index === undefined) {
@@ -199,17 +201,17 @@ export class EntryIndex {
     return first === null || last === null ? null : { first, last };
   }
 
-  /** Places of from <= instance <= through, ascending, until `bytes_max` bytes of bodies (one entry at least). */
+  /** Locates from <= instance <= through in ascending order, up to `bytes_max` of bodies but at least one entry. */
   range(group: number, from: number, through: number, bytes_max: number): LocatedEntry[] {
     return this.byGroup.get(group)?.range(from, through, bytes_max) ?? [];
   }
 
-  /** The group's instances, ascending, as runs without holes. */
+  /** The group's instances as ascending runs of consecutive numbers. */
   runs(group: number): Iterable<InstanceRun> {
     return this.byGroup.get(group)?.runs() ?? [];
   }
 
-  /** Drops the entries below `before`; `removed` is told of each. */
+  /** Drops the entries below `before`, and calls `removed` for each. */
   truncate(group: number, before: number, removed: Removed): void {
     const index = this.byGroup.get(group);
     if (index === undefined) return;

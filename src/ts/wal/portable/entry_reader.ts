@@ -1,4 +1,3 @@
-/** Reads entries back from the segment files of a log and verifies them. */
 import { assert, PhxError } from '../../errors.js';
 import { type LogEntry, RecordKind } from '../engine.js';
 import { isLackOfDescriptors } from '../files.js';
@@ -7,17 +6,16 @@ import { emptyHeader, RECORD_HEADER_BYTES, readRecordHeader, recordBytes, segmen
 import type { LogContents, Segment } from './contents.js';
 import type { LocatedEntry, Location } from './entry_index.js';
 
-/** Entries that lie within this distance may be fetched by one read, of at most the second size unless one is larger. */
+/** Entries up to this far apart may share one read. */
 const READ_GAP_BYTES_MAX = 64 * 1024;
+/** Size limit of a shared read. A single entry may be larger. */
 const READ_BYTES_MAX = 1024 * 1024;
-/**
- * A read fetches at most so many times the bytes of its entries: what lies between them is of other groups, of which there
- * may be many.
- */
+/** A read fetches at most this multiple of the requested bytes. The gaps between entries hold other groups' records. */
 const READ_RATIO_MAX = 4;
-/** Reads under way for one call. */
+/** Maximum number of concurrent file reads per call. */
 const READS_AT_ONCE_MAX = 64;
 
+/** Reads entries from the segment files and verifies them. Nearby entries are fetched with a single read. */
 export class EntryReader {
   private readonly contents: LogContents;
   private readonly identity: Uint8Array;
@@ -29,7 +27,7 @@ export class EntryReader {
     this.identity = identity;
   }
 
-  /** As in LogEngine. */
+  /** Implements `LogEngine.read`. */
   async read(group: number, instance: number): Promise<Uint8Array | null> {
     const location = this.contents.entries.get(group, instance);
     if (location === null) return null;
@@ -37,12 +35,12 @@ export class EntryReader {
     return entry?.body ?? null;
   }
 
-  /** As in LogEngine. */
+  /** Implements `LogEngine.readRange`. */
   readRange(group: number, from: number, through: number, bytes_max: number): Promise<LogEntry[]> {
     return this.readLocated(group, this.contents.entries.range(group, from, through, bytes_max));
   }
 
-  /** Resolves when no read is under way. The caller starts no more. */
+  /** Resolves when no read is in flight. The caller must not start new reads. */
   async whenIdle(): Promise<void> {
     if (this.reads === 0) return;
     await new Promise<void>((resolve) => {
@@ -51,7 +49,7 @@ export class EntryReader {
   }
 
   private async readLocated(group: number, located: readonly LocatedEntry[]): Promise<LogEntry[]> {
-    // All segments at once: a truncation in the midst of the reads must not take a file away.
+    // Pin all segments first, so that a truncation during the reads cannot remove one of the files.
     const segments = new Map<number, Segment>();
     for (const { segment } of located) {
       if (!segments.has(segment)) segments.set(segment, this.contents.segment(segment));
@@ -70,7 +68,7 @@ export class EntryReader {
     }
   }
 
-  /** Several at once: each takes a way through another thread. */
+  /** Reads runs concurrently, because each read costs a round trip to the thread pool. */
   private async readRuns(
     group: number,
     segments: ReadonlyMap<number, Segment>,
@@ -85,7 +83,7 @@ export class EntryReader {
         at += target.length;
         return this.readRun(group, segments, run, target);
       });
-      // All of them have ended before the first that failed is told.
+      // Wait for all reads before throwing, so that none of them outlives the pin on its segment.
       for (const read of await Promise.allSettled(reads)) {
         if (read.status === 'rejected') throw read.reason;
         entries.push(...read.value);
@@ -118,16 +116,16 @@ export class EntryReader {
     const seed = segmentSeed(this.identity, location.segment);
     const start = at + RECORD_HEADER_BYTES;
     const end = start + location.body_bytes;
-    const sound =
+    const valid =
       readRecordHeader(bytes, at, location.offset, seed, header) &&
       header.kind === RecordKind.entry &&
       header.group === group &&
       header.instance === instance &&
       header.body_bytes === location.body_bytes &&
       crc32c(bytes, start, end) === header.body_crc;
-    if (sound) return new Uint8Array(bytes.buffer, bytes.byteOffset + start, location.body_bytes);
-    const place = `segment ${location.segment}, offset ${location.offset}`;
-    throw new PhxError('LOG_CORRUPT', `entry ${instance} of group ${group} is damaged (${place})`);
+    if (valid) return new Uint8Array(bytes.buffer, bytes.byteOffset + start, location.body_bytes);
+    const where = `segment ${location.segment}, offset ${location.offset}`;
+    throw new PhxError('LOG_CORRUPT', `entry ${instance} of group ${group} is damaged (${where})`);
   }
 }
 
@@ -136,7 +134,7 @@ interface Run {
   readonly segment: number;
   readonly start: number;
   end: number;
-  /** Bytes of the records that are asked for. */
+  /** Total size of the requested records, without the gaps. */
   wanted: number;
   readonly entries: LocatedEntry[];
 }
@@ -159,7 +157,7 @@ function runsOf(located: readonly LocatedEntry[]): Run[] {
   return runs;
 }
 
-/** Whether the entry that ends at `end` is fetched with the run, of which `wanted` bytes are asked for then. */
+/** Whether `entry`, which ends at `end`, can join the run. `wanted` is the run's requested size including it. */
 function isNear(run: Run, entry: LocatedEntry, end: number, wanted: number): boolean {
   const gap = entry.offset - run.end;
   const bytes = end - run.start;

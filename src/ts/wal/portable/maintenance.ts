@@ -1,7 +1,3 @@
-/**
- * What the log does beside writing, without holding it up: removes dead segments, prepares the spare, moves what lives out
- * of sparse segments, and keeps the high-water marks.
- */
 import { AssertionError } from '../../errors.js';
 import { type LogRecord, RecordKind } from '../engine.js';
 import { isLackOfDescriptors, isLackOfSpace, type LogFiles } from '../files.js';
@@ -12,18 +8,18 @@ import type { LogContents, Segment } from './contents.js';
 import { SegmentReader } from './segment_reader.js';
 import type { SpareSegments } from './spare_segments.js';
 
-/** The marks lag behind the log by this at most. */
+/** Delay between a commit and the write of the marks that cover it. */
 const MARKS_INTERVAL_MS = 200;
-/** After an attempt that failed for lack of space. */
+/** Delay before preparing a spare again after running out of space. */
 const SPACE_RETRY_MS = 1000;
-/** Bytes of records that are copied by one batch. */
+/** Compaction copies about this many bytes per batch. */
 const COPY_BYTES_MAX = 1024 * 1024;
 
-/** Calls `run` once after `delay_ms`; the result cancels it. The process may end before. */
-export type Later = (delay_ms: number, run: () => void) => () => void;
+/** Calls `run` once after `delay_ms`, and returns a function that cancels it. Need not keep the process alive. */
+export type StartTimer = (delay_ms: number, run: () => void) => () => void;
 
-/** The log as its keeper sees it. */
-export interface KeptLog {
+/** The part of the portable engine that `Maintenance` uses. */
+export interface MaintainedLog {
   readonly files: LogFiles;
   readonly folder: string;
   readonly identity: Uint8Array;
@@ -31,53 +27,58 @@ export interface KeptLog {
   readonly queue: AppendQueue;
   readonly spares: SpareSegments;
   readonly marks: Marks;
-  /** Segments that are gone; the marks go on listing them. */
+  /** Ids of lost segments. The marks keep listing them, so that every open reports the loss. */
   readonly missing: readonly number[];
   readonly marks_lost: boolean;
   /** The segment being written. */
   readonly active: number;
-  /** All before it is durable. Where appends are not synced it lags behind. */
+  /** Everything before this position is durable. With `sync: false` it lags behind the written position. */
   readonly durable: LogPosition;
   /** Adds the keys of the batch that is being written. */
-  addKeysInWork(keys: RecordKeys): void;
+  addInFlightKeys(keys: RecordKeys): void;
   /**
-   * Syncs what is written where appends are not synced: before a segment is begun, so that only the newest one may lose
-   * records, before segments are removed whose records were moved, and before a clean close.
+   * Syncs the written records if `sync` is false. It is called before starting a segment (so that only the newest can
+   * lose records), before removing compacted segments, and before a clean close.
    */
   syncWritten(): Promise<void>;
-  /** A spare is there, or there is no space for one. */
+  /** Called when a spare is ready, or when preparing one failed for lack of space. */
   spareChanged(): void;
-  /** There is something in the queue. */
+  /** Starts the writer after records were queued. */
   wakeWriter(): void;
-  /** The log is poisoned. */
+  /** Poisons the log. */
   fail(error: unknown): void;
 }
 
-export class Keeper {
+/**
+ * Background work of the portable engine, which runs concurrently with the writer. In order of priority, it removes
+ * dead segments, prepares the spare, compacts sparse segments and writes the high-water marks.
+ */
+export class Maintenance {
   rewritten_bytes = 0;
-  private readonly log: KeptLog;
-  private readonly later: Later;
+  private readonly log: MaintainedLog;
+  private readonly later: StartTimer;
   private low = false;
-  /** While `low`: it is time to try again. An attempt is no room yet. */
+  /** Preparing a spare should be retried. `low` stays true until a retry succeeds. */
   private retry_due = false;
   private running = false;
   private stopped = false;
   private woken = false;
+  /** The durable position in the most recently written marks. */
   private marked: LogPosition;
   private marks_due = false;
   private cancelMarks: (() => void) | null = null;
   private cancelRetry: (() => void) | null = null;
-  private rewriting: Rewriting | null = null;
-  /** Copies that are not durable yet. */
+  private compaction: Compaction | null = null;
+  /** Compaction copies are queued and not yet durable. */
   private copying = false;
   private waiters: (() => void)[] = [];
 
-  /** `low_on_space`: opening has just tried to make a segment, in vain. */
-  constructor(log: KeptLog, later: Later, low_on_space: boolean) {
+  /** `low_on_space` is true if recovery has just failed to create a segment for lack of space. */
+  constructor(log: MaintainedLog, later: StartTimer, low_on_space: boolean) {
     this.log = log;
     this.later = later;
     this.marked = log.durable;
-    if (low_on_space) this.lackSpace();
+    if (low_on_space) this.enterLowSpace();
   }
 
   /** There is no spare, and no space for one. */
@@ -89,7 +90,7 @@ export class Keeper {
     return this.running;
   }
 
-  /** Looks for something to do. Call it when a batch is durable, a segment was begun, or records died. */
+  /** Checks for work. Call it after a commit, a segment rotation or a truncation. */
   wake(): void {
     this.woken = true;
     if (!this.running && !this.stopped) void this.run();
@@ -101,7 +102,7 @@ export class Keeper {
     });
   }
 
-  /** Resolves when it has nothing to do, or something of that kind happened: look again. */
+  /** Resolves after the current step, or immediately if idle. The caller must check its condition again. */
   async changed(): Promise<void> {
     if (!this.running) return;
     await new Promise<void>((resolve) => {
@@ -109,20 +110,20 @@ export class Keeper {
     });
   }
 
-  /** The step that is being done is the last. */
+  /** Prevents further steps, without waiting for the current one. */
   halt(): void {
     this.stopped = true;
     this.cancelMarks?.();
     this.cancelRetry?.();
   }
 
-  /** Resolves when the step that is being done is done; no other follows. */
+  /** Prevents further steps and waits for the current one. */
   async stop(): Promise<void> {
     this.halt();
     while (this.running) await this.changed();
   }
 
-  /** What the marks should say. */
+  /** Builds the current content of the marks, omitting the segments in `without`. */
   marksRecord(without: readonly Segment[] = []): MarksRecord {
     const { contents, missing, marks_lost, durable } = this.log;
     const removed = new Set(without.map(({ id }) => id));
@@ -133,44 +134,44 @@ export class Keeper {
   private async run(): Promise<void> {
     this.running = true;
     try {
-      // What else happens in this turn is seen at once.
+      // Yield, so that the first step sees all changes of this turn.
       await Promise.resolve();
-      while (!this.stopped && (await this.step())) this.tell();
+      while (!this.stopped && (await this.step())) this.notifyWaiters();
     } catch (error) {
       this.log.fail(error);
     }
     this.running = false;
-    this.tell();
+    this.notifyWaiters();
   }
 
-  private tell(): void {
+  private notifyWaiters(): void {
     const waiters = this.waiters;
     this.waiters = [];
     for (const resolve of waiters) resolve();
   }
 
-  /** Does one thing; false if there is nothing to do. */
+  /** Performs the most urgent task. Returns false if there is nothing to do. */
   private async step(): Promise<boolean> {
     this.woken = false;
-    const did =
+    const progressed =
       (await this.removeDead()) || (await this.prepareSpare()) || (await this.copyLive()) || (await this.writeMarks());
-    return did || this.woken;
+    return progressed || this.woken;
   }
 
   private async removeDead(): Promise<boolean> {
     const { contents, active, files, folder, marks, spares } = this.log;
     const dead: Segment[] = [];
-    for (const segment of contents.deadBefore(active)) if (await isFree(segment)) dead.push(segment);
+    for (const segment of contents.deadBefore(active)) if (await canRemove(segment)) dead.push(segment);
     if (dead.length === 0) return false;
-    // What was moved out of them must be durable.
+    // The copies of their records must be durable first.
     await this.log.syncWritten();
-    // First the marks: a file that they list and that is gone is a loss.
+    // Update the marks before removing files: recovery reports a listed segment without a file as lost.
     const record = this.marksRecord(dead);
     await marks.write(record);
     this.marked = record.durable;
-    spares.expect();
+    spares.updateDemand();
     for (const segment of dead) {
-      if (segment === this.rewriting?.segment) this.rewriting = null;
+      if (segment === this.compaction?.segment) this.compaction = null;
       contents.removeSegment(segment);
       segment.retired = true;
       const reusable = segment.readers === 0;
@@ -178,7 +179,7 @@ export class Keeper {
       await spares.retire(segment.id, segment.size_bytes, reusable);
     }
     await files.syncFolder(folder);
-    // What they took may be enough.
+    // The removal may have freed enough space for a spare.
     this.retry_due = true;
     return true;
   }
@@ -188,7 +189,7 @@ export class Keeper {
     if (spares.has(active + 1) || (this.low && !this.retry_due)) return false;
     this.retry_due = false;
     if (contents.segments.size + this.log.missing.length >= SEGMENTS_MAX) {
-      this.lackSpace();
+      this.enterLowSpace();
       return true;
     }
     try {
@@ -197,12 +198,12 @@ export class Keeper {
       this.log.spareChanged();
     } catch (error) {
       if (!isLackOfSpace(error)) throw error;
-      this.lackSpace();
+      this.enterLowSpace();
     }
     return true;
   }
 
-  private lackSpace(): void {
+  private enterLowSpace(): void {
     this.low = true;
     this.log.spareChanged();
     this.cancelRetry?.();
@@ -213,76 +214,76 @@ export class Keeper {
     });
   }
 
-  /** Appends a portion of what lives in a sparse segment again. The next portion follows when it is durable. */
+  /** Appends the next chunk of a sparse segment's live records. The following chunk waits until this one is durable. */
   private async copyLive(): Promise<boolean> {
     const { contents, active, identity } = this.log;
     if (this.copying) return false;
-    if (this.rewriting === null) {
-      // Where entries die in the order in which they came, only the oldest segment is sparse, and soon dead.
+    if (this.compaction === null) {
+      // Allow one segment of slack: with FIFO truncation only the oldest segment is sparse, and it will soon be dead.
       const slack_bytes = this.low ? 0 : contents.segment(active).size_bytes;
       const segment = contents.sparseBefore(active, slack_bytes);
       if (segment === null) return false;
       const reader = new SegmentReader(segment.file, segment.id, identity, segment.size_bytes);
-      this.rewriting = { segment, reader, skipped: false };
+      this.compaction = { segment, reader, skipped: false };
     }
-    const { segment, reader, skipped } = this.rewriting;
-    const portion = await this.readPortion(segment, reader);
-    if (portion === null) {
-      this.rewriting = null;
+    const { segment, reader, skipped } = this.compaction;
+    const chunk = await this.readChunk(segment, reader);
+    if (chunk === null) {
+      this.compaction = null;
       return false;
     }
-    if (portion.length > 0) return this.copy(this.rewriting, portion);
-    this.rewriting = null;
-    // What still lives there should have been found.
+    if (chunk.length > 0) return this.copy(this.compaction, chunk);
+    this.compaction = null;
+    // The scan is complete, so a remaining live record must have an unreadable header.
     if (segment.live_records > 0 && segment.damaged.size === 0 && !skipped) contents.noteUnreadable(segment);
     return segment.live_records === 0;
   }
 
-  /** The next live records of the segment, until there are enough for one batch; null if no descriptor is left. */
-  private async readPortion(segment: Segment, reader: SegmentReader): Promise<CopiedRecord[] | null> {
+  /** Reads the segment's next live records, enough for one batch. Returns null if no file descriptor is available. */
+  private async readChunk(segment: Segment, reader: SegmentReader): Promise<CopiedRecord[] | null> {
     const { contents } = this.log;
-    const portion: CopiedRecord[] = [];
+    const chunk: CopiedRecord[] = [];
     let bytes = 0;
     while (bytes < COPY_BYTES_MAX) {
-      const record = await reader.next((found) => contents.isLive(found)).catch(unlessDefect);
+      const record = await reader.next((found) => contents.isLive(found)).catch(rethrowAssertion);
       if (isLackOfDescriptors(record)) return null;
       if (record instanceof Error) {
-        // Cannot be read: neither copied nor dropped, the segment stays.
+        // Keep the segment, because its unreadable records can be neither copied nor dropped.
         contents.noteUnreadable(segment);
         break;
       }
       if (record === null) break;
       const { kind, group, instance, offset } = record;
-      // A state record is copied from memory: there it is known to be good.
-      const state = kind === RecordKind.state ? (contents.states.place(group, instance)?.body ?? null) : null;
+      // Copy state records from memory, where they are known to be intact.
+      const state = kind === RecordKind.state ? (contents.states.latest(group, instance)?.body ?? null) : null;
       const body = kind === RecordKind.state ? state : record.body;
       if (body === null) {
         contents.noteDamaged(segment, offset);
         break;
       }
-      portion.push({ kind: record.kind, group, instance, body: [body], offset });
+      chunk.push({ kind: record.kind, group, instance, body: [body], offset });
       bytes += recordBytes(body.length);
     }
-    return portion;
+    return chunk;
   }
 
-  private copy(rewriting: Rewriting, portion: readonly CopiedRecord[]): boolean {
+  private copy(compaction: Compaction, chunk: readonly CopiedRecord[]): boolean {
     const { contents, queue } = this.log;
-    const { segment } = rewriting;
-    // The log is closed: nobody would wait for the copies.
+    const { segment } = compaction;
+    // The log is closing and would not wait for the copies.
     if (this.stopped) return false;
     const waiting = new RecordKeys();
     queue.addKeysTo(waiting);
-    this.log.addKeysInWork(waiting);
-    const living = portion.filter((record) => contents.isLive({ segment: segment.id, body_bytes: 0, ...record }));
-    // A successor that is on its way must stay the later one.
+    this.log.addInFlightKeys(waiting);
+    const living = chunk.filter((record) => contents.isLive({ segment: segment.id, body_bytes: 0, ...record }));
+    // Skip records with a newer version in flight. The copy would land after that version and supersede it.
     const copies = living.filter((record) => !waiting.has(record));
-    if (copies.length < living.length) rewriting.skipped = true;
+    if (copies.length < living.length) compaction.skipped = true;
     if (copies.length === 0) return true;
     const bytes = copies.reduce((sum, { body }) => sum + recordBytes(body[0]?.length ?? 0), 0);
-    // The rest of the newest segment is spent only on what frees a segment.
+    // On a full disk, use the rest of the newest segment only if that frees a whole segment.
     if (this.low && !queue.fits(segment.live_bytes)) {
-      this.rewriting = null;
+      this.compaction = null;
       return false;
     }
     this.rewritten_bytes += bytes;
@@ -305,27 +306,27 @@ export class Keeper {
   }
 }
 
-function unlessDefect(error: unknown): Error {
+function rethrowAssertion(error: unknown): Error {
   if (error instanceof AssertionError) throw error;
   return error instanceof Error ? error : new Error(String(error));
 }
 
-/** Whether the name of the segment's file may go: nobody reads it, or whoever does can go on. */
-async function isFree({ file, readers }: Segment): Promise<boolean> {
+/** Whether the segment's file may be unlinked. If it has readers, it is first pinned open so that they can finish. */
+async function canRemove({ file, readers }: Segment): Promise<boolean> {
   if (readers === 0) return true;
   try {
     await file.hold();
     return true;
   } catch (error) {
-    unlessDefect(error);
+    rethrowAssertion(error);
     return false;
   }
 }
 
-interface Rewriting {
+interface Compaction {
   readonly segment: Segment;
   readonly reader: SegmentReader;
-  /** A record was left because its successor is on its way. */
+  /** A live record was not copied because a newer version was in flight. */
   skipped: boolean;
 }
 

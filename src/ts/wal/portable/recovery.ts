@@ -1,4 +1,4 @@
-/** How opening finds out from the files of the folder what the log of the portable engine holds. */
+/** Recovery of the portable engine: rebuilds the in-memory state from the files when the log is opened. */
 import { join } from 'node:path';
 import { assert } from '../../errors.js';
 import { type CorruptRecord, RecordKind, type RecoveryReport } from '../engine.js';
@@ -34,6 +34,7 @@ import { type SpareOptions, SpareSegments } from './spare_segments.js';
 /** Torn bytes are wiped in writes of this size. */
 const WIPE_BYTES = 1024 * 1024;
 
+/** The state from which the portable engine starts. */
 export interface RecoveredLog {
   readonly contents: LogContents;
   readonly open_files: OpenFiles;
@@ -41,18 +42,18 @@ export interface RecoveredLog {
   readonly marks: Marks;
   readonly report: Omit<RecoveryReport, 'elapsed_ms'>;
   readonly tail: LogTail;
-  /** Segments that the marks list and that are gone. */
+  /** Segments that the marks list but whose files do not exist. */
   readonly missing: readonly number[];
   /** The marks themselves were lost, now or at an earlier opening. */
   readonly marks_lost: boolean;
 }
 
 /**
- * Reads all segments of the folder, oldest first, and wipes a torn tail. All that it returns is durable; the log goes on at
- * `tail`, whose segment is there. It is a sealed one if there is no space for another.
+ * Reads all segments, oldest first, and wipes a torn tail. Everything that it returns is durable. Appends continue at
+ * `tail`, whose segment exists; that segment is sealed if there was no space for another.
  *
- * @throws PhxError LOG_IDENTITY if a file belongs to another identity, LOG_FORMAT if its format is unknown, and
- *   whatever `files` throws
+ * @throws PhxError LOG_IDENTITY if a file belongs to another identity, LOG_FORMAT if its format is unknown, and any
+ *   error of `files`
  */
 export async function recoverLog(files: LogFiles, options: SpareOptions): Promise<RecoveredLog> {
   const recovery = new Recovery(files, options);
@@ -81,7 +82,7 @@ class Recovery {
   private records = 0;
   private bytes = 0;
   private torn_bytes = 0;
-  /** Holds one segment after the other. */
+  /** Reused for the content of each segment. */
   private buffer = Buffer.alloc(0);
 
   constructor(files: LogFiles, options: SpareOptions) {
@@ -96,14 +97,14 @@ class Recovery {
     const names = await this.files.list(folder);
     if (names.includes(UNFINISHED_MARKS_NAME)) await this.files.unlink(join(folder, UNFINISHED_MARKS_NAME));
     const found = names.includes(MARKS_NAME) ? await this.openMarks() : null;
-    // So may the names have been read from memory only.
+    // Like the marks, the file names may exist only in the kernel's cache.
     if (names.some((name) => name === MARKS_NAME || segmentOfName(name) !== null)) await this.files.syncFolder(folder);
     const { ids, removed, missing } = listSegments(names, found?.record ?? null);
     for (const id of removed) await this.files.unlink(join(folder, segmentName(id)));
     for (const segment of missing) this.report(segment, 0);
     // Ids are never used twice, not even that of a segment that is missing.
     const next = 1 + Math.max(0, ids.at(-1) ?? 0, found?.record?.segments.at(-1) ?? 0);
-    let tail = firstOf(identity, next);
+    let tail = startOfSegment(identity, next);
     let sealed: LogTail | null = null;
     let versions = 0;
     for (const id of ids) {
@@ -121,12 +122,12 @@ class Recovery {
       this.torn_bytes = scan.torn_bytes;
       await wipe(file.writable, scan.end, scan.torn_bytes);
       const end: LogTail = { segment: id, offset: scan.end, link: scan.link, sealed: false };
-      if (!scan.ended) tail = await this.goOn(file.writable, end, header, content, next);
+      if (!scan.ended) tail = await this.resumeOrSeal(file.writable, end, header, content, next);
       if (tail !== end && next === id + 1) sealed = { ...end, sealed: true };
-      // Records that are not known to be durable may have been read from memory whose sync never came, or failed: then no other
-      // sync would write them. The caller will build on them.
-      const unsure = content.subarray(Math.max(durable_end, SEGMENT_HEADER_BYTES), scan.end);
-      if (unsure.length > 0) await file.writable.write([unsure], scan.end - unsure.length);
+      // Records past the durable position may exist only in the page cache. After a failed sync the kernel marks such
+      // pages clean, so they must be written again before the caller relies on them.
+      const maybe_unsynced = content.subarray(Math.max(durable_end, SEGMENT_HEADER_BYTES), scan.end);
+      if (maybe_unsynced.length > 0) await file.writable.write([maybe_unsynced], scan.end - maybe_unsynced.length);
       await file.writable.sync();
       if (tail !== end) await file.release();
     }
@@ -168,7 +169,7 @@ class Recovery {
     if (this.buffer.length < size_bytes) this.buffer = Buffer.from(new ArrayBuffer(size_bytes));
     const content = this.buffer.subarray(0, size_bytes);
     const filled = await file.read(content, 0);
-    assert(filled === size_bytes, 'a file is read to its end');
+    assert(filled === size_bytes, 'the whole segment file was read');
     const header = checkSegmentHeader(content, identity, id);
     if (header === null) this.noteCorrupt(id, [{ segment: id, offset: 0, group: null, instance: null }]);
     return { file: segment_file, content, header };
@@ -198,10 +199,10 @@ class Recovery {
   }
 
   /**
-   * The newest segment goes on where it ended if it is as one that is made now; another one is sealed, also one that holds
-   * damage without a key, so that it can be rewritten.
+   * Returns the position for the next append. The newest segment is resumed if it has the current version and size, has
+   * no damage with an unknown key, and no later segment is missing. Otherwise it is sealed.
    */
-  private async goOn(
+  private async resumeOrSeal(
     file: LogFile,
     end: LogTail,
     header: SegmentHeader | null,
@@ -209,15 +210,15 @@ class Recovery {
     next: number,
   ): Promise<LogTail> {
     const { identity, segment_bytes } = this.options;
-    const alike = header?.version === FORMAT_VERSION && header.segment_bytes === segment_bytes;
+    const has_current_format = header?.version === FORMAT_VERSION && header.segment_bytes === segment_bytes;
     const readable = this.contents.segment(end.segment).unreadable === 0;
-    if (alike && readable && content.length === segment_bytes && next === end.segment + 1) return end;
+    if (has_current_format && readable && content.length === segment_bytes && next === end.segment + 1) return end;
     const seal = new DataView(new ArrayBuffer(RECORD_HEADER_BYTES));
     const { segment, offset, link } = end;
     const fields = { kind: EngineKind.seal, flags: 0, group: 0, instance: 0, body_bytes: 0, batch: offset, link };
     writeRecordHeader(seal, 0, offset, segmentSeed(identity, segment), { body_crc: 0, ...fields });
     await file.write([new Uint8Array(seal.buffer)], offset);
-    return firstOf(identity, next);
+    return startOfSegment(identity, next);
   }
 
   private async startMarks(missing: readonly number[], lost: boolean): Promise<Marks> {
@@ -232,20 +233,20 @@ class Recovery {
   }
 
   /**
-   * Takes over the files beside the log, and makes the segment that the log goes on in if it is a new one. False if there is
-   * no space for it, unless it `must` be.
+   * Adopts the spare and retired files, and creates segment `id` if it is new. If there is no space for it, returns
+   * false, or throws if the segment is `required`.
    */
-  private async startTail(names: readonly string[], id: number, missing: number, must: boolean): Promise<boolean> {
+  private async startTail(names: readonly string[], id: number, missing: number, required: boolean): Promise<boolean> {
     const { segments } = this.contents;
     const isNew = !segments.has(id);
     await this.spares.adopt(names, isNew ? id : id + 1);
     if (!isNew) return true;
-    // The marks can list no more.
-    if (!must && segments.size + missing >= SEGMENTS_MAX) return false;
+    // The marks cannot list another segment.
+    if (!required && segments.size + missing >= SEGMENTS_MAX) return false;
     try {
       if (!this.spares.has(id)) await this.spares.prepare(id);
     } catch (error) {
-      if (!must && isLackOfSpace(error)) return false;
+      if (!required && isLackOfSpace(error)) return false;
       throw error;
     }
     const file = await this.spares.take(id);
@@ -255,7 +256,7 @@ class Recovery {
     return true;
   }
 
-  /** Whether a later record of the same key has taken the damaged one's place: then it is repaired. */
+  /** Whether a later record with the same key has superseded the damaged one, which repairs the damage. */
   private isSuperseded(record: CorruptRecord): boolean {
     const { segment, offset, group, instance } = record;
     if (group === null || instance === null) return false;
@@ -265,11 +266,11 @@ class Recovery {
   }
 }
 
-function firstOf(identity: Uint8Array, segment: number): LogTail {
+function startOfSegment(identity: Uint8Array, segment: number): LogTail {
   return { segment, offset: SEGMENT_HEADER_BYTES, link: segmentSeed(identity, segment), sealed: false };
 }
 
-/** Writes zeros over a torn tail, not durable yet. */
+/** Overwrites a torn tail with zeros. The caller must sync the file. */
 export async function wipe(file: LogFile, start: number, bytes: number): Promise<void> {
   for (let at = start; at < start + bytes; at += WIPE_BYTES) {
     await file.write([Buffer.alloc(Math.min(WIPE_BYTES, start + bytes - at))], at);

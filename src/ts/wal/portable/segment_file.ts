@@ -1,29 +1,29 @@
 /**
- * The files of segments. The log may have more of them than a process may have descriptors: those that nobody has read for
- * the longest time are closed, and opened again when they are read.
+ * Manages the descriptors of segment files. A log may have more segments than the process may have open files, so the
+ * least recently read ones are closed, and reopened on demand.
  */
 import { assert } from '../../errors.js';
 import { isLackOfDescriptors, type LogFile, type LogFiles } from '../files.js';
 
-/** So many sealed segments are open at once, besides those that are being read. */
+/** Maximum number of idle segment files that stay open. */
 const SEALED_OPEN_MAX = 256;
 
-/** The files that may be closed. */
+/** An LRU pool of the open segment files that may be closed. */
 export class OpenFiles {
   readonly files: LogFiles;
-  /** The one that was used last is the last. */
+  /** Ordered from least to most recently used. */
   private readonly idle = new Set<SegmentFile>();
 
   constructor(files: LogFiles) {
     this.files = files;
   }
 
-  /** Takes an open file; it stays open until it is released. */
+  /** Wraps an open file, which stays open until it is released. */
   hold(path: string, file: LogFile): SegmentFile {
     return new SegmentFile(this, path, file);
   }
 
-  /** Opens a file; for lack of a descriptor others are closed. */
+  /** Opens a file. If descriptors have run out, closes idle files and tries once more. */
   async open(path: string): Promise<LogFile> {
     try {
       return await this.files.open(path);
@@ -34,13 +34,13 @@ export class OpenFiles {
     return this.files.open(path);
   }
 
-  /** It may be closed from now on. */
+  /** Adds an idle file, which the pool may close. */
   async add(file: SegmentFile): Promise<void> {
     this.idle.add(file);
     if (this.idle.size > SEALED_OPEN_MAX) await this.closeAllBut(SEALED_OPEN_MAX);
   }
 
-  /** It must stay open from now on. */
+  /** Removes a file from the pool, so that the pool does not close it. */
   remove(file: SegmentFile): void {
     this.idle.delete(file);
   }
@@ -53,12 +53,13 @@ export class OpenFiles {
   }
 }
 
+/** A segment file that is reopened on demand if the pool has closed it. */
 export class SegmentFile {
   private readonly pool: OpenFiles;
   private readonly path: string;
   private handle: LogFile | null;
   private opening: Promise<LogFile> | null = null;
-  /** It is not closed: it is written to, or its name is about to go. */
+  /** The file must stay open, because it is being written or is about to be unlinked. */
   private held = true;
   private reads = 0;
 
@@ -68,13 +69,13 @@ export class SegmentFile {
     this.handle = handle;
   }
 
-  /** The file of a segment that is held. */
+  /** The open file. Available only while it is held. */
   get writable(): LogFile {
     assert(this.held && this.handle !== null, 'the file is open');
     return this.handle;
   }
 
-  /** As in LogFile. The file is opened if it is closed. */
+  /** Like `LogFile.read`, but reopens the file if necessary. */
   async read(target: Uint8Array, position: number): Promise<number> {
     this.reads++;
     this.pool.remove(this);
@@ -83,11 +84,11 @@ export class SegmentFile {
       return await file.read(target, position);
     } finally {
       this.reads--;
-      await this.rest();
+      await this.markIdle();
     }
   }
 
-  /** Opens it and keeps it open: whoever reads it does not depend on its name any more. */
+  /** Opens the file and keeps it open, so that reads still work after it is unlinked. */
   async hold(): Promise<void> {
     this.held = true;
     this.pool.remove(this);
@@ -99,13 +100,13 @@ export class SegmentFile {
     }
   }
 
-  /** From now on it is only read: it may be closed. */
+  /** Allows the pool to close the file. It must not be written afterwards. */
   async release(): Promise<void> {
     this.held = false;
-    await this.rest();
+    await this.markIdle();
   }
 
-  /** Closes it if it is open. Nobody reads it. */
+  /** Closes the file if it is open. No read may be in flight. */
   async close(): Promise<void> {
     this.pool.remove(this);
     const { handle } = this;
@@ -113,7 +114,7 @@ export class SegmentFile {
     await handle?.close();
   }
 
-  private async rest(): Promise<void> {
+  private async markIdle(): Promise<void> {
     if (this.reads === 0 && !this.held && this.handle !== null) await this.pool.add(this);
   }
 

@@ -1,7 +1,7 @@
 /**
- * Segment files beside the log: the spare, which the log goes on in when the newest segment is full, and retired ones,
- * which were removed from the log and become spares. A spare has its full size and consists of blocks that were written
- * before: to write over such blocks is faster than to grow a file, and cannot fail for lack of space.
+ * Manages the segment files that are not part of the log. The spare is the next segment. Retired files are removed
+ * segments that are kept to become spares. A spare has its full size and all its blocks have been written before,
+ * because overwriting blocks is faster than growing a file and cannot fail for lack of space.
  */
 import { join } from 'node:path';
 import { assert } from '../../errors.js';
@@ -18,10 +18,10 @@ import {
   spareSegmentName,
 } from '../format/format.js';
 
-/** Retired files that are kept in any case. */
+/** Number of retired files that may be kept regardless of demand. */
 export const RETIRED_MIN = 2;
-/** How slowly the log forgets that it needed more of them. */
-const MEMORY = 10;
+/** When the demand for retired files falls, the estimate moves by 1 / DEMAND_SMOOTHING of the difference. */
+const DEMAND_SMOOTHING = 10;
 const FILL_BYTES = 1024 * 1024;
 const FILL_SYNC_BYTES = 4 * 1024 * 1024;
 
@@ -32,6 +32,7 @@ interface Spare {
   readonly file: LogFile;
 }
 
+/** The log options that determine its segment files. */
 export interface SpareOptions {
   readonly folder: string;
   readonly identity: Uint8Array;
@@ -39,6 +40,7 @@ export interface SpareOptions {
   readonly retired_max: number;
 }
 
+/** Prepares the spare, and recycles the files of removed segments. */
 export class SpareSegments {
   /** Bytes that were written to prepare segments. */
   written_bytes = 0;
@@ -47,9 +49,9 @@ export class SpareSegments {
   private spare: Spare | null = null;
   /** Ids in the names of the retired files. */
   private readonly retired: number[] = [];
-  /** Segments that were begun since others were removed. */
+  /** Segments started since the last removal. */
   private begun = 0;
-  /** How many are expected to be begun between two removals: what was truncated at once is removed at once. */
+  /** Estimated number of segments started between two removals. One truncation may remove many at once. */
   private expected = 0;
 
   constructor(files: LogFiles, options: SpareOptions) {
@@ -65,7 +67,7 @@ export class SpareSegments {
     return this.spare?.id === id;
   }
 
-  /** Takes over what a former process left: a sound spare for `next`, retired files. Removes what is of no use. */
+  /** Adopts the previous process's retired files, and its spare if valid for segment `next`. Deletes the rest. */
   async adopt(names: readonly string[], next: number): Promise<void> {
     for (const name of names) {
       const spare = segmentOfSpareName(name);
@@ -75,7 +77,7 @@ export class SpareSegments {
     }
   }
 
-  /** Makes the spare for the segment `id`. Rejects with the error of the file system; then nothing is left behind. */
+  /** Prepares the spare for segment `id`. On failure, deletes the partial file and rejects with the I/O error. */
   async prepare(id: number): Promise<void> {
     assert(this.spare === null, 'one spare at a time');
     const { folder, identity, segment_bytes } = this.options;
@@ -94,8 +96,8 @@ export class SpareSegments {
   }
 
   /**
-   * Makes the spare a segment of the log under its name; durable when this resolves. The caller calls `taken` in the step in
-   * which the log goes on in it: until then it is the spare, and no other is prepared.
+   * Durably renames the spare into the log. The caller must call `taken` in the same synchronous step in which it
+   * switches to the segment. Until then the file still counts as the spare, so no other is prepared.
    */
   async take(id: number): Promise<LogFile> {
     const spare = this.spare;
@@ -106,24 +108,27 @@ export class SpareSegments {
     return spare.file;
   }
 
-  /** The spare is part of the log now. */
+  /** Completes `take`. */
   taken(): void {
     assert(this.spare !== null, 'a spare was taken');
     this.spare = null;
     this.begun++;
   }
 
-  /** Segments are about to be removed. What is expected rises at once and falls slowly. */
-  expect(): void {
+  /** Updates the demand estimate before segments are removed. It rises immediately and decays slowly. */
+  updateDemand(): void {
     if (this.begun === 0) return;
-    this.expected = Math.max(this.begun, Math.floor((this.expected * (MEMORY - 1) + this.begun) / MEMORY));
+    this.expected = Math.max(
+      this.begun,
+      Math.floor((this.expected * (DEMAND_SMOOTHING - 1) + this.begun) / DEMAND_SMOOTHING),
+    );
     this.begun = 0;
   }
 
-  /** Takes the file of a segment that is no longer part of the log, or removes it. Not durable. */
+  /** Keeps the file of a removed segment for reuse, or deletes it. The caller must sync the folder. */
   async retire(id: number, size_bytes: number, reusable: boolean): Promise<void> {
     const name = segmentName(id);
-    if (!reusable || size_bytes !== this.options.segment_bytes || !this.takes) {
+    if (!reusable || size_bytes !== this.options.segment_bytes || !this.can_retire) {
       await this.unlink(name);
       return;
     }
@@ -137,11 +142,11 @@ export class SpareSegments {
   }
 
   /** Whether a further retired file can be kept. */
-  private get takes(): boolean {
+  private get can_retire(): boolean {
     return this.retired.length < Math.max(RETIRED_MIN, Math.min(this.options.retired_max, this.expected));
   }
 
-  /** A file of full size, all of whose blocks are written, under the name of a spare. */
+  /** Returns a full-size, fully written file at `path`: a retired file if there is one, otherwise a new one. */
   private async openBlank(path: string): Promise<LogFile> {
     const retired = this.retired[0];
     if (retired !== undefined) {
@@ -189,7 +194,7 @@ export class SpareSegments {
     return adopted;
   }
 
-  /** False if the file is no sound spare for the segment `id`. */
+  /** Rewrites and syncs the header of a spare. Returns false if the file is not a valid spare for segment `id`. */
   private async makeDurable(file: LogFile, id: number): Promise<boolean> {
     const { identity, segment_bytes } = this.options;
     if ((await file.size()) !== segment_bytes) return false;
@@ -197,14 +202,14 @@ export class SpareSegments {
     await file.read(block, 0);
     const header = checkSegmentHeader(block, identity, id);
     if (header === null || header.version !== FORMAT_VERSION || header.segment_bytes !== segment_bytes) return false;
-    // It may have been read from memory whose sync never came, or failed.
+    // The header may exist only in the page cache, after a sync that failed or never ran.
     await file.write([block], 0);
     await file.sync();
     return true;
   }
 
   private async adoptRetired(name: string, id: number): Promise<boolean> {
-    if (!this.takes) return false;
+    if (!this.can_retire) return false;
     const file = await this.files.open(join(this.options.folder, name));
     const size_bytes = await file.size().finally(() => file.close());
     const usable = size_bytes === this.options.segment_bytes;

@@ -1,17 +1,17 @@
-/** The latest version of each state record, in memory. */
 import { PhxError } from '../../errors.js';
 
-/** A version of a state record and where it lies. */
-export interface StatePlace {
+/** A version of a state record and its location. */
+interface StoredState {
   readonly segment: number;
   readonly offset: number;
   readonly body_bytes: number;
-  /** Null if it is damaged. */
+  /** Null if the body is damaged. */
   readonly body: Buffer | null;
 }
 
+/** Holds the latest durable version of each state record in memory. */
 export class StateTable {
-  private readonly byGroup = new Map<number, Map<number, StatePlace>>();
+  private readonly byGroup = new Map<number, Map<number, StoredState>>();
 
   /** Groups that have a state record. */
   groups(): Iterable<number> {
@@ -19,31 +19,31 @@ export class StateTable {
   }
 
   /**
-   * Latest durable body, a copy, or null.
+   * Returns a copy of the latest durable body, or null.
    *
-   * @throws PhxError LOG_CORRUPT if the latest version is damaged; an older one would be a lie
+   * @throws PhxError LOG_CORRUPT if the latest version is damaged; returning an older one could break a promise
    */
   get(group: number, slot: number): Uint8Array | null {
-    const record = this.place(group, slot);
+    const record = this.latest(group, slot);
     if (record === null) return null;
     if (record.body !== null) return Uint8Array.from(record.body);
     throw new PhxError('LOG_CORRUPT', `state record of group ${group}, slot ${slot} is damaged`);
   }
 
   /** The latest durable version, or null. */
-  place(group: number, slot: number): StatePlace | null {
+  latest(group: number, slot: number): StoredState | null {
     return this.byGroup.get(group)?.get(slot) ?? null;
   }
 
-  /** Takes a version that is durable now; returns the one before. */
-  set(group: number, slot: number, place: StatePlace): StatePlace | null {
+  /** Stores a version that has become durable, and returns the version that it supersedes. */
+  set(group: number, slot: number, state: StoredState): StoredState | null {
     let slots = this.byGroup.get(group);
     if (slots === undefined) {
       slots = new Map();
       this.byGroup.set(group, slots);
     }
     const previous = slots.get(slot) ?? null;
-    slots.set(slot, place);
+    slots.set(slot, state);
     return previous;
   }
 }

@@ -1,7 +1,8 @@
 /**
- * Error correction with CRC-32C. The checksum is linear, so the XOR of the stored and the computed checksum (the syndrome)
- * depends only on which bits are wrong. Below 256 MiB every single bit has a syndrome of its own, and no even number of wrong
- * bits has one of those. Arbitrary damage to n bits resembles a single flipped bit with a probability of n / 2^32.
+ * Error correction with CRC-32C. The checksum is linear, so the XOR of the stored and the computed checksum (the
+ * syndrome) depends only on which bits are wrong. Below 256 MiB every single bit has a unique syndrome, and no even
+ * number of wrong bits produces one of those. Arbitrary damage to a message of n bits resembles a single flipped bit
+ * with a probability of n / 2^32.
  */
 import { crc32cRewind } from '../format/crc32c.js';
 

@@ -5,19 +5,19 @@ import { EngineKind, RECORD_HEADER_BYTES, type RecordHeader } from '../format/fo
 import { findFlippedBit } from './bit_flip.js';
 
 /** In a body of this size, wider damage resembles a single flipped bit in one of 131,072 cases. */
-export const SMALL_BODY_BYTES_MAX = 4096;
+const SMALL_BODY_BYTES_MAX = 4096;
 const SECTOR_BYTES = 512;
 
 /**
- * Which bodies may be corrected. The chance that wider damage resembles one flipped bit grows with the body, to 0.2 % per MiB.
+ * Selects the bodies that may be corrected. The risk of mistaking wider damage for one flipped bit is 0.2 % per MiB.
  *
- * - `small`: bodies up to SMALL_BODY_BYTES_MAX in which no sector looks erased. Others are better replaced by an intact copy.
- * - `last_resort`: no copy is available. All small bodies, and large ones in which no sector looks erased.
+ * - `small`: bodies up to SMALL_BODY_BYTES_MAX in which no sector appears erased. An intact copy is safer for others.
+ * - `last_resort`: no copy is available. All small bodies, and large ones in which no sector appears erased.
  * - `verified_later`: any size, because the reader of the body verifies a second, independent checksum.
  */
 export type CorrectionPolicy = 'small' | 'last_resort' | 'verified_later';
 
-/** Returns the record as it was written, or null. `record` lies at `offset` of its segment and has the intact `header`. */
+/** Returns the record's original bytes, or null. `record` lies at `offset` of its segment; `header` is intact. */
 export function correctRecord(
   record: Buffer,
   offset: number,
@@ -42,8 +42,8 @@ export function correctRecord(
 }
 
 /**
- * Whether an erased sector, the most common wide damage, could be the real cause. An item may hold blank sectors of its own.
- * If the corrected bit was the only exception in such a sector, the correction is no coincidence.
+ * Whether an erased sector, the most common kind of wide damage, could be the real cause. Items may legitimately
+ * contain blank sectors. If the correction itself makes a sector blank, that is no coincidence, and it is trusted.
  */
 function mayBeErased(record: Buffer, offset: number, corrected_at: number): boolean {
   let has_blank = false;

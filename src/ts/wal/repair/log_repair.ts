@@ -1,14 +1,18 @@
 /**
- * Repairs the segment files of a log in place, for both engines (docs/on-disk-format.md, "Repair"). Every write either restores
- * the bytes that the engine wrote or covers bytes that nothing needs, so a crash leaves the damage repaired or as it was.
+ * This folder detects and repairs damage in the segment files of either engine (docs/on-disk-format.md). Repairs are
+ * made in place. Every write either restores the original bytes or covers bytes that are not needed, so a crash leaves
+ * the damage either repaired or unchanged.
  */
 
 import { join } from 'node:path';
-import type { Logger } from '../../common/logger.js';
+import { systemCode } from '../../common/disk.js';
+import type { LogFields, Logger } from '../../common/logger.js';
 import { AssertionError, assert, errorMessage, PhxError } from '../../errors.js';
 import type { LogEngine } from '../engine.js';
+import { isLackOfDescriptors } from '../files.js';
 import { crc32c } from '../format/crc32c.js';
 import {
+  BLOCK_BYTES,
   EngineKind,
   emptyHeader,
   RECORD_HEADER_BYTES,
@@ -22,14 +26,12 @@ import { MARKS_BYTES, MARKS_NAME, readMarks } from '../format/marks.js';
 import { durableEnd, listSegments } from '../format/segment_list.js';
 import { wordForSyndrome } from './bit_flip.js';
 import { type CorrectionPolicy, correctRecord } from './body_correction.js';
-import { hasCode, NodeRepairFiles, type RepairFiles } from './repair_files.js';
+import { NodeRepairFiles, type RepairFiles } from './repair_files.js';
 import { checkSegment, type Damage, type DamagedHeader, type Hole, type Span } from './segment_check.js';
 
 /** Bytes from the group field of a record header to its checksum. */
 const GROUP_TO_CHECKSUM_BYTES = 32;
-/** A read that the disk refuses is repeated in blocks of this size. */
-const BLOCK_BYTES = 4096;
-/** Stands in for the bytes of an unreadable block. Zeros could pass for padding or for the content of an item. */
+/** Placeholder for the bytes of an unreadable block. Zeros could be mistaken for padding or item content. */
 const UNREADABLE_BYTE = 0xa5;
 
 /** Where the correct bytes of a repair came from. */
@@ -54,15 +56,16 @@ export interface CheckOptions {
   readonly direct?: boolean;
   /** Awaited after each read, to limit the rate. */
   readonly onRead?: (bytes: number) => Promise<void>;
-  /** If given, a block that the disk refuses to read is reported here and counts as damaged. Otherwise EIO is thrown. */
+  /** If set, unreadable blocks are reported here and count as damaged. Otherwise EIO is thrown. */
   readonly onUnreadable?: (block: Span) => void;
 }
 
+/** Options of `LogRepair`. */
 export interface LogRepairOptions {
   readonly folder: string;
   readonly identity: Uint8Array;
   readonly logger: Logger;
-  /** Those of this machine by default. */
+  /** Defaults to the real file system. */
   readonly files?: RepairFiles;
 }
 
@@ -70,7 +73,7 @@ export interface LogRepairOptions {
 export class LogRepair {
   /** Repairs since the start of the process. */
   readonly repairs: Record<RepairSource, number> = { checksum: 0, page_cache: 0, memory: 0, peer: 0 };
-  readonly logger: LogRepairOptions['logger'];
+  readonly logger: Logger;
   readonly folder: string;
   readonly #identity: Uint8Array;
   readonly #files: RepairFiles;
@@ -83,12 +86,13 @@ export class LogRepair {
   }
 
   /**
-   * Corrects flipped bits and opens the log. `policyOf` says which bodies of a group may be corrected. Damage that remains is in
-   * the log's recovery report. Throws LOG_*.
+   * Corrects flipped bits and opens the log. `policyOf` selects the bodies of a group that may be corrected. The log's
+   * recovery report lists any remaining damage. Throws LOG_*.
    */
   async open(openEngine: () => Promise<LogEngine>, policyOf: (group: number) => CorrectionPolicy): Promise<LogEngine> {
-    // Headers come first. An engine that cannot read one takes an older version of that record, such as an older promise, for
-    // the current one, and may copy it to the end of the log, where it would win for good.
+    // Headers come first. If an engine cannot read a header, it treats an older version of that record (an older
+    // promise, for example) as current. Compaction could then copy it to the end of the log, where it would win
+    // permanently.
     await this.#locked(() => this.#correctHeaders());
     const log = await openEngine();
     const damaged = log.recovery.corrupt.filter(({ group }) => group !== null);
@@ -102,7 +106,7 @@ export class LogRepair {
 
   /** The segments of the log, ascending. */
   async segments(): Promise<ListedSegment[]> {
-    // The marks are read first: a segment that is begun in between then counts as having no durable record.
+    // Read the marks first. A segment that is started in between then counts as having no durable record.
     const marks = Buffer.alloc(MARKS_BYTES);
     await this.#files.read(join(this.folder, MARKS_NAME), marks, 0, false).catch(ignoreMissing);
     const { record } = readMarks(marks, this.#identity);
@@ -119,7 +123,7 @@ export class LogRepair {
     const path = this.#pathOf(segment);
     const read = async (target: Uint8Array, position: number): Promise<number> => {
       const bytes = await this.#files.read(path, target, position, direct).catch((error: unknown) => {
-        if (onUnreadable === undefined || !hasCode(error, 'EIO')) throw error;
+        if (onUnreadable === undefined || systemCode(error) !== 'EIO') throw error;
         return this.#readBlocks(path, target, position, direct, onUnreadable);
       });
       await onRead?.(bytes);
@@ -132,10 +136,10 @@ export class LogRepair {
   /** Writes a header that `check` has reconstructed. */
   async correctHeader(segment: number, { offset, bytes }: DamagedHeader): Promise<void> {
     await this.#overwrite(segment, bytes, offset);
-    this.report('checksum', `corrected the header ${placeText({ segment, offset })} by its checksum`);
+    this.report('checksum', 'log repair: corrected the header by its checksum', { segment, offset });
   }
 
-  /** Corrects the body of a record whose header is intact. False if the checksum and `policy` do not settle its bytes. */
+  /** Corrects the body of a record whose header is intact. Returns false if that fails or `policy` forbids it. */
   async correctBody(position: RecordPosition, policy: CorrectionPolicy): Promise<boolean> {
     const { segment, offset } = position;
     const header = emptyHeader();
@@ -149,7 +153,7 @@ export class LogRepair {
     if (first < 0) return true;
     const last = corrected.findLastIndex((byte, at) => byte !== record[at]);
     await this.#overwrite(segment, corrected.subarray(first, last + 1), offset + first);
-    this.report('checksum', `corrected the record ${placeText(position)} by its checksum`);
+    this.report('checksum', 'log repair: corrected the record by its checksum', { segment, offset });
     return true;
   }
 
@@ -158,12 +162,12 @@ export class LogRepair {
     const bytes = await this.#read(segment, offset, end - offset);
     if (bytes.length === 0) return;
     await this.#overwrite(segment, bytes, offset);
-    this.report('page_cache', `rewrote ${end - offset} bytes ${placeText({ segment, offset })} from the page cache`);
+    this.report('page_cache', 'log repair: rewrote data from the page cache', { segment, offset, bytes: end - offset });
   }
 
   /**
-   * Covers a hole with a record that readers skip, or with a seal if no record follows. From then on nothing shows that records
-   * were lost there, so the caller must have made every live record durable elsewhere.
+   * Covers a hole with a filler record that readers skip, or with a seal if no record follows. This erases the evidence
+   * that records were lost, so the caller must first make every live record durable elsewhere.
    */
   async fill(segment: number, { offset, end, link, next_link }: Hole): Promise<void> {
     assert(next_link !== null, 'the end of the hole is known');
@@ -182,20 +186,18 @@ export class LogRepair {
     };
     const checksum = writeRecordHeader(view, 0, offset, seed, header);
     if (next_link !== 'seal') {
-      // The next record links to the checksum of a lost header. The unused group field gives the filler that checksum.
+      // The next record links to a lost header's checksum. Set the unused group field so that the filler has it too.
       header.group = wordForSyndrome(checksum ^ next_link, GROUP_TO_CHECKSUM_BYTES);
       assert(writeRecordHeader(view, 0, offset, seed, header) === next_link, 'the filler keeps the chain of links');
     }
     await this.#overwrite(segment, bytes, offset);
-    this.logger.warn(
-      `log repair: covered ${end - offset} unreadable bytes ${placeText({ segment, offset })}, which are no longer needed`,
-    );
+    this.logger.warn({ segment, offset, bytes: end - offset }, 'log repair: covered unreadable bytes with a filler');
   }
 
   /** Counts and logs a repair. */
-  report(source: RepairSource, what: string): void {
+  report(source: RepairSource, message: string, fields: LogFields = {}): void {
     this.repairs[source] += 1;
-    this.logger.warn(`log repair: ${what}; check the disk`);
+    this.logger.warn({ ...fields, hint: 'check the disk' }, message);
   }
 
   async #correctHeaders(): Promise<void> {
@@ -208,7 +210,7 @@ export class LogRepair {
     }
   }
 
-  /** Runs `work` while no engine has the folder. A folder that does not exist yet needs no repair. */
+  /** Runs `work` with the folder locked. Does nothing if the folder does not exist yet. */
   async #locked(work: () => Promise<void>): Promise<void> {
     try {
       const lock = await this.#files.lockFolder(this.folder).catch(ignoreMissing);
@@ -220,21 +222,22 @@ export class LogRepair {
       }
     } catch (cause) {
       if (cause instanceof PhxError || cause instanceof AssertionError) throw cause;
-      throw new PhxError('LOG_IO', `cannot open the log in ${this.folder}: ${reasonOf(cause)}`, { cause });
+      throw new PhxError('LOG_IO', `cannot open the log in ${this.folder}: ${errorMessage(cause)}`, { cause });
     }
   }
 
-  /** Returns no bytes if the disk refuses to read some of them. */
+  /** Returns an empty buffer if the read fails with EIO. */
   async #read(segment: number, offset: number, length: number): Promise<Buffer> {
     const bytes = Buffer.alloc(length);
     try {
       return bytes.subarray(0, await this.#files.read(this.#pathOf(segment), bytes, offset, false));
     } catch (error) {
-      if (!hasCode(error, 'EIO')) throw error;
+      if (systemCode(error) !== 'EIO') throw error;
       return Buffer.alloc(0);
     }
   }
 
+  /** Repeats a failed read block by block, to find the blocks that are unreadable. */
   async #readBlocks(
     path: string,
     target: Uint8Array,
@@ -247,7 +250,7 @@ export class LogRepair {
       const offset = position + filled;
       const block = target.subarray(filled, filled + BLOCK_BYTES - (offset % BLOCK_BYTES));
       const bytes = await this.#files.read(path, block, offset, direct).catch((error: unknown) => {
-        if (!hasCode(error, 'EIO')) throw error;
+        if (systemCode(error) !== 'EIO') throw error;
         onUnreadable({ offset, end: offset + block.length });
         return block.fill(UNREADABLE_BYTE).length;
       });
@@ -261,8 +264,8 @@ export class LogRepair {
     try {
       await this.#files.overwrite(this.#pathOf(segment), bytes, offset);
     } catch (cause) {
-      if (['ENOENT', 'EMFILE', 'ENFILE'].some((code) => hasCode(cause, code))) throw cause;
-      const message = `cannot write the repair ${placeText({ segment, offset })}: ${reasonOf(cause)}`;
+      if (systemCode(cause) === 'ENOENT' || isLackOfDescriptors(cause)) throw cause;
+      const message = `cannot write the repair at byte ${offset} of segment ${segment}: ${errorMessage(cause)}`;
       throw new PhxError('LOG_POISONED', message, { cause });
     }
   }
@@ -272,16 +275,6 @@ export class LogRepair {
   }
 }
 
-/** A position for a log line. */
-export function placeText({ segment, offset }: RecordPosition): string {
-  return `at byte ${offset} of segment ${segment}`;
-}
-
-/** The message of an error. */
-export function reasonOf(error: unknown): string {
-  return errorMessage(error);
-}
-
 function ignoreMissing(error: unknown): undefined {
-  if (!hasCode(error, 'ENOENT')) throw error;
+  if (systemCode(error) !== 'ENOENT') throw error;
 }

@@ -1,25 +1,26 @@
-/** File access for checking and repairing a log, by path and independent of the engine, so that it serves both engines. */
+/** File access for checking and repairing a log. It works by path, so it is independent of the engine. */
 import { closeSync, constants, fdatasync, openSync, writeSync } from 'node:fs';
 import { type FileHandle, open, readdir, stat } from 'node:fs/promises';
 import { promisify } from 'node:util';
+import { systemCode } from '../../common/disk.js';
 import type { FolderLock } from '../files.js';
 import { lockFolder } from '../folder_lock.js';
 
 /** Direct I/O needs offsets, lengths and memory that are aligned to the disk's blocks. */
 const ALIGNMENT_BYTES = 4096;
 
-/** Calls reject or throw with the errors of the file system. ENOENT means that the engine has removed the file. */
+/** The file operations of a repair. They fail with file system errors; ENOENT means the engine removed the file. */
 export interface RepairFiles {
   list(folder: string): Promise<string[]>;
   lockFolder(folder: string): Promise<FolderLock>;
   size(path: string): Promise<number>;
-  /** Fills `target` and returns the bytes read, fewer only at the end of the file. `direct` bypasses the page cache. */
+  /** Fills `target` and returns the bytes read, fewer only at the end of file. `direct` bypasses the page cache. */
   read(path: string, target: Uint8Array, position: number, direct: boolean): Promise<number>;
   /** Overwrites bytes of an existing file and syncs them. */
   overwrite(path: string, bytes: Uint8Array, position: number): Promise<void>;
 }
 
-/** The files of this machine. */
+/** The real file system. */
 export class NodeRepairFiles implements RepairFiles {
   /** False where the platform or the file system has no direct I/O. */
   #has_direct = constants.O_DIRECT !== undefined;
@@ -43,7 +44,7 @@ export class NodeRepairFiles implements RepairFiles {
       try {
         return await this.#readDirect(path, target, position);
       } catch (error) {
-        if (!hasCode(error, 'EINVAL')) throw error;
+        if (systemCode(error) !== 'EINVAL') throw error;
         this.#has_direct = false;
       }
     }
@@ -59,8 +60,8 @@ export class NodeRepairFiles implements RepairFiles {
   }
 
   async overwrite(path: string, bytes: Uint8Array, position: number): Promise<void> {
-    // The engine reuses the files of removed segments. Blocking calls keep the write right behind the lookup of the name,
-    // and keep new appends from the engine in between. Reuse needs several syncs and a change of segment.
+    // The engine reuses the files of removed segments, and this write must not hit a reused file. Blocking calls keep
+    // appends out between the open and the write, and reuse takes several syncs and a segment rotation.
     const descriptor = openSync(path, constants.O_WRONLY);
     try {
       for (let at = 0; at < bytes.length; ) at += writeSync(descriptor, bytes, at, bytes.length - at, position + at);
@@ -83,11 +84,6 @@ export class NodeRepairFiles implements RepairFiles {
     this.#aligned = aligned;
     return bytes.length;
   }
-}
-
-/** Whether an error of the file system has this code. */
-export function hasCode(error: unknown, code: string): boolean {
-  return error instanceof Error && 'code' in error && error.code === code;
 }
 
 /** V8 maps whole pages for a resizable buffer. An ordinary buffer comes from malloc and is not aligned. */

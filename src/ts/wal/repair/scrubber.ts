@@ -1,15 +1,15 @@
-/** Reads the segments of an open log from the disk at a limited rate, and repairs damage before a second replica suffers. */
-import { AssertionError, PhxError } from '../../errors.js';
+import { systemCode } from '../../common/disk.js';
+import { AssertionError, errorMessage, PhxError } from '../../errors.js';
 import { RecordKind } from '../engine.js';
-import { type ListedSegment, type LogRepair, placeText, reasonOf } from './log_repair.js';
-import { hasCode } from './repair_files.js';
+import type { ListedSegment, LogRepair } from './log_repair.js';
 import type { Damage, DamagedBody, Hole, Span } from './segment_check.js';
 
-/** Damaged places of one segment that one pass deals with. The next pass finds the others. */
+/** Most damaged ranges per segment that one pass handles. Later passes find the rest. */
 const DAMAGE_PER_SEGMENT_MAX = 1024;
-/** The pause between two passes is this many times the duration of the first one, within the limits of the options. */
+/** The pause after a pass is this multiple of its duration, clamped to the limits in `ScrubOptions`. */
 const PAUSE_FACTOR = 10;
 
+/** The scrubber's read rate, and the limits of the pause between passes. */
 export interface ScrubOptions {
   /** Limit of the read rate. 0 turns scrubbing off. */
   readonly bytes_per_s: number;
@@ -24,51 +24,56 @@ export const DEFAULT_SCRUB_OPTIONS: ScrubOptions = {
 };
 
 /**
- * The result of replacing an entry. `readable`: its current version is intact or truncated. `postponed`: it cannot be replaced
- * yet. `unavailable`: all peers were reachable, and none supplied a copy.
+ * The result of replacing an entry. `readable`: its current version is intact or truncated. `postponed`: it cannot be
+ * replaced yet. `unavailable`: all peers were reachable, and none supplied a copy.
  */
 export type Replacement = 'readable' | 'replaced' | 'postponed' | 'unavailable';
 
 /** Appends intact versions of damaged records. Each promise resolves once they are durable. */
 export interface RecordSource {
   replaceEntry(group: number, instance: number): Promise<Replacement>;
-  /** Replaces every entry that cannot be read; false if one is left. Awaits `onRead` after each read. */
+  /** Replaces every unreadable entry, and returns false if any remains. Awaits `onRead` after each read. */
   replaceEntries(onRead: (bytes: number) => Promise<void>): Promise<boolean>;
   /** Appends every state record again; false if that is not possible now. */
   rewriteStates(): Promise<boolean>;
 }
 
+/** Counters of a `Scrubber`. */
 export interface ScrubStats {
   /** Completed passes over the log. */
   readonly passes: number;
   readonly read_bytes: number;
-  /** Damaged places that the last pass over each segment left. */
+  /** Damaged ranges that remained after the latest pass over each segment. */
   readonly unrepaired: number;
 }
 
+/** The dependencies of a `Scrubber`. */
 export interface ScrubberOptions {
   readonly repair: LogRepair;
   readonly source: RecordSource;
   readonly limits: ScrubOptions;
   /** Calls `run` once after the delay. The result cancels the call. */
   readonly after: (delay_ms: number, run: () => void) => () => void;
-  /** A repair could not be written, or an invariant is broken: the process has to stop. */
+  /** Called if a repair cannot be written or an invariant is broken. The process must then stop. */
   readonly onFailure: (error: unknown) => void;
 }
 
-/** Scrubs one log, pass after pass, from `start` until `close`. */
+/**
+ * Repeatedly reads the segments of an open log from disk at a limited rate, from `start` until `close`. It repairs
+ * damage early, before a second replica's copy is damaged too.
+ */
 export class Scrubber {
   readonly #options: ScrubberOptions;
-  /** By segment: offsets of damaged records that later ones have replaced. They stay in the file, and nothing reads them. */
+  /** Per segment, the offsets of damaged records that were superseded. They stay in the file but are never read. */
   readonly #replaced = new Map<number, Set<number>>();
-  /** By segment. */
+  /** Per segment, the number of unrepaired ranges. */
   readonly #unrepaired = new Map<number, number>();
   #passes = 0;
   #read_bytes = 0;
   #cancelTimer: (() => void) | null = null;
   #pausing = false;
-  /** A read failed during this pass, perhaps in a segment that the pass had left behind. */
-  #is_urged = false;
+  /** A read failed during this pass, possibly in a segment that the pass had already checked. */
+  #is_expedited = false;
   #closed = false;
 
   constructor(options: ScrubberOptions) {
@@ -86,14 +91,14 @@ export class Scrubber {
     if (bytes_per_s > 0) this.#pause(pause_ms_min);
   }
 
-  /** Shortens the present or the next pause, because a read has met damage. */
+  /** Shortens the current or next pause. Call it when a read has hit damage. */
   urge(): void {
-    if (this.#is_urged) return;
-    this.#is_urged = true;
+    if (this.#is_expedited) return;
+    this.#is_expedited = true;
     if (this.#pausing) this.#pause(0);
   }
 
-  /** No further read or repair begins. */
+  /** Stops the scrubber. No further read or repair starts. */
   close(): void {
     this.#closed = true;
     this.#cancelTimer?.();
@@ -105,7 +110,7 @@ export class Scrubber {
     this.#pausing = true;
     this.#cancelTimer = this.#options.after(delay_ms, () => {
       this.#pausing = false;
-      this.#is_urged = false;
+      this.#is_expedited = false;
       this.#pass().catch((error: unknown) => {
         if (!this.#closed) this.#options.onFailure(error);
       });
@@ -115,7 +120,7 @@ export class Scrubber {
   async #pass(): Promise<void> {
     const { repair, limits } = this.#options;
     const bytes_before = this.#read_bytes;
-    const segments = await repair.segments().catch((error: unknown) => this.#unreadable('the folder', error));
+    const segments = await repair.segments().catch((error: unknown) => this.#reportUnreadable(error));
     if (segments !== null) {
       for (const listed of segments) await this.#scrub(listed);
       const present = new Set(segments.map(({ segment }) => segment));
@@ -125,12 +130,11 @@ export class Scrubber {
       this.#passes += 1;
     }
     const bytes = this.#read_bytes - bytes_before;
-    if (this.#passes === 1)
-      repair.logger.info(
-        `log scrub: the first pass read ${bytes} bytes and left ${this.stats.unrepaired} damaged places`,
-      );
-    const is_calm = !this.#is_urged && this.stats.unrepaired === 0;
-    const pause_ms = is_calm ? PAUSE_FACTOR * this.#durationMs(bytes) : 0;
+    if (this.#passes === 1) {
+      repair.logger.info({ bytes, unrepaired: this.stats.unrepaired }, 'log scrub: first pass finished');
+    }
+    const is_healthy = !this.#is_expedited && this.stats.unrepaired === 0;
+    const pause_ms = is_healthy ? PAUSE_FACTOR * this.#durationMs(bytes) : 0;
     this.#pause(Math.min(Math.max(pause_ms, limits.pause_ms_min), limits.pause_ms_max));
   }
 
@@ -139,29 +143,28 @@ export class Scrubber {
     try {
       const left = await this.#repairSegment(listed);
       for (const { offset } of left) {
-        this.#options.repair.logger.error(
-          `log scrub: the damage ${placeText({ segment, offset })} is not repaired yet; keep all replicas running and check the disk`,
-        );
+        const fields = { segment, offset, hint: 'keep all replicas running and check the disk' };
+        this.#options.repair.logger.error(fields, 'log scrub: damage is not repaired yet');
       }
       this.#unrepaired.set(segment, left.length);
     } catch (error) {
-      if (hasCode(error, 'ENOENT')) {
+      if (systemCode(error) === 'ENOENT') {
         this.#unrepaired.delete(segment);
         return;
       }
-      this.#unreadable(`segment ${segment}`, error);
+      this.#reportUnreadable(error, segment);
       this.#unrepaired.set(segment, 1);
     }
   }
 
-  #unreadable(what: string, error: unknown): null {
+  #reportUnreadable(error: unknown, segment?: number): null {
     const is_fatal = error instanceof AssertionError || (error instanceof PhxError && error.code === 'LOG_POISONED');
     if (is_fatal || this.#closed) throw error;
-    this.#options.repair.logger.error(`log scrub: cannot check ${what}: ${reasonOf(error)}`);
+    this.#options.repair.logger.error({ segment, error: errorMessage(error) }, 'log scrub: cannot read the log');
     return null;
   }
 
-  /** Returns the damage that is left. */
+  /** Returns the damage that remains. */
   async #repairSegment(listed: ListedSegment): Promise<Damage[]> {
     const { repair } = this.#options;
     const { segment } = listed;
@@ -192,8 +195,7 @@ export class Scrubber {
       this.#checkOpen();
       if (result === 'postponed') return false;
       if (result === 'unavailable') return repair.correctBody({ segment, offset }, 'last_resort');
-      if (result === 'readable')
-        repair.logger.info(`log scrub: the damaged record ${placeText({ segment, offset })} is no longer needed`);
+      if (result === 'readable') repair.logger.info({ segment, offset }, 'log scrub: damaged record is obsolete');
     } else if (kind !== RecordKind.state || !(await source.rewriteStates())) {
       return false;
     }
@@ -201,18 +203,18 @@ export class Scrubber {
     return true;
   }
 
-  /** The keys of the records in a hole are unknown, so all live records must be intact elsewhere. Returns the holes left. */
+  /** A hole's keys are unknown, so all live records must be intact elsewhere first. Returns the remaining holes. */
   async #repairHoles(listed: ListedSegment, holes: readonly Hole[]): Promise<readonly Hole[]> {
     const { repair, source } = this.#options;
     if (!(await source.replaceEntries(this.#throttle))) return holes;
     if (!(await source.rewriteStates())) return holes;
-    // A hole that has grown meanwhile may hold a record that was still readable above.
+    // Check again: a hole that has grown may hold a record that `replaceEntries` could still read.
     const unreadable: Span[] = [];
     const now = await this.#find(listed, false, (block) => void unreadable.push(block));
     const left: Hole[] = [];
     for (const hole of holes) {
       const same = now.find(({ offset, end }) => offset === hole.offset && end === hole.end);
-      // A block that fails only at times may hold live records that were readable above.
+      // An intermittently failing block may also hold live records that `replaceEntries` could read.
       const is_readable = unreadable.every(({ offset, end }) => end <= hole.offset || offset >= hole.end);
       if (is_readable && same?.type === 'hole' && same.next_link !== null) await repair.fill(listed.segment, same);
       else left.push(hole);

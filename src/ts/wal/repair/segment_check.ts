@@ -1,4 +1,4 @@
-/** Walks through a segment file in windows and reports its damage, with the correct bytes where a header's checksum gives them. */
+/** Finds the damage in a segment file, and reconstructs damaged headers where their checksum allows it. */
 
 import { crc32c, crc32cU32 } from '../format/crc32c.js';
 import {
@@ -40,7 +40,7 @@ export interface DamagedBody extends Span {
   readonly instance: number;
 }
 
-/** A range in which records began, of which no header can be read or corrected. */
+/** A range of lost records, none of whose headers can be read or corrected. */
 export interface Hole extends Span {
   readonly type: 'hole';
   /** Checksum of the header before the hole. */
@@ -49,11 +49,12 @@ export interface Hole extends Span {
   readonly next_link: number | 'seal' | null;
 }
 
-/** Damage without a repair: a record that does not link to the one before, or a segment header that nothing confirms. */
-export interface OtherDamage extends Span {
+/** Unrepairable damage: a record with a broken link, or a segment header whose reconstruction is unconfirmed. */
+interface OtherDamage extends Span {
   readonly type: 'other';
 }
 
+/** A damaged range of a segment, classified by how it can be repaired. */
 export type Damage = DamagedHeader | DamagedBody | Hole | OtherDamage;
 
 /** A segment file and how to check it. */
@@ -63,7 +64,7 @@ export interface SegmentToCheck {
   readonly size_bytes: number;
   /** All records before this offset were durable. Infinite for a sealed segment. */
   readonly durable_end: number;
-  /** 'all' checks every durable byte. 'headers' skips the bodies of entries and states, and continues past `durable_end`. */
+  /** 'all' checks every durable byte. 'headers' skips entry and state bodies, and continues past `durable_end`. */
   readonly scope: 'all' | 'headers';
   /** Fills `target` and returns the bytes read, fewer only at the end of the file. */
   readonly read: (target: Uint8Array, position: number) => Promise<number>;
@@ -91,7 +92,7 @@ export async function* checkSegment(file: SegmentToCheck): AsyncGenerator<Damage
     if (!readRecordHeader(window.bytes, offset - window.start, offset, seed, header)) {
       const bytes = correctHeader(window.view(offset, RECORD_HEADER_BYTES), offset, seed, link);
       if (bytes === null || !readRecordHeader(bytes, 0, offset, seed, header)) {
-        // Past the durable position this is the end of the log or a torn write, which the engine deals with.
+        // Past the durable position this is the end of the log or a torn write, which the engine handles.
         if (offset >= durable_end) return;
         const end = await findHeader(
           window,
@@ -130,7 +131,7 @@ export async function* checkSegment(file: SegmentToCheck): AsyncGenerator<Damage
   }
 }
 
-/** The header with one bit flipped back, or null. The link to the previous record confirms it with 32 further bits. */
+/** Flips one bit of a header back, or returns null. The 32-bit link to the previous record must confirm the result. */
 function correctHeader(damaged: Buffer, offset: number, seed: number, link: number): Buffer | null {
   if (damaged.length < RECORD_HEADER_BYTES) return null;
   const syndrome = crc32c(damaged, 0, HEADER_CRC_AT, crc32cU32(offset, seed)) ^ damaged.readUInt32LE(HEADER_CRC_AT);
@@ -141,7 +142,7 @@ function correctHeader(damaged: Buffer, offset: number, seed: number, link: numb
   return bytes.readUInt32LE(LINK_AT) === link ? bytes : null;
 }
 
-/** A segment header follows from the identity, id and size. An intact first record confirms the former two by its seed. */
+/** Rebuilds a segment header from the identity, id and size. A valid first record confirms the first two (its seed). */
 function segmentHeaderDamage({ identity, segment, size_bytes }: SegmentToCheck, start: Buffer, seed: number): Damage {
   const bytes = encodeSegmentHeader(identity, segment, size_bytes);
   const span = { offset: 0, end: SEGMENT_HEADER_BYTES };
@@ -153,7 +154,7 @@ function segmentHeaderDamage({ identity, segment, size_bytes }: SegmentToCheck, 
   return is_confirmed ? { type: 'header', bytes, ...span } : { type: 'other', ...span };
 }
 
-/** Offset of the first intact header from `from` through `through`, which is read into `header`. Null if there is none. */
+/** Finds the first valid header from `from` through `through` and decodes it into `header`. Returns its offset. */
 async function findHeader(
   window: Window,
   from: number,
@@ -174,7 +175,7 @@ function isBodyIntact(record: Buffer, { body_bytes, body_crc }: RecordHeader): b
   return crc32c(record, RECORD_HEADER_BYTES, body_end) === body_crc && isZero(record.subarray(body_end));
 }
 
-/** The same for a record that reaches beyond the window. */
+/** Like `isBodyIntact`, for a record that extends beyond the window. */
 async function isLongBodyIntact(
   window: Window,
   offset: number,
@@ -204,7 +205,7 @@ class Window {
   bytes: Buffer = Buffer.alloc(0);
   readonly #file: SegmentToCheck;
   readonly #memory: Buffer;
-  /** Nothing is read from here on. A direct read of the tail would make the kernel flush the engine's writes. */
+  /** Reads stop at this offset. A direct read of the tail would make the kernel flush the engine's writes. */
   readonly #end: number;
 
   constructor(file: SegmentToCheck) {
