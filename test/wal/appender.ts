@@ -1,6 +1,7 @@
 /**
- * A process to be killed: appends to the log of a folder and prints the number of each append once it is durable. Without end,
- * or so many appends and then a clean close; then it also truncates, and keeps the last `KEPT` numbers.
+ * A child process for kill tests. It appends to a log and prints each append's number once it is durable. With a count,
+ * it also truncates all but the last `APPENDER_KEPT` entries and finally closes the log; without, it runs until killed.
+ *
  * Arguments: engine, folder, first number, count (optional), segment_bytes (optional).
  */
 import { writeSync } from 'node:fs';
@@ -16,7 +17,7 @@ const log = await openLog({
   segment_bytes: Number(segment_bytes),
 });
 const OUTSTANDING = 64;
-/** Truncations make several segments dead at once. */
+/** Truncating this rarely makes several segments dead at once. */
 const TRUNCATION_INTERVAL = 50;
 
 let number = Number(first);
@@ -24,22 +25,22 @@ const end = count === 'endless' ? Number.POSITIVE_INFINITY : number + Number(cou
 let outstanding = 0;
 
 async function append(): Promise<void> {
-  const mine = number;
-  const records = [entry(mine % APPENDER_GROUPS, mine, appenderBody(mine)), state(9, mine % 2, String(mine))];
+  const current = number;
+  const records = [entry(current % APPENDER_GROUPS, current, appenderBody(current)), state(9, current % 2, String(current))];
   outstanding++;
   await new Promise<void>((resolve) => {
     log.append(records, (error) => {
       if (error !== null) throw error;
-      // Past the buffers of this process, which is about to be killed.
-      writeSync(1, `${mine}\n`);
+      // Write synchronously, because the process may be killed at any moment.
+      writeSync(1, `${current}\n`);
       resolve();
     });
-    // Only now: a full log throws, and may take the next append before this process has ended of it. That must leave no gap.
+    // Count only accepted appends. A full log throws, and may accept another append before this process exits.
     number++;
   });
   outstanding--;
-  if (end < Number.POSITIVE_INFINITY && mine % TRUNCATION_INTERVAL === 0) {
-    for (let group = 0; group < APPENDER_GROUPS; group++) log.truncate(group, mine - APPENDER_KEPT);
+  if (end < Number.POSITIVE_INFINITY && current % TRUNCATION_INTERVAL === 0) {
+    for (let group = 0; group < APPENDER_GROUPS; group++) log.truncate(group, current - APPENDER_KEPT);
   }
   if (number < end) await append();
   else if (outstanding === 0) await log.close();

@@ -1,9 +1,10 @@
-/** What the appender writes, for those who check it. */
+/** The appender's entry n goes to group n % APPENDER_GROUPS. */
 export const APPENDER_GROUPS = 3;
 
-/** Entries older than this many numbers are truncated, now and then. */
+/** Number of recent entries that the appender's periodic truncation keeps. */
 export const APPENDER_KEPT = 30;
 
+/** The body of the appender's entry with this number. */
 export function appenderBody(number: number): string {
   return `${number} `.repeat(number % 200);
 }

@@ -1,13 +1,13 @@
 /**
- * Mistakes of a file layer, or of an engine in its order of calls, put between the engine and a simulated disk: an exploration of
- * crashes that does not find them proves nothing about the engine that it passes.
+ * Mutants for the crash exploration. Each wraps the simulated files to imitate a bug in the engine's order of calls or
+ * in the file layer. The exploration must find all of them, or its passing would prove nothing.
  */
 import { basename } from 'node:path';
 import type { LogFile, LogFiles } from '../../src/ts/wal/files.js';
 import { MARKS_NAME } from '../../src/ts/wal/format/marks.js';
 
-/** Changes of calls; what is not named works. */
-interface Changes {
+/** Replacements for file operations. The other operations work normally. */
+interface Overrides {
   readonly sync?: (name: string, sync: () => Promise<void>) => Promise<void>;
   readonly write?: (name: string, write: () => Promise<void>, buffers: readonly Uint8Array[]) => Promise<void>;
   readonly list?: () => void;
@@ -15,15 +15,16 @@ interface Changes {
   readonly syncFolder?: (syncFolder: () => Promise<void>) => Promise<void>;
 }
 
+/** A deliberately faulty file layer. */
 export interface BrokenFiles {
   readonly name: string;
-  /** Whether the files are broken in the workload, or in the process that comes after the crash. */
+  /** Whether the fault applies to the workload before the crash, or to the recovery after it. */
   readonly when: 'before' | 'after';
   readonly wrap: (files: LogFiles) => LogFiles;
 }
 
-function changed(files: LogFiles, changes: Changes): LogFiles {
-  /** Names that open files go by now: a handle outlives a rename. */
+function withOverrides(files: LogFiles, overrides: Overrides): LogFiles {
+  /** The current name of each open file, which follows renames. */
   const handles = new Set<{ name: string }>();
   const wrapFile = (name: string, file: LogFile): LogFile => {
     const handle = { name };
@@ -34,41 +35,41 @@ function changed(files: LogFiles, changes: Changes): LogFiles {
       close: () => file.close(),
       write: (buffers, position) => {
         const write = (): Promise<void> => file.write(buffers, position);
-        return changes.write?.(handle.name, write, buffers) ?? write();
+        return overrides.write?.(handle.name, write, buffers) ?? write();
       },
-      sync: () => changes.sync?.(handle.name, () => file.sync()) ?? file.sync(),
+      sync: () => overrides.sync?.(handle.name, () => file.sync()) ?? file.sync(),
     };
   };
   return {
     makeFolder: (folder) => files.makeFolder(folder),
     lockFolder: (folder) => files.lockFolder(folder),
     list: (folder) => {
-      changes.list?.();
+      overrides.list?.();
       return files.list(folder);
     },
     open: async (path) => wrapFile(basename(path), await files.open(path)),
     create: async (path, bytes) => wrapFile(basename(path), await files.create(path, bytes)),
     rename: async (from, to) => {
       const rename = (): Promise<void> => files.rename(from, to);
-      await (changes.rename?.(basename(from), basename(to), rename) ?? rename());
+      await (overrides.rename?.(basename(from), basename(to), rename) ?? rename());
       for (const handle of handles) if (handle.name === basename(from)) handle.name = basename(to);
     },
     unlink: (path) => files.unlink(path),
-    syncFolder: (folder) => changes.syncFolder?.(() => files.syncFolder(folder)) ?? files.syncFolder(folder),
+    syncFolder: (folder) => overrides.syncFolder?.(() => files.syncFolder(folder)) ?? files.syncFolder(folder),
   };
 }
 
-async function nothing(): Promise<void> {}
+async function noop(): Promise<void> {}
 
-/** What is written to the marks waits for the next sync of the folder. */
+/** Delays writes to the marks until after the next folder sync. */
 function marksAfterRemoval(files: LogFiles): LogFiles {
   let held: (() => Promise<void>)[] = [];
   const hold = (name: string, call: () => Promise<void>): Promise<void> => {
     if (name !== MARKS_NAME) return call();
     held.push(call);
-    return nothing();
+    return noop();
   };
-  return changed(files, {
+  return withOverrides(files, {
     write: hold,
     sync: hold,
     syncFolder: async (syncFolder) => {
@@ -82,7 +83,7 @@ function marksAfterRemoval(files: LogFiles): LogFiles {
 
 function spareTakenWithoutSync(files: LogFiles): LogFiles {
   let taken = false;
-  return changed(files, {
+  return withOverrides(files, {
     rename: async (from, to, rename) => {
       await rename();
       taken = from.endsWith('.seg.new') && to.endsWith('.seg');
@@ -90,7 +91,7 @@ function spareTakenWithoutSync(files: LogFiles): LogFiles {
     syncFolder: (syncFolder) => {
       const skip = taken;
       taken = false;
-      return skip ? nothing() : syncFolder();
+      return skip ? noop() : syncFolder();
     },
   });
 }
@@ -99,28 +100,29 @@ const isSegment = (name: string): boolean => name.endsWith('.seg');
 
 const isZero = (buffers: readonly Uint8Array[]): boolean => buffers.every((bytes) => bytes.every((byte) => byte === 0));
 
-/** Until a recovery has written the marks of what it found no segment is synced. */
+/** Skips segment syncs until recovery has written its final marks. */
 function recoveryWithoutSync(files: LogFiles): LogFiles {
-  let marks_to_come = 0;
-  return changed(files, {
+  let marks_syncs_left = 0;
+  return withOverrides(files, {
     list: () => {
-      marks_to_come = 2;
+      marks_syncs_left = 2;
     },
     sync: (name, sync) => {
-      if (name === MARKS_NAME) marks_to_come--;
-      return marks_to_come > 0 && isSegment(name) ? nothing() : sync();
+      if (name === MARKS_NAME) marks_syncs_left--;
+      return marks_syncs_left > 0 && isSegment(name) ? noop() : sync();
     },
   });
 }
 
+/** All mutants. */
 export const BROKEN_FILES: readonly BrokenFiles[] = [
-  { name: 'a sync that does nothing', when: 'before', wrap: (files) => changed(files, { sync: nothing }) },
-  { name: 'a folder sync that does nothing', when: 'before', wrap: (files) => changed(files, { syncFolder: nothing }) },
+  { name: 'a sync that does nothing', when: 'before', wrap: (files) => withOverrides(files, { sync: noop }) },
+  { name: 'a folder sync that does nothing', when: 'before', wrap: (files) => withOverrides(files, { syncFolder: noop }) },
   {
     name: 'done is called before the sync returns',
     when: 'before',
     wrap: (files) =>
-      changed(files, {
+      withOverrides(files, {
         sync: async (name, sync) => {
           const synced = sync();
           if (!isSegment(name)) await synced;
@@ -132,20 +134,20 @@ export const BROKEN_FILES: readonly BrokenFiles[] = [
   {
     name: 'a spare is not synced before it is taken',
     when: 'before',
-    wrap: (files) => changed(files, { sync: (name, sync) => (name.endsWith('.seg.new') ? nothing() : sync()) }),
+    wrap: (files) => withOverrides(files, { sync: (name, sync) => (name.endsWith('.seg.new') ? noop() : sync()) }),
   },
   {
     name: 'marks are not synced',
     when: 'before',
-    wrap: (files) => changed(files, { sync: (name, sync) => (name === MARKS_NAME ? nothing() : sync()) }),
+    wrap: (files) => withOverrides(files, { sync: (name, sync) => (name === MARKS_NAME ? noop() : sync()) }),
   },
-  { name: 'what a recovery has read is not synced', when: 'before', wrap: recoveryWithoutSync },
+  { name: 'recovered records are not synced', when: 'before', wrap: recoveryWithoutSync },
   {
     name: 'a torn tail is not wiped',
     when: 'after',
     wrap: (files) =>
-      changed(files, {
-        write: (name, write, buffers) => (isSegment(name) && isZero(buffers) ? nothing() : write()),
+      withOverrides(files, {
+        write: (name, write, buffers) => (isSegment(name) && isZero(buffers) ? noop() : write()),
       }),
   },
 ];

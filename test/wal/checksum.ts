@@ -1,4 +1,4 @@
-/** CRC-32C bit by bit: slow, and written apart from the one that it checks. */
+/** A slow, bitwise CRC-32C that is independent of the implementation under test. */
 export function crc32cBitwise(bytes: Uint8Array, crc = 0): number {
   let state = ~crc;
   for (const byte of bytes) {

@@ -1,15 +1,16 @@
-// Goal: a log that was closed holds no memory, however often logs are opened. Method: weak references, and the collector at hand.
+// A closed log must not leak memory. The test holds weak references and forces garbage collections.
 import { join } from 'node:path';
 import test from 'ava';
 import type { LogEngine } from '../../src/ts/wal/engine.js';
 import { openLog } from '../../src/ts/wal/open.js';
 import { leftOf } from '../support/collector.js';
+import { IS_FULL } from '../support/tiers.js';
 import { append, engines, entry, folderInMemory, identity } from './fixture.js';
 
-const LOGS = 20;
+const LOGS = IS_FULL ? 20 : 6;
 
 for (const engine of engines) {
-  test(`${engine}: closed logs are collected`, async (t) => {
+  test(`${engine}: closed logs are garbage-collected`, async (t) => {
     const folder = join(folderInMemory(t), 'log');
     const closed: WeakRef<LogEngine>[] = [];
     const openAndClose = async (instance: number): Promise<void> => {
@@ -20,6 +21,6 @@ for (const engine of engines) {
     };
     for (let instance = 1; instance <= LOGS; instance += 1) await openAndClose(instance);
     const left = await leftOf(closed, 1);
-    t.true(left <= 1, `${left} of ${LOGS} are still there`);
+    t.true(left <= 1, `${left} of ${LOGS} were not collected`);
   });
 }

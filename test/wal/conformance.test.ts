@@ -1,4 +1,4 @@
-// What engine.ts promises, held by both engines.
+// Tests the contract of engine.ts against both engines.
 import { existsSync, mkdirSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import test, { type ExecutionContext } from 'ava';
@@ -32,7 +32,7 @@ for (const engine of engines) {
     );
   });
 
-  test(`${engine}: who reads on and on lets others run`, async (t) => {
+  test(`${engine}: a loop of reads yields to the event loop`, async (t) => {
     const log = await openHere(t, join(temporaryFolder(t), 'log'));
     await append(log, entry(1, 1, 'x'.repeat(32 * 1024)), entry(1, 2, ''));
     const mostReadsAtOnce = async (instance: number): Promise<number> => {
@@ -45,7 +45,7 @@ for (const engine of engines) {
     t.true(empty >= 1 && empty <= 256, `${empty} empty entries`);
   });
 
-  test(`${engine}: what was appended is there, now and after reopening`, async (t) => {
+  test(`${engine}: returns appended records before and after reopening`, async (t) => {
     const folder = join(temporaryFolder(t), 'log');
     const largest = 2 ** 53 - 1;
     const log = await openHere(t, folder);
@@ -76,7 +76,7 @@ for (const engine of engines) {
     await check(reopened);
   });
 
-  test(`${engine}: each append is reported once, in order, later`, async (t) => {
+  test(`${engine}: completes each append once, in order and asynchronously`, async (t) => {
     const log = await openHere(t, join(temporaryFolder(t), 'log'));
     const order: number[] = [];
     const all: Promise<void>[] = [];
@@ -102,18 +102,18 @@ for (const engine of engines) {
     t.is(log.stats().appended_records, 270);
   });
 
-  test(`${engine}: an append does not keep the bodies`, async (t) => {
+  test(`${engine}: does not retain the caller's buffers`, async (t) => {
     const log = await openHere(t, join(temporaryFolder(t), 'log'));
     const body = Buffer.from('before');
     const durable = append(log, { kind: 1, group: 1, instance: 1, body: [body] });
-    // Until the end of the turn, its microtasks included.
+    // The caller must leave the buffer unchanged until this turn and its microtasks are over.
     await new Promise((resolve) => setImmediate(resolve));
     body.fill(0);
     await durable;
     t.is(text(await log.read(1, 1)), 'before');
   });
 
-  test(`${engine}: a range is ascending, leaves out holes, ends at its limit`, async (t) => {
+  test(`${engine}: reads a range in ascending order, skipping gaps, up to the byte limit`, async (t) => {
     const log = await openHere(t, join(temporaryFolder(t), 'log'), 8192);
     for (const instance of [900, 5, 300, 6, 299, 7]) await append(log, entry(1, instance, 'x'.repeat(1000)));
     const instances = async (from: number, through: number, bytes_max: number): Promise<number[]> => {
@@ -128,7 +128,7 @@ for (const engine of engines) {
     t.deepEqual(await instances(9, 8, 1e9), []);
   });
 
-  test(`${engine}: segments follow each other, and what does not fit changes nothing`, async (t) => {
+  test(`${engine}: rotates segments, and rejects an append that is larger than a segment`, async (t) => {
     const folder = join(temporaryFolder(t), 'log');
     const log = await openHere(t, folder, 8192);
     const fitting = 8192 - 4096 - 40 - 40;
@@ -146,7 +146,7 @@ for (const engine of engines) {
     t.is((await reopened.readRange(1, 1, 9, 1e9)).length, 6);
   });
 
-  test(`${engine}: a defect of the caller is an assertion, and nothing is appended`, async (t) => {
+  test(`${engine}: asserts on an invalid key and appends nothing`, async (t) => {
     const log = await openHere(t, join(temporaryFolder(t), 'log'));
     for (const record of [entry(-1, 1, ''), entry(2 ** 32, 1, ''), entry(1, -1, ''), entry(1, 2 ** 53, '')]) {
       t.throws(() => log.append([entry(1, 1, 'fine'), record], () => t.fail()), { name: 'AssertionError' });
@@ -156,7 +156,7 @@ for (const engine of engines) {
     t.deepEqual(await entriesOf(log, 1), [[2, 'next']]);
   });
 
-  test(`${engine}: what is truncated at once is used again, and not filled anew`, async (t) => {
+  test(`${engine}: reuses the files of segments that are truncated together`, async (t) => {
     const segment_bytes = 64 * 1024;
     const folder = join(temporaryFolder(t), 'log');
     const log = await open(t, engine, folder, { segment_bytes, retired_max: 8 });
@@ -165,16 +165,16 @@ for (const engine of engines) {
     for (let round = 0; round < 4; round++) {
       before_bytes = log.stats().written_bytes;
       for (let number = 1; number <= 6; number++) await append(log, entry(1, round * 6 + number, body));
-      // The log needs one file more if its next spare is made before the truncation: so it is in every round, not by chance in the last.
+      // The log needs one more file if its spare is prepared before the truncation. Force that order in every round.
       await log.settled();
       log.truncate(1, round * 6 + 6);
       await log.settled();
     }
-    // The records, and a header for each of their segments.
+    // Only the records and the segment headers were written; no file was zero-filled.
     t.true(log.stats().written_bytes - before_bytes <= 6 * (segment_bytes + 4096));
   });
 
-  test(`${engine}: truncation deletes segments, old ones in the middle too, and keeps states`, async (t) => {
+  test(`${engine}: truncation removes dead segments, compacts sparse ones and keeps state records`, async (t) => {
     const folder = join(temporaryFolder(t), 'log');
     const log = await openHere(t, folder, 8192);
     await append(log, state(5, 0, 'of the first segment'));
@@ -186,12 +186,12 @@ for (const engine of engines) {
     t.true(before > 10);
     const range = log.readRange(1, 1, 40, 1e9);
     log.truncate(1, 40);
-    t.is((await range).length, 40, 'a read that began goes on');
+    t.is((await range).length, 40, 'a read in flight is not affected');
     t.deepEqual(log.bounds(1), { first: 40, last: 40 });
     t.is(await log.read(1, 39), null);
     await append(log, entry(3, 1, 'later'));
     await log.settled();
-    t.true(log.stats().segments <= 3, 'what lives of the old segments was moved');
+    t.true(log.stats().segments <= 3, 'the old segments were compacted');
     t.true(log.stats().rewritten_bytes > 0);
     t.deepEqual(await entriesOf(log, 2), [[1, 'slow queue']]);
     await log.close();
@@ -201,7 +201,7 @@ for (const engine of engines) {
     t.is(text(reopened.state(6, 1)), '39');
     t.is(text(reopened.state(6, 0)), '40');
     t.deepEqual(await entriesOf(reopened, 2), [[1, 'slow queue']]);
-    // Truncation is not written: the caller says it again.
+    // Truncation is not durable, so the caller repeats it.
     reopened.truncate(1, 40);
     reopened.truncate(2, 2);
     reopened.truncate(99, 5);
@@ -214,12 +214,12 @@ for (const engine of engines) {
     );
   });
 
-  test(`${engine}: close writes what waits; later calls fail`, async (t) => {
+  test(`${engine}: close flushes pending appends, and later calls fail`, async (t) => {
     const folder = join(temporaryFolder(t), 'log');
     const log = await openHere(t, folder);
     const durable = append(log, entry(1, 1, 'waiting'));
     const closed = log.close();
-    t.is(log.close(), closed, 'closing twice is closing once');
+    t.is(log.close(), closed, 'close is idempotent');
     await durable;
     await closed;
     await t.throwsAsync(append(log, entry(1, 2, '')), { code: 'LOG_CLOSED' });
@@ -231,7 +231,7 @@ for (const engine of engines) {
     t.deepEqual(await entriesOf(await openHere(t, folder), 1), [[1, 'waiting']]);
   });
 
-  test(`${engine}: a folder of another identity is refused, unchanged`, async (t) => {
+  test(`${engine}: refuses a folder of another identity without changing it`, async (t) => {
     const folder = join(temporaryFolder(t), 'log');
     const log = await openHere(t, folder);
     await append(log, entry(1, 1, 'mine'));
@@ -243,12 +243,12 @@ for (const engine of engines) {
     t.deepEqual(filesOf(folder), before);
   });
 
-  test(`${engine}: a parent that is missing is an input/output error`, async (t) => {
+  test(`${engine}: fails with LOG_IO if the parent folder is missing`, async (t) => {
     const folder = join(temporaryFolder(t), 'missing', 'log');
     await t.throwsAsync(openHere(t, folder), { code: 'LOG_IO', message: /cannot open the log in .*missing/ });
   });
 
-  test(`${engine}: files of others and unused segments do not disturb`, async (t) => {
+  test(`${engine}: ignores unrelated files and discards an invalid spare`, async (t) => {
     const folder = join(temporaryFolder(t), 'log');
     mkdirSync(folder);
     for (const name of ['notes.txt', '1.seg', '0000000000.seg', '0000000002.seg.new']) {
@@ -259,10 +259,10 @@ for (const engine of engines) {
     await log.close();
     const names = [...filesOf(folder).keys()].filter((name) => name !== '0000000002.seg.new');
     t.deepEqual(names, ['0000000000.seg', '0000000001.seg', '1.seg', 'marks', 'notes.txt']);
-    t.not(filesOf(folder).get('0000000002.seg.new')?.length, 1, 'a spare that is none is not used');
+    t.not(filesOf(folder).get('0000000002.seg.new')?.length, 1, 'the invalid spare is discarded');
   });
 
-  test(`${engine}: one holder at a time, and a long path changes nothing`, async (t) => {
+  test(`${engine}: locks the folder against both engines, even with a long path`, async (t) => {
     const deep = join(temporaryFolder(t), 'long'.repeat(30));
     mkdirSync(deep);
     for (const folder of [join(temporaryFolder(t), 'log'), join(deep, 'log')]) {
@@ -280,12 +280,12 @@ for (const engine of engines) {
     }
   });
 
-  test(`${engine}: a failed write poisons the log; what was durable stays readable`, async (t) => {
+  test(`${engine}: a failed write poisons the log, and durable records stay readable`, async (t) => {
     const folder = join(temporaryFolder(t), 'log');
     const log = await openHere(t, folder, 8192);
     await append(log, entry(1, 1, 'durable'), state(1, 0, 'durable'));
     renameSync(folder, `${folder}.away`);
-    // These need a new segment, which has no place to be.
+    // These appends need a new segment, which cannot be created in the moved folder.
     const outcomes = [2, 3, 4].map((instance) => append(log, entry(1, instance, 'x'.repeat(4000))));
     for (const outcome of outcomes) await t.throwsAsync(outcome, { code: 'LOG_POISONED', message: /ENOENT|No such/ });
     await t.throwsAsync(append(log, entry(1, 5, 'late')), { code: 'LOG_POISONED' });
@@ -298,10 +298,10 @@ for (const engine of engines) {
     t.deepEqual(reopened.recovery.corrupt, []);
   });
 
-  test(`${engine}: damage without a key is reported by each opening, and keeps its segment`, async (t) => {
+  test(`${engine}: reports damage with an unknown key at every open, and keeps its segment`, async (t) => {
     const folder = join(temporaryFolder(t), 'log');
     const log = await openHere(t, folder, 8192);
-    // Three in each segment, with what of the first two lives on in memory only.
+    // Each segment holds three entries and three state records.
     for (let instance = 1; instance <= 12; instance++) {
       await append(log, entry(1, instance, Buffer.alloc(1200, instance)), state(2, instance, `state ${instance}`));
     }
@@ -333,7 +333,7 @@ for (const engine of engines) {
     t.true(existsSync(join(folder, damaged)));
   });
 
-  test(`${engine}: damage with a key ends with the next record of it; that of the newest segment and lost marks stay`, async (t) => {
+  test(`${engine}: a newer record repairs a damaged body, but not a lost header or lost marks`, async (t) => {
     const folder = join(temporaryFolder(t), 'log');
     const log = await openHere(t, folder);
     for (let instance = 1; instance <= 4; instance++) await append(log, entry(1, instance, `body ${instance}`));

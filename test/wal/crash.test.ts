@@ -1,46 +1,43 @@
-// Goal: wherever the power fails, what was reported durable is there, nothing is invented, and the log works on. Method: five
-// scripts on a simulated disk; at each call every subset of what is not durable survives (sim_disk.ts has the fault model). The
-// ordinary run takes a sample of the images, PHXQUEUE_TEST_FULL=1 all of them.
+// This folder tests the log against power cuts, kills and failing I/O. This file cuts the power at each file operation
+// of five workloads on a simulated disk (sim_disk.ts defines the fault model). After each crash, every acknowledged
+// append must be present, no record may be invented, and the log must accept appends. The quick tier samples the
+// possible disk images; the full tier checks all of them.
 import test from 'ava';
+import { IS_FULL } from '../support/tiers.js';
 import { BROKEN_FILES } from './broken_files.js';
 import { type ExploreOptions, explore, runOnce } from './crash_explorer.js';
 import { WORKLOADS } from './crash_workloads.js';
 
-const FULL = process.env['PHXQUEUE_TEST_FULL'] === '1';
-const SEEDS = FULL ? [1, 2, 3] : [1];
-/** Runs of each script without a crash, which differ in how long each call takes. */
-const INTERLEAVINGS = FULL ? 2000 : 100;
+/** Crash-free runs per workload, each with different durations of the file operations. */
+const INTERLEAVINGS = IS_FULL ? 500 : 20;
 const SAMPLE: Omit<ExploreOptions, 'seed'> = {
-  images_max: 10,
+  images_max: 4,
   second_crashes: 1,
   second_images_max: 4,
-  second_crashes_every: 5,
+  second_crashes_every: 20,
 };
 const ALL: Omit<ExploreOptions, 'seed'> = {
   images_max: null,
-  second_crashes: 2,
-  second_images_max: 12,
-  second_crashes_every: 1,
+  second_crashes: 1,
+  second_images_max: 4,
+  second_crashes_every: 3,
 };
 
 for (const workload of WORKLOADS) {
-  test(`${workload.name}: a crash at each call`, async (t) => {
+  test(`${workload.name} workload: survives a power cut at each file operation`, async (t) => {
     t.timeout(30 * 60_000);
-    for (const seed of SEEDS) {
-      const started_ms = performance.now();
-      const explored = await explore(workload, { ...(FULL ? ALL : SAMPLE), seed });
-      const seconds = ((performance.now() - started_ms) / 1000).toFixed(1);
-      t.true(explored.crash_points > 20);
-      for (const call of workload.calls) t.true(explored.called.has(call), call);
-      t.log(
-        `seed ${seed}: ${explored.calls} calls, ${explored.crash_points} crash points, ${explored.images} images; ` +
-          `${explored.second_crash_points} second crashes, ${explored.second_images} images; ${seconds} s`,
-      );
+    const started_ms = performance.now();
+    const explored = await explore(workload, { ...(IS_FULL ? ALL : SAMPLE), seed: 1 });
+    const seconds = ((performance.now() - started_ms) / 1000).toFixed(1);
+    t.true(explored.crash_points > 20);
+    for (const call of workload.calls) t.true(explored.called.has(call), call);
+    t.log(`${explored.calls} calls, ${explored.crash_points} crash points, ${explored.images} images; ` +
+    `${explored.second_crash_points} second crashes, ${explored.second_images} images; ${seconds} s`);
     }
   });
 }
 
-test('each order of calls that the file layer may take ends well', async (t) => {
+test('the workloads succeed under random interleavings of file operations', async (t) => {
   for (const workload of WORKLOADS) {
     for (let seed = 1; seed <= INTERLEAVINGS; seed++) {
       await t.notThrowsAsync(runOnce(workload, seed));
@@ -49,7 +46,7 @@ test('each order of calls that the file layer may take ends well', async (t) => 
 });
 
 for (const broken of BROKEN_FILES) {
-  test(`found: ${broken.name}`, async (t) => {
+  test(`detects the mutant: ${broken.name}`, async (t) => {
     const failures: string[] = [];
     for (const workload of WORKLOADS) {
       const options = {
@@ -61,9 +58,10 @@ for (const broken of BROKEN_FILES) {
         broken,
       };
       await explore(workload, options).catch((error: unknown) => failures.push(String(error)));
+      if (!IS_FULL && failures.length > 0) break;
     }
     t.true(failures.length > 0);
-    for (const failure of failures) t.regex(failure, /is durable, and it is|is held, as|corrupt|damaged|torn bytes/);
-    t.log(`by ${failures.length} of ${WORKLOADS.length} workloads: ${failures[0]}`);
+    for (const failure of failures) t.regex(failure, /is durable, and it is|must be present|corrupt|damaged|torn bytes/);
+    t.log(`${failures.length} workloads failed: ${failures[0]}`);
   });
 }

@@ -1,73 +1,76 @@
-/** Runs a workload, lets the power fail at each of its calls, and looks at what every crash leaves. */
+/** Runs a workload, cuts the power at each of its file operations, and checks the disk images that can result. */
 
+import { errorMessage } from '../../src/ts/errors.js';
 import { Random } from '../sim/random.js';
 import type { BrokenFiles } from './broken_files.js';
 import { type CrashImage, crashImages, sampledImages } from './crash_images.js';
-import { Ledger, Violation } from './crash_ledger.js';
+import { History, Violation } from './crash_ledger.js';
 import type { Workload } from './crash_workloads.js';
-import { type CrashPoint, World, type WorldOptions, wantEntry, wantState } from './crash_world.js';
+import { type CrashPoint, Harness, type HarnessOptions, entrySpec, stateSpec } from './crash_world.js';
 import { SimDisk } from './sim_disk.js';
 
+/** How thoroughly to explore. */
 export interface ExploreOptions {
   readonly seed: number;
-  /** Images of each crash; null for all of them. */
+  /** Disk images checked per crash, or null for all. */
   readonly images_max: number | null;
   /**
-   * So many of them suffer a second crash at each call of the recovery, which has at most so many images. Then also a process
-   * that is killed there, and loses nothing, is followed by a crash at each call of the next one.
+   * Number of images per crash point whose recovery is crashed again at each of its operations. If positive, the
+   * recovery after a process kill at that point (which loses no data) is crashed in the same way.
    */
   readonly second_crashes: number;
+  /** Disk images checked per second crash. */
   readonly second_images_max: number;
-  /** At one of so many crash points. */
+  /** Second crashes happen at every n-th crash point. */
   readonly second_crashes_every: number;
-  /** Breaks the files of the workload, or of those that open what it left. */
+  /** A mutant to apply to the workload or to the recovery. */
   readonly broken?: BrokenFiles;
 }
 
-/** What was looked at. */
+/** Counts of what an exploration covered. */
 export interface Explored {
-  /** Calls of the workload that change something. */
+  /** Number of modifying file operations in the workload. */
   calls: number;
-  /** Which they were, by kind and file. */
+  /** The distinct operations, as kind and file suffix. */
   readonly called: ReadonlySet<string>;
-  /** Those of them after which a crash may leave something else than before. */
+  /** Operations that changed the set of possible or permitted outcomes of a crash. */
   crash_points: number;
   images: number;
-  /** Crashes during a recovery, and their images. */
+  /** Crashes during a recovery. */
   second_crash_points: number;
   second_images: number;
 }
 
-/** Group of what is appended after a crash. */
-const AFTERWARDS = 900;
+/** The group that receives appends after a crash. */
+const POST_CRASH_GROUP = 900;
 
-/** Runs a workload without a crash; how long each call takes follows from the seed. */
+/** Runs a workload without a crash. The seed determines how long each file operation takes. */
 export async function runOnce({ segment_bytes, run }: Workload, seed: number): Promise<void> {
-  await orHang(run(new World(new SimDisk(), { segment_bytes, seed })));
+  await failIfStuck(run(new Harness(new SimDisk(), { segment_bytes, seed })));
 }
 
-/** @throws Violation with the way to it */
+/** Explores the crashes of a workload. Throws a `Violation` that names the crash point and the image. */
 export async function explore(workload: Workload, options: ExploreOptions): Promise<Explored> {
   const points: CrashPoint[] = [];
   const { seed, broken } = options;
   const { segment_bytes } = workload;
-  const brokenWhen = (when: 'before' | 'after'): Partial<WorldOptions> => {
+  const brokenWhen = (when: 'before' | 'after'): Partial<HarnessOptions> => {
     return broken?.when === when ? { wrap: broken.wrap } : {};
   };
   const onCrashPoint = (point: CrashPoint): void => void points.push(point);
-  const world = new World(new SimDisk(), { segment_bytes, seed, onCrashPoint, ...brokenWhen('before') });
-  await orHang(workload.run(world));
-  world.end();
-  const { calls, called } = world;
+  const harness = new Harness(new SimDisk(), { segment_bytes, seed, onCrashPoint, ...brokenWhen('before') });
+  await failIfStuck(workload.run(harness));
+  harness.end();
+  const { calls, called } = harness;
   const explored = { calls, called, crash_points: 0, images: 0, second_crash_points: 0, second_images: 0 };
   const random = new Random(seed);
-  const settings: WorldOptions = { segment_bytes, seed, ...brokenWhen('after') };
+  const settings: HarnessOptions = { segment_bytes, seed, ...brokenWhen('after') };
   for (const point of points) {
     explored.crash_points++;
     const twice = explored.crash_points % options.second_crashes_every === 0;
     let second_crashes = twice ? options.second_crashes : 0;
     if (second_crashes > 0) {
-      await within(`${workload.name}, seed ${seed}, killed at ${placeOf(point)}`, async () => {
+      await withContext(`${workload.name}, seed ${seed}, killed at ${describePoint(point)}`, async () => {
         const killed = SimDisk.killed(point.disk);
         await crashAgain(killed, point, settings, random, options.second_images_max, explored);
       });
@@ -75,7 +78,7 @@ export async function explore(workload: Workload, options: ExploreOptions): Prom
     for (const image of imagesOf(point, random, options.images_max)) {
       explored.images++;
       const files = image.disk.visible();
-      await within(`${workload.name}, seed ${seed}, crash at ${placeOf(point)}; ${image.what}`, async () => {
+      await withContext(`${workload.name}, seed ${seed}, crash at ${describePoint(point)}; ${image.what}`, async () => {
         const ending = random.integer(0, ENDINGS - 1);
         await checkImage(image.disk, point, settings, ending);
         if (second_crashes-- > 0)
@@ -90,27 +93,27 @@ function imagesOf(point: CrashPoint, random: Random, images_max: number | null):
   return images_max === null ? crashImages(point.disk, random) : sampledImages(point.disk, random, images_max);
 }
 
-/** Opens the image again, and crashes at each call until the log works on. */
+/** Recovers from `disk` and appends once, with a second crash at each file operation. */
 async function crashAgain(
   disk: SimDisk,
   point: CrashPoint,
-  settings: WorldOptions,
+  settings: HarnessOptions,
   random: Random,
   images_max: number,
   explored: Explored,
 ): Promise<void> {
   const points: CrashPoint[] = [];
-  const world = new World(
+  const harness = new Harness(
     disk,
     { ...settings, onCrashPoint: (second) => points.push(second) },
-    new Ledger(point.ledger),
+    new History(point.history),
   );
-  await orHang(useOnce(world));
+  await failIfStuck(useOnce(harness));
   for (const second of points) {
     explored.second_crash_points++;
     for (const image of sampledImages(second.disk, random, images_max)) {
       explored.second_images++;
-      await within(`then at ${placeOf(second)}; ${image.what}`, async () => {
+      await withContext(`then at ${describePoint(second)}; ${image.what}`, async () => {
         await checkImage(image.disk, second, settings, random.integer(0, ENDINGS - 1));
       });
     }
@@ -119,43 +122,43 @@ async function crashAgain(
 
 const ENDINGS = 3;
 
-/** Opens what a crash left, works on, ends by a close, a kill or a loss of power, and opens it once more. */
-async function checkImage(disk: SimDisk, point: CrashPoint, settings: WorldOptions, ending: number): Promise<void> {
-  const world = new World(disk, settings, new Ledger(point.ledger));
-  await orHang(useOnce(world));
+/** Recovers from an image, appends, ends by a close (0), a power cut (1) or a kill (2), and recovers once more. */
+async function checkImage(disk: SimDisk, point: CrashPoint, settings: HarnessOptions, ending: number): Promise<void> {
+  const harness = new Harness(disk, settings, new History(point.history));
+  await failIfStuck(useOnce(harness));
   if (ending === 0) {
-    await orHang(world.close());
-    if (world.open_files !== 0) throw new Violation(`${world.open_files} files or locks are left open`);
+    await failIfStuck(harness.close());
+    if (harness.open_files !== 0) throw new Violation(`${harness.open_files} files or locks are left open`);
   } else {
-    world.kill();
+    harness.kill();
   }
   const [after] = ending === 1 ? sampledImages(disk.state(), new Random(0), 2) : [];
-  const again = new World(after?.disk ?? disk, settings, world.ledger);
-  await orHang(openSound(again));
+  const again = new Harness(after?.disk ?? disk, settings, harness.history);
+  await failIfStuck(openUndamaged(again));
   const { torn_bytes } = again.log.recovery;
   if (ending === 0 && torn_bytes > 0) throw new Violation(`${torn_bytes} torn bytes after a clean close`);
-  await orHang(again.close());
+  await failIfStuck(again.close());
 }
 
-async function useOnce(world: World): Promise<void> {
-  await openSound(world);
-  await world.append(wantEntry(AFTERWARDS, world.ledger.next, 700), wantState(AFTERWARDS, 0));
-  await world.log.settled();
+async function useOnce(harness: Harness): Promise<void> {
+  await openUndamaged(harness);
+  await harness.append(entrySpec(POST_CRASH_GROUP, harness.history.next, 700), stateSpec(POST_CRASH_GROUP, 0));
+  await harness.log.settled();
 }
 
-/** A crash is never corruption. */
-async function openSound(world: World): Promise<void> {
-  await world.open();
-  const { corrupt, damaged_marks } = world.log.recovery;
+/** Opens the log and checks that it does not report the crash as corruption. */
+async function openUndamaged(harness: Harness): Promise<void> {
+  await harness.open();
+  const { corrupt, damaged_marks } = harness.log.recovery;
   if (corrupt.length > 0) throw new Violation(`reported as corrupt: ${JSON.stringify(corrupt)}`);
   if (damaged_marks > 0) throw new Violation(`${damaged_marks} copies of the marks are reported as damaged`);
 }
 
-/** All that a simulated process does happens before the event loop turns: what is not done then never is. */
-export async function orHang(work: Promise<void>): Promise<void> {
+/** Rejects if `work` hangs. The simulation uses only microtasks, so work that outlasts this turn never finishes. */
+export async function failIfStuck(work: Promise<void>): Promise<void> {
   let cancel = (): void => {};
   const turned = new Promise<never>((_, reject) => {
-    const immediate = setImmediate(() => reject(new Violation('it waits for something that never happens')));
+    const immediate = setImmediate(() => reject(new Violation('the simulated process is stuck')));
     cancel = () => clearImmediate(immediate);
   });
   try {
@@ -165,15 +168,14 @@ export async function orHang(work: Promise<void>): Promise<void> {
   }
 }
 
-function placeOf({ number, call }: CrashPoint): string {
+function describePoint({ number, call }: CrashPoint): string {
   return `call ${number} (${call.kind} ${call.name})`;
 }
 
-async function within(where: string, check: () => Promise<void>): Promise<void> {
+async function withContext(where: string, check: () => Promise<void>): Promise<void> {
   try {
     await check();
   } catch (error) {
-    const what = error instanceof Error ? error.message : String(error);
-    throw new Violation(`${where}: ${what}`, { cause: error });
+    throw new Violation(`${where}: ${errorMessage(error)}`, { cause: error });
   }
 }

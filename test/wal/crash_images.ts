@@ -1,6 +1,6 @@
 /**
- * What a crash may leave of a disk: every subset of what is pending where that is little, else a random choice of subsets; in
- * each of them the last write that is kept of a file is torn at each sector, or kept in some of its sectors.
+ * Generates the disk images that a power cut can leave. An image keeps a subset of the pending operations: every subset
+ * if there are few, otherwise random ones. The last kept write of each file is also torn in several ways.
  */
 import type { Random } from '../sim/random.js';
 import {
@@ -13,25 +13,26 @@ import {
   SimDisk,
 } from './sim_disk.js';
 
-/** With more than this pending, subsets are chosen at random. */
-export const PENDING_ENUMERATED_MAX = 6;
+/** With more pending operations than this, subsets are chosen at random. */
+const PENDING_ENUMERATED_MAX = 6;
 const RANDOM_SUBSETS = 200;
 
-/** Which writes and names are kept, as a bit set over all that is pending; and how one write is torn. */
+/** A bit set of the pending writes and name changes that survive, and optionally one torn write. */
 interface Choice {
   readonly kept: bigint;
   readonly torn: { readonly write: PendingWrite; readonly sectors: SectorChoice } | null;
 }
 
-/** Whether a sector of the write is kept, by its number; null for a length that grew without its bytes. */
+/** Selects the surviving sectors of a write. Null means that the file grew but none of the data survived. */
 type SectorChoice = { readonly keeps: (sector: number) => boolean; readonly name: string } | null;
 
+/** A disk after a crash, with a description for failure messages. */
 export interface CrashImage {
   readonly disk: SimDisk;
   readonly what: string;
 }
 
-/** All images, each made when it is asked for. `random` is used only where not all of them are made. */
+/** Lazily yields all images. `random` picks the scattered tears, and the subsets if there are too many. */
 export function* crashImages(state: DiskState, random: Random): Generator<CrashImage> {
   const writes = state.files.flatMap((file) => file.pending.map((write) => ({ file, write })));
   const count = writes.length + state.pending_names.length;
@@ -50,7 +51,7 @@ export function* crashImages(state: DiskState, random: Random): Generator<CrashI
   }
 }
 
-/** At most `count_max` different ones of all images, among them those in which everything and nothing is kept. */
+/** Returns up to `count_max` distinct images, starting with those that keep nothing and everything. */
 export function sampledImages(state: DiskState, random: Random, count_max: number): CrashImage[] {
   const writes = state.files.flatMap((file) => file.pending.map((write) => ({ file, write })));
   const count = writes.length + state.pending_names.length;
@@ -89,7 +90,7 @@ function isKept(kept: bigint, index: number): boolean {
   return ((kept >> BigInt(index)) & 1n) === 1n;
 }
 
-/** The ways in which a write is kept in part. */
+/** Lists the ways in which a write can be torn. */
 function tears(file: FileState, write: PendingWrite, random: Random): SectorChoice[] {
   const sectors = sectorsOf(write);
   const grows = write.position + write.bytes.length > file.durable.length;

@@ -1,6 +1,6 @@
 /**
- * What was asked of a log, and hence what may be found in it after a crash: the appends up to some moment, which is not before
- * the last one that was reported durable. Of truncated entries nothing is promised, but that their bodies are true.
+ * The oracle of the crash tests. After a crash, a log must hold a prefix of the appends that includes every
+ * acknowledged one. Truncated entries may or may not be present, but their bodies must have been appended.
  */
 import { type LogEngine, type LogRecord, RecordKind } from '../../src/ts/wal/engine.js';
 
@@ -13,38 +13,39 @@ interface Version {
 interface Truncation {
   readonly group: number;
   readonly before: number;
-  /** Number of appends that were asked for earlier. */
+  /** Number of appends issued before the truncation. */
   readonly after: number;
 }
 
-/** What may be found after a crash at one moment. */
-export interface LedgerState {
+/** A snapshot of a `History`. */
+export interface HistoryState {
   readonly appends: readonly (readonly LogRecord[])[];
   readonly truncations: readonly Truncation[];
-  /** The first so many appends are durable. */
+  /** Number of acknowledged appends. */
   readonly durable: number;
 }
 
-/** Bodies by key, as a log gives them. */
+/** The bodies read from a log, by key. */
 export type Found = ReadonlyMap<string, Buffer>;
 
-export class Ledger {
+/** Records the appends, acknowledgements and truncations of a log. */
+export class History {
   private appends: (readonly LogRecord[])[];
   private truncations: Truncation[];
   private durable: number;
 
-  constructor({ appends, truncations, durable }: LedgerState = { appends: [], truncations: [], durable: 0 }) {
+  constructor({ appends, truncations, durable }: HistoryState = { appends: [], truncations: [], durable: 0 }) {
     this.appends = [...appends];
     this.truncations = [...truncations];
     this.durable = durable;
   }
 
-  /** Number of the append that comes next. */
+  /** The number of the next append. */
   get next(): number {
     return this.appends.length;
   }
 
-  state(): LedgerState {
+  state(): HistoryState {
     return { appends: [...this.appends], truncations: [...this.truncations], durable: this.durable };
   }
 
@@ -52,7 +53,7 @@ export class Ledger {
     this.appends.push(records);
   }
 
-  /** Append `number` was reported durable. */
+  /** Records that append `number` was acknowledged as durable. */
   noteDurable(number: number): void {
     if (number !== this.durable) throw new Violation(`append ${number} is reported before append ${this.durable}`);
     this.durable++;
@@ -62,7 +63,7 @@ export class Ledger {
     this.truncations.push({ group, before, after: this.appends.length });
   }
 
-  /** The log was opened again and holds the first `count` appends: the others never come back. */
+  /** Records that recovery found the first `count` appends. The others must never reappear. */
   reopened(count: number): void {
     this.appends = this.appends.slice(0, count);
     this.durable = count;
@@ -70,11 +71,11 @@ export class Ledger {
   }
 }
 
-/** Something that must never be found. */
+/** A broken guarantee. */
 export class Violation extends Error {}
 
-/** Everything in the log under the groups and slots that were ever used. */
-export async function readAll(log: LogEngine, state: LedgerState): Promise<Found> {
+/** Reads all entries, and every state slot that the history has used. */
+export async function readAll(log: LogEngine, state: HistoryState): Promise<Found> {
   const found = new Map<string, Buffer>();
   for (const group of log.groups()) {
     const entries = await log.readRange(group, 0, Number.MAX_SAFE_INTEGER, Number.MAX_SAFE_INTEGER);
@@ -88,36 +89,32 @@ export async function readAll(log: LogEngine, state: LedgerState): Promise<Found
   return found;
 }
 
-/**
- * Checks what was found; returns how many appends the log holds.
- *
- * @throws Violation
- */
-export function checkFound(state: LedgerState, found: Found): number {
+/** Checks the log's content against the history, and returns the number of appends present. Throws `Violation`. */
+export function checkFound(state: HistoryState, found: Found): number {
   const versions = versionsOf(state.appends);
-  let held = state.durable;
+  let present = state.durable;
   for (const [key, body] of found) {
     const version = versions.get(key)?.find((each) => each.body.equals(body));
     if (version === undefined)
       throw new Violation(`${key} was never appended with ${body.length} bytes ${excerpt(body)}`);
-    held = Math.max(held, version.append + 1);
+    present = Math.max(present, version.append + 1);
   }
   for (const [key, all] of versions) {
-    const expected = all.findLast((version) => version.append < held);
+    const expected = all.findLast((version) => version.append < present);
     const body = found.get(key);
     if (expected === undefined || body?.equals(expected.body) || isTruncated(state, key, expected)) continue;
-    const durable = expected.append < state.durable ? 'durable' : `held, as append ${held - 1} is`;
+    const reason = expected.append < state.durable ? 'is durable' : `must be present because append ${present - 1} is`;
     const instead = body === undefined ? 'missing' : `found as ${excerpt(body)}`;
-    throw new Violation(`${key} of append ${expected.append} is ${durable}, and it is ${instead}`);
+    throw new Violation(`${key} of append ${expected.append} ${reason}, and it is ${instead}`);
   }
-  return held;
+  return present;
 }
 
 function excerpt(body: Buffer): string {
   return `"${body.toString('latin1', 0, 12)}"`;
 }
 
-function isTruncated({ truncations }: LedgerState, key: string, version: Version): boolean {
+function isTruncated({ truncations }: HistoryState, key: string, version: Version): boolean {
   const [, group, instance] = /^entry (\d+)\/(\d+)$/.exec(key) ?? [];
   if (group === undefined) return false;
   return truncations.some((each) => {
@@ -125,7 +122,7 @@ function isTruncated({ truncations }: LedgerState, key: string, version: Version
   });
 }
 
-function versionsOf(appends: LedgerState['appends']): Map<string, Version[]> {
+function versionsOf(appends: HistoryState['appends']): Map<string, Version[]> {
   const versions = new Map<string, Version[]>();
   appends.forEach((records, append) => {
     for (const { kind, group, instance, body } of records) {

@@ -1,80 +1,64 @@
-/**
- * A log on a simulated disk and what was asked of it: workloads act on it, and each call of the file layer is a moment at which
- * the power may fail.
- */
 import { join } from 'node:path';
 import { type LogEngine, type LogRecord, RecordKind } from '../../src/ts/wal/engine.js';
 import type { LogFiles } from '../../src/ts/wal/files.js';
 import { openPortable } from '../../src/ts/wal/portable.js';
 import { Random } from '../sim/random.js';
-import { checkFound, Ledger, type LedgerState, readAll } from './crash_ledger.js';
+import { checkFound, History, type HistoryState, readAll } from './crash_ledger.js';
 import { identity } from './fixture.js';
 import type { DiskState, SimDisk } from './sim_disk.js';
 import { type SimCall, SimFiles, type SimFilesOptions } from './sim_files.js';
+import { Timers } from './timers.js';
 
-export const FOLDER = join('/', 'log');
+const FOLDER = join('/', 'log');
 
 /** A moment at which the power may fail. */
 export interface CrashPoint {
-  /** Number of the call in its workload. */
+  /** Index of the file operation in its workload. */
   readonly number: number;
   readonly call: SimCall;
   readonly disk: DiskState;
-  readonly ledger: LedgerState;
+  readonly history: HistoryState;
 }
 
-export interface WorldOptions {
+/** Options of `Harness`. */
+export interface HarnessOptions {
   readonly segment_bytes: number;
   readonly seed: number;
-  /** Told of each moment that differs from the one before in what a crash may leave or must not lose. */
+  /** Called at each operation that changes the possible or permitted outcomes of a crash. */
   readonly onCrashPoint?: (point: CrashPoint) => void;
-  /** Asked before each call of the file layer: whether it fails. */
+  /** Decides whether a file operation fails. */
   readonly failureOf?: SimFilesOptions['failureOf'];
-  /** Puts a broken file layer between. */
+  /** Wraps the files in a mutant. */
   readonly wrap?: (files: LogFiles) => LogFiles;
 }
 
-/** A record without its body, which tells append and key, and its length. */
-export interface Wanted {
+/** A record to append. Its body is generated from the append's number and the key, with a length of `bytes`. */
+export interface RecordSpec {
   readonly kind: RecordKind;
   readonly group: number;
   readonly instance: number;
   readonly bytes: number;
 }
 
-export function wantEntry(group: number, instance: number, bytes: number): Wanted {
+/** Specifies an entry. */
+export function entrySpec(group: number, instance: number, bytes: number): RecordSpec {
   return { kind: RecordKind.entry, group, instance, bytes };
 }
 
-export function wantState(group: number, instance: number, bytes = 24): Wanted {
+/** Specifies a state record. */
+export function stateSpec(group: number, instance: number, bytes = 24): RecordSpec {
   return { kind: RecordKind.state, group, instance, bytes };
 }
 
-/** Timers that run when a workload says so. */
-class Timers {
-  private readonly waiting = new Set<() => void>();
-
-  readonly later = (_delay_ms: number, run: () => void): (() => void) => {
-    this.waiting.add(run);
-    return () => this.waiting.delete(run);
-  };
-
-  runAll(): void {
-    for (const run of [...this.waiting]) {
-      this.waiting.delete(run);
-      run();
-    }
-  }
-}
-
-export class World {
-  /** Calls of the file layer that change something. */
+/** Drives a log on a simulated disk, records its history, and reports each file operation as a crash point. */
+export class Harness {
+  /** Number of modifying file operations. */
   calls = 0;
-  /** What was called: kind, and the file's name without its number. */
+  /** The distinct operations, as kind and file suffix. */
   readonly called = new Set<string>();
-  readonly ledger: Ledger;
+  readonly history: History;
   readonly disk: SimDisk;
-  private readonly options: WorldOptions;
+  private readonly options: HarnessOptions;
   private readonly random: Random;
   private files: SimFiles;
   private timers = new Timers();
@@ -82,10 +66,10 @@ export class World {
   private kills = 0;
   private seen = '';
 
-  constructor(disk: SimDisk, options: WorldOptions, ledger = new Ledger()) {
+  constructor(disk: SimDisk, options: HarnessOptions, history = new History()) {
     this.disk = disk;
     this.options = options;
-    this.ledger = ledger;
+    this.history = history;
     this.random = new Random(options.seed);
     this.files = this.newFiles();
   }
@@ -103,7 +87,7 @@ export class World {
     return this.files.open_files + this.files.locks;
   }
 
-  /** Opens the log as a new process and checks what it holds. */
+  /** Opens the log as a new process, and checks its content against the history. */
   async open(): Promise<void> {
     this.files = this.newFiles();
     this.timers = new Timers();
@@ -111,39 +95,39 @@ export class World {
     const files = wrap?.(this.files) ?? this.files;
     const environment = { files, clock_ms: () => 0, later: this.timers.later };
     this.opened = await openPortable({ folder: FOLDER, identity, segment_bytes }, environment);
-    const state = this.ledger.state();
-    this.ledger.reopened(checkFound(state, await readAll(this.opened, state)));
+    const state = this.history.state();
+    this.history.reopened(checkFound(state, await readAll(this.opened, state)));
   }
 
-  /** Appends; resolves when it was reported durable. */
-  append(...wanted: Wanted[]): Promise<void> {
-    const number = this.ledger.next;
-    const records = wanted.map((each) => recordOf(number, each));
-    const life = this.kills;
+  /** Appends, and resolves when the append is acknowledged. */
+  append(...specs: RecordSpec[]): Promise<void> {
+    const number = this.history.next;
+    const records = specs.map((each) => recordOf(number, each));
+    const kills = this.kills;
     return new Promise((resolve, reject) => {
       this.log.append(records, (error) => {
-        // What a process was about to say when it was killed, nobody has heard.
-        if (this.kills > life) return;
+        // A killed process acknowledges nothing.
+        if (this.kills > kills) return;
         if (error !== null) return reject(error);
-        this.ledger.noteDurable(number);
+        this.history.noteDurable(number);
         resolve();
       });
-      this.ledger.append(records);
+      this.history.append(records);
     });
   }
 
   truncate(group: number, before: number): void {
-    this.ledger.truncate(group, before);
+    this.history.truncate(group, before);
     this.log.truncate(group, before);
   }
 
-  /** Reads everything and checks it. */
+  /** Checks the open log's content against the history. */
   async checkNow(): Promise<void> {
-    const state = this.ledger.state();
+    const state = this.history.state();
     checkFound(state, await readAll(this.log, state));
   }
 
-  /** The timers go off: high-water marks are due, a full disk is tried again. */
+  /** Fires the timers for writing the marks and for retrying on a full disk. */
   passTime(): void {
     this.timers.runAll();
   }
@@ -154,36 +138,36 @@ export class World {
     await log.close();
   }
 
-  /** The process dies at once; nothing that was written is lost. */
+  /** Kills the process. Written data stays in the page cache. */
   kill(): void {
     this.files.kill();
     this.kills++;
     this.opened = null;
   }
 
-  /** The last moment: also what was reported after the last call must be there. */
+  /** Adds a final crash point, which covers the appends acknowledged after the last file operation. */
   end(): void {
-    this.look({ kind: 'list', name: 'the end' });
+    this.onCall({ kind: 'list', name: 'the end' });
   }
 
   private newFiles(): SimFiles {
     const { failureOf = () => null } = this.options;
-    return new SimFiles(this.disk, { random: this.random, onCall: (call) => this.look(call), failureOf });
+    return new SimFiles(this.disk, { random: this.random, onCall: (call) => this.onCall(call), failureOf });
   }
 
-  private look(call: SimCall): void {
+  private onCall(call: SimCall): void {
     this.calls++;
     this.called.add(`${call.kind} ${call.name.replace(/^\d+/, '')}`);
     if (this.options.onCrashPoint === undefined) return;
-    const ledger = this.ledger.state();
-    const seen = `${this.disk.version}/${ledger.durable}/${ledger.truncations.length}`;
+    const history = this.history.state();
+    const seen = `${this.disk.version}/${history.durable}/${history.truncations.length}`;
     if (seen === this.seen) return;
     this.seen = seen;
-    this.options.onCrashPoint({ number: this.calls, call, disk: this.disk.state(), ledger });
+    this.options.onCrashPoint({ number: this.calls, call, disk: this.disk.state(), history });
   }
 }
 
-function recordOf(append: number, { kind, group, instance, bytes }: Wanted): LogRecord {
+function recordOf(append: number, { kind, group, instance, bytes }: RecordSpec): LogRecord {
   const text = `${append}:${kind}/${group}/${instance};`;
   return { kind, group, instance, body: [Buffer.alloc(Math.max(bytes, text.length), text)] };
 }

@@ -1,10 +1,11 @@
-// Goal: what a crash left unfinished is cut, what was durable and is damaged is reported and never handed out. Method:
-// surgery on the files of small logs; both engines must find the same.
+// Recovery must discard unfinished writes, and must report damaged durable data without ever returning it. The tests
+// modify the files of small logs, and both engines must reach the same result.
 import { readFileSync, truncateSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import test, { type ExecutionContext } from 'ava';
 import fc from 'fast-check';
 import type { LogEngine, LogRecord, RecoveryReport } from '../../src/ts/wal/engine.js';
+import { IS_FULL } from '../support/tiers.js';
 import { crc32cBitwise } from './checksum.js';
 import {
   append,
@@ -23,28 +24,30 @@ import {
 const FIRST = '0000000001.seg';
 const SECOND = '0000000002.seg';
 const HEADER_BYTES = 4096;
+/** Sweeps test one byte in this many. It is odd, so that the samples cover every alignment. */
+const STRIDE = IS_FULL ? 1 : 5;
 
-/** Opens a damaged copy, looks and closes. */
+/** Opens the log, passes it to `read`, and closes it. */
 async function inspect<T>(
   t: ExecutionContext,
   engine: EngineName,
   folder: string,
-  look: (log: LogEngine) => Promise<T>,
+  read: (log: LogEngine) => Promise<T>,
 ): Promise<T> {
   const log = await open(t, engine, folder);
-  const seen = await look(log);
+  const seen = await read(log);
   await log.close();
   return seen;
 }
 
-/** The records' end in a segment file. */
+/** The offset at which a segment's records end. */
 function usedBytes(bytes: Buffer): number {
   let end = bytes.length;
   while (end > 0 && bytes[end - 1] === 0) end--;
   return Math.ceil(end / 8) * 8;
 }
 
-/** A log as a kill leaves it, with marks that lag behind: one append a batch. */
+/** Returns a log folder as a kill would leave it: the marks lag behind, and each append is a batch of its own. */
 async function killedLog(t: ExecutionContext, ...appends: LogRecord[][]): Promise<string> {
   const folder = join(folderInMemory(t), 'log');
   const log = await open(t, 'portable', folder);
@@ -56,15 +59,15 @@ async function killedLog(t: ExecutionContext, ...appends: LogRecord[][]): Promis
 }
 
 for (const engine of engines) {
-  test(`${engine}: a torn tail is cut at every byte of the last append, and only there`, async (t) => {
+  test(`${engine}: discards only the last append, wherever it is torn`, async (t) => {
     const killed = await killedLog(t, [entry(1, 1, 'kept')], [entry(1, 2, 'torn'), state(1, 0, 'torn, too')]);
     const bytes = readFileSync(join(killed, FIRST));
     const end = usedBytes(bytes);
     const lastStart = HEADER_BYTES + 48;
     const folder = join(folderInMemory(t), 'log');
-    for (let cut = lastStart; cut <= end; cut++) {
+    for (let cut = lastStart; cut <= end; cut += STRIDE) {
       putFiles(folder, filesOf(killed));
-      // What was there before: zeros, or whatever a retired segment held.
+      // After the cut lies the file's previous content: zeros, or bytes of a recycled segment.
       const before = Buffer.alloc(bytes.length - cut, cut % 2 === 0 ? 0 : 0x51);
       const torn = Buffer.concat([bytes.subarray(0, cut), before]);
       const whole = torn.subarray(0, end).equals(bytes.subarray(0, end));
@@ -86,7 +89,7 @@ for (const engine of engines) {
     }
   });
 
-  test(`${engine}: where an older record lies in the place of a lost one, the damage has no key`, async (t) => {
+  test(`${engine}: reports an unknown key if a stale record has replaced a lost one`, async (t) => {
     const around = (body: string): LogRecord[][] => [[entry(1, 1, 'kept')], [state(1, 0, body)], [entry(1, 2, 'two')]];
     const killed = await killedLog(t, ...around('promised'), [entry(1, 3, 'three')]);
     const older = readFileSync(join(await killedLog(t, ...around('outdated')), FIRST));
@@ -96,7 +99,7 @@ for (const engine of engines) {
     older.copy(bytes, start, start, start + 48);
     writeFileSync(path, bytes);
     const log = await open(t, engine, killed);
-    // It shows at the record behind, which is sound, and may be replaced: what was lost is not.
+    // The fault shows in the next record's link. Replacing that record does not bring back the lost one.
     const place = { segment: 1, offset: bytes.indexOf('two') - 40, group: null, instance: null };
     t.deepEqual(log.recovery.corrupt, [place]);
     await append(log, entry(1, 2, 'two, again'));
@@ -106,7 +109,7 @@ for (const engine of engines) {
     await again.close();
   });
 
-  test(`${engine}: damage before the last batch is kept, reported and repaired by a later record`, async (t) => {
+  test(`${engine}: reports damage before the last batch until a newer record supersedes it`, async (t) => {
     const appends = ['one', 'two', 'three'].map((body, index) => [entry(1, index + 1, body)]);
     const killed = await killedLog(t, [state(2, 0, 'old')], [state(2, 0, 'new')], ...appends);
     const path = join(killed, FIRST);
@@ -131,7 +134,7 @@ for (const engine of engines) {
     await t.throwsAsync(log.read(1, 1), { code: 'LOG_CORRUPT', message: /entry 1 of group 1 is damaged/ });
     await t.throwsAsync(log.readRange(1, 1, 3, 1e9), { code: 'LOG_CORRUPT' });
     t.is((await log.readRange(1, 2, 3, 1e9)).length, 2);
-    t.throws(() => log.state(2, 0), { code: 'LOG_CORRUPT' }, 'the older version would be a lie');
+    t.throws(() => log.state(2, 0), { code: 'LOG_CORRUPT' }, 'the older version must not be returned');
     await append(log, entry(1, 1, 'one, repaired'), state(2, 0, 'repaired'));
     t.is(text(await log.read(1, 1)), 'one, repaired');
     t.is(text(log.state(2, 0)), 'repaired');
@@ -141,7 +144,7 @@ for (const engine of engines) {
     t.is(text(await again.read(1, 1)), 'one, repaired');
   });
 
-  test(`${engine}: an unreadable header loses its record, not those behind it`, async (t) => {
+  test(`${engine}: an unreadable header loses only its own record`, async (t) => {
     const appends = ['one', 'two', 'three'].map((body, index) => [entry(1, index + 1, body)]);
     const killed = await killedLog(t, ...appends);
     const path = join(killed, FIRST);
@@ -158,10 +161,10 @@ for (const engine of engines) {
     for (let instance = 100; instance < 120; instance++) await append(log, entry(1, instance, 'x'.repeat(8000)));
     t.true(log.stats().segments > 1);
     await log.close();
-    t.true(filesOf(killed).has(FIRST), 'nobody knows what lived in the unreadable place');
+    t.true(filesOf(killed).has(FIRST), 'the unreadable range might hold a live record');
   });
 
-  test(`${engine}: a sealed segment that is cut short is corruption, not a torn tail`, async (t) => {
+  test(`${engine}: reports a truncated sealed segment as corruption, not as a torn tail`, async (t) => {
     const folder = join(folderInMemory(t), 'log');
     const log = await open(t, engine, folder, { segment_bytes: 8192 });
     for (let instance = 1; instance <= 6; instance++) await append(log, entry(1, instance, 'x'.repeat(1500)));
@@ -175,12 +178,12 @@ for (const engine of engines) {
         [1, 1],
         [1, null],
       ],
-      'the first is cut short, and what followed is missing',
+      'the first record is truncated, and the rest is missing',
     );
     t.is((await opened.readRange(1, 3, 6, 1e9)).length, 4);
   });
 
-  test(`${engine}: exchanged segment files are noticed`, async (t) => {
+  test(`${engine}: detects swapped segment files`, async (t) => {
     const folder = join(folderInMemory(t), 'log');
     const log = await open(t, engine, folder, { segment_bytes: 8192 });
     for (let instance = 1; instance <= 4; instance++) await append(log, entry(1, instance, 'x'.repeat(1500)));
@@ -193,7 +196,7 @@ for (const engine of engines) {
     t.is(opened.bounds(1), null);
   });
 
-  test(`${engine}: a format or a kind of record from the future refuses the log, unchanged`, async (t) => {
+  test(`${engine}: refuses an unknown format version or record kind without changing the log`, async (t) => {
     const killed = await killedLog(t, [entry(1, 1, 'fine')]);
     const path = join(killed, FIRST);
     const newer = readFileSync(path);
@@ -204,10 +207,10 @@ for (const engine of engines) {
     newer.writeUInt32LE(2, 8);
     newer.writeUInt32LE(crc32cBitwise(newer.subarray(0, 52)), 52);
     newer[HEADER_BYTES + 2] = 5;
-    const place = Buffer.alloc(4);
-    place.writeUInt32LE(HEADER_BYTES);
+    const offset = Buffer.alloc(4);
+    offset.writeUInt32LE(HEADER_BYTES);
     const seed = crc32cBitwise(newer.subarray(16, 40));
-    const checksum = crc32cBitwise(newer.subarray(HEADER_BYTES, HEADER_BYTES + 36), crc32cBitwise(place, seed));
+    const checksum = crc32cBitwise(newer.subarray(HEADER_BYTES, HEADER_BYTES + 36), crc32cBitwise(offset, seed));
     newer.writeUInt32LE(checksum, HEADER_BYTES + 36);
     writeFileSync(path, newer);
     await t.throwsAsync(open(t, engine, killed), { code: 'LOG_FORMAT', message: /unknown kind 5/ });
@@ -215,8 +218,8 @@ for (const engine of engines) {
   });
 }
 
-// A log that was closed cleanly: everything in it was durable, so no flipped bit may cost an entry in silence.
-test('each flipped bit is found by both engines alike, and never changes an answer', async (t) => {
+// Everything in a cleanly closed log was durable, so no flipped bit may lose an entry silently.
+test('both engines report a flipped bit identically and never return wrong data', async (t) => {
   const folder = join(folderInMemory(t), 'log');
   const log = await open(t, 'portable', folder, { segment_bytes: 8192 });
   await append(log, entry(1, 1, 'first'), state(1, 0, 'state'));
@@ -228,7 +231,7 @@ test('each flipped bit is found by both engines alike, and never changes an answ
   const copy = join(folderInMemory(t), 'log');
   for (const name of [FIRST, SECOND]) {
     const bytes = files.get(name) ?? Buffer.alloc(0);
-    for (const at of interestingBytes(bytes)) {
+    for (const at of interestingBytes(bytes).filter((_, index) => index % STRIDE === 0)) {
       const damaged = Buffer.from(bytes);
       flip(damaged, at, at % 8);
       const found: Contents[] = [];
@@ -251,19 +254,19 @@ test('each flipped bit is found by both engines alike, and never changes an answ
   }
 });
 
-/** Something that disks and people do to a file. */
-const surgery = fc.record({
+/** Random damage to a segment file. */
+const corruption = fc.record({
   name: fc.constantFrom(FIRST, SECOND),
-  // Mostly where the records are.
+  // Prefer the range that holds records.
   at: fc.oneof({ weight: 1, arbitrary: fc.nat(8191) }, { weight: 4, arbitrary: fc.integer({ min: 4096, max: 8191 }) }),
   length: fc.oneof(fc.integer({ min: 1, max: 64 }), fc.integer({ min: 1, max: 4096 })),
   kind: fc.constantFrom('zeros', 'noise', 'moved', 'cut', 'removed'),
   seed: fc.nat(255),
 });
 
-type Surgery = typeof surgery extends fc.Arbitrary<infer T> ? T : never;
+type Corruption = typeof corruption extends fc.Arbitrary<infer T> ? T : never;
 
-function operate(files: Map<string, Buffer>, { name, at, length, kind, seed }: Surgery): void {
+function corrupt(files: Map<string, Buffer>, { name, at, length, kind, seed }: Corruption): void {
   const bytes = Buffer.from(files.get(name) ?? []);
   const end = Math.min(at + length, bytes.length);
   if (kind === 'zeros') bytes.fill(0, Math.min(at, end), end);
@@ -274,7 +277,7 @@ function operate(files: Map<string, Buffer>, { name, at, length, kind, seed }: S
   if (kind === 'removed') files.delete(name);
 }
 
-test('whatever is done to the files, both engines find the same, leave the same, and invent nothing', async (t) => {
+test('both engines recover identically from random damage and invent no data', async (t) => {
   const folder = join(folderInMemory(t), 'log');
   const log = await open(t, 'portable', folder, { segment_bytes: 8192 });
   for (let instance = 1; instance <= 12; instance++) {
@@ -283,15 +286,15 @@ test('whatever is done to the files, both engines find the same, leave the same,
   const files = filesOf(folder);
   await log.close();
   t.true(files.has(SECOND));
-  const property = fc.asyncProperty(fc.array(surgery, { minLength: 1, maxLength: 3 }), async (surgeries) => {
+  const property = fc.asyncProperty(fc.array(corruption, { minLength: 1, maxLength: 3 }), async (corruptions) => {
     const damaged = new Map(files);
-    for (const each of surgeries) operate(damaged, each);
+    for (const each of corruptions) corrupt(damaged, each);
     const found: unknown[] = [];
     for (const engine of engines) {
       const copy = putFiles(join(folderInMemory(t), 'log'), damaged);
       const seen = await inspect(t, engine, copy, async (opened) => {
         const contents = await contentsOf(opened);
-        // What is moved comes before, with either engine.
+        // Let compaction finish first, so that both engines write in the same order.
         await opened.settled();
         await append(opened, entry(3, 1, 'goes on'));
         await opened.settled();
@@ -306,7 +309,7 @@ test('whatever is done to the files, both engines find the same, leave the same,
     }
     t.deepEqual(found[0], found[found.length - 1]);
   });
-  await t.notThrowsAsync(fc.assert(property, { numRuns: 200 }));
+  await t.notThrowsAsync(fc.assert(property, { numRuns: IS_FULL ? 200 : 30 }));
 });
 
 interface Contents {
@@ -334,7 +337,7 @@ async function contentsOf(log: LogEngine): Promise<Contents> {
   return { recovery, bodies };
 }
 
-/** The segment files, without what lies beside them: that depends on time. */
+/** Returns only the segment files, because the other files depend on timing. */
 function segmentsOf(folder: string): Map<string, Buffer> {
   return new Map([...filesOf(folder)].filter(([name]) => name.endsWith('.seg')));
 }
@@ -343,16 +346,16 @@ function codeOf(error: unknown): string {
   return error instanceof Error && 'code' in error ? String(error.code) : String(error);
 }
 
-/** All bytes of headers and small records; of the large body only some. */
+/** The offsets of all headers and small records, and a sample of the large body and the unused bytes. */
 function interestingBytes(bytes: Buffer): number[] {
   const end = usedBytes(bytes);
-  const places: number[] = [];
+  const offsets: number[] = [];
   for (let at = 0; at < end; at++) {
     const unused = at >= 56 && at < HEADER_BYTES;
     const repeated = bytes[at] === 0x78 && bytes[at + 1] === 0x78;
-    if ((!unused && !repeated) || at % 499 === 0) places.push(at);
+    if ((!unused && !repeated) || at % 499 === 0) offsets.push(at);
   }
-  return places;
+  return offsets;
 }
 
 function flip(bytes: Buffer, at: number, bit = 0): void {

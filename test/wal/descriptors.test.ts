@@ -1,5 +1,5 @@
-// Goal: a log may have more segments than a process may have descriptors, and lack of them ends by itself. Method: both engines
-// on this machine's files, whose descriptors are counted; the portable engine on files of which only so many may be open.
+// A log may have more segments than the process has file descriptors, and must recover after running out of them. The
+// tests count the open descriptors of both engines, and run the portable engine with a simulated limit.
 import { readdirSync, readlinkSync } from 'node:fs';
 import { join } from 'node:path';
 import test from 'ava';
@@ -10,25 +10,25 @@ import { append, engines, entry, folderInMemory, identity, open, temporaryFolder
 import { Timers } from './timers.js';
 
 const SEGMENT_BYTES = 8192;
-/** As segment_file.ts has it. */
+/** Mirrors the constant in segment_file.ts. */
 const SEALED_OPEN_MAX = 256;
 /** The newest segment, the spare, the marks, the folder, the lock, and a file that is being opened. */
 const OTHERS = 6;
 
-/** Descriptors of this process of files in the folder, or of the folder. */
+/** Counts this process's descriptors for the folder and the files in it. */
 function descriptorsIn(folder: string): number {
   let found = 0;
   for (const descriptor of readdirSync('/proc/self/fd')) {
     try {
       if (readlinkSync(`/proc/self/fd/${descriptor}`).startsWith(folder)) found++;
     } catch {
-      // Was that of the listing.
+      // This was the descriptor of the directory listing, which is closed by now.
     }
   }
   return found;
 }
 
-/** Three of them fill a segment. */
+/** Appends entries, three of which fill a segment. */
 async function fill(log: LogEngine, first: number, last: number): Promise<void> {
   for (let instance = first; instance <= last; instance++) {
     await append(log, entry(1, instance, Buffer.alloc(1200, instance)));
@@ -37,7 +37,7 @@ async function fill(log: LogEngine, first: number, last: number): Promise<void> 
 }
 
 for (const engine of engines) {
-  test(`${engine}: few of many segments are open, and all can be read`, async (t) => {
+  test(`${engine}: limits the open segment files and can still read every segment`, async (t) => {
     const last = 900;
     const folder = join(folderInMemory(t), 'log');
     const first = await open(t, engine, folder, { segment_bytes: SEGMENT_BYTES });
@@ -52,7 +52,7 @@ for (const engine of engines) {
       t.deepEqual(await log.read(1, instance), new Uint8Array(1200).fill(instance));
     }
     t.true(descriptorsIn(folder) <= SEALED_OPEN_MAX + OTHERS);
-    // A read that is under way when its segments are removed ends well, though their files were closed.
+    // A read in flight succeeds although its segments are removed and some of their files were closed.
     const reading = log.readRange(1, 1, last, 1e9);
     log.truncate(1, last);
     t.is((await reading).length, last);
@@ -62,7 +62,7 @@ for (const engine of engines) {
   });
 }
 
-test('without a descriptor no segment is made, and the log goes on later', async (t) => {
+test('reports low space while descriptors are exhausted, and recovers afterwards', async (t) => {
   const files = new FailingFiles();
   const timers = new Timers();
   const folder = join(temporaryFolder(t), 'log');
@@ -77,7 +77,7 @@ test('without a descriptor no segment is made, and the log goes on later', async
   await log.settled();
   t.false(log.low_on_space);
   await fill(log, 5, 9);
-  // A retired file is there, and cannot be opened: it stays.
+  // A retired file that cannot be opened is kept for later.
   log.truncate(1, 7);
   await log.settled();
   files.open_max = files.open_files;
@@ -93,7 +93,7 @@ test('without a descriptor no segment is made, and the log goes on later', async
   t.is((await log.readRange(1, 7, 12, 1e9)).length, 6);
 });
 
-test('a read without a descriptor closes other files, or says so', async (t) => {
+test('a read without a free descriptor closes idle files, or fails with LOG_IO', async (t) => {
   const files = new FailingFiles();
   const folder = join(folderInMemory(t), 'log');
   const log = await openPortable({ folder, identity, segment_bytes: SEGMENT_BYTES }, { files });

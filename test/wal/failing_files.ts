@@ -1,35 +1,36 @@
-/** Files of this machine that fail once when told to, and note what is asked of them. */
 import type { FolderLock, LogFile, LogFiles } from '../../src/ts/wal/files.js';
 import { NodeFiles } from '../../src/ts/wal/node_files.js';
 
+/** A modifying file operation. */
 export type Call = 'create' | 'write' | 'sync' | 'rename' | 'unlink' | 'syncFolder';
 
+/** Real files that record their operations and can be made to fail. */
 export class FailingFiles implements LogFiles {
-  /** What was asked, in order. */
+  /** The operations so far, in order. */
   readonly calls: Call[] = [];
   open_files = 0;
-  /** So many files may be open at once. */
+  /** Opening more files than this fails with EMFILE. */
   open_max = Number.POSITIVE_INFINITY;
-  /** Reads of files, and the bytes that they asked for. */
+  /** Number of reads; `read_bytes` is their total requested size. */
   reads = 0;
   read_bytes = 0;
-  /** Called when a file is to be made. */
+  /** Called before a file is created. */
   onCreate: () => void = () => undefined;
   private readonly real = new NodeFiles();
   private failing: { call: Call; after: number } | null = null;
   private full = false;
 
-  /** The call that comes after `after` others of its kind fails, like a broken disk; all others work. */
+  /** Lets `after` calls of this kind succeed, then fails one with EIO. */
   failOn(call: Call, after = 0): void {
     this.failing = { call, after };
   }
 
-  /** While `full`, no file can be made, like on a full disk; those that are there can be written over. */
+  /** Simulates a full disk: creating a file fails, but existing files can be overwritten. */
   setFull(full: boolean): void {
     this.full = full;
   }
 
-  note(call: Call): void {
+  record(call: Call): void {
     this.calls.push(call);
     if (this.failing?.call !== call) return;
     if (this.failing.after > 0) {
@@ -54,29 +55,29 @@ export class FailingFiles implements LogFiles {
 
   async open(path: string): Promise<LogFile> {
     this.checkDescriptors();
-    return this.noted(await this.real.open(path));
+    return this.instrument(await this.real.open(path));
   }
 
   async create(path: string, bytes: number): Promise<LogFile> {
-    this.note('create');
+    this.record('create');
     this.onCreate();
     if (this.full) throw Object.assign(new Error('ENOSPC: no space left on device'), { code: 'ENOSPC' });
     this.checkDescriptors();
-    return this.noted(await this.real.create(path, bytes));
+    return this.instrument(await this.real.create(path, bytes));
   }
 
   async rename(from: string, to: string): Promise<void> {
-    this.note('rename');
+    this.record('rename');
     await this.real.rename(from, to);
   }
 
   async unlink(path: string): Promise<void> {
-    this.note('unlink');
+    this.record('unlink');
     await this.real.unlink(path);
   }
 
   async syncFolder(folder: string): Promise<void> {
-    this.note('syncFolder');
+    this.record('syncFolder');
     await this.real.syncFolder(folder);
   }
 
@@ -85,7 +86,7 @@ export class FailingFiles implements LogFiles {
     throw Object.assign(new Error('EMFILE: too many open files'), { code: 'EMFILE' });
   }
 
-  private noted(file: LogFile): LogFile {
+  private instrument(file: LogFile): LogFile {
     this.open_files++;
     return {
       size: () => file.size(),
@@ -95,11 +96,11 @@ export class FailingFiles implements LogFiles {
         return file.read(target, position);
       },
       write: async (buffers, position) => {
-        this.note('write');
+        this.record('write');
         await file.write(buffers, position);
       },
       sync: async () => {
-        this.note('sync');
+        this.record('sync');
         await file.sync();
       },
       close: async () => {

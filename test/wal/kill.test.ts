@@ -1,18 +1,19 @@
-// Goal: nothing that was reported durable is missing after kill -9, and nothing is invented. Method: a real process, killed
-// again and again in the midst of its appends; the log is read by either engine.
+// After kill -9, every acknowledged append must be present and no record may be invented. A real process is killed
+// repeatedly while it appends, and the engines take turns reading its log.
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { fileURLToPath } from 'node:url';
 import test from 'ava';
+import { IS_FULL } from '../support/tiers.js';
 import { APPENDER_GROUPS, appenderBody } from './appender_records.js';
 import { type EngineName, engines, open, temporaryFolder, text } from './fixture.js';
 
 const APPENDER = fileURLToPath(new URL('./appender.js', import.meta.url));
-const ROUNDS = 4;
+const ROUNDS = IS_FULL ? 4 : 2;
 
-/** Runs the appender until it has reported `count` appends, kills it, returns all numbers that it reported. */
+/** Kills the appender after `count` acknowledged appends, and returns all numbers that it printed. */
 async function appendUntilKilled(engine: EngineName, folder: string, first: number, count: number): Promise<number[]> {
   const child = spawn(process.execPath, [APPENDER, engine, folder, String(first)], {
     stdio: ['ignore', 'pipe', 'inherit'],
@@ -28,7 +29,7 @@ async function appendUntilKilled(engine: EngineName, folder: string, first: numb
 }
 
 for (const engine of engines) {
-  test(`${engine}: what was reported durable survives kill -9`, async (t) => {
+  test(`${engine}: acknowledged appends survive kill -9`, async (t) => {
     const folder = join(temporaryFolder(t), 'log');
     const reported = new Set<number>();
     let next = 1;
@@ -48,7 +49,7 @@ for (const engine of engines) {
         t.deepEqual(missing, []);
         last = Math.max(last, log.bounds(group)?.last ?? 0);
       }
-      // An append is there with all its records or not at all.
+      // Appends are atomic, so the newest state record matches the newest entry.
       const states = [0, 1].map((slot) => Number(text(log.state(9, slot))));
       t.is(Math.max(...states), last);
       next = last + 1;

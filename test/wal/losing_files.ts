@@ -1,7 +1,3 @@
-/**
- * A disk in memory that forgets, when the power goes, what was written since the last sync of a file. Names change at once.
- * It can be told to stop working at some call, as if the power went there.
- */
 import { basename } from 'node:path';
 import type { FolderLock, LogFile, LogFiles } from '../../src/ts/wal/files.js';
 
@@ -12,14 +8,15 @@ interface MemoryFile {
   dirty: { readonly start: number; readonly end: number }[];
 }
 
+/** An in-memory disk that loses unsynced writes at a power cut. Name changes are durable immediately. */
 export class LosingFiles implements LogFiles {
-  /** Calls that changed something. */
+  /** Number of modifying calls so far. */
   calls = 0;
-  /** From this call on everything fails. */
+  /** Once `calls` reaches this number, every modifying call fails, as after a power cut. */
   power_until = Number.POSITIVE_INFINITY;
   #files = new Map<string, MemoryFile>();
 
-  /** Another disk that holds what this one would hold if the power went now, or, `written`, if only the process died. */
+  /** Returns the disk as it would be after a power cut ('synced') or after a process kill ('written'). */
   copy(kept: 'synced' | 'written'): LosingFiles {
     const copied = new LosingFiles();
     for (const [name, file] of this.#files) {
@@ -47,14 +44,14 @@ export class LosingFiles implements LogFiles {
   }
 
   async create(path: string): Promise<LogFile> {
-    this.#note();
+    this.#countCall();
     const file = { written: Buffer.alloc(0), synced: Buffer.alloc(0), dirty: [] };
     this.#files.set(basename(path), file);
     return this.#handle(file);
   }
 
   async rename(from: string, to: string): Promise<void> {
-    this.#note();
+    this.#countCall();
     const file = this.#files.get(basename(from));
     if (file === undefined) throw new Error(`ENOENT: ${from}`);
     this.#files.delete(basename(from));
@@ -62,15 +59,15 @@ export class LosingFiles implements LogFiles {
   }
 
   async unlink(path: string): Promise<void> {
-    this.#note();
+    this.#countCall();
     this.#files.delete(basename(path));
   }
 
   async syncFolder(): Promise<void> {
-    this.#note();
+    this.#countCall();
   }
 
-  #note(): void {
+  #countCall(): void {
     if (this.calls >= this.power_until) throw new Error('EIO: the power is gone');
     this.calls += 1;
   }
@@ -80,7 +77,7 @@ export class LosingFiles implements LogFiles {
       size: () => Promise.resolve(file.written.length),
       read: (target, position) => Promise.resolve(file.written.copy(target, 0, position)),
       write: async (buffers, position) => {
-        this.#note();
+        this.#countCall();
         const bytes = Buffer.concat(buffers);
         const end = position + bytes.length;
         file.written = grown(file.written, end);
@@ -88,7 +85,7 @@ export class LosingFiles implements LogFiles {
         file.dirty.push({ start: position, end });
       },
       sync: async () => {
-        this.#note();
+        this.#countCall();
         file.synced = grown(file.synced, file.written.length);
         for (const { start, end } of file.dirty.splice(0)) file.written.copy(file.synced, start, start, end);
       },

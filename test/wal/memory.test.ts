@@ -6,31 +6,31 @@ import { PATIENCE_MS } from '../support/patience.js';
 
 const BLOCK_BYTES = 64 * 1024;
 const BLOCKS = 1_024;
-/** One of so many blocks stays: what lies empty between them is not at the end of the heap. */
-const STAYS = 64;
+/** One block in this many is kept, so that the freed memory is fragmented and not at the end of the heap. */
+const KEEP_EVERY = 64;
 
 const native = loadNative();
-const lack =
+const skip_reason =
   'reason' in native
     ? native.reason
     : JSON.stringify(process.report.getReport()).includes('glibcVersionRuntime')
       ? null
-      : 'other allocators than that of glibc give memory back by themselves';
-if (lack !== null) console.log(`the test of memory that is given back is skipped: ${lack}`);
-const glibc_test = lack === null ? test : test.skip;
+      : 'only the glibc allocator needs an explicit release';
+if (skip_reason !== null) console.log(`the test of releasing memory is skipped: ${skip_reason}`);
+const glibc_test = skip_reason === null ? test : test.skip;
 const native_test = 'binding' in native ? test : test.skip;
 
 function resident(): number {
-  // A thread beside may still be freeing the buffers of the first collection; the second one waits for it.
+  // A background thread may still be freeing buffers after the first collection. The second one waits for it.
   collect();
   collect();
   return process.memoryUsage.rss();
 }
 
-glibc_test('memory that lies empty between what is in use is given back', async (t) => {
+glibc_test('giveMemoryBack returns fragmented free memory to the OS', async (t) => {
   if ('reason' in native) return t.fail(native.reason);
   const blocks = Array.from({ length: BLOCKS }, () => Buffer.alloc(BLOCK_BYTES, 1));
-  const kept = blocks.filter((_, at) => at % STAYS === 0);
+  const kept = blocks.filter((_, at) => at % KEEP_EVERY === 0);
   blocks.length = 0;
   const before = resident();
   await native.binding.giveMemoryBack();
@@ -38,7 +38,7 @@ glibc_test('memory that lies empty between what is in use is given back', async 
   t.true(kept.every((block) => block.every((byte) => byte === 1)));
 });
 
-native_test('a collection that was begun marks in steps, and comes to its end by itself', (t) => {
+native_test('beginCollection starts an incremental collection that finishes by itself', (t) => {
   const program = `
     import { loadNative } from '${new URL('../../src/ts/wal/native_binding.js', import.meta.url)}';
     const { binding } = loadNative();
@@ -46,7 +46,7 @@ native_test('a collection that was begun marks in steps, and comes to its end by
     globalThis.registry = new FinalizationRegistry(() => clearTimeout(waiting));
     registry.register({}, null);
     setImmediate(binding.beginCollection);`;
-  // Else V8 would collect after some seconds of rest in any case.
+  // Without --no-memory-reducer, V8 would collect anyway after some idle seconds.
   const args = ['--no-memory-reducer', '--trace-gc', '--input-type=module', '--eval', program];
   const output = execFileSync(process.execPath, args, { encoding: 'utf8' });
   t.regex(output, /Mark-Compact.*since start of marking/);

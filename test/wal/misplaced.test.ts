@@ -1,6 +1,5 @@
-// Goal: whole pieces of a log that are lost, stale, zeroed or somebody else's are noticed, and never pass for what was written.
-// Method: surgery on the files of logs of several segments, with both engines. (Lost segments and marks: marks.test.ts; segments
-// that changed places: damage.test.ts; a whole folder of another log: conformance.test.ts.)
+// Stale, zeroed or foreign files and blocks must be detected and never returned as data. For missing segments and marks
+// see format/marks.test.ts, for swapped segments damage.test.ts, and for a foreign folder conformance.test.ts.
 import { join } from 'node:path';
 import test, { type ExecutionContext } from 'ava';
 import type { LogEngine } from '../../src/ts/wal/engine.js';
@@ -32,7 +31,7 @@ function appendEntry(log: LogEngine, instance: number): Promise<void> {
   return append(log, entry(1, instance, body(instance)), state(1, 0, String(instance)));
 }
 
-/** Files of a log that was closed with so many entries. */
+/** Returns the files of a closed log with this many entries. */
 async function closedLog(t: ExecutionContext, engine: EngineName, entries: number, owner = identity): Promise<Files> {
   const folder = join(folderInMemory(t), 'log');
   const log = await open(t, engine, folder, { segment_bytes: SEGMENT_BYTES, identity: owner });
@@ -42,8 +41,8 @@ async function closedLog(t: ExecutionContext, engine: EngineName, entries: numbe
   return filesOf(folder);
 }
 
-/** What an opened copy of these files reports and holds; damaged entries are left out. */
-async function look(t: ExecutionContext, engine: EngineName, files: Files, segment_bytes = SEGMENT_BYTES) {
+/** Opens a copy of the files, and returns its recovery report and its readable entries. */
+async function recoverCopy(t: ExecutionContext, engine: EngineName, files: Files, segment_bytes = SEGMENT_BYTES) {
   const folder = putFiles(join(folderInMemory(t), 'log'), files);
   const log = await open(t, engine, folder, { segment_bytes });
   const entries: Entries = [];
@@ -58,12 +57,12 @@ async function look(t: ExecutionContext, engine: EngineName, files: Files, segme
   return { recovery, entries, reported: recovery.corrupt.length > 0 || recovery.damaged_marks > 0 };
 }
 
-function allTrue(entries: Entries): boolean {
+function allIntact(entries: Entries): boolean {
   return entries.every(([instance, found]) => found === body(instance));
 }
 
 for (const engine of engines) {
-  test(`${engine}: a stale copy of the newest segment is noticed`, async (t) => {
+  test(`${engine}: detects a stale copy of the newest segment`, async (t) => {
     const folder = join(folderInMemory(t), 'log');
     const log = await open(t, engine, folder);
     for (let instance = 1; instance <= 5; instance++) await appendEntry(log, instance);
@@ -74,17 +73,17 @@ for (const engine of engines) {
     await again.close();
     const name = '0000000001.seg';
     const files: Files = new Map([...filesOf(folder), [name, stale.get(name) ?? Buffer.alloc(0)]]);
-    const { recovery, entries } = await look(t, engine, files, 64 * 1024);
+    const { recovery, entries } = await recoverCopy(t, engine, files, 64 * 1024);
     t.is(recovery.torn_bytes, 0);
     t.deepEqual(
       recovery.corrupt.map(({ segment }) => segment),
       [1],
     );
     t.is(entries.length, 5);
-    t.true(allTrue(entries));
+    t.true(allIntact(entries));
   });
 
-  test(`${engine}: stale marks cost nothing, and what was removed since is reported`, async (t) => {
+  test(`${engine}: stale marks lose no data, but report segments removed since as missing`, async (t) => {
     const folder = join(folderInMemory(t), 'log');
     const log = await open(t, engine, folder, { segment_bytes: SEGMENT_BYTES });
     for (let instance = 1; instance <= 60; instance++) await appendEntry(log, instance);
@@ -93,22 +92,22 @@ for (const engine of engines) {
     for (let instance = 61; instance <= 90; instance++) await appendEntry(log, instance);
     await log.close();
     const stale: Files = new Map([...filesOf(folder), ['marks', marks]]);
-    const kept = await look(t, engine, stale);
+    const kept = await recoverCopy(t, engine, stale);
     t.deepEqual(kept.recovery.corrupt, []);
     t.is(kept.entries.length, 90);
     const again = await open(t, engine, folder, { segment_bytes: SEGMENT_BYTES });
     again.truncate(1, 85);
     await again.settled();
     await again.close();
-    const removed = await look(t, engine, new Map([...filesOf(folder), ['marks', marks]]));
+    const removed = await recoverCopy(t, engine, new Map([...filesOf(folder), ['marks', marks]]));
     t.deepEqual(removed.recovery.corrupt[0], { segment: 1, offset: 0, group: null, instance: null });
-    t.true(allTrue(removed.entries));
+    t.true(allIntact(removed.entries));
     t.is(removed.entries.at(-1)?.[0], 90);
   });
 
-  test(`${engine}: each zeroed block of 4 KiB is noticed where it held anything`, async (t) => {
+  test(`${engine}: detects any zeroed 4 KiB block that held data`, async (t) => {
     const files = await closedLog(t, engine, 80);
-    const whole = await look(t, engine, files);
+    const whole = await recoverCopy(t, engine, files);
     t.is(whole.entries.length, 80);
     let zeroed = 0;
     for (const [name, bytes] of files) {
@@ -116,11 +115,11 @@ for (const engine of engines) {
         const damaged = Buffer.from(bytes).fill(0, at, at + BLOCK_BYTES);
         if (damaged.equals(bytes)) continue;
         zeroed++;
-        const seen = await look(t, engine, new Map([...files, [name, damaged]]));
+        const seen = await recoverCopy(t, engine, new Map([...files, [name, damaged]]));
         const where = `${name}, block ${at / BLOCK_BYTES}`;
         t.is(seen.recovery.torn_bytes, 0, where);
-        t.true(allTrue(seen.entries), where);
-        // The spare holds nothing: a bad one is made anew.
+        t.true(allIntact(seen.entries), where);
+        // The spare holds no records, so a damaged one is silently replaced.
         if (name.endsWith('.new')) t.deepEqual([seen.reported, seen.entries.length], [false, 80], where);
         else t.true(seen.reported && seen.entries.length >= 80 - 6, where);
       }
@@ -129,7 +128,7 @@ for (const engine of engines) {
     t.log(`${zeroed} blocks`);
   });
 
-  test(`${engine}: a single file of another log is refused, and nothing is changed`, async (t) => {
+  test(`${engine}: refuses a folder with one file of another log, without changing it`, async (t) => {
     const files = await closedLog(t, engine, 40);
     const foreign = await closedLog(t, engine, 40, new Uint8Array(16).fill(0x5a));
     t.deepEqual([...files.keys()], [...foreign.keys()]);
@@ -141,7 +140,7 @@ for (const engine of engines) {
     }
   });
 
-  test(`${engine}: a retired segment under a later name is noticed, and its records stay dead`, async (t) => {
+  test(`${engine}: detects a retired segment under a newer name and ignores its records`, async (t) => {
     const folder = join(folderInMemory(t), 'log');
     const log = await open(t, engine, folder, { segment_bytes: SEGMENT_BYTES });
     for (let instance = 1; instance <= 60; instance++) await appendEntry(log, instance);
@@ -154,21 +153,21 @@ for (const engine of engines) {
     const newest = [...files.keys()].filter((name) => name.endsWith('.seg')).at(-1) ?? '';
     const next = `${String(Number(newest.slice(0, 10)) + 1).padStart(10, '0')}.seg`;
     files.delete(`${next}.new`);
-    const seen = await look(t, engine, new Map([...files, [next, first]]));
+    const seen = await recoverCopy(t, engine, new Map([...files, [next, first]]));
     t.true(seen.reported);
     t.deepEqual(
       seen.entries.map(([instance]) => instance).filter((instance) => instance < 50),
       [],
     );
-    t.true(allTrue(seen.entries));
+    t.true(allIntact(seen.entries));
   });
 
-  test(`${engine}: the old records of a segment that is used again never pass for new ones`, async (t) => {
+  test(`${engine}: never mistakes the old records of a recycled segment for new ones`, async (t) => {
     const { before, after, name, end } = await recycledLog(t, engine);
     const [old_bytes, new_bytes] = [before.get(`${name}.new`), after.get(name)];
     if (old_bytes === undefined || new_bytes === undefined) return t.fail('the spare became the segment');
     const instancesOf = async (files: Files): Promise<number[]> => {
-      const { recovery, entries } = await look(t, engine, files, 8192);
+      const { recovery, entries } = await recoverCopy(t, engine, files, 8192);
       t.deepEqual(recovery.corrupt, []);
       t.true(entries.every(([instance, found]) => found === recycledBody(instance)));
       return entries.map(([instance]) => instance);
@@ -177,7 +176,7 @@ for (const engine of engines) {
     const all = await instancesOf(after);
     t.deepEqual(all.slice(0, -3), durable);
     for (let cut = HEADER_BYTES; cut <= end; cut += 40) {
-      // The last batch was torn here: behind lies what the segment held in its former life, at the same places.
+      // Tear the last batch here. The file's old records follow, at the same offsets as the new ones.
       const torn = Buffer.concat([new_bytes.subarray(0, cut), old_bytes.subarray(cut)]);
       const marks = before.get('marks') ?? Buffer.alloc(0);
       const found = await instancesOf(new Map([...after, [name, torn], ['marks', marks]]));
@@ -193,7 +192,7 @@ function recycledBody(instance: number): string {
   return `${instance},`.repeat(460).slice(0, 920);
 }
 
-/** A log that goes on in a recycled segment, before and after three more appends; `end` is where their records end. */
+/** Returns a log's files before and after three appends to a recycled segment. `end` is where those records end. */
 async function recycledLog(t: ExecutionContext, engine: EngineName) {
   const folder = join(folderInMemory(t), 'log');
   const log = await open(t, engine, folder, { segment_bytes: 8192 });
@@ -208,7 +207,7 @@ async function recycledLog(t: ExecutionContext, engine: EngineName) {
   }
   const before = filesOf(folder);
   const name = [...before.keys()].find((each) => each.endsWith('.new'))?.slice(0, -4) ?? '';
-  // In one batch.
+  // Concurrent appends share one batch.
   await Promise.all([add(), add(), add()]);
   await log.settled();
   const after = filesOf(folder);

@@ -6,13 +6,13 @@ import { fromNativeError } from '../../src/ts/wal/native_binding.js';
 import { nativeAvailable, openLog } from '../../src/ts/wal/open.js';
 import { engines, identity, open, temporaryFolder } from './fixture.js';
 
-test('auto is the native engine where there is one', async (t) => {
+test('auto selects the native engine if it is available', async (t) => {
   const log = await openLog({ engine: 'auto', folder: join(temporaryFolder(t), 'log'), identity });
   t.is(log.engine, nativeAvailable().available ? 'native' : 'portable');
   await log.close();
 });
 
-test('a missing addon has a reason, and asking for it is a configuration error', async (t) => {
+test('reports why the addon is unavailable, and fails with CONFIG if it is required', async (t) => {
   const { available, reason } = nativeAvailable();
   t.is(reason === '', available);
   if (available) return;
@@ -22,16 +22,16 @@ test('a missing addon has a reason, and asking for it is a configuration error',
   });
 });
 
-test('errors of the addon become ours by the code that they begin with', (t) => {
+test('converts errors of the addon by their code prefix', (t) => {
   t.like(fromNativeError(new Error('LOG_IO: disk\nfull')), { code: 'LOG_IO', message: 'disk\nfull', retryable: false });
   t.like(fromNativeError(new Error('PROPOSE_FAST_REJECT: later')), { code: 'PROPOSE_FAST_REJECT', retryable: true });
-  const defect = new Error('something else: LOG_IO: x');
-  t.is(fromNativeError(defect), defect);
+  const bug = new Error('something else: LOG_IO: x');
+  t.is(fromNativeError(bug), bug);
   t.is(fromNativeError('LOG_IO: no error'), 'LOG_IO: no error');
 });
 
 for (const engine of engines) {
-  test(`${engine}: segments have 32 MiB unless told otherwise, and a wrong size or identity is a defect`, async (t) => {
+  test(`${engine}: defaults to 32 MiB segments, and asserts on an invalid size or identity`, async (t) => {
     const folder = join(temporaryFolder(t), 'log');
     for (const segment_bytes of [4096, 8193, 2 ** 30 + 4096]) {
       await t.throwsAsync(open(t, engine, folder, { segment_bytes }), { name: 'AssertionError' });
@@ -47,7 +47,7 @@ for (const engine of engines) {
     await log.close();
   });
 
-  test(`${engine}: an open log keeps no process alive, a pending append does`, (t) => {
+  test(`${engine}: only a pending append keeps the process alive, not an open log`, (t) => {
     const module = fileURLToPath(new URL('../../src/ts/wal/open.js', import.meta.url));
     const program = `
       import { openLog } from ${JSON.stringify(module)};

@@ -1,4 +1,4 @@
-// What only the portable engine can show, since its files are exchangeable: every failing call, and the order of calls.
+// Tests that need injected files, which only the portable engine accepts: failing operations, and their order.
 import { join } from 'node:path';
 import test, { type ExecutionContext } from 'ava';
 import type { LogEngine } from '../../src/ts/wal/engine.js';
@@ -11,7 +11,7 @@ function openOn(files: FailingFiles, folder: string): Promise<LogEngine> {
   return openPortable({ folder, identity, segment_bytes: 8192 }, { files });
 }
 
-/** Fills several segments and truncates: every kind of call happens. Returns the instances reported durable. */
+/** Fills several segments and truncates, which causes every kind of call. Adds acknowledged instances to `durable`. */
 async function work(log: LogEngine, durable: Set<number>, onFailure: (error: unknown) => void): Promise<void> {
   for (let instance = 1; instance <= 8; instance++) {
     const records = [entry(1, instance, `${instance}`.repeat(1800)), state(2, 0, String(instance))];
@@ -28,7 +28,7 @@ const kinds: readonly [Call, number][] = [
   ['syncFolder', 8],
 ];
 for (const [call, count] of kinds) {
-  test(`a failing ${call} poisons the log once and for all, and costs nothing that was reported durable`, async (t) => {
+  test(`a failed ${call} poisons the log permanently and loses no acknowledged append`, async (t) => {
     for (let after = 0; after < count; after++) {
       const folder = join(temporaryFolder(t), 'log');
       const files = new FailingFiles();
@@ -38,8 +38,8 @@ for (const [call, count] of kinds) {
       const failures: unknown[] = [];
       await work(log, durable, (error) => failures.push(error));
       if (failures.length > 0) {
-        t.is(new Set(failures).size, 1, 'one failure, told to all');
-        // What was being done beside the writing may end.
+        t.is(new Set(failures).size, 1, 'all appends get the same error');
+        // Let the current maintenance step finish.
         await log.settled();
         const calls = files.calls.length;
         await t.throwsAsync(append(log, entry(1, 100, 'late')), { code: 'LOG_POISONED', message: /EIO/ });
@@ -47,7 +47,7 @@ for (const [call, count] of kinds) {
         await log.close();
         t.is(files.calls.length, calls, 'nothing is written after a failure');
       } else {
-        // The failing call may be one of the close itself.
+        // The failure may hit the close itself.
         await log.close().catch((error: unknown) => t.like(error, { code: 'LOG_IO' }));
       }
       t.is(files.open_files, 0);
@@ -65,7 +65,7 @@ async function checkSurvivors(t: ExecutionContext, folder: string, durable: Set<
   await log.close();
 }
 
-test('a failing call while opening is LOG_IO, leaves nothing open and nothing locked', async (t) => {
+test('a failure while opening is LOG_IO and leaves no file open or locked', async (t) => {
   const folder = join(temporaryFolder(t), 'log');
   const calls: readonly [Call, number][] = [
     ['create', 0],
@@ -94,7 +94,7 @@ test('a failing call while opening is LOG_IO, leaves nothing open and nothing lo
   await again.close();
 });
 
-test('a segment gets its name after its blocks and its header are durable, and is used after its name is', async (t) => {
+test('syncs a segment before renaming it, and syncs the rename before writing to it', async (t) => {
   const files = new FailingFiles();
   const log = await openOn(files, join(temporaryFolder(t), 'log'));
   const make = ['create', 'write', 'sync', 'write', 'sync'];
@@ -113,7 +113,7 @@ test('a segment gets its name after its blocks and its header are durable, and i
   await log.close();
 });
 
-test('what recovery found is durable before anybody sees it', async (t) => {
+test('recovery syncs the data that it found before returning it', async (t) => {
   const folder = join(temporaryFolder(t), 'log');
   const log = await openOn(new FailingFiles(), folder);
   await append(log, entry(1, 1, 'one'));
@@ -123,20 +123,20 @@ test('what recovery found is durable before anybody sees it', async (t) => {
   const again = await openOn(files, folder);
   const marks = ['write', 'sync'];
   const spare = ['write', 'sync'];
-  // Behind a clean close it notes that it was there.
+  // The extra write to the marks is the "opened" stamp that follows a clean close.
   const expected = [...marks, 'syncFolder', 'sync', ...spare, ...marks, ...marks];
-  t.deepEqual(files.calls, expected, 'what was found is written again');
+  t.deepEqual(files.calls, expected, 'the marks and the spare are rewritten');
   await again.close();
 });
 
-test('appends that come one after the other are all taken up', async (t) => {
+test('syncs each of a series of sequential appends', async (t) => {
   const log = await openOn(new FailingFiles(), join(temporaryFolder(t), 'log'));
   for (let instance = 1; instance <= 50; instance++) await append(log, entry(1, instance, 'one at a time'));
   t.is(log.stats().syncs, 50);
   await log.close();
 });
 
-test('on a disk that answers at once the log goes on from segment to segment', async (t) => {
+test('rotates segments on a disk whose operations complete immediately', async (t) => {
   const files = new LosingFiles();
   const log = await openPortable({ folder: 'log', identity, segment_bytes: 16 * 1024 }, { files });
   for (let instance = 1; instance <= 100; instance++) {

@@ -1,5 +1,5 @@
-// Goal: what a read of a range fetches is bounded by what is asked for, whatever lies between, and entries that lie close to each
-// other are fetched together. Method: entries of several groups that take turns, on files that count what is read.
+// A range read must merge nearby entries into one file read, without fetching too much of the data between them. The
+// tests interleave the entries of several groups and count the file reads.
 import { join } from 'node:path';
 import test, { type ExecutionContext } from 'ava';
 import type { LogEngine } from '../../src/ts/wal/engine.js';
@@ -9,7 +9,7 @@ import { FailingFiles } from './failing_files.js';
 import { append, engines, entry, folderInMemory, identity, open, temporaryFolder } from './fixture.js';
 
 const ROUNDS = 40;
-/** As entry_reader.ts has it. */
+/** Mirrors the constant in entry_reader.ts. */
 const READ_RATIO_MAX = 4;
 
 interface Counted {
@@ -17,7 +17,7 @@ interface Counted {
   readonly files: FailingFiles;
 }
 
-/** A log in which `groups` groups append in turn, all of the same size. */
+/** Builds a log in which `groups` groups take turns appending entries of the same size. */
 async function interleaved(t: ExecutionContext, groups: number, body_bytes: number): Promise<Counted> {
   const files = new FailingFiles();
   const folder = join(temporaryFolder(t), 'log');
@@ -39,7 +39,7 @@ for (const { groups, body_bytes } of [
   { groups: 10, body_bytes: 1000 },
   { groups: 5, body_bytes: 300 },
 ]) {
-  test(`of ${groups} groups that take turns one is read with little of the others (${body_bytes} bytes)`, async (t) => {
+  test(`bounds read amplification with ${groups} interleaved groups of ${body_bytes}-byte entries`, async (t) => {
     const { log, files } = await interleaved(t, groups, body_bytes);
     const entries = await log.readRange(3, 1, ROUNDS, 1e9);
     t.is(entries.length, ROUNDS);
@@ -49,14 +49,14 @@ for (const { groups, body_bytes } of [
   });
 }
 
-test('of few groups that take turns one is fetched by few reads', async (t) => {
+test('merges the reads of a group that is interleaved with few others', async (t) => {
   const { log, files } = await interleaved(t, 3, 1000);
   t.is((await log.readRange(2, 1, ROUNDS, 1e9)).length, ROUNDS);
   t.is(files.reads, 1);
 });
 
 for (const engine of engines) {
-  test(`${engine}: a log is closed when the reads that are under way have ended`, async (t) => {
+  test(`${engine}: close waits for reads in flight`, async (t) => {
     const folder = join(folderInMemory(t), 'log');
     const log = await open(t, engine, folder, { segment_bytes: 32 * 1024 * 1024 });
     const body = Buffer.alloc(1024 * 1024, 'x');

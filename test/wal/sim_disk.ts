@@ -1,44 +1,46 @@
 /**
- * A disk in memory, for crashes: it knows what is durable and what is merely written.
+ * An in-memory disk for crash tests, which distinguishes durable data from pending data. Its fault model:
  *
- * The fault model. A write is pending until a sync of its file that was called after it has returned. Creations, renames and
- * removals are pending until a sync of the folder that was called after them has returned; a sync of a file makes no name
- * durable, one of the folder no bytes. A crash keeps any subset of what is pending, in any order of loss: of a write that
- * is kept any of its sectors of 512 bytes, new or as before, and where it made the file longer the length with zeros or
- * the old length. A name changes wholly or not at all: a rename that is kept takes the file away from whatever name it had.
- * A kill of the process loses nothing: what is pending stays readable and pending. A sync that fails leaves its writes pending
- * for ever: no later sync makes them durable, as with pages that the kernel marks clean.
+ * - A write is pending until a sync of its file, started after the write, has returned.
+ * - A creation, rename or removal is pending until a sync of the folder, started after it, has returned. A file sync
+ *   makes no name durable, and a folder sync makes no data durable.
+ * - A power cut keeps any subset of the pending operations. Each 512-byte sector of a kept write is either new or old.
+ *   If the write grew the file, the file has either its old length or its new one, padded with zeros.
+ * - A name change is atomic. A rename that is kept removes the file's previous name, whichever that was.
+ * - A process kill loses nothing: pending data stays readable and pending.
+ * - A failed sync leaves its writes pending forever, like pages that the kernel has marked clean.
  *
- * Not in the model: a sector that is torn within or that a write of a neighbour damages, bytes that rot (bit_rot.test.ts), a
- * sync that lies, truncation of a file that exists (the engine never does that), the folder itself being lost.
+ * Not modelled: a sector that is torn internally or damaged by a neighbouring write, bit rot (bit_rot.test.ts), a sync
+ * that falsely reports success, truncation of an existing file (the engine never does that), and loss of the folder.
  */
 import { assert } from '../../src/ts/errors.js';
 
+/** The unit of atomic writes. */
 export const SECTOR_BYTES = 512;
 
 /** A write that is not durable. */
 export interface PendingWrite {
   readonly position: number;
   readonly bytes: Buffer;
-  /** A sync of it has failed: none will ever make it durable. */
+  /** A sync of this write has failed, so no later sync makes it durable. */
   doomed: boolean;
 }
 
-/** A change of names that is not durable. */
+/** A creation, rename or removal that is not durable. */
 export interface PendingName {
   readonly change: 'create' | 'rename' | 'unlink';
   readonly inode: Inode;
-  /** The name it has from now on; null when it is removed. */
+  /** The file's new name, or null for a removal. */
   readonly name: string | null;
 }
 
-/** A file, whatever its name. Durable bytes that somebody asked for are never changed, so that crashes can share them. */
+/** A file's content, independent of its name. Durable bytes are copy-on-write, so that crash images can share them. */
 export class Inode {
   pending: PendingWrite[] = [];
   private settled: Buffer;
-  /** Somebody else may hold `settled`. */
+  /** `settled` may be referenced elsewhere and must be copied before it is modified. */
   private shared = true;
-  /** What a read sees; the durable bytes themselves until the first write. */
+  /** The content that reads see. It aliases the durable bytes until the first write. */
   private cache: Buffer;
 
   constructor(durable: Buffer) {
@@ -69,7 +71,7 @@ export class Inode {
   }
 
   write(bytes: Buffer, position: number): void {
-    this.cache = over(this.cache, this.cache === this.settled, bytes, position);
+    this.cache = overlay(this.cache, this.cache === this.settled, bytes, position);
     this.pending.push({ position, bytes, doomed: false });
   }
 
@@ -79,20 +81,20 @@ export class Inode {
     if (settled.length === 0) return;
     this.pending = this.pending.filter((write) => !writes.has(write));
     for (const { bytes, position } of settled) {
-      this.settled = over(this.settled, this.shared, bytes, position);
+      this.settled = overlay(this.settled, this.shared, bytes, position);
       this.shared = false;
     }
     for (const write of settled)
       this.pending = this.pending.flatMap((each) => (each.doomed ? outside(each, write) : [each]));
   }
 
-  /** All bytes as they are seen now, to be kept. */
+  /** Returns a copy of the content that reads see. */
   bytes(): Buffer {
     return Buffer.from(this.cache);
   }
 }
 
-/** What is left of a write that failed to be synced, when `newer` was written over it and is durable. */
+/** Returns the parts of a write whose sync failed that the durable write `newer` has not overwritten. */
 function outside({ position, bytes }: PendingWrite, newer: PendingWrite): PendingWrite[] {
   const before = bytes.subarray(0, Math.max(0, newer.position - position));
   const after = bytes.subarray(Math.max(0, newer.position + newer.bytes.length - position));
@@ -106,8 +108,8 @@ function outside({ position, bytes }: PendingWrite, newer: PendingWrite): Pendin
   return pieces.filter((piece) => piece.bytes.length > 0).map((piece) => ({ doomed: true, ...piece }));
 }
 
-/** `target` with `bytes` at `position`; a copy if it is shared or too short. */
-function over(target: Buffer, shared: boolean, bytes: Uint8Array, position: number): Buffer {
+/** Writes `bytes` into `target` at `position`. Returns a copy if `target` is shared or too short. */
+function overlay(target: Buffer, shared: boolean, bytes: Uint8Array, position: number): Buffer {
   const end = position + bytes.length;
   let result = target;
   if (shared || end > target.length) {
@@ -118,37 +120,39 @@ function over(target: Buffer, shared: boolean, bytes: Uint8Array, position: numb
   return result;
 }
 
-/** The disk at one moment. */
+/** A snapshot of the disk. `names` holds the durable names. */
 export interface DiskState {
   readonly names: ReadonlyMap<string, Inode>;
   readonly pending_names: readonly PendingName[];
   readonly files: readonly FileState[];
 }
 
+/** A snapshot of one file. */
 export interface FileState {
   readonly inode: Inode;
   readonly durable: Buffer;
   readonly pending: readonly PendingWrite[];
 }
 
+/** A simulated disk with a single folder. */
 export class SimDisk {
-  /** Rises with everything that changes what a crash may leave. */
+  /** Incremented whenever the possible outcomes of a crash change. */
   version = 0;
   /** Names as a process sees them. */
   private readonly names: Map<string, Inode>;
   private durable_names: Map<string, Inode>;
   private pending_names: PendingName[] = [];
-  /** All files that a crash may show, also removed ones. */
+  /** All files that a crash image may contain, including those whose removal is pending. */
   private readonly inodes = new Set<Inode>();
 
-  /** A disk with these files, all durable. */
+  /** Creates a disk with these files, all durable. */
   constructor(files: ReadonlyMap<string, Buffer> = new Map()) {
     this.names = new Map([...files].map(([name, bytes]) => [name, new Inode(bytes)]));
     this.durable_names = new Map(this.names);
     for (const inode of this.names.values()) this.inodes.add(inode);
   }
 
-  /** The disk after the process was killed at this moment: all is there, and what was pending still is. */
+  /** Returns the disk after a process kill: all data is visible, and pending operations are still pending. */
   static killed({ names, pending_names, files }: DiskState): SimDisk {
     const disk = new SimDisk();
     const copies = new Map(files.map(({ inode, durable, pending }) => [inode, Inode.copy(durable, pending)]));
@@ -174,7 +178,7 @@ export class SimDisk {
   }
 
   create(name: string): Inode {
-    assert(!this.names.has(name), `the model knows no truncation, and ${name} exists`);
+    assert(!this.names.has(name), `${name} is new, because truncation is not modelled`);
     const inode = new Inode(Buffer.alloc(0));
     this.inodes.add(inode);
     this.names.set(name, inode);
@@ -184,7 +188,7 @@ export class SimDisk {
 
   rename(from: string, to: string): void {
     const inode = this.names.get(from);
-    assert(inode !== undefined, `${from} is there to be renamed`);
+    assert(inode !== undefined, `${from} exists before its rename`);
     this.names.delete(from);
     this.names.set(to, inode);
     this.change({ change: 'rename', inode, name: to });
@@ -192,7 +196,7 @@ export class SimDisk {
 
   unlink(name: string): void {
     const inode = this.names.get(name);
-    assert(inode !== undefined, `${name} is there to be removed`);
+    assert(inode !== undefined, `${name} exists before its removal`);
     this.names.delete(name);
     this.change({ change: 'unlink', inode, name: null });
   }
@@ -202,7 +206,7 @@ export class SimDisk {
     this.version++;
   }
 
-  /** Begins a sync of a file; the result ends it. What is written in between is not covered. */
+  /** Starts a file sync, which the returned functions complete. Writes made in between are not covered. */
   beginSync(inode: Inode): { succeed: () => void; fail: () => void } {
     const covered = inode.pending.filter((write) => !write.doomed);
     return {
@@ -216,7 +220,7 @@ export class SimDisk {
     };
   }
 
-  /** Begins a sync of the folder; the result ends it. */
+  /** Starts a folder sync, which the returned function completes. */
   beginSyncFolder(): () => void {
     const covered = new Set(this.pending_names);
     return () => {
@@ -243,7 +247,7 @@ export class SimDisk {
     return new Map([...this.names].map(([name, inode]) => [name, inode.bytes()]));
   }
 
-  /** No crash shows a file again whose removal is durable. */
+  /** Drops the files whose removal is durable. */
   private forgetRemoved(): void {
     const named = new Set([...this.names.values(), ...this.durable_names.values()]);
     for (const { inode } of this.pending_names) named.add(inode);
@@ -256,7 +260,7 @@ export class SimDisk {
   }
 }
 
-/** The names after these changes, in order. */
+/** Applies name changes in order, and returns the resulting names. */
 export function applyNames(names: ReadonlyMap<string, Inode>, changes: readonly PendingName[]): Map<string, Inode> {
   const result = new Map(names);
   for (const { inode, name } of changes) {

@@ -1,23 +1,25 @@
-// Goal: a call of the file layer that fails, however, never leads to a false word: nothing is reported durable that is not, the
-// log is poisoned or short of space and says so, and opening it again finds all that was reported. Method: one workload on
-// the simulated disk, once for each kind of call, each error and each of the first 50 occurrences.
+// A failed file operation must never cause a false acknowledgement. The log must report that it is poisoned or low on
+// space, and recovery must find every acknowledged append. One workload runs on the simulated disk for each combination
+// of operation, error code and occurrence.
 import test, { type ExecutionContext } from 'ava';
 import { assert, PhxError } from '../../src/ts/errors.js';
 import { Random } from '../sim/random.js';
-import { orHang } from './crash_explorer.js';
+import { IS_FULL } from '../support/tiers.js';
+import { failIfStuck } from './crash_explorer.js';
 import { sampledImages } from './crash_images.js';
-import { Ledger } from './crash_ledger.js';
-import { World, wantEntry, wantState } from './crash_world.js';
+import { History } from './crash_ledger.js';
+import { Harness, entrySpec, stateSpec } from './crash_world.js';
 import { SimDisk } from './sim_disk.js';
 import type { CallKind, SimCall, SimFailure } from './sim_files.js';
 
 const OCCURRENCES = 50;
+const OCCURRENCE_STEP = IS_FULL ? 1 : 7;
 const SEGMENT_BYTES = 8192;
 
 interface Fault {
   readonly kind: CallKind;
   readonly code: string;
-  /** Bytes of a write that get there. */
+  /** Bytes that a failing write still writes. */
   readonly bytes_written: number;
 }
 
@@ -36,8 +38,8 @@ const FAULTS: readonly Fault[] = [
   { kind: 'list', code: 'EIO', bytes_written: 0 },
 ];
 
-/** Lets the call fail that comes after `after` others of its kind. */
-class Failing {
+/** Lets `after` calls of the fault's kind succeed, then fails one. */
+class FaultInjector {
   hit: SimCall | null = null;
   private left: number;
   private readonly fault: Fault;
@@ -54,30 +56,30 @@ class Failing {
   };
 }
 
-/** Rotations, truncations, rewriting, a close and a second opening; ends at the first error. */
-async function work(world: World, seen: { low_on_space: boolean }): Promise<void> {
+/** Causes rotations, truncations, compaction, a close and a reopen. Stops at the first error. */
+async function work(harness: Harness, seen: { low_on_space: boolean }): Promise<void> {
   for (const base of [0, 100]) {
-    await world.open();
+    await harness.open();
     for (let number = 1; number <= 12; number++) {
       const instance = base + number;
-      const appended = [world.append(wantEntry(1, instance, 1300), wantState(1, 0))];
-      if (number % 3 === 0) appended.push(world.append(wantEntry(2, instance, 200), wantEntry(3, instance, 100)));
+      const appended = [harness.append(entrySpec(1, instance, 1300), stateSpec(1, 0))];
+      if (number % 3 === 0) appended.push(harness.append(entrySpec(2, instance, 200), entrySpec(3, instance, 100)));
       await Promise.all(appended);
-      // In the first life many segments die at once: more than are kept to be used again.
-      if (base === 0 ? number === 11 : number % 4 === 0) world.truncate(1, instance - 1);
-      if (number % 5 === 0) world.passTime();
-      await world.log.settled();
-      if (world.log.low_on_space) {
+      // The first round truncates more segments at once than are kept for reuse, so that some are deleted.
+      if (base === 0 ? number === 11 : number % 4 === 0) harness.truncate(1, instance - 1);
+      if (number % 5 === 0) harness.passTime();
+      await harness.log.settled();
+      if (harness.log.low_on_space) {
         seen.low_on_space = true;
-        world.passTime();
+        harness.passTime();
       }
     }
-    await world.close();
+    await harness.close();
   }
 }
 
-/** Errors that a caller may be told. */
-const TOLD = ['LOG_POISONED', 'LOG_IO', 'LOG_FULL', 'LOG_CORRUPT'];
+/** The error codes that a caller may receive. */
+const EXPECTED_CODES = ['LOG_POISONED', 'LOG_IO', 'LOG_FULL', 'LOG_CORRUPT'];
 
 async function survive(
   t: ExecutionContext,
@@ -85,43 +87,43 @@ async function survive(
   after: number,
   outcomes: Map<string, number>,
 ): Promise<boolean> {
-  const failing = new Failing(fault, after);
+  const injector = new FaultInjector(fault, after);
   const disk = new SimDisk();
-  const world = new World(disk, { segment_bytes: SEGMENT_BYTES, seed: after, failureOf: failing.failureOf });
+  const harness = new Harness(disk, { segment_bytes: SEGMENT_BYTES, seed: after, failureOf: injector.failureOf });
   const where = `${fault.code} in ${fault.kind} ${after} (${fault.bytes_written} bytes)`;
   const seen = { low_on_space: false };
-  const error = await orHang(work(world, seen)).then(
+  const error = await failIfStuck(work(harness, seen)).then(
     () => null,
     (reason: unknown) => reason,
   );
   if (error !== null) {
-    if (!(error instanceof PhxError) || !TOLD.includes(error.code)) t.fail(`${where}: ${error}`);
-    else if (error.code === 'LOG_POISONED') await checkPoisoned(t, world, where);
-    if (world.isOpen) await orHang(world.close()).catch(() => {});
+    if (!(error instanceof PhxError) || !EXPECTED_CODES.includes(error.code)) t.fail(`${where}: ${error}`);
+    else if (error.code === 'LOG_POISONED') await checkPoisoned(t, harness, where);
+    if (harness.isOpen) await failIfStuck(harness.close()).catch(() => {});
   }
-  t.is(world.open_files, 0, `${where}: left open`);
-  const call = `${fault.kind} ${failing.hit?.name.replace(/^\d+/, '') ?? ''}`;
+  t.is(harness.open_files, 0, `${where}: left open`);
+  const call = `${fault.kind} ${injector.hit?.name.replace(/^\d+/, '') ?? ''}`;
   const outcome = error instanceof PhxError ? error.code : seen.low_on_space ? 'low on space' : 'none';
-  if (failing.hit !== null) checkOutcome(t, fault, failing.hit, outcome, where);
-  if (failing.hit !== null) outcomes.set(`${call}: ${outcome}`, (outcomes.get(`${call}: ${outcome}`) ?? 0) + 1);
-  // What was written is gone, is there in part, or is still in memory.
-  const lives = sampledImages(disk.state(), new Random(after), 4).map((image) => image.disk);
-  for (const left of [...lives, disk]) {
-    const again = new World(left, { segment_bytes: SEGMENT_BYTES, seed: after }, new Ledger(world.ledger.state()));
+  if (injector.hit !== null) checkOutcome(t, fault, injector.hit, outcome, where);
+  if (injector.hit !== null) outcomes.set(`${call}: ${outcome}`, (outcomes.get(`${call}: ${outcome}`) ?? 0) + 1);
+  // Recover with the pending writes lost, partly kept, and still in the page cache.
+  const images = sampledImages(disk.state(), new Random(after), 4).map((image) => image.disk);
+  for (const left of [...images, disk]) {
+    const again = new Harness(left, { segment_bytes: SEGMENT_BYTES, seed: after }, new History(harness.history.state()));
     try {
-      await orHang(useAgain(again));
+      await failIfStuck(useAgain(again));
       const [lost] = sampledImages(left.state(), new Random(after), 1);
-      await orHang(
-        useAgain(new World(lost?.disk ?? left, { segment_bytes: SEGMENT_BYTES, seed: after }, again.ledger)),
+      await failIfStuck(
+        useAgain(new Harness(lost?.disk ?? left, { segment_bytes: SEGMENT_BYTES, seed: after }, again.history)),
       );
     } catch (reason) {
       t.fail(`${where}, reopened: ${reason}`);
     }
   }
-  return failing.hit !== null;
+  return injector.hit !== null;
 }
 
-/** Which outcomes a failed call may have. `none` is for what failed beside the appends, and was met by nobody any more. */
+/** Checks the outcome of a fault. 'none' means that it hit background work and no later call reported it. */
 function checkOutcome(
   t: ExecutionContext,
   { code, kind }: Fault,
@@ -137,37 +139,37 @@ function checkOutcome(
     t.true(['LOG_POISONED', 'LOG_IO', 'none'].includes(outcome), `${where}: ${outcome}`);
 }
 
-/** Nothing is written any more, and what is durable can be read. */
-async function checkPoisoned(t: ExecutionContext, world: World, where: string): Promise<void> {
-  await orHang(world.log.settled());
-  const calls = world.calls;
-  await t.throwsAsync(orHang(world.append(wantState(5, 0))), { code: 'LOG_POISONED' }, where);
-  await orHang(world.checkNow());
-  await orHang(world.close());
-  t.is(world.calls, calls, `${where}: written after a failure`);
+/** Checks that a poisoned log writes nothing more, and that its durable records are readable. */
+async function checkPoisoned(t: ExecutionContext, harness: Harness, where: string): Promise<void> {
+  await failIfStuck(harness.log.settled());
+  const calls = harness.calls;
+  await t.throwsAsync(failIfStuck(harness.append(stateSpec(5, 0))), { code: 'LOG_POISONED' }, where);
+  await failIfStuck(harness.checkNow());
+  await failIfStuck(harness.close());
+  t.is(harness.calls, calls, `${where}: written after a failure`);
 }
 
-async function useAgain(world: World): Promise<void> {
-  await world.open();
-  assert(world.log.recovery.corrupt.length === 0, 'nothing is corrupt');
-  await world.append(wantEntry(4, 1, 500));
-  await world.log.settled();
-  world.kill();
+async function useAgain(harness: Harness): Promise<void> {
+  await harness.open();
+  assert(harness.log.recovery.corrupt.length === 0, 'nothing is corrupt');
+  await harness.append(entrySpec(4, 1, 500));
+  await harness.log.settled();
+  harness.kill();
 }
 
 for (const kind of new Set(FAULTS.map((fault) => fault.kind))) {
-  test(`${kind} fails`, async (t) => {
+  test(`loses no acknowledged append when ${kind} fails`, async (t) => {
     const outcomes = new Map<string, number>();
     let runs = 0;
     let hits = 0;
     for (const fault of FAULTS.filter((each) => each.kind === kind)) {
-      for (let after = 0; after < OCCURRENCES; after++) {
+      for (let after = 0; after < OCCURRENCES; after += OCCURRENCE_STEP) {
         runs++;
         if (await survive(t, fault, after, outcomes)) hits++;
       }
     }
     t.true(hits > 0);
-    t.log(`${runs} runs, ${hits} of them met the fault`);
+    t.log(`${runs} runs, ${hits} of them hit the fault`);
     for (const [outcome, count] of [...outcomes].sort()) t.log(`${outcome} (${count})`);
   });
 }

@@ -1,35 +1,38 @@
-/** The files of a simulated disk as one process sees them. It can be told of each call, make it fail, and be killed. */
 import { basename } from 'node:path';
 import type { FolderLock, LogFile, LogFiles } from '../../src/ts/wal/files.js';
 import type { Random } from '../sim/random.js';
 import type { Inode, SimDisk } from './sim_disk.js';
 
+/** A file operation that can be observed or made to fail. */
 export type CallKind = 'list' | 'open' | 'read' | 'create' | 'write' | 'sync' | 'rename' | 'unlink' | 'syncFolder';
 
+/** One file operation. */
 export interface SimCall {
   readonly kind: CallKind;
-  /** What the file is called at the time, empty for the folder and for a file that was removed. */
+  /** The file's current name. Empty for the folder and for a removed file. */
   readonly name: string;
 }
 
-/** How a call fails; a write leaves its first `bytes_written` bytes. */
+/** How a call fails. A failing write still writes its first `bytes_written` bytes. */
 export interface SimFailure {
   readonly code: string;
   readonly bytes_written: number;
 }
 
+/** Options of `SimFiles`. */
 export interface SimFilesOptions {
-  /** Draws how long a call takes, in turns of the microtask queue. */
+  /** Determines the duration of each call, in microtask turns. */
   readonly random: Random;
-  /** Told of each call when its effect is there and not durable yet. */
+  /** Called for each modifying call, when its effect is visible but not yet durable. */
   readonly onCall?: (call: SimCall) => void;
-  /** Asked before each call: whether it fails. */
+  /** Decides whether a call fails. */
   readonly failureOf?: (call: SimCall) => SimFailure | null;
 }
 
-/** Some calls are at once, some take as long as several others one after the other. */
+/** Upper bounds for a call's duration. They vary widely, so that one call can overlap several others. */
 const TURNS_MAX = [0, 2, 5, 30];
 
+/** One process's view of a simulated disk. Its calls can be observed and made to fail, and it can be killed. */
 export class SimFiles implements LogFiles {
   readonly disk: SimDisk;
   open_files = 0;
@@ -42,13 +45,13 @@ export class SimFiles implements LogFiles {
     this.options = options;
   }
 
-  /** No call returns any more, and none has an effect. */
+  /** From here on, no call returns or has an effect. */
   kill(): void {
     this.killed = true;
   }
 
   async makeFolder(_folder: string): Promise<void> {
-    await this.take();
+    await this.delay();
   }
 
   async lockFolder(_folder: string): Promise<FolderLock> {
@@ -122,7 +125,7 @@ export class SimFiles implements LogFiles {
   private async write(inode: Inode, bytes: Buffer, position: number): Promise<void> {
     const call: SimCall = { kind: 'write', name: this.disk.nameOf(inode) ?? '' };
     const failure = this.options.failureOf?.(call) ?? null;
-    await this.take();
+    await this.delay();
     const written = failure === null ? bytes : bytes.subarray(0, failure.bytes_written);
     if (written.length > 0) this.disk.write(inode, written, position);
     await this.end(call);
@@ -132,7 +135,7 @@ export class SimFiles implements LogFiles {
   private async sync(inode: Inode): Promise<void> {
     const call: SimCall = { kind: 'sync', name: this.disk.nameOf(inode) ?? '' };
     const failure = this.options.failureOf?.(call) ?? null;
-    await this.take();
+    await this.delay();
     const { succeed, fail } = this.disk.beginSync(inode);
     await this.end(call);
     if (failure === null) return succeed();
@@ -140,20 +143,20 @@ export class SimFiles implements LogFiles {
     throw failed(failure.code, 'fdatasync', call.name);
   }
 
-  /** The time until a call has its effect. */
+  /** Waits until a call takes effect, or throws its injected failure. */
   private async begin(call: SimCall): Promise<void> {
     const failure = this.options.failureOf?.(call) ?? null;
-    await this.take();
+    await this.delay();
     if (failure !== null) throw failed(failure.code, call.kind, call.name);
   }
 
-  /** The time from its effect until it returns. */
+  /** Reports a call's effect, and waits until the call returns. */
   private async end(call: SimCall): Promise<void> {
     this.options.onCall?.(call);
-    await this.take();
+    await this.delay();
   }
 
-  private async take(): Promise<void> {
+  private async delay(): Promise<void> {
     const { random } = this.options;
     const turns = random.integer(0, random.pick(TURNS_MAX));
     for (let turn = 0; turn < turns; turn++) await null;

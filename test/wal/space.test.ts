@@ -1,5 +1,5 @@
-// Goal: a full disk is met before a write of the log meets it: new segments fail to be prepared, and nothing else does. Method:
-// the portable engine on files that cannot be made; both engines on a small file system where one can be mounted.
+// A full disk must fail only the preparation of new segments, never a write of records. The portable engine runs on
+// files that refuse creation, and both engines run on a small tmpfs if one can be mounted.
 import { spawnSync } from 'node:child_process';
 import { readdirSync, rmSync, unlinkSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -16,11 +16,11 @@ interface FullLog {
   readonly log: LogEngine;
   readonly files: FailingFiles;
   readonly timers: Timers;
-  /** Entries of group 1, from 1 on. */
+  /** Number of entries in group 1, starting at instance 1. */
   readonly entries: number;
 }
 
-/** A log whose newest segment is full but for some small records, on a disk without space for another. */
+/** Fills a log until it reports `low_on_space`. Its newest segment still has some capacity. */
 async function fullLog(t: ExecutionContext): Promise<FullLog> {
   const files = new FailingFiles();
   const timers = new Timers();
@@ -38,7 +38,7 @@ async function fullLog(t: ExecutionContext): Promise<FullLog> {
   return { log, files, timers, entries };
 }
 
-/** Whether there was room. */
+/** Appends an entry. Returns false on LOG_FULL. */
 async function appended(log: LogEngine, instance: number): Promise<boolean> {
   try {
     await append(log, entry(1, instance, Buffer.alloc(1000, instance)));
@@ -49,7 +49,7 @@ async function appended(log: LogEngine, instance: number): Promise<boolean> {
   }
 }
 
-test('a file that has no room is not even begun', async (t) => {
+test('does not create a file that would not fit on the disk', async (t) => {
   const files = new NodeFiles();
   const folder = temporaryFolder(t);
   const path = join(folder, 'large');
@@ -59,11 +59,11 @@ test('a file that has no room is not even begun', async (t) => {
   await (await files.create(path, 1)).close();
 });
 
-test('what fits into the newest segment is taken, what does not is refused with a typed error', async (t) => {
+test('accepts appends that fit into the newest segment, and refuses others with LOG_FULL', async (t) => {
   const { log, entries } = await fullLog(t);
   let last = entries;
   while (await appended(log, last + 1)) last++;
-  t.true(last - entries >= 2, 'the reserve is there');
+  t.true(last - entries >= 2, 'the newest segment serves as a reserve');
   t.throws(() => log.append([entry(1, last + 1, Buffer.alloc(1000))], () => t.fail()), {
     code: 'LOG_FULL',
     message: /no space for another/,
@@ -73,11 +73,11 @@ test('what fits into the newest segment is taken, what does not is refused with 
   t.is((await log.readRange(1, 1, 1e6, 1e9)).length, last);
 });
 
-test('when space returns the log takes appends again', async (t) => {
+test('accepts appends again when space returns', async (t) => {
   const { log, files, timers, entries } = await fullLog(t);
   timers.runAll();
   await log.settled();
-  t.true(log.low_on_space, 'another attempt, as vain');
+  t.true(log.low_on_space, 'the retry fails too');
   files.setFull(false);
   timers.runAll();
   await log.settled();
@@ -88,7 +88,7 @@ test('when space returns the log takes appends again', async (t) => {
   }
 });
 
-test('to look for room is not to have it: the log says all the while that there is none', async (t) => {
+test('keeps reporting low space while it retries', async (t) => {
   const { log, files, timers } = await fullLog(t);
   const seen: boolean[] = [];
   files.onCreate = () => seen.push(log.low_on_space);
@@ -97,12 +97,12 @@ test('to look for room is not to have it: the log says all the while that there 
   t.deepEqual(seen, [true]);
 });
 
-test('truncation makes space on a full disk: the files of dead segments are used again', async (t) => {
+test('truncation frees space on a full disk by recycling dead segments', async (t) => {
   const { log, entries } = await fullLog(t);
   log.truncate(1, entries);
   await log.settled();
   t.false(log.low_on_space);
-  // A queue that is drained as fast as it is filled goes on without a new file.
+  // A queue that drains as fast as it fills needs no new file.
   for (let instance = entries + 1; instance <= entries + 50; instance++) {
     await append(log, entry(1, instance, Buffer.alloc(1000, instance)));
     log.truncate(1, instance - 2);
@@ -111,12 +111,12 @@ test('truncation makes space on a full disk: the files of dead segments are used
   t.deepEqual(await log.read(1, entries + 50), new Uint8Array(1000).fill(entries + 50));
 });
 
-test('what already waits for a segment is given up when the log is closed without space', async (t) => {
+test('close fails the appends that are waiting for disk space', async (t) => {
   const files = new FailingFiles();
   const folder = join(temporaryFolder(t), 'log');
   const log = await openPortable({ folder, identity, segment_bytes: 8192 }, { files, later: new Timers().later });
   files.setFull(true);
-  // All in one turn: nobody knows yet that there is no space for the third segment.
+  // Append in one turn, before the log can find out that there is no space for a third segment.
   const outcomes: string[] = [];
   for (let instance = 1; instance <= 12; instance++) {
     log.append([entry(1, instance, Buffer.alloc(1000, instance))], (error) =>
@@ -135,7 +135,7 @@ test('what already waits for a segment is given up when the log is closed withou
   t.is((await again.readRange(1, 1, 100, 1e9)).length, durable);
 });
 
-/** Fills segments in one turn, nobody knows yet that there is no space, and closes the log: its newest segment is sealed. */
+/** Overfills the log in one turn and closes it, which leaves its newest segment sealed. Returns the durable count. */
 async function fillAndClose(log: LogEngine, appends: number): Promise<number> {
   let durable = 0;
   for (let instance = 1; instance <= appends; instance++) {
@@ -148,7 +148,7 @@ async function fillAndClose(log: LogEngine, appends: number): Promise<number> {
   return durable;
 }
 
-test('a log that ends with a seal opens on a full disk, and goes on when there is space', async (t) => {
+test('opens a sealed log on a full disk, and resumes when there is space', async (t) => {
   const files = new FailingFiles();
   const timers = new Timers();
   const folder = join(temporaryFolder(t), 'log');
@@ -158,7 +158,7 @@ test('a log that ends with a seal opens on a full disk, and goes on when there i
   files.setFull(true);
   const durable = await fillAndClose(first, 12);
   t.true(durable >= 6 && durable < 12);
-  // Twice: what the first opening says of the log must hold for the next.
+  // Open twice, because the marks that the first open writes must be valid for the second.
   for (let opening = 1; opening <= 2; opening++) {
     const log = await openPortable(options, { files, later: timers.later });
     t.true(log.low_on_space);
@@ -182,7 +182,7 @@ test('a log that ends with a seal opens on a full disk, and goes on when there i
   t.is((await again.readRange(1, 1, 100, 1e9)).length, durable + 1);
 });
 
-test('a log that ends with a seal and not before the next id needs space to open', async (t) => {
+test('needs space to open a sealed log whose newest segment is missing', async (t) => {
   const files = new FailingFiles();
   const folder = join(temporaryFolder(t), 'log');
   const options = { folder, identity, segment_bytes: 8192 };
@@ -191,7 +191,7 @@ test('a log that ends with a seal and not before the next id needs space to open
   files.setFull(true);
   await fillAndClose(first, 12);
   await (await openPortable(options, { files })).close();
-  // The marks list a newest segment that is gone: its id must not be used again.
+  // The marks list the missing segment, so its id must not be reused.
   const newest = readdirSync(folder)
     .filter((name) => name.endsWith('.seg'))
     .sort();
@@ -199,7 +199,7 @@ test('a log that ends with a seal and not before the next id needs space to open
   await t.throwsAsync(openPortable(options, { files }), { code: 'LOG_IO', message: /ENOSPC/ });
 });
 
-/** Mounts a file system of this size, or says why not. */
+/** Mounts a tmpfs of this size. Returns null if mounting is not permitted. */
 function mountSmall(t: ExecutionContext, bytes: number): string | null {
   const folder = temporaryFolder(t);
   const { status } = spawnSync('mount', ['-t', 'tmpfs', '-o', `size=${bytes}`, 'tmpfs', folder]);
@@ -210,17 +210,17 @@ function mountSmall(t: ExecutionContext, bytes: number): string | null {
   return folder;
 }
 
-/** Takes what the file system has left. */
+/** Fills the remaining space of the file system. */
 function fillUp(path: string): void {
   try {
     writeFileSync(path, Buffer.alloc(1024 * 1024));
   } catch {
-    // As much as there was.
+    // The write is expected to fail once the file system is full.
   }
 }
 
 for (const engine of engines) {
-  test(`${engine}: a log that ends with a seal opens on a full file system, and drains`, async (t) => {
+  test(`${engine}: opens a sealed log on a full file system, and recovers by truncation`, async (t) => {
     const mount = mountSmall(t, 1024 * 1024);
     if (mount === null) {
       t.log('skipped: file systems cannot be mounted here');
@@ -239,7 +239,7 @@ for (const engine of engines) {
     t.deepEqual(log.recovery.corrupt, []);
     t.is((await log.readRange(1, 1, 1000, 1e9)).length, durable);
     t.throws(() => log.append([state(1, 0, 'a promise')], () => t.fail()), { code: 'LOG_FULL' });
-    // What the segments before the newest took is room again.
+    // Truncation frees the older segments for reuse.
     log.truncate(1, durable);
     await log.settled();
     t.false(log.low_on_space);
@@ -254,7 +254,7 @@ for (const engine of engines) {
     t.deepEqual(await again.read(1, durable + 300), new Uint8Array(1000).fill((durable + 300) % 256));
   });
 
-  test(`${engine}: a file system that is full costs nothing, and drains`, async (t) => {
+  test(`${engine}: loses nothing on a full file system, and recovers by truncation`, async (t) => {
     const mount = mountSmall(t, 1024 * 1024);
     if (mount === null) {
       t.log('skipped: file systems cannot be mounted here');
@@ -271,7 +271,7 @@ for (const engine of engines) {
     }
     t.true(log.low_on_space);
     t.true(last > 100);
-    // Somebody else takes what is left.
+    // Another program takes the remaining space.
     fillUp(ballast);
     log.truncate(1, last);
     await log.settled();

@@ -1,5 +1,4 @@
-// Goal: a slow group does not pin the disk of all others, and nothing is lost or made up when what lives is moved. Method: groups
-// of very different pace on small segments, all of it read back; damage in a segment that is to be rewritten.
+// Compaction must keep a slow group from pinning the segments of all groups, and must neither lose nor invent records.
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import test from 'ava';
@@ -9,11 +8,11 @@ import { append, engines, entriesOf, entry, folderInMemory, open, state, text } 
 const FAST_GROUPS = 4;
 const PACE = 1000;
 
-/** Files that hold no part of what is judged, at most: the newest segment, the spare, retired ones, one that is spared. */
-const BESIDE = 5;
+/** Files outside the space bound: the newest segment, the spare, two retired files, and one segment of slack. */
+const OVERHEAD_SEGMENTS = 5;
 
 for (const engine of engines) {
-  test(`${engine}: one group ${PACE} times slower than the rest leaves the files at twice what lives`, async (t) => {
+  test(`${engine}: keeps the files within twice the live bytes if one group is ${PACE} times slower`, async (t) => {
     const segment_bytes = 256 * 1024;
     const folder = join(folderInMemory(t), 'log');
     const log = await open(t, engine, folder, { segment_bytes });
@@ -30,11 +29,11 @@ for (const engine of engines) {
       slow.push([round, body]);
       appended.push(append(log, entry(9, round, body)));
       await Promise.all(appended);
-      // The fast ones keep a round, the slow one everything.
+      // The fast groups keep one round, and the slow group keeps everything.
       for (let group = 0; group < FAST_GROUPS; group++) log.truncate(group, round * PACE);
       await log.settled();
       const { disk_bytes, live_bytes } = log.stats();
-      worst = Math.max(worst, (disk_bytes - BESIDE * segment_bytes) / live_bytes);
+      worst = Math.max(worst, (disk_bytes - OVERHEAD_SEGMENTS * segment_bytes) / live_bytes);
     }
     t.true(worst <= 2, `disk over live bytes: ${worst}`);
     t.true(log.stats().rewritten_bytes > 0);
@@ -47,7 +46,7 @@ for (const engine of engines) {
     t.is(text(again.state(1, 0)), String(40 * PACE + 997));
   });
 
-  test(`${engine}: what lives is moved from everywhere in a large segment, and the segment goes`, async (t) => {
+  test(`${engine}: copies live records from all parts of a large segment, then removes it`, async (t) => {
     const segment_bytes = 4 * 1024 * 1024;
     const log = await open(t, engine, join(folderInMemory(t), 'log'), { segment_bytes });
     const instances = [1, 2, 3, 4, 5, 6, 7, 8];
@@ -60,14 +59,14 @@ for (const engine of engines) {
     log.truncate(1, 10);
     await log.settled();
     t.deepEqual(await entriesOf(log, 2), slow);
-    t.is(log.stats().segments, 2, 'the newest segment is left, and one that is spared');
+    t.is(log.stats().segments, 2, 'the newest segment and one segment of slack remain');
   });
 
-  test(`${engine}: what is superseded while it is moved stays superseded`, async (t) => {
+  test(`${engine}: does not revive a record that is superseded during compaction`, async (t) => {
     const folder = join(folderInMemory(t), 'log');
     const log = await open(t, engine, folder, { segment_bytes: 8192 });
     for (let round = 1; round <= 30; round++) {
-      // Without waiting in between: copies and newer versions are on their way at once.
+      // Do not wait, so that copies and newer versions are in flight together.
       const appended = [1, 2, 3].map((instance) =>
         append(log, entry(1, instance, `${instance} in ${round}`.padEnd(700))),
       );
@@ -84,16 +83,16 @@ for (const engine of engines) {
     t.is(text(again.state(1, 0)), '30');
   });
 
-  test(`${engine}: a damaged record is neither moved nor dropped, and keeps its segment until it is repaired`, async (t) => {
+  test(`${engine}: keeps a damaged record and its segment until the record is replaced`, async (t) => {
     const folder = join(folderInMemory(t), 'log');
     const log = await open(t, engine, folder, { segment_bytes: 8192 });
-    await append(log, entry(1, 1, 'precious'), entry(1, 2, 'sound'));
+    await append(log, entry(1, 1, 'precious'), entry(1, 2, 'intact'));
     await fill(log, 3, 20);
     flipBody(folder, 'precious');
     log.truncate(3, 1000);
     await log.settled();
     await t.throwsAsync(log.read(1, 1), { code: 'LOG_CORRUPT' });
-    t.is(text(await log.read(1, 2)), 'sound');
+    t.is(text(await log.read(1, 2)), 'intact');
     await log.close();
     const again = await open(t, engine, folder, { segment_bytes: 8192 });
     t.deepEqual(
@@ -109,9 +108,9 @@ for (const engine of engines) {
     await again.settled();
     t.deepEqual(await entriesOf(again, 1), [
       [1, 'fetched again'],
-      [2, 'sound'],
+      [2, 'intact'],
     ]);
-    t.true(again.stats().segments <= 3, 'repaired, the segment was rewritten and removed');
+    t.true(again.stats().segments <= 3, 'the repaired segment was compacted and removed');
     await again.close();
     const last = await open(t, engine, folder, { segment_bytes: 8192 });
     t.deepEqual(last.recovery.corrupt, []);

@@ -6,12 +6,12 @@ import { RecordKind } from '../../src/ts/wal/engine.js';
 import { LogContents } from '../../src/ts/wal/portable/contents.js';
 import { openPortable } from '../../src/ts/wal/portable.js';
 
-test('the portable engine keeps a state record in memory of its own, not in a pool slab', async (t) => {
+test('stores a state record in its own buffer, not in a slab of the buffer pool', async (t) => {
   const root = mkdtempSync(join(tmpdir(), 'phxqueue-state-'));
   t.teardown(() => rmSync(root, { recursive: true, force: true }));
   const options = { folder: join(root, 'log'), identity: new Uint8Array(16), segment_bytes: 65_536 };
   const body = Buffer.from('a state');
-  // `state` returns a copy, so the test looks at the buffers that the engine stores.
+  // `state` returns a copy, so the test inspects the buffers that the engine stores.
   const pinned_bytes: number[] = [];
   const { put } = LogContents.prototype;
   LogContents.prototype.put = function recorded(record, stored): void {

@@ -1,4 +1,4 @@
-/** Runs the appender under strace, which lets single system calls fail or kills the process at them. */
+/** Runs the appender under strace, which fails a chosen system call or kills the process at it. */
 import { spawn, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
 import { readFileSync } from 'node:fs';
@@ -8,8 +8,8 @@ import type { EngineName } from './fixture.js';
 
 const APPENDER = fileURLToPath(new URL('./appender.js', import.meta.url));
 
-/** Why there is no tracing here, or null. */
-export function straceLack(): string | null {
+/** Returns why strace cannot be used on this machine, or null if it can. */
+export function straceUnavailableReason(): string | null {
   const { status, error, stderr } = spawnSync('strace', ['-f', '-e', 'inject=fsync:error=EIO', 'true'], {
     encoding: 'utf8',
   });
@@ -17,24 +17,27 @@ export function straceLack(): string | null {
   return status === 0 ? null : `strace may not trace: ${stderr.trim().split('\n').at(-1)}`;
 }
 
+/** A fault that strace injects. */
 export interface Injection {
   readonly syscalls: readonly string[];
   /** `signal=KILL` or `error=EIO`. */
   readonly what: string;
-  /** At which occurrence. */
+  /** The occurrence of the system call that is hit, counted from 1. */
   readonly when: number;
 }
 
+/** The result of one appender process. */
 export interface AppenderRun {
   /** Numbers of the appends that were reported durable. */
   readonly reported: readonly number[];
-  /** The injection happened. */
+  /** Whether the fault was injected. */
   readonly reached: boolean;
   readonly code: number | null;
   readonly signal: string | null;
   readonly stderr: string;
 }
 
+/** The appender's arguments. */
 export interface AppenderOptions {
   readonly engine: EngineName;
   readonly folder: string;
@@ -44,9 +47,8 @@ export interface AppenderOptions {
 }
 
 /**
- * Runs the appender with one injection. strace counts the calls of each thread apart: all calls that libuv makes beside the main
- * thread come from one thread here, so that the count is theirs; the threads of the native engine are counted each for itself,
- * and the first of them to get there is hit.
+ * Runs the appender with one injected fault. strace counts calls per thread, so libuv's pool is limited to one thread.
+ * The native engine's threads are counted separately, and the first to reach the count is hit.
  */
 export async function appendUnderStrace(
   { engine, folder, first, count, segment_bytes }: AppenderOptions,
@@ -54,7 +56,7 @@ export async function appendUnderStrace(
   trace_path: string,
 ): Promise<AppenderRun> {
   const set = syscalls.join(',');
-  // Not with --seccomp-bpf: strace 6.1 then sends no signal but at the first call.
+  // Do not add --seccomp-bpf: with it, strace 6.1 injects a signal only at the first call.
   const strace = ['-f', '-qq', '-o', trace_path];
   const inject = ['-e', `trace=${set}`, '-e', `inject=${set}:${what}:when=${when}`];
   const appender = [process.execPath, APPENDER, engine, folder, first, count, segment_bytes].map(String);
@@ -65,7 +67,7 @@ export async function appendUnderStrace(
   const exited = once(child, 'exit');
   const [stdout, stderr] = await Promise.all([text(child.stdout), text(child.stderr)]);
   await exited;
-  // strace ends as its process did, by its exit code or signal.
+  // strace exits with the exit code or signal of the traced process.
   const { exitCode: code, signalCode: signal } = child;
   const reached = what.startsWith('signal')
     ? signal === 'SIGKILL'

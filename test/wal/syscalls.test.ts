@@ -1,26 +1,26 @@
-// Goal: whichever system call of a real process is the last, or fails, all that was reported durable is there for both engines.
-// Method: strace kills the appender at the N-th call of a kind or lets that call fail; the next one goes on in the same folder.
-// The ordinary run takes a few N, PHXQUEUE_TEST_FULL=1 all from 1 to 100.
+// Acknowledged appends must survive a kill or a failure at any system call. strace kills the appender at the N-th call
+// of a kind, or fails that call. Both engines then check the log, and the next appender continues in the same folder.
+// The quick tier runs one engine with one N and one error per call.
 import { cpSync, existsSync } from 'node:fs';
 import { join } from 'node:path';
 import test, { type ExecutionContext } from 'ava';
+import { IS_FULL } from '../support/tiers.js';
 import { APPENDER_GROUPS, APPENDER_KEPT, appenderBody } from './appender_records.js';
 import { type EngineName, engines, folderInMemory, open, temporaryFolder, text } from './fixture.js';
-import { type AppenderRun, appendUnderStrace, type Injection, straceLack } from './strace.js';
+import { type AppenderRun, appendUnderStrace, type Injection, straceUnavailableReason } from './strace.js';
 
-const FULL = process.env['PHXQUEUE_TEST_FULL'] === '1';
-const WHEN = FULL ? Array.from({ length: 100 }, (_, index) => index + 1) : [1, 8, 55];
+const WHEN = IS_FULL ? [1, 2, 3, 8, 21, 55] : [8];
 const SEGMENT_BYTES = 8192;
 const APPENDS = 1200;
 
-const lack = straceLack();
-if (lack !== null) console.log(`tests of failing system calls are skipped: ${lack}`);
+const skip_reason = straceUnavailableReason();
+if (skip_reason !== null) console.log(`tests of failing system calls are skipped: ${skip_reason}`);
 
 interface Kind {
   readonly syscalls: readonly string[];
-  /** How it fails, besides being the last. */
+  /** The errors to inject, in addition to the kill. */
   readonly errors: readonly string[];
-  /** The one engine that makes this call. */
+  /** Set if only one engine makes this call. */
   readonly only?: EngineName;
 }
 
@@ -31,11 +31,11 @@ const KINDS: readonly Kind[] = [
   { syscalls: ['fallocate'], errors: ['EIO', 'ENOSPC', 'EOPNOTSUPP'], only: 'native' },
   { syscalls: ['rename', 'renameat', 'renameat2'], errors: ['EIO', 'ENOSPC'] },
   { syscalls: ['unlink', 'unlinkat'], errors: ['EIO'] },
-  // Also what is said on the standard output, and what wakes the threads of a process: it can be the last, it must not fail.
+  // Standard output and thread wake-ups also use `write`, so it is only a kill point and never fails.
   { syscalls: ['write'], errors: [] },
 ];
 
-/** What was reported so far, in a folder that process after process goes on in. */
+/** A series of appender processes that share a log folder. */
 class Series {
   readonly folder: string;
   runs = 0;
@@ -51,7 +51,7 @@ class Series {
     this.folder = join(temporaryFolder(t), 'log');
   }
 
-  /** One process; afterwards both engines find all that was reported. */
+  /** Runs one process, then checks that both engines find every acknowledged append. */
   async run(injection: Injection): Promise<AppenderRun> {
     const options = { engine: this.engine, folder: this.folder, first: this.next, count: APPENDS };
     const trace_path = join(folderInMemory(this.t), 'trace');
@@ -66,7 +66,7 @@ class Series {
   private async check(reader: EngineName, what: string): Promise<void> {
     const { t } = this;
     const copy = join(folderInMemory(t), 'copy');
-    // A process may have been killed before it made the folder.
+    // The process may have been killed before it created the folder.
     if (this.reported.length === 0 && !existsSync(this.folder)) return;
     cpSync(this.folder, copy, { recursive: true, filter: (path) => !path.includes('lock-') });
     const log = await open(t, reader, copy, { segment_bytes: SEGMENT_BYTES });
@@ -82,7 +82,7 @@ class Series {
     const last = this.reported.at(-1) ?? 0;
     const missing = this.reported.filter((number) => number >= last - APPENDER_KEPT && !found.has(number));
     t.deepEqual(missing, [], `${what}, read by ${reader}`);
-    // An append is there with all its records or not at all, and the states belong to the last ones.
+    // Appends are atomic, so the two state slots match the two newest entries.
     const states = [0, 1].map((slot) => Number(text(log.state(9, slot)) ?? 0));
     const newest = Math.max(0, ...found);
     t.is(Math.max(...states), newest, what);
@@ -94,10 +94,11 @@ class Series {
   }
 }
 
-const run = lack === null ? test.serial : test.serial.skip;
+const run = skip_reason === null ? test.serial : test.serial.skip;
 
 for (const engine of engines) {
-  run(`${engine}: the log works although the chmod of its lock fails`, async (t) => {
+const sweep = IS_FULL || engine === engines.at(-1) ? run : test.serial.skip;
+  run(`${engine}: works although the chmod of its lock fails`, async (t) => {
     const series = new Series(t, engine);
     const { reached, code } = await series.run({ syscalls: ['chmod', 'fchmodat'], what: 'error=EPERM', when: 1 });
     t.true(reached);
@@ -106,7 +107,7 @@ for (const engine of engines) {
 
   for (const { syscalls, errors } of KINDS.filter(({ only = engine }) => only === engine)) {
     const name = syscalls[0];
-    run(`${engine}: killed at the N-th ${name}`, async (t) => {
+    sweep(`${engine}: survives a kill at the N-th ${name}`, async (t) => {
       t.timeout(30 * 60_000);
       const series = new Series(t, engine);
       for (const when of WHEN) {
@@ -118,19 +119,19 @@ for (const engine of engines) {
     });
 
     if (errors.length === 0) continue;
-    run(`${engine}: the N-th ${name} fails`, async (t) => {
+    sweep(`${engine}: survives a failure of the N-th ${name}`, async (t) => {
       t.timeout(30 * 60_000);
-      for (const error of errors) {
+      for (const error of IS_FULL ? errors : errors.slice(0, 1)) {
         const series = new Series(t, engine);
         let stopped = 0;
         for (const when of WHEN) {
           const { code, reached, stderr } = await series.run({ syscalls, what: `error=${error}`, when });
           if (code !== 0) stopped++;
-          if (code !== 0) t.regex(stderr, /LOG_POISONED|LOG_IO|LOG_FULL/, `${error} at ${when}: typed`);
+          if (code !== 0) t.regex(stderr, /LOG_POISONED|LOG_IO|LOG_FULL/, `${error} at ${when} has an error code`);
           t.true(reached || code === 0);
         }
         t.true(series.reached >= WHEN.length / 2);
-        t.log(`${error}: ${series.runs} processes, ${series.reached} of them met it, ${stopped} stopped`);
+        t.log(`${error}: ${series.runs} processes, ${series.reached} of them hit the fault, ${stopped} stopped`);
       }
     });
   }

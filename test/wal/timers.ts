@@ -1,4 +1,4 @@
-/** Timers that run when the test says so. */
+/** Fake timers that fire when the test calls `runAll`. */
 export class Timers {
   private readonly waiting = new Set<() => void>();
 
@@ -9,7 +9,7 @@ export class Timers {
 
   runAll(): void {
     const due = [...this.waiting];
-    // What they start waits for the next call.
+    // Timers that these callbacks start wait for the next call.
     this.waiting.clear();
     for (const run of due) run();
   }

@@ -1,8 +1,9 @@
-// Goal: both engines write the same bytes and answer alike. Method: random operations on two logs at once, which change
-// engines at each reopening; after each closing their segments and marks are compared, and the answers with a model in memory.
-// What lies behind the records of a segment, how often the marks were written, and the files beside the log depend on time;
-// and when what lives is moved does where several segments are filled in one turn: from then on only answers are compared, and of
-// these only such as do not depend on which truncated entries came back.
+// Both engines must write the same bytes and return the same results. Random operations run on two logs, which swap
+// engines at each reopen. The logs' files are compared with each other, and their content with an in-memory model.
+//
+// Some things depend on timing and are not compared: the bytes after a segment's records, the sequence number of the
+// marks, and spare and retired files. Compaction can depend on timing too. Once it has run, only results are compared,
+// and only those that truncated entries cannot affect by reappearing.
 import { join } from 'node:path';
 import test from 'ava';
 import fc from 'fast-check';
@@ -10,6 +11,7 @@ import type { LogEngine, LogRecord } from '../../src/ts/wal/engine.js';
 import { segmentOfName, segmentSeed } from '../../src/ts/wal/format/format.js';
 import { MARKS_NAME, readMarks } from '../../src/ts/wal/format/marks.js';
 import { scanSegment } from '../../src/ts/wal/format/segment_scan.js';
+import { IS_FULL } from '../support/tiers.js';
 import {
   append,
   type EngineName,
@@ -59,7 +61,7 @@ function bytesOf(records: readonly LogRecord[]): number {
   return records.reduce((bytes, { body: parts }) => bytes + 48 + parts.reduce((sum, part) => sum + part.length, 0), 0);
 }
 
-/** What a log holds, as anybody would write it. */
+/** A trivial in-memory model of a log. */
 class Model {
   readonly entries = new Map<number, Map<number, string>>();
   readonly states = new Map<string, string>();
@@ -82,12 +84,12 @@ class Model {
 
 const other: Record<EngineName, EngineName> = { portable: 'native', native: 'portable' };
 
-class Twin {
+class TestedLog {
   private readonly folder: string;
   private readonly openLog: (engine: EngineName, folder: string) => Promise<LogEngine>;
   private log: LogEngine;
-  /** Records were moved. */
-  moved = false;
+  /** Whether compaction has copied any record. */
+  compacted = false;
 
   constructor(folder: string, log: LogEngine, openLog: (engine: EngineName, folder: string) => Promise<LogEngine>) {
     this.folder = folder;
@@ -99,7 +101,7 @@ class Twin {
     await this.log.settled();
     switch (operation.type) {
       case 'append':
-        // All of one turn: one batch, whatever the engine.
+        // Appends of one turn form one batch in both engines.
         await Promise.all(operation.appends.map((records) => append(this.log, ...records)));
         break;
       case 'truncate':
@@ -112,7 +114,7 @@ class Twin {
     }
   }
 
-  /** All that can be asked, but for entries of the groups below an instance. */
+  /** Returns the state records, and each group's entries from its instance in `floors` on. */
   async answers(floors: ReadonlyMap<number, number>): Promise<unknown> {
     const all = await Promise.all(GROUPS.map((group) => entriesOf(this.log, group)));
     const entries = all.map((found, at) => {
@@ -123,7 +125,7 @@ class Twin {
     return { entries, states };
   }
 
-  /** All that can be asked. */
+  /** Returns everything that the log's read methods expose. */
   async allAnswers(): Promise<unknown> {
     const groups = this.log.groups();
     const entries = await Promise.all(groups.map((group) => entriesOf(this.log, group)));
@@ -131,11 +133,11 @@ class Twin {
     return { groups, bounds: groups.map((group) => this.log.bounds(group)), entries, states };
   }
 
-  /** Whether records were moved, now that nothing is under way. */
-  async hasMoved(): Promise<boolean> {
+  /** Waits until the log is idle, and returns whether compaction has run. */
+  async hasCompacted(): Promise<boolean> {
     await this.log.settled();
-    this.moved ||= this.log.stats().rewritten_bytes > 0;
-    return this.moved;
+    this.compacted ||= this.log.stats().rewritten_bytes > 0;
+    return this.compacted;
   }
 
   async held(group: number): Promise<Map<number, string>> {
@@ -148,11 +150,11 @@ class Twin {
   }
 
   async close(): Promise<void> {
-    await this.hasMoved();
+    await this.hasCompacted();
     await this.log.close();
   }
 
-  /** Records of all segments by name, and what the marks say. */
+  /** Returns the used bytes of each segment and the content of the marks, by file name. */
   written(): [string, unknown][] {
     const files = [...filesOf(this.folder)];
     const segments = files.map(([name, bytes]): [string, unknown][] => {
@@ -168,18 +170,18 @@ class Twin {
 
 const both = engines.length === 2 ? test : test.skip;
 
-both('both engines leave the same bytes and give the same answers', async (t) => {
+both('both engines write the same bytes and return the same results', async (t) => {
   const openHere = (engine: EngineName, folder: string) => open(t, engine, folder, { segment_bytes: 8192 });
   const property = fc.asyncProperty(fc.array(operation, { maxLength: 60, size: 'max' }), async (operations) => {
     const model = new Model();
-    const twins: Twin[] = [];
+    const logs: TestedLog[] = [];
     for (const engine of engines) {
       const folder = join(folderInMemory(t), 'log');
-      twins.push(new Twin(folder, await openHere(engine, folder), openHere));
+      logs.push(new TestedLog(folder, await openHere(engine, folder), openHere));
     }
-    const [one, two] = twins;
+    const [one, two] = logs;
     if (one === undefined || two === undefined) return;
-    // Truncation is not durable: what came back is truncated again, and the model knows only the truncated.
+    // Truncation is not durable, so entries below each group's highest truncation point may reappear.
     const truncated = new Map<number, number>();
     for (const step of operations) {
       await Promise.all([one.perform(step), two.perform(step)]);
@@ -189,16 +191,16 @@ both('both engines leave the same bytes and give the same answers', async (t) =>
         truncated.set(step.group, Math.max(step.before, truncated.get(step.group) ?? 0));
       }
       if (step.type !== 'reopen') continue;
-      if (!one.moved && !two.moved) t.deepEqual(one.written(), two.written());
+      if (!one.compacted && !two.compacted) t.deepEqual(one.written(), two.written());
     }
-    const moved = [await one.hasMoved(), await two.hasMoved()];
+    const compacted = [await one.hasCompacted(), await two.hasCompacted()];
     t.deepEqual(await one.answers(truncated), await two.answers(truncated));
-    if (!moved.includes(true)) t.deepEqual(await one.allAnswers(), await two.allAnswers());
+    if (!compacted.includes(true)) t.deepEqual(await one.allAnswers(), await two.allAnswers());
     for (const [group, entries] of model.entries) {
       const floor = truncated.get(group) ?? 0;
       const held = await one.held(group);
       for (const [instance, bytes] of held) {
-        // Below the floor older entries may have come back.
+        // Entries below the floor may have reappeared.
         if (instance >= floor) t.is(entries.get(instance), bytes);
       }
       for (const [instance, bytes] of entries) t.is(held.get(instance), bytes);
@@ -208,29 +210,29 @@ both('both engines leave the same bytes and give the same answers', async (t) =>
       t.is(Buffer.from(one.state(group ?? 0, slot ?? 0) ?? []).toString('latin1'), bytes);
     }
     await Promise.all([one.close(), two.close()]);
-    if (!one.moved && !two.moved) t.deepEqual(one.written(), two.written());
+    if (!one.compacted && !two.compacted) t.deepEqual(one.written(), two.written());
   });
-  await t.notThrowsAsync(fc.assert(property, { numRuns: 60 }));
+  await t.notThrowsAsync(fc.assert(property, { numRuns: IS_FULL ? 60 : 20 }));
 });
 
-both('what is moved is written alike', async (t) => {
+both('both engines write the same bytes when compacting', async (t) => {
   const written: [string, unknown][][] = [];
   for (const engine of engines) {
     const openHere = (name: EngineName, folder: string) => open(t, name, folder, { segment_bytes: 8192 });
     const folder = join(folderInMemory(t), 'log');
-    const twin = new Twin(folder, await openHere(engine, folder), openHere);
+    const tested = new TestedLog(folder, await openHere(engine, folder), openHere);
     for (let instance = 1; instance <= 60; instance++) {
       const records = [
         entry(instance % 3, instance, Buffer.alloc(500 + 13 * instance, instance)),
         state(1, instance, 's'),
       ];
-      await twin.perform({ type: 'append', appends: [records] });
-      if (instance % 20 === 0) await twin.perform({ type: 'truncate', group: 0, before: instance });
-      if (instance % 20 === 10) await twin.perform({ type: 'truncate', group: 1, before: instance });
+      await tested.perform({ type: 'append', appends: [records] });
+      if (instance % 20 === 0) await tested.perform({ type: 'truncate', group: 0, before: instance });
+      if (instance % 20 === 10) await tested.perform({ type: 'truncate', group: 1, before: instance });
     }
-    await twin.close();
-    t.true(twin.moved);
-    written.push(twin.written());
+    await tested.close();
+    t.true(tested.compacted);
+    written.push(tested.written());
   }
   t.deepEqual(written[0], written[1]);
 });

@@ -1,5 +1,5 @@
-// Goal: a log that does not sync its appends says of none of them that it is durable, and a power cut that takes them leaves no
-// damage. Method: the marks of both engines; the portable engine on a disk that forgets what was not synced.
+// With `sync: false`, the marks must not cover unsynced appends, so that losing them in a power cut is not reported as
+// damage.
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import test from 'ava';
@@ -17,13 +17,13 @@ function marksIn(folder: string): MarksRecord | null {
 }
 
 for (const engine of engines) {
-  test(`${engine}: the marks call nothing durable that was not synced`, async (t) => {
+  test(`${engine}: the marks cover only synced records`, async (t) => {
     const folder = join(folderInMemory(t), 'log');
     const log = await open(t, engine, folder, { segment_bytes: SEGMENT_BYTES, sync: false });
     await append(log, entry(1, 1, Buffer.alloc(1000)));
     await log.settled();
     t.deepEqual(marksIn(folder)?.durable, { segment: 1, offset: 4096 });
-    // A segment is synced when the next one is begun.
+    // A segment is synced when the next one is started.
     for (let instance = 2; instance <= 4; instance++) await append(log, entry(1, instance, Buffer.alloc(1000)));
     const marked = await untilFound('the mark has moved', () =>
       [marksIn(folder)?.durable].find((durable) => durable?.offset !== 4096),
@@ -34,7 +34,7 @@ for (const engine of engines) {
   });
 }
 
-test('a power cut takes what was not synced of the newest segment, and nothing is reported as damaged', async (t) => {
+test('a power cut loses only unsynced records of the newest segment and reports no damage', async (t) => {
   const files = new LosingFiles();
   const timers = new Timers();
   const options = { folder: '/log', identity, segment_bytes: SEGMENT_BYTES };
@@ -48,7 +48,7 @@ test('a power cut takes what was not synced of the newest segment, and nothing i
   t.deepEqual(left.recovery.corrupt, []);
   t.is((await entriesOf(left, 1)).length, 6);
   t.is(text(left.state(1, 0)), '6');
-  // What the segments hold that are removed was moved, and is durable before they go.
+  // Segments are removed only after the records that supersede theirs are synced.
   log.truncate(1, 8);
   await log.settled();
   const moved = await openPortable(options, { files: files.copy('synced') });
@@ -58,7 +58,7 @@ test('a power cut takes what was not synced of the newest segment, and nothing i
   const closed = await openPortable(options, { files: files.copy('synced') });
   t.deepEqual(closed.recovery.corrupt, []);
   t.is(closed.recovery.torn_bytes, 0);
-  // A truncation is not durable: both of the newest segment are there.
+  // Truncation is not durable, so both entries of the newest segment are present.
   t.is((await entriesOf(closed, 1)).length, 2);
   for (const each of [left, moved, closed]) await each.close();
 });

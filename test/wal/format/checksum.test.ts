@@ -4,7 +4,7 @@ import fc from 'fast-check';
 import { crc32 } from '../../../src/ts/wal/format/checksum.js';
 import { nativeAvailable } from '../../../src/ts/wal/open.js';
 
-test('the checksum is that of zlib, whoever computes it, also where it is continued', (t) => {
+test("crc32 matches zlib's, in one call or continued", (t) => {
   const { available, reason } = nativeAvailable();
   t.log(available ? 'with the addon' : `without the addon: ${reason}`);
   const bytes = fc.uint8Array({ maxLength: 5_000, size: 'max' });

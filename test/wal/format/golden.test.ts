@@ -1,6 +1,6 @@
-// Goal: every version of the format stays readable for good, and the newest is written to the byte. Method: logs that were
-// written once and are kept (test/fixtures/log_v1, log_v2) must be read by both engines; writing the same again must give the
-// same bytes. Zeros at the end of a file are left out of the kept ones. `--rewrite` as an argument writes the newest anew.
+// Both engines must read every format version, and write the newest one byte for byte. The golden logs are in
+// test/fixtures/log_v1 and log_v2, stored without their trailing zeros. The argument `--rewrite` regenerates the
+// newest.
 import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -27,7 +27,9 @@ const VERSIONS = [1, 2];
 const NEWEST = 2;
 const segment_bytes = 8192;
 
-/** Two segments, every kind of record, an append of several records, empty and odd bodies, a large instance. */
+/**
+ * Writes two segments with every record kind, multi-record appends, empty and unaligned bodies, and the largest key.
+ */
 async function write(log: LogEngine): Promise<void> {
   await append(log, entry(1, 1, 'the first entry'), state(1, 0, 'promise 1'));
   await append(
@@ -50,7 +52,7 @@ function goldenFolder(version: number): string {
   return fileURLToPath(new URL(`../../../test/fixtures/log_v${version}`, import.meta.url));
 }
 
-/** The kept files, at their full size. */
+/** Reads the golden files and pads them to their full size. */
 function goldenFiles(version: number): Map<string, Buffer> {
   const files = [...filesOf(goldenFolder(version))].map(([name, bytes]): [string, Buffer] => {
     const size_bytes = name === MARKS_NAME ? MARKS_BYTES : segment_bytes;
@@ -68,12 +70,12 @@ if (process.argv.includes('--rewrite')) {
   const folder = join(parent, 'log');
   await write(await openLog({ engine: 'portable', folder, identity, segment_bytes }));
   mkdirSync(goldenFolder(NEWEST), { recursive: true });
-  for (const [name, bytes] of keptFilesOf(folder)) writeFileSync(join(goldenFolder(NEWEST), name), bytes);
+  for (const [name, bytes] of goldenFilesOf(folder)) writeFileSync(join(goldenFolder(NEWEST), name), bytes);
   rmSync(parent, { recursive: true });
 }
 
-/** Segments and marks: the spare depends on time. */
-function keptFilesOf(folder: string): Map<string, Buffer> {
+/** Returns the segments and the marks. The spare is omitted because it depends on timing. */
+function goldenFilesOf(folder: string): Map<string, Buffer> {
   const kept = [...filesOf(folder)].filter(([name]) => name.endsWith('.seg') || name === MARKS_NAME);
   return new Map(kept.map(([name, bytes]) => [name, withoutZeros(bytes)]));
 }
@@ -111,7 +113,7 @@ for (const engine of engines) {
       if (!name.endsWith('.seg')) continue;
       t.true(bytes.equals(kept.get(name) ?? Buffer.alloc(0)), name);
     }
-    // How often the marks were written before depends on time, what they say at the end does not.
+    // The sequence number of the marks depends on timing, but their final content does not.
     const [written, expected] = [filesOf(folder), kept].map((files) => {
       return readMarks(files.get(MARKS_NAME) ?? Buffer.alloc(0), identity);
     });

@@ -1,11 +1,12 @@
-// Goal: the high-water marks tell damage from a torn tail, notice what is gone, and are themselves checked. Method: surgery on the
-// files of small logs, with both engines; each byte of a segment and of the marks in turn.
+// The high-water marks distinguish damage from a torn tail, detect missing files, and are checksummed themselves. The
+// tests modify the files of small logs and open them with both engines.
 import { rmSync, truncateSync } from 'node:fs';
 import { join } from 'node:path';
 import test, { type ExecutionContext } from 'ava';
 import { checkSegmentHeader, segmentSeed } from '../../../src/ts/wal/format/format.js';
 import { MARKS_NAME, OPENED_AT, readMarks, readSlots } from '../../../src/ts/wal/format/marks.js';
 import { scanSegment } from '../../../src/ts/wal/format/segment_scan.js';
+import { IS_FULL } from '../../support/tiers.js';
 import {
   append,
   type EngineName,
@@ -21,10 +22,10 @@ import {
 } from '../fixture.js';
 
 const FIRST = '0000000001.seg';
-/** Size of the segment of which each byte is flipped: four times as much takes sixteen times as long. */
-const FLIPPED_BYTES = process.env['PHXQUEUE_TEST_FULL'] === '1' ? 64 * 1024 : 16 * 1024;
+/** Size of the segment in which every byte is flipped. The test's duration grows with its square. */
+const FLIPPED_BYTES = IS_FULL ? 64 * 1024 : 16 * 1024;
 
-/** Files of a log that was closed. */
+/** Returns the files of a cleanly closed log. */
 async function closedLog(t: ExecutionContext, engine: EngineName, segment_bytes: number): Promise<Map<string, Buffer>> {
   const folder = join(folderInMemory(t), 'log');
   const log = await open(t, engine, folder, { segment_bytes });
@@ -37,7 +38,7 @@ async function closedLog(t: ExecutionContext, engine: EngineName, segment_bytes:
 }
 
 for (const engine of engines) {
-  test(`${engine}: damage in the last record of a log that was closed is no torn tail`, async (t) => {
+  test(`${engine}: reports damage in the last record of a closed log as corruption`, async (t) => {
     const files = await closedLog(t, engine, 64 * 1024);
     const bytes = files.get(FIRST) ?? Buffer.alloc(0);
     const end = bytes.findLastIndex((byte) => byte !== 0);
@@ -57,14 +58,14 @@ for (const engine of engines) {
     }
   });
 
-  test(`${engine}: marks follow the log soon, without a close`, async (t) => {
+  test(`${engine}: updates the marks soon after an append, without a close`, async (t) => {
     const folder = join(folderInMemory(t), 'log');
     const log = await open(t, engine, folder);
     await append(log, entry(1, 1, 'x'.repeat(1000)));
     const position = 4096 + 1040;
     let offset = 0;
-    // By looks, not by time: another test of this file may hold the process up for long.
-    for (let look = 0; offset !== position && look < 500; look++) {
+    // Count polls rather than time, because a concurrent test may block the process for long.
+    for (let poll = 0; offset !== position && poll < 500; poll++) {
       await new Promise((resolve) => setTimeout(resolve, 20));
       offset = readMarks(filesOf(folder).get(MARKS_NAME) ?? Buffer.alloc(0), identity).record?.durable.offset ?? 0;
     }
@@ -72,7 +73,7 @@ for (const engine of engines) {
     await log.close();
   });
 
-  test(`${engine}: a segment that is gone is reported at each opening`, async (t) => {
+  test(`${engine}: reports a missing segment at every open`, async (t) => {
     const files = await closedLog(t, engine, 8192);
     t.true(files.size >= 3);
     for (const gone of [...files.keys()].filter((name) => name.endsWith('.seg'))) {
@@ -88,7 +89,7 @@ for (const engine of engines) {
     }
   });
 
-  test(`${engine}: a segment that lost its end is reported`, async (t) => {
+  test(`${engine}: reports a truncated newest segment`, async (t) => {
     const files = await closedLog(t, engine, 64 * 1024);
     const folder = putFiles(join(folderInMemory(t), 'log'), files);
     truncateSync(join(folder, FIRST), 4096 + 2000);
@@ -99,7 +100,7 @@ for (const engine of engines) {
     await log.close();
   });
 
-  test(`${engine}: marks that are gone are reported at each opening`, async (t) => {
+  test(`${engine}: reports missing marks at every open`, async (t) => {
     const files = await closedLog(t, engine, 8192);
     for (const marks of [null, Buffer.alloc(0), Buffer.alloc(131_072)]) {
       const folder = putFiles(
@@ -116,7 +117,7 @@ for (const engine of engines) {
     }
   });
 
-  test(`${engine}: one damaged copy of the marks is noticed, and the other one serves`, async (t) => {
+  test(`${engine}: reports one damaged copy of the marks and uses the other`, async (t) => {
     const files = await closedLog(t, engine, 8192);
     const marks = files.get(MARKS_NAME) ?? Buffer.alloc(0);
     for (const slot of [0, 65_536]) {
@@ -128,19 +129,19 @@ for (const engine of engines) {
       t.deepEqual(log.recovery.corrupt, []);
       await log.close();
       const again = await open(t, engine, folder, { segment_bytes: 8192 });
-      t.is(again.recovery.damaged_marks, 0, 'both copies were written anew');
+      t.is(again.recovery.damaged_marks, 0, 'both copies were rewritten');
       await again.close();
     }
   });
 
-  test(`${engine}: a crash in the first write of the marks after a clean close is no damage`, async (t) => {
+  test(`${engine}: does not report a torn first write of the marks after a clean close`, async (t) => {
     const files = await closedLog(t, engine, 8192);
     const closed = files.get(MARKS_NAME) ?? Buffer.alloc(0);
     const folder = putFiles(join(folderInMemory(t), 'log'), files);
     const log = await open(t, engine, folder, { segment_bytes: 8192 });
     const opened = filesOf(folder).get(MARKS_NAME) ?? Buffer.alloc(0);
     await log.close();
-    // What was written first is there, and of the copy that was written then a part.
+    // Build a file with the "opened" stamp and a torn new copy.
     const torn = Buffer.from(closed);
     opened.copy(torn, OPENED_AT, OPENED_AT, OPENED_AT + 512);
     const other = readSlots(opened).findIndex((slot) => slot?.copy.clean === false);
@@ -151,14 +152,14 @@ for (const engine of engines) {
     t.deepEqual(again.recovery.corrupt, []);
     t.is((await entriesOf(again, 1)).length, 4);
     await again.close();
-    // That opening says nothing of copies that are lost later.
+    // The old stamp must not excuse a copy that is damaged after the next clean close.
     const marks = filesOf(crashed).get(MARKS_NAME) ?? Buffer.alloc(0);
     marks[42] = (marks[42] ?? 0) ^ 1;
     const damaged = putFiles(join(folderInMemory(t), 'log'), new Map([...filesOf(crashed), [MARKS_NAME, marks]]));
     t.is((await open(t, engine, damaged, { segment_bytes: 8192 })).recovery.damaged_marks, 1);
   });
 
-  test(`${engine}: the file of a segment that was removed before a crash goes for good`, async (t) => {
+  test(`${engine}: deletes a segment file whose removal was interrupted by a crash`, async (t) => {
     const folder = join(folderInMemory(t), 'log');
     const log = await open(t, engine, folder, { segment_bytes: 8192 });
     for (let instance = 1; instance <= 8; instance++) await append(log, entry(1, instance, Buffer.alloc(1500)));
@@ -167,7 +168,7 @@ for (const engine of engines) {
     await log.settled();
     t.false(filesOf(folder).has(FIRST));
     await log.close();
-    // Its removal never reached the disk.
+    // Put the file back, as if its removal had not reached the disk.
     const resurrected = putFiles(join(folderInMemory(t), 'log'), new Map([...filesOf(folder), [FIRST, first]]));
     const again = await open(t, engine, resurrected, { segment_bytes: 8192 });
     t.deepEqual(again.recovery.corrupt, []);
@@ -177,7 +178,7 @@ for (const engine of engines) {
   });
 }
 
-test('each byte of a segment, flipped, is found, and costs no other record', async (t) => {
+test('the scan detects a flip in any byte of a segment and loses at most two records', async (t) => {
   t.timeout(300_000);
   const folder = join(folderInMemory(t), 'log');
   const log = await open(t, 'portable', folder, { segment_bytes: FLIPPED_BYTES });
@@ -194,15 +195,15 @@ test('each byte of a segment, flipped, is found, and costs no other record', asy
   const bytes = filesOf(folder).get(FIRST) ?? Buffer.alloc(0);
   t.is(bytes.length, FLIPPED_BYTES);
   const seed = segmentSeed(identity, 1);
-  const read = (durable_end: number): { places: Set<number>; damaged: number; end: number; found: boolean } => {
-    const places = new Set<number>();
+  const read = (durable_end: number): { offsets: Set<number>; damaged: number; end: number; found: boolean } => {
+    const offsets = new Set<number>();
     let damaged = 0;
     const scan = scanSegment(bytes, 1, seed, durable_end, (record) => {
-      places.add(record.offset);
+      offsets.add(record.offset);
       if (record.damaged) damaged++;
     });
     const found = checkSegmentHeader(bytes, identity, 1) === null || scan.corrupt.length > 0 || scan.torn_bytes > 0;
-    return { places, damaged, end: scan.end, found };
+    return { offsets, damaged, end: scan.end, found };
   };
   const whole = read(Number.POSITIVE_INFINITY);
   t.false(whole.found);
@@ -210,19 +211,19 @@ test('each byte of a segment, flipped, is found, and costs no other record', asy
   let worst_loss = 0;
   for (let at = 0; at < end; at++) {
     bytes[at] = (bytes[at] ?? 0) ^ (1 << (at % 8));
-    // As a sealed segment, and as the newest one whose marks say that it was durable.
+    // Scan it as a sealed segment, and as the newest segment with marks that cover it.
     for (const durable_end of [Number.POSITIVE_INFINITY, end]) {
-      const { places, damaged, found } = read(durable_end);
+      const { offsets, damaged, found } = read(durable_end);
       if (!found) t.fail(`byte ${at} is not found`);
-      worst_loss = Math.max(worst_loss, whole.places.size - places.size + damaged);
+      worst_loss = Math.max(worst_loss, whole.offsets.size - offsets.size + damaged);
     }
     bytes[at] = (bytes[at] ?? 0) ^ (1 << (at % 8));
   }
-  t.true(worst_loss <= 2, 'the record itself, and the one that no longer links up to it');
-  t.true(FLIPPED_BYTES - end < 1024, 'behind the seal nothing has a meaning');
+  t.true(worst_loss <= 2, 'the record itself, and the next one that links to it');
+  t.true(FLIPPED_BYTES - end < 1024, 'few unused bytes follow the seal');
 });
 
-test('each bit of the marks that has a meaning, flipped, is found', async (t) => {
+test('detects a flip of any used bit of the marks', async (t) => {
   const files = await closedLog(t, 'portable', 8192);
   const bytes = files.get(MARKS_NAME) ?? Buffer.alloc(0);
   const { record } = readMarks(bytes, identity);

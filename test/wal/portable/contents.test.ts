@@ -1,5 +1,5 @@
-// Goal: what a log says of its dead and sparse segments at each commit costs nothing, however many segments there are, and is
-// what a walk through all of them would say. Method: random changes, each compared with that walk, whose steps are counted.
+// Every commit asks for dead and sparse segments, so the common case must not iterate over all segments. The tests
+// compare the answers with a full scan after random changes, and count the iterations.
 import test from 'ava';
 import { RecordKind } from '../../../src/ts/wal/engine.js';
 import { RECORD_HEADER_BYTES, SEGMENT_HEADER_BYTES } from '../../../src/ts/wal/format/format.js';
@@ -21,19 +21,19 @@ function isDead({ live_records, unreadable }: Segment): boolean {
   return live_records === 0 && unreadable === 0;
 }
 
-/** As `sparseBefore`, from the segments alone. */
+/** A reference implementation of `sparseBefore` that uses no running totals. */
 function sparsest(contents: LogContents, active: number, slack_bytes: number): number | null {
   const sealed = [...contents.segments.values()].filter(({ id }) => id < active);
   const candidates = sealed.filter(({ unreadable, damaged }) => unreadable === 0 && damaged.size === 0);
   const size_bytes = sealed.reduce((sum, segment) => sum + segment.size_bytes, 0);
   const live_bytes = sealed.reduce((sum, segment) => sum + segment.live_bytes, 0);
   if (size_bytes <= 2 * live_bytes + slack_bytes) return null;
-  const room_bytes = SEGMENT_BYTES - SEGMENT_HEADER_BYTES - RECORD_HEADER_BYTES;
-  const worth = candidates.filter((segment) => 2 * segment.live_bytes <= room_bytes);
+  const capacity_bytes = SEGMENT_BYTES - SEGMENT_HEADER_BYTES - RECORD_HEADER_BYTES;
+  const worth = candidates.filter((segment) => 2 * segment.live_bytes <= capacity_bytes);
   return worth.sort((a, b) => a.live_bytes - b.live_bytes || a.id - b.id)[0]?.id ?? null;
 }
 
-test('dead and sparse segments are those that a walk through all would find', (t) => {
+test('finds the same dead and sparse segments as a full scan', (t) => {
   for (let seed = 1; seed <= 20; seed++) {
     const random = new Random(seed);
     const contents = new LogContents();
@@ -43,18 +43,18 @@ test('dead and sparse segments are those that a walk through all would find', (t
     for (let step = 0; step < 300; step++) {
       const segments = [...contents.segments.values()];
       const segment = random.pick(segments);
-      const dice = random.integer(0, 99);
-      if (dice < 12) addSegment(contents, ++active);
-      else if (dice < 16) contents.noteUnreadable(segment);
-      else if (dice < 22) contents.truncate(1, random.integer(0, instance));
-      else if (dice < 30) for (const dead of contents.deadBefore(active)) contents.removeSegment(dead);
-      else if (dice < 60) {
-        const place = { segment: active, offset: 4096 + 8 * step, body_bytes: random.integer(0, 1500) };
-        contents.put({ kind: RecordKind.entry, group: 1, instance: ++instance, ...place }, null);
-        if (random.chance(0.05)) contents.noteDamaged(contents.segment(active), place.offset);
+      const roll = random.integer(0, 99);
+      if (roll < 12) addSegment(contents, ++active);
+      else if (roll < 16) contents.noteUnreadable(segment);
+      else if (roll < 22) contents.truncate(1, random.integer(0, instance));
+      else if (roll < 30) for (const dead of contents.deadBefore(active)) contents.removeSegment(dead);
+      else if (roll < 60) {
+        const location = { segment: active, offset: 4096 + 8 * step, body_bytes: random.integer(0, 1500) };
+        contents.put({ kind: RecordKind.entry, group: 1, instance: ++instance, ...location }, null);
+        if (random.chance(0.05)) contents.noteDamaged(contents.segment(active), location.offset);
       } else {
-        const place = { segment: active, offset: 4096 + 8 * step, body_bytes: 24 };
-        contents.put({ kind: RecordKind.state, group: 1, instance: random.integer(0, 3), ...place }, Buffer.alloc(24));
+        const location = { segment: active, offset: 4096 + 8 * step, body_bytes: 24 };
+        contents.put({ kind: RecordKind.state, group: 1, instance: random.integer(0, 3), ...location }, Buffer.alloc(24));
       }
       const slack_bytes = random.pick([0, SEGMENT_BYTES]);
       const dead = [...contents.segments.values()].filter((each) => each.id < active && isDead(each));
@@ -64,7 +64,7 @@ test('dead and sparse segments are those that a walk through all would find', (t
   }
 });
 
-test('where nothing is dead or sparse no segment is looked at', (t) => {
+test('does not iterate over the segments if none is dead or sparse', (t) => {
   const contents = new LogContents();
   for (let id = 1; id <= 2000; id++) {
     addSegment(contents, id);

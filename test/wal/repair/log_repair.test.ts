@@ -1,4 +1,4 @@
-// Correction of flipped bits when a log is opened, with both engines and real files.
+// Tests the correction of flipped bits when a log is opened, with both engines on real files.
 
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -11,6 +11,7 @@ import { openLog } from '../../../src/ts/wal/open.js';
 import { findFlippedBit, wordForSyndrome } from '../../../src/ts/wal/repair/bit_flip.js';
 import type { CorrectionPolicy } from '../../../src/ts/wal/repair/body_correction.js';
 import { LogRepair } from '../../../src/ts/wal/repair/log_repair.js';
+import { fullTest } from '../../support/tiers.js';
 import {
   append,
   type EngineName,
@@ -50,7 +51,7 @@ function noise(length: number): Buffer {
   return Buffer.from(Array.from({ length }, (_, at) => 1 + ((at * 131) % 251)));
 }
 
-test('the syndrome identifies every single bit, and no pair of bits looks like one', (t) => {
+test('the syndrome identifies every single bit, and no pair of bits resembles one', (t) => {
   const message = noise(36);
   const checksum = crc32c(message);
   const wrong: string[] = [];
@@ -68,13 +69,13 @@ test('the syndrome identifies every single bit, and no pair of bits looks like o
   t.deepEqual(findFlippedBit(crc32c(flipped(long, 3)) ^ crc32c(long), long.length), { at: 0, mask: 8 });
 });
 
-test('four free bytes give a message any checksum', (t) => {
+test('wordForSyndrome gives a message any checksum by changing four bytes', (t) => {
   const message = noise(36);
   message.writeUInt32LE((message.readUInt32LE(4) ^ wordForSyndrome(crc32c(message) ^ 0xdeadbeef, 32)) >>> 0, 4);
   t.is(crc32c(message), 0xdeadbeef);
 });
 
-/** A closed log with a sealed segment and an open one. */
+/** Creates a closed log with two segments, of which the first is sealed. */
 async function twoSegments(t: ExecutionContext, engine: EngineName): Promise<string> {
   const folder = join(folderInMemory(t), 'log');
   const log = await openRepaired(engine, folder);
@@ -95,8 +96,8 @@ async function oneEntry(t: ExecutionContext, engine: EngineName, body: Buffer): 
 }
 
 for (const engine of engines) {
-  test.serial(
-    `${engine}: a flipped bit in any byte of a header, body, padding or seal is corrected in the file`,
+  (engine === 'portable' ? test.serial : fullTest)(
+    `${engine}: corrects a flipped bit in a header, body, padding or seal in place`,
     async (t) => {
       const folder = await twoSegments(t, engine);
       const files = filesOf(folder);
@@ -104,14 +105,14 @@ for (const engine of engines) {
         Array.from({ length: count }, (_, index) => from + index);
       const entry_at = SEGMENT_HEADER_BYTES + 56;
       const seal_at = entry_at + 48 + 3840;
-      const places = [
+      const targets = [
         ...[0, 9, 20, 32, 41, 53, 4095, ...range(entry_at, 48), ...range(seal_at - 2, 42)].map(
           (at) => [FIRST, at] as const,
         ),
-        // The last record of the log, and the current version of a state.
+        // The last record of the log, which is the current version of a state record.
         ...range(SEGMENT_HEADER_BYTES + 440, 56).map((at) => [segmentName(2), at] as const),
       ];
-      for (const [name, at] of places) {
+      for (const [name, at] of targets) {
         putFiles(folder, new Map([...files, [name, flipped(files.get(name), 8 * at + (at % 8))]]));
         const log = await openRepaired(engine, folder);
         const found = [log.recovery.corrupt, text(log.state(1, 0)), text(await log.read(1, 1))];
@@ -122,7 +123,7 @@ for (const engine of engines) {
     },
   );
 
-  test(`${engine}: two flipped bits stay as they are and are reported`, async (t) => {
+  test(`${engine}: reports two flipped bits and leaves them unchanged`, async (t) => {
     const folder = await twoSegments(t, engine);
     const files = filesOf(folder);
     const entry_at = SEGMENT_HEADER_BYTES + 56;
@@ -139,7 +140,7 @@ for (const engine of engines) {
     }
   });
 
-  test(`${engine}: the engine never sees a correctable header, so it cannot revive an older promise`, async (t) => {
+  test(`${engine}: corrects headers before the engine opens, so that an older promise cannot return`, async (t) => {
     const folder = await twoSegments(t, engine);
     const path = join(folder, segmentName(2));
     writeFileSync(path, flipped(readFileSync(path), 8 * (SEGMENT_HEADER_BYTES + 440 + 4)));
@@ -165,7 +166,7 @@ for (const engine of engines) {
     t.like(log.recovery.corrupt[0], { segment: 1, offset: 0 }, 'the records are those of another segment');
   });
 
-  test(`${engine}: a body is corrected only as far as the policy allows`, async (t) => {
+  test(`${engine}: corrects a body only if the policy allows it`, async (t) => {
     const with_blank = Buffer.concat([noise(4000), Buffer.alloc(2000)]);
     for (const [body, at, policy, is_corrected] of [
       [noise(6000), 100, 'small', false],
@@ -185,7 +186,7 @@ for (const engine of engines) {
     }
   });
 
-  test(`${engine}: a log that is open is not touched`, async (t) => {
+  test(`${engine}: does not modify a log that is open`, async (t) => {
     const folder = await twoSegments(t, engine);
     const log = await openRepaired(engine, folder);
     const damaged = flipped(readFileSync(join(folder, FIRST)), 8 * SEGMENT_HEADER_BYTES);

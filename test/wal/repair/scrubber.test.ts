@@ -1,4 +1,4 @@
-// The scrubber on the real files of an open log, with both engines. The test plays the timers and the source of intact records.
+// Tests the scrubber on the real files of an open log, with both engines. Timers and the record source are fakes.
 
 import { closeSync, openSync, readFileSync, writeSync } from 'node:fs';
 import { join } from 'node:path';
@@ -14,7 +14,7 @@ import { append, type EngineName, engines, entriesOf, entry, identity, open, tem
 
 const OPTIONS = { segment_bytes: 8192 };
 const ENTRIES = 20;
-/** Of each record. Eleven of them fill the first segment. */
+/** Eleven records of this size fill the first segment. */
 const RECORD_BYTES = 344;
 const LIMITS = { bytes_per_s: 1000, pause_ms_min: 1e6, pause_ms_max: 1e6 };
 
@@ -26,7 +26,7 @@ function offsetOf(instance: number): number {
   return SEGMENT_HEADER_BYTES + (instance - 1) * RECORD_BYTES;
 }
 
-class Scene {
+class ScrubFixture {
   readonly errors: string[] = [];
   readonly waits_ms: number[] = [];
   readonly repair: LogRepair;
@@ -76,15 +76,15 @@ class Scene {
     t: ExecutionContext,
     engine: EngineName,
     files: RepairFiles = new NodeRepairFiles(),
-  ): Promise<Scene> {
+  ): Promise<ScrubFixture> {
     const folder = temporaryFolder(t);
     const first = await open(t, engine, folder, OPTIONS);
     await Promise.all(
       Array.from({ length: ENTRIES }, (_, index) => append(first, entry(1, index + 1, bodyOf(index + 1)))),
     );
-    // Reopened, so that the marks call every record durable.
+    // Reopen the log, so that the marks cover every record.
     await first.close();
-    return new Scene(folder, await open(t, engine, folder, OPTIONS), files);
+    return new ScrubFixture(folder, await open(t, engine, folder, OPTIONS), files);
   }
 
   pass(): Promise<void> {
@@ -115,8 +115,8 @@ class Scene {
   }
 }
 
-/** Both engines and `wal_tool` find the log intact. */
-async function assertIntact(t: ExecutionContext, { folder, log }: Scene): Promise<void> {
+/** Asserts that both engines and `wal_tool` find the log intact. */
+async function assertIntact(t: ExecutionContext, { folder, log }: ScrubFixture): Promise<void> {
   await log.close();
   t.is((await walTool('verify', folder)).status, 0);
   for (const engine of engines) {
@@ -131,21 +131,21 @@ async function assertIntact(t: ExecutionContext, { folder, log }: Scene): Promis
 }
 
 for (const engine of engines) {
-  test(`${engine}: flipped bits in a sealed and in the open segment are corrected, at the rate limit`, async (t) => {
-    const scene = await Scene.make(t, engine);
-    const intact = [scene.bytes(1), scene.bytes(2)];
-    for (const segment of [1, 2]) for (const at of [30, offsetOf(2) + 16, offsetOf(3) + 100]) scene.flip(segment, at);
-    await scene.pass();
-    t.deepEqual([scene.bytes(1), scene.bytes(2)], intact);
-    t.is(scene.repair.repairs.checksum, 6);
-    const { passes, read_bytes, unrepaired } = scene.scrubber.stats;
+  test(`${engine}: corrects flipped bits in sealed and active segments, at the rate limit`, async (t) => {
+    const fixture = await ScrubFixture.make(t, engine);
+    const intact = [fixture.bytes(1), fixture.bytes(2)];
+    for (const segment of [1, 2]) for (const at of [30, offsetOf(2) + 16, offsetOf(3) + 100]) fixture.flip(segment, at);
+    await fixture.pass();
+    t.deepEqual([fixture.bytes(1), fixture.bytes(2)], intact);
+    t.is(fixture.repair.repairs.checksum, 6);
+    const { passes, read_bytes, unrepaired } = fixture.scrubber.stats;
     t.deepEqual([passes, unrepaired], [1, 0]);
     t.is(
-      scene.waits_ms.reduce((sum, wait_ms) => sum + wait_ms),
+      fixture.waits_ms.reduce((sum, wait_ms) => sum + wait_ms),
       read_bytes,
       'one byte per millisecond',
     );
-    await assertIntact(t, scene);
+    await assertIntact(t, fixture);
   });
 
   for (const [what, segment, at, bytes] of [
@@ -153,23 +153,23 @@ for (const engine of engines) {
     ['that includes the seal', 1, 7680, 512],
     ['at the end of the log', 2, 6656, 536],
   ] as const) {
-    test(`${engine}: an erased range ${what} is covered only once its records are elsewhere`, async (t) => {
-      const scene = await Scene.make(t, engine);
-      scene.write(segment, at, Buffer.alloc(bytes));
-      const damaged = scene.bytes(segment);
-      scene.has_copies = false;
-      await scene.pass();
-      t.deepEqual(scene.bytes(segment), damaged);
-      t.true(scene.scrubber.stats.unrepaired > 0);
-      t.regex(scene.errors[0] ?? '', new RegExp(`of segment ${segment} is not repaired yet`));
-      scene.has_copies = true;
-      await scene.pass();
-      t.is(scene.scrubber.stats.unrepaired, 0);
-      await assertIntact(t, scene);
+    test(`${engine}: covers an erased range ${what} only after its records are replaced`, async (t) => {
+      const fixture = await ScrubFixture.make(t, engine);
+      fixture.write(segment, at, Buffer.alloc(bytes));
+      const damaged = fixture.bytes(segment);
+      fixture.has_copies = false;
+      await fixture.pass();
+      t.deepEqual(fixture.bytes(segment), damaged);
+      t.true(fixture.scrubber.stats.unrepaired > 0);
+      t.regex(fixture.errors[0] ?? '', new RegExp(`is not repaired yet segment=${segment} `));
+      fixture.has_copies = true;
+      await fixture.pass();
+      t.is(fixture.scrubber.stats.unrepaired, 0);
+      await assertIntact(t, fixture);
     });
   }
 
-  test(`${engine}: damage that only the disk has is repaired from the page cache`, async (t) => {
+  test(`${engine}: repairs on-disk damage from an intact page cache`, async (t) => {
     const writes: [number, Buffer][] = [];
     class RottenDisk extends NodeRepairFiles {
       override async read(path: string, target: Uint8Array, position: number, direct: boolean): Promise<number> {
@@ -182,22 +182,22 @@ for (const engine of engines) {
         writes.push([position, Buffer.from(bytes)]);
       }
     }
-    const scene = await Scene.make(t, engine, new RottenDisk());
-    await scene.pass();
-    t.deepEqual(writes, [[offsetOf(2), scene.bytes(1).subarray(offsetOf(2), offsetOf(3))]]);
-    t.is(scene.repair.repairs.page_cache, 1);
+    const fixture = await ScrubFixture.make(t, engine, new RottenDisk());
+    await fixture.pass();
+    t.deepEqual(writes, [[offsetOf(2), fixture.bytes(1).subarray(offsetOf(2), offsetOf(3))]]);
+    t.is(fixture.repair.repairs.page_cache, 1);
   });
 }
 
-test('a repair that cannot be written stops the process', async (t) => {
+test('reports a fatal error if a repair cannot be written', async (t) => {
   class BrokenDisk extends NodeRepairFiles {
     override async overwrite(): Promise<void> {
       throw Object.assign(new Error('EIO'), { code: 'EIO' });
     }
   }
-  const scene = await Scene.make(t, 'portable', new BrokenDisk());
-  scene.flip(1, offsetOf(2));
-  await t.throwsAsync(scene.pass(), { code: 'LOG_POISONED' });
+  const fixture = await ScrubFixture.make(t, 'portable', new BrokenDisk());
+  fixture.flip(1, offsetOf(2));
+  await t.throwsAsync(fixture.pass(), { code: 'LOG_POISONED' });
 });
 
 test('a segment that cannot be read is reported, and the others are scrubbed', async (t) => {
@@ -207,11 +207,11 @@ test('a segment that cannot be read is reported, and the others are scrubbed', a
       return super.read(path, target, position, direct);
     }
   }
-  const scene = await Scene.make(t, 'portable', new UnreadableDisk());
-  scene.flip(2, offsetOf(2));
-  await scene.pass();
-  t.deepEqual(scene.errors, ['log scrub: cannot check segment 1: EACCES']);
-  t.deepEqual([scene.scrubber.stats.unrepaired, scene.repair.repairs.checksum], [1, 1]);
+  const fixture = await ScrubFixture.make(t, 'portable', new UnreadableDisk());
+  fixture.flip(2, offsetOf(2));
+  await fixture.pass();
+  t.deepEqual(fixture.errors, ['log scrub: cannot read the log segment=1 error=EACCES']);
+  t.deepEqual([fixture.scrubber.stats.unrepaired, fixture.repair.repairs.checksum], [1, 1]);
 });
 
 /** Refuses to read the second block of the first segment, which holds all of its records. */
@@ -234,21 +234,21 @@ class BadBlockDisk extends NodeRepairFiles {
   }
 }
 
-test('a block that the disk refuses to read is written again from the page cache', async (t) => {
+test('rewrites an unreadable block from the page cache', async (t) => {
   const disk = new BadBlockDisk(true);
-  const scene = await Scene.make(t, 'portable', disk);
-  await scene.pass();
+  const fixture = await ScrubFixture.make(t, 'portable', disk);
+  await fixture.pass();
   t.deepEqual(disk.written, [SEGMENT_HEADER_BYTES]);
-  t.deepEqual([scene.repair.repairs.page_cache, scene.scrubber.stats.unrepaired], [1, 0]);
-  await assertIntact(t, scene);
+  t.deepEqual([fixture.repair.repairs.page_cache, fixture.scrubber.stats.unrepaired], [1, 0]);
+  await assertIntact(t, fixture);
 });
 
 test('an unreadable block is reported and never covered, and the rest of its segment is repaired', async (t) => {
   const disk = new BadBlockDisk(false);
-  const scene = await Scene.make(t, 'portable', disk);
-  scene.flip(1, 30);
-  await scene.pass();
+  const fixture = await ScrubFixture.make(t, 'portable', disk);
+  fixture.flip(1, 30);
+  await fixture.pass();
   t.deepEqual(disk.written, [0]);
-  t.regex(scene.errors.join(), /the damage at byte 4096 of segment 1 is not repaired yet/);
-  await assertIntact(t, scene);
+  t.regex(fixture.errors.join(), /damage is not repaired yet segment=1 offset=4096 /);
+  await assertIntact(t, fixture);
 });
