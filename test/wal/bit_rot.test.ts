@@ -195,7 +195,12 @@ async function openEach(
 /** One bit may cost its own record and the next one, whose link then does not match. */
 const LOST_MAX = 2;
 
-function findProblem(intact: Contents, { recovery, bodies }: Contents, matters: boolean, outcomes: Outcomes): string | null {
+function findProblem(
+  intact: Contents,
+  { recovery, bodies }: Contents,
+  matters: boolean,
+  outcomes: Outcomes,
+): string | null {
   const reported = recovery.corrupt.length > 0 || recovery.damaged_marks > 0;
   if (reported) outcomes.found++;
   else outcomes.harmless++;
@@ -218,11 +223,11 @@ function findProblem(intact: Contents, { recovery, bodies }: Contents, matters: 
 
 function describe(flips: readonly Flip[], { found, refused, harmless }: Outcomes, started_ms: number): string {
   const seconds = ((performance.now() - started_ms) / 1000).toFixed(1);
-  return `${flips.length} flips: ${found} reported, ${refused} refused to open, ${harmless} in unused bytes; ${seconds} s`;
+  return `${flips.length} flips: ${found} reported, ${refused} refused to open, ${harmless} harmless; ${seconds} s`;
 }
 
 for (const engine of engines) {
-const sweep = engine === 'portable' ? test.serial : fullTest;
+  const sweep = engine === 'portable' ? test.serial : fullTest;
   for (const name of [SEALED, ACTIVE]) {
     const kind = name === SEALED ? 'a full segment' : 'the newest segment of a closed log';
     (name === ACTIVE ? test.serial : sweep)(`${engine}: reports a flipped bit in ${kind}`, async (t) => {

@@ -76,11 +76,11 @@ for (const engine of engines) {
         t.deepEqual(log.recovery.corrupt, []);
         t.is(log.recovery.torn_bytes > 0, !whole && cut >= lastStart + 40, `cut at ${cut}`);
         t.is(text(log.state(1, 0)), whole ? 'torn, too' : null);
-        await append(log, entry(1, 3, 'goes on'));
+        await append(log, entry(1, 3, 'resumed'));
         return entriesOf(log, 1);
       });
       const middle: [number, string][] = whole ? [[2, 'torn']] : [];
-      t.deepEqual(found, [[1, 'kept'], ...middle, [3, 'goes on']], `cut at ${cut}`);
+      t.deepEqual(found, [[1, 'kept'], ...middle, [3, 'resumed']], `cut at ${cut}`);
       const again = await inspect(t, engine, folder, async (log) => ({
         ...log.recovery,
         entries: await entriesOf(log, 1),
@@ -296,7 +296,7 @@ test('both engines recover identically from random damage and invent no data', a
         const contents = await contentsOf(opened);
         // Let compaction finish first, so that both engines write in the same order.
         await opened.settled();
-        await append(opened, entry(3, 1, 'goes on'));
+        await append(opened, entry(3, 1, 'resumed'));
         await opened.settled();
         return contents;
       });

@@ -95,13 +95,13 @@ for (const engine of engines) {
         damaged_marks: 0,
       });
       await check(t, log);
-      await append(log, entry(1, 4, 'and goes on'));
-      t.is(text(await log.read(1, 4)), 'and goes on');
+      await append(log, entry(1, 4, 'and resumes'));
+      t.is(text(await log.read(1, 4)), 'and resumes');
       await log.close();
       const again = await open(t, engine, folder, { segment_bytes });
       t.deepEqual(again.recovery.corrupt, []);
       t.is(again.recovery.records, 11);
-      t.is(text(await again.read(1, 4)), 'and goes on');
+      t.is(text(await again.read(1, 4)), 'and resumes');
     });
   }
 

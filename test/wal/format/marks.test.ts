@@ -52,7 +52,7 @@ for (const engine of engines) {
         t.is(log.recovery.torn_bytes, 0);
         t.is(log.recovery.corrupt.length, 1, `byte ${at}, opening ${opening}`);
         t.is((await entriesOf(log, 1)).length, 4 + (opening - 1));
-        await append(log, entry(1, 4 + opening, 'goes on'));
+        await append(log, entry(1, 4 + opening, 'resumed'));
         await log.close();
       }
     }
@@ -83,7 +83,7 @@ for (const engine of engines) {
         const log = await open(t, engine, folder, { segment_bytes: 8192 });
         const lost = { segment: Number(gone.slice(0, 10)), offset: 0, group: null, instance: null };
         t.deepEqual(log.recovery.corrupt, [lost], `${gone}, opening ${opening}`);
-        await append(log, entry(2, opening, 'goes on'));
+        await append(log, entry(2, opening, 'resumed'));
         await log.close();
       }
     }
@@ -96,7 +96,7 @@ for (const engine of engines) {
     const log = await open(t, engine, folder);
     t.is(log.recovery.torn_bytes, 0);
     t.true(log.recovery.corrupt.length > 0);
-    await append(log, entry(1, 9, 'goes on'));
+    await append(log, entry(1, 9, 'resumed'));
     await log.close();
   });
 

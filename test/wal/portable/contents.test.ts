@@ -54,7 +54,10 @@ test('finds the same dead and sparse segments as a full scan', (t) => {
         if (random.chance(0.05)) contents.noteDamaged(contents.segment(active), location.offset);
       } else {
         const location = { segment: active, offset: 4096 + 8 * step, body_bytes: 24 };
-        contents.put({ kind: RecordKind.state, group: 1, instance: random.integer(0, 3), ...location }, Buffer.alloc(24));
+        contents.put(
+          { kind: RecordKind.state, group: 1, instance: random.integer(0, 3), ...location },
+          Buffer.alloc(24),
+        );
       }
       const slack_bytes = random.pick([0, SEGMENT_BYTES]);
       const dead = [...contents.segments.values()].filter((each) => each.id < active && isDead(each));

@@ -40,10 +40,10 @@ export interface RecordSource {
 
 /** Counters of a `Scrubber`. */
 export interface ScrubStats {
-  /** Completed passes over the log. */
+  /** Number of completed passes. */
   readonly passes: number;
   readonly read_bytes: number;
-  /** Damaged ranges that remained after the latest pass over each segment. */
+  /** Damaged ranges that remained when each segment was last checked. */
   readonly unrepaired: number;
 }
 

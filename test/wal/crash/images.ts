@@ -2,7 +2,7 @@
  * Generates the disk images that a power cut can leave. An image keeps a subset of the pending operations: every subset
  * if there are few, otherwise random ones. The last kept write of each file is also torn in several ways.
  */
-import type { Random } from '../sim/random.js';
+import type { Random } from '../../sim/random.js';
 import {
   applyNames,
   type DiskState,
@@ -11,7 +11,7 @@ import {
   type PendingWrite,
   SECTOR_BYTES,
   SimDisk,
-} from './sim_disk.js';
+} from '../sim_disk.js';
 
 /** With more pending operations than this, subsets are chosen at random. */
 const PENDING_ENUMERATED_MAX = 6;

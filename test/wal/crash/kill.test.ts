@@ -6,9 +6,9 @@ import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { fileURLToPath } from 'node:url';
 import test from 'ava';
-import { IS_FULL } from '../support/tiers.js';
+import { IS_FULL } from '../../support/tiers.js';
+import { type EngineName, engines, open, temporaryFolder, text } from '../fixture.js';
 import { APPENDER_GROUPS, appenderBody } from './appender_records.js';
-import { type EngineName, engines, open, temporaryFolder, text } from './fixture.js';
 
 const APPENDER = fileURLToPath(new URL('./appender.js', import.meta.url));
 const ROUNDS = IS_FULL ? 4 : 2;

@@ -52,7 +52,7 @@ async function recoverCopy(t: ExecutionContext, engine: EngineName, files: Files
     if (found !== undefined) entries.push([instance, Buffer.from(found.body).toString()]);
   }
   const { recovery } = log;
-  await append(log, entry(2, 1, 'goes on'));
+  await append(log, entry(2, 1, 'resumed'));
   await log.close();
   return { recovery, entries, reported: recovery.corrupt.length > 0 || recovery.damaged_marks > 0 };
 }

@@ -3,10 +3,10 @@
 // append must be present, no record may be invented, and the log must accept appends. The quick tier samples the
 // possible disk images; the full tier checks all of them.
 import test from 'ava';
-import { IS_FULL } from '../support/tiers.js';
+import { IS_FULL } from '../../support/tiers.js';
 import { BROKEN_FILES } from './broken_files.js';
-import { type ExploreOptions, explore, runOnce } from './crash_explorer.js';
-import { WORKLOADS } from './crash_workloads.js';
+import { type ExploreOptions, explore, runOnce } from './explorer.js';
+import { WORKLOADS } from './workloads.js';
 
 /** Crash-free runs per workload, each with different durations of the file operations. */
 const INTERLEAVINGS = IS_FULL ? 500 : 20;
@@ -31,9 +31,10 @@ for (const workload of WORKLOADS) {
     const seconds = ((performance.now() - started_ms) / 1000).toFixed(1);
     t.true(explored.crash_points > 20);
     for (const call of workload.calls) t.true(explored.called.has(call), call);
-    t.log(`${explored.calls} calls, ${explored.crash_points} crash points, ${explored.images} images; ` +
-    `${explored.second_crash_points} second crashes, ${explored.second_images} images; ${seconds} s`);
-    }
+    t.log(
+      `${explored.calls} calls, ${explored.crash_points} crash points, ${explored.images} images; ` +
+        `${explored.second_crash_points} second crashes, ${explored.second_images} images; ${seconds} s`,
+    );
   });
 }
 
@@ -61,7 +62,8 @@ for (const broken of BROKEN_FILES) {
       if (!IS_FULL && failures.length > 0) break;
     }
     t.true(failures.length > 0);
-    for (const failure of failures) t.regex(failure, /is durable, and it is|must be present|corrupt|damaged|torn bytes/);
+    const violation = /is durable, and it is|must be present|corrupt|damaged|torn bytes/;
+    for (const failure of failures) t.regex(failure, violation);
     t.log(`${failures.length} workloads failed: ${failures[0]}`);
   });
 }

@@ -1,7 +1,7 @@
 import { basename } from 'node:path';
-import type { FolderLock, LogFile, LogFiles } from '../../src/ts/wal/files.js';
-import type { Random } from '../sim/random.js';
-import type { Inode, SimDisk } from './sim_disk.js';
+import type { FolderLock, LogFile, LogFiles } from '../../../src/ts/wal/files.js';
+import type { Random } from '../../sim/random.js';
+import type { Inode, SimDisk } from '../sim_disk.js';
 
 /** A file operation that can be observed or made to fail. */
 export type CallKind = 'list' | 'open' | 'read' | 'create' | 'write' | 'sync' | 'rename' | 'unlink' | 'syncFolder';

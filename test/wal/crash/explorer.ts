@@ -1,13 +1,13 @@
 /** Runs a workload, cuts the power at each of its file operations, and checks the disk images that can result. */
 
-import { errorMessage } from '../../src/ts/errors.js';
-import { Random } from '../sim/random.js';
+import { errorMessage } from '../../../src/ts/errors.js';
+import { Random } from '../../sim/random.js';
+import { SimDisk } from '../sim_disk.js';
 import type { BrokenFiles } from './broken_files.js';
-import { type CrashImage, crashImages, sampledImages } from './crash_images.js';
-import { History, Violation } from './crash_ledger.js';
-import type { Workload } from './crash_workloads.js';
-import { type CrashPoint, Harness, type HarnessOptions, entrySpec, stateSpec } from './crash_world.js';
-import { SimDisk } from './sim_disk.js';
+import { type CrashPoint, entrySpec, Harness, type HarnessOptions, stateSpec } from './harness.js';
+import { History, Violation } from './history.js';
+import { type CrashImage, crashImages, sampledImages } from './images.js';
+import type { Workload } from './workloads.js';
 
 /** How thoroughly to explore. */
 export interface ExploreOptions {

@@ -2,11 +2,11 @@
 // tests interleave the entries of several groups and count the file reads.
 import { join } from 'node:path';
 import test, { type ExecutionContext } from 'ava';
-import type { LogEngine } from '../../src/ts/wal/engine.js';
-import { recordBytes } from '../../src/ts/wal/format/format.js';
-import { openPortable } from '../../src/ts/wal/portable.js';
-import { FailingFiles } from './failing_files.js';
-import { append, engines, entry, folderInMemory, identity, open, temporaryFolder } from './fixture.js';
+import type { LogEngine } from '../../../src/ts/wal/engine.js';
+import { recordBytes } from '../../../src/ts/wal/format/format.js';
+import { openPortable } from '../../../src/ts/wal/portable.js';
+import { FailingFiles } from '../failing_files.js';
+import { append, engines, entry, folderInMemory, identity, open, temporaryFolder } from '../fixture.js';
 
 const ROUNDS = 40;
 /** Mirrors the constant in entry_reader.ts. */

@@ -1,6 +1,6 @@
 /** The workloads of the crash exploration. */
-import { assert } from '../../src/ts/errors.js';
-import { type Harness, entrySpec, stateSpec } from './crash_world.js';
+import { assert } from '../../../src/ts/errors.js';
+import { entrySpec, type Harness, stateSpec } from './harness.js';
 
 /** A script of log operations. */
 export interface Workload {

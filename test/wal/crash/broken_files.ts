@@ -3,8 +3,8 @@
  * in the file layer. The exploration must find all of them, or its passing would prove nothing.
  */
 import { basename } from 'node:path';
-import type { LogFile, LogFiles } from '../../src/ts/wal/files.js';
-import { MARKS_NAME } from '../../src/ts/wal/format/marks.js';
+import type { LogFile, LogFiles } from '../../../src/ts/wal/files.js';
+import { MARKS_NAME } from '../../../src/ts/wal/format/marks.js';
 
 /** Replacements for file operations. The other operations work normally. */
 interface Overrides {
@@ -117,7 +117,11 @@ function recoveryWithoutSync(files: LogFiles): LogFiles {
 /** All mutants. */
 export const BROKEN_FILES: readonly BrokenFiles[] = [
   { name: 'a sync that does nothing', when: 'before', wrap: (files) => withOverrides(files, { sync: noop }) },
-  { name: 'a folder sync that does nothing', when: 'before', wrap: (files) => withOverrides(files, { syncFolder: noop }) },
+  {
+    name: 'a folder sync that does nothing',
+    when: 'before',
+    wrap: (files) => withOverrides(files, { syncFolder: noop }),
+  },
   {
     name: 'done is called before the sync returns',
     when: 'before',

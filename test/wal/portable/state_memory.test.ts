@@ -2,9 +2,9 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import test from 'ava';
-import { RecordKind } from '../../src/ts/wal/engine.js';
-import { LogContents } from '../../src/ts/wal/portable/contents.js';
-import { openPortable } from '../../src/ts/wal/portable.js';
+import { RecordKind } from '../../../src/ts/wal/engine.js';
+import { LogContents } from '../../../src/ts/wal/portable/contents.js';
+import { openPortable } from '../../../src/ts/wal/portable.js';
 
 test('stores a state record in its own buffer, not in a slab of the buffer pool', async (t) => {
   const root = mkdtempSync(join(tmpdir(), 'phxqueue-state-'));

@@ -4,9 +4,9 @@
 import { cpSync, existsSync } from 'node:fs';
 import { join } from 'node:path';
 import test, { type ExecutionContext } from 'ava';
-import { IS_FULL } from '../support/tiers.js';
+import { IS_FULL } from '../../support/tiers.js';
+import { type EngineName, engines, folderInMemory, open, temporaryFolder, text } from '../fixture.js';
 import { APPENDER_GROUPS, APPENDER_KEPT, appenderBody } from './appender_records.js';
-import { type EngineName, engines, folderInMemory, open, temporaryFolder, text } from './fixture.js';
 import { type AppenderRun, appendUnderStrace, type Injection, straceUnavailableReason } from './strace.js';
 
 const WHEN = IS_FULL ? [1, 2, 3, 8, 21, 55] : [8];
@@ -97,7 +97,7 @@ class Series {
 const run = skip_reason === null ? test.serial : test.serial.skip;
 
 for (const engine of engines) {
-const sweep = IS_FULL || engine === engines.at(-1) ? run : test.serial.skip;
+  const sweep = IS_FULL || engine === engines.at(-1) ? run : test.serial.skip;
   run(`${engine}: works although the chmod of its lock fails`, async (t) => {
     const series = new Series(t, engine);
     const { reached, code } = await series.run({ syscalls: ['chmod', 'fchmodat'], what: 'error=EPERM', when: 1 });

@@ -1,13 +1,13 @@
 import { join } from 'node:path';
-import { type LogEngine, type LogRecord, RecordKind } from '../../src/ts/wal/engine.js';
-import type { LogFiles } from '../../src/ts/wal/files.js';
-import { openPortable } from '../../src/ts/wal/portable.js';
-import { Random } from '../sim/random.js';
-import { checkFound, History, type HistoryState, readAll } from './crash_ledger.js';
-import { identity } from './fixture.js';
-import type { DiskState, SimDisk } from './sim_disk.js';
+import { type LogEngine, type LogRecord, RecordKind } from '../../../src/ts/wal/engine.js';
+import type { LogFiles } from '../../../src/ts/wal/files.js';
+import { openPortable } from '../../../src/ts/wal/portable.js';
+import { Random } from '../../sim/random.js';
+import { identity } from '../fixture.js';
+import type { DiskState, SimDisk } from '../sim_disk.js';
+import { Timers } from '../timers.js';
+import { checkFound, History, type HistoryState, readAll } from './history.js';
 import { type SimCall, SimFiles, type SimFilesOptions } from './sim_files.js';
-import { Timers } from './timers.js';
 
 const FOLDER = join('/', 'log');
 

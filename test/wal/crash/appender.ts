@@ -5,9 +5,9 @@
  * Arguments: engine, folder, first number, count (optional), segment_bytes (optional).
  */
 import { writeSync } from 'node:fs';
-import { openLog } from '../../src/ts/wal/open.js';
+import { openLog } from '../../../src/ts/wal/open.js';
+import { entry, identity, state } from '../fixture.js';
 import { APPENDER_GROUPS, APPENDER_KEPT, appenderBody } from './appender_records.js';
-import { entry, identity, state } from './fixture.js';
 
 const [engine, folder = '', first, count = 'endless', segment_bytes = String(256 * 1024)] = process.argv.slice(2);
 const log = await openLog({
@@ -26,7 +26,10 @@ let outstanding = 0;
 
 async function append(): Promise<void> {
   const current = number;
-  const records = [entry(current % APPENDER_GROUPS, current, appenderBody(current)), state(9, current % 2, String(current))];
+  const records = [
+    entry(current % APPENDER_GROUPS, current, appenderBody(current)),
+    state(9, current % 2, String(current)),
+  ];
   outstanding++;
   await new Promise<void>((resolve) => {
     log.append(records, (error) => {

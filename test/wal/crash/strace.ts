@@ -4,7 +4,7 @@ import { once } from 'node:events';
 import { readFileSync } from 'node:fs';
 import { text } from 'node:stream/consumers';
 import { fileURLToPath } from 'node:url';
-import type { EngineName } from './fixture.js';
+import type { EngineName } from '../fixture.js';
 
 const APPENDER = fileURLToPath(new URL('./appender.js', import.meta.url));
 

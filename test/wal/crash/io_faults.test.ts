@@ -2,14 +2,14 @@
 // space, and recovery must find every acknowledged append. One workload runs on the simulated disk for each combination
 // of operation, error code and occurrence.
 import test, { type ExecutionContext } from 'ava';
-import { assert, PhxError } from '../../src/ts/errors.js';
-import { Random } from '../sim/random.js';
-import { IS_FULL } from '../support/tiers.js';
-import { failIfStuck } from './crash_explorer.js';
-import { sampledImages } from './crash_images.js';
-import { History } from './crash_ledger.js';
-import { Harness, entrySpec, stateSpec } from './crash_world.js';
-import { SimDisk } from './sim_disk.js';
+import { assert, PhxError } from '../../../src/ts/errors.js';
+import { Random } from '../../sim/random.js';
+import { IS_FULL } from '../../support/tiers.js';
+import { SimDisk } from '../sim_disk.js';
+import { failIfStuck } from './explorer.js';
+import { entrySpec, Harness, stateSpec } from './harness.js';
+import { History } from './history.js';
+import { sampledImages } from './images.js';
 import type { CallKind, SimCall, SimFailure } from './sim_files.js';
 
 const OCCURRENCES = 50;
@@ -109,7 +109,11 @@ async function survive(
   // Recover with the pending writes lost, partly kept, and still in the page cache.
   const images = sampledImages(disk.state(), new Random(after), 4).map((image) => image.disk);
   for (const left of [...images, disk]) {
-    const again = new Harness(left, { segment_bytes: SEGMENT_BYTES, seed: after }, new History(harness.history.state()));
+    const again = new Harness(
+      left,
+      { segment_bytes: SEGMENT_BYTES, seed: after },
+      new History(harness.history.state()),
+    );
     try {
       await failIfStuck(useAgain(again));
       const [lost] = sampledImages(left.state(), new Random(after), 1);

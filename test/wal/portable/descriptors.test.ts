@@ -3,11 +3,11 @@
 import { readdirSync, readlinkSync } from 'node:fs';
 import { join } from 'node:path';
 import test from 'ava';
-import type { LogEngine } from '../../src/ts/wal/engine.js';
-import { openPortable } from '../../src/ts/wal/portable.js';
-import { FailingFiles } from './failing_files.js';
-import { append, engines, entry, folderInMemory, identity, open, temporaryFolder } from './fixture.js';
-import { Timers } from './timers.js';
+import type { LogEngine } from '../../../src/ts/wal/engine.js';
+import { openPortable } from '../../../src/ts/wal/portable.js';
+import { FailingFiles } from '../failing_files.js';
+import { append, engines, entry, folderInMemory, identity, open, temporaryFolder } from '../fixture.js';
+import { Timers } from '../timers.js';
 
 const SEGMENT_BYTES = 8192;
 /** Mirrors the constant in segment_file.ts. */
