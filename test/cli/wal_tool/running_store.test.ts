@@ -106,7 +106,7 @@ test('a fault in the newest segment counts as damage only if a second read finds
 
 test("another process's log is in use while it runs, and is clean or torn after a kill", async (t) => {
   const folder = join(folderInMemory(t), 'log');
-  const appender = fileURLToPath(new URL('../../wal/appender.js', import.meta.url));
+  const appender = fileURLToPath(new URL('../../wal/crash/appender.js', import.meta.url));
   // The output goes to a file, because a full pipe would block the writer.
   const numbers = join(dirname(folder), 'numbers');
   const stdout = openSync(numbers, 'w');
