@@ -203,7 +203,7 @@ export const MUTANTS: readonly Mutant[] = [
     changes: [
       {
         file: 'wal/portable/recovery.js',
-        from: 'await file.writable.write([unsure], scan.end - unsure.length);\n            await file.writable.sync();',
+        from: 'await file.writable.write([maybe_unsynced], scan.end - maybe_unsynced.length);\n            await file.writable.sync();',
         to: ';',
       },
     ],
@@ -213,7 +213,7 @@ export const MUTANTS: readonly Mutant[] = [
     changes: [
       {
         file: 'wal/portable/recovery.js',
-        from: 'await file.writable.write([unsure], scan.end - unsure.length);',
+        from: 'await file.writable.write([maybe_unsynced], scan.end - maybe_unsynced.length);',
         to: ';',
       },
     ],
@@ -243,8 +243,8 @@ export const MUTANTS: readonly Mutant[] = [
     changes: [
       {
         file: 'wal/portable/maintenance.js',
-        from: 'await marks.write(record);\n        this.marked = record.durable;\n        spares.expect();\n        for',
-        to: 'spares.expect();\n        for',
+        from: 'await marks.write(record);\n        this.marked = record.durable;\n        spares.updateDemand();\n        for',
+        to: 'spares.updateDemand();\n        for',
       },
     ],
   },

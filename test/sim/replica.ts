@@ -41,7 +41,7 @@ const REPAIRS: readonly (readonly [RegExp, string])[] = [
   [/corrected the record/, 'a body is corrected'],
   [/with a peer's copy/, 'a running replica fetches a damaged entry'],
   [/replaced the damaged checkpoint/, 'a damaged checkpoint is replaced'],
-  [/covered \d+ unreadable bytes/, 'a hole is covered'],
+  [/covered unreadable bytes/, 'a hole is covered'],
 ];
 
 export class Replica implements Endpoint, FilesHost, StateMachine {

@@ -130,7 +130,7 @@ for (const engine of engines) {
       t.true((await metric(cluster, replica, 'phxqueue_log_repairs_total{source="peer"}')) > 0);
       t.regex(
         cluster.lines.join('\n'),
-        new RegExp(`${replica} WARN log repair: replaced the damaged checkpoint of group 0`),
+        new RegExp(`${replica} WARN log repair: replaced the damaged checkpoint group=0`),
       );
     }
     await cluster.haltAll();

@@ -105,7 +105,7 @@ export class RecordReplacer implements RecordSource {
       if (log.stats().appended_states !== appended_states) continue;
       const appends = log.groups().map((group) => this.#append(statesOf(log, group)));
       if ((await Promise.all(appends)).includes(false)) return false;
-      repair.report('memory', 'wrote all promises and other state records again');
+      repair.report('memory', 'log repair: rewrote all state records');
       return true;
     }
     return false;
@@ -123,7 +123,7 @@ export class RecordReplacer implements RecordSource {
     if (!this.#isApplied(group, instance)) return 'postponed';
     if (typeof fetched === 'string') return fetched;
     if (!(await this.#append([this.#recordFor(group, fetched)]))) return 'postponed';
-    repair.report('peer', `replaced the damaged instance ${instance} of group ${group} with a peer's copy`);
+    repair.report('peer', "log repair: replaced a damaged entry with a peer's copy", { group, instance });
     return 'replaced';
   }
 
@@ -180,7 +180,7 @@ export class RecordReplacer implements RecordSource {
     restored.checkpointer.force(group);
     await checkpoint();
     if (!isReplaced()) return 'postponed';
-    repair.report('memory', `replaced the damaged checkpoint of group ${group} with a new one`);
+    repair.report('memory', 'log repair: replaced the damaged checkpoint', { group });
     return 'replaced';
   }
 
