@@ -9,7 +9,7 @@ interface MemoryFile {
 }
 
 /** An in-memory disk that loses unsynced writes at a power cut. Name changes are durable immediately. */
-export class LosingFiles implements LogFiles {
+export class VolatileFiles implements LogFiles {
   /** Number of modifying calls so far. */
   calls = 0;
   /** Once `calls` reaches this number, every modifying call fails, as after a power cut. */
@@ -17,8 +17,8 @@ export class LosingFiles implements LogFiles {
   #files = new Map<string, MemoryFile>();
 
   /** Returns the disk as it would be after a power cut ('synced') or after a process kill ('written'). */
-  copy(kept: 'synced' | 'written'): LosingFiles {
-    const copied = new LosingFiles();
+  copy(kept: 'synced' | 'written'): VolatileFiles {
+    const copied = new VolatileFiles();
     for (const [name, file] of this.#files) {
       copied.#files.set(name, { written: Buffer.from(file[kept]), synced: Buffer.from(file[kept]), dirty: [] });
     }

@@ -5,7 +5,7 @@ import type { LogEngine } from '../../src/ts/wal/engine.js';
 import { openPortable } from '../../src/ts/wal/portable.js';
 import { type Call, FailingFiles } from './failing_files.js';
 import { append, entriesOf, entry, identity, state, temporaryFolder, text } from './fixture.js';
-import { LosingFiles } from './losing_files.js';
+import { VolatileFiles } from './losing_files.js';
 
 function openOn(files: FailingFiles, folder: string): Promise<LogEngine> {
   return openPortable({ folder, identity, segment_bytes: 8192 }, { files });
@@ -137,7 +137,7 @@ test('syncs each of a series of sequential appends', async (t) => {
 });
 
 test('rotates segments on a disk whose operations complete immediately', async (t) => {
-  const files = new LosingFiles();
+  const files = new VolatileFiles();
   const log = await openPortable({ folder: 'log', identity, segment_bytes: 16 * 1024 }, { files });
   for (let instance = 1; instance <= 100; instance++) {
     await append(log, entry(1, instance, Buffer.alloc(5_000)));

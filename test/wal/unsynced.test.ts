@@ -7,7 +7,7 @@ import { MARKS_NAME, type MarksRecord, readMarks } from '../../src/ts/wal/format
 import { openPortable } from '../../src/ts/wal/portable.js';
 import { untilFound } from '../support/patience.js';
 import { append, engines, entriesOf, entry, folderInMemory, identity, open, state, text } from './fixture.js';
-import { LosingFiles } from './losing_files.js';
+import { VolatileFiles } from './losing_files.js';
 import { Timers } from './timers.js';
 
 const SEGMENT_BYTES = 8192;
@@ -35,7 +35,7 @@ for (const engine of engines) {
 }
 
 test('a power cut loses only unsynced records of the newest segment and reports no damage', async (t) => {
-  const files = new LosingFiles();
+  const files = new VolatileFiles();
   const timers = new Timers();
   const options = { folder: '/log', identity, segment_bytes: SEGMENT_BYTES };
   const log = await openPortable({ ...options, sync: false }, { files, later: timers.later });

@@ -14,7 +14,7 @@ import { type LogEngine, RecordKind } from '../../../src/ts/wal/engine.js';
 import type { LogFiles } from '../../../src/ts/wal/files.js';
 import { openPortable } from '../../../src/ts/wal/portable.js';
 import { append, entry, filesOf, folderInMemory, identity, open, putFiles, state } from '../../wal/fixture.js';
-import { LosingFiles } from '../../wal/losing_files.js';
+import { VolatileFiles } from '../../wal/losing_files.js';
 import { INITIAL_CONFIGURATION, INITIAL_GROUP_STATE } from '../bootstrap/initial_state.js';
 
 const GROUP = 5;
@@ -214,8 +214,8 @@ function openOn(files: LogFiles): Promise<LogEngine> {
 }
 
 /** Returns a disk that lost power `power_for` file operations into writing a group's second checkpoint. */
-async function crashedDisk(power_for: number): Promise<{ disk: LosingFiles; finished: boolean }> {
-  const disk = new LosingFiles();
+async function crashedDisk(power_for: number): Promise<{ disk: VolatileFiles; finished: boolean }> {
+  const disk = new VolatileFiles();
   const log = await openOn(disk);
   await appendValues(log, 12);
   const store = new CheckpointStore(log);
@@ -237,7 +237,7 @@ async function crashedDisk(power_for: number): Promise<{ disk: LosingFiles; fini
  * Restores from a disk, and checks that its checkpoint is complete and that another can be written. Returns the
  * checkpoint's instance and the replay's calls.
  */
-async function checkpointOn(disk: LosingFiles): Promise<{ instance: number; replayed: string[] }> {
+async function checkpointOn(disk: VolatileFiles): Promise<{ instance: number; replayed: string[] }> {
   const log = await openOn(disk);
   const store = new CheckpointStore(log);
   const replayed: string[] = [];

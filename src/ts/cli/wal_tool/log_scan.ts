@@ -4,7 +4,7 @@
  */
 import { FORMAT_VERSION, segmentName, segmentOfSpareName } from '../../wal/format/format.js';
 import { UNFINISHED_MARKS_NAME } from '../../wal/format/marks.js';
-import type { Fault, FaultyPlace, ScannedRecord } from '../../wal/format/segment_scan.js';
+import type { Fault, FaultLocation, ScannedRecord } from '../../wal/format/segment_scan.js';
 import type { ProgressLine } from './progress.js';
 import type { LoadedSegment, WalFolder } from './wal_folder.js';
 
@@ -200,7 +200,7 @@ function recordProblems(folder: WalFolder, { id, scan }: LoadedSegment, notes: s
   return [...problems, problemAt('torn tail', { ...scan.torn, offset: scan.end }, text)];
 }
 
-function problemAt(kind: Problem['kind'], { segment, offset, group, instance }: FaultyPlace, what: string): Problem {
+function problemAt(kind: Problem['kind'], { segment, offset, group, instance }: FaultLocation, what: string): Problem {
   return { kind, segment, offset, group, instance, what };
 }
 

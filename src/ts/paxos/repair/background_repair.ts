@@ -39,7 +39,7 @@ export class BackgroundRepair {
 
   /** Called when a read finds a damaged entry. Replaces it at once, because scrubbing a large log takes hours. */
   onDamaged(group: number, instance: number): void {
-    this.#scrubber.urge();
+    this.#scrubber.expedite();
     this.#replacer.replaceEntry(group, instance).catch((error: unknown) => {
       // The log reports its own failure to the node's writer. After other operating errors the scrubber tries again.
       if (!(error instanceof PhxError)) this.#onFailure(error);

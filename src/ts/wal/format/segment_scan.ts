@@ -34,7 +34,7 @@ export interface ScannedRecord {
 export type Fault = 'header' | 'link' | 'length' | 'body' | 'padding' | 'no seal';
 
 /** The location of a fault, and the check that failed there. */
-export interface FaultyPlace extends CorruptRecord {
+export interface FaultLocation extends CorruptRecord {
   readonly fault: Fault;
 }
 
@@ -49,10 +49,10 @@ export interface SegmentScan {
   /** Length of the torn tail, from `end` through the last valid record header. */
   readonly torn_bytes: number;
   /** Where the torn tail became unreadable, or null if there is none. */
-  readonly torn: FaultyPlace | null;
+  readonly torn: FaultLocation | null;
   /** Ends with a seal. */
   readonly sealed: boolean;
-  readonly corrupt: readonly FaultyPlace[];
+  readonly corrupt: readonly FaultLocation[];
 }
 
 /**
@@ -69,7 +69,7 @@ export function scanSegment(
   deliver: (record: ScannedRecord) => void,
 ): SegmentScan {
   const header = emptyHeader();
-  const corrupt: FaultyPlace[] = [];
+  const corrupt: FaultLocation[] = [];
   /** Records of an append whose last record has not been seen yet. */
   const unfinished: ScannedRecord[] = [];
   let at = SEGMENT_HEADER_BYTES;
@@ -78,7 +78,7 @@ export function scanSegment(
   let link = seed;
   let chained = true;
   let sealed = false;
-  let torn: FaultyPlace | null = null;
+  let torn: FaultLocation | null = null;
   /** Cached result of `headersAfter`, so that each fault does not rescan the rest of the segment. */
   let later: LaterHeaders | null = null;
 
@@ -102,7 +102,7 @@ export function scanSegment(
       // A broken link means that an earlier record was lost, whose key is unknown. Marks and seals have no key either.
       const keyed = valid && !unlinked && (header.kind === RecordKind.entry || header.kind === RecordKind.state);
       const { group, instance } = keyed ? header : { group: null, instance: null };
-      const location: FaultyPlace = { segment, offset: at, group, instance, fault };
+      const location: FaultLocation = { segment, offset: at, group, instance, fault };
       if (!wasDurable(at)) {
         torn = location;
         break;

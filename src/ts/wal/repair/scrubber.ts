@@ -92,7 +92,7 @@ export class Scrubber {
   }
 
   /** Shortens the current or next pause. Call it when a read has hit damage. */
-  urge(): void {
+  expedite(): void {
     if (this.#is_expedited) return;
     this.#is_expedited = true;
     if (this.#pausing) this.#pause(0);
