@@ -5,7 +5,7 @@ import type { LogEngine } from '../../src/ts/wal/engine.js';
 import { openPortable } from '../../src/ts/wal/portable.js';
 import { type Call, FailingFiles } from './failing_files.js';
 import { append, entriesOf, entry, identity, state, temporaryFolder, text } from './fixture.js';
-import { VolatileFiles } from './losing_files.js';
+import { VolatileFiles } from './volatile_files.js';
 
 function openOn(files: FailingFiles, folder: string): Promise<LogEngine> {
   return openPortable({ folder, identity, segment_bytes: 8192 }, { files });

@@ -7,8 +7,8 @@ import { MARKS_NAME, type MarksRecord, readMarks } from '../../src/ts/wal/format
 import { openPortable } from '../../src/ts/wal/portable.js';
 import { untilFound } from '../support/patience.js';
 import { append, engines, entriesOf, entry, folderInMemory, identity, open, state, text } from './fixture.js';
-import { VolatileFiles } from './losing_files.js';
 import { Timers } from './timers.js';
+import { VolatileFiles } from './volatile_files.js';
 
 const SEGMENT_BYTES = 8192;
 

@@ -14,7 +14,7 @@ import { type LogEngine, RecordKind } from '../../../src/ts/wal/engine.js';
 import type { LogFiles } from '../../../src/ts/wal/files.js';
 import { openPortable } from '../../../src/ts/wal/portable.js';
 import { append, entry, filesOf, folderInMemory, identity, open, putFiles, state } from '../../wal/fixture.js';
-import { VolatileFiles } from '../../wal/losing_files.js';
+import { VolatileFiles } from '../../wal/volatile_files.js';
 import { INITIAL_CONFIGURATION, INITIAL_GROUP_STATE } from '../bootstrap/initial_state.js';
 
 const GROUP = 5;
