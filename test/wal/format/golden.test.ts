@@ -49,7 +49,7 @@ async function write(log: LogEngine): Promise<void> {
 }
 
 function goldenFolder(version: number): string {
-  return fileURLToPath(new URL(`../../../test/fixtures/log_v${version}`, import.meta.url));
+  return fileURLToPath(new URL(`../../../../test/fixtures/log_v${version}`, import.meta.url));
 }
 
 /** Reads the golden files and pads them to their full size. */
