@@ -97,8 +97,8 @@ export const MUTANTS: readonly Mutant[] = [
       { file: 'paxos/bootstrap/peer_memory.js', from: 'peer.member_id >= member_id', to: 'false' },
       {
         file: 'paxos/driver/sender_check.js',
-        from: 'member.incarnation === incarnation || (member.incarnation === UNKNOWN_INCARNATION && is_initial_member) ? from : null',
-        to: 'from',
+        from: 'UNKNOWN_INCARNATION && is_initial_member)\n        ? from\n        : null',
+        to: 'UNKNOWN_INCARNATION && is_initial_member) ? from : from',
       },
     ],
   },
