@@ -102,35 +102,35 @@ for (const [from, to, expected] of [
   [DATA_DIR, 'DataDirPath = $PHXQUEUE_TEST_STATE/$$1', { data_dir: 'state/$1' }],
   ['LogDir = ./log/store.0', `LogDir = ${STATE}/my logs`, { log: { dir: 'state/my logs' } }],
 ] as const) {
-  test(`${to} is understood, and passes the check`, (t) => {
+  test(`${to} is accepted, and passes the check`, (t) => {
     const options = replaced(t, STORE, from, to);
     t.like(loadStoreConf(STORE, options), expected);
     t.deepEqual(checkConfig(STORE, options.base).errors, []);
   });
 }
 
-test('a value that earlier releases read differently gets a warning with both readings', (t) => {
+test('warns with both values when release 0.1.0 parsed a key differently', (t) => {
   const options = replaced(t, STORE, 'SocketTimeoutMS = 120000', 'SocketTimeoutMS = 120 s');
   loadStoreConf(STORE, options);
   t.is(options.warnings.length, 1);
-  t.regex(options.warnings.join(), /SocketTimeoutMS: is read as 120000, but earlier releases read 120;/);
+  t.regex(options.warnings.join(), /SocketTimeoutMS: is read as 120000, but release 0.1.0 read 120;/);
 });
 
-for (const { written, old, meant, encoding = 'utf8' as const } of [
-  { written: './My Data/store.0', old: './My', meant: './My Data/store.0' },
-  { written: '"./data/store.0"', old: '"./data/store.0"', meant: './data/store.0' },
-  { written: './data/store.0; fast disk', old: './data/store.0;', meant: './data/store.0' },
-  { written: `${STATE}/store.0`, old: `${STATE}/store.0`, meant: 'state/store.0' },
-  { written: '"./My Data/store.0"', old: './My', meant: './My Data/store.0' },
-  { written: './données/store.0', old: './donn\uFFFDes/store.0', meant: './données/store.0' },
-  { written: `${UNSET}/store.0`, old: `${UNSET}/store.0`, meant: /PHXQUEUE_TEST_UNSET\}, which is not set/ },
-  { written: './café/store.0', old: './caf\uFFFD/store.0', meant: /Windows-1252/, encoding: 'latin1' as const },
-  { written: '"./data/store.0', old: '"./data/store.0', meant: /stray quote/ },
+for (const { written, old, intended, encoding = 'utf8' as const } of [
+  { written: './My Data/store.0', old: './My', intended: './My Data/store.0' },
+  { written: '"./data/store.0"', old: '"./data/store.0"', intended: './data/store.0' },
+  { written: './data/store.0; fast disk', old: './data/store.0;', intended: './data/store.0' },
+  { written: `${STATE}/store.0`, old: `${STATE}/store.0`, intended: 'state/store.0' },
+  { written: '"./My Data/store.0"', old: './My', intended: './My Data/store.0' },
+  { written: './données/store.0', old: './donn\uFFFDes/store.0', intended: './données/store.0' },
+  { written: `${UNSET}/store.0`, old: `${UNSET}/store.0`, intended: /PHXQUEUE_TEST_UNSET\}, which is not set/ },
+  { written: './café/store.0', old: './caf\uFFFD/store.0', intended: /Windows-1252/, encoding: 'latin1' as const },
+  { written: '"./data/store.0', old: '"./data/store.0', intended: /stray quote/ },
 ]) {
-  test(`DataDirPath = ${written} is understood or refused, unless the data is in ${old}`, (t) => {
+  test(`DataDirPath = ${written} is used or refused, unless the data is in ${old}`, (t) => {
     const options = replaced(t, STORE, DATA_DIR, `DataDirPath = ${written}`, encoding);
-    if (typeof meant === 'string') t.is(loadStoreConf(STORE, options).data_dir, meant);
-    else t.throws(() => loadStoreConf(STORE, options), { code: 'CONFIG', message: meant });
+    if (typeof intended === 'string') t.is(loadStoreConf(STORE, options).data_dir, intended);
+    else t.throws(() => loadStoreConf(STORE, options), { code: 'CONFIG', message: intended });
     t.deepEqual(options.warnings, []);
 
     putData(options.base, old);
@@ -140,7 +140,7 @@ for (const { written, old, meant, encoding = 'utf8' as const } of [
   });
 }
 
-test('a misread folder that belongs to another server is left alone', (t) => {
+test('ignores a folder at the truncated path if it belongs to another server', (t) => {
   const options = replaced(t, STORE, DATA_DIR, 'DataDirPath = ./My Data/store.0');
   for (const other of [{ replica: 2 }, { cluster: 'test/lock/1' }]) {
     putData(options.base, 'My', other);
@@ -156,7 +156,7 @@ test('if both folders hold data, the one that was in use stays in use', (t) => {
   t.regex(options.warnings.join(), /move away the other data/);
 });
 
-test('the data folder decides between the two readings of an indented number of groups', (t) => {
+test('the data folder decides whether an indented number of Paxos groups applies', (t) => {
   for (const [file, key, service, load] of [
     [STORE, 'NGroup', 'store', loadStoreConf],
     ['etc/lock_server.0.conf', 'NrGroup', 'lock', loadLockConf],
@@ -188,7 +188,7 @@ for (const [from, to, expected, warning] of [
   ['[Admin]', '[admin]\n[Other]', { admin: null }, /lacks a required key/],
   [DATA_DIR, 'DataDirPath = .\\data', { data_dir: '.\\data' }, /taken literally/],
 ] as const) {
-  test(`${JSON.stringify(to)} works as in earlier releases, with a warning that fails the check`, (t) => {
+  test(`${JSON.stringify(to)} works as in release 0.1.0, with a warning that fails the check`, (t) => {
     const options = replaced(t, STORE, from, to);
     t.like(loadStoreConf(STORE, options), expected);
     t.regex(options.warnings.join(), warning);
@@ -196,12 +196,12 @@ for (const [from, to, expected, warning] of [
   });
 }
 
-test('a file that never worked before has nothing held back', (t) => {
+test('applies every line of a file that release 0.1.0 could not start with', (t) => {
   const options = edited(t, STORE, (text) => text.replace('# ListenIP', 'ListenIP').replaceAll(/^/gm, '  '));
   t.is(loadStoreConf(STORE, options).server.listen_ip, '0.0.0.0');
 });
 
-test('a client file takes units and host names, and names a server that it leaves out', (t) => {
+test('a client file accepts units and host names, and reports a section beyond ServerCount', (t) => {
   const options = edited(t, CLIENT, (text) =>
     text.replace('5000', '5 s').replace('ServerCount = 3', '').replace('127.0.0.1', 'localhost'),
   );
@@ -210,7 +210,7 @@ test('a client file takes units and host names, and names a server that it leave
   t.regex(options.warnings.join(), /Server1: is not used, because ServerCount is 1/);
 });
 
-test('JSON values may be booleans, have units, and give ranges with blanks or as numbers', (t) => {
+test('JSON values may be booleans, have units, and give ranges with spaces or as numbers', (t) => {
   const options = edited(t, TOPIC, (text) =>
     text
       .replace('"ranges": ["0"]', '"ranges": [0, "2 - 3"], "delay": "2 min", "sleep_us_per_get": "5ms"')
@@ -238,7 +238,7 @@ for (const [to, message] of [
   });
 }
 
-test('a JSON key given twice is named, and the last one counts as before', (t) => {
+test('reports a repeated JSON key and uses the last value', (t) => {
   const twice = `"ranges": ["5"], /* "ranges": { */ "pubs": "a \\" ,[", 'ranges' : ["0"]`;
   const options = replaced(
     t,

@@ -11,12 +11,12 @@ function check(t: ExecutionContext, files: Record<string, unknown>) {
   return checkConfig('global.conf', base);
 }
 
-/** What a check of a topic's file says, with some of its lists replaced. */
+/** Checks a topic file with some of its lists replaced. */
 function checkTopicFile(t: ExecutionContext, changes: Readonly<Record<string, unknown>>) {
   return check(t, topicFiles({ 'topic.conf': topicFile(changes) }));
 }
 
-test('both samples and the test topic are fine', (t) => {
+test('the samples and the test topic pass the check', (t) => {
   t.deepEqual(checkConfig('etc/globalconfig.conf').errors, []);
   t.deepEqual(checkConfig('etc/globalconfig.conf').warnings, []);
   t.deepEqual(checkConfig('etc/full/globalconfig.conf').errors, []);
@@ -44,12 +44,12 @@ test('all problems of all files are found at once', (t) => {
       'topic.conf: topic.batch_limit',
       'store.conf: stores[0].addrs[0].ip',
       'store.conf: stores[0].addrs[0].port',
-      'lock.conf: is no JSON',
+      'lock.conf: is not valid JSON',
     ],
   );
 });
 
-test('a path that is missing or empty is one problem, not two', (t) => {
+test('reports a missing or empty path only once', (t) => {
   const info = { topic_id: 7, topic_name: 'small', topic_config_path: '', store_config_path: 'store.conf' };
   const { errors } = check(t, topicFiles({ 'global.conf': { topic_infos: [info, { topic_id: 8, topic_name: 'b' }] } }));
   t.deepEqual(errors, [
@@ -85,7 +85,7 @@ const mistakes: readonly [string, Readonly<Record<string, unknown>>, RegExp][] =
   [
     'an endless queue_info before the last',
     { queue_infos: [{ ...queue_infos[0], count: -1 }, ...queue_infos.slice(1)] },
-    /pubs\[0\]\.queue_info_ids\[0\]: has count -1, so nothing gets past it/,
+    /pubs\[0\]\.queue_info_ids\[0\]: has count -1, so no item reaches the rest of the chain/,
   ],
   [
     'a lock renewed too late',
@@ -93,7 +93,7 @@ const mistakes: readonly [string, Readonly<Record<string, unknown>>, RegExp][] =
     /consumer_lock_interval_s: 30 s is/,
   ],
   [
-    'a skip rule about nothing',
+    'a skip rule with an unknown handler',
     { skip_infos: [{ handle_id: 9 }] },
     /skip_infos\[0\]\.handle_id: there is no handle_id 9/,
   ],
@@ -103,19 +103,19 @@ const mistakes: readonly [string, Readonly<Record<string, unknown>>, RegExp][] =
     /freq_infos\[0\]\.consumer_group_id: group 1 does not consume pub 2/,
   ],
   [
-    'a replay about nothing',
+    'a replay of an unknown pub',
     { replay_infos: [{ pub_ids: [1, 5] }] },
     /replay_infos\[0\]\.pub_ids: there is no pub_id 5/,
   ],
   [
-    'half an address',
+    'a scheduler_master_ip without a port',
     { topic: { topic_id: 7, scheduler_master_ip: '10.0.0.1' } },
     /scheduler_master_ip and scheduler_master_/,
   ],
   [
-    'a leader that is no scheduler',
+    'a fixed leader that is not a listed scheduler',
     { topic: { topic_id: 7, scheduler_master_ip: '10.0.0.1', scheduler_master_port: 80 } },
-    /10\.0\.0\.1:80 is no scheduler of the topic, so none leads/,
+    /10\.0\.0\.1:80 is not a scheduler of the topic, so no scheduler can lead/,
   ],
   [
     'a handler given twice',
@@ -125,7 +125,7 @@ const mistakes: readonly [string, Readonly<Record<string, unknown>>, RegExp][] =
   ['no pub', { pubs: [] }, /pubs: there is no pub/],
 ];
 for (const [what, changes, line] of mistakes) {
-  test(`an error: ${what}`, (t) => {
+  test(`reports an error for ${what}`, (t) => {
     const base = { topic: { topic_id: 7, handle_ids: [1, 2] } };
     const { errors } = checkTopicFile(t, { ...base, ...changes });
     t.true(
@@ -137,7 +137,7 @@ for (const [what, changes, line] of mistakes) {
 
 const addr = (port: number) => ({ ip: '127.0.0.1', port, paxos_port: port + 1 });
 
-test('an error: addresses used twice', (t) => {
+test('reports duplicate addresses', (t) => {
   const stores = [
     { store_id: 1, addrs: [addr(5100), addr(5200), addr(5300)] },
     { store_id: 2, addrs: [addr(5101), addr(5400), addr(5500)] },
@@ -148,12 +148,13 @@ test('an error: addresses used twice', (t) => {
     topicFiles({ 'store.conf': { stores }, 'consumer.conf': { consumers: [consumer, consumer] } }),
   );
   t.deepEqual(errors, [
-    'store.conf: stores[1].addrs[0].port: 127.0.0.1:5101 is also that of stores[0].addrs[0].paxos_port in store.conf; give each its own',
-    'consumer.conf: consumers[1].addr: 127.0.0.1:8001 is also that of consumers[0].addr in consumer.conf; give each its own',
+    'store.conf: stores[1].addrs[0].port: 127.0.0.1:5101 is also used by stores[0].addrs[0].paxos_port in store.conf;' +
+      ' use distinct addresses',
+    'consumer.conf: consumers[1].addr: 127.0.0.1:8001 is also used by consumers[0].addr in consumer.conf; use distinct addresses',
   ]);
 });
 
-test('an error: a pub that no store serves', (t) => {
+test('reports a pub that no store serves', (t) => {
   const { errors } = check(
     t,
     topicFiles({ 'store.conf': { stores: [{ store_id: 1, addrs: [addr(5100)], pub_ids: [1] }] } }),
@@ -163,7 +164,7 @@ test('an error: a pub that no store serves', (t) => {
   ]);
 });
 
-test('a warning: what is legal and probably not meant', (t) => {
+test('warns about legal but suspicious settings', (t) => {
   const { errors, warnings } = checkTopicFile(t, {
     queue_infos: [...queue_infos, { queue_info_id: 4, ranges: ['5000'] }],
     topic: { topic_id: 7, store_paxos_log_sync: 0 },
@@ -190,7 +191,7 @@ function run(...args: string[]) {
   return { status, out, err };
 }
 
-test('the program is silent and ends with 0 when all is well', (t) => {
+test('the program prints nothing and exits with 0 for a valid configuration', (t) => {
   t.deepEqual(run('-f', 'etc/globalconfig.conf'), { status: 0, out: [], err: [] });
   const { status, out } = run('-f', 'etc/rich/globalconfig.conf', '-d');
   t.is(status, 0);
@@ -200,7 +201,7 @@ test('the program is silent and ends with 0 when all is well', (t) => {
   );
 });
 
-test('the program prints each problem and ends with 1', (t) => {
+test('the program prints each problem and exits with 1', (t) => {
   const { status, out, err } = run('-f', 'nowhere/globalconfig.conf');
   t.is(status, 1);
   t.deepEqual(out, []);
@@ -208,7 +209,7 @@ test('the program prints each problem and ends with 1', (t) => {
   t.deepEqual(err, [`nowhere/globalconfig.conf: no such file; create ${path} or give another path`]);
 });
 
-test('without arguments the program explains itself, wrong ones are refused', (t) => {
+test('the program prints its usage without arguments, and refuses invalid ones', (t) => {
   t.is(run().status, 0);
   t.regex(run('--help').out.join(), /^Usage: config_check_main -f/);
   t.is(run('-d').status, 1);
@@ -246,14 +247,14 @@ test('the program checks a client file, and a topic file by itself', (t) => {
   t.regex(twice.err.join(), /pubs: is given twice/);
 });
 
-test('an error: a data folder with another number of groups', (t) => {
+test('reports a data folder with another number of Paxos groups', (t) => {
   const data = temporaryFolder(t);
   writeFiles(data, { 'identity.json': { format: 1, cluster: 'test/store/1', replica: 1, groups: 4 } });
   const { errors } = checkConfig(editedSample(t, 'etc/store_server.0.conf', './data/store.0', data));
   t.regex(errors.join(), /belongs to replica 1 of test\/store\/1 with 4 Paxos groups, but .* with 1 Paxos groups/);
 });
 
-test('an error: two topics on one store or lock server; a shared scheduler is fine', (t) => {
+test('reports a store or lock server that two topics share, but allows a shared scheduler', (t) => {
   const paths = { consumer_config_path: 'consumer.conf', scheduler_config_path: 'scheduler.conf' };
   const first = { topic_id: 7, topic_name: 'a', topic_config_path: 'topic.conf', ...paths };
   const second = { topic_id: 8, topic_name: 'b', topic_config_path: 'topic_b.conf', ...paths };
@@ -276,7 +277,7 @@ test('an error: two topics on one store or lock server; a shared scheduler is fi
   t.regex(errorsWith('store_b.conf', 'lock.conf').join(), /127\.0\.0\.1:7100, which is a lock server of topic "a"/);
 });
 
-test('a warning: equal consumers that get 0 and 4 of four queues', (t) => {
+test('warns when equal consumers get 0 and 4 of four queues', (t) => {
   const folder = temporaryFolder(t);
   const runWith = (ranges: readonly string[]) => {
     writeFiles(folder, {
@@ -303,7 +304,7 @@ for (const [sample, from, to, note] of [
   ['etc/topicconfig.conf', '"pubs"', 'pubs', /only JSON5 allows/],
   ['etc/topicconfig.conf', '"skip_lock": "1"', '"skip_lock": true', /skip_lock: true is not a plain number; write 1/],
   ['etc/topicconfig.conf', '["0"]', '["0 - 9"]', /write "0-9"/],
-  ['etc/consumerconfig.conf', '"scale": "1000",', '', /scale: is missing, which means 0/],
+  ['etc/consumerconfig.conf', '"scale": "1000",', '', /scale: is missing, which the C\+\+ original reads as 0/],
   ['etc/store_server.0.conf', 'NPaxosIOThread = 3', '', /NPaxosIOThread: missing/],
   ['etc/store_server.0.conf', './data/store.0', './My Data', /DataDirPath: is not a single bare word/],
   ['etc/full/consumer_server.0.conf', '"30"', '"2"', /nproc: only 2 of up to 30 queues/],

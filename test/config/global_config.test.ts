@@ -19,7 +19,7 @@ function loadTopic(t: ExecutionContext, files: Record<string, unknown>): TopicFi
   return topic;
 }
 
-/** The one line that loading fails with. */
+/** Returns the one-line error with which loading fails. */
 function failure(t: ExecutionContext, files: Record<string, unknown>): string {
   const error = t.throws(() => load(t, files), { instanceOf: PhxError, code: 'CONFIG' });
   t.false(error?.message.includes('\n'));
@@ -42,7 +42,7 @@ test('both samples load without a warning', (t) => {
   }
 });
 
-test('the sample of the original has its values', (t) => {
+test('loads the values of the sample that matches the C++ original', (t) => {
   const files = loadGlobalConfig('etc/globalconfig.conf').topicById(1000);
   t.like(files?.topic.topic, {
     topic_id: 1000,
@@ -61,7 +61,7 @@ test('the sample of the original has its values', (t) => {
   t.deepEqual(files?.topic.consumerGroup(1), { consumer_group_id: 1, use_dynamic_scale: 0, skip_lock: 1 });
 });
 
-test('numbers may be texts, keys may be in camel case, commas may trail', (t) => {
+test('accepts quoted numbers, camelCase keys and trailing commas', (t) => {
   const topic = `{
     "topic": { "topicId": "7", "batchLimit": "50", store_adjustMaster: 1, "storeAdjustMasterRateTimeInterval10s": 2, },
     "queueInfos": [ { "queueInfoId": "1", "ranges": ["0"], }, ],
@@ -83,7 +83,7 @@ test('an unknown key is a warning that names the nearest known one', (t) => {
   t.is(config.topicById(7)?.topic.topic.batch_limit, 100);
 });
 
-test('what would cost durability is ignored with a warning', (t) => {
+test('ignores settings that would disable syncing, with a warning', (t) => {
   const file = topicFile({ topic: { topic_id: 7, store_paxos_log_sync: 0, store_paxos_fsync_interval: '5' } });
   const { warnings } = load(t, topicFiles({ 'topic.conf': file }));
   t.is(warnings.length, 2);
@@ -99,7 +99,7 @@ test('the first of two equal ids counts, with a warning', (t) => {
   t.deepEqual(config.topicById(7)?.topic.pub(1)?.queue_info_ids, [1, 2, 3]);
 });
 
-test('files that say nothing about scheduler, lock and consumers are enough for a store', (t) => {
+test('scheduler, lock and consumer lists are optional', (t) => {
   const global = {
     topic_infos: [
       { topic_id: 7, topic_name: 'small', topic_config_path: 'topic.conf', store_config_path: 'store.conf' },
@@ -109,7 +109,7 @@ test('files that say nothing about scheduler, lock and consumers are enough for 
   t.deepEqual([files.consumers, files.locks, files.scheduler.addrs], [[], [], []]);
 });
 
-test('paths are taken from the base folder, or absolute', (t) => {
+test('resolves relative paths against the base folder, and accepts absolute ones', (t) => {
   const base = temporaryFolder(t);
   writeFiles(base, topicFiles());
   t.is(loadGlobalConfig(join(base, 'global.conf'), { base }).topics.length, 1);
@@ -124,24 +124,24 @@ const failures: readonly [string, Record<string, unknown>, RegExp][] = [
     /^global\.conf: topic_infos\[0\]\.topic_config_path: names "topic\.conf", but there is no such file; create \/.*topic\.conf/,
   ],
   [
-    'a file that is no JSON',
+    'invalid JSON',
     topicFiles({ 'store.conf': '{ "stores": [ }' }),
-    /^store\.conf: is no JSON: .*1:15; correct the syntax there$/,
+    /^store\.conf: is not valid JSON: .*1:15; correct the syntax there$/,
   ],
-  ['an empty file', topicFiles({ 'store.conf': '' }), /^store\.conf: is no JSON: /],
+  ['an empty file', topicFiles({ 'store.conf': '' }), /^store\.conf: is not valid JSON: /],
   [
-    'a list for an object',
+    'a list instead of an object',
     topicFiles({ 'store.conf': [] }),
     /^store\.conf: a list is not an object; put its keys in \{ \}$/,
   ],
   [
-    'an object for a list',
+    'an object instead of a list',
     topicFiles({ 'store.conf': { stores: {} } }),
     /^store\.conf: stores: an object is not a list; put it in \[ \]$/,
   ],
   ['no topic', topicFiles({ 'global.conf': {} }), /^global\.conf: topic_infos: missing; add it$/],
   [
-    'a text for a number',
+    'a string instead of a number',
     topicFiles({ 'topic.conf': topicFile({ topic: { topic_id: 7, batch_limit: 'many' } }) }),
     /^topic\.conf: topic\.batch_limit: "many" is not a whole number; give a number from 1 to 2147483647$/,
   ],
@@ -156,12 +156,12 @@ const failures: readonly [string, Record<string, unknown>, RegExp][] = [
     /topic\.batch_limit: "0" is out of range; give a number from 1/,
   ],
   [
-    'a number for a text',
+    'a number instead of a string',
     topicFiles({ 'topic.conf': topicFile({ topic: { topic_id: 7, scheduler_lock_key: 5 } }) }),
-    /topic\.scheduler_lock_key: 5 is not a text/,
+    /topic\.scheduler_lock_key: 5 is not a string/,
   ],
   [
-    'two ids of one topic',
+    'conflicting topic ids',
     topicFiles({ 'topic.conf': topicFile({ topic: { topic_id: 8 } }) }),
     /^topic\.conf: topic\.topic_id: is 8, but global\.conf says 7; make the two equal$/,
   ],
@@ -186,17 +186,17 @@ const failures: readonly [string, Record<string, unknown>, RegExp][] = [
     /consumer_groups\[0\]\.consumer_group_id: 65 is out of range; give a number from 1 to 64/,
   ],
   [
-    'queues that are none',
+    'a malformed queue range',
     topicFiles({ 'topic.conf': topicFile({ queue_infos: [{ queue_info_id: 1, ranges: ['0-4 6'] }] }) }),
     /queue_infos\[0\]\.ranges\[0\]: "0-4 6" is not a range of queues/,
   ],
   [
-    'queues the wrong way round',
+    'a descending queue range',
     topicFiles({ 'topic.conf': topicFile({ queue_infos: [{ queue_info_id: 1, ranges: ['9-0'] }] }) }),
     /ranges\[0\]: "9-0" is not a range/,
   ],
   [
-    'more queues than memory',
+    'too many queues',
     topicFiles({ 'topic.conf': topicFile({ queue_infos: [{ queue_info_id: 1, ranges: ['0-2000000000'] }] }) }),
     /ranges\[0\]: too many queues/,
   ],
@@ -224,23 +224,23 @@ const failures: readonly [string, Record<string, unknown>, RegExp][] = [
   [
     'a consumer with a Paxos port',
     topicFiles({ 'consumer.conf': { consumers: [{ addr: address }] } }),
-    /^consumer\.conf: consumers\[0\]\.addr\.paxos_port: a consumer has none; remove it$/,
+    /^consumer\.conf: consumers\[0\]\.addr\.paxos_port: is not allowed for a consumer; remove it$/,
   ],
 ];
 for (const [what, files, line] of failures) {
-  test(`refused with one line: ${what}`, (t) => {
+  test(`refuses ${what} with a one-line error`, (t) => {
     const written = Object.fromEntries(Object.entries(files).filter(([, content]) => content !== undefined));
     t.regex(failure(t, written), line);
   });
 }
 
-test('a global file that is not there is refused with its path', (t) => {
+test('the error for a missing global file names its path', (t) => {
   const base = temporaryFolder(t);
   const message = `nowhere.conf: no such file; create ${join(base, 'nowhere.conf')} or give another path`;
   t.throws(() => loadGlobalConfig('nowhere.conf', { base }), { code: 'CONFIG', message });
 });
 
-test('a topic that is not there is refused with the nearest name', (t) => {
+test('the error for an unknown topic suggests the closest name', (t) => {
   const { config } = load(t, topicFiles());
   const at = { file: 'store.0.conf', key: 'Store.Topic' };
   t.throws(() => config.requireTopic('smal', at), {

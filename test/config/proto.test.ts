@@ -12,7 +12,7 @@ import {
   TOPIC_CONFIG,
 } from '../../src/ts/config/schema.js';
 
-const files: readonly [string, string, Field<unknown>][] = [
+const FILES: readonly [string, string, Field<unknown>][] = [
   ['globalconfig', 'GlobalConfig', GLOBAL_CONFIG],
   ['topicconfig', 'TopicConfig', TOPIC_CONFIG],
   ['storeconfig', 'StoreConfig', STORE_CONFIG],
@@ -21,8 +21,8 @@ const files: readonly [string, string, Field<unknown>][] = [
   ['lockconfig', 'LockConfig', LOCK_CONFIG],
 ];
 
-/** Defaults that are ours; schema.ts says why. */
-const own_defaults = new Set([
+/** Defaults that differ from the C++ original; schema.ts gives the reasons. */
+const CHANGED_DEFAULTS = new Set([
   'Topic.store_paxos_master_lease',
   'Topic.lock_paxos_master_lease',
   'Topic.producer_batch_delay_time_ms',
@@ -45,15 +45,15 @@ function protoRoot(name: string): protobuf.Root {
   return root;
 }
 
-const complaints: string[] = [];
-const note = ({ key }: ConfigLocation, what: string): void => void complaints.push(`${key}: ${what}`);
+const problems: string[] = [];
+const note = ({ key }: ConfigLocation, problem: string): void => void problems.push(`${key}: ${problem}`);
 const report = { error: note, strictError: note, warning: note };
 
-for (const [name, message, schema] of files) {
+for (const [name, message, schema] of FILES) {
   test(`${name}.proto and the schema have the same keys, types and defaults`, (t) => {
     compare(protoRoot(name).lookupType(message), '', schema);
 
-    /** Gives every key of `type`, which stands at `path` of the file, by itself. */
+    /** Tests each key of `type` on its own. `path` is the location of `type` in the file. */
     function compare(type: protobuf.Type, path: string, root_schema: Field<unknown>): void {
       for (const field of type.fieldsArray) {
         const key = path === '' ? field.name : `${path}.${field.name}`;
@@ -68,7 +68,7 @@ for (const [name, message, schema] of files) {
         t.deepEqual(read.unknown, [], `${key} is known`);
         const expected = field.type === 'string' ? sample : typeof read.value === 'bigint' ? 1n : number;
         t.deepEqual(read.value, field.repeated ? [expected] : expected, key);
-        if (own_defaults.has(`${type.name}.${field.name}`)) continue;
+        if (CHANGED_DEFAULTS.has(`${type.name}.${field.name}`)) continue;
         const absent = readAt(root_schema, key, undefined).value;
         const fallback = field.repeated ? [] : field.typeDefault;
         if (typeof absent === 'bigint') t.is(absent, BigInt(String(fallback)), `default of ${key}`);
@@ -78,15 +78,15 @@ for (const [name, message, schema] of files) {
   });
 }
 
-/** Reads a file in which only `key` is given, and returns what became of it. */
+/** Parses a file that sets only `key`, and returns the result for that key. */
 function readAt(schema: Field<unknown>, key: string, value: unknown) {
   const steps = key.split('.').flatMap((step) => (step.endsWith('[0]') ? [step.slice(0, -3), 0] : [step]));
   let file: unknown = value;
   for (const step of [...steps].reverse()) file = step === 0 ? [file] : { [step]: file };
-  complaints.length = 0;
+  problems.length = 0;
   let found: unknown = schema.read(file, { file: '', key: '', report });
   for (const step of steps) found = at(found, step);
-  const unknown = complaints.filter((line) => line.startsWith(`${key}:`) && line.includes('unknown'));
+  const unknown = problems.filter((line) => line.startsWith(`${key}:`) && line.includes('unknown'));
   return { value: found, unknown };
 }
 

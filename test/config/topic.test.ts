@@ -33,7 +33,7 @@ test('a queue belongs to one queue_info, to the last one if several list it', (t
   t.is(topic.queueInfoByQueue(10), undefined);
 });
 
-test('an item walks down the chain of its pub as its deliveries fail', (t) => {
+test('an item moves along the retry chain of its pub as deliveries fail', (t) => {
   const topic = topicOf();
   const walked = [0, 1, 2, 3, 4, 5, 1000].map((count) => topic.queueInfoByCount(1, count)?.queue_info_id);
   t.deepEqual(walked, [1, 2, 2, 2, 3, 3, 3]);
@@ -70,12 +70,12 @@ test('the groups of a queue are those of its pubs, without the ignored ones', (t
   t.deepEqual(ignoring.groupsOfQueue(20), [1, 3]);
 });
 
-test('handlers have the rank of their place', (t) => {
+test('the rank of a handler is its index in handle_ids', (t) => {
   const topic = topicOf({ topic: { topic_id: 7, handle_ids: [5, 9, 5] } });
   t.deepEqual([topic.handleRank(5), topic.handleRank(9), topic.handleRank(1)], [0, 1, undefined]);
 });
 
-test('a skip rule needs all of its conditions', (t) => {
+test('a skip rule matches only if all its conditions match', (t) => {
   const item = { uin: 12n, pub_id: 1, consumer_group_id: 1, queue_id: 20, handle_id: 2 };
   t.false(topicOf().isSkipped(item));
   for (const [rule, expected] of [
@@ -93,7 +93,7 @@ test('a skip rule needs all of its conditions', (t) => {
   t.true(topicOf({ skip_infos: [{ pub_id: 2 }, { pub_id: 1 }] }).isSkipped(item));
 });
 
-test('a 64-bit number keeps its bits in quotes, and is refused where it lost them', (t) => {
+test('reads a quoted 64-bit number exactly, and refuses an unquoted one that lost digits', (t) => {
   const topic = topicOf({ replay_infos: [{ cursor_id: '18446744073709551614' }, {}] });
   t.deepEqual(
     topic.replay_infos.map(({ cursor_id }) => cursor_id),

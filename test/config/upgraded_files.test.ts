@@ -1,4 +1,4 @@
-/** Real servers whose files release 0.1.0 read differently keep their data and their cluster. */
+/** Server processes keep their data and their cluster when release 0.1.0 parsed their files differently. */
 import { existsSync } from 'node:fs';
 import { readFile, rename, rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
@@ -6,6 +6,7 @@ import test from 'ava';
 import { CURRENT, Deployment, type Server, startAll } from '../compat/deployment.js';
 import { LAYOUT, restore } from '../compat/released_data.js';
 import { until } from '../support/patience.js';
+import { fullTest } from '../support/tiers.js';
 
 async function edit({ folder }: Deployment, server: Server, from: string | RegExp, to: string): Promise<void> {
   const path = join(folder, server.conf);
@@ -16,7 +17,7 @@ function logged(server: Server, text: string): Promise<void> {
   return until(`${server.name} logs ${text}`, async () => (await server.log()).includes(text));
 }
 
-test.serial('a store keeps the folder that release 0.1.0 wrote under a path cut at a blank', async (t) => {
+test.serial('a store keeps the folder that release 0.1.0 wrote under a path truncated at a space', async (t) => {
   const deployment = await Deployment.forTest(t, LAYOUT);
   await restore(deployment, 'store');
   for (const server of deployment.stores) {
@@ -35,7 +36,7 @@ for (const [service, key] of [
   ['stores', 'NGroup'],
   ['locks', 'NrGroup'],
 ] as const) {
-  test.serial(`an indented ${key} leaves a cluster at 100 groups, also on an empty folder`, async (t) => {
+  fullTest(`an indented ${key} leaves a cluster at 100 groups, also on an empty folder`, async (t) => {
     const deployment = await Deployment.forTest(t, { ...LAYOUT, store_groups: 100, lock_groups: 100 });
     const [, kept, replaced] = deployment[service];
     if (kept === undefined || replaced === undefined) throw new Error('a deployment has three replicas');

@@ -1,6 +1,7 @@
 import { mkdirSync, renameSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import test, { type ExecutionContext } from 'ava';
+import { lineLogger, SILENT_LOGGER } from '../../src/ts/common/logger.js';
 import { type GlobalConfig, loadGlobalConfig } from '../../src/ts/config/global_config.js';
 import { configError } from '../../src/ts/config/report.js';
 import { type ConfigState, ConfigWatch, config_events } from '../../src/ts/config/watch.js';
@@ -12,13 +13,13 @@ interface Watched {
   readonly lines: string[];
   readonly accepted: GlobalConfig[];
   readonly state: ConfigState;
-  /** Refuses what is loaded from now on. */
+  /** If set, `accept` refuses every configuration with this reason. */
   refusal: string | null;
-  /** Resolves once something holds; it is looked at whenever a line is logged. */
-  until(holds: () => boolean): Promise<void>;
+  /** Resolves once the condition is true. It is checked whenever a line is logged. */
+  until(condition: () => boolean): Promise<void>;
 }
 
-/** Watches the files of a small topic. `poll_ms` so long that only the operating system tells, unless a test says so. */
+/** Watches the files of a small topic. The default `poll_ms` is so long that only file system events cause reloads. */
 function watched(t: ExecutionContext, poll_ms = 1_000_000): Watched {
   const folder = temporaryFolder(t);
   writeFiles(folder, topicFiles());
@@ -29,18 +30,18 @@ function watched(t: ExecutionContext, poll_ms = 1_000_000): Watched {
     config: loadGlobalConfig('global.conf', { base: folder }),
     base: folder,
     accept: (config) => {
-      if (made.refusal !== null) throw configError({ file: 'x.conf', key: 'y' }, made.refusal, 'mend it');
+      if (fixture.refusal !== null) throw configError({ file: 'x.conf', key: 'y' }, fixture.refusal, 'fix it');
       accepted.push(config);
     },
-    log: (level, line) => {
+    logger: lineLogger((level, line) => {
       lines.push(`${level}: ${line}`);
       for (const check of [...checks]) check();
-    },
+    }),
     poll_ms,
     settle_ms: 20,
   });
   t.teardown(() => watch.close());
-  const made: Watched = {
+  const fixture: Watched = {
     folder,
     lines,
     accepted,
@@ -48,11 +49,11 @@ function watched(t: ExecutionContext, poll_ms = 1_000_000): Watched {
     get state() {
       return watch.state;
     },
-    until: (holds) =>
+    until: (condition) =>
       new Promise((resolve, reject) => {
-        const timer = setTimeout(() => reject(new Error(`gave up\n${lines.join('\n')}`)), PATIENCE_MS);
+        const timer = setTimeout(() => reject(new Error(`timed out\n${lines.join('\n')}`)), PATIENCE_MS);
         const check = (): void => {
-          if (!holds()) return;
+          if (!condition()) return;
           clearTimeout(timer);
           checks.delete(check);
           resolve();
@@ -61,7 +62,7 @@ function watched(t: ExecutionContext, poll_ms = 1_000_000): Watched {
         check();
       }),
   };
-  return made;
+  return fixture;
 }
 
 function limitOf(config: GlobalConfig | undefined): number | undefined {
@@ -72,85 +73,89 @@ function topicWithLimit(batch_limit: number): unknown {
   return topicFile({ topic: { topic_id: 7, handle_ids: [1, 2], batch_limit } });
 }
 
-test('a file that is written over is loaded', async (t) => {
-  const made = watched(t);
-  const { loaded_at_ms } = made.state;
-  writeFiles(made.folder, { 'topic.conf': topicWithLimit(17) });
-  await made.until(() => limitOf(made.accepted.at(-1)) === 17 && made.state.reloads > 0);
-  t.true(made.state.loaded_at_ms >= loaded_at_ms);
-  t.is(made.state.reload_failures, 0);
+test('reloads an overwritten file', async (t) => {
+  const fixture = watched(t);
+  const { loaded_at_ms } = fixture.state;
+  writeFiles(fixture.folder, { 'topic.conf': topicWithLimit(17) });
+  await fixture.until(() => limitOf(fixture.accepted.at(-1)) === 17 && fixture.state.reloads > 0);
+  t.true(fixture.state.loaded_at_ms >= loaded_at_ms);
+  t.is(fixture.state.reload_failures, 0);
 });
 
-test('a change of which the operating system tells nothing is found by looking from time to time', async (t) => {
-  const made = watched(t, 20);
-  // The folder that is watched has only a link to the file, as where files are mounted into a container.
-  writeFiles(made.folder, { 'mounted/topic.conf': topicWithLimit(1) });
-  rmSync(join(made.folder, 'topic.conf'));
-  symlinkSync(join(made.folder, 'mounted', 'topic.conf'), join(made.folder, 'topic.conf'));
-  await made.until(() => limitOf(made.accepted.at(-1)) === 1);
-  writeFiles(made.folder, { 'mounted/topic.conf': topicWithLimit(22) });
-  await made.until(() => limitOf(made.accepted.at(-1)) === 22);
+test('polling detects a change that causes no file system event', async (t) => {
+  const fixture = watched(t, 20);
+  // The watched folder holds only a symlink to the file, as with files mounted into a container.
+  writeFiles(fixture.folder, { 'mounted/topic.conf': topicWithLimit(1) });
+  rmSync(join(fixture.folder, 'topic.conf'));
+  symlinkSync(join(fixture.folder, 'mounted', 'topic.conf'), join(fixture.folder, 'topic.conf'));
+  await fixture.until(() => limitOf(fixture.accepted.at(-1)) === 1);
+  writeFiles(fixture.folder, { 'mounted/topic.conf': topicWithLimit(22) });
+  await fixture.until(() => limitOf(fixture.accepted.at(-1)) === 22);
   t.pass();
 });
 
-test('a file that another one is put in the place of is loaded', async (t) => {
-  const made = watched(t);
-  writeFiles(made.folder, { 'topic.new': topicWithLimit(18) });
-  renameSync(join(made.folder, 'topic.new'), join(made.folder, 'topic.conf'));
-  await made.until(() => limitOf(made.accepted.at(-1)) === 18);
+test('reloads a file that is replaced by a rename', async (t) => {
+  const fixture = watched(t);
+  writeFiles(fixture.folder, { 'topic.new': topicWithLimit(18) });
+  renameSync(join(fixture.folder, 'topic.new'), join(fixture.folder, 'topic.conf'));
+  await fixture.until(() => limitOf(fixture.accepted.at(-1)) === 18);
   t.pass();
 });
 
-test('files that are changed one after the other count together: the set is valid only as a whole', async (t) => {
-  const made = watched(t);
+test('reloads consecutive changes together when they are valid only as a set', async (t) => {
+  const fixture = watched(t);
   const global = {
     topic_infos: [
       { topic_id: 8, topic_name: 'small', topic_config_path: 'topic.conf', store_config_path: 'store.conf' },
     ],
   };
-  writeFileSync(join(made.folder, 'global.conf'), JSON.stringify(global));
-  writeFiles(made.folder, { 'topic.conf': topicFile({ topic: { topic_id: 8 } }) });
-  await made.until(() => made.accepted.length > 0);
-  t.is(made.accepted[0]?.topics[0]?.info.topic_id, 8);
+  writeFileSync(join(fixture.folder, 'global.conf'), JSON.stringify(global));
+  writeFiles(fixture.folder, { 'topic.conf': topicFile({ topic: { topic_id: 8 } }) });
+  await fixture.until(() => fixture.accepted.length > 0);
+  t.is(fixture.accepted[0]?.topics[0]?.info.topic_id, 8);
 });
 
-test('a bad set is refused with its finding, said and counted once, and the one loaded before stays', async (t) => {
-  const made = watched(t, 20);
+test('keeps the previous configuration when files are invalid, and logs and counts the failure once', async (t) => {
+  const fixture = watched(t, 20);
   const heard: string[] = [];
   t.teardown(config_events.reload_fail.subscribe(({ reason }) => heard.push(reason)));
-  writeFileSync(join(made.folder, 'topic.conf'), '{ "topic": { "topic_id": 7, }, "pubs": [');
-  await made.until(() => made.state.reload_failures === 1);
-  const { loaded_at_ms } = made.state;
-  t.deepEqual(made.accepted, []);
-  t.regex(made.lines.at(-1) ?? '', /^error: changed configuration refused.*topic\.conf: is no JSON/);
+  writeFileSync(join(fixture.folder, 'topic.conf'), '{ "topic": { "topic_id": 7, }, "pubs": [');
+  await fixture.until(() => fixture.state.reload_failures === 1);
+  const { loaded_at_ms } = fixture.state;
+  t.deepEqual(fixture.accepted, []);
+  t.regex(fixture.lines.at(-1) ?? '', /^error: changed configuration refused.*topic\.conf: is not valid JSON/);
   t.true(heard.some((reason) => reason.includes('topic.conf')));
-  // Something else that is wrong is another finding.
-  writeFiles(made.folder, { 'topic.conf': topicWithLimit(0) });
-  await made.until(() => made.state.reload_failures === 2);
-  t.regex(made.state.refused ?? '', /batch_limit/);
-  t.is(made.state.loaded_at_ms, loaded_at_ms);
-  writeFiles(made.folder, { 'topic.conf': topicWithLimit(19) });
-  await made.until(() => limitOf(made.accepted.at(-1)) === 19 && made.lines.at(-1)?.startsWith('info') === true);
-  t.is(made.state.refused, null);
-  t.is(made.state.reload_failures, 2);
+  // A different error counts as a new failure.
+  writeFiles(fixture.folder, { 'topic.conf': topicWithLimit(0) });
+  await fixture.until(() => fixture.state.reload_failures === 2);
+  t.regex(fixture.state.refused ?? '', /batch_limit/);
+  t.is(fixture.state.loaded_at_ms, loaded_at_ms);
+  writeFiles(fixture.folder, { 'topic.conf': topicWithLimit(19) });
+  await fixture.until(
+    () => limitOf(fixture.accepted.at(-1)) === 19 && fixture.lines.at(-1)?.startsWith('info') === true,
+  );
+  t.is(fixture.state.refused, null);
+  t.is(fixture.state.reload_failures, 2);
 });
 
-test('a set that its program refuses is tried again: what was missing may be elsewhere', async (t) => {
-  const made = watched(t, 20);
-  made.refusal = 'is not what is wanted';
-  writeFiles(made.folder, { 'topic.conf': topicWithLimit(20) });
-  await made.until(() => made.state.refused?.includes('is not what is wanted') === true);
-  made.refusal = null;
-  await made.until(() => limitOf(made.accepted.at(-1)) === 20 && made.lines.at(-1)?.startsWith('info') === true);
-  t.is(made.state.reload_failures, 1);
+test('retries a configuration that the program refused, even if no file changed', async (t) => {
+  const fixture = watched(t, 20);
+  fixture.refusal = 'is not what is wanted';
+  writeFiles(fixture.folder, { 'topic.conf': topicWithLimit(20) });
+  await fixture.until(() => fixture.state.refused?.includes('is not what is wanted') === true);
+  fixture.refusal = null;
+  await fixture.until(
+    () => limitOf(fixture.accepted.at(-1)) === 20 && fixture.lines.at(-1)?.startsWith('info') === true,
+  );
+  t.is(fixture.state.reload_failures, 1);
 });
 
-test('a file that is missing for a moment changes nothing, one in another folder is found', async (t) => {
-  const made = watched(t);
-  rmSync(join(made.folder, 'store.conf'));
-  await made.until(() => made.state.reload_failures === 1);
-  mkdirSync(join(made.folder, 'elsewhere'));
-  writeFiles(made.folder, {
+test('tolerates a briefly missing file, and follows a path into another folder', async (t) => {
+  const fixture = watched(t);
+  rmSync(join(fixture.folder, 'store.conf'));
+  await fixture.until(() => fixture.state.reload_failures === 1);
+  mkdirSync(join(fixture.folder, 'elsewhere'));
+  writeFiles(fixture.folder, {
     'elsewhere/store.conf': topicFiles()['store.conf'],
     'global.conf': {
       topic_infos: [
@@ -163,14 +168,14 @@ test('a file that is missing for a moment changes nothing, one in another folder
       ],
     },
   });
-  await made.until(() => made.accepted.length === 1);
-  // From now on that folder is watched.
-  writeFiles(made.folder, { 'elsewhere/store.conf': { stores: [] } });
-  await made.until(() => made.state.reload_failures === 2);
-  t.regex(made.state.refused ?? '', /there is no store/);
+  await fixture.until(() => fixture.accepted.length === 1);
+  // The new folder is watched too.
+  writeFiles(fixture.folder, { 'elsewhere/store.conf': { stores: [] } });
+  await fixture.until(() => fixture.state.reload_failures === 2);
+  t.regex(fixture.state.refused ?? '', /there is no store/);
 });
 
-test('what is closed watches no more', async (t) => {
+test('stops reloading after close', async (t) => {
   const folder = temporaryFolder(t);
   writeFiles(folder, topicFiles());
   const accepted: GlobalConfig[] = [];
@@ -178,7 +183,7 @@ test('what is closed watches no more', async (t) => {
     config: loadGlobalConfig('global.conf', { base: folder }),
     base: folder,
     accept: (config) => accepted.push(config),
-    log: () => undefined,
+    logger: SILENT_LOGGER,
     poll_ms: 1,
     settle_ms: 1,
   });

@@ -21,21 +21,21 @@ import { parseJson } from './syntax/json_file.js';
 import { readTextFile } from './syntax/text_file.js';
 import { TopicConfig } from './topic.js';
 
-/** What a check found. Configuration is fine if there are no errors. */
+/** The result of `checkConfig`. The configuration is valid if `errors` is empty. */
 export interface CheckResult {
-  /** One line each: `file: key: what is wrong; what to do`. */
+  /** One line per error: `file: key: problem; remedy`. */
   readonly errors: readonly string[];
-  /** Legal, but probably not meant. */
+  /** Settings that are legal but probably unintended. */
   readonly warnings: readonly string[];
   /** Valid here, but refused or misread by the programs of the C++ original. */
   readonly cpp_problems: readonly string[];
-  /** What was looked at, one line for each topic. */
+  /** One summary line for each topic that was checked. */
   readonly checked: readonly string[];
-  /** The values as a program uses them, defaults included: one `key = value` per line. */
+  /** The effective values, including defaults: one `key = value` per line. */
   readonly values: readonly string[];
   /** The topics that were read. */
   readonly topics: readonly TopicFiles[];
-  /** Set if the file is that of a consumer that its topic lists. */
+  /** Set if the file is a consumer's server file and the topic lists that consumer. */
   readonly consumer?: { readonly files: TopicFiles; readonly own: ConsumerConfig; readonly cpp_nproc: number };
 }
 
@@ -46,7 +46,7 @@ interface CheckOptions {
   readonly report: StrictReporter;
 }
 
-/** The files that a global file names, other than the topic's, by their top-level key. */
+/** Schemas of the four server lists, by the top-level key that identifies each kind of file. */
 const LIST_FILES: Readonly<Record<string, Field<unknown>>> = {
   stores: STORE_CONFIG,
   consumers: CONSUMER_CONFIG,
@@ -55,18 +55,19 @@ const LIST_FILES: Readonly<Record<string, Field<unknown>>> = {
 };
 
 /**
- * Checks a file, whose kind it recognises by its contents, and finds all problems at once. Stricter than a running
- * program: unknown keys, keys given twice and values that are kept only for compatibility are errors. Never throws.
+ * Checks a file and collects all its problems without throwing. The kind of file is recognised by its contents. The
+ * check is stricter than a running program: unknown keys, repeated keys and values that are accepted only for
+ * compatibility are errors.
  */
 export function checkConfig(path: string, base = '.'): CheckResult {
   const report = new StrictReporter();
   const found = checkFile(path, { base, report });
   return {
-    // Topics may share a file, which is then read once for each.
+    // A file that several topics share is read once per topic, so its problems would repeat.
     errors: [...new Set(report.errors)],
     warnings: [...new Set(report.warnings)],
     cpp_problems: [...new Set(report.cpp_problems)],
-    checked: found.topics.map(summaryOf),
+    checked: found.topics.map(summarizeTopic),
     ...found,
   };
 }
@@ -128,8 +129,8 @@ function checkReplica(path: string, service: 'store' | 'lock', options: CheckOpt
       cluster === '' ? 'an unknown replica' : `replica ${replica} of ${cluster} with ${groups} Paxos groups`;
     const [found, expected] = [describe(recorded), describe({ groups: conf.groups, ...owner })];
     if (found === expected) return;
-    const what = `"${conf.data_dir}" belongs to ${found}, but this file describes ${expected}`;
-    options.report.error({ file: path, key: `${section}.DataDirPath` }, what, 'correct the file');
+    const problem = `"${conf.data_dir}" belongs to ${found}, but this file describes ${expected}`;
+    options.report.error({ file: path, key: `${section}.DataDirPath` }, problem, 'correct the file');
   });
 }
 
@@ -169,7 +170,7 @@ function checkServer(
   return { values, topics: global.topics };
 }
 
-/** One `key = value` line for each number, string or list of them within `value`. */
+/** Flattens `value` into one `key = value` line per scalar or list of scalars. */
 function valueLines(value: unknown, key = ''): string[] {
   const isObject = (each: unknown): each is object => typeof each === 'object' && each !== null;
   if (Array.isArray(value) && value.some(isObject)) return value.flatMap((each, i) => valueLines(each, `${key}[${i}]`));
@@ -179,7 +180,7 @@ function valueLines(value: unknown, key = ''): string[] {
   return Object.entries(value).flatMap(([name, each]) => valueLines(each, key === '' ? name : `${key}.${name}`));
 }
 
-function summaryOf({ info, topic, stores, consumers, locks, scheduler }: TopicFiles): string {
+function summarizeTopic({ info, topic, stores, consumers, locks, scheduler }: TopicFiles): string {
   const queues = topic.queue_infos.reduce((sum, { queue_info_id }) => sum + topic.queuesOf(queue_info_id).length, 0);
   const counts = [
     [topic.pubs.length, 'pubs'],

@@ -1,14 +1,12 @@
-/** What the files of a topic must fulfil together, beyond each value by itself. */
-import type { TopicFiles } from './global_config.js';
-import { isNoIp, namedScheduler } from './named_scheduler.js';
+/** Consistency checks across the keys and files of a topic. The schemas check each value on its own. */
 import type { ConfigLocation, Reporter } from './report.js';
 import { isScheduler } from './server/own_address.js';
-import { servesPub } from './serves_pub.js';
+import { isUnsetIp, namedScheduler, servesPub, type TopicFiles } from './topic.js';
 
-/** Queue ids that a C++ store takes. */
+/** The largest queue id that a C++ store accepts. */
 const CPP_QUEUE_ID_MAX = 1999;
 
-/** Reports what is wrong with a topic. */
+/** Reports all inconsistencies in the files of a topic. */
 export function checkTopic(files: TopicFiles, report: Reporter): void {
   const topic_at = (key: string): ConfigLocation => ({ file: files.info.topic_config_path, key });
   checkTopicNumbers(files, topic_at, report);
@@ -21,14 +19,14 @@ export function checkTopic(files: TopicFiles, report: Reporter): void {
   checkEndpoints(files, report);
 }
 
-type TopicPlace = (key: string) => ConfigLocation;
+type LocateKey = (key: string) => ConfigLocation;
 
-function checkTopicNumbers({ topic: { topic } }: TopicFiles, at: TopicPlace, report: Reporter): void {
+function checkTopicNumbers({ topic: { topic } }: TopicFiles, at: LocateKey, report: Reporter): void {
   for (const [key, value] of [
     ['store_paxos_log_sync', topic.store_paxos_log_sync],
     ['lock_paxos_log_sync', topic.lock_paxos_log_sync],
   ] as const) {
-    const fix = 'remove it; only [Store] UnsafeNoSync of a server gives durability up';
+    const fix = 'remove it; only UnsafeNoSync in a server file disables syncing';
     if (value === 0) report.warning(at(`topic.${key}`), '0 is ignored, every write is synced', fix);
   }
   for (const [key, value] of [
@@ -38,8 +36,8 @@ function checkTopicNumbers({ topic: { topic } }: TopicFiles, at: TopicPlace, rep
     if (value > 0) report.warning(at(`topic.${key}`), `${value} is ignored, every write is synced`, 'remove it');
   }
   if (topic.consumer_lock_interval_s >= topic.consumer_lock_lease_time_s) {
-    const what = `${topic.consumer_lock_interval_s} s is not below consumer_lock_lease_time_s (${topic.consumer_lock_lease_time_s} s)`;
-    report.strictError(at('topic.consumer_lock_interval_s'), what, 'renew locks before they run out');
+    const problem = `${topic.consumer_lock_interval_s} s is not below consumer_lock_lease_time_s (${topic.consumer_lock_lease_time_s} s)`;
+    report.strictError(at('topic.consumer_lock_interval_s'), problem, 'make the interval shorter than the lease');
   }
   const handles = new Set<number>();
   for (const [i, handle_id] of topic.handle_ids.entries()) {
@@ -50,52 +48,49 @@ function checkTopicNumbers({ topic: { topic } }: TopicFiles, at: TopicPlace, rep
   }
 }
 
-function checkNamedScheduler(files: TopicFiles, at: TopicPlace, report: Reporter): void {
+function checkNamedScheduler(files: TopicFiles, at: LocateKey, report: Reporter): void {
   const { scheduler_master_ip: ip, scheduler_master_port: port } = files.topic.topic;
-  const place = at('topic.scheduler_master_ip');
-  if (isNoIp(ip) !== (port === 0)) {
-    const what = 'scheduler_master_ip and scheduler_master_port work only together';
-    report.strictError(place, what, 'give both or neither');
+  const location = at('topic.scheduler_master_ip');
+  if (isUnsetIp(ip) !== (port === 0)) {
+    const problem = 'scheduler_master_ip and scheduler_master_port work only together';
+    report.strictError(location, problem, 'give both or neither');
   }
   const named = namedScheduler(files);
   if (named === null || isScheduler(files, named)) return;
-  report.strictError(
-    place,
-    `${ip}:${port} is no scheduler of the topic, so none leads`,
-    'name one that is listed, or none',
-  );
+  const problem = `${ip}:${port} is not a scheduler of the topic, so no scheduler can lead`;
+  report.strictError(location, problem, 'name a listed scheduler, or remove both keys');
 }
 
-function checkQueueInfos({ topic }: TopicFiles, at: TopicPlace, report: Reporter): void {
+function checkQueueInfos({ topic }: TopicFiles, at: LocateKey, report: Reporter): void {
   const used = new Set(topic.pubs.flatMap((pub) => pub.queue_info_ids));
   for (const [i, info] of topic.queue_infos.entries()) {
     const key = `queue_infos[${i}]`;
     const queues = topic.queuesOf(info.queue_info_id);
     if (queues.length === 0) report.strictError(at(`${key}.ranges`), 'has no queue', 'add a range such as "0-9"');
-    const strays = new Set<number>();
+    const overlapping = new Set<number>();
     const seen = new Set<number>();
     for (const queue_id of queues) {
       const owner = topic.queueInfoByQueue(queue_id);
-      if (owner !== info) strays.add(owner?.queue_info_id ?? 0);
-      else if (seen.has(queue_id)) strays.add(info.queue_info_id);
+      if (owner !== info) overlapping.add(owner?.queue_info_id ?? 0);
+      else if (seen.has(queue_id)) overlapping.add(info.queue_info_id);
       seen.add(queue_id);
     }
-    for (const other of strays) {
+    for (const other of overlapping) {
       const where = other === info.queue_info_id ? 'itself' : `queue_info ${other}`;
       report.strictError(at(`${key}.ranges`), `overlaps with ${where}`, 'give each queue to one range');
     }
     const last = queues.at(-1) ?? 0;
     if (last > CPP_QUEUE_ID_MAX) {
-      const what = `queue ${last} is above ${CPP_QUEUE_ID_MAX}, which stores of the C++ original cannot hold`;
-      report.warning(at(`${key}.ranges`), what, 'use smaller ids if such stores take part');
+      const problem = `queue ${last} is above ${CPP_QUEUE_ID_MAX}, which stores of the C++ original cannot hold`;
+      report.warning(at(`${key}.ranges`), problem, 'use smaller ids if such stores take part');
     }
     if (info.count === 0)
-      report.strictError(at(`${key}.count`), 'is 0, so no item comes here', 'give 1 or more, or -1');
+      report.strictError(at(`${key}.count`), 'is 0, so no item enters these queues', 'give 1 or more, or -1');
     if (!used.has(info.queue_info_id)) report.warning(at(key), 'no pub uses it', 'name it in a pub or remove it');
   }
 }
 
-function checkPubs({ topic, stores }: TopicFiles, at: TopicPlace, report: Reporter): void {
+function checkPubs({ topic, stores }: TopicFiles, at: LocateKey, report: Reporter): void {
   if (topic.pubs.length === 0) report.strictError(at('pubs'), 'there is no pub, so nothing can be enqueued', 'add one');
   for (const [i, pub] of topic.pubs.entries()) {
     const key = `pubs[${i}]`;
@@ -104,35 +99,35 @@ function checkPubs({ topic, stores }: TopicFiles, at: TopicPlace, report: Report
     }
     for (const [j, queue_info_id] of pub.queue_info_ids.entries()) {
       const info = topic.queueInfo(queue_info_id);
-      const place = at(`${key}.queue_info_ids[${j}]`);
-      if (info === undefined) report.error(place, `there is no queue_info ${queue_info_id}`, 'add it to queue_infos');
+      const location = at(`${key}.queue_info_ids[${j}]`);
+      if (info === undefined)
+        report.error(location, `there is no queue_info ${queue_info_id}`, 'add it to queue_infos');
       else if (info.count === -1 && j < pub.queue_info_ids.length - 1) {
-        report.strictError(place, 'has count -1, so nothing gets past it', 'make it the last one of the chain');
+        const problem = 'has count -1, so no item reaches the rest of the chain';
+        report.strictError(location, problem, 'make it the last one of the chain');
       }
       if (pub.queue_info_ids.indexOf(queue_info_id) < j) {
-        report.strictError(place, `queue_info ${queue_info_id} is given twice`, 'remove one of the two');
+        report.strictError(location, `queue_info ${queue_info_id} is given twice`, 'remove one of the two');
       }
     }
     if (pub.consumer_group_ids.length === 0) {
-      report.warning(at(`${key}.consumer_group_ids`), 'is empty, so nobody consumes this pub', 'name a consumer group');
+      const problem = 'is empty, so this pub is never consumed';
+      report.warning(at(`${key}.consumer_group_ids`), problem, 'name a consumer group');
     }
     for (const [j, group] of pub.consumer_group_ids.entries()) {
       if (topic.consumerGroup(group) !== undefined) continue;
-      const place = at(`${key}.consumer_group_ids[${j}]`);
-      report.error(place, `there is no consumer group ${group}`, 'add it to consumer_groups');
+      const location = at(`${key}.consumer_group_ids[${j}]`);
+      report.error(location, `there is no consumer group ${group}`, 'add it to consumer_groups');
     }
     if (!stores.some((store) => servesPub(store, pub.pub_id) && store.scale > 0)) {
-      report.strictError(
-        at(key),
-        `no store with a scale above 0 serves pub ${pub.pub_id}`,
-        'add it to the pub_ids of one',
-      );
+      const problem = `no store with a scale above 0 serves pub ${pub.pub_id}`;
+      report.strictError(at(key), problem, 'add it to the pub_ids of one');
     }
   }
 }
 
-/** The ids that rules of rate limits, skipping and replay refer to. */
-function checkRules({ topic }: TopicFiles, at: TopicPlace, report: Reporter): void {
+/** Checks that the ids in rate limits, skip rules and replays exist. */
+function checkRules({ topic }: TopicFiles, at: LocateKey, report: Reporter): void {
   const known = {
     pub_id: (id: number) => topic.pub(id) !== undefined,
     consumer_group_id: (id: number) => topic.consumerGroup(id) !== undefined,
@@ -151,8 +146,8 @@ function checkRules({ topic }: TopicFiles, at: TopicPlace, report: Reporter): vo
     checkRule(rule, key);
     const pub = topic.pub(rule.pub_id);
     if (pub !== undefined && !pub.consumer_group_ids.includes(rule.consumer_group_id)) {
-      const what = `group ${rule.consumer_group_id} does not consume pub ${rule.pub_id}`;
-      report.strictError(at(`${key}.consumer_group_id`), what, 'correct it or remove the rule');
+      const problem = `group ${rule.consumer_group_id} does not consume pub ${rule.pub_id}`;
+      report.strictError(at(`${key}.consumer_group_id`), problem, 'correct it or remove the rule');
     }
   }
   for (const [i, rule] of topic.replay_infos.entries()) {
@@ -160,8 +155,8 @@ function checkRules({ topic }: TopicFiles, at: TopicPlace, report: Reporter): vo
       const isKnown = field === 'pub_ids' ? known.pub_id : known.consumer_group_id;
       for (const id of rule[field]) {
         if (isKnown(id)) continue;
-        const what = `there is no ${field.slice(0, -1)} ${id}`;
-        report.strictError(at(`replay_infos[${i}].${field}`), what, 'correct it or remove the rule');
+        const problem = `there is no ${field.slice(0, -1)} ${id}`;
+        report.strictError(at(`replay_infos[${i}].${field}`), problem, 'correct it or remove the rule');
       }
     }
   }
@@ -177,15 +172,16 @@ function checkStores({ info, stores, locks }: TopicFiles, report: Reporter): voi
   }
   for (const { file, key, members } of clusters) {
     for (const [i, { addrs }] of members.entries()) {
-      const place = { file, key: `${key}[${i}].addrs` };
-      if (addrs.length === 0) report.error(place, 'is empty', 'list the replicas');
+      const location = { file, key: `${key}[${i}].addrs` };
+      if (addrs.length === 0) report.error(location, 'is empty', 'list the replicas');
       else if (addrs.length % 2 === 0) {
-        const fix = `${addrs.length - 1} survive as many failures`;
-        report.warning(place, `has an even number of replicas, ${addrs.length}`, fix);
+        const fix = `${addrs.length - 1} replicas tolerate the same number of failures`;
+        report.warning(location, `has an even number of replicas, ${addrs.length}`, fix);
       }
       for (const [j, { paxos_port }] of addrs.entries()) {
         if (paxos_port > 0) continue;
-        report.error({ file, key: `${place.key}[${j}].paxos_port` }, 'missing', 'add the port for the other replicas');
+        const fix = 'add the port for the other replicas';
+        report.error({ file, key: `${location.key}[${j}].paxos_port` }, 'missing', fix);
       }
     }
   }
@@ -195,12 +191,13 @@ function checkConsumers({ info, topic, consumers }: TopicFiles, report: Reporter
   for (const [i, consumer] of consumers.entries()) {
     const at = (key: string): ConfigLocation => ({ file: info.consumer_config_path, key: `consumers[${i}].${key}` });
     if (consumer.addr.paxos_port !== 0) {
-      report.error(at('addr.paxos_port'), 'a consumer has none', 'remove it');
+      report.error(at('addr.paxos_port'), 'is not allowed for a consumer', 'remove it');
     }
     for (const [j, group] of consumer.consumer_group_ids.entries()) {
       if (topic.consumerGroup(group) !== undefined) continue;
-      const what = `there is no consumer group ${group}`;
-      report.strictError(at(`consumer_group_ids[${j}]`), what, `add it to ${info.topic_config_path} or remove it here`);
+      const problem = `there is no consumer group ${group}`;
+      const fix = `add it to ${info.topic_config_path} or remove it here`;
+      report.strictError(at(`consumer_group_ids[${j}]`), problem, fix);
     }
   }
 }
@@ -209,7 +206,7 @@ function checkConsumers({ info, topic, consumers }: TopicFiles, report: Reporter
 interface Listener {
   readonly service: 'store' | 'lock server' | 'scheduler';
   readonly endpoint: string;
-  readonly place: ConfigLocation;
+  readonly location: ConfigLocation;
 }
 
 function listenersOf({ info, stores, locks, scheduler }: TopicFiles): Listener[] {
@@ -221,27 +218,28 @@ function listenersOf({ info, stores, locks, scheduler }: TopicFiles): Listener[]
   return services.flatMap(({ service, file, key, members }) =>
     members.flatMap(({ addrs }, i) =>
       addrs.flatMap((addr, j) => {
-        const where = `${key === 'scheduler' ? key : `${key}[${i}]`}.addrs[${j}]`;
+        const at = `${key === 'scheduler' ? key : `${key}[${i}]`}.addrs[${j}]`;
         return (['port', 'paxos_port'] as const)
           .filter((port) => addr[port] > 0)
-          .map((port) => ({ service, endpoint: `${addr.ip}:${addr[port]}`, place: { file, key: `${where}.${port}` } }));
+          .map((port) => ({ service, endpoint: `${addr.ip}:${addr[port]}`, location: { file, key: `${at}.${port}` } }));
       }),
     ),
   );
 }
 
-/** No two servers listen on one address, no two consumers share an identity. */
+/** Checks that no two servers listen on the same address and no two consumers share an identity. */
 function checkEndpoints(files: TopicFiles, report: Reporter): void {
   const identities = files.consumers.map(({ addr }, i) => ({
     endpoint: `${addr.ip}:${addr.port}`,
-    place: { file: files.info.consumer_config_path, key: `consumers[${i}].addr` },
+    location: { file: files.info.consumer_config_path, key: `consumers[${i}].addr` },
   }));
-  for (const claims of [listenersOf(files), identities]) {
+  const fix = 'use distinct addresses';
+  for (const addresses of [listenersOf(files), identities]) {
     const taken = new Map<string, ConfigLocation>();
-    for (const { endpoint, place } of claims) {
+    for (const { endpoint, location } of addresses) {
       const other = taken.get(endpoint);
-      if (other === undefined) taken.set(endpoint, place);
-      else report.strictError(place, `${endpoint} is also that of ${other.key} in ${other.file}`, 'give each its own');
+      if (other === undefined) taken.set(endpoint, location);
+      else report.strictError(location, `${endpoint} is also used by ${other.key} in ${other.file}`, fix);
     }
   }
 }
@@ -253,17 +251,17 @@ export function checkSharedEndpoints(topics: readonly TopicFiles[], report: Repo
     const topic = files.info.topic_name;
     // One line per service is enough: a copied file repeats every address.
     const reported = new Set<string>();
-    for (const { service, endpoint, place } of listenersOf(files)) {
+    for (const { service, endpoint, location } of listenersOf(files)) {
       const other = taken.get(endpoint);
       if (other === undefined) taken.set(endpoint, { service, topic });
       if (other === undefined || other.topic === topic || reported.has(service)) continue;
       if (service === 'scheduler' && other.service === 'scheduler') continue;
       reported.add(service);
-      const what =
+      const problem =
         `topic "${topic}" lists ${endpoint}, which is a ${other.service} of topic "${other.topic}", ` +
         'but a store or lock server serves only one topic';
       const unless = service === 'lock server' ? ', or remove its lock_config_path if it needs no locks' : '';
-      report.strictError(place, what, `give topic "${topic}" its own ${service}s${unless}`);
+      report.strictError(location, problem, `give topic "${topic}" its own ${service}s${unless}`);
     }
   }
 }

@@ -1,11 +1,11 @@
-/** The .conf file of tools that call servers by a list of addresses instead of by the global configuration. */
+/** The client file: an INI file that gives a tool a list of server addresses instead of the global configuration. */
 import { duration, type Field, host, int32, message, port, required, text } from './fields.js';
 import { type LoadOptions, reporterOf, SILENT_REPORTER } from './report.js';
 import { IniFile } from './syntax/ini.js';
 import { parseIni } from './syntax/ini_syntax.js';
 import { readTextFile } from './syntax/text_file.js';
 
-/** Servers that a tool may call, and how long it waits for them. */
+/** The servers that a tool may call, and its timeouts. */
 export interface ClientConf {
   readonly file: string;
   readonly servers: readonly { readonly ip: string; readonly port: number }[];
@@ -15,14 +15,16 @@ export interface ClientConf {
 
 const SERVERS_MAX = 1_000;
 
-const GENERAL_SECTIONS = {
+/** Schemas of the sections that every client file has. */
+export const GENERAL_SECTIONS = {
   ClientTimeout: message({
     ConnectTimeoutMS: duration('ms', 200, { min: 1 }),
     SocketTimeoutMS: duration('ms', 5_000, { min: 1 }),
   }),
   Server: message({ ServerCount: int32(1, { min: 1, max: SERVERS_MAX }), PackageName: text() }),
 };
-const SERVER = message({ IP: required(host()), Port: required(port()) });
+/** Schema of the sections `[Server0]`, `[Server1]` and so on. */
+export const SERVER_SECTION = message({ IP: required(host()), Port: required(port()) });
 
 /** Reads a client's file. Throws PhxError CONFIG. */
 export function loadClientConf(path: string, options: LoadOptions = {}): ClientConf {
@@ -31,22 +33,24 @@ export function loadClientConf(path: string, options: LoadOptions = {}): ClientC
   // ServerCount decides which sections the schema has, so it is read first.
   const count = new IniFile(content, path, message(GENERAL_SECTIONS), SILENT_REPORTER).values.Server.ServerCount;
   const names = Array.from({ length: count }, (_, i) => `Server${i}`);
-  const surplus = parseIni(content, path, SILENT_REPORTER).sections.filter(
+  const unused = parseIni(content, path, SILENT_REPORTER).sections.filter(
     (name) => Number(/^server(\d+)$/i.exec(name)?.[1]) >= count,
   );
   const server_sections: Record<string, Field<unknown>> = Object.fromEntries([
-    ...names.map((name) => [name, SERVER]),
-    ...surplus.map((name) => [name, unusedSection(count)]),
+    ...names.map((name) => [name, SERVER_SECTION]),
+    ...unused.map((name) => [name, unusedSection(count)]),
   ]);
   const ini = new IniFile(content, path, message({ ...server_sections, ...GENERAL_SECTIONS }), report);
-  // The key has no effect, so another reading of it needs no warning.
+  // The key has no effect, so it does not matter if release 0.1.0 parsed it differently.
   ini.takeChange('Server.PackageName');
   ini.reportChanges();
   if (!ini.has('Server.ServerCount'))
     report.cppProblem?.({ file: path, key: 'Server.ServerCount' }, 'missing', 'add it');
   const { ClientTimeout } = ini.values;
   const sections: Readonly<Record<string, unknown>> = ini.values;
-  const servers = names.map((name) => SERVER.read(sections[name], { file: path, key: name, report: SILENT_REPORTER }));
+  const servers = names.map((name) =>
+    SERVER_SECTION.read(sections[name], { file: path, key: name, report: SILENT_REPORTER }),
+  );
   return {
     file: path,
     servers: servers.map(({ IP, Port }) => ({ ip: IP, port: Port })),

@@ -1,8 +1,9 @@
-/** The configuration files as the SDK's clients use them: the choice of a topic, and reloading. */
+/** Loads and reloads the configuration for the client library, and selects a client's topic. */
 
+import { lineLogger } from '../common/logger.js';
 import { emitWarning, type NamesOf, timeoutOption } from '../common/option_check.js';
 import { PhxError } from '../errors.js';
-import { CONNECT_TIMEOUT_MS } from '../rpc/client/connector.js';
+import { CONNECT_TIMEOUT_MS } from '../protocol/limits.js';
 import { type GlobalConfig, loadGlobalConfig, type TopicFiles } from './global_config.js';
 import { ConfigWatch } from './watch.js';
 
@@ -11,16 +12,20 @@ export interface ClientOptions {
   /** Path of the global configuration file. Paths in it are relative to the working directory. */
   readonly global_config_path: string;
   /**
-   * Whether the client picks up changed configuration files, within seconds. Default true. It refuses invalid files with a
-   * line to `onWarning`, and keeps the previous configuration.
+   * Whether the client reloads changed configuration files, which takes a few seconds. If the new files are invalid,
+   * the client reports that to `onWarning` and keeps the previous configuration.
+   * @default true
    */
   readonly watch_config?: boolean;
   /**
-   * How long connecting to a server may take, in milliseconds; 0 or Infinity: no limit. By default the limit starts at 200
-   * and adapts to the round-trip time of each server.
+   * The connect timeout in milliseconds; 0 or Infinity disables it.
+   * @default starts at 200 and adapts to the round-trip time of each server
    */
   readonly connect_timeout_ms?: number;
-  /** Receives warnings about the configuration files and the options. Default: `process.emitWarning`. */
+  /**
+   * Receives warnings about the configuration files and the options.
+   * @default process.emitWarning
+   */
   readonly onWarning?: (line: string) => void;
 }
 
@@ -38,8 +43,8 @@ export function loadConfig({ global_config_path, onWarning = emitWarning }: Clie
 }
 
 /**
- * Chooses a client's topic: the one that `name` names, else the client's `current` one, else the only one. Returns undefined
- * if there are several to choose from. Throws PhxError CONFIG for an unknown name.
+ * Selects a client's topic: the topic called `name`, or else the client's `current` topic, or else the only topic.
+ * Returns undefined if there are several to choose from. Throws PhxError CONFIG for an unknown name.
  */
 export function findTopic(
   config: GlobalConfig,
@@ -64,14 +69,18 @@ export function requireTopic(
   throw new PhxError('CONFIG', `${config.file} has several topics: name one of them in the ${client} option "topic"`);
 }
 
-/** Calls `accept` with each changed configuration, unless the options turn that off. `accept` throws PhxError to refuse one. */
+/**
+ * Calls `accept` with each changed configuration, unless `watch_config` is false. `accept` throws PhxError to refuse a
+ * configuration.
+ */
 export function watchConfig(
   config: GlobalConfig,
   { watch_config, onWarning = emitWarning }: ClientOptions,
   accept: (config: GlobalConfig) => void,
 ): ConfigWatch | undefined {
   if (watch_config === false) return undefined;
-  return new ConfigWatch({ config, accept, log: (level, line) => (level === 'info' ? undefined : onWarning(line)) });
+  const logger = lineLogger((level, line) => (level === 'info' ? undefined : onWarning(line)));
+  return new ConfigWatch({ config, accept, logger });
 }
 
 /** Reads the option `connect_timeout_ms`. Undefined selects the adaptive timeout. */

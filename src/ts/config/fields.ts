@@ -1,25 +1,28 @@
 /**
- * Building blocks of the schemas: a field says how a value of a configuration file becomes a typed one. All problems go
- * to the reporter; if that does not throw, reading goes on with the default.
+ * The building blocks of the schemas. A field converts a raw value from a configuration file to a typed value. It sends
+ * every problem to the reporter and, unless the reporter throws, continues with the default.
+ *
+ * scripts/docs/configuration.mjs derives the documented types and ranges from the remedies in these error messages.
  */
 import { isIPv4 } from 'node:net';
 import { nearestName } from '../common/nearest.js';
+import { UINT64_MAX } from '../protocol/limits.js';
 import type { ConfigLocation, Reporter } from './report.js';
 import { PERCENT_UNITS, sizeUnits, timeUnits, type Units, wholeNumberOf } from './syntax/quantity.js';
 import { isGarbled, NOT_UTF8 } from './syntax/text_file.js';
 
-/** Where a value stands, and who hears about problems with it. */
+/** The location of a value, and the reporter that receives its problems. */
 export interface Context extends ConfigLocation {
   readonly report: Reporter;
 }
 
-/** How to read values of type T. */
+/** A parser for one configuration value of type T. */
 export interface Field<T> {
-  /** Reads a value that is there. */
+  /** Parses a value that is present in the file. */
   read(value: unknown, at: Context): T;
-  /** The value where there is none. */
+  /** Returns the default for an absent key. */
   absent(at: Context): T;
-  /** The fields of an object, by key. */
+  /** For an object or a list of objects: the object's fields, by key. */
   readonly shape?: Shape | undefined;
 }
 
@@ -35,15 +38,14 @@ export type ShapeValue<S extends Shape> = { readonly [Key in keyof S]: ValueOf<S
 export const MISSING = 'missing';
 
 const INT32_MAX = 0x7fff_ffff;
-const U64_MAX = 0xffff_ffff_ffff_ffffn;
 
-/** Smallest and largest value of a number. */
+/** The inclusive bounds of a number. */
 export interface Range {
   readonly min?: number;
   readonly max?: number;
 }
 
-/** A 32-bit integer, written as a number or in quotes. Without a range: 0 and above. */
+/** A 32-bit integer, quoted or not. The default range is 0 to 2^31 - 1. */
 export function int32(fallback = 0, { min = 0, max = INT32_MAX }: Range = {}, units?: Units): Field<number> {
   const range = `give a number from ${min} to ${max}`;
   const fix = units === undefined ? range : `${range} (${units.base}), or one with a unit (${units.hint})`;
@@ -80,7 +82,7 @@ export function percent(fallback: number, range: Range = {}): Field<number> {
   return int32(fallback, range, PERCENT_UNITS);
 }
 
-/** A number from 0 on that may also be given by name; `names[n]` lists the lower-case names of n. */
+/** A non-negative number that may also be written as a name. `names[n]` lists the lower-case names of n. */
 export function namedNumber(fallback: number, names: readonly (readonly string[])[]): Field<number> {
   const max = names.length - 1;
   const digits = int32(fallback, { max });
@@ -118,17 +120,16 @@ export function port({ min = 1, fallback = 0 } = {}): Field<number> {
   return int32(fallback, { min, max: 65_535 });
 }
 
-/** An unsigned 64-bit integer; above 2^53 it has to be in quotes, as numbers lose digits there. */
+/** An unsigned 64-bit integer. From 2^53 it must be quoted, because a JSON number would lose digits. */
 export function uint64(fallback: bigint): Field<bigint> {
   return {
     absent: () => fallback,
     read: (value, at) => {
       const number = wholeNumberOf(value);
-      if (number !== null && number >= 0n && number <= U64_MAX && (typeof value !== 'number' || number < 2n ** 53n)) {
-        return number;
-      }
-      const fix = `give a number from 0 to ${U64_MAX}, in quotes if it is 2^53 or more`;
-      at.report.error(at, `${show(value)} is not such a number`, fix);
+      const is_exact = typeof value !== 'number' || value < 2 ** 53;
+      if (number !== null && number >= 0n && number <= UINT64_MAX && is_exact) return number;
+      const fix = `give a number from 0 to ${UINT64_MAX}, in quotes if it is 2^53 or more`;
+      at.report.error(at, `${show(value)} is not an unsigned 64-bit integer`, fix);
       return fallback;
     },
   };
@@ -140,13 +141,15 @@ export function rawText(fallback = ''): Field<string> {
     absent: () => fallback,
     read: (value, at) => {
       if (typeof value === 'string') return value;
-      at.report.error(at, `${show(value)} is not a text`, 'put it in quotes');
+      at.report.error(at, `${show(value)} is not a string`, 'put it in quotes');
       return fallback;
     },
   };
 }
 
-/** A string. One in a wrong encoding is reported and kept as decoded, because data may be stored under that name. */
+/**
+ * A string. If it is not valid UTF-8, it is reported but kept as decoded, because data may be stored under that name.
+ */
 export function text(fallback = ''): Field<string> {
   const raw = rawText(fallback);
   return {
@@ -159,7 +162,7 @@ export function text(fallback = ''): Field<string> {
   };
 }
 
-/** A text that has to be there and not be empty. */
+/** A required, non-empty string. */
 export function name(fix = 'add it', field: Field<string> = text()): Field<string> {
   const read = (value: unknown, at: Context): string => {
     const found = field.read(value, at);
@@ -205,10 +208,10 @@ export function host(): Field<string> {
   };
 }
 
-/** A field that has to be there. */
+/** Makes a field required. */
 export function required<T>(field: Field<T>, fix = 'add it'): Field<T> {
   return {
-    read: field.read,
+    ...field,
     absent: (at) => {
       at.report.error(at, MISSING, fix);
       return field.absent(at);
@@ -216,24 +219,27 @@ export function required<T>(field: Field<T>, fix = 'add it'): Field<T> {
   };
 }
 
-/** A field that may be missing altogether: null then. */
+/** Makes a field optional; an absent value becomes null. */
 export function optional<T>(field: Field<T>): Field<T | null> {
-  return { read: field.read, absent: () => null, shape: field.shape };
+  return { ...field, absent: () => null };
 }
 
 /** A list; a missing one is empty. */
 export function list<T>(element: Field<T>): Field<readonly T[]> {
   return {
+    shape: element.shape,
     absent: () => [],
     read: (value, at) => {
-      if (Array.isArray(value)) return value.map((each, i) => element.read(each, within(at, `${at.key}[${i}]`)));
+      if (Array.isArray(value)) return value.map((each, i) => element.read(each, withKey(at, `${at.key}[${i}]`)));
       at.report.error(at, `${show(value)} is not a list`, 'put it in [ ]');
       return [];
     },
   };
 }
 
-/** An object with known keys, each spelt in snake_case or lowerCamelCase. A missing one is read as an empty one. */
+/**
+ * An object with known keys, each spelled in snake_case or lowerCamelCase. An absent object is read as an empty one.
+ */
 export function message<const S extends Shape>(shape: S): Field<ShapeValue<S>> {
   const spellings = new Map(Object.keys(shape).flatMap((key) => [[key, key] as const, [camelCase(key), key] as const]));
   const read = (value: unknown, at: Context): ShapeValue<S> => {
@@ -243,7 +249,7 @@ export function message<const S extends Shape>(shape: S): Field<ShapeValue<S>> {
       const raw = given.get(key);
       return [key, raw === undefined || raw === null ? field.absent(child) : field.read(raw, child)];
     });
-    // Each key of the shape got the value of its field; Object.fromEntries forgets that.
+    // Each value has the type of its field, but Object.fromEntries loses that information.
     return Object.fromEntries(values) as ShapeValue<S>;
   };
   return { read, absent: (at) => read({}, at), shape };
@@ -271,14 +277,14 @@ function reportUnknown(key: string, known: Iterable<string>, at: Context): void 
 }
 
 function childOf(at: Context, key: string): Context {
-  return within(at, at.key === '' ? key : `${at.key}.${key}`);
+  return withKey(at, at.key === '' ? key : `${at.key}.${key}`);
 }
 
-function within(at: Context, key: string): Context {
+function withKey(at: Context, key: string): Context {
   return { file: at.file, report: at.report, key };
 }
 
-/** The spelling of a key that protobuf's JSON uses. */
+/** Converts a key to lowerCamelCase, as protobuf's JSON mapping spells it. */
 export function camelCase(key: string): string {
   return key.replaceAll(/_+(.?)/g, (_, next: string) => next.toUpperCase());
 }

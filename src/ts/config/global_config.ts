@@ -1,4 +1,7 @@
-/** The global configuration file and the five files that it names for each topic, loaded and checked together. */
+/**
+ * This folder parses, validates and reloads the configuration files; docs/reference/configuration.md describes them.
+ * This file loads the global file together with the five files that it names for each topic.
+ */
 
 import { nearestName } from '../common/nearest.js';
 import { checkSharedEndpoints, checkTopic } from './check_topic.js';
@@ -6,41 +9,26 @@ import type { Field } from './fields.js';
 import { type ConfigLocation, configError, type LoadOptions, type Reporter, reporterOf } from './report.js';
 import {
   CONSUMER_CONFIG,
-  type ConsumerConfig,
   GLOBAL_CONFIG,
   LOCK_CONFIG,
-  type LockConfig,
   SCHEDULER_CONFIG,
-  type SchedulerConfig,
   STORE_CONFIG,
-  type StoreConfig,
   TOPIC_CONFIG,
   type TopicInfo,
 } from './schema.js';
 import { parseJson } from './syntax/json_file.js';
 import { readTextFile } from './syntax/text_file.js';
-import { firstById, TopicConfig } from './topic.js';
+import { firstById, TopicConfig, type TopicFiles } from './topic.js';
 
 export type { LoadOptions } from './report.js';
 export type { ConsumerConfig, LockConfig, SchedulerConfig, StoreConfig, TopicInfo } from './schema.js';
+export type { TopicFiles } from './topic.js';
 
-/** All configuration of one topic. */
-export interface TopicFiles {
-  /** Name, id and the paths of the files, as given. */
-  readonly info: TopicInfo;
-  readonly topic: TopicConfig;
-  /** As listed; where an id is given twice, the first one. */
-  readonly stores: readonly StoreConfig[];
-  readonly consumers: readonly ConsumerConfig[];
-  readonly scheduler: SchedulerConfig;
-  readonly locks: readonly LockConfig[];
-}
-
-/** All topics. Immutable. */
+/** The immutable configuration of all topics. */
 export class GlobalConfig {
   readonly file: string;
   readonly topics: readonly TopicFiles[];
-  /** What it was read from: the contents of all files by their paths as given. */
+  /** The contents of all files that were read, by their paths as written. */
   readonly texts: ReadonlyMap<string, string>;
   readonly #by_name: ReadonlyMap<string, TopicFiles>;
   readonly #by_id: ReadonlyMap<number, TopicFiles>;
@@ -61,7 +49,7 @@ export class GlobalConfig {
     return this.#by_id.get(topic_id);
   }
 
-  /** The topic that a file names at `at`. Throws PhxError CONFIG if there is none of that name. */
+  /** Returns the topic called `name`. Throws PhxError CONFIG, pointing to `at`, if there is none. */
   requireTopic(name: string, at: ConfigLocation): TopicFiles {
     const topic = this.#by_name.get(name);
     if (topic !== undefined) return topic;
@@ -72,14 +60,14 @@ export class GlobalConfig {
 }
 
 /**
- * Loads the global configuration file and all files that it names; paths are relative to `base`, by default to the
- * working directory. Throws PhxError CONFIG, with one line that says file, key, what is wrong and what to do.
+ * Loads the global file and all files that it names. Paths are relative to `base`, which defaults to the working
+ * directory. Throws PhxError CONFIG with the message `file: key: problem; remedy`.
  */
 export function loadGlobalConfig(path: string, options: LoadOptions = {}): GlobalConfig {
   return readGlobalConfig(path, options, reporterOf(options));
 }
 
-/** As `loadGlobalConfig`, for a reporter of the caller's. What could not be read is left out or has its defaults. */
+/** Like `loadGlobalConfig`, with the caller's reporter. Unreadable parts are omitted or take their defaults. */
 export function readGlobalConfig(
   path: string,
   { base, texts: given }: Pick<LoadOptions, 'base' | 'texts'>,
@@ -104,12 +92,9 @@ export function readGlobalConfig(
     if (by_id.get(info.topic_id) !== info) continue;
     const key = `topic_infos[${i}]`;
     if (names.has(info.topic_name)) {
-      const place = { file: path, key: `${key}.topic_name` };
-      report.strictError(
-        place,
-        `${JSON.stringify(info.topic_name)} is given twice`,
-        'give each topic a name of its own',
-      );
+      const location = { file: path, key: `${key}.topic_name` };
+      const problem = `${JSON.stringify(info.topic_name)} is given twice`;
+      report.strictError(location, problem, 'give each topic a name of its own');
       continue;
     }
     names.add(info.topic_name);
@@ -120,19 +105,21 @@ export function readGlobalConfig(
   return new GlobalConfig(path, topics, texts);
 }
 
-/** Reads a file. Null if that failed and the reporter did not throw. `named_at`: what names the file. */
+/**
+ * Parses a file. Returns null if that failed and the reporter did not throw. `named_at` is the key that names the file.
+ */
 type ReadFile = <T>(file: string, schema: Field<T>, named_at?: ConfigLocation) => T | null;
 
 function readTopic(info: TopicInfo, at: ConfigLocation, read: ReadFile, report: Reporter): TopicFiles | null {
-  /** Null too where no path is given. */
+  /** Also returns null if the path is empty. */
   const readNamed = <T>(key: `${string}_config_path` & keyof TopicInfo, schema: Field<T>): T | null =>
     info[key] === '' ? null : read(info[key], schema, { file: at.file, key: `${at.key}.${key}` });
   const topic_file = readNamed('topic_config_path', TOPIC_CONFIG);
   if (topic_file === null) return null;
   const topic_at = { file: info.topic_config_path, key: '' };
   if (topic_file.topic.topic_id !== info.topic_id) {
-    const what = `is ${topic_file.topic.topic_id}, but ${at.file} says ${info.topic_id}`;
-    report.error({ ...topic_at, key: 'topic.topic_id' }, what, 'make the two equal');
+    const problem = `is ${topic_file.topic.topic_id}, but ${at.file} says ${info.topic_id}`;
+    report.error({ ...topic_at, key: 'topic.topic_id' }, problem, 'make the two equal');
   }
   const topic = new TopicConfig(topic_file, topic_at, report);
   const stores = readNamed('store_config_path', STORE_CONFIG);

@@ -1,7 +1,8 @@
+/** Parses the queue id ranges of a queue_info. */
 import { type Field, list, rawText } from './fields.js';
 import type { ConfigLocation, Reporter } from './report.js';
 
-/** Most queues of one queue_info: a slip such as `0-20000000` must not fill the memory. */
+/** Maximum number of queues in one queue_info, so that a typo such as `0-20000000` cannot exhaust the memory. */
 export const QUEUES_PER_INFO_MAX = 100_000;
 /** Largest queue id. */
 const QUEUE_ID_MAX = 0x7fff_ffff;
@@ -34,7 +35,7 @@ export const QUEUE_RANGES: Field<readonly string[]> = {
   },
 };
 
-/** The queue ids of `ranges`, each `"a-b"` or `"a"`, ascending by range. A bad range is reported and left out. */
+/** Expands `ranges`, each `"a-b"` or `"a"`, to queue ids, lowest range first. Reports and skips an invalid range. */
 export function queuesOfRanges(ranges: readonly string[], at: ConfigLocation, report: Reporter): readonly number[] {
   const bounds: [number, number][] = [];
   let count = 0;
@@ -42,15 +43,15 @@ export function queuesOfRanges(ranges: readonly string[], at: ConfigLocation, re
     const [, first = '', last = first] = RANGE.exec(range) ?? [];
     const low = Number(first);
     const high = Number(last);
-    const place = { file: at.file, key: `${at.key}[${i}]` };
+    const location = { file: at.file, key: `${at.key}[${i}]` };
     if (first === '' || low > high || high > QUEUE_ID_MAX) {
-      const what = `${JSON.stringify(range.slice(0, 60))} is not a range of queues`;
-      report.error(place, what, 'write "7" or "0-9", each range as an element of its own');
+      const problem = `${JSON.stringify(range.slice(0, 60))} is not a range of queues`;
+      report.error(location, problem, 'write "7" or "0-9", each range as an element of its own');
       continue;
     }
     count += high - low + 1;
     if (count > QUEUES_PER_INFO_MAX) {
-      report.error(place, 'too many queues', `have at most ${QUEUES_PER_INFO_MAX} in one queue_info`);
+      report.error(location, 'too many queues', `have at most ${QUEUES_PER_INFO_MAX} in one queue_info`);
       break;
     }
     bounds.push([low, high]);

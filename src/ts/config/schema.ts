@@ -1,7 +1,9 @@
 /**
- * Every key of the six JSON files, with its type, its range and its default. docs/configuration.md says what each is
- * for. A default is that of the C++ original unless a comment says why it is not.
+ * The schemas of the global file and the five topic files. docs/reference/configuration.md is generated from them;
+ * describe a new key in scripts/docs/configuration.template. Defaults are those of the C++ original unless a comment
+ * explains the difference.
  */
+import { WIRE_CURSOR_NONE } from '../protocol/limits.js';
 import {
   duration,
   type Field,
@@ -22,66 +24,71 @@ import {
 } from './fields.js';
 import { QUEUE_RANGES } from './queue_ranges.js';
 
-/** Largest `items_byte_size_limit`: an Add has to fit well into a segment of the log. */
+/** The largest `items_byte_size_limit`. An Add must fit comfortably into a log segment. */
 export const ITEMS_BYTES_MAX = 16 * 1024 * 1024;
-/** Largest consumer group id: a group is a bit of a 64-bit mask. */
+/** The largest consumer group id. Each consumer group is one bit of a 64-bit mask. */
 export const CONSUMER_GROUP_ID_MAX = 64;
 
-const id = required(int32(0, { min: 1 }));
-const group_id = int32(0, { min: 1, max: CONSUMER_GROUP_ID_MAX });
+const ID = required(int32(0, { min: 1 }));
+const GROUP_ID = int32(0, { min: 1, max: CONSUMER_GROUP_ID_MAX });
 /** -1 stands for "any". */
-const id_or_any = int32(-1, { min: -1 });
+const ID_OR_ANY = int32(-1, { min: -1 });
 const positive = (fallback: number) => int32(fallback, { min: 1 });
 
-const addr = message({ ip: required(ipv4()), port: required(port()), paxos_port: port({ min: 0 }) });
+const ADDR = message({ ip: required(ipv4()), port: required(port()), paxos_port: port({ min: 0 }) });
 
-const topic_info = message({
-  topic_id: id,
+const TOPIC_INFO = message({
+  topic_id: ID,
   topic_name: name(),
   topic_config_path: name(),
-  // An empty or missing path: the topic has none of these.
+  // An empty consumer, scheduler or lock path means that the topic has no such servers.
   consumer_config_path: text(),
   store_config_path: name(),
   scheduler_config_path: text(),
   lock_config_path: text(),
 });
-export const GLOBAL_CONFIG = message({ topic_infos: required(list(topic_info)) });
+/** Schema of the global file. */
+export const GLOBAL_CONFIG = message({ topic_infos: required(list(TOPIC_INFO)) });
 
-// An absent scale is 0 in the original, and such a store or consumer is never chosen: nobody can have meant that.
-const own_scale = int32(100);
-const scale: Field<number> = {
-  read: own_scale.read,
+// The C++ default of 0 means that the store or consumer is never chosen, which is never the intent.
+const OWN_SCALE = int32(100);
+const SCALE: Field<number> = {
+  read: OWN_SCALE.read,
   absent: (at) => {
-    at.report.cppProblem?.(at, 'is missing, which means 0 there', 'add it');
-    return own_scale.absent(at);
+    at.report.cppProblem?.(at, 'is missing, which the C++ original reads as 0', 'add it');
+    return OWN_SCALE.absent(at);
   },
 };
-const store_addr = message({
+const STORE_ADDR = message({
   ip: required(ipv4()),
   port: required(port()),
   paxos_port: port({ min: 0 }),
   site: text(),
 });
-const store = message({
-  store_id: id,
-  addrs: required(list(store_addr)),
-  scale,
+const STORE = message({
+  store_id: ID,
+  addrs: required(list(STORE_ADDR)),
+  scale: SCALE,
   pub_ids: list(int32()),
   preferred_site: text(),
 });
-export const STORE_CONFIG = message({ stores: list(store) });
+/** Schema of a topic's store list. */
+export const STORE_CONFIG = message({ stores: list(STORE) });
 
-const consumer = message({ addr, scale, consumer_group_ids: list(group_id) });
-export const CONSUMER_CONFIG = message({ consumers: list(consumer) });
+const CONSUMER = message({ addr: ADDR, scale: SCALE, consumer_group_ids: list(GROUP_ID) });
+/** Schema of a topic's consumer list. */
+export const CONSUMER_CONFIG = message({ consumers: list(CONSUMER) });
 
-const scheduler = message({ addrs: list(addr) });
-export const SCHEDULER_CONFIG = message({ scheduler });
+const SCHEDULER = message({ addrs: list(ADDR) });
+/** Schema of a topic's scheduler list. */
+export const SCHEDULER_CONFIG = message({ scheduler: SCHEDULER });
 
-const lock = message({ lock_id: id, addrs: required(list(addr)), scale: int32(100) });
-export const LOCK_CONFIG = message({ locks: list(lock) });
+const LOCK = message({ lock_id: ID, addrs: required(list(ADDR)), scale: int32(100) });
+/** Schema of a topic's lock server list. */
+export const LOCK_CONFIG = message({ locks: list(LOCK) });
 
-const topic = message({
-  topic_id: id,
+const TOPIC = message({
+  topic_id: ID,
   handle_ids: list(int32()),
   items_byte_size_limit: size('bytes', 2_097_152, { min: 1, max: ITEMS_BYTES_MAX }),
   batch_limit: positive(100),
@@ -96,8 +103,8 @@ const topic = message({
   store_get_loop_max_time_ms: duration('ms', 20),
   store_paxos_propose_timeout_ms: duration('ms', 1500, { min: 1 }),
   store_paxos_max_hold_threads: int32(200),
-  // 5000 in the original: a killed master is missed for as long as that. Leases here are renewed apart from the log.
-  // Null if it is not set: the lease then starts at 300 ms and adapts.
+  // The C++ default is 5000, which delays failover by as much. A short lease is cheap here, because leases are renewed
+  // outside the log. If the key is not set (null), the lease starts at 300 ms and adapts.
   store_paxos_master_lease: optional(duration('ms', 300, { min: 100, max: 600_000 })),
   store_paxos_propose_wait_time_threshold_ms: duration('ms', 800),
   store_paxos_log_sync: flag(1),
@@ -107,24 +114,24 @@ const topic = message({
   store_paxos_oss_attr_id: int32(),
   store_paxos_oss_attr_id_usetime: int32(),
   store_paxos_hold_log_count: int32(100_000),
-  // Not of the original: how much of what everybody acknowledged stays for replays, and how long unseen items do.
+  // Extensions: the retention of acknowledged items for replays, and of items that a consumer group never polled.
   store_hold_s: duration('s', 0, { min: 0 }),
   store_hold_bytes: size('bytes', 268_435_456, { min: 0 }),
   store_unconsumed_hold_s: duration('s', 0, { min: 0 }),
-  // Not of the original: memory for dead letters, of all Paxos groups of a store together.
-  // Both are in checkpoints, which have a limit of 256 MiB for each Paxos group.
+  // Extensions: a store's memory for dead letters and delayed items, over all Paxos groups. Both are written to
+  // checkpoints, which are limited to 256 MiB per Paxos group.
   store_dead_letter_bytes: size('bytes', 67_108_864, { min: 0, max: 100_000_000 }),
   store_delayed_bytes: size('bytes', 67_108_864, { min: 0, max: 100_000_000 }),
 
   consumer_lock_lease_time_s: duration('s', 30, { min: 1 }),
   consumer_max_mem_size_mb_per_proc: size('MiB', 300),
-  consumer_ignore_consumer_group_ids: list(group_id),
+  consumer_ignore_consumer_group_ids: list(GROUP_ID),
   consumer_lock_interval_s: duration('s', 20, { min: 1 }),
   consumer_max_loop_per_proc: int32(0),
-  // Not in the original, where a handler that never ends holds its queue up for ever.
+  // Extensions. In the C++ original, a handler that hangs blocks its queue forever.
   consumer_handler_deadline_ms: duration('ms', 300_000),
   consumer_handler_grace_ms: duration('ms', 10_000),
-  // Not in the original, where the queues of a dead consumer wait for it unless there is a scheduler.
+  // Extension. In the C++ original, the queues of a dead consumer wait for it unless there is a scheduler.
   consumer_takeover_s: duration('s', 10, { min: 0, max: 86_400 }),
 
   producer_retry_switch_store: flag(1),
@@ -132,18 +139,19 @@ const topic = message({
   producer_retry_switch_queue: flag(1),
   producer_batch_delay_time_ms: duration('ms', 0),
 
-  // The queues of a consumer that died are to be served within 30 s: it is missed after scheduler_hash_keep_time_s, at the next
-  // look at the weights, and the others ask for them. 10, 60 and 20 s in the original: up to 90 s.
+  // The defaults reassign a dead consumer's queues within 30 s: scheduler_hash_keep_time_s to detect it, one balance
+  // interval to change the weights, and this interval for the other consumers to fetch them. The C++ defaults (20, 60
+  // and 10 s) add up to 90 s.
   scheduler_get_scale_interval_s: duration('s', 3, { min: 1 }),
   scheduler_strict: int32(0),
   scheduler_max_load: int32(80),
   scheduler_max_mean_load_percent: percent(150),
   scheduler_max_init_weight_percent: percent(200),
   scheduler_load_sticky: int32(5),
-  // 500 in the original: half the weight of a consumer of the samples, so that no load ever changes a weight.
+  // The C++ default of 500 is half a sample consumer's weight, so load would never change a weight.
   scheduler_weight_sticky: int32(50),
   scheduler_load_balance_interval_s: duration('s', 2, { min: 1 }),
-  // 20 in the original: as long a dead scheduler is waited for.
+  // The C++ default of 20 delays scheduler failover by as much.
   scheduler_lock_lease_time_s: duration('s', 5, { min: 1 }),
   scheduler_renew_lock_interval_s: duration('s', 5),
   scheduler_hash_keep_time_s: duration('s', 20, { min: 1 }),
@@ -159,7 +167,7 @@ const topic = message({
   lock_adjust_master_rate_time_interval_s: duration('s', 1),
   lock_paxos_propose_timeout_ms: duration('ms', 1500, { min: 1 }),
   lock_paxos_max_hold_threads: int32(200),
-  // As for the store.
+  // See store_paxos_master_lease.
   lock_paxos_master_lease: optional(duration('ms', 300, { min: 100, max: 600_000 })),
   lock_paxos_propose_wait_time_threshold_ms: duration('ms', 800),
   lock_paxos_log_sync: flag(1),
@@ -172,14 +180,14 @@ const topic = message({
   use_new_hash: int32(),
 });
 
-const queue_info = message({
-  queue_info_id: id,
+const QUEUE_INFO = message({
+  queue_info_id: ID,
   ranges: QUEUE_RANGES,
   handle_by_random_uin: flag(0),
   freq_limit: int32(),
   freq_interval: int32(),
   sleep_us_per_get: duration('us', 0),
-  // 1 s in the original: a consumer would stay away 1 to 2 s after a change of master, which takes about half a second.
+  // The C++ default of 1 s pauses a consumer for 1 to 2 s after a failover that takes only about half a second.
   sleep_us_on_get_fail: duration('us', 200_000),
   sleep_us_on_get_no_item: duration('us', 200_000),
   sleep_us_on_get_size_too_small: duration('us', 20_000),
@@ -189,60 +197,71 @@ const queue_info = message({
   count: int32(1, { min: -1 }),
 });
 
-const pub = message({ pub_id: id, queue_info_ids: list(int32()), consumer_group_ids: list(group_id) });
+const PUB = message({ pub_id: ID, queue_info_ids: list(int32()), consumer_group_ids: list(GROUP_ID) });
 
-const consumer_group = message({
-  consumer_group_id: required(group_id),
+const CONSUMER_GROUP = message({
+  consumer_group_id: required(GROUP_ID),
   use_dynamic_scale: flag(1),
   skip_lock: flag(0),
 });
 
-const skip_info = message({
+const SKIP_INFO = message({
   uin: uint64(0n),
-  pub_id: id_or_any,
+  pub_id: ID_OR_ANY,
   consumer_group_id: int32(-1, { min: -1, max: CONSUMER_GROUP_ID_MAX }),
-  queue_info_id: id_or_any,
-  handle_id: id_or_any,
+  queue_info_id: ID_OR_ANY,
+  handle_id: ID_OR_ANY,
 });
 
-const freq_info = message({
-  pub_id: id,
-  consumer_group_id: required(group_id),
-  handle_id: id_or_any,
+const FREQ_INFO = message({
+  pub_id: ID,
+  consumer_group_id: required(GROUP_ID),
+  handle_id: ID_OR_ANY,
   limit_per_min: int32(),
-  queue_info_id: id,
+  queue_info_id: ID,
 });
 
-const replay_info = message({
-  consumer_group_ids: list(group_id),
+const REPLAY_INFO = message({
+  consumer_group_ids: list(GROUP_ID),
   pub_ids: list(int32()),
-  cursor_id: uint64(0xffff_ffff_ffff_ffffn),
+  cursor_id: uint64(WIRE_CURSOR_NONE),
   timestamp: uint64(0n),
 });
 
+/** Schema of a topic file. */
 export const TOPIC_CONFIG = message({
-  topic,
-  queue_infos: list(queue_info),
-  pubs: list(pub),
-  consumer_groups: list(consumer_group),
-  skip_infos: list(skip_info),
-  freq_infos: list(freq_info),
-  replay_infos: list(replay_info),
+  topic: TOPIC,
+  queue_infos: list(QUEUE_INFO),
+  pubs: list(PUB),
+  consumer_groups: list(CONSUMER_GROUP),
+  skip_infos: list(SKIP_INFO),
+  freq_infos: list(FREQ_INFO),
+  replay_infos: list(REPLAY_INFO),
 });
 
-export type TopicInfo = ValueOf<typeof topic_info>;
-/** One store: its replicas in order, its weight on the producers' ring, the pubs it serves (none: all). */
-export type StoreConfig = ValueOf<typeof store>;
-/** One consumer: its identity, its weight, the groups that it serves (none: all). */
-export type ConsumerConfig = ValueOf<typeof consumer>;
-export type LockConfig = ValueOf<typeof lock>;
-export type SchedulerConfig = ValueOf<typeof scheduler>;
-export type Topic = ValueOf<typeof topic>;
-export type QueueInfo = ValueOf<typeof queue_info>;
-export type Pub = ValueOf<typeof pub>;
-export type ConsumerGroup = ValueOf<typeof consumer_group>;
-export type SkipInfo = ValueOf<typeof skip_info>;
-export type FreqInfo = ValueOf<typeof freq_info>;
-export type ReplayInfo = ValueOf<typeof replay_info>;
-/** The whole of a topic's file. */
+/** A topic's entry in the global file: its id, its name and the paths of its files. */
+export type TopicInfo = ValueOf<typeof TOPIC_INFO>;
+/** One store: its replicas in order, its weight on the producers' hash ring, and its pubs (empty means all). */
+export type StoreConfig = ValueOf<typeof STORE>;
+/** One consumer: its identity, its weight, and its consumer groups (empty means all). */
+export type ConsumerConfig = ValueOf<typeof CONSUMER>;
+/** One set of lock server replicas. */
+export type LockConfig = ValueOf<typeof LOCK>;
+/** The addresses of a topic's schedulers. */
+export type SchedulerConfig = ValueOf<typeof SCHEDULER>;
+/** The settings in the `topic` object of a topic file. */
+export type Topic = ValueOf<typeof TOPIC>;
+/** A set of queues and the settings for serving them. */
+export type QueueInfo = ValueOf<typeof QUEUE_INFO>;
+/** A pub: its retry chain and the consumer groups that receive its items. */
+export type Pub = ValueOf<typeof PUB>;
+/** The settings of a consumer group. */
+export type ConsumerGroup = ValueOf<typeof CONSUMER_GROUP>;
+/** A rule that selects items to acknowledge without delivering them. */
+export type SkipInfo = ValueOf<typeof SKIP_INFO>;
+/** A rate limit on deliveries. */
+export type FreqInfo = ValueOf<typeof FREQ_INFO>;
+/** A request to deliver retained items again. */
+export type ReplayInfo = ValueOf<typeof REPLAY_INFO>;
+/** The parsed contents of a topic file. */
 export type TopicFile = ValueOf<typeof TOPIC_CONFIG>;

@@ -1,10 +1,37 @@
+/** The loaded configuration of one topic, and lookups in it. */
 import { queuesOfRanges } from './queue_ranges.js';
 import type { ConfigLocation, Reporter } from './report.js';
-import type { ConsumerGroup, FreqInfo, Pub, QueueInfo, ReplayInfo, SkipInfo, Topic, TopicFile } from './schema.js';
+import type {
+  ConsumerConfig,
+  ConsumerGroup,
+  FreqInfo,
+  LockConfig,
+  Pub,
+  QueueInfo,
+  ReplayInfo,
+  SchedulerConfig,
+  SkipInfo,
+  StoreConfig,
+  Topic,
+  TopicFile,
+  TopicInfo,
+} from './schema.js';
 
 export type { ConsumerGroup, FreqInfo, Pub, QueueInfo, ReplayInfo, SkipInfo, Topic } from './schema.js';
 
-/** What a skip rule looks at. */
+/** The contents of all files of one topic. */
+export interface TopicFiles {
+  /** The topic's entry in the global file. */
+  readonly info: TopicInfo;
+  readonly topic: TopicConfig;
+  /** The stores in file order. If an id is repeated, only its first entry is included. */
+  readonly stores: readonly StoreConfig[];
+  readonly consumers: readonly ConsumerConfig[];
+  readonly scheduler: SchedulerConfig;
+  readonly locks: readonly LockConfig[];
+}
+
+/** The properties of an item and its consumer group that skip rules match on. */
 export interface SkipCandidate {
   readonly uin: bigint;
   readonly pub_id: number;
@@ -14,8 +41,8 @@ export interface SkipCandidate {
 }
 
 /**
- * The configuration of a topic, with all lookups prepared. Immutable. Where an id is given twice, the first one counts;
- * a queue in two queue_infos belongs to the last one of them.
+ * An immutable topic file with precomputed lookups. If an id is repeated, the first entry wins. A queue that is in
+ * several queue_infos belongs to the last one.
  */
 export class TopicConfig {
   readonly topic: Topic;
@@ -34,7 +61,7 @@ export class TopicConfig {
   readonly #groups_of_info = new Map<number, readonly number[]>();
   readonly #handle_ranks: ReadonlyMap<number, number>;
 
-  /** `at` is the place of the file: bad ranges and ids given twice are reported there. */
+  /** Reports invalid ranges and repeated ids; `at` identifies the file. */
   constructor(file: TopicFile, at: ConfigLocation, report: Reporter) {
     this.topic = file.topic;
     this.skip_infos = file.skip_infos;
@@ -91,8 +118,8 @@ export class TopicConfig {
   }
 
   /**
-   * The queue_info of a pub's chain where an item belongs that was delivered `count` times in vain. Undefined if there
-   * is no such pub or the chain is at its end.
+   * Returns the queue_info in a pub's retry chain for an item that has failed `count` deliveries. Returns undefined if
+   * the pub is unknown or the chain is exhausted.
    */
   queueInfoByCount(pub_id: number, count: number): QueueInfo | undefined {
     let left = count;
@@ -105,12 +132,12 @@ export class TopicConfig {
     return undefined;
   }
 
-  /** The queue ids of a queue_info: its ranges one after the other, ascending. Empty if there is no such queue_info. */
+  /** The queue ids of a queue_info, lowest range first. Empty if there is no such queue_info. */
   queuesOf(queue_info_id: number): readonly number[] {
     return this.#queues.get(queue_info_id) ?? [];
   }
 
-  /** The queue at place `rank`, counted round and round, of a queue_info. Undefined if it has no queues. */
+  /** The queue at index `rank` of a queue_info, modulo the number of its queues. Undefined if it has no queues. */
   queueByRank(queue_info_id: number, rank: number): number | undefined {
     const queues = this.queuesOf(queue_info_id);
     return queues[rank % queues.length];
@@ -121,7 +148,7 @@ export class TopicConfig {
     return [...new Set(this.#pubs.get(pub_id)?.queue_info_ids.flatMap((info_id) => this.queuesOf(info_id)))];
   }
 
-  /** Whether a pub (any, or that one) uses the queue and has a consumer group (any, or that one). */
+  /** Whether the queue is used by a pub that matches `pub_id` and has `consumer_group_id`. -1 matches any id. */
   isValidQueue(queue_id: number, pub_id = -1, consumer_group_id = -1): boolean {
     const info = this.#info_of_queue.get(queue_id);
     if (info === undefined) return false;
@@ -133,18 +160,18 @@ export class TopicConfig {
     );
   }
 
-  /** Groups that consume some pub of the queue, ascending, without those that the topic says to ignore. */
+  /** The consumer groups of the queue's pubs, ascending, without `consumer_ignore_consumer_group_ids`. */
   groupsOfQueue(queue_id: number): readonly number[] {
     const info = this.#info_of_queue.get(queue_id);
     return info === undefined ? [] : (this.#groups_of_info.get(info.queue_info_id) ?? []);
   }
 
-  /** Place of a handler in the topic's list; undefined if it is not there. */
+  /** The index of a handler in `handle_ids`; undefined if it is not listed. */
   handleRank(handle_id: number): number | undefined {
     return this.#handle_ranks.get(handle_id);
   }
 
-  /** Whether a skip rule takes this item away from this group. */
+  /** Whether a skip rule matches this item for this consumer group. */
   isSkipped(candidate: SkipCandidate): boolean {
     if (this.skip_infos.length === 0) return false;
     const queue_info_id = this.#info_of_queue.get(candidate.queue_id)?.queue_info_id;
@@ -159,7 +186,7 @@ export class TopicConfig {
   }
 }
 
-/** The elements by id; what is given twice is reported, and the first one counts. */
+/** Indexes the elements by id. A repeated id is reported, and its first element wins. */
 export function firstById<T>(
   elements: readonly T[],
   idOf: (element: T) => number,
@@ -173,6 +200,22 @@ export function firstById<T>(
     else found.set(id, element);
   }
   return found;
+}
+
+/** Whether a store accepts the items of a pub. A store that lists no pubs accepts all. */
+export function servesPub({ pub_ids }: StoreConfig, pub_id: number): boolean {
+  return pub_ids.length === 0 || pub_ids.includes(pub_id);
+}
+
+/** Whether a configured IP address means "not set". */
+export function isUnsetIp(ip: string): boolean {
+  return ip === '' || ip === '0.0.0.0';
+}
+
+/** The scheduler that the topic names as its fixed leader. Null if there is none and the schedulers elect one. */
+export function namedScheduler({ topic }: TopicFiles): { readonly ip: string; readonly port: number } | null {
+  const { scheduler_master_ip: ip, scheduler_master_port: port } = topic.topic;
+  return isUnsetIp(ip) || port === 0 ? null : { ip, port };
 }
 
 function childOf(at: ConfigLocation, key: string): ConfigLocation {

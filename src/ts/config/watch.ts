@@ -1,69 +1,69 @@
-/**
- * Picks up changed configuration files while a program runs. The whole set is loaded and checked first; one that cannot be
- * worked with is refused, and the running one stays.
- */
+/** Reloads the configuration files while a program runs. */
 
 import { type FSWatcher, statSync, watch } from 'node:fs';
 import { dirname, resolve } from 'node:path';
 import { EventChannel } from '../common/event_channel.js';
+import type { Logger } from '../common/logger.js';
 import { errorMessage, PhxError } from '../errors.js';
 import { type GlobalConfig, loadGlobalConfig } from './global_config.js';
 
-/** How often the files are looked at, in milliseconds; the operating system tells of most changes sooner. */
+/** The polling interval. File system events report most changes sooner. */
 const POLL_MS = 2_000;
-/** How long files have to stay as they are before they are read, in milliseconds: several are often changed together. */
+/** How long the files must stay unchanged before they are read, because several are often edited together. */
 const SETTLE_MS = 300;
 
-/** What becomes of changed files: `config` is the name of the global file. */
+/** Events for accepted and refused reloads. `config` is the path of the global file. */
 export const config_events = {
   reload: new EventChannel<{ readonly config: string }>('phxqueue:config:reload'),
   reload_fail: new EventChannel<{ readonly config: string; readonly reason: string }>('phxqueue:config:reload_fail'),
 };
 
-export type WatchLog = (level: 'info' | 'warn' | 'error', line: string) => void;
-
+/** Options of `ConfigWatch`. */
 export interface ConfigWatchOptions {
-  /** What runs now; from a path that was given relative to `base`. */
+  /** The active configuration. Its paths are relative to `base`. */
   readonly config: GlobalConfig;
   readonly base?: string;
-  /** Puts a new set to work. Throws PhxError CONFIG to refuse it; then nothing may have changed. */
+  /** Applies a new configuration. To refuse it, throws PhxError CONFIG without having changed anything. */
   readonly accept: (config: GlobalConfig) => void;
-  readonly log: WatchLog;
+  readonly logger: Logger;
   readonly poll_ms?: number;
   readonly settle_ms?: number;
 }
 
-/** Figures for metrics and status pages. */
+/** Reload statistics, for metrics and status pages. */
 export interface ConfigState {
-  /** When the running set was loaded: milliseconds since 1970. */
+  /** When the active configuration was loaded, in Unix milliseconds. */
   readonly loaded_at_ms: number;
   readonly reloads: number;
   readonly reload_failures: number;
-  /** Why the files as they are now are not those that run; null if they are. */
+  /** Why the files on disk were refused; null unless the last reload failed. */
   readonly refused: string | null;
 }
 
-/** See the head of this file. Its timers do not keep a process alive. */
+/**
+ * Watches the configuration files and reloads them when they change. All files are loaded and validated together; if
+ * they are invalid, the active configuration stays. The watch does not keep the process alive.
+ */
 export class ConfigWatch {
   readonly #options: ConfigWatchOptions;
-  readonly #poll: NodeJS.Timeout;
-  #settle: NodeJS.Timeout | undefined;
-  #watchers: FSWatcher[] = [];
+  readonly #poll_timer: NodeJS.Timeout;
+  #settle_timer: NodeJS.Timeout | undefined;
+  readonly #watchers: FSWatcher[] = [];
   #config: GlobalConfig;
-  /** How the files looked when they were last read. */
-  #read: string;
+  /** The fingerprint of the files when they were last read. */
+  #last_fingerprint: string;
   #loaded_at_ms = Date.now();
   #reloads = 0;
   #reload_failures = 0;
   #refused: string | null = null;
 
-  /** Begins to watch; to be made right after `config` was loaded. */
+  /** Starts watching. Call it right after loading `config`: changes made in between are not detected. */
   constructor(options: ConfigWatchOptions) {
     this.#options = options;
     this.#config = options.config;
-    this.#read = this.#looks();
-    this.#poll = setInterval(() => this.#look(), options.poll_ms ?? POLL_MS);
-    this.#poll.unref();
+    this.#last_fingerprint = this.#fingerprint();
+    this.#poll_timer = setInterval(() => this.#poll(), options.poll_ms ?? POLL_MS);
+    this.#poll_timer.unref();
     this.#watchFolders();
   }
 
@@ -77,31 +77,32 @@ export class ConfigWatch {
   }
 
   close(): void {
-    clearInterval(this.#poll);
-    clearTimeout(this.#settle);
-    for (const watcher of this.#watchers) watcher.close();
-    this.#watchers = [];
+    clearInterval(this.#poll_timer);
+    clearTimeout(this.#settle_timer);
+    for (const watcher of this.#watchers.splice(0)) watcher.close();
   }
 
-  /** Reads the files if they changed, or could not be worked with the last time: what was missing may be elsewhere. */
-  #look(): void {
-    if (this.#settle !== undefined) return;
-    if (this.#refused === null && this.#looks() === this.#read) return;
+  /**
+   * Schedules a reload if the files changed. Also retries after a refusal, whose cause may lie in an unwatched file.
+   */
+  #poll(): void {
+    if (this.#settle_timer !== undefined) return;
+    if (this.#refused === null && this.#fingerprint() === this.#last_fingerprint) return;
     this.#whenSettled();
   }
 
   #whenSettled(): void {
-    const looks = this.#looks();
-    this.#settle = setTimeout(() => {
-      this.#settle = undefined;
-      if (this.#looks() !== looks) this.#whenSettled();
-      else this.#reload(looks);
+    const fingerprint = this.#fingerprint();
+    this.#settle_timer = setTimeout(() => {
+      this.#settle_timer = undefined;
+      if (this.#fingerprint() !== fingerprint) this.#whenSettled();
+      else this.#reload(fingerprint);
     }, this.#options.settle_ms ?? SETTLE_MS);
-    this.#settle.unref();
+    this.#settle_timer.unref();
   }
 
-  #reload(looks: string): void {
-    const { base, accept, log } = this.#options;
+  #reload(fingerprint: string): void {
+    const { base, accept, logger } = this.#options;
     const warnings: string[] = [];
     const { file } = this.#config;
     const files_before = this.#files().join();
@@ -112,33 +113,33 @@ export class ConfigWatch {
       this.#config = config;
     } catch (error) {
       if (!(error instanceof PhxError)) throw error;
-      this.#refuse(error.message, looks);
+      this.#refuse(error.message, fingerprint);
       return;
     }
-    // As they looked before they were read: a change in between is seen the next time.
-    this.#read = this.#files().join() === files_before ? looks : this.#looks();
+    // Keep the fingerprint from before the read, so that the next poll detects a change made during it.
+    this.#last_fingerprint = this.#files().join() === files_before ? fingerprint : this.#fingerprint();
     this.#refused = null;
     this.#loaded_at_ms = Date.now();
     this.#reloads += 1;
-    for (const line of warnings) log('warn', line);
-    log('info', `configuration loaded anew from ${file}`);
+    for (const line of warnings) logger.warn(line);
+    logger.info({ file }, 'configuration reloaded');
     config_events.reload.publish({ config: file });
     this.#watchFolders();
   }
 
-  /** Says and counts each finding once, however often the files are looked at. */
-  #refuse(reason: string, looks: string): void {
-    const isNews = reason !== this.#refused || looks !== this.#read;
-    this.#read = looks;
+  /** Logs and counts each refusal once, however often the same files are retried. */
+  #refuse(reason: string, fingerprint: string): void {
+    const is_new = reason !== this.#refused || fingerprint !== this.#last_fingerprint;
+    this.#last_fingerprint = fingerprint;
     this.#refused = reason;
-    if (!isNews) return;
+    if (!is_new) return;
     const { file } = this.#config;
     this.#reload_failures += 1;
-    this.#options.log('error', `changed configuration refused, the one loaded before stays: ${reason}`);
+    this.#options.logger.error({ reason }, 'changed configuration refused, keeping the previous one');
     config_events.reload_fail.publish({ config: file, reason });
   }
 
-  /** All files that the running set was read from. */
+  /** The absolute paths of all files of the active configuration. */
   #files(): string[] {
     const named = this.#config.topics.flatMap(({ info }) => [
       info.topic_config_path,
@@ -151,33 +152,28 @@ export class ConfigWatch {
     return files.map((path) => resolve(this.#options.base ?? '.', path));
   }
 
-  /** A text that differs whenever a file was written, replaced or removed. */
-  #looks(): string {
-    return this.#files().map(lookOf).join('\n');
+  /** Returns a string that changes whenever a file is written, replaced or removed. */
+  #fingerprint(): string {
+    return this.#files().map(fingerprintOf).join('\n');
   }
 
-  /** Folders rather than files: a file is often changed by putting another one in its place. */
+  /** Watches folders rather than files, because a file is often replaced by a rename. */
   #watchFolders(): void {
-    for (const watcher of this.#watchers) watcher.close();
-    this.#watchers = [];
+    for (const watcher of this.#watchers.splice(0)) watcher.close();
     for (const folder of new Set(this.#files().map((file) => dirname(file)))) {
       try {
-        const watcher = watch(folder, { persistent: false }, () => this.#look());
-        // The files are looked at from time to time anyway.
+        const watcher = watch(folder, { persistent: false }, () => this.#poll());
+        // Polling still detects changes.
         watcher.on('error', () => watcher.close());
         this.#watchers.push(watcher);
       } catch (error) {
-        const reason = errorMessage(error);
-        this.#options.log(
-          'info',
-          `${folder} cannot be watched, its files are only looked at from time to time: ${reason}`,
-        );
+        this.#options.logger.info({ folder, error: errorMessage(error) }, 'cannot watch folder, polling instead');
       }
     }
   }
 }
 
-function lookOf(path: string): string {
+function fingerprintOf(path: string): string {
   try {
     const { ino, mtimeNs, ctimeNs, size } = statSync(path, { bigint: true });
     return [path, ino, mtimeNs, ctimeNs, size].join(' ');

@@ -51,7 +51,7 @@ test('every sample loads without a warning', (t) => {
   }
 });
 
-test('what is left out has its default', (t) => {
+test('absent keys take their defaults', (t) => {
   const { conf, warnings } = load(t, minimal);
   t.deepEqual(warnings, []);
   t.like(conf, { groups: 100, engine: 'auto', unsafe_no_sync: false, admin: null, file: 'store.conf' });
@@ -59,7 +59,7 @@ test('what is left out has its default', (t) => {
   t.is(conf.server.listen_ip, '10.0.0.1');
 });
 
-test('the first occurrence of a key counts; comments and foreign line ends are fine', (t) => {
+test('uses the first occurrence of a key, and accepts comments and other line endings', (t) => {
   const content = `\uFEFF# a comment\r\n; another\r\n  # indented\r\n${minimal.replaceAll('\n', '\r\n')}NGroup=7 # seven\r\nNGroup = 8\r\n`;
   const { conf, warnings } = load(t, content);
   t.is(conf.groups, 7);
@@ -67,7 +67,7 @@ test('the first occurrence of a key counts; comments and foreign line ends are f
   t.deepEqual(warnings, ['store.conf: line 13: NGroup is given twice in [Store]; remove one, line 12 counts']);
 });
 
-test('a section may come in pieces', (t) => {
+test('merges repeated sections', (t) => {
   t.is(load(t, `${minimal}[Server]\nListenIP = 0.0.0.0\n`).conf.server.listen_ip, '0.0.0.0');
 });
 
@@ -77,13 +77,13 @@ test('lines that are not read are reported', (t) => {
   t.deepEqual(warnings, [
     'store.conf: line 10: "NGroup 3" is not read; write "Key = value", or # for a comment',
     'store.conf: line 11: "nonsense" is not read; write "Key = value", or # for a comment',
-    'store.conf: line 1: Early stands before any [Section]; move it into its section',
+    'store.conf: line 1: Early is not in any [Section]; move it into its section',
     'store.conf: Stor: unknown key; did you mean Store?',
     'store.conf: Log.LogLevl: unknown key; did you mean LogLevel?',
   ]);
 });
 
-test('the additions are read', (t) => {
+test('reads the keys that the C++ original lacks', (t) => {
   const log = '[Log]\nLogDir = ~/l\nJson = 1\nMaxFileBytes = 5000\nMaxFiles = 2\n';
   const more = `NGroup = 1\nEngine = portable\nUnsafeNoSync = 1\n[Admin]\nPort = 0\n${log}`;
   const { conf } = load(t, minimal + more);
@@ -103,7 +103,7 @@ for (const [what, content, message] of [
     'store.conf: Store.PaxosPort: missing; add the port for the other replicas',
   ],
   [
-    'a number that is none',
+    'a malformed number',
     minimal.replace('Port = 5100', 'Port = 51x'),
     'store.conf: Server.Port: "51x" is not a whole number; give a number from 1 to 65535',
   ],
@@ -113,7 +113,7 @@ for (const [what, content, message] of [
     'store.conf: Store.Engine: "fast" is unknown; give one of auto, native, portable',
   ],
   [
-    'no groups',
+    'zero Paxos groups',
     `${minimal}NGroup = 0\n`,
     'store.conf: Store.NGroup: "0" is out of range; give a number from 1 to 10000',
   ],
@@ -128,7 +128,7 @@ for (const [what, content, message] of [
     'store.conf: Admin.Port: missing; add it, 0 takes any free port',
   ],
 ] as const) {
-  test(`refused with one line: ${what}`, (t) => {
+  test(`refuses ${what} with a one-line error`, (t) => {
     t.throws(() => load(t, content), { code: 'CONFIG', message });
   });
 }
@@ -143,14 +143,14 @@ test('a consumer without its files or its identity is refused', (t) => {
   t.throws(() => loadConsumerConf('d.conf', { base }), { code: 'CONFIG', message: /^d\.conf: no such file/ });
 });
 
-test('a consumer takes one worker where it is not told how many', (t) => {
+test('a consumer has one worker by default', (t) => {
   const base = temporaryFolder(t);
   const consumer = { ip: '127.0.0.1', port: 8001, topic: 'test', phxqueueGlobalConfigPath: 'g.conf' };
   writeFiles(base, { 'c.conf': { consumer } });
   t.like(loadConsumerConf('c.conf', { base }), { nproc: 1, admin: null, global_config_path: 'g.conf' });
 });
 
-test('a consumer’s handlers are modules by handle_id; the first of an id counts', (t) => {
+test('maps handler modules by handle_id, and uses the first entry of a repeated id', (t) => {
   const base = temporaryFolder(t);
   const handlers = [
     { handle_id: 7, module: 'seven.js' },

@@ -1,4 +1,4 @@
-/** Keeps a replica on the data that it already has when its file is now read differently than by earlier releases. */
+/** Keeps a replica on its existing data folder when release 0.1.0 parsed `DataDirPath` differently. */
 import { existsSync, readFileSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { int32, message, rawText } from '../fields.js';
@@ -9,7 +9,7 @@ import { expandHome, expandPath, type PathSetting } from './paths.js';
 export interface FolderOwner {
   /** `topic/store/id` or `topic/lock/id`. */
   readonly cluster: string;
-  /** Position in the list of addresses, from 1. */
+  /** The replica number: the index in the address list, plus 1. */
   readonly replica: number;
 }
 
@@ -25,14 +25,14 @@ export function folderIdentity(folder: string): (FolderOwner & { readonly groups
   try {
     return IDENTITY.read(JSON.parse(readFileSync(path, 'utf8')), at);
   } catch {
-    // The server refuses such a folder at its start, with the reason.
+    // The server refuses such a folder at startup and reports the reason there.
     return IDENTITY.absent(at);
   }
 }
 
 /**
- * Chooses the data folder. If the replica's data lies in a folder that earlier releases took the path for, that folder
- * stays in use. `owner` returns the identity of this replica, or null if the configuration does not list it.
+ * Chooses the data folder. If the replica's data is in the folder that release 0.1.0 derived from the path, that folder
+ * stays in use. `owner` returns this replica's identity, or null if the configuration does not list it.
  */
 export function chooseDataFolder(setting: PathSetting, owner: () => FolderOwner | null): string {
   const { report, base, written } = setting;
@@ -41,7 +41,7 @@ export function chooseDataFolder(setting: PathSetting, owner: () => FolderOwner 
   const holdsData = (folder: string): boolean => {
     const found = folderIdentity(resolve(base, folder));
     if (found === null) return false;
-    // Several servers may have paths that were cut to the same folder. Only one of them ever ran in it.
+    // The paths of several servers may have been truncated to the same folder. Only one of them ever ran in it.
     const own = found.cluster === '' ? null : owner();
     return own === null || (own.cluster === found.cluster && own.replica === found.replica);
   };
@@ -54,27 +54,24 @@ export function chooseDataFolder(setting: PathSetting, owner: () => FolderOwner 
     .filter(isOther)
     .find(holdsData);
   if (old === undefined) {
-    if (expansion.path === null) report.error(setting, expansion.what, expansion.fix);
+    if (expansion.path === null) report.error(setting, expansion.problem, expansion.fix);
     return path ?? '';
   }
   const from = `"${resolve(base, old)}"`;
-  const what = `the data is in ${from}, where an earlier release put it by misreading this path, so that folder stays in use`;
+  const problem = `the data is in ${from}, where release 0.1.0 put it by misreading this path, so that folder stays in use`;
   if (expansion.path === null) {
-    const fix = `stop the server, move the contents of ${from} to the folder that is meant, and ${expansion.fix}`;
-    report.strictError(setting, `${expansion.what}; ${what}`, fix);
+    const fix = `stop the server, move the contents of ${from} to the intended folder, and ${expansion.fix}`;
+    report.strictError(setting, `${expansion.problem}; ${problem}`, fix);
   } else {
     const to = `"${resolve(base, expansion.path)}"`;
     const clear = has_data ? `move away the other data that is in ${to}, ` : '';
-    report.strictError(
-      setting,
-      what,
-      `stop the server, ${clear}move the contents of ${from} to ${to}, and start it again`,
-    );
+    const fix = `stop the server, ${clear}move the contents of ${from} to ${to}, and start it again`;
+    report.strictError(setting, problem, fix);
   }
   return old;
 }
 
-/** The folders that earlier releases used if the path has since been put in quotes, or saved as UTF-8. */
+/** The folders that release 0.1.0 would have used before the user quoted the path or saved the file as UTF-8. */
 function readingsBeforeCorrection(written: string): string[] {
   const [first_word = ''] = written.split(/\s/);
   return [first_word, Buffer.from(first_word.replaceAll(/[^\0-\xff]/gu, '\x80'), 'latin1').toString('utf8')];

@@ -1,4 +1,4 @@
-/** Keeps an `[Admin]` section that earlier releases skipped from stopping a server that started with them. */
+/** Release 0.1.0 skipped an indented or lower-case `[Admin]` section. Such a section must not prevent a start. */
 import { createServer } from 'node:net';
 import { problemLine } from '../report.js';
 import type { AdminSettings, SchedulerConf } from './server_conf.js';
@@ -13,8 +13,8 @@ export async function withUsableAdmin<Conf extends SchedulerConf & { readonly pa
   const is_own_port = admin.port === conf.server.port || admin.port === conf.paxos_port;
   const problem = is_own_port ? 'the server itself needs that port' : await listenProblem(admin);
   if (problem === null) return conf;
-  const what = `cannot listen on ${admin.ip}:${admin.port} (${problem}), so there is no admin port, as in earlier releases`;
-  warn(problemLine({ file: conf.file, key: 'Admin' }, what, 'give a free address'));
+  const message = `cannot listen on ${admin.ip}:${admin.port} (${problem}), so there is no admin port, as in release 0.1.0`;
+  warn(problemLine({ file: conf.file, key: 'Admin' }, message, 'give a free address'));
   return { ...conf, admin: null };
 }
 

@@ -1,29 +1,31 @@
 /** Finds a server in the configuration by its own address. */
 
-import type { TopicFiles } from '../global_config.js';
 import { type ConfigLocation, configError } from '../report.js';
 import type { ConsumerConfig, LockConfig, StoreConfig } from '../schema.js';
+import type { TopicFiles } from '../topic.js';
 import type { FolderOwner } from './existing_data.js';
 
-/** Where a server takes requests, and where it hears other replicas. */
+/** A server's address, with its ports for clients and for the other replicas. */
 interface OwnAddress {
   readonly ip: string;
   readonly port: number;
   readonly paxos_port: number;
 }
 
-/** Replicas that belong together. */
+type Endpoint = Pick<OwnAddress, 'ip' | 'port'>;
+
+/** The replicas of one store or one lock service. */
 interface ReplicaSet {
   readonly addrs: readonly OwnAddress[];
 }
 
-/** The store that a replica belongs to, and its place among the store's addresses. */
+/** The store that a replica belongs to, and the replica's index in its address list. */
 export interface OwnStore {
   readonly store: StoreConfig;
   readonly index: number;
 }
 
-/** The lock servers that a replica belongs to, and its place among them. */
+/** The lock service that a replica belongs to, and the replica's index in its address list. */
 export interface OwnLock {
   readonly lock: LockConfig;
   readonly index: number;
@@ -36,8 +38,8 @@ export function findStore(files: TopicFiles, ip: string, port: number): OwnStore
 }
 
 /**
- * The store of the replica that the file at `conf_path` describes. Throws PhxError CONFIG if the topic's store file does
- * not list its address, or lists it with another Paxos port.
+ * Finds the store of the replica whose server file is `conf_path`. Throws PhxError CONFIG if the topic's store list
+ * lacks the address or has another Paxos port for it.
  */
 export function ownStore(files: TopicFiles, own: OwnAddress, conf_path: string): OwnStore {
   const listed_in = files.info.store_config_path;
@@ -45,7 +47,7 @@ export function ownStore(files: TopicFiles, own: OwnAddress, conf_path: string):
   return { store: set, index };
 }
 
-/** As `ownStore`, for a lock server. */
+/** Like `ownStore`, for a lock server. */
 export function ownLock(files: TopicFiles, own: OwnAddress, conf_path: string): OwnLock {
   const listed_in = files.info.lock_config_path;
   const { set, index } = requireListed(files.locks, own, { conf_path, section: 'Lock', listed_in });
@@ -82,58 +84,47 @@ function requireListed<Set extends ReplicaSet>(
   const found = find(sets, own.ip, own.port);
   if (found === null) {
     const endpoints = sets.flatMap(({ addrs }) => addrs.map(({ ip, port }) => `${ip}:${port}`));
-    const place = { file: conf_path, key: 'Server.BindIP, Server.Port' };
-    throw notListed(place, `${own.ip}:${own.port}`, listed_in, endpoints);
+    const location = { file: conf_path, key: 'Server.BindIP, Server.Port' };
+    throw notListed(location, `${own.ip}:${own.port}`, listed_in, endpoints);
   }
   const paxos_port = found.set.addrs[found.index]?.paxos_port;
   if (paxos_port !== own.paxos_port) {
-    const place = { file: conf_path, key: `${section}.PaxosPort` };
-    throw configError(place, `is ${own.paxos_port}, but ${listed_in} says ${paxos_port}`, 'make the two equal');
+    const location = { file: conf_path, key: `${section}.PaxosPort` };
+    throw configError(location, `is ${own.paxos_port}, but ${listed_in} says ${paxos_port}`, 'make the two equal');
   }
   return found;
 }
 
 /** Whether the topic has a scheduler at this address. */
-export function isScheduler({ scheduler }: TopicFiles, { ip, port }: Pick<OwnAddress, 'ip' | 'port'>): boolean {
+export function isScheduler({ scheduler }: TopicFiles, { ip, port }: Endpoint): boolean {
   return find([scheduler], ip, port) !== null;
 }
 
-/** The place of a scheduler among the topic's. Throws PhxError CONFIG if the topic's scheduler file does not list it. */
-export function ownScheduler(
-  files: TopicFiles,
-  own: { readonly ip: string; readonly port: number },
-  conf_path: string,
-): number {
+/** Returns a scheduler's index in the topic's scheduler list. Throws PhxError CONFIG if it is not listed. */
+export function ownScheduler(files: TopicFiles, own: Endpoint, conf_path: string): number {
   const found = find([files.scheduler], own.ip, own.port);
   if (found !== null) return found.index;
   const endpoints = files.scheduler.addrs.map(({ ip, port }) => `${ip}:${port}`);
-  const place = { file: conf_path, key: 'Server.BindIP, Server.Port' };
-  throw notListed(place, `${own.ip}:${own.port}`, files.info.scheduler_config_path, endpoints);
+  const location = { file: conf_path, key: 'Server.BindIP, Server.Port' };
+  throw notListed(location, `${own.ip}:${own.port}`, files.info.scheduler_config_path, endpoints);
 }
 
 /** The consumer with this identity, null if there is none. */
-export function findConsumer(
-  files: TopicFiles,
-  own: { readonly ip: string; readonly port: number },
-): ConsumerConfig | null {
+export function findConsumer(files: TopicFiles, own: Endpoint): ConsumerConfig | null {
   return files.consumers.find(({ addr }) => addr.ip === own.ip && addr.port === own.port) ?? null;
 }
 
 /** The consumer with this identity. Throws PhxError CONFIG if the topic's consumer file does not list it. */
-export function ownConsumer(
-  files: TopicFiles,
-  own: { readonly ip: string; readonly port: number },
-  conf_path: string,
-): ConsumerConfig {
+export function ownConsumer(files: TopicFiles, own: Endpoint, conf_path: string): ConsumerConfig {
   const found = findConsumer(files, own);
   if (found !== null) return found;
   const endpoints = files.consumers.map(({ addr }) => `${addr.ip}:${addr.port}`);
-  const place = { file: conf_path, key: 'consumer.ip, consumer.port' };
-  throw notListed(place, `${own.ip}:${own.port}`, files.info.consumer_config_path, endpoints);
+  const location = { file: conf_path, key: 'consumer.ip, consumer.port' };
+  throw notListed(location, `${own.ip}:${own.port}`, files.info.consumer_config_path, endpoints);
 }
 
-function notListed(place: ConfigLocation, own: string, listed_in: string, endpoints: readonly string[]) {
-  const listed = endpoints.length === 0 ? 'nobody' : endpoints.slice(0, 10).join(', ');
+function notListed(location: ConfigLocation, own: string, listed_in: string, endpoints: readonly string[]) {
+  const listed = endpoints.length === 0 ? 'no address' : endpoints.slice(0, 10).join(', ');
   const where = listed_in === '' ? 'the configuration' : listed_in;
-  return configError(place, `${own} is not in ${where}, which lists ${listed}`, 'correct one of the two files');
+  return configError(location, `${own} is not in ${where}, which lists ${listed}`, 'correct one of the two files');
 }

@@ -1,14 +1,14 @@
-/** The paths in a server's own file: expansion of `~` and variables, and the fallback to a path that is already in use. */
+/** Resolves the paths in a server file: expands `~` and variables, and keeps a path that release 0.1.0 already uses. */
 import { accessSync, constants, existsSync, statSync } from 'node:fs';
 import { homedir } from 'node:os';
 import { dirname, join, resolve } from 'node:path';
 import type { Context } from '../fields.js';
 import { isGarbled, NOT_UTF8 } from '../syntax/text_file.js';
 
-/** A path of a configuration file. */
+/** A key whose value is a path, with the text as written in the file. */
 export interface PathSetting extends Context {
   readonly written: string;
-  /** The text that earlier releases took for the path. */
+  /** The path as release 0.1.0 parsed it. */
   readonly previous: string;
   /** Folder that relative paths start from. */
   readonly base: string;
@@ -17,13 +17,13 @@ export interface PathSetting extends Context {
 /** An expanded path, or the reason why the text cannot be used as a path. */
 export type Expansion =
   | { readonly path: string }
-  | { readonly path: null; readonly what: string; readonly fix: string };
+  | { readonly path: null; readonly problem: string; readonly fix: string };
 
 const VARIABLE = /\$(?:\$|\{[^}]*\}?|[A-Za-z_]\w*)/g;
 
 /** Expands a leading `~`, `$NAME`, `${NAME}` and `$$`, which stands for a dollar sign. */
 export function expandPath({ written, file, key, report }: PathSetting): Expansion {
-  const refuse = (what: string, fix: string): Expansion => ({ path: null, what: `"${written}" ${what}`, fix });
+  const refuse = (problem: string, fix: string): Expansion => ({ path: null, problem: `"${written}" ${problem}`, fix });
   if (isGarbled(written)) return refuse(NOT_UTF8, 'save the file as UTF-8');
   if (written === '') return refuse('is empty', 'give a path');
   if (/^["'“„‘]|["”]$/.test(written)) return refuse('has a stray quote', 'put the whole path in one pair of quotes');
@@ -45,16 +45,16 @@ export function expandHome(path: string): string {
   return path === '~' || path.startsWith('~/') ? join(homedir(), path.slice(1)) : path;
 }
 
-/** Chooses the log folder: the one that is written, unless only the one that earlier releases used can work. */
+/** Chooses the log folder: the path as written or, if that is unusable, the folder that release 0.1.0 used. */
 export function chooseLogFolder(setting: PathSetting): string {
   const { report, base } = setting;
   const previous = expandHome(setting.previous);
   if (setting.written === '') return '';
   const expansion = expandPath(setting);
   if (expansion.path === previous) return previous;
-  const fallback = `so the log goes to "${previous}", as in earlier releases`;
+  const fallback = `so the log goes to "${previous}", as in release 0.1.0`;
   if (expansion.path === null) {
-    report.strictError(setting, `${expansion.what}, ${fallback}`, expansion.fix);
+    report.strictError(setting, `${expansion.problem}, ${fallback}`, expansion.fix);
     return previous;
   }
   const { path } = expansion;
@@ -63,24 +63,26 @@ export function chooseLogFolder(setting: PathSetting): string {
     return previous;
   }
   if (existsSync(resolve(base, previous))) {
-    const what = `the log and the pid file go to "${path}", but earlier releases put them into "${previous}"`;
-    report.warning(setting, what, 'update any script that looks for them there');
+    const problem = `the log and the pid file go to "${path}", but release 0.1.0 put them into "${previous}"`;
+    report.warning(setting, problem, 'update any script that looks for them there');
   }
   return path;
 }
 
-/** Chooses the global configuration file. The file that earlier releases read wins: another could move keys. */
+/**
+ * Chooses the global file. The file that release 0.1.0 read wins, because another file could route keys differently.
+ */
 export function chooseGlobalFile(setting: PathSetting): string {
   const { report, base, written, previous } = setting;
   if (written === '') return '';
   const expansion = expandPath(setting);
   if (expansion.path === previous) return previous;
   if (isFile(resolve(base, previous))) {
-    const what = `"${previous}" is used instead of "${written}", because earlier releases read that file`;
-    report.strictError(setting, what, 'write only the path that is meant, or rename the file');
+    const problem = `"${previous}" is used instead of "${written}", because release 0.1.0 read that file`;
+    report.strictError(setting, problem, 'write only the intended path, or rename the file');
     return previous;
   }
-  if (expansion.path === null) report.error(setting, expansion.what, expansion.fix);
+  if (expansion.path === null) report.error(setting, expansion.problem, expansion.fix);
   return expansion.path ?? '';
 }
 

@@ -1,6 +1,6 @@
 /**
- * The files that servers are started with (`-c`): INI for store, lock and scheduler, JSON for the consumer. All loaders
- * throw PhxError CONFIG with one line that says file, key, what is wrong and what to do.
+ * This folder reads the server files (`-c`): INI for stores, lock servers and schedulers, and JSON for consumers. All
+ * loaders throw PhxError CONFIG with the message `file: key: problem; remedy`.
  */
 import { resolve } from 'node:path';
 import {
@@ -33,60 +33,57 @@ import { chooseDataFolder, type FolderOwner, folderIdentity } from './existing_d
 import { folderOwner } from './own_address.js';
 import { chooseGlobalFile, chooseLogFolder, type PathSetting } from './paths.js';
 
-/** Where and how a server takes requests. */
+/** The address and limits of a server's RPC listener. */
 export interface ServerSettings {
-  /** Identity: the address by which the other configuration files know this server. */
+  /** The address that identifies this server in the topic files. */
   readonly bind_ip: string;
   readonly port: number;
-  /** The address to listen on, for requests as well as for the other replicas: `bind_ip` unless said otherwise. */
+  /** The address to listen on, for clients and for the other replicas. Defaults to `bind_ip`. */
   readonly listen_ip: string;
   readonly package_name: string;
   readonly connections_max: number;
-  /** Requests that may be in work or wait at a time. */
+  /** Maximum number of requests in flight. */
   readonly requests_max: number;
   /** How long a connection may stay idle or a request may take to arrive. */
   readonly socket_timeout_ms: number;
 }
 
+/** The location, level, format and rotation of a server's log. */
 export interface LogSettings {
   readonly dir: string;
   /** 0 info, 1 warning, 2 error, 3 fatal. */
   readonly level: number;
-  /** JSON lines in place of readable ones. */
+  /** Whether to write JSON lines instead of text. */
   readonly json: boolean;
   readonly file_bytes_max: number;
   readonly files_max: number;
 }
 
-/** Where the admin port listens; port 0: any free one. */
+/** The address of the admin port. Port 0 picks a free one. */
 export interface AdminSettings {
   readonly ip: string;
   readonly port: number;
-  /** Earlier releases skipped the section, so the server starts without the admin port if it cannot listen there. */
+  /** Set if release 0.1.0 skipped the section. The server then starts even if it cannot listen on this address. */
   readonly optional?: boolean;
 }
 
+/** Selects the log engine: the Rust addon (`native`), TypeScript (`portable`), or the addon if present (`auto`). */
 export type EngineChoice = 'auto' | 'native' | 'portable';
 
-/** The file of a replica: of a store, or of a lock server. */
-export interface ReplicaConf {
-  readonly file: string;
-  readonly server: ServerSettings;
-  readonly log: LogSettings;
-  /** Null: no admin port. */
-  readonly admin: AdminSettings | null;
-  readonly topic: string;
+/** The server file of a store or lock server. */
+export interface ReplicaConf extends SchedulerConf {
   readonly data_dir: string;
-  readonly global_config_path: string;
   readonly paxos_port: number;
-  /** Paxos groups. Belongs to the data folder and to all replicas: it can never change. */
+  /** The number of Paxos groups. It must match the data folder and all other replicas, and can never change. */
   readonly groups: number;
-  /** The number of groups that earlier releases read from the same file, if it differs and the data folder is empty. */
+  /**
+   * The number of Paxos groups that release 0.1.0 read from this file. Set if it differs and the data folder is empty.
+   */
   readonly previous_groups?: number;
   readonly engine: EngineChoice;
-  /** A damaged log is set aside, and the replica joins anew; else it refuses to start. */
+  /** Whether the replica quarantines a damaged log and rejoins, instead of refusing to start. */
   readonly set_aside_damage: boolean;
-  /** Gives durability up: nothing is synced. For experiments only. */
+  /** Disables syncing, and with it durability. For experiments only. */
   readonly unsafe_no_sync: boolean;
 }
 
@@ -96,7 +93,7 @@ export type StoreConf = ReplicaConf;
 /** A lock server's file. */
 export type LockConf = ReplicaConf;
 
-/** A scheduler's file. */
+/** The server file of a scheduler. Stores and lock servers have these settings too. */
 export interface SchedulerConf {
   readonly file: string;
   readonly server: ServerSettings;
@@ -109,38 +106,36 @@ export interface SchedulerConf {
 /** A consumer server's file. */
 export interface ConsumerConf {
   readonly file: string;
-  /** Identity only: nothing listens there. */
+  /** Identifies the consumer, together with `port`. Nothing listens on this address. */
   readonly ip: string;
   readonly port: number;
   readonly topic: string;
   /** Worker processes: `nproc` of the file, limited by `workers_max`. */
   readonly nproc: number;
-  /** `nproc` of the file: a consumer of the C++ original serves at most so many queues. */
+  /** `nproc` as written in the file. A C++ consumer serves at most this many queues. */
   readonly cpp_nproc: number;
   readonly lock_path_base: string;
   readonly shm_key_base: number;
   readonly global_config_path: string;
-  /** Paths of handler modules by handle_id; empty: the handlers of the samples. */
+  /** Paths of the handler modules by handle_id. If it is empty, the sample handlers run. */
   readonly handler_modules: Readonly<Record<number, string>>;
   /** How many handlers of one queue run at the same time. */
   readonly handlers_concurrent_max: number;
-  /** Whether the later items of a key go on when one fails, or wait for it. */
+  /** Whether later items with the same key continue when one fails (`retry`) or wait for it (`hold`). */
   readonly on_error: 'retry' | 'hold';
   readonly log: LogSettings;
   readonly admin: AdminSettings | null;
 }
 
-const loopback = '127.0.0.1';
-const log_bytes_default = 64 * 1024 * 1024;
-const log_files_default = 10;
-const log_level = namedNumber(0, [['info', 'debug', 'trace'], ['warning', 'warn'], ['error'], ['fatal']]);
-const log_bytes_max = size('bytes', log_bytes_default, { min: 4096 });
-const log_files_max = int32(log_files_default, { min: 1, max: 10_000 });
+const LOOPBACK = '127.0.0.1';
+const LOG_LEVEL = namedNumber(0, [['info', 'debug', 'trace'], ['warning', 'warn'], ['error'], ['fatal']]);
+const LOG_BYTES_MAX = size('bytes', 64 * 1024 * 1024, { min: 4096 });
+const LOG_FILES_MAX = int32(10, { min: 1, max: 10_000 });
 
-// The keys with a default of their own in the original: LogDir ~/log, LogLevel 3 (errors only), SocketTimeoutMS 30000.
-// A server that says nothing about logs is to be seen working, and a connection that is closed while a C++ producer
-// uses it makes that one send an Add twice.
-const common_sections = {
+// Three defaults differ from the C++ original (LogDir ~/log, LogLevel 3, SocketTimeoutMS 30000). The log defaults make
+// a new server's activity visible. The timeout is longer because a C++ producer sends an Add twice if its connection is
+// closed while it is in use.
+const COMMON_SECTIONS = {
   Server: message({
     BindIP: required(ipv4(), 'add the address under which the other files list this server'),
     Port: required(port(), 'add the port under which the other files list this server'),
@@ -158,44 +153,48 @@ const common_sections = {
   ServerTimeout: message({ SocketTimeoutMS: duration('ms', 120_000, { min: 1 }) }),
   Log: message({
     LogDir: rawText('log'),
-    LogLevel: log_level,
+    LogLevel: LOG_LEVEL,
     Json: flag(0),
-    MaxFileBytes: log_bytes_max,
-    MaxFiles: log_files_max,
+    MaxFileBytes: LOG_BYTES_MAX,
+    MaxFiles: LOG_FILES_MAX,
   }),
-  Admin: optional(message({ IP: ipv4(loopback), Port: required(port({ min: 0 }), 'add it, 0 takes any free port') })),
+  Admin: optional(message({ IP: ipv4(LOOPBACK), Port: required(port({ min: 0 }), 'add it, 0 takes any free port') })),
 };
 
-const common_keys = {
+const COMMON_KEYS = {
   Topic: name('name a topic of the global configuration file'),
   PhxQueueGlobalConfigPath: name('add the path of the global configuration file', rawText()),
 };
-const replica_keys = {
-  ...common_keys,
+const REPLICA_KEYS = {
+  ...COMMON_KEYS,
   DataDirPath: name('add the folder for this server’s data', rawText()),
   PaxosPort: required(port(), 'add the port for the other replicas'),
   Engine: choice(['auto', 'native', 'portable'], 'auto'),
   SetAsideDamage: flag(1),
   UnsafeNoSync: flag(0),
 };
-const groups = int32(100, { min: 1, max: 10_000 });
+const GROUPS = int32(100, { min: 1, max: 10_000 });
 
-const store_conf = message({
-  ...common_sections,
-  Store: message({ ...replica_keys, NPaxosIOThread: int32(3), NGroup: groups }),
+/** Schema of a store's server file. */
+export const STORE_CONF = message({
+  ...COMMON_SECTIONS,
+  Store: message({ ...REPLICA_KEYS, NPaxosIOThread: int32(3), NGroup: GROUPS }),
 });
-const lock_conf = message({
-  ...common_sections,
-  Lock: message({ ...replica_keys, NrPaxosIOThread: int32(3), NrGroup: groups }),
+/** Schema of a lock server's file. */
+export const LOCK_CONF = message({
+  ...COMMON_SECTIONS,
+  Lock: message({ ...REPLICA_KEYS, NrPaxosIOThread: int32(3), NrGroup: GROUPS }),
 });
-const scheduler_conf = message({ ...common_sections, Scheduler: message(common_keys) });
+/** Schema of a scheduler's server file. */
+export const SCHEDULER_CONF = message({ ...COMMON_SECTIONS, Scheduler: message(COMMON_KEYS) });
 
-const consumer_conf = message({
+/** Schema of a consumer's server file. */
+export const CONSUMER_CONF = message({
   consumer: message({
     ip: required(ipv4(), 'add the address under which the consumers’ file lists this one'),
     port: required(port(), 'add the port under which the consumers’ file lists this one'),
     topic: name('name a topic of the global configuration file'),
-    // An absent one is 0 in the original: a consumer that consumes nothing.
+    // The C++ default is 0, with which a consumer consumes nothing.
     nproc: optional(int32(1, { min: 1, max: 1000 })),
     // A C++ consumer needs one process per queue and ignores this key, so both kinds can share a file.
     workers_max: int32(1000, { min: 1, max: 1000 }),
@@ -214,31 +213,31 @@ const consumer_conf = message({
   }),
   log: message({
     path: rawText('log'),
-    level: log_level,
+    level: LOG_LEVEL,
     json: flag(0),
-    max_file_bytes: log_bytes_max,
-    max_files: log_files_max,
+    max_file_bytes: LOG_BYTES_MAX,
+    max_files: LOG_FILES_MAX,
   }),
-  admin: optional(message({ ip: ipv4(loopback), port: required(port({ min: 0 }), 'add it, 0 takes any free port') })),
+  admin: optional(message({ ip: ipv4(LOOPBACK), port: required(port({ min: 0 }), 'add it, 0 takes any free port') })),
 });
 
 /** Reads a store's file. */
 export function loadStoreConf(path: string, options: LoadOptions = {}): StoreConf {
-  const file = new ServerFile(path, store_conf, 'Store', options);
+  const file = new ServerFile(path, STORE_CONF, 'Store', options);
   file.requireForCpp('Store.NPaxosIOThread');
   return file.replica(file.values.Store, 'Store.NGroup', file.values.Store.NGroup);
 }
 
 /** Reads a lock server's file. */
 export function loadLockConf(path: string, options: LoadOptions = {}): LockConf {
-  const file = new ServerFile(path, lock_conf, 'Lock', options);
+  const file = new ServerFile(path, LOCK_CONF, 'Lock', options);
   file.requireForCpp('Lock.NrGroup');
   return file.replica(file.values.Lock, 'Lock.NrGroup', file.values.Lock.NrGroup);
 }
 
 /** Reads a scheduler's file. */
 export function loadSchedulerConf(path: string, options: LoadOptions = {}): SchedulerConf {
-  const file = new ServerFile(path, scheduler_conf, 'Scheduler', options);
+  const file = new ServerFile(path, SCHEDULER_CONF, 'Scheduler', options);
   return file.scheduler(file.values.Scheduler);
 }
 
@@ -250,7 +249,7 @@ export function loadConsumerConf(path: string, options: LoadOptions = {}): Consu
   const pathSetting = (key: string, written: string): PathSetting => {
     return { file: path, key, report, base: options.base ?? '.', written, previous: written };
   };
-  const { consumer, log, admin } = consumer_conf.read(raw, { file: path, key: '', report });
+  const { consumer, log, admin } = CONSUMER_CONF.read(raw, { file: path, key: '', report });
   return {
     file: path,
     ip: consumer.ip,
@@ -279,18 +278,18 @@ export function loadConsumerConf(path: string, options: LoadOptions = {}): Consu
 
 function modulesOf(
   handlers: readonly { readonly handle_id: number; readonly module: string }[],
-  place: ConfigLocation,
+  location: ConfigLocation,
   report: Reporter,
 ): Readonly<Record<number, string>> {
-  const by_id = firstById(handlers, ({ handle_id }) => handle_id, place, report);
+  const by_id = firstById(handlers, ({ handle_id }) => handle_id, location, report);
   return Object.fromEntries([...by_id].map(([handle_id, { module }]) => [handle_id, module]));
 }
 
-type CommonSections = ShapeValue<typeof common_sections>;
+type CommonSections = ShapeValue<typeof COMMON_SECTIONS>;
 
 /**
- * The .conf file of a server. Where earlier releases read a key differently, this class decides which reading counts:
- * an upgrade must not move the data, change the address, or give up durability.
+ * A server's INI file. Where release 0.1.0 parsed a key differently, this class decides which value applies: an upgrade
+ * must not move the data, change the address or disable syncing.
  */
 class ServerFile<T extends CommonSections> {
   readonly values: T;
@@ -308,7 +307,7 @@ class ServerFile<T extends CommonSections> {
     this.#ini = new IniFile(readTextFile(path, options.base, this.#report) ?? '', path, schema, this.#report);
     this.values = this.#ini.values;
     this.requireForCpp('Server.PackageName');
-    // The key has no effect, so another reading of it needs no warning.
+    // The key has no effect, so it does not matter if release 0.1.0 parsed it differently.
     this.#ini.takeChange('Server.PackageName');
   }
 
@@ -317,13 +316,13 @@ class ServerFile<T extends CommonSections> {
     if (!this.#ini.has(key)) this.#report.cppProblem?.({ file: this.#path, key }, 'missing', 'add it');
   }
 
-  scheduler(keys: ShapeValue<typeof common_keys>): SchedulerConf {
+  scheduler(keys: ShapeValue<typeof COMMON_KEYS>): SchedulerConf {
     const conf = this.#common(keys);
     this.#ini.reportChanges();
     return conf;
   }
 
-  replica(keys: ShapeValue<typeof replica_keys>, groups_key: string, groups: number): ReplicaConf {
+  replica(keys: ShapeValue<typeof REPLICA_KEYS>, groups_key: string, groups: number): ReplicaConf {
     const common = this.#common(keys);
     const owner = (): FolderOwner | null => {
       const files = this.#global(common.global_config_path).topicByName(common.topic);
@@ -332,8 +331,8 @@ class ServerFile<T extends CommonSections> {
     };
     const folder = this.#pathSetting(`${this.#section}.DataDirPath`, keys.DataDirPath);
     const data_dir = keys.DataDirPath === '' ? '' : chooseDataFolder(folder, owner);
-    const needs_addon = keys.Engine === 'native' && this.#holdBack('Engine', 'could stop the server from starting');
-    const no_sync = keys.UnsafeNoSync === 1 && !this.#holdBack('UnsafeNoSync', 'would give up durability');
+    const needs_addon = keys.Engine === 'native' && this.#keepSkipped('Engine', 'could stop the server from starting');
+    const no_sync = keys.UnsafeNoSync === 1 && !this.#keepSkipped('UnsafeNoSync', 'would give up durability');
     const conf: ReplicaConf = {
       data_dir,
       paxos_port: keys.PaxosPort,
@@ -347,13 +346,13 @@ class ServerFile<T extends CommonSections> {
     return conf;
   }
 
-  #common(keys: ShapeValue<typeof common_keys>): SchedulerConf {
+  #common(keys: ShapeValue<typeof COMMON_KEYS>): SchedulerConf {
     const { Server, ServerTimeout, Log } = this.values;
     const global_key = `${this.#section}.PhxQueueGlobalConfigPath`;
     const global_config_path = chooseGlobalFile(this.#pathSetting(global_key, keys.PhxQueueGlobalConfigPath));
     const listens_elsewhere =
       ![Server.BindIP, ''].includes(Server.ListenIP) &&
-      !this.#holdBack('ListenIP', 'would change the address that the server listens on', 'Server');
+      !this.#keepSkipped('ListenIP', 'would change the address that the server listens on', 'Server');
     return {
       file: this.#path,
       topic: this.#topic(keys.Topic, global_config_path),
@@ -383,24 +382,24 @@ class ServerFile<T extends CommonSections> {
     if (Admin === null) return null;
     const admin = { ip: Admin.IP, port: Admin.Port };
     if (!this.#ini.wasSkipped('Admin.Port')) {
-      const moves = this.#holdBack('IP', 'would change the address of the admin port', 'Admin');
-      return moves ? { ip: loopback, port: Admin.Port } : admin;
+      const moves = this.#keepSkipped('IP', 'would change the address of the admin port', 'Admin');
+      return moves ? { ip: LOOPBACK, port: Admin.Port } : admin;
     }
     return this.#ini.worked_before ? { optional: true, ...admin } : admin;
   }
 
-  /** The first word of the value stays the topic if it names one: another topic has other queues. */
+  /** Release 0.1.0 read only the first word. If that names a topic, it stays in use: another topic has other queues. */
   #topic(written: string, global_config_path: string): string {
     const change = this.#ini.takeChange(`${this.#section}.Topic`);
     const previous = change?.previous_text;
     if (change === undefined || previous === undefined) return written;
     if (this.#global(global_config_path).topicByName(previous) === undefined) return written;
-    const what = `topic "${previous}" is used instead of "${written}", as in earlier releases`;
-    this.#report.strictError(change.place, what, 'start a comment with #, or put the name in quotes');
+    const problem = `topic "${previous}" is used instead of "${written}", as in release 0.1.0`;
+    this.#report.strictError(change.location, problem, 'start a comment with #, or put the name in quotes');
     return previous;
   }
 
-  /** The number of Paxos groups can never change, so the number in the data folder decides between two readings. */
+  /** The number of Paxos groups can never change, so the data folder decides between the old and the new value. */
   #groups(key: string, written: number, data_dir: string): Pick<ReplicaConf, 'groups' | 'previous_groups'> {
     const change = this.#ini.takeChange(key);
     if (change === undefined) return { groups: written };
@@ -410,18 +409,21 @@ class ServerFile<T extends CommonSections> {
       this.#ini.reportChange(change);
       return recorded === undefined ? { groups: written, previous_groups: previous } : { groups: written };
     }
-    const what = `${written} is not used: earlier releases skipped this line, and the data folder has ${previous} Paxos groups`;
-    this.#report.strictError(change.place, what, `write ${plainLine(key, previous)}`);
+    const problem = `${written} is not used: release 0.1.0 skipped this line, and the data folder has ${previous} Paxos groups`;
+    this.#report.strictError(change.location, problem, `write ${plainLine(key, previous)}`);
     return { groups: previous };
   }
 
-  /** Returns true, with a report, if earlier releases ran with this file but skipped the line that sets the key. */
-  #holdBack(name: string, risk: string, section: string = this.#section): boolean {
+  /**
+   * Whether to ignore a risky key, because release 0.1.0 ran with this file but skipped its line. Reports the key if
+   * so.
+   */
+  #keepSkipped(name: string, risk: string, section: string = this.#section): boolean {
     const key = `${section}.${name}`;
     const change = this.#ini.worked_before && this.#ini.wasSkipped(key) ? this.#ini.takeChange(key) : undefined;
     if (change === undefined) return false;
-    const what = `${JSON.stringify(change.value)} is not used: earlier releases skipped this line, and it ${risk}`;
-    this.#report.strictError(change.place, what, `to use it, write ${plainLine(key, change.value)}`);
+    const problem = `${JSON.stringify(change.value)} is not used: release 0.1.0 skipped this line, and it ${risk}`;
+    this.#report.strictError(change.location, problem, `to use it, write ${plainLine(key, change.value)}`);
     return true;
   }
 
@@ -430,7 +432,7 @@ class ServerFile<T extends CommonSections> {
     return { file: this.#path, key, report: this.#report, base: this.#base, written, previous };
   }
 
-  /** The global configuration as far as it can be read; the server reports its problems when it loads it. */
+  /** Reads the global configuration and ignores its problems, which the server reports when it loads it. */
   #global(path: string): GlobalConfig {
     return readGlobalConfig(path, { base: this.#base }, SILENT_REPORTER);
   }

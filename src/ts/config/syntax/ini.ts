@@ -1,17 +1,19 @@
 /**
- * Reads a .conf file against a schema. Earlier releases read these files by the first-word rule (see `IniText`), and a
- * file that they accepted must still work, so both readings are compared key by key.
+ * This folder parses the syntax of configuration files: encodings, INI, JSON, and numbers with units.
+ *
+ * This file reads an INI file against a schema. Release 0.1.0 parsed these files by the first-word rule (see
+ * `IniText`). A file that it accepted must still work, so the two results are compared key by key.
  */
 import { type Field, MISSING, type Shape } from '../fields.js';
 import { type ConfigLocation, type Reporter, SILENT_REPORTER } from '../report.js';
 import { type IniLine, type IniText, parseIni } from './ini_syntax.js';
 
-/** A key whose value differs from the one that earlier releases took from the same file. */
+/** A key whose value differs from the one that release 0.1.0 took from the same file. */
 export interface Change {
-  readonly place: ConfigLocation;
-  /** The text that earlier releases read; undefined if they skipped the line. */
+  readonly location: ConfigLocation;
+  /** The text that release 0.1.0 read; undefined if it skipped the line. */
   readonly previous_text: string | undefined;
-  /** The value that earlier releases used, which is the default if they skipped the line. */
+  /** The value that release 0.1.0 used, which is the default if it skipped the line. */
   readonly previous: unknown;
   readonly value: unknown;
 }
@@ -28,10 +30,10 @@ interface Setting {
 /** Text values by section and key. */
 type RawSections = Map<string, Map<string, string>>;
 
-/** A .conf file with typed values, and the keys that earlier releases read differently. */
+/** An INI file with its typed values, and the keys that release 0.1.0 parsed differently. */
 export class IniFile<T> {
   readonly values: T;
-  /** Whether earlier releases found every required key, so that a server may have run with this file. */
+  /** Whether release 0.1.0 found every required key, so that a server may have run with this file. */
   readonly worked_before: boolean;
   readonly #file: string;
   readonly #shape: Shape;
@@ -51,7 +53,7 @@ export class IniFile<T> {
     const sections: RawSections = new Map(text.sections.map((name) => [spelling(name, this.#shape), new Map()]));
     this.#assignLines(text.lines, sections);
     for (const setting of this.#settings.values()) {
-      const value = this.#settle(setting);
+      const value = this.#chooseText(setting);
       if (value !== undefined) sections.get(setting.section)?.set(setting.key, value);
     }
     for (const name of [...sections.keys()]) {
@@ -65,12 +67,12 @@ export class IniFile<T> {
     return this.#settings.has(key);
   }
 
-  /** Whether the file sets `Section.Key` on a line that earlier releases skipped. */
+  /** Whether the file sets `Section.Key` on a line that release 0.1.0 skipped. */
   wasSkipped(key: string): boolean {
     return this.has(key) && this.#settings.get(key)?.previous_text === undefined;
   }
 
-  /** Returns the change of `Section.Key`, if any. The caller decides on it, and `reportChanges` leaves it out. */
+  /** Removes and returns the change of `Section.Key`, if any. The caller handles it instead of `reportChanges`. */
   takeChange(key: string): Change | undefined {
     const change = this.#changes.get(key);
     this.#changes.delete(key);
@@ -84,20 +86,20 @@ export class IniFile<T> {
   }
 
   /** Warns that a key has changed its meaning, unless the file never worked with the previous meaning. */
-  reportChange({ place, previous_text, previous, value }: Change): void {
+  reportChange({ location, previous_text, previous, value }: Change): void {
     if (!this.worked_before) return;
     const before = previous_text === undefined ? 'skipped this line' : `read ${JSON.stringify(previous)}`;
-    const fix = `write ${plainLine(place.key, value)}, which every release reads alike`;
-    this.#report.warning(place, `is read as ${JSON.stringify(value)}, but earlier releases ${before}`, fix);
+    const fix = `write ${plainLine(location.key, value)}, which all releases read the same way`;
+    this.#report.warning(location, `is read as ${JSON.stringify(value)}, but release 0.1.0 ${before}`, fix);
   }
 
-  /** Finds the line that sets each key. A line that earlier releases read wins over any that they skipped. */
+  /** Finds the line that sets each key. A line that release 0.1.0 read wins over any line that it skipped. */
   #assignLines(lines: readonly IniLine[], sections: RawSections): void {
     const assigned = new Set(lines.filter((line) => this.#assignAsBefore(line)));
     for (const line of lines) {
       if (assigned.has(line) || line.value === '') continue;
       if (line.section === null) {
-        this.#report.strictError(line.place, `${line.key} stands before any [Section]`, 'move it into its section');
+        this.#report.strictError(line.location, `${line.key} is not in any [Section]`, 'move it into its section');
         continue;
       }
       const section = spelling(line.section, this.#shape);
@@ -108,8 +110,8 @@ export class IniFile<T> {
       if (field === undefined) sections.get(section)?.set(key, line.value);
       else if (other === undefined) this.#add({ section, key, field, line, previous_text: undefined });
       else {
-        const fix = `remove one, ${other.line.place.key} counts`;
-        this.#report.strictError(line.place, `${key} is given twice in [${section}]`, fix);
+        const fix = `remove one, ${other.line.location.key} counts`;
+        this.#report.strictError(line.location, `${key} is given twice in [${section}]`, fix);
       }
     }
   }
@@ -121,8 +123,8 @@ export class IniFile<T> {
     if (field === undefined || this.has(`${section}.${line.key}`)) return false;
     if (section !== line.section) {
       if (!this.worked_before) return false;
-      const what = `${line.key} counts for [${section}], because earlier releases skipped the indented [${line.section}]`;
-      this.#report.strictError(line.place, what, 'move the key into the section that is meant, and remove the indent');
+      const problem = `${line.key} counts for [${section}], because release 0.1.0 skipped the indented [${line.section}]`;
+      this.#report.strictError(line.location, problem, 'move the key into the intended section, and remove the indent');
     }
     this.#add({ section, key: line.key, field, line, previous_text: value });
     return true;
@@ -137,41 +139,39 @@ export class IniFile<T> {
     return keys !== undefined && Object.hasOwn(keys, key) ? keys[key] : undefined;
   }
 
-  /** Returns the text to use for a key: as written, or the previous reading if only that one is valid. */
-  #settle({ section, key, field, line, previous_text }: Setting): string | undefined {
-    const place = { file: this.#file, key: `${section}.${key}` };
+  /** Returns the text to use for a key: the full value, or its first word if only that is valid. */
+  #chooseText({ section, key, field, line, previous_text }: Setting): string | undefined {
+    const location = { file: this.#file, key: `${section}.${key}` };
     const written = line.value === '' ? undefined : line.value;
     if (written !== previous_text) {
-      const what = previous_text === undefined ? 'is indented or spelled differently' : 'is not a single bare word';
-      this.#report.cppProblem?.(place, what, `write [${section}] and "${key} = value" plainly, in the first column`);
+      const problem = previous_text === undefined ? 'is indented or spelled differently' : 'is not a single bare word';
+      const fix = `write [${section}] and "${key} = value" plainly, in the first column`;
+      this.#report.cppProblem?.(location, problem, fix);
     }
     const now = trial(field, written);
     const before = trial(field, previous_text);
     const was_valid = previous_text === undefined || before.error === undefined;
     if (now.error !== undefined && was_valid && this.worked_before) {
       const used = previous_text === undefined ? 'the line is skipped' : `${JSON.stringify(previous_text)} is used`;
-      this.#report.strictError(place, `${now.error.what}, so ${used}, as in earlier releases`, now.error.fix);
+      this.#report.strictError(location, `${now.error.problem}, so ${used}, as in release 0.1.0`, now.error.fix);
       return previous_text;
     }
     if (now.error === undefined && was_valid && now.value !== before.value) {
-      this.#changes.set(place.key, { place, previous_text, previous: before.value, value: now.value });
+      this.#changes.set(location.key, { location, previous_text, previous: before.value, value: now.value });
     }
     return written;
   }
 
-  /** Leaves out a section that earlier releases skipped, if it lacks a required key. */
+  /** Drops a section that release 0.1.0 skipped, if it lacks a required key. */
   #dropIfIncomplete(name: string, sections: RawSections): void {
     const field = Object.hasOwn(this.#shape, name) ? this.#shape[name] : undefined;
     if (field === undefined) return;
-    const place = { file: this.#file, key: name };
+    const location = { file: this.#file, key: name };
     if (!trial(field, Object.fromEntries(sections.get(name) ?? [])).lacks_key) return;
     sections.delete(name);
     for (const key of this.#changes.keys()) if (key.startsWith(`${name}.`)) this.#changes.delete(key);
-    this.#report.strictError(
-      place,
-      'lacks a required key and is skipped, as in earlier releases',
-      'complete or remove it',
-    );
+    const problem = 'lacks a required key and is skipped, as in release 0.1.0';
+    this.#report.strictError(location, problem, 'complete or remove it');
   }
 }
 
@@ -181,13 +181,13 @@ export function plainLine(key: string, value: unknown): string {
   return `"${name} = ${value}" under [${section}], both in the first column`;
 }
 
-/** Reads a value, or its absence, without reporting anything. */
+/** Parses a present or absent value, and returns the first error instead of reporting it. */
 function trial(field: Field<unknown>, raw: unknown) {
-  const errors: { readonly what: string; readonly fix: string }[] = [];
-  const error: Reporter['error'] = (_, what, fix) => void errors.push({ what, fix });
+  const errors: { readonly problem: string; readonly fix: string }[] = [];
+  const error: Reporter['error'] = (_, problem, fix) => void errors.push({ problem, fix });
   const at = { file: '', key: '', report: { ...SILENT_REPORTER, error } };
   const value = raw === undefined ? field.absent(at) : field.read(raw, at);
-  return { value, error: errors[0], lacks_key: errors.some(({ what }) => what === MISSING) };
+  return { value, error: errors[0], lacks_key: errors.some(({ problem }) => problem === MISSING) };
 }
 
 function firstWordSections({ first_word_sections, lines }: IniText): RawSections {

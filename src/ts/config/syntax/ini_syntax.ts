@@ -3,8 +3,8 @@ import type { ConfigLocation, Reporter } from '../report.js';
 
 /** A `Key = value` line. */
 export interface IniLine {
-  readonly place: ConfigLocation;
-  /** The section that the line stands in, as spelled; null before the first header. */
+  readonly location: ConfigLocation;
+  /** The line's section, as spelled in the file; null before the first header. */
   readonly section: string | null;
   readonly key: string;
   /** The rest of the line, without a comment and without enclosing quotes. */
@@ -14,8 +14,8 @@ export interface IniLine {
 }
 
 /**
- * A .conf file in two readings. The first-word rule is that of the C++ original and of earlier releases: headers and
- * keys start in the first column, names are case-sensitive, and a value ends at the first blank.
+ * An INI file, parsed both by the current rules and by the first-word rule of the C++ original and release 0.1.0. Under
+ * that rule, headers and keys start in the first column, names are case-sensitive, and a value ends at the first space.
  */
 export interface IniText {
   readonly sections: readonly string[];
@@ -35,23 +35,23 @@ export function parseIni(content: string, file: string, report: Reporter): IniTe
   const rows = content.replace(/^\uFEFF/, '').split(/\r\n|\n|\r/);
   for (const [i, row] of rows.entries()) {
     if (COMMENT_LINE.test(row)) continue;
-    const place: ConfigLocation = { file, key: `line ${i + 1}` };
+    const location: ConfigLocation = { file, key: `line ${i + 1}` };
     const [, section, rest = ''] = /^\s*\[([^\]]*)\](.*)/.exec(row) ?? [];
     if (section !== undefined) {
       sections.push(section.trim());
       if (row.startsWith('[')) first_word_sections.push(section.trim());
-      if (!COMMENT_LINE.test(rest)) report.strictError(place, notRead(rest.trim()), 'put it on a line of its own');
+      if (!COMMENT_LINE.test(rest)) report.strictError(location, notRead(rest.trim()), 'put it on a line of its own');
       continue;
     }
     const [, key, written] = /^\s*([^\s=:]+)\s*[=:](.*)/s.exec(row) ?? [];
     if (key === undefined || written === undefined) {
-      report.strictError(place, notRead(row), 'write "Key = value", or # for a comment');
+      report.strictError(location, notRead(row), 'write "Key = value", or # for a comment');
       continue;
     }
     const word = /^[^\s=:]+[ \t]*=[ \t]*(\S+)/.exec(row)?.[1];
     const word_section = first_word_sections.at(-1);
     const first_word = word === undefined || word_section === undefined ? null : { section: word_section, value: word };
-    lines.push({ place, section: sections.at(-1) ?? null, key, value: valueIn(written.trim()), first_word });
+    lines.push({ location, section: sections.at(-1) ?? null, key, value: valueIn(written.trim()), first_word });
   }
   return { sections, first_word_sections, lines };
 }

@@ -26,11 +26,11 @@ interface OpenValue {
 export function parseJson(text: string, file: string, report: Reporter): unknown {
   let value: unknown;
   try {
-    // The other .conf files have # comments, so people write them here too.
+    // JSON5 lacks # comments, but users expect them because the INI files have them.
     value = JSON5.parse<unknown>(text.replace(TOKENS, (token) => (token.startsWith('#') ? '//' : token)));
   } catch (cause) {
-    const what = cause instanceof Error ? cause.message.replace(/^JSON5: /, '') : String(cause);
-    report.error({ file, key: '' }, `is no JSON: ${what}`, 'correct the syntax there');
+    const problem = cause instanceof Error ? cause.message.replace(/^JSON5: /, '') : String(cause);
+    report.error({ file, key: '' }, `is not valid JSON: ${problem}`, 'correct the syntax there');
     return undefined;
   }
   const tokens = text.match(TOKENS) ?? [];

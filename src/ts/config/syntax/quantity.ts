@@ -1,4 +1,4 @@
-/** Whole numbers as people write them: plain, in quotes, or with a unit of time or size. */
+/** Parses whole numbers that may be quoted or have a unit of time or size. */
 
 /** The units that a key accepts, and the one that a bare number has. */
 export interface Units {

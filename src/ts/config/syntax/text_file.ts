@@ -3,7 +3,7 @@ import { readFileSync, statSync } from 'node:fs';
 import { resolve } from 'node:path';
 import type { ConfigLocation, Reporter } from '../report.js';
 
-/** Longest configuration file that is read, in bytes. */
+/** The maximum size of a configuration file. */
 export const CONFIG_FILE_BYTES_MAX = 16 * 1024 * 1024;
 
 /** The problem with a value for which `isGarbled` is true. */
@@ -41,7 +41,7 @@ function readBytes(file: string, base: string | undefined, report: Reporter, nam
     else report.error({ file, key: '' }, `cannot be read (${reason})`, 'make it a readable file');
     return null;
   }
-  report.error({ file, key: '' }, `is ${size} bytes long`, `${CONFIG_FILE_BYTES_MAX} are allowed`);
+  report.error({ file, key: '' }, `is ${size} bytes long`, `the limit is ${CONFIG_FILE_BYTES_MAX} bytes`);
   return null;
 }
 
@@ -54,19 +54,20 @@ function reportMissing(file: string, path: string, report: Reporter, named_at: C
   }
 }
 
-function decode(bytes: Buffer, place: ConfigLocation, report: Reporter): string | null {
+function decode(bytes: Buffer, location: ConfigLocation, report: Reporter): string | null {
   const head = bytes.toString('hex', 0, 4);
   if (/^(?:fffe0000|0000feff)$/.test(head)) {
-    report.error(place, 'is in UTF-32', 'save it as UTF-8');
+    report.error(location, 'is in UTF-32', 'save it as UTF-8');
     return null;
   }
-  // Without a byte order mark, UTF-16 shows by the zero bytes of its first two characters, which are ASCII.
+  // Without a byte order mark, UTF-16 is recognised by the zero bytes in its first two characters, which are ASCII.
   const is_little_endian = /^(?:fffe|(?:(?!00)..00){2})/.test(head);
   if (!is_little_endian && !/^(?:feff|(?:00(?!00)..){2})/.test(head)) {
-    if (head.startsWith('efbbbf')) report.cppProblem?.(place, 'starts with a byte order mark', 'save it without one');
+    if (head.startsWith('efbbbf'))
+      report.cppProblem?.(location, 'starts with a byte order mark', 'save it without one');
     return bytes.toString('utf8');
   }
-  report.cppProblem?.(place, 'is in UTF-16', 'save it as UTF-8');
+  report.cppProblem?.(location, 'is in UTF-16', 'save it as UTF-8');
   // A stray last byte, such as a newline that a shell appended, is not part of a character.
   const units = bytes.subarray(0, bytes.length - (bytes.length % 2));
   return (is_little_endian ? units : units.swap16()).toString('utf16le');
