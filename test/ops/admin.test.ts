@@ -29,7 +29,7 @@ async function start(
   };
 }
 
-test('health and readiness say why not', async (t) => {
+test('failed health and readiness checks return 503 with the reason', async (t) => {
   const state = { healthy: true, ready: false };
   const get = await start(t, state);
   t.deepEqual(await get('/healthz'), { status: 200, text: 'ok\n' });
@@ -40,7 +40,7 @@ test('health and readiness say why not', async (t) => {
   t.deepEqual(await get('/readyz?x=1'), { status: 200, text: 'ok\n' });
 });
 
-test('metrics hold those of the server and of the process', async (t) => {
+test('/metrics has the metrics of the server and of the process', async (t) => {
   const get = await start(t, { healthy: true, ready: true });
   const { status, text } = await get('/metrics');
   t.is(status, 200);
@@ -48,7 +48,7 @@ test('metrics hold those of the server and of the process', async (t) => {
   t.regex(text, /^process_resident_memory_bytes \d+$/m);
 });
 
-test('the status is JSON: what every server has, and what this one adds', async (t) => {
+test('/status has the common and the server-specific fields', async (t) => {
   const state = { healthy: true, ready: false };
   const get = await start(t, state);
   const { status, text } = await get('/status');

@@ -4,7 +4,7 @@ import { Gauge, Registry } from 'prom-client';
 import { AdminServer } from '../../src/ts/ops/admin.js';
 import { RawConnection } from '../support/raw_connection.js';
 
-test('a client that half-closes gets a page that takes time', async (t) => {
+test('a client that half-closes still receives a slow page', async (t) => {
   const registry = new Registry();
   new Gauge({ name: 'slow', help: 'Slow.', registers: [registry], collect: () => delay(50) }).set(3);
   const fine = () => ({ ok: true, reason: '' });

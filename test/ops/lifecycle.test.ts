@@ -1,4 +1,4 @@
-/** Store processes as a person starts them: options, failures, the background, signals. */
+/** Runs store processes from the command line: options, failed starts, background mode and signals. */
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
@@ -10,7 +10,7 @@ import { until } from '../support/patience.js';
 
 const CONF = ['-c', 'etc/store_server.0.conf'];
 
-interface Ended {
+interface Exited {
   readonly code: number | null;
   readonly stdout: string;
   readonly stderr: string;
@@ -24,7 +24,7 @@ async function folder(t: ExecutionContext, stores = 1): Promise<string> {
   return path;
 }
 
-async function run(cwd: string, ...args: string[]): Promise<Ended> {
+async function run(cwd: string, ...args: string[]): Promise<Exited> {
   const child = spawn(process.execPath, [resolve('bin/store_main'), ...args], {
     cwd,
     stdio: ['ignore', 'pipe', 'pipe'],
@@ -45,7 +45,7 @@ function pidOf(cwd: string): number {
   return Number(readFileSync(join(cwd, 'log/store.0/store_main.pid'), 'utf8'));
 }
 
-function lives(pid: number): boolean {
+function isAlive(pid: number): boolean {
   try {
     process.kill(pid, 0);
     return true;
@@ -62,7 +62,7 @@ test('help and version are printed, and nothing starts', async (t) => {
   }
 });
 
-test('wrong options are one line on standard error', async (t) => {
+test('invalid options print one line to standard error', async (t) => {
   for (const [args, message] of [
     [[], /^store_main: -c\/--conf is required \(see store_main --help\)\n$/],
     [['--nonsense'], /^store_main: Unknown option '--nonsense'.*\n$/],
@@ -76,9 +76,9 @@ test('wrong options are one line on standard error', async (t) => {
   }
 });
 
-test('in the background: returns when it listens, refuses a second one, stops on SIGTERM', async (t) => {
+test('a background start returns once the server listens, refuses a second instance, and stops on SIGTERM', async (t) => {
   const cwd = await folder(t);
-  // As one word it asks for the background, too, and the server must not hear of that.
+  // The combined flag -dc also selects background mode, and the child process must not inherit the -d.
   const started = await run(cwd, '-dc', CONF[1] ?? '');
   t.is(started.code, 0, started.stderr);
   t.regex(
@@ -86,29 +86,29 @@ test('in the background: returns when it listens, refuses a second one, stops on
     /^store_main (serves store 1|has started) .*, process \d+; log: log\/store\.0\/store_main\.INFO\n$/,
   );
   const pid = pidOf(cwd);
-  t.true(lives(pid));
+  t.true(isAlive(pid));
   t.regex(readFileSync(`/proc/${pid}/cmdline`, 'utf8'), /bin\/store_main\0-c\0etc\/store_server\.0\.conf/);
 
   const second = await run(cwd, ...CONF, '-d');
   t.is(second.code, 1);
-  t.regex(second.stderr, new RegExp(`runs already, as process ${pid} .*stop it first: kill ${pid}`));
+  t.regex(second.stderr, new RegExp(`is already running as process ${pid} .*stop it first: kill ${pid}`));
   t.notRegex(readFileSync(join(cwd, 'log/store.0/store_main.INFO'), 'utf8'), /FATAL/);
 
   process.kill(pid, 'SIGTERM');
-  await until('the process is gone', () => !lives(pid));
+  await until('the process is gone', () => !isAlive(pid));
   t.false(existsSync(join(cwd, 'log/store.0/store_main.pid')));
-  t.is(readFileSync(join(cwd, 'log/store.0/store_main.stderr'), 'utf8').split('runs already').length, 2);
-  t.regex(readFileSync(join(cwd, 'log/store.0/store_main.INFO'), 'utf8'), /INFO: store_main stopped\n$/);
+  t.is(readFileSync(join(cwd, 'log/store.0/store_main.stderr'), 'utf8').split('is already running').length, 2);
+  t.regex(readFileSync(join(cwd, 'log/store.0/store_main.INFO'), 'utf8'), /INFO: server stopped program=store_main\n$/);
 });
 
-test('a new store says that it waits for the other replicas, and that it serves only when it does', async (t) => {
+test('a new store reports that it is not ready until its peers have started', async (t) => {
   const cwd = await folder(t, 2);
   const log = (): string => readFileSync(join(cwd, 'log/store.0/store_main.INFO'), 'utf8');
   const { stdout } = await run(cwd, ...CONF, '-d');
   const pids = [pidOf(cwd)];
   t.teardown(async () => {
     for (const pid of pids) process.kill(pid, 'SIGTERM');
-    await until('the processes are gone', () => !pids.some(lives));
+    await until('the processes are gone', () => !pids.some(isAlive));
   });
   t.regex(stdout, /^store_main has started but is not ready yet \(.+\), process \d+; log: /);
   t.notRegex(log(), /store_main serves/);
@@ -117,21 +117,21 @@ test('a new store says that it waits for the other replicas, and that it serves 
   await until('the store serves', () => log().includes('store_main serves store 1'));
 });
 
-test('in the background: a start that fails says why', async (t) => {
+test('a failed background start prints the reason', async (t) => {
   const cwd = await folder(t);
   t.is((await run(cwd, ...CONF, '-d')).code, 0);
   const pid = pidOf(cwd);
-  // Same address, log elsewhere: the process id file does not tell, the port does.
+  // With the same address but another log folder, the port reveals the conflict instead of the pid file.
   const conf = readFileSync(join(cwd, CONF[1] ?? ''), 'utf8');
   writeFileSync(join(cwd, 'etc/other.conf'), conf.replaceAll('store.0', 'other'));
   const { code, stderr } = await run(cwd, '-c', 'etc/other.conf', '-d');
   t.is(code, 1);
   t.regex(stderr, /^store_main: .*EADDRINUSE.*\n$/);
   process.kill(pid, 'SIGTERM');
-  await until('the process is gone', () => !lives(pid));
+  await until('the process is gone', () => !isAlive(pid));
 });
 
-test('in the foreground: SIGINT ends it with exit code 0', async (t) => {
+test('SIGINT stops a foreground server with exit code 0', async (t) => {
   const cwd = await folder(t);
   const ended = run(cwd, ...CONF);
   await until('there is a pid file', () => existsSync(join(cwd, 'log/store.0/store_main.pid')));
@@ -143,7 +143,7 @@ test('in the foreground: SIGINT ends it with exit code 0', async (t) => {
   t.regex(stdout, /^store_main serves store 1/m);
 });
 
-test('a server outlives those who read what it says', async (t) => {
+test('a server keeps running after its output pipes are closed', async (t) => {
   const cwd = await folder(t);
   const child = spawn(process.execPath, [resolve('bin/store_main'), ...CONF], {
     cwd,
@@ -162,7 +162,7 @@ test('a server outlives those who read what it says', async (t) => {
   t.notRegex(log(), /EPIPE/);
 });
 
-test('few open files are warned about', async (t) => {
+test('warns about a low limit on open files', async (t) => {
   const cwd = await folder(t);
   const shell = spawn(
     'sh',
@@ -174,10 +174,7 @@ test('few open files are warned about', async (t) => {
   );
   const path = join(cwd, 'log/store.0/store_main.INFO');
   await until('the store serves', () => existsSync(path) && readFileSync(path, 'utf8').includes('store_main serves'));
-  t.regex(
-    readFileSync(path, 'utf8'),
-    /WARNING: only 1000 open files are allowed, 4000 are needed under load; .*ulimit -n/,
-  );
+  t.regex(readFileSync(path, 'utf8'), /WARNING: open file limit is too low; .*ulimit -n.* limit=1000 needed=4000/);
   shell.kill('SIGTERM');
   await once(shell, 'close');
 });

@@ -10,7 +10,7 @@ function options(t: ExecutionContext, change: Partial<LogOptions> = {}): LogOpti
   return { dir, program: 'p_main', level: 0, json: false, file_bytes_max: 1 << 20, files_max: 3, ...change };
 }
 
-test('lines are readable and carry the message as it is', async (t) => {
+test('text lines contain the message unchanged', async (t) => {
   const settings = options(t, { dir: join(options(t).dir, 'made', 'for', 'it') });
   const { logger, path, close } = await openLogger(settings);
   logger.info('Dequeue ret 0 topic 1000');
@@ -31,7 +31,7 @@ test('lines are readable and carry the message as it is', async (t) => {
   );
 });
 
-test('what is below the level is not written', async (t) => {
+test('omits lines below the configured level', async (t) => {
   const { logger, path, close } = await openLogger(options(t, { level: 2 }));
   logger.info('no');
   logger.warn('no');
@@ -40,7 +40,7 @@ test('what is below the level is not written', async (t) => {
   t.regex(readFileSync(path, 'utf8'), /^\[[^\]]*\] ERR: yes\n$/);
 });
 
-test('a setting makes it JSON lines', async (t) => {
+test('writes JSON lines if configured', async (t) => {
   const { logger, path, close } = await openLogger(options(t, { json: true }));
   logger.info({ queue_id: 7 }, 'text');
   await close();
@@ -66,5 +66,5 @@ test('a log that cannot be written is a clear error', async (t) => {
   const error = await t.throwsAsync(openLogger({ ...settings, dir: join(settings.dir, 'file', 'below') }), {
     code: 'CONFIG',
   });
-  t.regex(error.message, /cannot be written: .*; change the log folder or its rights$/);
+  t.regex(error.message, /cannot be written: .*; change the log folder or its permissions$/);
 });

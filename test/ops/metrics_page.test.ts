@@ -2,15 +2,15 @@ import test from 'ava';
 import { Gauge, Registry } from 'prom-client';
 import { MetricsPage } from '../../src/ts/ops/metrics_page.js';
 
-/** Longer than a portion of the page may take. */
+/** Longer than one time slice of the rendering. */
 const SLOW_MS = 4;
 
-/** A registry of gauges that take long; `onCollect` is called for each figure that is asked for. */
+/** Creates a registry of slow gauges. Collecting a gauge calls `onCollect`. */
 function slowRegistry(gauges: number, onCollect: () => void): Registry {
   const registry = new Registry();
   for (let index = 0; index < gauges; index += 1) {
     const gauge: Gauge = new Gauge({
-      name: `figure_${index}`,
+      name: `metric_${index}`,
       help: 'Slow.',
       registers: [registry],
       collect: () => {
@@ -24,14 +24,14 @@ function slowRegistry(gauges: number, onCollect: () => void): Registry {
   return registry;
 }
 
-test('the page is that of the registry', async (t) => {
+test('renders the same text as the registry', async (t) => {
   const registry = slowRegistry(3, () => undefined);
   const page = await new MetricsPage(registry).text();
   registry.resetMetrics();
   t.is(page, await registry.metrics());
 });
 
-test('others get their turns while a page is made', async (t) => {
+test('yields to the event loop while rendering', async (t) => {
   let turn = 0;
   const turns = new Set<number>();
   let next: NodeJS.Immediate;
@@ -45,7 +45,7 @@ test('others get their turns while a page is made', async (t) => {
   t.is(turns.size, 5);
 });
 
-test('many who ask at once share a page, which is no older than their call', async (t) => {
+test('concurrent scrapes share a page that is no older than their request', async (t) => {
   let collected = 0;
   const page = new MetricsPage(
     slowRegistry(1, () => {
@@ -55,12 +55,12 @@ test('many who ask at once share a page, which is no older than their call', asy
   const first = page.text();
   await Promise.resolve();
   const others = await Promise.all(Array.from({ length: 50 }, () => page.text()));
-  t.regex(await first, /^figure_0 1$/m);
-  for (const text of others) t.regex(text, /^figure_0 2$/m);
+  t.regex(await first, /^metric_0 1$/m);
+  for (const text of others) t.regex(text, /^metric_0 2$/m);
   t.is(collected, 2);
 });
 
-test('a figure that fails fails the page, and not the next one', async (t) => {
+test('a failing metric fails the current page but not the next one', async (t) => {
   let fails = true;
   const registry = slowRegistry(1, () => {
     if (fails) throw new Error('no figure');
@@ -68,5 +68,5 @@ test('a figure that fails fails the page, and not the next one', async (t) => {
   const page = new MetricsPage(registry);
   await t.throwsAsync(page.text(), { message: 'no figure' });
   fails = false;
-  t.regex(await page.text(), /^figure_0 1$/m);
+  t.regex(await page.text(), /^metric_0 1$/m);
 });

@@ -7,6 +7,7 @@ import { join, resolve } from 'node:path';
 import test, { type ExecutionContext } from 'ava';
 import { LocalCluster } from '../../harness/local_cluster.js';
 import { until } from '../support/patience.js';
+import { fullTest } from '../support/tiers.js';
 
 interface Started {
   readonly npm_pid: number;
@@ -45,17 +46,17 @@ async function npmRun(t: ExecutionContext, server: string, shell: string): Promi
 }
 
 for (const server of ['store', 'lock', 'consumer', 'scheduler']) {
-  test.serial(`SIGTERM to npm stops the ${server} server`, async (t) => {
+  (server === 'store' ? test.serial : fullTest)(`SIGTERM to npm stops the ${server} server`, async (t) => {
     const { npm_pid, exited, log } = await npmRun(t, server, '/bin/sh');
     process.kill(npm_pid, 'SIGTERM');
     t.deepEqual(await exited, [0, null]);
-    t.true(log().includes(`${server}_main stopped`));
+    t.true(log().includes(`server stopped program=${server}_main`));
   });
 }
 
-test.serial('a Ctrl-C that npm forwards a second time does not cut the stop short', async (t) => {
+test.serial('a Ctrl-C that npm forwards a second time does not abort the graceful shutdown', async (t) => {
   const { npm_pid, exited, log } = await npmRun(t, 'store', 'bash');
   process.kill(-npm_pid, 'SIGINT');
   t.deepEqual(await exited, [0, null]);
-  t.true(log().includes('store_main stopped'));
+  t.true(log().includes('server stopped program=store_main'));
 });

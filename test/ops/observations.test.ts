@@ -2,7 +2,7 @@ import test from 'ava';
 import { Histogram, Registry } from 'prom-client';
 import { Observations } from '../../src/ts/ops/observations.js';
 
-test('the histogram has all values when somebody reads it, however many there are', async (t) => {
+test('a scrape sees all observed values, whatever their number', async (t) => {
   const registry = new Registry();
   const histogram: Histogram = new Histogram({
     name: 'seconds',

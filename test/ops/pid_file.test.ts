@@ -21,7 +21,7 @@ function path(t: ExecutionContext): string {
   return join(folder, 'p_main.pid');
 }
 
-test('the file names the process and goes with it', (t) => {
+test('writes the process id, and removes the file on release', (t) => {
   const file = path(t);
   const claimed = PidFile.claim(file, 'p_main', 'etc/p.conf');
   t.is(readFileSync(file, 'utf8'), `${process.pid}\n`);
@@ -47,13 +47,13 @@ for (const name of ['p_main.pid', 'p_main.INFO']) {
     writeFileSync(file, `${pid}\n`);
     t.throws(() => PidFile.claim(file, 'p_main', './etc/p.1.conf'), {
       code: 'CONFIG',
-      message: /runs already, as process \d+ .*kill \d+/,
+      message: /is already running as process \d+ .*kill \d+/,
     });
     t.is(readFileSync(file, 'utf8'), `${pid}\n`);
   });
 }
 
-test('a process of the program with another configuration is no obstacle', async (t) => {
+test('the same program with another configuration file does not block the start', async (t) => {
   const file = path(t);
   writeFileSync(file, `${await lookalike(t, file)}\n`);
   PidFile.claim(file, 'p_main', 'etc/p.0.conf');
@@ -77,7 +77,7 @@ test('a stale id that now belongs to the same command in another folder does not
   t.is(readFileSync(file, 'utf8'), `${process.pid}\n`);
 });
 
-test('a number left behind, taken by an unrelated process, or garbage does not matter', async (t) => {
+test('replaces a file with a stale id, the id of an unrelated process, or garbage', async (t) => {
   const file = path(t);
   const child = spawn(process.execPath, ['-e', '']);
   await once(child, 'close');

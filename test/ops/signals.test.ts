@@ -7,7 +7,9 @@ import test, { type ExecutionContext } from 'ava';
 
 const LIFECYCLE = new URL('../../src/ts/ops/lifecycle.js', import.meta.url);
 
-/** Runs a server that gets SIGINT, and again `gap_ms` later by its own clock while it stops. Resolves to its exit code. */
+/**
+ * Sends SIGINT to a server, and again `gap_ms` later by its fake clock during the shutdown. Resolves to its exit code.
+ */
 async function signalTwice(t: ExecutionContext, gap_ms: number): Promise<unknown> {
   const dir = mkdtempSync(join(tmpdir(), 'phxqueue-signals-'));
   t.teardown(() => rmSync(dir, { recursive: true, force: true }));
@@ -35,6 +37,6 @@ test('a signal that is repeated at once counts as one', async (t) => {
   t.is(await signalTwice(t, 5), 0);
 });
 
-test('a second signal some seconds later ends a stop that hangs', async (t) => {
+test('a second signal some seconds later aborts a hanging shutdown', async (t) => {
   t.is(await signalTwice(t, 10_000), 1);
 });

@@ -1,7 +1,4 @@
-/**
- * The admin port: health for supervisors and load balancers, metrics for Prometheus, and what the server does now as JSON.
- * Loopback unless configured.
- */
+/** The admin port: health checks for supervisors and load balancers, Prometheus metrics, and a JSON status page. */
 
 import { once } from 'node:events';
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from 'node:http';
@@ -14,22 +11,23 @@ const CONNECTIONS_MAX = 64;
 const REQUEST_MS_MAX = 10_000;
 const PAGES: readonly string[] = ['/healthz', '/readyz', '/metrics', '/status'];
 
-/** Whether something holds, and if not, why. */
+/** The result of a health or readiness check. `reason` explains a failure. */
 export interface Condition {
   readonly ok: boolean;
   readonly reason: string;
 }
 
+/** Options of `AdminServer`. */
 export interface AdminOptions {
   readonly host: string;
-  /** 0 for any free one. */
+  /** 0 picks a free port. */
   readonly port: number;
   readonly registry: Registry;
-  /** Whether the process should be left alone; if not, it should be restarted. */
+  /** The liveness check. A supervisor should restart the process if it fails. */
   readonly health: () => Condition;
-  /** Whether the process does its work now. */
+  /** The readiness check: whether the process can serve. */
   readonly ready: () => Condition;
-  /** What the server does now, as JSON can show it. */
+  /** Returns the server-specific part of `/status`, which must be serializable as JSON. */
   readonly status: () => Readonly<Record<string, unknown>>;
 }
 
@@ -39,7 +37,7 @@ interface Page {
   readonly text: string;
 }
 
-/** See the head of this file. */
+/** The HTTP server for `/healthz`, `/readyz`, `/metrics` and `/status`. */
 export class AdminServer {
   readonly #http: Server;
   readonly #options: AdminOptions;
@@ -55,24 +53,22 @@ export class AdminServer {
     this.#http.maxConnections = CONNECTIONS_MAX;
   }
 
-  /** Starts to listen. Throws PhxError CONFIG if the address cannot be taken. */
+  /** Starts listening. Throws PhxError CONFIG if the address is unavailable. */
   static async listen(options: AdminOptions): Promise<AdminServer> {
     const server = new AdminServer(options);
     server.#http.listen(options.port, options.host);
     try {
       await once(server.#http, 'listening');
     } catch (cause) {
-      const reason = errorMessage(cause);
-      throw new PhxError('CONFIG', `the admin port cannot listen on ${options.host}:${options.port}: ${reason}`, {
-        cause,
-      });
+      const message = `the admin port cannot listen on ${options.host}:${options.port}: ${errorMessage(cause)}`;
+      throw new PhxError('CONFIG', message, { cause });
     }
     return server;
   }
 
   get port(): number {
     const address = this.#http.address();
-    assert(typeof address === 'object' && address !== null, 'the admin server listens');
+    assert(typeof address === 'object' && address !== null, 'the admin server must be listening');
     return address.port;
   }
 
@@ -83,18 +79,18 @@ export class AdminServer {
   }
 
   #serve(request: IncomingMessage, response: ServerResponse): void {
-    // Pages are asked for without a body; one that comes nevertheless is thrown away.
+    // Discard any request body.
     request.resume();
     this.#page(request).then(
       (page) => send(response, page),
-      (error: unknown) => send(response, text(500, `the page failed: ${String(error)}`)),
+      (error: unknown) => send(response, text(500, `cannot render the page: ${String(error)}`)),
     );
   }
 
   async #page({ method, url = '' }: IncomingMessage): Promise<Page> {
     const path = url.split('?')[0] ?? '';
     if (!PAGES.includes(path)) return text(404, `no such page; there are ${PAGES.join(', ')}`);
-    if (method !== 'GET' && method !== 'HEAD') return text(405, 'only GET is answered here');
+    if (method !== 'GET' && method !== 'HEAD') return text(405, 'only GET and HEAD are allowed');
     if (path === '/healthz') return condition(this.#options.health());
     if (path === '/readyz') return condition(this.#options.ready());
     if (path === '/status') return json(this.#status());

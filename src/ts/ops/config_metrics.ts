@@ -1,40 +1,36 @@
 import { Counter, Gauge, type Registry } from 'prom-client';
 
-/** What a server tells of its configuration. */
-export interface ConfigFigures {
-  /** When the running one was loaded: milliseconds since 1970. */
+/** The reload statistics of a server's configuration. */
+export interface ConfigStats {
+  /** When the active configuration was loaded, in Unix milliseconds. */
   readonly loaded_at_ms: number;
   readonly reloads: number;
   readonly reload_failures: number;
 }
 
-/** Puts the figures of a server's configuration into a registry; they are read when the registry is. */
-export function configMetrics(registry: Registry, figures: () => ConfigFigures): void {
+/** Registers the configuration metrics. `stats` is called on each scrape. */
+export function configMetrics(registry: Registry, stats: () => ConfigStats): void {
   const registers = [registry];
   new Gauge({
     name: 'phxqueue_config_loaded_timestamp_seconds',
-    help: 'When the configuration that runs was loaded, in seconds since 1970',
+    help: 'Unix time at which the active configuration was loaded',
     registers,
     collect() {
-      this.set(figures().loaded_at_ms / 1_000);
+      this.set(stats().loaded_at_ms / 1_000);
     },
   });
-  new Counter({
-    name: 'phxqueue_config_reloads_total',
-    help: 'Changed configurations that were put to work',
-    registers,
-    collect() {
-      this.reset();
-      this.inc(figures().reloads);
-    },
-  });
-  new Counter({
-    name: 'phxqueue_config_reload_failures_total',
-    help: 'Changed configurations that were refused: the one before stays',
-    registers,
-    collect() {
-      this.reset();
-      this.inc(figures().reload_failures);
-    },
-  });
+  for (const [key, help] of [
+    ['reloads', 'Configuration reloads that were applied'],
+    ['reload_failures', 'Configuration reloads that were refused, leaving the previous configuration active'],
+  ] as const) {
+    new Counter({
+      name: `phxqueue_config_${key}_total`,
+      help,
+      registers,
+      collect() {
+        this.reset();
+        this.inc(stats()[key]);
+      },
+    });
+  }
 }

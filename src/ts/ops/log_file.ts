@@ -2,33 +2,34 @@ import { once } from 'node:events';
 import { finished } from 'node:stream/promises';
 import { createStream, type RotatingFileStream } from 'rotating-file-stream';
 
-/** Lines that wait for the disk, in bytes; further ones are left out. */
+/** Maximum size of the lines that wait to be written. Further lines are dropped. */
 const PENDING_BYTES_MAX = 8 * 1024 * 1024;
-/** How long after a failed write the next one is tried, in milliseconds. */
+/** The delay before the file is reopened after a failed write. */
 const RETRY_MS = 5_000;
 
+/** Options of `LogFile`. */
 export interface LogFileOptions {
   readonly dir: string;
-  /** The newest file; those before it are `<name>.1` and so on. */
+  /** The name of the current file. Rotated files are `<name>.1` and so on. */
   readonly name: string;
   readonly file_bytes_max: number;
   readonly files_max: number;
-  /** Hears of lines that were left out because the disk was full or slow, once there is room again. */
-  readonly onLeftOut: (lines: number) => void;
-  /** Default 5000. */
+  /** Called with the number of lines dropped because the disk was full or slow, once writing resumes. */
+  readonly onDropped: (lines: number) => void;
+  /** @default 5000 */
   readonly retry_ms?: number;
 }
 
 /**
- * The file that a log goes to, rotated by size. A disk that is slow, full or broken costs log lines, never memory or the
- * process: what a server promises is in another log, and that one checks its writes.
+ * A log file that is rotated by size. If the disk is slow, full or broken, it drops lines rather than using up memory
+ * or crashing the process. That is safe because durability depends only on the write-ahead log.
  */
 export class LogFile {
   readonly #options: LogFileOptions;
-  /** Null after a failure, until the next try. */
+  /** Null from a failure until the next retry. */
   #stream: RotatingFileStream | null = null;
   #retry_at_ms = 0;
-  #left_out = 0;
+  #dropped = 0;
 
   private constructor(options: LogFileOptions) {
     this.#options = options;
@@ -45,16 +46,16 @@ export class LogFile {
   write(line: string): void {
     const stream = this.#stream ?? (performance.now() >= this.#retry_at_ms ? this.#openStream() : null);
     if (stream === null || stream.writableLength > PENDING_BYTES_MAX) {
-      this.#left_out += 1;
+      this.#dropped += 1;
       return;
     }
-    const left_out = this.#left_out;
-    this.#left_out = 0;
-    if (left_out > 0) this.#options.onLeftOut(left_out);
+    const dropped = this.#dropped;
+    this.#dropped = 0;
+    if (dropped > 0) this.#options.onDropped(dropped);
     stream.write(line);
   }
 
-  /** Writes out what waits. */
+  /** Flushes the pending lines and closes the file. */
   async close(): Promise<void> {
     const stream = this.#stream;
     if (stream === null) return;
@@ -64,7 +65,7 @@ export class LogFile {
 
   #openStream(): RotatingFileStream {
     const { dir, name, file_bytes_max, files_max } = this.#options;
-    // With `rotate` the argument is the number of the file, none for the newest.
+    // With the `rotate` option, the callback receives the number of a rotated file, or nothing for the current one.
     const stream = createStream((index: number | Date | null) => (index ? `${name}.${index}` : name), {
       path: dir,
       size: `${Math.ceil(file_bytes_max / 1024)}K`,

@@ -1,5 +1,5 @@
 /**
- * Logs: `<program>.INFO` in the log folder, readable lines or JSON, rotated by size. A readable line is
+ * A server's log: `<program>.INFO` in the log folder, as text or JSON lines, rotated by size. A text line looks like
  * `[2026-11-24 12:00:00.123] INFO: message key=value`.
  */
 
@@ -11,7 +11,7 @@ import { formatLine } from '../common/logger.js';
 import { errorMessage, PhxError } from '../errors.js';
 import { LogFile } from './log_file.js';
 
-/** Labels of pino's levels, as the original writes them. */
+/** The C++ original's labels for pino's levels. */
 const LABELS: Readonly<Record<string, string>> = {
   20: 'DEBUG',
   30: 'INFO',
@@ -19,26 +19,28 @@ const LABELS: Readonly<Record<string, string>> = {
   50: 'ERR',
   60: 'FATAL',
 };
-/** Levels of the configuration: 0 info, 1 warning, 2 error, 3 fatal. */
+/** pino's level for each configured `LogLevel`. */
 const LEVELS = ['info', 'warn', 'error', 'fatal'] as const;
 
+/** Options of `openLogger`. */
 export interface LogOptions {
   readonly dir: string;
-  /** Name of the program: `<program>.INFO` is the newest file, `<program>.INFO.1` the one before. */
+  /** The program's name. The current file is `<program>.INFO`, and the previous one is `<program>.INFO.1`. */
   readonly program: string;
-  /** 0 info, 1 warning, 2 error, 3 fatal; what is below is not written. */
+  /** The lowest level that is written: 0 info, 1 warning, 2 error, 3 fatal. */
   readonly level: number;
-  /** JSON lines in place of readable ones. */
+  /** Whether to write JSON lines instead of text. */
   readonly json: boolean;
   readonly file_bytes_max: number;
   readonly files_max: number;
 }
 
+/** A logger and its open file. */
 export interface OpenLog {
   readonly logger: pino.Logger;
-  /** Path of the newest file. */
+  /** Path of the current file. */
   readonly path: string;
-  /** Writes out what is pending. */
+  /** Flushes the pending lines and closes the file. */
   close(): Promise<void>;
 }
 
@@ -50,12 +52,11 @@ export async function openLogger(options: LogOptions): Promise<OpenLog> {
   let file: LogFile;
   try {
     await mkdir(dir, { recursive: true });
-    const onLeftOut = (lines: number): void => logger.warn(`${lines} lines left out: the disk was full or slow`);
-    file = await LogFile.open({ ...options, name, onLeftOut });
+    const onDropped = (lines: number): void => logger.warn({ lines }, 'dropped log lines: the disk was full or slow');
+    file = await LogFile.open({ ...options, name, onDropped });
   } catch (cause) {
-    const reason = errorMessage(cause);
-    const what = `the log ${path} cannot be written: ${reason}; change the log folder or its rights`;
-    throw new PhxError('CONFIG', what, { cause });
+    const message = `the log ${path} cannot be written: ${errorMessage(cause)}; change the log folder or its permissions`;
+    throw new PhxError('CONFIG', message, { cause });
   }
   const prettify = pretty.prettyFactory({
     colorize: false,
@@ -74,7 +75,7 @@ export async function openLogger(options: LogOptions): Promise<OpenLog> {
   return { logger, path, close: () => file.close() };
 }
 
-/** Turns 64-bit numbers and errors into text. JSON readers would round the first, and pino would write the second as `{}`. */
+/** Converts bigints and errors to strings. JSON readers would round a bigint, and pino would write an error as `{}`. */
 function withPlainValues(fields: Record<string, unknown>): Record<string, unknown> {
   const plain = (value: unknown): unknown =>
     typeof value === 'bigint' || value instanceof Error ? String(value) : value;

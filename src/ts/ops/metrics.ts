@@ -6,7 +6,7 @@ const LOOP_SAMPLE_MS = 100;
 /** The statistics that prom-client computes from the time between two samples. */
 const LOOP_STATISTICS = ['min', 'max', 'mean', 'p50', 'p90', 'p99'] as const;
 
-/** A registry with the figures of the process (CPU, memory, event loop, open files); a server adds its own. */
+/** Creates a registry with the process metrics (CPU, memory, event loop, open files). A server adds its own to it. */
 export function processMetrics(): Registry {
   const register = new Registry();
   collectDefaultMetrics({ register, eventLoopMonitoringPrecision: LOOP_SAMPLE_MS });
@@ -47,6 +47,6 @@ function subtractSampleInterval(gauge: Gauge): void {
 
 function gaugeNamed(registry: Registry, name: string): Gauge {
   const metric = registry.getSingleMetric(name);
-  assert(metric instanceof Gauge, `${name} is a gauge`);
+  assert(metric instanceof Gauge, `${name} must be a registered gauge`);
   return metric;
 }

@@ -1,17 +1,18 @@
-/**
- * The page of a registry. With many queues and groups it takes many milliseconds to make, and a server that is silent for as long
- * as its lease loses the leadership: so it is made in portions, and once for all who wait for it.
- */
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import type { Registry } from 'prom-client';
 
-/** What else the server has to do waits for so long at most, or for one figure. */
-const TURN_MS = 2;
+/** Rendering yields to the event loop after the first metric that ends beyond this time. */
+const SLICE_MS = 2;
 
+/**
+ * Renders `/metrics`. With many queues and Paxos groups that takes many milliseconds, and a master that stalls for the
+ * length of its lease loses leadership. Rendering therefore yields between metrics, and concurrent scrapes share a
+ * page.
+ */
 export class MetricsPage {
   readonly #registry: Registry;
-  #made: Promise<unknown> = Promise.resolve();
-  /** The page that is made after the present one, for all who have asked since that was begun. */
+  #last_render: Promise<unknown> = Promise.resolve();
+  /** The page to render after the current one. All callers that arrived since the current one began share it. */
   #next: Promise<string> | null = null;
 
   constructor(registry: Registry) {
@@ -25,24 +26,24 @@ export class MetricsPage {
   /** Resolves to the page. Nothing in it is older than the call. */
   text(): Promise<string> {
     if (this.#next === null) {
-      this.#next = this.#made.then(() => {
+      this.#next = this.#last_render.then(() => {
         this.#next = null;
-        return this.#make();
+        return this.#render();
       });
-      this.#made = this.#next.catch(() => undefined);
+      this.#last_render = this.#next.catch(() => undefined);
     }
     return this.#next;
   }
 
-  async #make(): Promise<string> {
-    const figures: string[] = [];
+  async #render(): Promise<string> {
+    const metrics: string[] = [];
     let since_ms = performance.now();
     for (const { name } of this.#registry.getMetricsAsArray()) {
-      figures.push(await this.#registry.getSingleMetricAsString(name));
-      if (performance.now() - since_ms < TURN_MS) continue;
+      metrics.push(await this.#registry.getSingleMetricAsString(name));
+      if (performance.now() - since_ms < SLICE_MS) continue;
       await nextTurn();
       since_ms = performance.now();
     }
-    return `${figures.join('\n\n')}\n`;
+    return `${metrics.join('\n\n')}\n`;
   }
 }

@@ -1,19 +1,17 @@
 /**
- * Keeps the memory of a store steady. For the sake of full load V8 may let a store's heap triple between two collections; at lower
- * loads that takes minutes, in which dead objects and their buffers pile up to a third of the process (docs/optimisations.md, "Memory").
+ * Bounds of the polling interval. At most every second poll starts a collection. The interval is random so that
+ * replicas that started together do not collect together: a majority can make progress while one replica collects.
  */
-
-/**
- * Between two looks, of which at most every second one begins a collection. The pause is random: a majority goes on without a replica
- * that is collecting, but replicas that were started together would all collect at the same moment.
- */
-const LOOK_MIN_MS = 5_000;
-const LOOK_MAX_MS = 15_000;
+const POLL_MIN_MS = 5_000;
+const POLL_MAX_MS = 15_000;
 /** A larger heap is left to V8: the cost of a collection grows with it. */
 export const GC_HEAP_BYTES_MAX = 64 * 1024 * 1024;
 
+/** The dependencies of `PeriodicGc`. */
 export interface PeriodicGcOptions {
-  /** A count that rises while the store works. One at rest makes little garbage, and is left alone. */
+  /**
+   * Returns a counter that rises while the store is busy. An idle store makes little garbage and needs no collection.
+   */
   readonly work: () => number;
   /** Bytes of V8's heap that are in use. */
   readonly heapBytes: () => number;
@@ -21,38 +19,45 @@ export interface PeriodicGcOptions {
   readonly beginCollection: () => void;
 }
 
-/** See the head of this file. */
+/**
+ * Keeps a store's memory steady by starting full garbage collections. For throughput at full load, V8 may let the heap
+ * triple between collections. At lower loads that takes minutes, during which dead objects and their buffers grow to a
+ * third of the process's memory. See docs/optimisations.md.
+ */
 export class PeriodicGc {
-  readonly #parts: PeriodicGcOptions;
-  /** Garbage of the last look: only a collection of the whole heap clears a WeakRef. Null after a look that began one. */
-  #witness: WeakRef<object> | null = null;
+  readonly #options: PeriodicGcOptions;
+  /**
+   * An unreachable object from the last poll. Only a full collection clears a WeakRef, so this shows whether one has
+   * run. Null after a poll that started a collection.
+   */
+  #canary: WeakRef<object> | null = null;
   #work = 0;
 
-  constructor(parts: PeriodicGcOptions) {
-    this.#parts = parts;
+  constructor(options: PeriodicGcOptions) {
+    this.#options = options;
   }
 
-  /** Looks again and again, until it is stopped. */
+  /** Polls at random intervals until it is stopped. */
   start(): { stop(): void } {
-    const plan = (): NodeJS.Timeout => {
-      const pause_ms = LOOK_MIN_MS + Math.random() * (LOOK_MAX_MS - LOOK_MIN_MS);
+    const schedule = (): NodeJS.Timeout => {
+      const pause_ms = POLL_MIN_MS + Math.random() * (POLL_MAX_MS - POLL_MIN_MS);
       return setTimeout(() => {
-        timer = plan();
-        this.look();
+        timer = schedule();
+        this.poll();
       }, pause_ms);
     };
-    let timer = plan();
+    let timer = schedule();
     return { stop: () => clearTimeout(timer) };
   }
 
-  /** Begins a collection if the store has worked since the last look, and V8 has made none by itself. */
-  look(): void {
-    const { work, heapBytes, beginCollection } = this.#parts;
+  /** Starts a collection if the store has been busy since the last poll and V8 has not run one by itself. */
+  poll(): void {
+    const { work, heapBytes, beginCollection } = this.#options;
     const work_before = this.#work;
     this.#work = work();
-    const is_uncollected = this.#witness?.deref() !== undefined;
+    const is_uncollected = this.#canary?.deref() !== undefined;
     const is_due = is_uncollected && this.#work > work_before && heapBytes() <= GC_HEAP_BYTES_MAX;
-    this.#witness = is_due ? null : new WeakRef({});
+    this.#canary = is_due ? null : new WeakRef({});
     if (is_due) beginCollection();
   }
 }

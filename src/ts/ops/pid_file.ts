@@ -21,7 +21,7 @@ const PS_TIMEOUT_MS = 5_000;
 export class PidFile {
   readonly #path: string;
   #descriptor: number | null;
-  /** False: the disk had no room for it. */
+  /** False if the disk was too full to write the file. */
   readonly written: boolean;
 
   private constructor(path: string, descriptor: number | null) {
@@ -37,10 +37,8 @@ export class PidFile {
   static claim(path: string, program: string, conf: string): PidFile {
     const other = readPid(path);
     if (other !== null && isServer(other, path, program, conf)) {
-      throw new PhxError(
-        'CONFIG',
-        `${program} runs already, as process ${other} (${path}); stop it first: kill ${other}`,
-      );
+      const message = `${program} is already running as process ${other} (${path}); stop it first: kill ${other}`;
+      throw new PhxError('CONFIG', message);
     }
     let descriptor: number | null = null;
     try {
@@ -49,7 +47,7 @@ export class PidFile {
       return new PidFile(path, descriptor);
     } catch (error) {
       if (descriptor !== null) closeSync(descriptor);
-      // A server that frees the disk has to start on a full one. Its data folder is locked in any case.
+      // The server must start on a full disk, because it can free space. The lock on its data folder still applies.
       if (!isDiskFull(error)) throw error;
       return new PidFile(path, null);
     }
@@ -80,7 +78,7 @@ function isServer(pid: number, path: string, program: string, conf: string): boo
   const files = openFiles(pid);
   // The open files of another user's process are hidden, so only the command line can decide.
   if (files === null) return basename(words[0] ?? '').startsWith('node');
-  // Older releases keep only their log open.
+  // Release 0.1.0 keeps only its log open, not the pid file.
   const folder = realpathSync(dirname(path));
   return [basename(path), `${program}.INFO`].some((name) => files.includes(join(folder, name)));
 }

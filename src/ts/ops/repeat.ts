@@ -1,7 +1,7 @@
-/** Runs something again and again, at an interval that may change while it does. */
+/** How often the interval is re-read, which is also the precision of the timer. */
 const CHECK_MS = 1_000;
 
-/** Calls `run` whenever `interval_ms` is over, as long as it is then, until it is stopped. */
+/** Calls `run` periodically until it is stopped. `interval_ms` may return a different interval at any time. */
 export function repeat(interval_ms: () => number, run: () => void): { stop(): void } {
   let last_at_ms = performance.now();
   const timer = setInterval(() => {
