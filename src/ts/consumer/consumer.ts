@@ -271,7 +271,7 @@ export class Consumer {
       this.#watch = new ConfigWatch({
         config,
         accept: (changed) => this.#reload(changed),
-        log: (level, line) => this.#logger[level](line),
+        logger: this.#logger,
       });
     }
   }

@@ -8,3 +8,5 @@ export const WIRE_CURSOR_NONE = UINT64_MAX;
 export const ADDS_MAX = 256;
 /** Maximum number of Gets in one GetMany. */
 export const GETS_MAX = 64;
+/** Lower bound and first value of a client's adaptive connect timeout, in milliseconds. */
+export const CONNECT_TIMEOUT_MS = 200;

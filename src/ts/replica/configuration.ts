@@ -61,7 +61,7 @@ export class ReplicaConfiguration<Listed extends ReplicaSet> {
     this.#watch = new ConfigWatch({
       config: global,
       accept: (config) => this.#accept(config),
-      log: (level, line) => logger[level](line),
+      logger,
     });
   }
 

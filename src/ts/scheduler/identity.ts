@@ -1,9 +1,9 @@
 /** What a scheduler is by its own file and the global configuration: one of a topic's, and how their leader is found. */
 import type { TopicFiles } from '../config/global_config.js';
-import { namedScheduler } from '../config/named_scheduler.js';
 import { configError } from '../config/report.js';
 import { isScheduler, ownScheduler } from '../config/server/own_address.js';
 import type { SchedulerConf } from '../config/server/server_conf.js';
+import { namedScheduler } from '../config/topic.js';
 import type { LeaderRule } from './leadership.js';
 
 /** How the leader of the schedulers is found. Throws PhxError CONFIG if this one is not listed, or there is no way. */

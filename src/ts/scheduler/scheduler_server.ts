@@ -182,7 +182,7 @@ export class Scheduler {
     const watch = new ConfigWatch({
       config: this.#config,
       accept: (config) => this.#use(config),
-      log: (level, line) => logger[level](line),
+      logger,
     });
     configMetrics(registry, () => watch.state);
     this.#stops.push(() => watch.close());

@@ -21,7 +21,7 @@ test('a store applies a changed configuration, and keeps the previous one if the
   await t.throwsAsync(caller.add(15, ['too early']), { message: 'Add: -10110' });
   const loaded_s = await metric(cluster, 'phxqueue_config_loaded_timestamp_seconds');
   await cluster.changeTopic({ items_byte_size_limit: 1_000 }, '0-19');
-  await untilLogged(cluster, /0 INFO configuration loaded anew/);
+  await untilLogged(cluster, /0 INFO configuration reloaded/);
   t.true((await caller.add(15, ['in time'])) > 0n);
   await t.throwsAsync(caller.add(0, ['x'.repeat(2_000)]), { message: 'Add: 10108' }, 'the new size limit applies');
   t.true((await metric(cluster, 'phxqueue_config_loaded_timestamp_seconds')) > loaded_s);
@@ -75,6 +75,6 @@ test('a reload that removes the topic is refused, and the store keeps serving', 
   const paths = { topic_config_path: path('topic.conf'), store_config_path: path('store.conf') };
   const other = { topic_infos: [{ topic_id: 1000, topic_name: 'other', ...paths }] };
   await writeFile(path('global.conf'), JSON.stringify(other));
-  await untilLogged(cluster, /0 ERROR changed configuration refused, .*topic 1000 "test", which this store serves/);
+  await untilLogged(cluster, /0 ERROR changed configuration refused, .*topic 1000 \\"test\\", which this store serves/);
   t.true((await new Caller(t, cluster).add(0, ['still'])) > 0n);
 });

@@ -1,7 +1,7 @@
 /** `test_selector_main`: prints the stores that a key is routed to. */
 import { CONSOLE_OUTPUT, defineCommand, runCommand, UsageError } from '../../common/command_line.js';
 import { loadGlobalConfig, type StoreConfig } from '../../config/global_config.js';
-import { servesPub } from '../../config/serves_pub.js';
+import { servesPub } from '../../config/topic.js';
 import { RetCode } from '../../protocol/ret_code.js';
 import { StoreRing, storeKey } from '../../protocol/ring.js';
 import { CONFIG_OPTION, printWarnings } from '../options.js';

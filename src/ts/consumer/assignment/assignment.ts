@@ -5,8 +5,8 @@
  */
 
 import type { ConsumerConfig, TopicFiles } from '../../config/global_config.js';
-import { servesPub } from '../../config/serves_pub.js';
 import type { TopicConfig } from '../../config/topic.js';
+import { servesPub } from '../../config/topic.js';
 import { ConsumerRing } from '../../protocol/ring.js';
 import { type AssignedQueue, type QueueProgress, queueKey } from '../assigned_queue.js';
 

@@ -5,8 +5,8 @@
 
 import type { Logger } from '../../common/logger.js';
 import type { TopicFiles } from '../../config/global_config.js';
-import { servesPub } from '../../config/serves_pub.js';
 import type { FreqInfo } from '../../config/topic.js';
+import { servesPub } from '../../config/topic.js';
 import { PhxError } from '../../errors.js';
 import type { QItem } from '../../protocol/messages.js';
 import { RetCode } from '../../protocol/ret_code.js';

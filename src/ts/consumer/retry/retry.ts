@@ -5,7 +5,7 @@
 
 import type { Logger } from '../../common/logger.js';
 import type { TopicFiles } from '../../config/global_config.js';
-import { servesPub } from '../../config/serves_pub.js';
+import { servesPub } from '../../config/topic.js';
 import { PhxError } from '../../errors.js';
 import { CallDeadline } from '../../producer/send/call_deadline.js';
 import type { EncodedItem } from '../../producer/send/pending.js';

@@ -1,5 +1,5 @@
 import type { StoreConfig, TopicFiles } from '../../config/global_config.js';
-import { servesPub } from '../../config/serves_pub.js';
+import { servesPub } from '../../config/topic.js';
 import { RetCode } from '../../protocol/ret_code.js';
 import { queueRank, StoreRing, storeKey } from '../../protocol/ring.js';
 import { EnqueueError } from '../../store_client/enqueue_error.js';

@@ -1,9 +1,8 @@
 import { connect, type Socket } from 'node:net';
 import type { buildConnector } from 'undici';
 import { startTimer } from '../../common/timers.js';
+import { CONNECT_TIMEOUT_MS } from '../../protocol/limits.js';
 
-/** Lower bound and first value of the adaptive connect timeout, in milliseconds. */
-export const CONNECT_TIMEOUT_MS = 200;
 /** Upper bound of the adaptive connect timeout, and the lifetime of a probe, in milliseconds. */
 const ADAPTIVE_MS_MAX = 5_000;
 

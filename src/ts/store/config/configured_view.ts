@@ -1,7 +1,7 @@
 import type { TopicFiles } from '../../config/global_config.js';
 import type { QueueInfo, ReplayInfo, StoreConfig } from '../../config/schema.js';
 import { findStore } from '../../config/server/own_address.js';
-import { servesPub } from '../../config/serves_pub.js';
+import { servesPub } from '../../config/topic.js';
 import type { Replica } from '../../paxos/replicated_log.js';
 import type { ItemFields } from '../../protocol/add_request.js';
 import type { GroupMask, StoreAddress, StoreView } from './store_view.js';
