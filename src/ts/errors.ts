@@ -1,39 +1,41 @@
 /**
- * Names of the operating errors that this project raises. Codes of the wire protocol (RetCode) are numbers and live in
- * `protocol/ret_code.ts`; these names are what an embedding program switches on.
+ * The `code` of a `PhxError`, for applications to switch on. The numeric codes of the wire protocol are in `RetCode`.
+ * See docs/reference/errors.md.
  */
 export type ErrorCode =
   | 'CONFIG' // a configuration file is missing, malformed or inconsistent
-  | 'PROTOBUF_PARSE' // bytes are not the message they should be
+  | 'PROTOBUF_PARSE' // bytes cannot be decoded as the expected message
   | 'LOG_LOCKED' // another process holds the log folder
   | 'LOG_IDENTITY' // the log folder belongs to another store, replica or cluster
-  | 'LOG_CORRUPT' // a record that once was durable can no longer be read
-  | 'LOG_FORMAT' // newer software wrote the log; nothing in it is damaged
-  | 'LOG_DIVERGED' // this replica has applied other values than a majority; it must not go on
-  | 'LOG_POISONED' // a write or sync failed; the log takes no more writes
+  | 'LOG_CORRUPT' // a record that was durable is unreadable
+  | 'LOG_FORMAT' // a newer release wrote the log; it is not damaged
+  | 'LOG_DIVERGED' // this replica applied different values than the majority and must stop
+  | 'LOG_POISONED' // a write or sync failed; the log accepts no more writes
   | 'LOG_FULL' // the disk has no space for another segment of the log; nothing was appended
   | 'LOG_IO' // an input/output operation failed
   | 'LOG_CLOSED' // the log was closed
-  | 'NOT_MASTER' // this replica does not lead the group
-  | 'NO_MASTER' // nobody is known to lead the group
+  | 'NOT_MASTER' // this replica is not the master of the Paxos group
+  | 'NO_MASTER' // the Paxos group has no known master
   | 'PROPOSE_TIMEOUT' // not chosen in time; the outcome is unknown
-  | 'PROPOSE_FAST_REJECT' // too many proposals wait; nothing was proposed
-  | 'MEMBERS_PENDING' // another change of the members is on its way
-  | 'MEMBERS_INVALID' // the members cannot be changed so
-  | 'MEMBERS_LAGS' // the replica that shall vote has not caught up
+  | 'PROPOSE_FAST_REJECT' // too many proposals are waiting; nothing was proposed
+  | 'MEMBERS_PENDING' // another membership change is in progress
+  | 'MEMBERS_INVALID' // the requested membership change is not allowed
+  | 'MEMBERS_LAGS' // the replica to be made a voter has not caught up
   | 'SIZE_TOO_LARGE' // a value or item exceeds its limit
   | 'RPC_CONNECT' // the peer could not be reached; nothing was sent
   | 'RPC_IO' // the connection broke; the outcome is unknown if anything was sent
-  | 'RPC_TIMEOUT' // no answer in time; the outcome is unknown
-  | 'RPC_RESULT' // the server answered with a code other than 0
-  | 'UNSUPPORTED' // the server does not know what was asked of it; nothing was done
-  | 'HANDLER_DEADLINE' // a consumer's handler took longer than it may
+  | 'RPC_TIMEOUT' // no reply in time; the outcome is unknown
+  | 'RPC_RESULT' // the server replied with a non-zero return code
+  | 'UNSUPPORTED' // the server does not support the request
+  | 'HANDLER_DEADLINE' // a consumer's handler exceeded its deadline
   | 'ABORTED' // the caller's AbortSignal fired
   | 'CLOSED'; // the component was closed
 
-/** The one base of all operating errors. `retryable` says whether the same call may succeed later, unchanged. */
+/** The base class of all operational errors, as opposed to bugs. */
 export class PhxError extends Error {
+  /** Identifies the kind of failure. */
   readonly code: ErrorCode;
+  /** Whether the same call may succeed later. */
   readonly retryable: boolean;
 
   constructor(code: ErrorCode, message: string, options: { retryable?: boolean; cause?: unknown } = {}) {
@@ -45,17 +47,17 @@ export class PhxError extends Error {
 }
 
 /**
- * States what must hold; stays on in production. A failed assertion is a bug: the process stops (fail-stop) because the
- * error is never caught below the process level.
+ * Checks an invariant, also in production. A failure is a bug and stops the process, because the error is never caught
+ * below the process level.
  */
-export function assert(condition: boolean, what: string): asserts condition {
-  if (!condition) throw new AssertionError(what);
+export function assert(condition: boolean, message: string): asserts condition {
+  if (!condition) throw new AssertionError(message);
 }
 
-/** Thrown by `assert`. Not a PhxError on purpose: nothing may handle it. */
+/** Thrown by `assert`. It is deliberately not a PhxError, so that error handlers do not swallow it. */
 export class AssertionError extends Error {
-  constructor(what: string) {
-    super(`assertion failed: ${what}`);
+  constructor(message: string) {
+    super(`assertion failed: ${message}`);
     this.name = 'AssertionError';
   }
 }

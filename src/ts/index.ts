@@ -1,4 +1,4 @@
-/** What applications use: put items into queues, take them out, and lock what only one may do. */
+/** The public API: the producer, the consumer, and the clients for locks and dead letters. */
 
 export { EventChannel } from './common/event_channel.js';
 export type { LogFields, Logger, LogMethod } from './common/logger.js';
@@ -35,16 +35,19 @@ export { LockError } from './lock_client/lock_error.js';
 export { paxos_events } from './paxos/events.js';
 export type { BufferContent, ObjectContent } from './producer/content.js';
 export {
+  type DeadLetterFilter,
   DeadLetters,
   type DeadLettersOptions,
+  type DeadLetterWithItem,
   type LetterFilter,
   type OpenedLetter,
+  type StoredDeadLetter,
   type StoredLetter,
 } from './producer/dead_letter_client.js';
 export { type ProducerEvents, producer_events } from './producer/events.js';
 export type { EnqueueItem, ItemFields } from './producer/item.js';
 export { type EnqueueOptions, Producer, type ProducerOptions } from './producer/producer.js';
-export type { Placement, SendResult } from './producer/send/pending.js';
+export type { EnqueueResult, Placement, SendResult } from './producer/send/pending.js';
 export { type Compressor, type CompressorOptions, gzip, hasZstd, identity, zstd } from './protocol/compression.js';
 export { type Codec, json } from './protocol/content_codec.js';
 export { RetCode, retCodeName } from './protocol/ret_code.js';

@@ -1,4 +1,4 @@
-/** Figures for Prometheus, for applications that use prom-client: `phxqueue/metrics`. */
+/** The entry point `phxqueue/metrics`: Prometheus metrics for applications that use prom-client. */
 
 export { configMetrics } from './ops/config_metrics.js';
 export { producerMetrics } from './producer/metrics.js';

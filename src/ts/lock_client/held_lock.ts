@@ -1,42 +1,41 @@
-/** A lock that this process holds: renewed until it is released or lost. */
 import { pause } from '../common/backoff.js';
 import { RetCode } from '../protocol/ret_code.js';
 import { isExpired } from '../rpc/client/master_client.js';
 import type { LockCalls } from './lock_calls.js';
 import { LockError } from './lock_error.js';
 
-/** A renewal begins when this part of the lease has passed, and again after this part of it where one failed. */
+/** Fractions of the lease: the wait before a renewal, and the wait before retrying a failed renewal. */
 const RENEW_AFTER = 1 / 3;
 const RETRY_AFTER = 1 / 20;
-/** The lock counts as lost when this part of the lease is left: the work that it protects has to stop, and clocks differ. */
-const MARGIN = 1 / 8;
+/** The lock counts as lost when this fraction of the lease remains. That allows for stopping work and clock drift. */
+const SAFETY_MARGIN = 1 / 8;
 
-/** What a `HeldLock` is made of. */
+/** The state of a successful acquisition. */
 export interface HeldLockOptions {
   readonly calls: LockCalls;
   readonly key: string;
-  /** Nobody else has it, not even another lock of this process. */
+  /** The owner id in the lock record. It is unique to this acquisition, even within the process. */
   readonly owner: string;
   readonly lease_ms: number;
   readonly version: bigint;
-  /** Just before the acquisition left this process, on the monotonic clock. */
-  readonly began_ms: number;
-  /** How long the release may take altogether, in milliseconds. */
+  /** The monotonic time just before the acquisition was sent. The lease is counted from then. */
+  readonly started_ms: number;
+  /** Time limit of `release` including retries, in milliseconds. */
   readonly timeout_ms: number;
   /** Called when the lock is lost, or its release has ended. */
   readonly onEnd: (lock: HeldLock) => void;
 }
 
-/** See the head of this file; made by `LockClient.acquire`. */
+/** A lock returned by `LockClient.acquire`. It is renewed in the background until it is released or lost. */
 export class HeldLock {
   readonly key: string;
-  /** Rises from holder to holder: what it is handed to can refuse those that come with a lower one. */
+  /** The fencing token. It increases from holder to holder, so a protected resource can reject stale holders. */
   readonly token: bigint;
   readonly #options: HeldLockOptions;
   readonly #lost = new AbortController();
-  /** Fires when nothing is to be renewed any more. */
+  /** Fires when renewal must stop, on release or loss. */
   readonly #ended = new AbortController();
-  readonly #keeping: Promise<void>;
+  readonly #renewing: Promise<void>;
   #version: bigint;
   #held_until_ms: number;
   #timer: NodeJS.Timeout | undefined;
@@ -48,11 +47,11 @@ export class HeldLock {
     this.token = options.version;
     this.#version = options.version;
     this.#held_until_ms = 0;
-    this.#granted(options.began_ms);
-    this.#keeping = this.#keep();
+    this.#extendLease(options.started_ms);
+    this.#renewing = this.#renewLoop();
   }
 
-  /** Fires while the lease still runs, if it cannot be renewed: another one may have the lock soon. */
+  /** Fires if the lock was taken away, or shortly before the lease expires if it cannot be renewed. */
   get lost(): AbortSignal {
     return this.#lost.signal;
   }
@@ -63,27 +62,27 @@ export class HeldLock {
   }
 
   /**
-   * Gives the lock up; others can have it once this resolves. Does nothing if it was lost. Throws LockError if no server
-   * could be told: then the lease ends by itself.
+   * Releases the lock, or does nothing if it was lost. Other clients can acquire it once this resolves. Throws
+   * LockError if no server confirms the release; the lease then expires on its own.
    */
   release(): Promise<void> {
     this.#releasing ??= this.#release().finally(() => this.#options.onEnd(this));
     return this.#releasing;
   }
 
-  #granted(began_ms: number): void {
+  #extendLease(started_ms: number): void {
     const { lease_ms } = this.#options;
-    this.#held_until_ms = began_ms + lease_ms * (1 - MARGIN);
+    this.#held_until_ms = started_ms + lease_ms * (1 - SAFETY_MARGIN);
     clearTimeout(this.#timer);
-    const lapse = (): void => this.#lose(`the lease of ${JSON.stringify(this.key)} could not be renewed`);
-    this.#timer = setTimeout(lapse, Math.max(0, this.#held_until_ms - performance.now()));
+    const expire = (): void => this.#lose(`the lease of ${JSON.stringify(this.key)} could not be renewed`);
+    this.#timer = setTimeout(expire, Math.max(0, this.#held_until_ms - performance.now()));
   }
 
-  #lose(why: string): void {
+  #lose(reason: string): void {
     if (this.#ended.signal.aborted) return;
     this.#end();
     this.#options.onEnd(this);
-    this.#lost.abort(new LockError(RetCode.ACQUIRE_LOCK_FAIL, why));
+    this.#lost.abort(new LockError(RetCode.ACQUIRE_LOCK_FAIL, reason));
   }
 
   #end(): void {
@@ -91,7 +90,7 @@ export class HeldLock {
     this.#ended.abort();
   }
 
-  async #keep(): Promise<void> {
+  async #renewLoop(): Promise<void> {
     const { lease_ms } = this.#options;
     const { signal } = this.#ended;
     let wait_ms = lease_ms * RENEW_AFTER;
@@ -102,28 +101,28 @@ export class HeldLock {
     }
   }
 
-  /** Whether the lease was renewed; if not, and the lock is not lost, it is worth another try. */
+  /** Tries once to renew the lease, and returns whether that succeeded. */
   async #renew(signal: AbortSignal): Promise<boolean> {
     const { calls, lease_ms } = this.#options;
     const limits = { signal, timeout_ms: lease_ms * RENEW_AFTER };
-    const began_ms = performance.now();
+    const started_ms = performance.now();
     try {
       const { ret, version } = await calls.acquireLock(this.#record(lease_ms), limits);
       if (ret === RetCode.OK) {
         this.#version = version;
-        if (!signal.aborted) this.#granted(began_ms);
+        if (!signal.aborted) this.#extendLease(started_ms);
         return true;
       }
-      // An earlier try may have been carried out without an answer.
-      if (!(await this.#findVersion(limits))) this.#lose(`${JSON.stringify(this.key)} was taken away`);
+      // An earlier renewal whose reply was lost may have changed the version.
+      if (!(await this.#refreshVersion(limits))) this.#lose(`${JSON.stringify(this.key)} was taken away`);
     } catch (error) {
       if (!(error instanceof LockError)) throw error;
     }
     return false;
   }
 
-  /** Finds out which version the record has if it is still that of this lock. */
-  async #findVersion(limits: { readonly signal?: AbortSignal; readonly timeout_ms: number }): Promise<boolean> {
+  /** Reads the record's current version. Returns false if this lock has stopped owning the record. */
+  async #refreshVersion(limits: { readonly signal?: AbortSignal; readonly timeout_ms: number }): Promise<boolean> {
     const { calls, key, owner } = this.#options;
     const info = await calls.getLockInfo(key, limits);
     if (info?.client_id !== owner) return false;
@@ -134,14 +133,14 @@ export class HeldLock {
   async #release(): Promise<void> {
     if (this.#ended.signal.aborted) return;
     this.#end();
-    await this.#keeping;
+    await this.#renewing;
     const { calls, timeout_ms } = this.#options;
     const until_ms = performance.now() + timeout_ms;
     const remaining = () => ({ timeout_ms: until_ms - performance.now() });
     do {
       const { ret } = await calls.acquireLock(this.#record(0), remaining());
       // A renewal whose reply was lost may have changed the version.
-      if (ret === RetCode.OK || !(await this.#findVersion(remaining()))) return;
+      if (ret === RetCode.OK || !(await this.#refreshVersion(remaining()))) return;
     } while (!isExpired(until_ms));
     throw LockError.ofTimeout(`the release of ${JSON.stringify(this.key)}`, timeout_ms);
   }

@@ -1,40 +1,42 @@
-/** The methods of the lock servers, at whoever leads the key. */
+/** The RPC methods of the lock service, with redirects, retries and workarounds for C++ lock servers. */
 
 import { Backoff, type BackoffLimits, pause } from '../common/backoff.js';
 import { PhxError } from '../errors.js';
+import { UINT64_MAX } from '../protocol/limits.js';
 import { type Addr, decode, encode, type LockInfo, type StringInfo } from '../protocol/messages.js';
 import { RetCode } from '../protocol/ret_code.js';
 import type { RpcReply } from '../rpc/client/call.js';
 import { isExpired, type MasterClient } from '../rpc/client/master_client.js';
 import { LockError } from './lock_error.js';
 
-/** Waits between two rounds of tries while a key has no master. */
+/** Backoff between retries while a key has no master. */
 const FAILOVER_BACKOFF: BackoffLimits = { first_ms: 20, longest_ms: 300 };
-/** A lease that never ends, and the version that any record has. */
-export const FOREVER = 0xffff_ffff_ffff_ffffn;
-export const ANY_VERSION = 0xffff_ffff_ffff_ffffn;
+/** The lease time of a record that never expires. */
+export const FOREVER = UINT64_MAX;
+/** The expected version that matches every record. */
+export const ANY_VERSION = UINT64_MAX;
 
-/** The lock servers, by the configuration. */
+/** Identifies a lock service and lists its replicas. */
 export interface LockRoute {
   readonly topic_id: number;
   readonly lock_id: number;
   readonly addrs: readonly Addr[];
 }
 
-/** How far a call may go. */
+/** The abort signal and time limit of a call. */
 export interface CallLimits {
   readonly signal?: AbortSignal;
-  /** How long it may take altogether, in milliseconds; waiting for a master included. Infinity: no limit. */
+  /** Total time in milliseconds, including the wait for a master. Infinity means no limit. */
   readonly timeout_ms: number;
 }
 
-/** What a write came to: `version` is that of the record written, 0n where none was. */
+/** The result of a write. `version` is the new record's version, or 0n if no record was written. */
 export interface WriteResult {
   readonly ret: number;
   readonly version: bigint;
 }
 
-/** A write, and the record that it sends. */
+/** A conditional write. */
 interface Write extends Pick<Call, 'method' | 'key' | 'encodeFor'> {
   /** The version that the record must have. */
   readonly expected: bigint;
@@ -44,26 +46,26 @@ interface Write extends Pick<Call, 'method' | 'key' | 'encodeFor'> {
   readonly idempotent?: boolean;
 }
 
-/** What one call needs to be made. */
+/** One RPC call. */
 interface Call {
   readonly method: string;
   readonly key: string;
-  /** Whether it may be made again although it may have been carried out. */
+  /** Whether the call is safe to retry after an unknown outcome. */
   readonly idempotent: boolean;
   readonly encodeFor: (target: Addr) => Uint8Array;
-  /** Answers besides OK that are results. */
-  readonly results: readonly number[];
+  /** Return codes other than OK that are returned to the caller instead of thrown. */
+  readonly expected_codes: readonly number[];
 }
 
-const LONE_SURROGATE = /\p{Surrogate}/u;
+const UNPAIRED_SURROGATE = /\p{Surrogate}/u;
 const MISSING = [RetCode.KEY_NOT_EXIST];
 const REFUSED = [RetCode.VERSION_NOT_EQUAL, RetCode.ACQUIRE_LOCK_FAIL];
 
-/** See the head of this file. All methods throw LockError. */
+/** Calls the lock servers at the master of each key. All methods throw LockError. */
 export class LockCalls {
   readonly #masters: Pick<MasterClient, 'call'>;
   #route: LockRoute;
-  /** Who answered last: keys of one Paxos group have one master, and often there is only one. */
+  /** The replica that replied last, tried first for a new key. Keys in one Paxos group share a master. */
   #guess: Addr | undefined;
   /** Whether the last reply came from the C++ original; undefined before the first reply. */
   #is_cpp_server: boolean | undefined;
@@ -73,26 +75,26 @@ export class LockCalls {
     this.#route = route;
   }
 
-  /** From now on calls go to these servers. */
+  /** Sends future calls to these servers. */
   use(route: LockRoute): void {
     this.#route = route;
     this.#guess = undefined;
   }
 
-  /** Null if the key is not there. */
+  /** Resolves to null if the key does not exist. */
   async getString(key: string, limits: CallLimits): Promise<StringInfo | null> {
     const encodeFor = (target: Addr): Uint8Array =>
-      encode('GetStringRequest', { key: wireKey(key), ...this.#head(target) });
-    const call = { method: 'GetString', key, idempotent: true, encodeFor, results: MISSING };
+      encode('GetStringRequest', { key: wireKey(key), ...this.#destination(target) });
+    const call = { method: 'GetString', key, idempotent: true, encodeFor, expected_codes: MISSING };
     const { result, body } = await this.#call(call, limits);
     return result === RetCode.OK ? (decode('GetStringResponse', body).string_info ?? null) : null;
   }
 
-  /** Null if the key is not there. */
+  /** Resolves to null if the key does not exist. */
   async getLockInfo(lock_key: string, limits: CallLimits): Promise<LockInfo | null> {
     const encodeFor = (target: Addr): Uint8Array =>
-      encode('GetLockInfoRequest', { lock_key: wireKey(lock_key), ...this.#head(target) });
-    const call = { method: 'GetLockInfo', key: lock_key, idempotent: true, encodeFor, results: MISSING };
+      encode('GetLockInfoRequest', { lock_key: wireKey(lock_key), ...this.#destination(target) });
+    const call = { method: 'GetLockInfo', key: lock_key, idempotent: true, encodeFor, expected_codes: MISSING };
     const { result, body } = await this.#call(call, limits);
     return result === RetCode.OK ? (decode('GetLockInfoResponse', body).lock_info ?? null) : null;
   }
@@ -100,7 +102,7 @@ export class LockCalls {
   async setString(info: StringInfo, limits: CallLimits): Promise<WriteResult> {
     const string_info = { ...info, key: wireKey(info.key) };
     const encodeFor = (target: Addr): Uint8Array =>
-      encode('SetStringRequest', { string_info, exact: true, ...this.#head(target) });
+      encode('SetStringRequest', { string_info, exact: true, ...this.#destination(target) });
     const { key, version: expected, value } = string_info;
     return this.#write({ method: 'SetString', key, encodeFor, expected, value }, limits);
   }
@@ -110,7 +112,7 @@ export class LockCalls {
       encode('DeleteStringRequest', {
         string_key_info: { key: wireKey(key), version },
         exact: true,
-        ...this.#head(target),
+        ...this.#destination(target),
       });
     return this.#write({ method: 'DeleteString', key, encodeFor, expected: version, value: null }, limits);
   }
@@ -118,7 +120,7 @@ export class LockCalls {
   async acquireLock(info: LockInfo, limits: CallLimits): Promise<WriteResult> {
     const lock_info = { ...info, lock_key: wireKey(info.lock_key) };
     const encodeFor = (target: Addr): Uint8Array =>
-      encode('AcquireLockRequest', { lock_info, exact: true, ...this.#head(target) });
+      encode('AcquireLockRequest', { lock_info, exact: true, ...this.#destination(target) });
     const { lock_key: key, version: expected, client_id, lease_time_ms } = lock_info;
     const is_release = lease_time_ms === 0n;
     const value = is_release ? null : Buffer.from(client_id);
@@ -126,7 +128,7 @@ export class LockCalls {
     return this.#write({ method: 'AcquireLock', key, encodeFor, expected, value, idempotent: is_release }, limits);
   }
 
-  #head(target: Addr) {
+  #destination(target: Addr) {
     const { topic_id, lock_id } = this.#route;
     const { ip, port, paxos_port } = target;
     return { topic_id, lock_id, master_addr: { ip, port, paxos_port } };
@@ -140,7 +142,10 @@ export class LockCalls {
     if (this.#is_cpp_server !== false && expected !== 0n && expected !== ANY_VERSION) {
       if ((await this.getString(key, limits)) === null) return { ret: RetCode.VERSION_NOT_EQUAL, version: 0n };
     }
-    const { result, body } = await this.#call({ method, key, encodeFor, idempotent, results: REFUSED }, remaining());
+    const { result, body } = await this.#call(
+      { method, key, encodeFor, idempotent, expected_codes: REFUSED },
+      remaining(),
+    );
     const { version } = decode('AcquireLockResponse', body);
     if (result !== RetCode.OK || version !== 0n || value === null) return { ret: result, version };
     return this.#readVersion(method, key, value, remaining());
@@ -148,7 +153,7 @@ export class LockCalls {
 
   /** Reads the version of a write that succeeded, for the C++ original, whose replies lack it. */
   async #readVersion(method: string, key: string, value: Uint8Array, limits: CallLimits): Promise<WriteResult> {
-    const done = `${method} of ${JSON.stringify(key)} was carried out, but its version`;
+    const done = `${method} of ${JSON.stringify(key)} succeeded, but its version`;
     let record: StringInfo | null;
     try {
       record = await this.getString(key, limits);
@@ -159,9 +164,9 @@ export class LockCalls {
     }
     if (record !== null && Buffer.compare(record.value, value) === 0)
       return { ret: RetCode.OK, version: record.version };
-    // The lock has been lost already.
+    // Another client changed the record, so the lock is already lost.
     if (method === 'AcquireLock') return { ret: RetCode.VERSION_NOT_EQUAL, version: 0n };
-    const message = `${done} is unknown: the key has changed again, and C++ lock servers do not return versions`;
+    const message = `${done} is unknown: the key has changed may_retry, and C++ lock servers do not return versions`;
     throw new LockError(RetCode.NO_IMPL, message, { code: 'UNSUPPORTED', outcome_unknown: true });
   }
 
@@ -169,20 +174,20 @@ export class LockCalls {
     const until_ms = performance.now() + timeout_ms;
     const backoff = new Backoff(FAILOVER_BACKOFF);
     for (;;) {
-      const outcome = await this.#try(call, signal, until_ms);
+      const outcome = await this.#attempt(call, signal, until_ms);
       if (!(outcome instanceof LockError)) return outcome;
-      const again = outcome.passing || (call.idempotent && outcome.retryable);
+      const may_retry = outcome.transient || (call.idempotent && outcome.retryable);
       const wait_ms = backoff.next();
-      if (!again || isExpired(until_ms - wait_ms)) throw outcome;
+      if (!may_retry || isExpired(until_ms - wait_ms)) throw outcome;
       await pause(wait_ms, signal);
-      if (signal?.aborted === true) throw aborted(call.method, signal, false);
+      if (signal?.aborted === true) throw abortedError(call.method, signal, false);
     }
   }
 
-  async #try(call: Call, signal: AbortSignal | undefined, until_ms: number): Promise<RpcReply | LockError> {
-    const { method, key, idempotent, encodeFor, results } = call;
+  async #attempt(call: Call, signal: AbortSignal | undefined, until_ms: number): Promise<RpcReply | LockError> {
+    const { method, key, idempotent, encodeFor, expected_codes } = call;
     const { topic_id, lock_id, addrs } = this.#route;
-    if (signal?.aborted === true) throw aborted(call.method, signal, false);
+    if (signal?.aborted === true) throw abortedError(call.method, signal, false);
     try {
       const reply = await this.#masters.call({
         route: `${topic_id}:lock:${lock_id}:${key}`,
@@ -198,22 +203,22 @@ export class LockCalls {
       });
       this.#guess = reply.addr;
       this.#is_cpp_server = reply.is_cpp_server === true;
-      if (reply.result === RetCode.OK || results.includes(reply.result)) return reply;
+      if (reply.result === RetCode.OK || expected_codes.includes(reply.result)) return reply;
       return LockError.ofAnswer(reply.result, `${method} of ${JSON.stringify(key)}`);
     } catch (cause) {
       if (!(cause instanceof PhxError)) throw cause;
-      if (cause.code === 'ABORTED' && signal !== undefined) throw aborted(call.method, signal, !idempotent);
+      if (cause.code === 'ABORTED' && signal !== undefined) throw abortedError(call.method, signal, !idempotent);
       return LockError.ofNoAnswer(cause);
     }
   }
 }
 
-/** The error of a call, or of a wait, that its caller's signal ended. */
-export function aborted(method: string, { reason }: AbortSignal, outcome_unknown: boolean): LockError {
+/** Makes the error for a call or wait that the caller aborted. */
+export function abortedError(method: string, { reason }: AbortSignal, outcome_unknown: boolean): LockError {
   return new LockError(RetCode.SYS, `${method} was aborted`, { code: 'ABORTED', outcome_unknown, cause: reason });
 }
 
-/** All responses have the same field there. */
+/** Reads the redirect address, which has the same field number in every response. */
 function redirectOf(body: Uint8Array): Addr | null {
   try {
     return decode('AcquireLockResponse', body).redirect_addr ?? null;
@@ -223,7 +228,10 @@ function redirectOf(body: Uint8Array): Addr | null {
   }
 }
 
-/** UTF-8 cannot encode a lone surrogate. Such a key is sent with the replacement characters that release 0.1.0 stored for it. */
+/**
+ * UTF-8 cannot encode an unpaired surrogate. Such a key is sent with the replacement characters that release 0.1.0
+ * stored for it.
+ */
 function wireKey(key: string): string {
-  return LONE_SURROGATE.test(key) ? decode('GetStringRequest', encode('GetStringRequest', { key })).key : key;
+  return UNPAIRED_SURROGATE.test(key) ? decode('GetStringRequest', encode('GetStringRequest', { key })).key : key;
 }

@@ -1,3 +1,7 @@
+/**
+ * The client of the lock service. This file is the public API, held_lock.ts renews leases, and lock_calls.ts makes the
+ * RPC calls.
+ */
 import { randomUUID } from 'node:crypto';
 import { setMaxListeners } from 'node:events';
 import { hostname } from 'node:os';
@@ -20,7 +24,7 @@ import { MasterClient } from '../rpc/client/master_client.js';
 import { HeldLock } from './held_lock.js';
 import {
   ANY_VERSION,
-  aborted,
+  abortedError,
   type CallLimits,
   FOREVER,
   LockCalls,
@@ -33,47 +37,72 @@ const TIMEOUT_MS = 5_000;
 const WATCH_INTERVAL_MS = 1_000;
 /** Shorter leases cannot be renewed in time. */
 const LEASE_MIN_MS = 50;
-/** Waits between two tries for a lock that another one holds, in milliseconds. */
+/** Bounds of the backoff between attempts to acquire a lock that is held. */
 const WAIT_FIRST_MS = 10;
 const WAIT_LONGEST_MS = 500;
-/** How much longer than `wait_ms` an acquisition takes at most: the last try gets so long to be answered. */
-const LAST_ANSWER_MS = 1_000;
+/** How long `acquire` waits beyond `wait_ms` for the reply to its last attempt. */
+const LAST_REPLY_MS = 1_000;
 
-/** Settings of a lock client. */
+/** Options of a `LockClient`. */
 export interface LockClientOptions extends ClientOptions {
-  /** Name of the topic whose lock servers are used. Default: the only topic, which the client keeps if others are added. */
+  /**
+   * Name of the topic whose lock servers to use.
+   * @default the only configured topic, which the client keeps if others are added
+   */
   readonly topic?: string;
-  /** Which of the topic's locks; by default that with the smallest id. */
+  /**
+   * Selects one of the topic's lock services.
+   * @default the smallest configured id
+   */
   readonly lock_id?: number;
-  /** Who holds a lock, for people who look at it. Default: host name and process id. */
+  /**
+   * Identifies this client in lock records, for operators.
+   * @default the host name and process id
+   */
   readonly client_id?: string;
-  /** How long a call or `close` may take altogether, in milliseconds; 0 or Infinity: no limit. Default 5,000. */
+  /**
+   * Time limit of a call or of `close`, including retries, in milliseconds. 0 or Infinity means no limit.
+   * @default 5000
+   */
   readonly timeout_ms?: number;
 }
 
-/** How a lock is acquired. */
+/** Options of `LockClient.acquire`. */
 export interface AcquireOptions {
-  /** How long others wait at most if this process dies, in milliseconds, from 50 to 2^31 - 1. */
+  /** The lease in milliseconds, from 50 to 2^31 - 1. If this process dies, the lock is free after this time. */
   readonly lease_ms: number;
-  /** Gives up waiting. */
+  /**
+   * Aborts the wait.
+   * @default none
+   */
   readonly signal?: AbortSignal;
-  /** Gives up waiting after this time, in milliseconds, and up to a second for the last answer. Default: never. */
+  /**
+   * How long to wait for the lock, in milliseconds. The reply to the last attempt may add up to a second.
+   * @default Infinity
+   */
   readonly wait_ms?: number;
 }
 
-/** A value and what is known of it. */
+/** A value with its version and lease. */
 export interface StoredValue {
   readonly value: Uint8Array;
-  /** Of the write that it comes from; rises with each write of the key. */
+  /** Increases with each write of the key. */
   readonly version: bigint;
-  /** As it was set, in milliseconds; Infinity: for ever. */
+  /** The lease that the value was written with, in milliseconds. Infinity means that it never expires. */
   readonly lease_ms: number;
 }
 
-/** How a value is written. */
+/** Options of `LockClient.set` and `LockClient.compareAndSwap`. */
 export interface WriteOptions {
+  /**
+   * Aborts the call. A write that was already sent may still take effect.
+   * @default none
+   */
   readonly signal?: AbortSignal;
-  /** After this time the key is gone, in milliseconds. Default: never. */
+  /**
+   * The key expires after this many milliseconds.
+   * @default Infinity
+   */
   readonly lease_ms?: number;
 }
 
@@ -96,22 +125,39 @@ const CALL_OPTIONS = {
   watch: { interval_ms: true, signal: true },
 } as const;
 
-/** Locks, and small values that are compared and swapped. Linearizable: every call sees all calls that ended before it. */
+/**
+ * Distributed locks with leases, and a small key-value store with compare-and-swap. All calls are linearizable.
+ *
+ * @example
+ * ```ts
+ * const locks = await LockClient.open({ global_config_path: 'etc/globalconfig.conf' });
+ * const lock = await locks.acquire('daily report', { lease_ms: 10_000 });
+ * try {
+ *   await writeReport({ fencing_token: lock.token, signal: lock.lost });
+ * } finally {
+ *   await lock.release();
+ * }
+ * await locks.close();
+ * ```
+ */
 export class LockClient {
   readonly #calls: LockCalls;
   readonly #closeConnections: () => Promise<void>;
   readonly #client_id: string;
   readonly #timeout_ms: number;
   readonly #held = new Set<HeldLock>();
-  /** Acquisitions that were given up: what they come to is released. */
-  readonly #given_up = new Set<Promise<unknown>>();
-  /** By method name. */
+  /** Abandoned acquisitions that are still in flight. A lock that one of them obtains is released. */
+  readonly #abandoned = new Set<Promise<unknown>>();
+  /** Checks for misspelled options, by method name. */
   readonly #option_names: ReadonlyMap<string, NameCheck>;
   /** Fires when `close` is called. */
   readonly #closing = new AbortController();
   #closed: Promise<void> | undefined;
 
-  /** For who has connections of its own; others call `open`. `close` is called once nothing is needed of them any more. */
+  /**
+   * For internal callers that share their connections; applications use `open`. The `close` callback runs when the
+   * client has finished with the connections.
+   */
   constructor(
     calls: LockCalls,
     { client_id, timeout_ms, onWarning }: Pick<LockClientOptions, 'client_id' | 'timeout_ms' | 'onWarning'>,
@@ -131,7 +177,7 @@ export class LockClient {
     setMaxListeners(0, this.#closing.signal);
   }
 
-  /** Loads the configuration; connects when there is something to do. Throws PhxError CONFIG. */
+  /** Loads the configuration. Connections are opened on first use. Throws PhxError CONFIG. */
   static async open(options: LockClientOptions): Promise<LockClient> {
     new NameCheck('LockClient option', OPTIONS, options.onWarning).check(options);
     const config = loadConfig(options);
@@ -152,10 +198,12 @@ export class LockClient {
   }
 
   /**
-   * Waits until the lock is free, and takes it. It is renewed until `release`. Those who wait come back again and again, up
-   * to half a second apart, in no particular order. Throws LockError: ABORTED, RPC_RESULT with `ret` 10302 after `wait_ms`
-   * (what is acquired nevertheless is released), and what a call fails with; if that call was carried out nevertheless, the
-   * lease ends by itself.
+   * Waits until the lock is free and acquires it. The lease is renewed until `release`. Waiting clients poll, up to
+   * half a second apart, and are served in no particular order.
+   *
+   * Throws LockError: ABORTED, RPC_RESULT with `ret` 10302 after `wait_ms`, or the error of a failed request. A lock
+   * that is granted after an abort or timeout is released. If a failed request took effect, its lease expires on its
+   * own.
    */
   async acquire(key: string, options: AcquireOptions): Promise<HeldLock> {
     this.#checkNames('acquire', options);
@@ -163,7 +211,7 @@ export class LockClient {
     const deadline_ms = performance.now() + wait_ms;
     const backoff = new Backoff({ first_ms: WAIT_FIRST_MS, longest_ms: Math.min(WAIT_LONGEST_MS, lease_ms) });
     for (;;) {
-      const lock = await this.#tryWithin(deadline_ms + LAST_ANSWER_MS - performance.now(), key, options);
+      const lock = await this.#tryWithin(deadline_ms + LAST_REPLY_MS - performance.now(), key, options);
       if (lock instanceof HeldLock) return lock;
       const left_ms = deadline_ms - performance.now();
       if (left_ms <= 0) {
@@ -174,53 +222,53 @@ export class LockClient {
   }
 
   /**
-   * Takes the lock if it is free, else resolves to null. Throws LockError, RPC_TIMEOUT after `timeout_ms`; a lock that the
-   * servers grant later is released.
+   * Acquires the lock if it is free, otherwise resolves to null. Throws LockError, with RPC_TIMEOUT after `timeout_ms`.
+   * A lock that is granted after the timeout is released.
    */
   async tryAcquire(key: string, options: Omit<AcquireOptions, 'wait_ms'>): Promise<HeldLock | null> {
     this.#checkNames('tryAcquire', options);
     const lock = await this.#tryWithin(this.#timeout_ms, key, options);
-    if (lock === 'late') throw LockError.ofTimeout(`AcquireLock of ${JSON.stringify(key)}`, this.#timeout_ms);
+    if (lock === 'timeout') throw LockError.ofTimeout(`AcquireLock of ${JSON.stringify(key)}`, this.#timeout_ms);
     return lock;
   }
 
-  /** Tries once to take a lock. If a signal fires or `patience_ms` pass first, a lock that is granted later is released. */
+  /** Tries once to acquire a lock. If a signal fires or `timeout_ms` passes first, a later grant is released. */
   #tryWithin(
-    patience_ms: number,
+    timeout_ms: number,
     key: string,
     { lease_ms, signal }: AcquireOptions,
-  ): Promise<HeldLock | null | 'late'> {
+  ): Promise<HeldLock | null | 'timeout'> {
     if (!(lease_ms >= LEASE_MIN_MS && lease_ms <= TIMER_MS_MAX)) {
-      throw new LockError(RetCode.ARG, `a lease of ${lease_ms} ms is not from ${LEASE_MIN_MS} to ${TIMER_MS_MAX} ms`);
+      throw new LockError(RetCode.ARG, `lease_ms must be from ${LEASE_MIN_MS} to ${TIMER_MS_MAX}, not ${lease_ms}`);
     }
-    if (signal?.aborted === true) throw aborted('AcquireLock', signal, false);
+    if (signal?.aborted === true) throw abortedError('AcquireLock', signal, false);
     const closing = this.#closing.signal;
-    if (closing.aborted) throw closed();
+    if (closing.aborted) throw closedError();
     let is_wanted = true;
-    // The request itself is never aborted: its reply says whether there is a lock to release.
+    // The request itself is never aborted: its reply shows whether there is a lock to release.
     const acquiring = this.#tryAcquire(key, lease_ms, () => is_wanted);
     return new Promise((resolve, reject) => {
       const stopWaiting = (): void => {
         clearTimeout(timer);
-        signal?.removeEventListener('abort', giveUp);
-        closing.removeEventListener('abort', giveUp);
+        signal?.removeEventListener('abort', abandon);
+        closing.removeEventListener('abort', abandon);
       };
-      const giveUp = (): void => {
+      const abandon = (): void => {
         stopWaiting();
         is_wanted = false;
         const released = acquiring.then((lock) => lock?.release());
-        const given_up = Promise.allSettled([released]).finally(() => this.#given_up.delete(given_up));
-        this.#given_up.add(given_up);
-        if (signal?.aborted === true) reject(aborted('AcquireLock', signal, false));
-        else if (closing.aborted) reject(closed());
-        else resolve('late');
+        const abandoned = Promise.allSettled([released]).finally(() => this.#abandoned.delete(abandoned));
+        this.#abandoned.add(abandoned);
+        if (signal?.aborted === true) reject(abortedError('AcquireLock', signal, false));
+        else if (closing.aborted) reject(closedError());
+        else resolve('timeout');
       };
-      const timer = startTimer(giveUp, patience_ms);
-      signal?.addEventListener('abort', giveUp);
-      closing.addEventListener('abort', giveUp);
+      const timer = startTimer(abandon, timeout_ms);
+      signal?.addEventListener('abort', abandon);
+      closing.addEventListener('abort', abandon);
       const settle = <T>(end: (outcome: T) => void) => {
         return (outcome: T): void => {
-          // In the same step: a later abort must not release a lock that the caller has received.
+          // Stop listening synchronously: a later abort must not release a lock that the caller has received.
           stopWaiting();
           end(outcome);
         };
@@ -237,29 +285,29 @@ export class LockClient {
     let maybe_ours = false;
     let renewed = false;
     for (;;) {
-      const began_ms = performance.now();
+      const started_ms = performance.now();
       const written = await this.#unlessUnknown(this.#calls.acquireLock({ ...request, version }, limits));
       if (written?.ret === RetCode.OK) {
-        const is_late = performance.now() - began_ms >= lease_ms / 2;
+        const is_late = performance.now() - started_ms >= lease_ms / 2;
         if (!is_late || renewed || !isWanted())
-          return this.#hold({ key, owner, lease_ms, version: written.version, began_ms });
-        // It took a change of master, say, and the lease counts from before that: what is left of it may be nothing.
+          return this.#hold({ key, owner, lease_ms, version: written.version, started_ms });
+        // The reply was slow, for example during a failover, so little of the lease may remain. Renew it once.
         renewed = true;
         version = written.version;
         continue;
       }
       maybe_ours ||= written === null;
       if (!maybe_ours) return null;
-      // An earlier try may have been carried out by now.
+      // An earlier attempt with an unknown outcome may have taken effect, so check the owner.
       const info = await this.#calls.getLockInfo(key, limits);
       version = info?.client_id === owner ? info.version : 0n;
       if (info !== null && info.client_id !== owner) return null;
       if (!isWanted())
-        return info === null ? null : this.#hold({ key, owner, lease_ms, version, began_ms: performance.now() });
+        return info === null ? null : this.#hold({ key, owner, lease_ms, version, started_ms: performance.now() });
     }
   }
 
-  /** The value of a key, null if there is none. Throws LockError. */
+  /** Reads a key. Resolves to null if it does not exist. Throws LockError. */
   async get(key: string, options: Pick<WriteOptions, 'signal'> = {}): Promise<StoredValue | null> {
     this.#checkNames('get', options);
     const info = await this.#calls.getString(key, this.#limits(options.signal));
@@ -268,7 +316,7 @@ export class LockClient {
     return { value, version, lease_ms: lease_time_ms === FOREVER ? Number.POSITIVE_INFINITY : Number(lease_time_ms) };
   }
 
-  /** Sets a key, whatever it was; resolves to the new version. Throws LockError, `ret` 10302 if the key is a lock. */
+  /** Sets a key unconditionally and resolves to its new version. Throws LockError, with `ret` 10302 for a lock. */
   async set(key: string, value: Uint8Array | string, options: WriteOptions = {}): Promise<bigint> {
     this.#checkNames('set', options);
     const { ret, version } = await this.#set(key, value, ANY_VERSION, options);
@@ -277,8 +325,8 @@ export class LockClient {
   }
 
   /**
-   * Sets a key if it has this version, 0n: if it is not there. Resolves to the new version, or to null if it has another one.
-   * Throws LockError.
+   * Sets a key if its version is `expected`; 0n means that the key must not exist. Resolves to the new version, or to
+   * null on a mismatch. Throws LockError.
    */
   async compareAndSwap(
     key: string,
@@ -291,7 +339,10 @@ export class LockClient {
     return ret === RetCode.OK ? version : null;
   }
 
-  /** Deletes a key, if it has the version that is given. Resolves to whether it is gone. Throws LockError. */
+  /**
+   * Deletes a key, even a held lock. If `expected` is given, the key must have that version. Resolves to false on a
+   * mismatch. Throws LockError.
+   */
   async delete(key: string, options: { expected?: bigint; signal?: AbortSignal } = {}): Promise<boolean> {
     this.#checkNames('delete', options);
     const { expected = ANY_VERSION, signal } = options;
@@ -299,8 +350,8 @@ export class LockClient {
   }
 
   /**
-   * The value of a key, and again each time that it was found changed; null: it is not there. It is looked at every
-   * `interval_ms`, so what lasts shorter may be missed. Ends when the signal fires. Throws LockError.
+   * Yields the value of a key, or null if it does not exist, and then each change. It polls every `interval_ms`
+   * (default 1000), so it can miss short-lived values. Ends when the signal fires. Throws LockError.
    */
   async *watch(
     key: string,
@@ -320,8 +371,8 @@ export class LockClient {
   }
 
   /**
-   * Releases the locks that are held, and closes the connections after `timeout_ms` at the latest. Waiting acquisitions,
-   * watches and later calls fail with CLOSED.
+   * Releases all held locks, waiting at most `timeout_ms`, and closes the connections. Waiting acquisitions, watches
+   * and later calls fail with CLOSED.
    */
   close(): Promise<void> {
     this.#closed ??= this.#close();
@@ -330,7 +381,7 @@ export class LockClient {
 
   async #close(): Promise<void> {
     this.#closing.abort();
-    const released = Promise.allSettled([...this.#given_up, ...[...this.#held].map((lock) => lock.release())]);
+    const released = Promise.allSettled([...this.#abandoned, ...[...this.#held].map((lock) => lock.release())]);
     const done = new AbortController();
     await Promise.race([released, pause(this.#timeout_ms, done.signal)]);
     done.abort();
@@ -341,27 +392,27 @@ export class LockClient {
     this.#option_names.get(method)?.check(options);
   }
 
-  #hold(made: { key: string; owner: string; lease_ms: number; version: bigint; began_ms: number }): HeldLock {
+  #hold(grant: { key: string; owner: string; lease_ms: number; version: bigint; started_ms: number }): HeldLock {
     const onEnd = (ended: HeldLock): boolean => this.#held.delete(ended);
-    const lock = new HeldLock({ ...made, calls: this.#calls, timeout_ms: this.#timeout_ms, onEnd });
+    const lock = new HeldLock({ ...grant, calls: this.#calls, timeout_ms: this.#timeout_ms, onEnd });
     this.#held.add(lock);
     return lock;
   }
 
   #set(key: string, value: Uint8Array | string, version: bigint, options: WriteOptions): Promise<WriteResult> {
     const { lease_ms = Number.POSITIVE_INFINITY, signal } = options;
-    if (!(lease_ms >= 1)) throw new LockError(RetCode.ARG, `a lease of ${lease_ms} ms is not at least 1 ms`);
+    if (!(lease_ms >= 1)) throw new LockError(RetCode.ARG, `lease_ms must be at least 1, not ${lease_ms}`);
     const lease_time_ms = lease_ms > Number.MAX_SAFE_INTEGER ? FOREVER : BigInt(Math.ceil(lease_ms));
     const info = { key, version, lease_time_ms, value: typeof value === 'string' ? Buffer.from(value) : value };
     return this.#calls.setString(info, this.#limits(signal));
   }
 
   #limits(signal: AbortSignal | undefined): CallLimits {
-    if (this.#closing.signal.aborted) throw closed();
+    if (this.#closing.signal.aborted) throw closedError();
     return { timeout_ms: this.#timeout_ms, ...(signal === undefined ? {} : { signal }) };
   }
 
-  /** Null where nobody knows what became of a call, and asking helps. */
+  /** Resolves to null if the write's outcome is unknown and reading the record can resolve it. */
   async #unlessUnknown(call: Promise<WriteResult>): Promise<WriteResult | null> {
     try {
       return await call;
@@ -381,11 +432,11 @@ export class LockClient {
   }
 }
 
-function closed(): LockError {
+function closedError(): LockError {
   return new LockError(RetCode.UNINIT, 'the lock client is closed', { code: 'CLOSED' });
 }
 
-/** The lock servers of a topic; by default those of the lock with the smallest id. Throws PhxError CONFIG. */
+/** Returns the servers of a topic's lock service, by default the one with the smallest id. Throws PhxError CONFIG. */
 export function lockRoute({ info, locks: listed }: TopicFiles, lock_id?: number): LockRoute {
   const at = { file: info.lock_config_path, key: 'locks' };
   const locks = listed.toSorted((a, b) => a.lock_id - b.lock_id);

@@ -1,4 +1,4 @@
-/** The content of an item as it travels: an object through a codec, then compressed if that makes it smaller. */
+/** Encodes an item's payload: objects go through the codec, and the bytes are compressed if that shrinks them. */
 import { errorMessage } from '../errors.js';
 import { type Compressor, identity } from '../protocol/compression.js';
 import { type Codec, json } from '../protocol/content_codec.js';
@@ -6,40 +6,44 @@ import { RetCode } from '../protocol/ret_code.js';
 import { EnqueueError } from '../store_client/enqueue_error.js';
 
 const INT32_MAX = 2 ** 31 - 1;
-/** Smaller ones hardly get smaller. */
+/** Smaller payloads rarely shrink. */
 const COMPRESS_BYTES_MIN = 256;
 
-/** Bytes or a text, as they are. */
+/** A payload given as bytes or as a string. */
 export interface BufferContent {
-  /** Text is sent as UTF-8. The bytes may be reused as soon as the call has returned its promise. */
+  /** The payload. A string is sent as UTF-8. The buffer may be reused as soon as the call returns its promise. */
   readonly buffer: Uint8Array | string;
   readonly object?: undefined;
-  /** How the application encoded the buffer, if it did: it travels as it is, with this number. 0 or left out: not. */
+  /**
+   * Identifies a compression that the application has already applied. If it is not 0, the buffer is sent unchanged.
+   * @default 0
+   */
   readonly buffer_type?: number;
 }
 
-/** An object, put into bytes by the producer's codec. */
+/** A payload given as an object. */
 export interface ObjectContent {
+  /** The value that the producer's `codec` encodes. */
   readonly object: unknown;
   readonly buffer?: undefined;
   readonly buffer_type?: undefined;
 }
 
-export interface ContentOptions {
+interface ContentOptions {
   readonly codec?: Codec<unknown> | undefined;
   readonly compressor?: Compressor | undefined;
   readonly compress_bytes_min?: number | undefined;
 }
 
-/** A content as bytes. */
-export interface EncodedContent {
-  /** Before they were compressed. */
+/** An encoded payload. */
+interface EncodedContent {
+  /** The payload before compression. */
   readonly plain: Uint8Array;
   readonly buffer: Uint8Array;
   readonly buffer_type: number;
 }
 
-/** See the head of this file. */
+/** Turns payloads into bytes with a producer's codec and compressor. */
 export class ContentEncoder {
   readonly #codec: Codec<unknown>;
   readonly #compressor: Compressor;
@@ -51,39 +55,41 @@ export class ContentEncoder {
     this.#compress_bytes_min = compress_bytes_min ?? COMPRESS_BYTES_MIN;
   }
 
-  /** Throws EnqueueError ARG, or SIZE_TOO_LARGE for a content that consumers could not decompress. */
+  /** Throws EnqueueError ARG, or SIZE_TOO_LARGE if the payload is too large for consumers to decompress. */
   encode(content: BufferContent | ObjectContent): EncodedContent {
     const { buffer_type = 0 } = content;
     const plain = this.#plain(content);
     if (!Number.isInteger(buffer_type) || buffer_type < 0 || buffer_type > INT32_MAX) {
       throw new EnqueueError(RetCode.ARG, `buffer_type must be a 31-bit integer, not ${String(buffer_type)}`);
     }
-    const asIs = { plain, buffer: plain, buffer_type };
-    if (buffer_type !== 0 || this.#compressor.buffer_type === 0 || plain.length < this.#compress_bytes_min) return asIs;
+    const as_is = { plain, buffer: plain, buffer_type };
+    if (buffer_type !== 0 || this.#compressor.buffer_type === 0 || plain.length < this.#compress_bytes_min)
+      return as_is;
     const { decompressed_bytes_max = Number.POSITIVE_INFINITY } = this.#compressor;
     if (plain.length > decompressed_bytes_max) {
-      const message = `a content of ${plain.length} bytes is above decompressed_bytes_max, ${decompressed_bytes_max} bytes`;
+      const message = `a payload of ${plain.length} bytes exceeds decompressed_bytes_max, ${decompressed_bytes_max} bytes`;
       throw new EnqueueError(RetCode.SIZE_TOO_LARGE, message);
     }
-    const buffer = attempt('compress', () => this.#compressor.compress(plain));
-    return buffer.length < plain.length ? { plain, buffer, buffer_type: this.#compressor.buffer_type } : asIs;
+    const buffer = wrapErrors('compress', () => this.#compressor.compress(plain));
+    return buffer.length < plain.length ? { plain, buffer, buffer_type: this.#compressor.buffer_type } : as_is;
   }
 
   #plain(content: BufferContent | ObjectContent): Uint8Array {
     const { buffer } = content;
     if (typeof buffer === 'string') return Buffer.from(buffer, 'utf8');
     if (buffer instanceof Uint8Array) return buffer;
-    if (buffer === undefined && 'object' in content) return attempt('encode', () => this.#codec.encode(content.object));
-    throw new EnqueueError(RetCode.ARG, `buffer must be bytes or a text, not ${typeof buffer}`);
+    if (buffer === undefined && 'object' in content)
+      return wrapErrors('encode', () => this.#codec.encode(content.object));
+    throw new EnqueueError(RetCode.ARG, `buffer must be a Uint8Array or a string, not ${typeof buffer}`);
   }
 }
 
-/** What codecs and compressors of applications throw can be anything. */
-function attempt(what: string, work: () => Uint8Array): Uint8Array {
+/** Runs an application's codec or compressor and wraps any exception in an EnqueueError. */
+function wrapErrors(action: string, work: () => Uint8Array): Uint8Array {
   try {
     return work();
   } catch (cause) {
     const reason = errorMessage(cause);
-    throw new EnqueueError(RetCode.ARG, `cannot ${what} the content of an item: ${reason}`, { cause });
+    throw new EnqueueError(RetCode.ARG, `cannot ${action} the content of an item: ${reason}`, { cause });
   }
 }

@@ -1,3 +1,4 @@
+/** The admin client for dead letters. It lives with the producer because a redrive enqueues the item again. */
 import { Backoff } from '../common/backoff.js';
 import { NameCheck, type NamesOf, timeoutOption } from '../common/option_check.js';
 import {
@@ -12,6 +13,7 @@ import type { GlobalConfig, StoreConfig, TopicFiles } from '../config/global_con
 import type { ConfigWatch } from '../config/watch.js';
 import { PhxError } from '../errors.js';
 import { rewriteItem } from '../protocol/item_rewrite.js';
+import { WIRE_CURSOR_NONE } from '../protocol/limits.js';
 import {
   type Addr,
   type DeadLetter,
@@ -26,23 +28,32 @@ import { RetCode, retCodeName } from '../protocol/ret_code.js';
 import { RpcClient } from '../rpc/client/client.js';
 import { attemptTimeoutMs, isExpired, MasterClient } from '../rpc/client/master_client.js';
 import { EnqueueError } from '../store_client/enqueue_error.js';
-import { CURSOR_UNKNOWN, StoreClient } from '../store_client/store_client.js';
+import { StoreClient } from '../store_client/store_client.js';
 import { CallDeadline } from './send/call_deadline.js';
-import type { Placement } from './send/pending.js';
+import type { EnqueueResult } from './send/pending.js';
 import { FAILOVER_BACKOFF, Sender } from './send/sender.js';
 
 /** The default `timeout_ms` is `failover_wait_ms` plus this, in milliseconds. */
-const ANSWER_MS = 25_000;
+const REPLY_MS = 25_000;
 const FAILOVER_WAIT_MS = 5_000;
-const PAGE_LETTERS = 1_000;
+const PAGE_SIZE = 1_000;
 
-/** Settings of `DeadLetters`. */
+/** Options of a `DeadLetters` client. */
 export interface DeadLettersOptions extends ClientOptions {
-  /** Name of the topic. Default: the only topic, which the client keeps if others are added. */
+  /**
+   * Name of the topic.
+   * @default the only configured topic, which the client keeps if others are added
+   */
   readonly topic?: string;
-  /** For how long a call that found a Paxos group without a leader tries again, in milliseconds. Default 5,000. */
+  /**
+   * How long a call keeps retrying while a Paxos group has no leader, in milliseconds.
+   * @default 5000
+   */
   readonly failover_wait_ms?: number;
-  /** How long a call may take altogether, in milliseconds; 0 or Infinity: no limit. Default: `failover_wait_ms` + 25,000. */
+  /**
+   * Time limit of a call including retries, in milliseconds. 0 or Infinity means no limit.
+   * @default `failover_wait_ms` + 25000
+   */
   readonly timeout_ms?: number;
 }
 
@@ -52,41 +63,63 @@ const OPTIONS: NamesOf<DeadLettersOptions> = {
   timeout_ms: true,
   ...CLIENT_OPTIONS,
 };
-const FILTER_FIELDS: NamesOf<LetterFilter> = { consumer_group_id: true, pub_id: true };
+const FILTER_FIELDS: NamesOf<DeadLetterFilter> = { consumer_group_id: true, pub_id: true };
 
-/** Which letters. */
-export interface LetterFilter {
-  /** Left out: of any. */
+/** Selects the dead letters that `DeadLetters.list` returns. */
+export interface DeadLetterFilter {
+  /**
+   * Only dead letters of this consumer group.
+   * @default all consumer groups
+   */
   readonly consumer_group_id?: number;
+  /**
+   * Only dead letters of this pub.
+   * @default all pubs
+   */
   readonly pub_id?: number;
 }
 
-/** A dead letter of a store. */
-export interface StoredLetter {
+/** A dead letter without its item. */
+export interface StoredDeadLetter {
   readonly store_id: number;
-  /** Of the store. */
+  /** Identifies the dead letter within its store. */
   readonly letter_id: bigint;
-  /** Where the item was, and its cursor there. */
+  /** The queue that held the item. */
   readonly queue_id: number;
+  /** The item's cursor in that queue. */
   readonly cursor: bigint;
-  /** The group that could not handle it; only that one gets it when it is put into a queue again. */
+  /** The consumer group that failed to handle the item. A redrive delivers it to this group only. */
   readonly consumer_group_id: number;
   readonly pub_id: number;
-  /** Deliveries that failed. */
+  /** The number of failed deliveries. */
   readonly attempts: number;
-  /** When it became a dead letter, by the store's clock. */
+  /** When the item became a dead letter, by the store's clock. */
   readonly time: Date;
   readonly reason: string;
 }
 
-/** A letter with its item. */
-export interface OpenedLetter extends StoredLetter {
+/** A dead letter with its item. */
+export interface DeadLetterWithItem extends StoredDeadLetter {
   readonly item: QItem;
 }
 
+/** @deprecated Use `DeadLetterFilter`, which is the same type. */
+export type LetterFilter = DeadLetterFilter;
+/** @deprecated Use `StoredDeadLetter`, which is the same type. */
+export type StoredLetter = StoredDeadLetter;
+/** @deprecated Use `DeadLetterWithItem`, which is the same type. */
+export type OpenedLetter = DeadLetterWithItem;
+
 /**
- * The dead letters of a topic's stores: items whose deliveries failed until their retry chain was at its end. They lie there until
- * they are put into a queue again, or dropped.
+ * Lists, redrives and drops the dead letters of a topic. A dead letter is an item that failed every delivery of its
+ * retry chain. It stays in its store until it is redriven or dropped.
+ *
+ * @example
+ * ```ts
+ * const dead_letters = new DeadLetters({ global_config_path: 'etc/globalconfig.conf' });
+ * for (const { store_id, letter_id } of await dead_letters.list(1)) await dead_letters.redrive(store_id, letter_id);
+ * await dead_letters.close();
+ * ```
  */
 export class DeadLetters {
   #files: TopicFiles;
@@ -104,41 +137,43 @@ export class DeadLetters {
     new NameCheck('DeadLetters option', OPTIONS, onWarning).check(options);
     this.#filter_fields = new NameCheck('dead letter filter', FILTER_FIELDS, onWarning);
     this.#failover_wait_ms = failover_wait_ms;
-    this.#timeout_ms = timeoutOption('timeout_ms', options.timeout_ms, Number(failover_wait_ms) + ANSWER_MS, onWarning);
+    this.#timeout_ms = timeoutOption('timeout_ms', options.timeout_ms, Number(failover_wait_ms) + REPLY_MS, onWarning);
     const config = loadConfig(options);
     this.#files = requireTopic(config, topic, undefined, 'dead letter');
     this.#client = new RpcClient({ connect_timeout_ms: connectTimeoutOf(options) });
     this.#masters = new MasterClient(this.#client);
     const send_options = { failover_wait_ms, retry_unknown: false, idempotent: true };
     this.#sender = new Sender(this.#files, new StoreClient(this.#masters), send_options);
-    this.#watch = watchConfig(config, options, (changed) => this.#use(changed, topic));
+    this.#watch = watchConfig(config, options, (changed) => this.#applyConfig(changed, topic));
   }
 
   /**
-   * The letters of a store, the oldest of each Paxos group first, without their items. Throws PhxError RPC_RESULT if no replica
-   * answers for some of them within `failover_wait_ms`, and RPC_TIMEOUT after `timeout_ms`.
+   * Lists the dead letters of a store, oldest first within each Paxos group. Throws PhxError RPC_RESULT if a Paxos
+   * group has no reachable leader within `failover_wait_ms`, and RPC_TIMEOUT after `timeout_ms`.
    */
-  async list(store_id: number, filter: LetterFilter = {}): Promise<StoredLetter[]> {
+  async list(store_id: number, filter: DeadLetterFilter = {}): Promise<StoredDeadLetter[]> {
     this.#filter_fields.check(filter);
     const { consumer_group_id = 0, pub_id = 0 } = filter;
-    const letters = await this.#collect(store_id, { consumer_group_id, pub_id, limit: PAGE_LETTERS }, this.#newLimit());
-    return letters.map((letter) => storedLetter(store_id, letter));
+    const letters = await this.#collect(store_id, { consumer_group_id, pub_id, limit: PAGE_SIZE }, this.#newDeadline());
+    return letters.map((letter) => toStoredDeadLetter(store_id, letter));
   }
 
-  /** A letter with its item, or null if there is none. Throws as `list` does. */
-  async show(store_id: number, letter_id: bigint): Promise<OpenedLetter | null> {
-    const [letter] = await this.#collect(store_id, { letter_id }, this.#newLimit());
-    return letter === undefined ? null : { ...storedLetter(store_id, letter), item: decode('QItem', letter.item) };
+  /** Returns a dead letter with its item, or null if it does not exist. Throws the same errors as `list`. */
+  async show(store_id: number, letter_id: bigint): Promise<DeadLetterWithItem | null> {
+    const [letter] = await this.#collect(store_id, { letter_id }, this.#newDeadline());
+    return letter === undefined
+      ? null
+      : { ...toStoredDeadLetter(store_id, letter), item: decode('QItem', letter.item) };
   }
 
   /**
-   * Puts the item of a letter into the first queue of its pub, as a new item for the letter's consumer group alone, and drops the
-   * letter once it is there. Resolves to where it is, or null if there is no such letter. Throws EnqueueError, and the letter stays;
-   * if only the drop failed, the item comes again with the next try.
+   * Enqueues a dead letter's item in the first queue of its pub, for its consumer group only, and then drops the dead
+   * letter. Resolves to null if the dead letter does not exist. If the call throws, the dead letter normally remains;
+   * if only the drop failed, another redrive duplicates the item.
    */
-  async redrive(store_id: number, letter_id: bigint): Promise<Placement | null> {
-    const limit = this.#newLimit();
-    const [letter] = await this.#collect(store_id, { letter_id }, limit);
+  async redrive(store_id: number, letter_id: bigint): Promise<EnqueueResult | null> {
+    const deadline = this.#newDeadline();
+    const [letter] = await this.#collect(store_id, { letter_id }, deadline);
     if (letter === undefined) return null;
     const { item, pub_id, consumer_group_id } = letter;
     const uin = decode('QItem', item).meta?.uin ?? 0n;
@@ -148,38 +183,38 @@ export class DeadLetters {
       consumer_group_ids: 1n << BigInt(consumer_group_id - 1),
       atime: BigInt(Math.floor(now_ms / 1000)),
       atime_ms: now_ms % 1000,
-      cursor_id: CURSOR_UNKNOWN,
+      cursor_id: WIRE_CURSOR_NONE,
     });
-    const [result] = await this.#sender.send([{ pub_id, count: 0, uin, bytes }], limit);
+    const [result] = await this.#sender.send([{ pub_id, count: 0, uin, bytes }], deadline);
     if (result?.placement === undefined) {
-      throw result?.error ?? new EnqueueError(RetCode.UNEXPECTED, 'the item has no result');
+      throw result?.error ?? new EnqueueError(RetCode.UNEXPECTED, 'the sender returned no result for the item');
     }
-    await this.#drop(store_id, letter_id, limit);
+    await this.#drop(store_id, letter_id, deadline);
     return result.placement;
   }
 
-  /** Takes a letter away for good. Resolves to whether there was one. Throws EnqueueError. */
+  /** Deletes a dead letter permanently. Resolves to whether it existed. Throws EnqueueError. */
   drop(store_id: number, letter_id: bigint): Promise<boolean> {
-    return this.#drop(store_id, letter_id, this.#newLimit());
+    return this.#drop(store_id, letter_id, this.#newDeadline());
   }
 
-  /** Ends the calls in flight with CLOSED, and closes the connections. */
+  /** Fails the calls in flight with CLOSED and closes the connections. */
   close(): Promise<void> {
     this.#watch?.close();
     return this.#client.close();
   }
 
-  #use(config: GlobalConfig, topic: string | undefined): void {
+  #applyConfig(config: GlobalConfig, topic: string | undefined): void {
     this.#files = requireTopic(config, topic, this.#files, 'dead letter');
     this.#sender.use(this.#files);
   }
 
-  #newLimit(): CallDeadline {
+  #newDeadline(): CallDeadline {
     return new CallDeadline(this.#timeout_ms);
   }
 
-  #drop(store_id: number, letter_id: bigint, limit: CallDeadline): Promise<boolean> {
-    return this.#overFailover(limit, () => this.#dropAtMaster(store_id, letter_id, limit));
+  #drop(store_id: number, letter_id: bigint, deadline: CallDeadline): Promise<boolean> {
+    return this.#retryDuringFailover(deadline, () => this.#dropAtMaster(store_id, letter_id, deadline));
   }
 
   async #dropAtMaster(store_id: number, letter_id: bigint, { until_ms }: CallDeadline): Promise<boolean> {
@@ -199,15 +234,15 @@ export class DeadLetters {
     return decode('DropDeadLetterResponse', body).dropped;
   }
 
-  /** The letters of each Paxos group, from a replica that leads it; whether the others answer does not matter. */
-  #collect(store_id: number, request: Init<DeadLettersRequest>, limit: CallDeadline): Promise<DeadLetter[]> {
+  /** Collects the dead letters of each Paxos group from its leader. Other replicas may be unreachable. */
+  #collect(store_id: number, request: Init<DeadLettersRequest>, deadline: CallDeadline): Promise<DeadLetter[]> {
     const found = new Map<number, DeadLetter[]>();
     let groups = 1;
-    return this.#overFailover(limit, async () => {
+    return this.#retryDuringFailover(deadline, async () => {
       let failure = '';
       for (const addr of this.#storeOf(store_id).addrs) {
         try {
-          const led = await this.#lettersAt(store_id, addr, request, limit);
+          const led = await this.#readReplica(store_id, addr, request, deadline);
           groups = led.groups;
           for (const [group, letters] of led.by_group) found.set(group, letters);
         } catch (error) {
@@ -215,21 +250,24 @@ export class DeadLetters {
           failure = `; ${error.message}`;
         }
         if (found.size === groups) return [...found.values()].flat();
-        if (isExpired(limit.until_ms)) throw this.#timedOut(failure);
+        if (isExpired(deadline.until_ms)) throw this.#timedOut(failure);
       }
       const message = `${groups - found.size} of ${groups} Paxos groups have no leader that answers${failure}`;
       throw new PhxError('RPC_RESULT', message, { retryable: true });
     });
   }
 
-  /** The letters of the Paxos groups that a replica leads from its first page to its last, and how many groups there are. */
-  async #lettersAt(
+  /**
+   * Reads all pages from one replica. Keeps only the Paxos groups that it led from the first page to the last. `groups`
+   * is the store's total number of Paxos groups.
+   */
+  async #readReplica(
     store_id: number,
     addr: Addr,
     request: Init<DeadLettersRequest>,
-    limit: CallDeadline,
+    deadline: CallDeadline,
   ): Promise<{ by_group: Map<number, DeadLetter[]>; groups: number }> {
-    let page = await this.#ask(store_id, addr, request, limit);
+    let page = await this.#fetchPage(store_id, addr, request, deadline);
     const by_group = new Map<number, DeadLetter[]>(page.led_group_ids.map((group) => [group, []]));
     for (;;) {
       const { letters, led_group_ids, groups } = page;
@@ -237,24 +275,25 @@ export class DeadLetters {
       for (const letter of letters) by_group.get(Number(letter.letter_id) % groups)?.push(letter);
       const last = letters.at(-1);
       if (last === undefined || letters.length !== request.limit) return { by_group, groups };
-      page = await this.#ask(store_id, addr, { ...request, after_letter_id: last.letter_id }, limit);
+      page = await this.#fetchPage(store_id, addr, { ...request, after_letter_id: last.letter_id }, deadline);
     }
   }
 
-  /** Repeats a call that fails in a way that may pass, for as long as a failover may take. */
-  async #overFailover<T>(limit: CallDeadline, call: () => Promise<T>): Promise<T> {
+  /** Retries a call after transient failures, for up to `failover_wait_ms`. */
+  async #retryDuringFailover<T>(deadline: CallDeadline, call: () => Promise<T>): Promise<T> {
     let failover: CallDeadline | undefined;
     const backoff = new Backoff(FAILOVER_BACKOFF);
     for (;;) {
       try {
         return await call();
       } catch (error) {
-        const may_pass = error instanceof EnqueueError ? error.passing : error instanceof PhxError && error.retryable;
-        if (!may_pass || failover?.over === true) throw error;
-        // From the first failure on: a leader that hangs may have taken longer than all of the wait.
+        const is_transient =
+          error instanceof EnqueueError ? error.transient : error instanceof PhxError && error.retryable;
+        if (!is_transient || failover?.expired === true) throw error;
+        // The wait starts at the first failure, because a hung leader alone could have used all of it.
         failover ??= new CallDeadline(this.#failover_wait_ms);
-        await limit.pause(Math.min(backoff.next(), failover.left_ms));
-        if (isExpired(limit.until_ms)) throw error;
+        await deadline.pause(Math.min(backoff.next(), failover.left_ms));
+        if (isExpired(deadline.until_ms)) throw error;
       }
     }
   }
@@ -264,15 +303,15 @@ export class DeadLetters {
     return new PhxError('RPC_TIMEOUT', message, { retryable: true });
   }
 
-  async #ask(
+  async #fetchPage(
     store_id: number,
     addr: Addr,
     request: Init<DeadLettersRequest>,
-    limit: CallDeadline,
+    deadline: CallDeadline,
   ): Promise<DeadLettersResponse> {
-    const asked = encode('DeadLettersRequest', { topic_id: this.#files.info.topic_id, store_id, ...request });
-    const options = { timeout_ms: attemptTimeoutMs(limit.until_ms, true) };
-    const { result, body } = await this.#client.call(addr, 'store', 'DeadLetters', asked, options);
+    const request_body = encode('DeadLettersRequest', { topic_id: this.#files.info.topic_id, store_id, ...request });
+    const options = { timeout_ms: attemptTimeoutMs(deadline.until_ms, true) };
+    const { result, body } = await this.#client.call(addr, 'store', 'DeadLetters', request_body, options);
     if (result === RetCode.OK) return decode('DeadLettersResponse', body);
     throw new PhxError('RPC_RESULT', `${addr.ip}:${addr.port} answered ${result} (${retCodeName(result)})`);
   }
@@ -284,8 +323,8 @@ export class DeadLetters {
   }
 }
 
-function storedLetter(store_id: number, letter: DeadLetter): StoredLetter {
+function toStoredDeadLetter(store_id: number, letter: DeadLetter): StoredDeadLetter {
   const { letter_id, queue_id, cursor_id, consumer_group_id, pub_id, attempts, time_ms, reason } = letter;
-  const place = { store_id, letter_id, queue_id, cursor: cursor_id, consumer_group_id };
-  return { ...place, pub_id, attempts, time: new Date(Number(time_ms)), reason };
+  const time = new Date(Number(time_ms));
+  return { store_id, letter_id, queue_id, cursor: cursor_id, consumer_group_id, pub_id, attempts, time, reason };
 }

@@ -1,6 +1,6 @@
 /**
- * A producer's figures for Prometheus, from its events. Not part of what applications load with the producer: who wants them
- * imports `phxqueue/metrics`.
+ * Prometheus metrics derived from the producer's events. They are exported from `phxqueue/metrics`, so that the main
+ * entry point does not load prom-client.
  */
 import { Counter, Histogram, type Registry } from 'prom-client';
 import { retCodeName } from '../protocol/ret_code.js';
@@ -8,54 +8,54 @@ import { producer_events } from './events.js';
 
 const LATENCY_BUCKETS_S = [0.001, 0.002, 0.005, 0.01, 0.02, 0.05, 0.1, 0.2, 0.5, 1, 2, 5, 10];
 
-/** Puts the figures of all producers of this process into a registry. Returns what ends that. */
+/** Registers the metrics of all producers in this process. Returns a function that stops updating them. */
 export function producerMetrics(registry: Registry): () => void {
   const registers = [registry];
   const items = new Counter({
     name: 'phxqueue_producer_items_total',
-    help: 'Items of calls that ended: enqueued, failed, or refused before anything was sent',
+    help: 'Items of finished calls, by result: enqueued, failed, or refused before sending',
     labelNames: ['result'],
     registers,
   });
   const enqueue_seconds = new Histogram({
     name: 'phxqueue_producer_enqueue_seconds',
-    help: 'Length of calls of enqueue and enqueueAll, waits and retries included',
+    help: 'Duration of enqueue and enqueueAll calls, including waits and retries',
     buckets: LATENCY_BUCKETS_S,
     registers,
   });
   const adds = new Counter({
     name: 'phxqueue_producer_adds_total',
-    help: 'Adds at stores, redirections included, by result',
+    help: 'Adds sent to stores, by result; a redirected Add counts once',
     labelNames: ['result'],
     registers,
   });
   const add_seconds = new Histogram({
     name: 'phxqueue_producer_add_seconds',
-    help: 'Length of Adds, redirections included',
+    help: 'Duration of Adds, including redirects',
     buckets: LATENCY_BUCKETS_S,
     registers,
   });
   const retried = new Counter({
     name: 'phxqueue_producer_retried_items_total',
-    help: 'Items that were sent again',
+    help: 'Items that were retried',
     registers,
   });
-  const added = (result: number, elapsed_ms: number): void => {
+  const recordAdd = (result: number, elapsed_ms: number): void => {
     adds.labels(retCodeName(result)).inc();
     add_seconds.observe(elapsed_ms / 1_000);
   };
-  const ends = [
+  const subscriptions = [
     producer_events.enqueue_end.subscribe(({ items: all, failed, elapsed_ms }) => {
       items.labels('enqueued').inc(all - failed);
       items.labels('failed').inc(failed);
       enqueue_seconds.observe(elapsed_ms / 1_000);
     }),
     producer_events.refuse.subscribe((refused) => items.labels('refused').inc(refused.items)),
-    producer_events.add_succ.subscribe(({ elapsed_ms }) => added(0, elapsed_ms)),
-    producer_events.add_fail.subscribe(({ ret, elapsed_ms }) => added(ret, elapsed_ms)),
-    producer_events.retry.subscribe((again) => retried.inc(again.items)),
+    producer_events.add_succ.subscribe(({ elapsed_ms }) => recordAdd(0, elapsed_ms)),
+    producer_events.add_fail.subscribe(({ ret, elapsed_ms }) => recordAdd(ret, elapsed_ms)),
+    producer_events.retry.subscribe((retry) => retried.inc(retry.items)),
   ];
   return () => {
-    for (const end of ends) end();
+    for (const unsubscribe of subscriptions) unsubscribe();
   };
 }

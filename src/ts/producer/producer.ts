@@ -1,3 +1,7 @@
+/**
+ * The producer. This file is the public API and admission control; routing/ chooses a store and a queue for each item,
+ * and send/ batches, sends and retries.
+ */
 import { NameCheck, type NamesOf, timeoutOption } from '../common/option_check.js';
 import { limitMs, TIMER_MS_MAX } from '../common/timers.js';
 import {
@@ -19,60 +23,101 @@ import { EnqueueError } from '../store_client/enqueue_error.js';
 import { StoreClient } from '../store_client/store_client.js';
 import { ContentEncoder } from './content.js';
 import { producer_events } from './events.js';
-import { type EnqueueItem, ITEM_FIELDS, type ItemFields, outgoing } from './item.js';
+import { type EncodedItem, type EnqueueItem, encodeItem, ITEM_FIELDS, type ItemFields } from './item.js';
 import { CallDeadline } from './send/call_deadline.js';
-import type { EncodedItem, Placement, SendResult } from './send/pending.js';
+import type { EnqueueResult, SendResult } from './send/pending.js';
 import { Sender } from './send/sender.js';
 
-/** Settings of a producer. */
+/** Options of a `Producer`. */
 export interface ProducerOptions extends ClientOptions {
-  /** Name of the topic for items that name none. Default: the only topic, which the producer keeps if others are added. */
+  /**
+   * The topic for items that do not name one.
+   * @default the only configured topic, which the producer keeps if others are added
+   */
   readonly topic?: string;
-  /** How long an enqueue may take altogether, in milliseconds; 0 or Infinity: no limit. Default 10,000. */
+  /**
+   * Time limit of an enqueue including retries, in milliseconds. 0 or Infinity means no limit.
+   * @default 10000
+   */
   readonly timeout_ms?: number;
   /**
-   * How long an enqueue waits for a queue to have a master again, in milliseconds; nothing is enqueued meanwhile.
-   * Default 5,000, which is longer than a failover takes. 0: not at all.
+   * How long an enqueue keeps retrying while its queue has no master, in milliseconds. 0 disables the wait. The default
+   * is longer than a failover takes.
+   * @default 5000
    */
   readonly failover_wait_ms?: number;
   /**
-   * Sends items again of which nobody knows whether they were enqueued: fewer errors, but an item may come twice, and
-   * its second copy behind later items of its key. Default false: the caller decides, see `EnqueueError`.
+   * Retries items whose outcome is unknown even if the store cannot deduplicate them. Fewer calls fail, but an item may
+   * be stored twice, with the second copy after later items of its key.
+   * @default false
    */
   readonly retry_unknown?: boolean;
   /**
-   * Numbers the items, so that a store takes each of them once however often it is sent: one of which nobody knows whether it was
-   * enqueued is sent again, to the same queue, until `timeout_ms` is over. Default true. Stores of the C++ original do not look at
-   * the numbers: from them such an item comes back as an error, see `retry_unknown`.
+   * Gives items sequence numbers so that the store can deduplicate retries. An item whose outcome is unknown is then
+   * retried on the same queue until `timeout_ms` expires. Stores of the C++ original ignore the numbers, so there such
+   * an item fails unless `retry_unknown` is set.
+   * @default true
    */
   readonly idempotent?: boolean;
-  /** Puts the `object` of items into bytes. Default: JSON. */
+  /**
+   * Encodes the `object` of an item.
+   * @default json()
+   */
   readonly codec?: Codec<unknown>;
-  /** Compresses the content of items that get smaller by it. Consumers have to know it. Default: none does. */
+  /**
+   * Compresses payloads that shrink as a result. Consumers must support the same compressor.
+   * @default no compression
+   */
   readonly compressor?: Compressor;
-  /** Contents of fewer bytes are not compressed. Default 256. */
+  /**
+   * Payloads smaller than this many bytes are not compressed.
+   * @default 256
+   */
   readonly compress_bytes_min?: number;
   /**
-   * A store that failed so many times in a row is avoided, and tried again from time to time, where the topic lets retries switch
-   * stores. Default 3; 0: no store is.
+   * After this many consecutive failures a store is avoided, except for occasional probes. This applies only if the
+   * topic lets retries switch stores. 0 disables it.
+   * @default 3
    */
   readonly store_failures_max?: number;
-  /** How many items may be on their way at a time; more are refused. Default 100,000. */
+  /**
+   * Maximum number of items in flight. Calls beyond it fail with PROPOSE_FAST_REJECT.
+   * @default 100000
+   */
   readonly pending_items_max?: number;
-  /** How many bytes they may have together. Default 256 MiB. */
+  /**
+   * Maximum total size of the items in flight, in bytes. Calls beyond it fail with PROPOSE_FAST_REJECT.
+   * @default 256 MiB
+   */
   readonly pending_bytes_max?: number;
-  /** How long a store may take to answer, in milliseconds; 0 or Infinity: no limit. Default 5,000. */
+  /**
+   * How long a store may take to reply, in milliseconds. 0 or Infinity means no limit.
+   * @default 5000
+   */
   readonly socket_timeout_ms?: number;
-  /** Connections to one replica; calls beyond that wait for one to be free. Default 128. */
+  /**
+   * Maximum number of connections to one replica. Further requests wait for a free connection.
+   * @default 128
+   */
   readonly connections_max?: number;
 }
 
-/** Limits of one call. */
+/** Options of one `enqueue` or `enqueueAll` call. */
 export interface EnqueueOptions {
+  /**
+   * Aborts the call. Items that were already sent may still be stored.
+   * @default none
+   */
   readonly signal?: AbortSignal;
-  /** In place of the producer's `timeout_ms`. */
+  /**
+   * Time limit of this call, in milliseconds. Infinity means no limit, but 0 means that no time is left.
+   * @default the producer's `timeout_ms`, unless `deadline` is set
+   */
   readonly timeout_ms?: number;
-  /** When the call has to have ended, by the clock of this machine, in place of the producer's `timeout_ms`, too. */
+  /**
+   * When the call must end, by the local clock. If `timeout_ms` is also given here, the earlier limit applies.
+   * @default none
+   */
   readonly deadline?: Date;
 }
 
@@ -103,10 +148,17 @@ const PENDING_ITEMS_MAX = 100_000;
 const PENDING_BYTES_MAX = 256 * 1024 * 1024;
 
 /**
- * Puts items into queues. When `enqueue` resolves, the item is on the disks of a majority of the replicas.
+ * Enqueues items. When `enqueue` resolves, the item is on disk on a majority of the replicas.
  *
- * Items of one `uin` that are enqueued one after the other, each after the one before it was acknowledged, are
- * delivered in that order; so are those of one `enqueueAll`. Between calls that run at the same time there is no order.
+ * Items with the same ordering key are delivered in order if each was enqueued after the previous one was acknowledged,
+ * or if they were passed to one `enqueueAll`. Concurrent calls have no order.
+ *
+ * @example
+ * ```ts
+ * const producer = new Producer({ global_config_path: 'etc/globalconfig.conf' });
+ * await producer.enqueue({ pub_id: 1, handle_id: 1, key: 'account 42', object: { amount: 100 } });
+ * await producer.close();
+ * ```
  */
 export class Producer {
   #config: GlobalConfig;
@@ -123,17 +175,17 @@ export class Producer {
   readonly #senders = new Map<number, Sender>();
   readonly #pending_items_max: number;
   readonly #pending_bytes_max: number;
-  /** The limits of the calls that run. */
+  /** The deadlines of the calls in flight. */
   readonly #running = new Set<CallDeadline>();
-  /** Of the last call that had none of its own. */
-  #usual_limit: CallDeadline | null = null;
-  /** When that was, by `Date.now()`. */
-  #usual_ms = 0;
+  /** The deadline of the latest call without options. Such calls share it within one millisecond. */
+  #shared_deadline: CallDeadline | null = null;
+  /** When the shared deadline was created, by `Date.now()`. */
+  #shared_deadline_ms = 0;
   #pending_items = 0;
   #pending_bytes = 0;
   #closed: Promise<void> | undefined;
 
-  /** Loads the configuration; connects when there is something to send. Throws PhxError CONFIG. */
+  /** Loads the configuration. Connections are opened on first use. Throws PhxError CONFIG. */
   constructor(options: ProducerOptions) {
     this.#options = options;
     this.#encoder = new ContentEncoder(options);
@@ -152,77 +204,75 @@ export class Producer {
       connections_max,
     });
     this.#store_client = new StoreClient(new MasterClient(this.#client));
-    this.#watch = watchConfig(this.#config, options, (config) => this.#use(config));
+    this.#watch = watchConfig(this.#config, options, (config) => this.#applyConfig(config));
   }
 
-  /** As the constructor, for callers that want a promise which rejects. */
+  /** Same as the constructor, but rejects instead of throwing. */
   static async open(options: ProducerOptions): Promise<Producer> {
     return new Producer(options);
   }
 
-  /** When the configuration was loaded, and what became of changed files; null if they are not looked at. */
+  /** The state of configuration reloading, or null if `watch_config` is false. */
   get config_state(): ConfigState | null {
     return this.#watch?.state ?? null;
   }
 
-  /** How many items are on their way. */
+  /** The number of items in flight. */
   get pending_items(): number {
     return this.#pending_items;
   }
 
-  /** Puts one item into its queue; resolves to where it is. Throws EnqueueError. */
-  enqueue(item: EnqueueItem, options: EnqueueOptions = NO_OPTIONS): Promise<Placement> {
+  /** Enqueues one item and resolves to its store, queue and cursor. Rejects with EnqueueError. */
+  enqueue(item: EnqueueItem, options: EnqueueOptions = NO_OPTIONS): Promise<EnqueueResult> {
     return new Promise((resolve) => {
       const now_ms = Date.now();
-      const limit = this.#limitOf(options, now_ms);
+      const deadline = this.#deadlineOf(options, now_ms);
       try {
         this.#item_fields.check(item);
         const topic = this.#topicOf(this.#topicIdOf(item));
-        const encoded = outgoing(item, topic.topic, this.#encoder, now_ms);
-        this.#begin(1, sizeOf(encoded, topic), limit);
+        const encoded = encodeItem(item, topic.topic, this.#encoder, now_ms);
+        this.#admit(1, sizeOf(encoded, topic), deadline);
         if (producer_events.enqueue.active) publishBegin(topic, [item], encoded.bytes.length);
-        this.#senderOf(topic).sendOne(encoded, limit, resolve);
+        this.#senderOf(topic).sendSingle(encoded, deadline, resolve);
       } catch (error) {
-        throw refused(error, 1);
+        throw publishRefusal(error, 1);
       }
     });
   }
 
   /**
-   * Puts items of one topic into their queues, in few requests; resolves to the result of each, in the same order. Some
-   * may fail while others do not; of the items for one queue none is enqueued behind one that failed. Throws
-   * EnqueueError, and nothing was sent, if one of the items is malformed or too large, if too many are on their way, or
-   * after `close`.
+   * Enqueues items of one topic in as few requests as possible, and resolves to their results in the same order. Some
+   * items may fail while others succeed, but within a queue no item is stored after a failed one. Rejects with
+   * EnqueueError and sends nothing if an item is malformed or too large, if too many items are in flight, or after
+   * `close`.
    */
   async enqueueAll(items: readonly EnqueueItem[], options: EnqueueOptions = NO_OPTIONS): Promise<SendResult[]> {
     if (items.length === 0) return [];
     const now_ms = Date.now();
-    const limit = this.#limitOf(options, now_ms);
-    const { topic, encoded, bytes } = this.#beginAll(items, limit, now_ms);
+    const deadline = this.#deadlineOf(options, now_ms);
+    const { topic, encoded, bytes } = this.#admitAll(items, deadline, now_ms);
     let failed = items.length;
     try {
-      const results = await this.#senderOf(topic).send(encoded, limit);
+      const results = await this.#senderOf(topic).send(encoded, deadline);
       failed = results.filter(({ error }) => error !== undefined).length;
       return results;
     } finally {
-      this.#end(topic.info.topic_id, items.length, bytes, limit, failed);
+      this.#release(topic.info.topic_id, items.length, bytes, deadline, failed);
     }
   }
 
-  /** Lets nothing wait for more items (`producer_batch_delay_time_ms`), and resolves when all calls have ended that run now. */
+  /** Sends batches that are waiting for `producer_batch_delay_time_ms`, and waits for the calls now in flight. */
   async flush(): Promise<void> {
-    const running = [...this.#running].map((limit) => limit.ended());
-    // Calls that begin from now on are none of those.
-    this.#usual_limit = null;
+    const running = [...this.#running].map((deadline) => deadline.ended());
+    // Later calls must not share a deadline that this flush waits for.
+    this.#shared_deadline = null;
     for (const sender of this.#senders.values()) sender.flush();
     await Promise.all(running);
-    // Those who called hear of it first.
+    // Let the callers' continuations run before the flush resolves.
     await new Promise((resolve) => setImmediate(resolve));
   }
 
-  /**
-   * Accepts nothing more, ends as `flush` does, and closes the connections. Takes no longer than the calls' own limits.
-   */
+  /** Rejects new calls, flushes, and closes the connections. The wait is bounded by the time limits of the calls. */
   close(): Promise<void> {
     this.#closed ??= this.#close();
     return this.#closed;
@@ -234,21 +284,21 @@ export class Producer {
     await this.#client.close();
   }
 
-  /** Items go where a changed configuration says from now on. Throws PhxError CONFIG, and nothing changes. */
-  #use(config: GlobalConfig): void {
+  /** Applies a reloaded configuration. Throws PhxError CONFIG without changing anything. */
+  #applyConfig(config: GlobalConfig): void {
     const default_topic = findTopic(config, this.#options.topic, this.#default_topic, 'producer');
     this.#config = config;
     this.#default_topic = default_topic;
     for (const [topic_id, sender] of this.#senders) {
       const files = config.topicById(topic_id);
-      // Items for a topic that is gone are refused before they come to its sender.
+      // The sender of a removed topic can stay: `#topicOf` rejects new items for it.
       if (files !== undefined) sender.use(files);
     }
   }
 
   #topicOf(topic_id: number | undefined): TopicFiles {
     if (topic_id === undefined) {
-      throw new EnqueueError(RetCode.RANGE_TOPIC, 'topic is missing, and the configuration has several topics');
+      throw new EnqueueError(RetCode.RANGE_TOPIC, 'the item must name its topic, because several are configured');
     }
     const topic = this.#config.topicById(topic_id);
     if (topic === undefined) {
@@ -261,8 +311,8 @@ export class Producer {
     if (topic === undefined) return topic_id ?? this.#default_topic?.info.topic_id;
     const named = this.#config.topicByName(topic)?.info.topic_id;
     if (named !== undefined && (topic_id ?? named) === named) return named;
-    const what = named === undefined ? 'has no topic' : `has another topic_id than ${topic_id} for`;
-    throw new EnqueueError(RetCode.RANGE_TOPIC, `${this.#config.file} ${what} ${JSON.stringify(topic)}`);
+    const id = named === undefined ? '' : ` with topic_id ${topic_id}`;
+    throw new EnqueueError(RetCode.RANGE_TOPIC, `${this.#config.file} has no topic ${JSON.stringify(topic)}${id}`);
   }
 
   #senderOf(topic: TopicFiles): Sender {
@@ -273,90 +323,92 @@ export class Producer {
         retry_unknown: this.#options.retry_unknown ?? false,
         idempotent: this.#options.idempotent ?? true,
         store_failures_max: this.#options.store_failures_max ?? STORE_FAILURES_MAX,
-        onLoneEnd: (bytes, limit, failed) => this.#end(topic.info.topic_id, 1, bytes, limit, failed ? 1 : 0),
+        onSingleEnd: (bytes, deadline, failed) =>
+          this.#release(topic.info.topic_id, 1, bytes, deadline, failed ? 1 : 0),
       });
       this.#senders.set(topic.info.topic_id, sender);
     }
     return sender;
   }
 
-  /** Encodes the items of a call and takes them in. Throws EnqueueError if they are not to be sent. */
-  #beginAll(items: readonly EnqueueItem[], limit: CallDeadline, now_ms: number) {
+  /** Encodes and admits the items of an `enqueueAll`. Throws EnqueueError if the call is rejected. */
+  #admitAll(items: readonly EnqueueItem[], deadline: CallDeadline, now_ms: number) {
     try {
       for (const item of items) this.#item_fields.check(item);
       const topic_ids = new Set(items.map((item) => this.#topicIdOf(item)));
-      if (topic_ids.size > 1) throw new EnqueueError(RetCode.ARG, 'the items of one call must be of one topic');
+      if (topic_ids.size > 1) throw new EnqueueError(RetCode.ARG, 'all items of a call must have the same topic');
       const [topic_id] = topic_ids;
       const topic = this.#topicOf(topic_id);
-      const encoded = items.map((item) => outgoing(item, topic.topic, this.#encoder, now_ms));
+      const encoded = items.map((item) => encodeItem(item, topic.topic, this.#encoder, now_ms));
       const bytes = encoded.reduce((sum, item) => sum + sizeOf(item, topic), 0);
-      this.#begin(items.length, bytes, limit);
+      this.#admit(items.length, bytes, deadline);
       if (producer_events.enqueue.active) publishBegin(topic, items, bytes);
       return { topic, encoded, bytes };
     } catch (error) {
-      throw refused(error, items.length);
+      throw publishRefusal(error, items.length);
     }
   }
 
-  /** Takes in a call whose items take so many bytes. Throws EnqueueError if too much is on its way. */
-  #begin(items: number, bytes: number, limit: CallDeadline): void {
+  /** Admits a call. Throws EnqueueError if it would exceed the limits on items or bytes in flight. */
+  #admit(items: number, bytes: number, deadline: CallDeadline): void {
     if (this.#pending_items + items > this.#pending_items_max) {
-      const message = `more than ${this.#pending_items_max} items on their way in this producer; try again later`;
+      const message = `more than ${this.#pending_items_max} items in flight in this producer; try again later`;
       throw new EnqueueError(RetCode.PROPOSE_FAST_REJECT, message);
     }
     if (this.#pending_bytes + bytes > this.#pending_bytes_max) {
-      const message = `more than ${this.#pending_bytes_max} bytes on their way in this producer; try again later`;
+      const message = `more than ${this.#pending_bytes_max} bytes in flight in this producer; try again later`;
       throw new EnqueueError(RetCode.PROPOSE_FAST_REJECT, message);
     }
     this.#pending_items += items;
     this.#pending_bytes += bytes;
-    limit.begin();
-    this.#running.add(limit);
+    deadline.begin();
+    this.#running.add(deadline);
   }
 
-  #end(topic_id: number, items: number, bytes: number, limit: CallDeadline, failed: number): void {
+  #release(topic_id: number, items: number, bytes: number, deadline: CallDeadline, failed: number): void {
     this.#pending_items -= items;
     this.#pending_bytes -= bytes;
-    if (limit.end()) this.#running.delete(limit);
+    if (deadline.end()) this.#running.delete(deadline);
     if (!producer_events.enqueue_end.active) return;
-    const elapsed_ms = performance.now() - limit.began_ms;
+    const elapsed_ms = performance.now() - deadline.started_ms;
     producer_events.enqueue_end.publish({ topic_id, items, failed, elapsed_ms });
   }
 
-  /** Calls that begin in the same millisecond share their limit, if they have none of their own. Throws EnqueueError after `close`. */
-  #limitOf(options: EnqueueOptions, now_ms: number): CallDeadline {
+  /** Returns the deadline of a new call. Throws EnqueueError after `close`. */
+  #deadlineOf(options: EnqueueOptions, now_ms: number): CallDeadline {
     if (this.#closed !== undefined) {
       throw new EnqueueError(RetCode.UNINIT, 'the producer is closed', { code: 'CLOSED' });
     }
-    const is_usual = options === NO_OPTIONS;
-    if (is_usual && this.#usual_limit !== null && this.#usual_ms === now_ms) return this.#usual_limit;
+    const can_share = options === NO_OPTIONS;
+    if (can_share && this.#shared_deadline !== null && this.#shared_deadline_ms === now_ms)
+      return this.#shared_deadline;
     this.#enqueue_options.check(options);
-    const limit = new CallDeadline(timeoutOf(options, this.#timeout_ms), options.signal);
-    if (is_usual) {
-      this.#usual_limit = limit;
-      this.#usual_ms = now_ms;
+    const deadline = new CallDeadline(timeoutOf(options, this.#timeout_ms), options.signal);
+    if (can_share) {
+      this.#shared_deadline = deadline;
+      this.#shared_deadline_ms = now_ms;
     }
-    return limit;
+    return deadline;
   }
 }
 
-/** How long a call may take, in milliseconds: what comes first counts. */
-function timeoutOf({ timeout_ms, deadline }: EnqueueOptions, usual_ms: number): number {
+/** Returns the time limit of a call in milliseconds: the earlier of its timeout and its deadline. */
+function timeoutOf({ timeout_ms, deadline }: EnqueueOptions, default_ms: number): number {
   // A caller may pass the rest of a time budget, so here 0 means that no time is left.
   const own_ms =
-    timeout_ms === 0 ? 0 : limitMs(Number(timeout_ms ?? (deadline === undefined ? usual_ms : TIMER_MS_MAX)));
+    timeout_ms === 0 ? 0 : limitMs(Number(timeout_ms ?? (deadline === undefined ? default_ms : TIMER_MS_MAX)));
   if (Number.isNaN(own_ms)) throw new EnqueueError(RetCode.ARG, 'timeout_ms is not a number');
   if (deadline === undefined) return own_ms;
   const left_ms = deadline.getTime() - Date.now();
-  if (Number.isNaN(left_ms)) throw new EnqueueError(RetCode.ARG, 'the deadline is not a time');
+  if (Number.isNaN(left_ms)) throw new EnqueueError(RetCode.ARG, 'deadline is not a valid Date');
   return Math.min(own_ms, left_ms, TIMER_MS_MAX);
 }
 
-/** Bytes of an item. Throws EnqueueError SIZE_TOO_LARGE if they are more than a request may hold. */
+/** Returns the size of an item. Throws EnqueueError SIZE_TOO_LARGE if it does not fit into a request. */
 function sizeOf({ bytes }: EncodedItem, { topic }: TopicFiles): number {
   const limit_bytes = topic.topic.items_byte_size_limit;
   if (bytes.length <= limit_bytes) return bytes.length;
-  const message = `an item of ${bytes.length} bytes is above items_byte_size_limit, ${limit_bytes} bytes`;
+  const message = `an item of ${bytes.length} bytes exceeds items_byte_size_limit, ${limit_bytes} bytes`;
   throw new EnqueueError(RetCode.SIZE_TOO_LARGE, message);
 }
 
@@ -364,8 +416,8 @@ function publishBegin({ info }: TopicFiles, given: readonly EnqueueItem[], bytes
   producer_events.enqueue.publish({ topic_id: info.topic_id, items: given.length, bytes, given });
 }
 
-/** Tells of a call that was refused. Returns its error. */
-function refused(error: unknown, items: number): unknown {
+/** Publishes the `refuse` event and returns the error for rethrowing. */
+function publishRefusal(error: unknown, items: number): unknown {
   if (error instanceof EnqueueError) producer_events.refuse.publish({ items, ret: error.ret });
   return error;
 }

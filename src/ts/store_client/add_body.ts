@@ -1,41 +1,41 @@
+/** Builds Add and AddMany request bodies from items that are already encoded. */
 import { FramedField, prefixBytes, writePrefix } from '../protocol/item_prefix.js';
 import { type AddRequest, type Addr, encode, type Init, type SequenceRun } from '../protocol/messages.js';
 import type { SpareBuffers } from '../rpc/spare_buffers.js';
 
-/** The request without its items and the address of the server that it goes to. */
+/** Identifies the queue that an Add is for. */
 export interface AddHead {
   readonly topic_id: number;
   readonly store_id: number;
   readonly queue_id: number;
 }
 
-/** What makes items known as the same when they are sent again. */
+/** The fields of an idempotent Add, which let the store recognise a retried item. */
 export interface Sequencing {
   readonly producer_id: bigint;
-  /** Lower sequences are not sent to this queue any more. */
+  /** The producer will never send a lower sequence number to this queue again. */
   readonly settled_below: number;
-  /** One for each item; 0: none. */
+  /** The sequence number of each item, or 0 for an item without one. */
   readonly sequences: readonly number[];
 }
 
-/** When an item is due: at a time, in milliseconds since 1970, or so much later than now, by the store's clock. */
+/** When a delayed item is due, by the store's clock: a Unix time or a delay, both in milliseconds. */
 export type Due = { readonly at_ms: number } | { readonly after_ms: number };
 
-/** An item that is to be delivered later. */
+/** An encoded item and its due time. */
 export interface DelayedBytes {
   readonly bytes: Uint8Array;
   readonly due: Due;
 }
 
-/** An encoded request that is written to where it leaves from, so that it is copied once. */
+/** A request body that writes itself into the send buffer, so that its items are copied only once. */
 export interface Body {
   readonly length: number;
   writeTo(target: Uint8Array, start: number): void;
 }
 
 /**
- * An AddRequest for one server around items that are encoded already, so that an item is encoded once, however often and wherever
- * it is sent.
+ * Builds an AddRequest for `server`. It takes encoded items so that retries and redirects need not encode them again.
  */
 export function addBody(
   route: AddHead,
@@ -58,17 +58,20 @@ export function addBody(
   return { length, writeTo };
 }
 
-/** The same for items that are due later. They are no `items`: a server that does not know of them takes none. */
+/**
+ * Builds an AddRequest for delayed items. They go into `delayed_items` instead of `items`, so a server without delayed
+ * delivery ignores them and does not deliver them early.
+ */
 export function delayedAddBody(
   route: AddHead,
   items: readonly DelayedBytes[],
   server: Addr,
   sequencing: Sequencing | null = null,
 ): Body {
-  const delayed_items = items.map(({ bytes, due }, position) => ({
+  const delayed_items = items.map(({ bytes, due }, index) => ({
     item: bytes,
     ...('at_ms' in due ? { deliver_at_ms: BigInt(due.at_ms) } : { delay_ms: BigInt(due.after_ms) }),
-    sequence: BigInt(sequencing?.sequences[position] ?? 0),
+    sequence: BigInt(sequencing?.sequences[index] ?? 0),
   }));
   const fields =
     sequencing === null ? {} : { producer_id: sequencing.producer_id, settled_below: BigInt(sequencing.settled_below) };
@@ -76,7 +79,7 @@ export function delayedAddBody(
   return { length: bytes.length, writeTo: (target, start) => target.set(bytes, start) };
 }
 
-/** An AddManyRequest. */
+/** Builds an AddManyRequest from the bodies of several Adds. */
 export function addManyBody(adds: readonly Body[]): Body {
   const length = adds.reduce((sum, add) => sum + prefixBytes(FramedField.add, add.length) + add.length, 0);
   const writeTo = (target: Uint8Array, start: number): void => {
@@ -90,7 +93,7 @@ export function addManyBody(adds: readonly Body[]): Body {
   return { length, writeTo };
 }
 
-/** The body of a request by itself, in memory from `spares` where there are any. */
+/** Writes a body into a buffer of its own, reusing one from `spares` if given. */
 export function bytesOf(body: Body, spares?: SpareBuffers): Uint8Array {
   const bytes = spares?.take(body.length) ?? Buffer.allocUnsafeSlow(body.length);
   body.writeTo(bytes, 0);
@@ -108,6 +111,7 @@ function sequenceFields(sequencing: Sequencing | null): Init<AddRequest> {
   return { producer_id, sequence_runs: runsOf(sequences), settled_below: BigInt(settled_below) };
 }
 
+/** Run-length encodes consecutive sequence numbers. An item without a number forms a run of its own. */
 function runsOf(sequences: readonly number[]): SequenceRun[] {
   const runs: SequenceRun[] = [];
   let next = Number.NaN;

@@ -2,7 +2,7 @@ import type { ErrorCode, PhxError } from '../errors.js';
 import { RetCode, retCodeName, TransportResult } from '../protocol/ret_code.js';
 import { CallError, type CallErrorOptions, noReplyDetails, SERVICE_CODES } from '../rpc/client/call_error.js';
 
-const CODES: ReadonlyMap<number, ErrorCode> = new Map<number, ErrorCode>([
+const ERROR_CODES: ReadonlyMap<number, ErrorCode> = new Map<number, ErrorCode>([
   ...SERVICE_CODES,
   [RetCode.RANGE_PUB, 'CONFIG'],
   [RetCode.RANGE_CNT, 'CONFIG'],
@@ -13,7 +13,10 @@ const CODES: ReadonlyMap<number, ErrorCode> = new Map<number, ErrorCode>([
   [RetCode.NQUEUE_INVALID, 'CONFIG'],
 ]);
 
-/** Negative answers that a store gives before it proposes anything. After any other negative one, who knows. */
+/**
+ * Negative return codes that a store sends before it proposes anything. After any other negative code, except the RANGE
+ * codes, the items may have been stored.
+ */
 const NOTHING_PROPOSED: ReadonlySet<number> = new Set([
   TransportResult.BAD_REQUEST,
   RetCode.ARG,
@@ -27,8 +30,8 @@ const NOTHING_PROPOSED: ReadonlySet<number> = new Set([
   RetCode.SVR_BLOCK,
 ]);
 
-/** Answers of stores that are about to change: a master is being elected, or a server starts. */
-const PASSING: ReadonlySet<number> = new Set([
+/** Return codes with a brief cause: a master election or a server that is starting. */
+const TRANSIENT_CODES: ReadonlySet<number> = new Set([
   RetCode.NOT_MASTER,
   RetCode.NO_MASTER,
   RetCode.NOT_READY,
@@ -41,32 +44,32 @@ function mayBeProposed(ret: number): boolean {
 }
 
 /**
- * An enqueue that did not succeed. `ret` is the return code of the wire protocol. `outcome_unknown` false: the item is
- * certainly not in the queue, and enqueuing it again is safe. True: it may be, so that doing it again may double it.
+ * A failed enqueue. If `outcome_unknown` is false, the item is not in the queue and enqueuing it again is safe. If it
+ * is true, the item may have been stored and a retry may duplicate it. See docs/reference/errors.md.
  */
 export class EnqueueError extends CallError {
   constructor(ret: number, message: string, options: CallErrorOptions = {}) {
-    super(ret, options.code ?? CODES.get(ret) ?? 'RPC_RESULT', message, options);
+    super(ret, options.code ?? ERROR_CODES.get(ret) ?? 'RPC_RESULT', message, options);
     this.name = 'EnqueueError';
   }
 
-  /** The error of a store's answer other than OK. */
+  /** Makes the error for a reply whose return code is not OK. `from` names the server. */
   static ofAnswer(ret: number, from: string): EnqueueError {
     const message = `${from} answered ${ret} (${retCodeName(ret)})`;
     return new EnqueueError(ret, message, { outcome_unknown: mayBeProposed(ret) });
   }
 
-  /** The error of a call that got no answer; `cause` is what the RPC client threw. */
+  /** Makes the error for a call that got no reply. `cause` is the error of the RPC client. */
   static ofNoAnswer(cause: PhxError): EnqueueError {
     const { ret, options } = noReplyDetails(cause);
     return new EnqueueError(ret, cause.message, options);
   }
 
   protected override get passing_codes(): ReadonlySet<number> {
-    return PASSING;
+    return TRANSIENT_CODES;
   }
 
-  /** The same error for items of which an earlier try may have been carried out. */
+  /** Returns this error with `outcome_unknown` set, for items that an earlier attempt may have stored. */
   withOutcomeUnknown(): EnqueueError {
     if (this.outcome_unknown) return this;
     const { code, message, ret, cause } = this;

@@ -1,23 +1,22 @@
-/**
- * Which servers take several requests in one. Each is asked with an empty one, while the others go one by one: so nothing is at
- * stake at a server of the C++ original, which has no such methods.
- */
 import { PhxError } from '../errors.js';
 import type { Addr } from '../protocol/messages.js';
 import { RetCode } from '../protocol/ret_code.js';
 import type { MasterClient } from '../rpc/client/master_client.js';
 
-/** A server that does not know the method may be replaced by one that does: it is asked again after so long. */
-const ASK_AGAIN_MS = 60_000;
-/** Servers that are remembered; beyond that all are asked again. */
+/** How long to wait before probing again a server that lacks the method. It may have been upgraded. */
+const PROBE_INTERVAL_MS = 60_000;
+/** Maximum number of cached servers. At the limit the cache is cleared. */
 const SERVERS_MAX = 10_000;
 
-/** See the head of this file. */
+/**
+ * Detects which servers support AddMany or GetMany; those of the C++ original do not. The probe is an empty request, so
+ * it puts no item at risk. Until it succeeds, callers send plain Adds or Gets.
+ */
 export class MethodSupport {
   readonly #method: 'AddMany' | 'GetMany';
   readonly #masters: Pick<MasterClient, 'callAt'>;
   readonly #now_ms: () => number;
-  /** By address: true, or when to ask again. */
+  /** By server address: true if the method is supported, otherwise the time of the next probe. */
   readonly #known = new Map<string, true | number>();
 
   constructor(
@@ -30,26 +29,26 @@ export class MethodSupport {
     this.#now_ms = now_ms;
   }
 
-  /** Whether it is known that a server has the method. Asks it if that is not known. */
+  /** Returns true if the server is known to support the method. Otherwise starts a probe, if one is due. */
   has(addr: Addr): boolean {
     const key = keyOf(addr);
     const known = this.#known.get(key);
     if (known === true) return true;
-    if (known === undefined || known <= this.#now_ms()) void this.#ask(addr, key);
+    if (known === undefined || known <= this.#now_ms()) void this.#probe(addr, key);
     return false;
   }
 
-  /** Another program may answer there from now on. */
+  /** Discards the cached result, because the server may have been replaced by another version. */
   forget(addr: Addr): void {
     this.#known.delete(keyOf(addr));
   }
 
-  async #ask(addr: Addr, key: string): Promise<void> {
+  async #probe(addr: Addr, key: string): Promise<void> {
     if (this.#known.size >= SERVERS_MAX) this.#known.clear();
     this.#known.set(key, Number.POSITIVE_INFINITY);
     try {
       const { result } = await this.#masters.callAt(addr, 'store', this.#method, new Uint8Array());
-      this.#known.set(key, result === RetCode.OK || this.#now_ms() + ASK_AGAIN_MS);
+      this.#known.set(key, result === RetCode.OK || this.#now_ms() + PROBE_INTERVAL_MS);
     } catch (error) {
       this.#known.delete(key);
       if (!(error instanceof PhxError)) throw error;

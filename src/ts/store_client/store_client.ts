@@ -1,5 +1,6 @@
+/** Typed calls to a store. The producer, the consumer and the command-line tools share this folder. */
 import { PhxError } from '../errors.js';
-import { producer_events } from '../producer/events.js';
+import { WIRE_CURSOR_NONE } from '../protocol/limits.js';
 import {
   type AddResponse,
   type Addr,
@@ -27,10 +28,11 @@ import {
   delayedAddBody,
   type Sequencing,
 } from './add_body.js';
+import { ADD_EVENTS } from './add_events.js';
 import { EnqueueError } from './enqueue_error.js';
 import { MethodSupport } from './method_support.js';
 
-/** A queue of a store, and the store's replicas. */
+/** Identifies a queue and lists the replicas of its store. */
 export interface Route {
   readonly topic_id: number;
   readonly store_id: number;
@@ -38,53 +40,55 @@ export interface Route {
   readonly addrs: readonly Addr[];
 }
 
-/** What a Get came back with; `response` is undefined if there was no answer, or none that can be read. */
+/** The result of a Get. `response` is defined only if `ret` is OK. */
 export interface GetOutcome {
   readonly ret: number;
   readonly response: GetResponse | undefined;
 }
 
-/** A Get from one queue. */
+/** One Get of a GetMany. */
 export interface OneGet {
   readonly route: Route;
   readonly request: Init<GetRequest>;
 }
 
-/** What a TakeTokens came back with. */
+/** The result of a TakeTokens call. `response` is defined only if `ret` is OK. */
 export interface TokensOutcome {
   readonly ret: number;
   readonly response: TakeTokensResponse | undefined;
 }
 
-/** How long one replica may take to answer a TakeTokens, in milliseconds. */
-const TAKE_TOKENS_MS = 1_000;
+/** Timeout of a TakeTokens call at one replica. */
+const TAKE_TOKENS_TIMEOUT_MS = 1_000;
 
-/** Cursor of an item that the store took before, without knowing any more where it is. */
-export const CURSOR_UNKNOWN = 0xffff_ffff_ffff_ffffn;
-
-/** How an Add goes about it. */
+/** Options of one Add. */
 export interface AddOptions {
   readonly signal?: AbortSignal | undefined;
-  /** Null: the items have no sequences. */
+  /** The sequence numbers of an idempotent Add, otherwise null. */
   readonly sequencing?: Sequencing | null;
-  /** When each item is due; null: all at once. */
+  /** The due time of each item, or null if the items are not delayed. */
   readonly due?: readonly Due[] | null;
 }
 
-/** Where the items of an Add are. */
+/** The result of a successful Add. */
 export interface AddedItems {
-  /** One for each item; `CURSOR_UNKNOWN` for those that are due later. */
+  /**
+   * The cursor of each item. It is `WIRE_CURSOR_NONE` for a delayed item, and for a retried item whose cursor the store
+   * has forgotten.
+   */
   readonly cursors: readonly bigint[];
-  /** The store takes an item with a sequence once only. */
+  /** Whether the store deduplicates items by sequence number. */
   readonly sequenced: boolean;
 }
 
-/** A text that names the queue; queues of one store may have different masters. */
+/**
+ * Returns a map key for a queue. Masters are cached per queue, because the queues of a store may have different ones.
+ */
 export function routeKey({ topic_id, store_id, queue_id }: Route): string {
   return `${topic_id}:${store_id}:${queue_id}`;
 }
 
-/** Items for one queue. */
+/** One Add of an AddMany. */
 export interface OneAdd {
   readonly route: Route;
   /** Encoded QItems. */
@@ -92,12 +96,12 @@ export interface OneAdd {
   readonly options: Omit<AddOptions, 'signal'>;
 }
 
-/** Add and Get at the master of a queue. */
+/** Sends requests to the master of a queue, following redirects. */
 export class StoreClient {
   readonly #masters: MasterClient;
   readonly #add_many: MethodSupport;
   readonly #get_many: MethodSupport;
-  /** For requests of several Adds. One goes back only when its answer says that the server had all of it. */
+  /** Buffers for AddMany requests. A buffer is reused only after a reply proves that it was sent completely. */
   readonly #spares = new SpareBuffers();
 
   constructor(masters: MasterClient) {
@@ -106,12 +110,12 @@ export class StoreClient {
     this.#get_many = new MethodSupport(masters, 'GetMany');
   }
 
-  /** The master of a queue, if it is known and takes several Adds in one request; else null. */
+  /** Returns the cached master of a queue if it supports AddMany, otherwise null. */
   masterForAddMany(route_key: string): Addr | null {
     return this.#masterWith(this.#add_many, route_key);
   }
 
-  /** The same for several Gets. */
+  /** Returns the cached master of a queue if it supports GetMany, otherwise null. */
   masterForGetMany(route_key: string): Addr | null {
     return this.#masterWith(this.#get_many, route_key);
   }
@@ -122,35 +126,35 @@ export class StoreClient {
   }
 
   /**
-   * Adds encoded QItems to a queue, and resolves to where they are. Never goes to a second replica when a first one may
-   * have taken the items. Throws EnqueueError.
+   * Appends encoded QItems to a queue. It never tries a second replica if the first may have stored the items. Throws
+   * EnqueueError.
    */
   add(route: Route, items: readonly Uint8Array[], options: AddOptions = {}): Promise<AddedItems> {
-    return this.#told(route, items, () => this.#add(route, items, options));
+    return this.#withEvents(route, items, () => this.#add(route, items, options));
   }
 
   /**
-   * Adds to several queues in one request to the replica that leads them. Each Add ends as if it had been made by itself, which it
-   * is where the replica does not lead its queue any more.
+   * Sends several Adds to `target` in one request and returns a promise for each. If `target` has stopped leading a
+   * queue, that queue's Add is sent again separately.
    */
   addMany(target: Addr, adds: readonly OneAdd[], signal: AbortSignal): Promise<AddedItems>[] {
     const answers = this.#callMany(target, adds, signal);
-    return adds.map((add, position) =>
-      this.#told(add.route, add.items, () => this.#answered(target, add, position, answers, signal)),
+    return adds.map((add, index) =>
+      this.#withEvents(add.route, add.items, () => this.#addResultOf(target, add, index, answers, signal)),
     );
   }
 
-  /** Resolves to null if nothing was sent. Throws EnqueueError. */
+  /** Resolves to the reply for each Add, or to null if nothing was sent. Throws EnqueueError. */
   async #callMany(target: Addr, adds: readonly OneAdd[], signal: AbortSignal): Promise<readonly PartAnswer[] | null> {
     const bodies = adds.map(({ route, items, options }) => bodyOf(route, items, options, target));
     const request = bytesOf(addManyBody(bodies), this.#spares);
     try {
       const { result, body } = await this.#masters.callAt(target, 'store', 'AddMany', request, signal);
-      // An older program may have taken the place of the one that knew the method.
+      // The server may have been replaced by a version without this method.
       if (result === RetCode.SYS) this.#add_many.forget(target);
       if (result !== RetCode.OK) throw EnqueueError.ofAnswer(result, `${target.ip}:${target.port}`);
       this.#spares.giveBack(request);
-      return answersOf(body, adds.length);
+      return parseManyReply(body, adds.length);
     } catch (cause) {
       if (!(cause instanceof PhxError) || cause instanceof EnqueueError) throw cause;
       if (cause.code === 'ABORTED' || cause.code === 'CLOSED') throw EnqueueError.ofNoAnswer(cause);
@@ -161,38 +165,39 @@ export class StoreClient {
     }
   }
 
-  async #answered(
+  /** Extracts the result of one Add from an AddMany, or falls back to a plain Add. */
+  async #addResultOf(
     target: Addr,
     { route, items, options }: OneAdd,
-    position: number,
+    index: number,
     answers: Promise<readonly PartAnswer[] | null>,
     signal: AbortSignal,
   ): Promise<AddedItems> {
-    const answer = (await answers)?.[position];
+    const answer = (await answers)?.[index];
     if (answer === undefined || isWrongReplica(answer.result)) {
       this.#masters.forget(routeKey(route), target);
       return this.#add(route, items, { ...options, signal });
     }
-    return resultOf({ result: answer.result, body: answer.response }, route, items, options);
+    return parseAddReply({ result: answer.result, body: answer.response }, route, items, options);
   }
 
-  async #told(route: Route, items: readonly Uint8Array[], work: () => Promise<AddedItems>): Promise<AddedItems> {
-    const { add, add_succ, add_fail } = producer_events;
+  async #withEvents(route: Route, items: readonly Uint8Array[], work: () => Promise<AddedItems>): Promise<AddedItems> {
+    const { add, add_succ, add_fail } = ADD_EVENTS;
     if (!add.active && !add_succ.active && !add_fail.active) return work();
     const { topic_id, store_id, queue_id } = route;
     const bytes = items.reduce((sum, item) => sum + item.length, 0);
-    const about = { topic_id, store_id, queue_id, items: items.length, bytes };
-    const began_ms = performance.now();
-    add.publish(about);
+    const event = { topic_id, store_id, queue_id, items: items.length, bytes };
+    const started_ms = performance.now();
+    add.publish(event);
     try {
       const added = await work();
-      const cursor_id = added.cursors[0] ?? CURSOR_UNKNOWN;
-      add_succ.publish({ cursor_id, elapsed_ms: performance.now() - began_ms, ...about });
+      const cursor_id = added.cursors[0] ?? WIRE_CURSOR_NONE;
+      add_succ.publish({ cursor_id, elapsed_ms: performance.now() - started_ms, ...event });
       return added;
     } catch (error) {
       if (error instanceof EnqueueError) {
         const { ret, outcome_unknown } = error;
-        add_fail.publish({ ...about, ret, outcome_unknown, elapsed_ms: performance.now() - began_ms });
+        add_fail.publish({ ...event, ret, outcome_unknown, elapsed_ms: performance.now() - started_ms });
       }
       throw error;
     }
@@ -216,10 +221,10 @@ export class StoreClient {
       if (cause instanceof PhxError) throw EnqueueError.ofNoAnswer(cause);
       throw cause;
     }
-    return resultOf(reply, route, items, options);
+    return parseAddReply(reply, route, items, options);
   }
 
-  /** Puts items of a queue among its dead letters; that is done once for an item and consumer group. Resolves to the return code. */
+  /** Stores items as dead letters, once per item and consumer group. Resolves to the return code. */
   async bury(route: Route, letters: readonly Init<DeadLetter>[], signal: AbortSignal): Promise<number> {
     const { topic_id, store_id } = route;
     try {
@@ -240,10 +245,7 @@ export class StoreClient {
     }
   }
 
-  /**
-   * Asks for tokens of a rate limit; resolves to the code, and the answer where it is OK. Throws PhxError RPC_* where
-   * there is no answer.
-   */
+  /** Requests rate-limit tokens. Throws PhxError RPC_* if there is no reply. */
   async takeTokens(route: Route, request: Init<TakeTokensRequest>, signal: AbortSignal): Promise<TokensOutcome> {
     const { result, body } = await this.#masters.call({
       route: routeKey(route),
@@ -255,12 +257,12 @@ export class StoreClient {
         encode('TakeTokensRequest', { master_addr: { ip, port, paxos_port }, ...request }),
       redirectOf,
       signal,
-      timeout_ms: TAKE_TOKENS_MS,
+      timeout_ms: TAKE_TOKENS_TIMEOUT_MS,
     });
     return { ret: result, response: result === RetCode.OK ? decode('TakeTokensResponse', body) : undefined };
   }
 
-  /** Fetches from a queue, or only acknowledges. A Get that is repeated does no harm. Never rejects. */
+  /** Fetches items from a queue, or only acknowledges. A Get is safe to repeat. Failures are reported in `ret`. */
   async get(route: Route, request: Init<GetRequest>, signal: AbortSignal): Promise<GetOutcome> {
     try {
       const { result, body } = await this.#masters.call({
@@ -274,7 +276,7 @@ export class StoreClient {
         redirectOf,
         signal,
       });
-      return gotOf(result, body);
+      return parseGetReply(result, body);
     } catch (cause) {
       if (!(cause instanceof PhxError)) throw cause;
       const ret = cause.code === 'RPC_TIMEOUT' ? TransportResult.SOCKET_TIMEOUT : RetCode.SYS;
@@ -283,8 +285,8 @@ export class StoreClient {
   }
 
   /**
-   * Fetches from several queues in one request to the replica that leads them; it is answered as soon as one of them has something.
-   * Resolves to an outcome for each Get, null where it has to be made by itself. Never rejects.
+   * Sends several Gets to `target` in one request, which returns as soon as one queue has items. Resolves to an outcome
+   * for each Get, or null for a Get that the caller must send separately.
    */
   async getMany(target: Addr, gets: readonly OneGet[], signal: AbortSignal): Promise<readonly (GetOutcome | null)[]> {
     const { ip, port, paxos_port } = target;
@@ -296,9 +298,9 @@ export class StoreClient {
       const { result, body } = await this.#masters.callAt(target, 'store', 'GetMany', request, signal);
       if (result === RetCode.OK) {
         const { answers } = decode('ManyResponse', body);
-        return gets.map(({ route }, position) => this.#gotTogether(target, route, answers[position]));
+        return gets.map(({ route }, index) => this.#getOutcomeOf(target, route, answers[index]));
       }
-      // An older program may have taken the place of the one that knew the method.
+      // The server may have been replaced by a version without this method.
       this.#get_many.forget(target);
     } catch (cause) {
       if (!(cause instanceof PhxError)) throw cause;
@@ -310,19 +312,19 @@ export class StoreClient {
     return gets.map(() => null);
   }
 
-  #gotTogether(target: Addr, route: Route, answer: PartAnswer | undefined): GetOutcome | null {
-    if (answer !== undefined && !isWrongReplica(answer.result)) return gotOf(answer.result, answer.response);
+  #getOutcomeOf(target: Addr, route: Route, answer: PartAnswer | undefined): GetOutcome | null {
+    if (answer !== undefined && !isWrongReplica(answer.result)) return parseGetReply(answer.result, answer.response);
     this.#masters.forget(routeKey(route), target);
     return null;
   }
 }
 
 /** Throws PhxError PROTOBUF_PARSE. */
-function gotOf(ret: number, body: Uint8Array): GetOutcome {
+function parseGetReply(ret: number, body: Uint8Array): GetOutcome {
   return { ret, response: ret === RetCode.OK ? decode('GetResponse', body) : undefined };
 }
 
-/** The responses to all methods have the same field there. */
+/** Reads the redirect address, which has the same field number in every response. */
 function redirectOf(body: Uint8Array): Addr | null {
   try {
     return decode('AddResponse', body).redirect_addr ?? null;
@@ -343,60 +345,63 @@ function bodyOf(
 }
 
 /** Throws EnqueueError. */
-function resultOf(
+function parseAddReply(
   { result, body, is_cpp_server = false }: RpcReply,
   route: Route,
   items: readonly Uint8Array[],
   { due = null }: AddOptions,
 ): AddedItems {
   if (result !== RetCode.OK) throw EnqueueError.ofAnswer(result, `store ${route.store_id}`);
-  return due === null ? addedOf(body, items.length, is_cpp_server) : keptOf(body, items.length, route);
+  return due === null
+    ? parseAddedItems(body, items.length, is_cpp_server)
+    : parseDelayedItems(body, items.length, route);
 }
 
-function answersOf(body: Uint8Array, adds: number): readonly PartAnswer[] {
+function parseManyReply(body: Uint8Array, adds: number): readonly PartAnswer[] {
   const { answers } = decode('ManyResponse', body);
-  if (answers.length !== adds) throw unbelievable(`has ${answers.length} parts, not ${adds}`);
+  if (answers.length !== adds) throw malformedReply(`has ${answers.length} parts, not ${adds}`);
   return answers;
 }
 
 function delayedBytes(items: readonly Uint8Array[], due: readonly Due[]): DelayedBytes[] {
-  return items.map((bytes, position) => ({ bytes, due: due[position] ?? { after_ms: 0 } }));
+  return items.map((bytes, index) => ({ bytes, due: due[index] ?? { after_ms: 0 } }));
 }
 
-function responseOf(body: Uint8Array): AddResponse {
+function decodeAddResponse(body: Uint8Array): AddResponse {
   try {
     return decode('AddResponse', body);
   } catch (cause) {
-    throw unbelievable('cannot be read', cause);
+    throw malformedReply('cannot be decoded', cause);
   }
 }
 
-/** Items that were to be kept aside. A server that knows nothing of that took none, and says that all is well. */
-function keptOf(body: Uint8Array, items: number, { store_id }: Route): AddedItems {
-  const { delayed_items, sequenced } = responseOf(body);
+/** Parses the reply to a delayed Add. A server without delayed delivery replies OK but counts no delayed items. */
+function parseDelayedItems(body: Uint8Array, items: number, { store_id }: Route): AddedItems {
+  const { delayed_items, sequenced } = decodeAddResponse(body);
   if (delayed_items === 0) {
-    const message = `store ${store_id} cannot deliver items later: it is of the C++ original, or of an older release`;
+    const message = `store ${store_id} does not support delayed delivery: it runs the C++ original or an older release`;
     throw new EnqueueError(RetCode.NO_IMPL, message, { code: 'UNSUPPORTED' });
   }
-  if (delayed_items !== items) throw unbelievable(`is about ${delayed_items} of ${items} items`);
-  return { cursors: Array.from({ length: items }, () => CURSOR_UNKNOWN), sequenced };
+  if (delayed_items !== items) throw malformedReply(`covers ${delayed_items} of ${items} items`);
+  return { cursors: Array.from({ length: items }, () => WIRE_CURSOR_NONE), sequenced };
 }
 
-/** A store of the C++ original gives all items of an Add the same cursor. */
-function addedOf(body: Uint8Array, items: number, is_cpp_server: boolean): AddedItems {
-  const { cursor_id, cursor_runs, sequenced } = responseOf(body);
+/** Parses the reply to a plain Add. A store of the C++ original gives all items of an Add the same cursor. */
+function parseAddedItems(body: Uint8Array, items: number, is_cpp_server: boolean): AddedItems {
+  const { cursor_id, cursor_runs, sequenced } = decodeAddResponse(body);
   const runs = cursor_runs.length > 0 ? cursor_runs : [{ first_cursor_id: cursor_id, items }];
-  if (runs.reduce((sum, run) => sum + run.items, 0) !== items) throw unbelievable(`is not about ${items} items`);
+  if (runs.reduce((sum, run) => sum + run.items, 0) !== items)
+    throw malformedReply(`does not cover exactly ${items} items`);
   const cursors: bigint[] = [];
   for (const { first_cursor_id: first, items: run_items } of runs) {
-    const step = first === CURSOR_UNKNOWN || (is_cpp_server && cursor_runs.length === 0) ? 0n : 1n;
+    const step = first === WIRE_CURSOR_NONE || (is_cpp_server && cursor_runs.length === 0) ? 0n : 1n;
     for (let i = 0n; i < run_items; i += 1n) cursors.push(first + i * step);
   }
   return { cursors, sequenced };
 }
 
-/** The items are in the queue, but who answers like this cannot be believed. */
-function unbelievable(how: string, cause?: unknown): EnqueueError {
-  const message = `the answer to an Add ${how}`;
+/** Makes the error for a malformed OK reply. The items were probably stored, but the reply cannot be trusted. */
+function malformedReply(problem: string, cause?: unknown): EnqueueError {
+  const message = `the reply to an Add ${problem}`;
   return new EnqueueError(RetCode.PROTOBUF_PARSE, message, { code: 'PROTOBUF_PARSE', outcome_unknown: true, cause });
 }

@@ -1,15 +1,11 @@
-/**
- * Stores that failed several times in a row: while retries may switch stores, new items go to others. From time to time one try goes
- * to a blocked store, after waits that double; when that succeeds the store is back.
- */
 import { Backoff, type BackoffLimits } from '../../common/backoff.js';
 import type { EnqueueError } from '../../store_client/enqueue_error.js';
 import { producer_events } from '../events.js';
 
-/** Waits between two tries. */
+/** Backoff between probes of a blocked store. */
 const PROBE_BACKOFF: BackoffLimits = { first_ms: 500, longest_ms: 30_000 };
-/** What says that a store, not the request, is in trouble. */
-const TROUBLE: ReadonlySet<string> = new Set([
+/** Error codes that indicate a problem with the store rather than with the request. */
+const STORE_FAULTS: ReadonlySet<string> = new Set([
   'RPC_CONNECT',
   'RPC_IO',
   'NO_MASTER',
@@ -18,51 +14,54 @@ const TROUBLE: ReadonlySet<string> = new Set([
   'PROPOSE_FAST_REJECT',
 ]);
 
-interface Failing {
+interface FailingStore {
   failures: number;
   readonly backoff: Backoff;
-  /** When the next try may go there; 0: not blocked. */
+  /** When the next probe may be sent, or 0 if the store is not blocked. */
   probe_at_ms: number;
 }
 
-export interface StoreBlocksOptions {
+interface CircuitBreakerOptions {
   readonly topic_id: number;
-  /** Failures in a row that block a store; 0: none does. */
+  /** Number of consecutive failures that blocks a store. 0 disables blocking. */
   readonly failures_max: number;
   /** Monotonic clock. */
   readonly now_ms?: () => number;
   readonly random?: () => number;
 }
 
-/** See the head of this file. Stores by their id. */
-export class StoreBlocks {
-  readonly #options: StoreBlocksOptions;
+/**
+ * Blocks a store after consecutive failures, so that new items go to other stores if retries may switch stores. A
+ * blocked store is probed with one attempt at a time, with exponential backoff, and unblocked when a probe succeeds.
+ */
+export class CircuitBreaker {
+  readonly #options: CircuitBreakerOptions;
   readonly #now_ms: () => number;
-  readonly #failing = new Map<number, Failing>();
+  readonly #failing = new Map<number, FailingStore>();
 
-  constructor(options: StoreBlocksOptions) {
+  constructor(options: CircuitBreakerOptions) {
     this.#options = options;
     this.#now_ms = options.now_ms ?? (() => performance.now());
   }
 
-  /** Whether any store failed lately. */
-  get any(): boolean {
+  /** Whether any store has failed since its last success. */
+  get has_failures(): boolean {
     return this.#failing.size > 0;
   }
 
-  /** Whether items should go elsewhere now. */
+  /** Whether items should avoid this store at the moment. */
   isBlocked(store_id: number): boolean {
     const failing = this.#failing.get(store_id);
     return failing !== undefined && failing.probe_at_ms > this.#now_ms();
   }
 
-  /** Something is about to be sent there: until it is known how that went, nothing else is. */
-  trying(store_id: number): void {
+  /** Records the start of an attempt. For a blocked store this is the probe, so the block is extended. */
+  recordAttempt(store_id: number): void {
     const failing = this.#failing.get(store_id);
     if (failing !== undefined && failing.probe_at_ms > 0) this.#block(failing);
   }
 
-  succeeded(store_id: number): void {
+  recordSuccess(store_id: number): void {
     const failing = this.#failing.get(store_id);
     if (failing === undefined) return;
     this.#failing.delete(store_id);
@@ -70,11 +69,11 @@ export class StoreBlocks {
     if (failing.probe_at_ms > 0) producer_events.unblock.publish({ topic_id, store_id });
   }
 
-  failed(store_id: number, error: EnqueueError): void {
+  recordFailure(store_id: number, error: EnqueueError): void {
     const { topic_id, failures_max, random } = this.#options;
-    // A call whose own time is over says nothing of the store, unless it waited for an answer.
-    const is_trouble = TROUBLE.has(error.code) || (error.code === 'RPC_TIMEOUT' && error.outcome_unknown);
-    if (failures_max === 0 || !is_trouble) return;
+    // A call that timed out before it was sent is no evidence against the store.
+    const is_store_fault = STORE_FAULTS.has(error.code) || (error.code === 'RPC_TIMEOUT' && error.outcome_unknown);
+    if (failures_max === 0 || !is_store_fault) return;
     const failing = this.#failing.get(store_id) ?? {
       failures: 0,
       backoff: new Backoff(PROBE_BACKOFF, random),
@@ -87,7 +86,7 @@ export class StoreBlocks {
     producer_events.block.publish({ topic_id, store_id, failures: failing.failures, ret: error.ret });
   }
 
-  #block(failing: Failing): void {
+  #block(failing: FailingStore): void {
     failing.probe_at_ms = this.#now_ms() + failing.backoff.next();
   }
 }

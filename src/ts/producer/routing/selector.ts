@@ -1,74 +1,72 @@
+/** Routing: chooses the store and queue of each item. circuit_breaker.ts tracks the stores to avoid. */
 import type { StoreConfig, TopicFiles } from '../../config/global_config.js';
 import { servesPub } from '../../config/topic.js';
 import { RetCode } from '../../protocol/ret_code.js';
 import { queueRank, StoreRing, storeKey } from '../../protocol/ring.js';
 import { EnqueueError } from '../../store_client/enqueue_error.js';
 import { type Route, routeKey } from '../../store_client/store_client.js';
+import type { EncodedItem } from '../item.js';
 
-/** Largest random key; 31 bits, as those of other clients. */
+/** Random keys have 31 bits, like those of other PhxQueue clients. */
 const RANDOM_KEYS = 2 ** 31;
 
-/** What decides where an item goes. */
-export interface Selectable {
-  readonly pub_id: number;
-  /** How often the item was enqueued again. */
-  readonly count: number;
-  /** The ordering key; 0n means none. */
-  readonly uin: bigint;
-}
+/** The fields of an item that determine its destination. */
+type RoutingFields = Pick<EncodedItem, 'pub_id' | 'count' | 'uin'>;
 
-/** Where items go, and whether they are thrown away there. */
-export interface Choice {
+/** The store and queue chosen for an item. */
+export interface Destination {
   readonly route: Route;
   readonly store: StoreConfig;
+  /** Whether the queue is configured to discard all items. */
   readonly drop_all: boolean;
-  /** Of the route. */
+  /** The cached `routeKey(route)`. */
   readonly key: string;
 }
 
-/** For items that were tried nowhere. */
-export const NOWHERE: ReadonlySet<StoreConfig> = new Set();
+/** The empty set of stores, for items that have not been tried yet. */
+export const NO_STORES: ReadonlySet<StoreConfig> = new Set();
 
 /**
- * Chooses queue and store of the items of one topic, by the same rules as all clients of PhxQueue: items of one pub,
- * count and key get the same queue of the same store as long as the configuration stays as it is.
+ * Chooses the queue and store for the items of one topic, by the same rules as every PhxQueue client. Items with the
+ * same pub, retry count and key get the same destination until the configuration changes.
  */
 export class Selector {
   readonly #files: TopicFiles;
   readonly #random: () => number;
-  /** A ring has the stores that serve a pub, so each pub has its own. */
+  /** The consistent-hash ring of each pub, made of the stores that serve that pub. */
   readonly #rings = new Map<number, StoreRing<StoreConfig>>();
-  /** The choices that were made, by store and queue. */
-  readonly #choices = new Map<StoreConfig, Map<number, Choice>>();
+  /** Cached destinations, by store and queue id. */
+  readonly #destinations = new Map<StoreConfig, Map<number, Destination>>();
 
   constructor(files: TopicFiles, random: () => number = Math.random) {
     this.#files = files;
     this.#random = random;
   }
 
-  /** A key for items that have none. */
+  /** Returns a routing key for items without an ordering key. */
   randomKey(): number {
     return Math.floor(this.#random() * RANDOM_KEYS);
   }
 
   /**
-   * Where an item goes. `key` takes the place of a uin that is 0 or not to be looked at. From attempt 1 on it is the
-   * next queue and a store that is not in `tried`, if the configuration wants retries to switch; if it wants any at all,
-   * `isBlocked` stores come last then. Throws EnqueueError if the configuration has no place for the item.
+   * Returns the destination of an item. `key` replaces the uin if that is 0 or the queue has `handle_by_random_uin`. If
+   * the topic lets retries switch, each further attempt goes to the next queue and to a store outside `tried`. If the
+   * topic also has retries at all, blocked stores are the last resort. Throws EnqueueError if the configuration has no
+   * destination for the item.
    */
   choose(
-    item: Selectable,
+    item: RoutingFields,
     key: number,
     attempt: number,
     tried: ReadonlySet<StoreConfig>,
     isBlocked: (store: StoreConfig) => boolean = () => false,
-  ): Choice {
+  ): Destination {
     const { topic, info } = this.#files;
     const { producer_retry_switch_store, producer_retry_switch_queue, producer_nretry_raw_add } = topic.topic;
     const queue_info = topic.queueInfoByCount(item.pub_id, item.count);
-    if (queue_info === undefined) throw this.#noQueue(item);
-    const u = item.uin === 0n || queue_info.handle_by_random_uin === 1 ? BigInt(key) : item.uin;
-    const rank = queueRank(info.topic_id, u, producer_retry_switch_queue === 1 ? attempt : 0);
+    if (queue_info === undefined) throw this.#noQueueError(item);
+    const routing_key = item.uin === 0n || queue_info.handle_by_random_uin === 1 ? BigInt(key) : item.uin;
+    const rank = queueRank(info.topic_id, routing_key, producer_retry_switch_queue === 1 ? attempt : 0);
     const queue_id = topic.queueByRank(queue_info.queue_info_id, rank);
     if (queue_id === undefined) {
       const message = `queue_info ${queue_info.queue_info_id} of topic ${info.topic_id} has no queues`;
@@ -78,30 +76,30 @@ export class Selector {
     const switching = producer_retry_switch_store === 1;
     let store = ring.stores[0];
     if (ring.stores.length > 1) {
-      // Without retries an item is in its own store or nowhere.
+      // Without configured retries an item must go to its own store, even a blocked one.
       const avoids = producer_nretry_raw_add > 0 ? isBlocked : () => false;
-      const place = storeKey(info.topic_id, u, switching ? attempt : null);
-      store = ring.select(place, switching ? avoided(ring, tried, avoids) : NOWHERE);
+      const store_key = storeKey(info.topic_id, routing_key, switching ? attempt : null);
+      store = ring.select(store_key, switching ? storesToAvoid(ring, tried, avoids) : NO_STORES);
     }
     if (store === undefined) {
       throw new EnqueueError(RetCode.RANGE_STORE, `no store of topic ${info.topic_id} serves pub ${item.pub_id}`);
     }
-    return this.#choice(store, queue_id, queue_info.drop_all === 1);
+    return this.#destination(store, queue_id, queue_info.drop_all === 1);
   }
 
-  #choice(store: StoreConfig, queue_id: number, drop_all: boolean): Choice {
-    let choices = this.#choices.get(store);
-    if (choices === undefined) {
-      choices = new Map();
-      this.#choices.set(store, choices);
+  #destination(store: StoreConfig, queue_id: number, drop_all: boolean): Destination {
+    let destinations = this.#destinations.get(store);
+    if (destinations === undefined) {
+      destinations = new Map();
+      this.#destinations.set(store, destinations);
     }
-    let choice = choices.get(queue_id);
-    if (choice?.drop_all !== drop_all) {
+    let destination = destinations.get(queue_id);
+    if (destination?.drop_all !== drop_all) {
       const route = { topic_id: this.#files.info.topic_id, store_id: store.store_id, queue_id, addrs: store.addrs };
-      choice = { route, store, drop_all, key: routeKey(route) };
-      choices.set(queue_id, choice);
+      destination = { route, store, drop_all, key: routeKey(route) };
+      destinations.set(queue_id, destination);
     }
-    return choice;
+    return destination;
   }
 
   #ringOf(pub_id: number): StoreRing<StoreConfig> {
@@ -113,7 +111,7 @@ export class Selector {
     return ring;
   }
 
-  #noQueue({ pub_id, count }: Selectable): EnqueueError {
+  #noQueueError({ pub_id, count }: RoutingFields): EnqueueError {
     const { topic, info } = this.#files;
     if (topic.pub(pub_id) === undefined) {
       return new EnqueueError(RetCode.RANGE_PUB, `topic ${info.topic_id} has no pub ${pub_id}`);
@@ -123,8 +121,8 @@ export class Selector {
   }
 }
 
-/** Stores that were tried, and those that are blocked as long as any is left. */
-function avoided(
+/** Returns the stores to avoid: those already tried, plus the blocked ones unless that would exclude every store. */
+function storesToAvoid(
   ring: StoreRing<StoreConfig>,
   tried: ReadonlySet<StoreConfig>,
   isBlocked: (store: StoreConfig) => boolean,

@@ -1,9 +1,13 @@
 /**
- * What waits for its way to the stores of a topic. Nothing waits by a clock: what is handed in while a request to a master is under
- * way gathers, and goes out together when that is answered; a lone item leaves at once. What gathered for one queue is one Add;
- * Adds for queues with the same master share a request, if the master takes that. Only where the topic's configuration
- * says so (producer_batch_delay_time_ms) an Add that is not half full waits for more. And what is numbered too far ahead of an item
- * that hangs waits for that one: the store would forget it.
+ * Batches the items of one topic and decides when to send them.
+ *
+ * By default there is no linger timer. An item is sent at once if its master is idle. Items that arrive while a request
+ * is in flight accumulate, and are sent when the reply arrives. The items for one queue form one Add, and Adds with the
+ * same master share one AddMany request if the master supports it.
+ *
+ * A batch waits longer in two cases:
+ * - The topic sets `producer_batch_delay_time_ms` and the batch is less than half full.
+ * - Its sequence numbers are too far ahead of an unsettled item, which the store would then forget (see sequences.ts).
  */
 import { setMaxListeners } from 'node:events';
 import { assert } from '../../errors.js';
@@ -17,279 +21,283 @@ import {
   routeKey,
   type StoreClient,
 } from '../../store_client/store_client.js';
-import { type AddLimits, Line, OpenAdd, type Parcel, type SentItem } from './open_batch.js';
+import { type AddLimits, type BatchEntry, type BatchItem, OpenBatch, SendQueue } from './open_batch.js';
 import type { Sequences } from './sequences.js';
 
-/** Items of a request: with so many it does not wait for what else is being handed in. */
+/** With this many items a request is sent without waiting for the end of the current tick. */
 const REQUEST_ITEMS_MAX = 3_000;
 /**
- * A request with so many items waits for no answer to the one before it: the store would have nothing to do meanwhile. Smaller ones do:
- * together they take less of everybody's time than by themselves.
+ * With this many items a request is sent before the previous reply arrives, which keeps the store busy. Smaller
+ * requests wait, because merging them saves CPU on both sides.
  */
-const REQUEST_ITEMS_ENOUGH = 200;
-/** Nor is a request waited for any longer, in milliseconds: it may be stuck, or the way be long. */
-const PATIENCE_MS = 50;
-/** Requests to one master that took longer than that, and are under way still. With so many nothing more leaves. */
-const LATE_MAX = 8;
-/** Requests under way to one master, or for one queue where the master takes a request for each. */
+const PIPELINE_ITEMS_MIN = 200;
+/** After this time a request counts as slow and stops holding back others. It may be stuck, or the server far away. */
+const SLOW_REQUEST_MS = 50;
+/** Maximum number of slow requests per send queue. At the limit nothing more is sent. */
+const SLOW_REQUESTS_MAX = 8;
+/** Maximum number of requests in flight per send queue, not counting slow ones. */
 const REQUESTS_MAX = 2;
 
-/** See the head of this file. The caller bounds how many items wait. */
-export class Outbox {
+/** Collects items into batches and sends them. The caller must bound the number of waiting items. */
+export class Accumulator {
   readonly #client: StoreClient;
   readonly #sequences: Sequences | null;
-  /** The last Add for each queue that has not left. */
-  readonly #open = new Map<string, OpenAdd>();
-  readonly #lines = new Map<string, Line>();
-  /** Lines to be looked at when everybody who runs now has handed in what he has. */
-  readonly #due = new Set<Line>();
-  /** By queue: Adds that wait in no line, but until lower numbers are settled. */
-  readonly #ahead = new Map<string, OpenAdd[]>();
-  /** Of requests that have ended, so no more than were under way at once: each new signal costs Node.js 20 three hidden classes. */
+  /** The newest unsent batch of each queue. Delayed items have a batch of their own. */
+  readonly #open = new Map<string, OpenBatch>();
+  readonly #send_queues = new Map<string, SendQueue>();
+  /** The send queues to dispatch at the end of the current tick. */
+  readonly #scheduled = new Set<SendQueue>();
+  /** By route key: batches that are parked until lower sequence numbers are settled. */
+  readonly #parked = new Map<string, OpenBatch[]>();
+  /**
+   * Controllers of finished requests, for reuse: on Node.js 20 each new AbortSignal creates three hidden classes. The
+   * pool never exceeds the peak number of requests in flight.
+   */
   readonly #spare_controllers: AbortController[] = [];
 
-  /** `sequences`: those of the items, null if they have none. */
+  /** `sequences` is null if the producer is not idempotent. */
   constructor(client: StoreClient, sequences: Sequences | null) {
     this.#client = client;
     this.#sequences = sequences;
   }
 
-  /** Sends items of a call to a queue, and tells `parcel` how that went. Either all of them are due later, or none. */
-  add(route_key: string, route: Route, parcel: Parcel, items: readonly SentItem[], limits: AddLimits): void {
+  /** Batches items for a queue and reports the result to `entry`. Either all of the items are delayed or none is. */
+  append(route_key: string, route: Route, entry: BatchEntry, items: readonly BatchItem[], limits: AddLimits): void {
     const key = items[0]?.due === null ? route_key : `${route_key}:delayed`;
     let bytes = 0;
     for (const { length } of items) bytes += length;
-    // The item may have a low number, and come to those that wait for it.
-    if (this.#ahead.size > 0) this.#lineUp(route_key);
-    const add = this.#openFor(key, route, items.length, bytes, limits);
-    add.put(parcel, items, bytes);
-    if (!add.ready && add.half_full) this.#letGo(add);
-    const { line } = add;
-    line.items += items.length;
-    if (line.items >= REQUEST_ITEMS_MAX && mayLeave(line)) this.#sendNext(line);
+    // This may be a retry of the low-numbered item that the parked batches wait for, and it may join one of them.
+    if (this.#parked.size > 0) this.#unpark(route_key);
+    const batch = this.#batchFor(key, route, items.length, bytes, limits);
+    batch.put(entry, items, bytes);
+    if (!batch.ready && batch.half_full) this.#markReady(batch);
+    const { send_queue } = batch;
+    send_queue.items += items.length;
+    if (send_queue.items >= REQUEST_ITEMS_MAX && maySend(send_queue)) this.#sendNext(send_queue);
   }
 
   /**
-   * Whether an Add waits for a queue that would take an item of so many bytes. Not where it waits for requests that hang: who can go
-   * elsewhere does.
+   * Whether the queue has an open batch with capacity for an item of this size. Returns false if slow requests block
+   * that batch, so that items without a key go to another queue.
    */
-  gathers(route_key: string, bytes: number): boolean {
+  canJoin(route_key: string, bytes: number): boolean {
     const open = this.#open.get(route_key);
-    return open !== undefined && open.line.late < LATE_MAX && open.hasRoom(1, bytes);
+    return open !== undefined && open.send_queue.slow_requests < SLOW_REQUESTS_MAX && open.hasCapacity(1, bytes);
   }
 
-  /** The item with this number is not sent to that queue any more. */
+  /** Marks a sequence number as never to be sent again, which may release parked batches. */
   settle(route_key: string, sequence: number): void {
     this.#sequences?.settle(route_key, sequence);
-    if (this.#ahead.size > 0) this.#lineUp(route_key);
+    if (this.#parked.size > 0) this.#unpark(route_key);
   }
 
-  /** Lets nothing wait for more items that is here now. */
+  /** Ends the linger time of all open batches. */
   flush(): void {
-    for (const add of this.#open.values()) this.#letGo(add);
+    for (const batch of this.#open.values()) this.#markReady(batch);
   }
 
-  #openFor(key: string, route: Route, items: number, bytes: number, limits: AddLimits): OpenAdd {
+  #batchFor(key: string, route: Route, items: number, bytes: number, limits: AddLimits): OpenBatch {
     const open = this.#open.get(key);
-    if (open?.hasRoom(items, bytes)) return open;
-    if (open !== undefined) this.#letGo(open);
-    const add = new OpenAdd(key, route, limits, this.#lineOf(key, route));
-    this.#open.set(key, add);
-    if (!add.ready) add.timer = setTimeout(() => this.#letGo(add), limits.delay_ms);
-    this.#enqueue(add, add.line);
-    return add;
+    if (open?.hasCapacity(items, bytes)) return open;
+    if (open !== undefined) this.#markReady(open);
+    const batch = new OpenBatch(key, route, limits, this.#sendQueueOf(key, route));
+    this.#open.set(key, batch);
+    if (!batch.ready) batch.linger_timer = setTimeout(() => this.#markReady(batch), limits.delay_ms);
+    this.#enqueue(batch, batch.send_queue);
+    return batch;
   }
 
-  #letGo(add: OpenAdd): void {
-    if (add.ready) return;
-    clearTimeout(add.timer);
-    add.ready = true;
-    this.#lookAt(add.line);
+  #markReady(batch: OpenBatch): void {
+    if (batch.ready) return;
+    clearTimeout(batch.linger_timer);
+    batch.ready = true;
+    this.#schedule(batch.send_queue);
   }
 
-  #enqueue(add: OpenAdd, line: Line): void {
-    add.line = line;
-    line.items += add.items.length;
-    line.waiting.push(add);
-    this.#lookAt(line);
+  #enqueue(batch: OpenBatch, send_queue: SendQueue): void {
+    batch.send_queue = send_queue;
+    send_queue.items += batch.items.length;
+    send_queue.waiting.push(batch);
+    this.#schedule(send_queue);
   }
 
-  /** Where an Add has to stand as things are now. */
-  #lineOf(key: string, route: Route): Line {
+  /** Returns the send queue for a batch, based on the currently known master. */
+  #sendQueueOf(key: string, route: Route): SendQueue {
     const master = this.#client.masterForAddMany(routeKey(route));
-    const line_key = master === null ? key : `${master.ip}:${master.port}`;
-    let line = this.#lines.get(line_key);
-    if (line === undefined) {
-      line = new Line(line_key, master);
-      this.#lines.set(line_key, line);
+    const queue_key = master === null ? key : `${master.ip}:${master.port}`;
+    let send_queue = this.#send_queues.get(queue_key);
+    if (send_queue === undefined) {
+      send_queue = new SendQueue(queue_key, master);
+      this.#send_queues.set(queue_key, send_queue);
     }
-    return line;
+    return send_queue;
   }
 
-  #lookAt(line: Line): void {
-    if (this.#due.size === 0) {
-      // Behind everything that runs now, and what follows from it: callers that were answered together go on together.
+  #schedule(send_queue: SendQueue): void {
+    if (this.#scheduled.size === 0) {
+      // Run after all pending promise continuations, so that callers resumed by one reply share the next request.
       queueMicrotask(() => process.nextTick(() => this.#dispatch()));
     }
-    this.#due.add(line);
+    this.#scheduled.add(send_queue);
   }
 
   #dispatch(): void {
-    const lines = [...this.#due];
-    this.#due.clear();
-    for (const line of lines) {
-      while (mayLeave(line) && this.#sendNext(line)) {
-        // Until nothing is left, or enough is under way.
+    const send_queues = [...this.#scheduled];
+    this.#scheduled.clear();
+    for (const send_queue of send_queues) {
+      while (maySend(send_queue) && this.#sendNext(send_queue)) {
+        // The condition does the sending.
       }
-      if (line.requests + line.late === 0 && line.waiting.length === 0) this.#lines.delete(line.key);
+      if (send_queue.requests + send_queue.slow_requests === 0 && send_queue.waiting.length === 0)
+        this.#send_queues.delete(send_queue.key);
     }
   }
 
-  /** Says whether there was something to send. */
-  #sendNext(line: Line): boolean {
-    const adds = this.#take(line);
-    if (adds.length > 0) void this.#send(line, adds);
-    return adds.length > 0;
+  /** Sends one request. Returns false if no batch was ready. */
+  #sendNext(send_queue: SendQueue): boolean {
+    const batches = this.#take(send_queue);
+    if (batches.length > 0) void this.#send(send_queue, batches);
+    return batches.length > 0;
   }
 
-  /** The next Adds that go together; none if there is nothing to send. */
-  #take(line: Line): OpenAdd[] {
-    const adds: OpenAdd[] = [];
-    const adds_max = line.master === null ? 1 : ADDS_MAX;
-    const { waiting } = line;
-    line.waiting = [];
-    line.items = 0;
+  /** Removes and returns the batches for the next request, which may be none. */
+  #take(send_queue: SendQueue): OpenBatch[] {
+    const batches: OpenBatch[] = [];
+    const batches_max = send_queue.master === null ? 1 : ADDS_MAX;
+    const { waiting } = send_queue;
+    send_queue.waiting = [];
+    send_queue.items = 0;
     let items = 0;
     let bytes = 0;
     let is_full = false;
-    for (const add of waiting) {
-      is_full ||= adds.length > 0 && (bytes + add.bytes > add.limits.bytes_max || items >= REQUEST_ITEMS_MAX);
-      if (add.parcels.length === 0) {
-        // Its callers have gone.
-        this.#close(add);
-        add.close();
-      } else if (is_full || !add.ready) {
-        line.waiting.push(add);
-        line.items += add.items.length;
-      } else if (this.#isAhead(add)) {
-        this.#setAside(add);
-      } else if (this.#stays(add, line)) {
-        this.#close(add);
-        adds.push(add);
-        items += add.items.length;
-        bytes += add.bytes;
-        is_full = adds.length === adds_max;
+    for (const batch of waiting) {
+      is_full ||= batches.length > 0 && (bytes + batch.bytes > batch.limits.bytes_max || items >= REQUEST_ITEMS_MAX);
+      if (batch.entries.length === 0) {
+        // All of its calls have expired.
+        this.#seal(batch);
+        batch.close();
+      } else if (is_full || !batch.ready) {
+        send_queue.waiting.push(batch);
+        send_queue.items += batch.items.length;
+      } else if (this.#isAhead(batch)) {
+        this.#park(batch);
+      } else if (this.#keepOrMove(batch, send_queue)) {
+        this.#seal(batch);
+        batches.push(batch);
+        items += batch.items.length;
+        bytes += batch.bytes;
+        is_full = batches.length === batches_max;
       }
     }
-    return adds;
+    return batches;
   }
 
-  /** Whether its store would forget, for these items, others that are on their way still. */
-  #isAhead({ route, items }: OpenAdd): boolean {
+  /** Whether sending this batch could make the store forget items that are still in flight. */
+  #isAhead({ route, items }: OpenBatch): boolean {
     const sequences = this.#sequences;
-    return sequences?.stores.has(route.store_id) === true && sequences.areAhead(routeKey(route), items);
+    return sequences?.deduplicating_stores.has(route.store_id) === true && sequences.areAhead(routeKey(route), items);
   }
 
-  #setAside(add: OpenAdd): void {
-    const key = routeKey(add.route);
-    const ahead = this.#ahead.get(key);
-    if (ahead === undefined) this.#ahead.set(key, [add]);
-    else ahead.push(add);
+  #park(batch: OpenBatch): void {
+    const key = routeKey(batch.route);
+    const parked = this.#parked.get(key);
+    if (parked === undefined) this.#parked.set(key, [batch]);
+    else parked.push(batch);
   }
 
-  /** Has the Adds for a queue looked at again that were set aside. */
-  #lineUp(route_key: string): void {
-    const ahead = this.#ahead.get(route_key);
-    if (ahead === undefined) return;
-    this.#ahead.delete(route_key);
-    for (const add of ahead) this.#enqueue(add, this.#lineOf(add.key, add.route));
+  /** Moves the parked batches of a queue back to their send queue, to be checked again. */
+  #unpark(route_key: string): void {
+    const parked = this.#parked.get(route_key);
+    if (parked === undefined) return;
+    this.#parked.delete(route_key);
+    for (const batch of parked) this.#enqueue(batch, this.#sendQueueOf(batch.key, batch.route));
   }
 
-  /** Whether an Add is in the right line still; else it goes to the other one. */
-  #stays(add: OpenAdd, line: Line): boolean {
-    const right = this.#lineOf(add.key, add.route);
-    if (right === line) return true;
-    this.#enqueue(add, right);
+  /** Returns true if the batch is in the right send queue. If its master has changed, moves it and returns false. */
+  #keepOrMove(batch: OpenBatch, send_queue: SendQueue): boolean {
+    const current = this.#sendQueueOf(batch.key, batch.route);
+    if (current === send_queue) return true;
+    this.#enqueue(batch, current);
     return false;
   }
 
-  /** An Add takes no further items. */
-  #close(add: OpenAdd): void {
-    clearTimeout(add.timer);
-    if (this.#open.get(add.key) === add) this.#open.delete(add.key);
+  /** Stops a batch from accepting more items. */
+  #seal(batch: OpenBatch): void {
+    clearTimeout(batch.linger_timer);
+    if (this.#open.get(batch.key) === batch) this.#open.delete(batch.key);
   }
 
-  async #send(line: Line, adds: readonly OpenAdd[]): Promise<void> {
-    const done = this.#begin(line);
-    const request = { controller: this.#spare_controllers.pop() ?? new AbortController(), parcels: 0 };
+  async #send(send_queue: SendQueue, batches: readonly OpenBatch[]): Promise<void> {
+    const done = this.#trackRequest(send_queue);
+    const request = { controller: this.#spare_controllers.pop() ?? new AbortController(), entries: 0 };
     const { signal } = request.controller;
-    // Adds that have to go by themselves after all listen each.
+    // Each Add that falls back to a request of its own adds a listener.
     setMaxListeners(0, signal);
-    const contents = adds.map((add) => {
-      request.parcels += add.parcels.length;
-      add.request = request;
-      return this.#contentOf(add.route, add.items);
+    const adds = batches.map((batch) => {
+      request.entries += batch.entries.length;
+      batch.request = request;
+      return this.#toAdd(batch.route, batch.items);
     });
     const added =
-      line.master === null || contents.length === 1
-        ? contents.map(({ route, items, options }) => this.#client.add(route, items, { signal, ...options }))
-        : this.#client.addMany(line.master, contents, signal);
-    await Promise.all(adds.map((add, position) => this.#settle(add, added[position], signal)));
-    for (const add of adds) add.close();
+      send_queue.master === null || adds.length === 1
+        ? adds.map(({ route, items, options }) => this.#client.add(route, items, { signal, ...options }))
+        : this.#client.addMany(send_queue.master, adds, signal);
+    await Promise.all(batches.map((batch, index) => this.#complete(batch, added[index], signal)));
+    for (const batch of batches) batch.close();
     if (!signal.aborted) this.#spare_controllers.push(request.controller);
     done();
   }
 
-  /** A request leaves. Returns what is to be called when it has its answer. */
-  #begin(line: Line): () => void {
-    let is_late = false;
-    line.requests += 1;
+  /** Counts a request as in flight. Returns the function to call when it ends. */
+  #trackRequest(send_queue: SendQueue): () => void {
+    let is_slow = false;
+    send_queue.requests += 1;
     const timer = setTimeout(() => {
-      is_late = true;
-      line.requests -= 1;
-      line.late += 1;
-      this.#lookAt(line);
-    }, PATIENCE_MS);
+      is_slow = true;
+      send_queue.requests -= 1;
+      send_queue.slow_requests += 1;
+      this.#schedule(send_queue);
+    }, SLOW_REQUEST_MS);
     return () => {
       clearTimeout(timer);
-      if (is_late) line.late -= 1;
-      else line.requests -= 1;
-      this.#lookAt(line);
+      if (is_slow) send_queue.slow_requests -= 1;
+      else send_queue.requests -= 1;
+      this.#schedule(send_queue);
     };
   }
 
-  /** Gives each caller the outcome of his items. */
-  async #settle(add: OpenAdd, answer: Promise<AddedItems> | undefined, signal: AbortSignal) {
-    const { parcels } = add;
+  /** Reports the result of an Add to each entry of its batch. */
+  async #complete(batch: OpenBatch, reply: Promise<AddedItems> | undefined, signal: AbortSignal) {
+    const { entries } = batch;
     try {
-      const added = await answer;
-      assert(added !== undefined, 'each Add has an answer');
+      const added = await reply;
+      assert(added !== undefined, 'every Add must have a result');
       let first = 0;
-      for (const parcel of parcels) {
-        parcel.landed(added, first);
-        first += parcel.size;
+      for (const entry of entries) {
+        entry.succeed(added, first);
+        first += entry.size;
       }
     } catch (cause) {
-      if (parcels.length > 1 && isRefused(cause)) await this.#sendEach(add, signal);
-      else for (const parcel of parcels) parcel.failed(cause);
+      if (entries.length > 1 && isPermanentRejection(cause)) await this.#sendEach(batch, signal);
+      else for (const entry of entries) entry.fail(cause);
     }
   }
 
-  /** What a store finds wrong with the items of one caller must not cost those of others. */
-  async #sendEach(add: OpenAdd, signal: AbortSignal): Promise<void> {
-    const { route, parcels } = add;
-    for (const parcel of parcels) {
-      if (parcel.over) continue;
-      const { items, options } = this.#contentOf(route, add.itemsOf(parcel));
+  /** Resends each entry of a rejected batch separately, so that one caller's invalid item does not fail the others. */
+  async #sendEach(batch: OpenBatch, signal: AbortSignal): Promise<void> {
+    const { route, entries } = batch;
+    for (const entry of entries) {
+      if (entry.done) continue;
+      const { items, options } = this.#toAdd(route, batch.itemsOf(entry));
       try {
-        parcel.landed(await this.#client.add(route, items, { signal, ...options }), 0);
+        entry.succeed(await this.#client.add(route, items, { signal, ...options }), 0);
       } catch (cause) {
-        parcel.failed(cause);
+        entry.fail(cause);
       }
     }
   }
 
-  #contentOf(route: Route, sent: readonly SentItem[]): OneAdd {
+  #toAdd(route: Route, sent: readonly BatchItem[]): OneAdd {
     const items: Uint8Array[] = [];
     const numbers: number[] = [];
     const due: Due[] = [];
@@ -303,11 +311,13 @@ export class Outbox {
   }
 }
 
-function mayLeave({ requests, late, items }: Line): boolean {
-  return late < LATE_MAX && (requests === 0 || (requests < REQUESTS_MAX && items >= REQUEST_ITEMS_ENOUGH));
+function maySend({ requests, slow_requests, items }: SendQueue): boolean {
+  return (
+    slow_requests < SLOW_REQUESTS_MAX && (requests === 0 || (requests < REQUESTS_MAX && items >= PIPELINE_ITEMS_MIN))
+  );
 }
 
-/** Whether the store took nothing, and never will. */
-function isRefused(cause: unknown): boolean {
-  return cause instanceof EnqueueError && !cause.outcome_unknown && !cause.retryable && !cause.passing;
+/** Whether the store stored nothing and a retry would fail in the same way. */
+function isPermanentRejection(cause: unknown): boolean {
+  return cause instanceof EnqueueError && !cause.outcome_unknown && !cause.retryable && !cause.transient;
 }

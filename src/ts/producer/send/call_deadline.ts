@@ -2,28 +2,28 @@ import { pause } from '../../common/backoff.js';
 import { RetCode, TransportResult } from '../../protocol/ret_code.js';
 import { EnqueueError } from '../../store_client/enqueue_error.js';
 
-/** Something that a call waits for. */
-export interface Ending {
-  /** Ends if the call has to. */
-  endIfOver(): void;
+/** Something that a call waits for, and that must stop waiting when the call is aborted or times out. */
+export interface Waiter {
+  /** Fails the wait if the call's deadline has expired. */
+  failIfExpired(): void;
 }
 
-/** Longer than from the making of a limit to the sending of an item, in milliseconds, unless a codec takes its time. */
-const TIGHT_MS = 100;
+/** An upper bound on the time from creating a deadline to sending the item, unless a codec is slow. */
+const SHORT_TIMEOUT_MS = 100;
 
 /**
- * How far a call may go: until its caller aborts it or its time is over. Calls that begin together share one if they may take the same
- * time. It has no timer of its own: what a call waits for looks at `until_ms`, and so one timer does for many calls.
+ * The timeout and abort signal of a call. Calls that start together with the same timeout may share one instance. It
+ * has no timer: each batch sets one from `until_ms`, so one timer serves many calls.
  */
 export class CallDeadline {
   readonly #timeout_ms: number;
-  /** When the call began, by `performance.now()`. */
-  readonly began_ms = performance.now();
+  /** When the call started, by `performance.now()`. */
+  readonly started_ms = performance.now();
   readonly signal: AbortSignal | undefined;
-  /** What ends when the caller aborts the call. */
-  readonly #endings = new Set<Ending>();
+  /** The waits to fail when the caller aborts. */
+  readonly #waiters = new Set<Waiter>();
   readonly #onAbort = (): void => {
-    for (const ending of [...this.#endings]) ending.endIfOver();
+    for (const waiter of [...this.#waiters]) waiter.failIfExpired();
   };
   #running = 0;
   readonly #listeners: (() => void)[] = [];
@@ -33,63 +33,63 @@ export class CallDeadline {
     this.signal = signal;
   }
 
-  /** When its time is over, by `performance.now()`. */
+  /** When the call times out, by `performance.now()`. */
   get until_ms(): number {
-    return this.began_ms + this.#timeout_ms;
+    return this.started_ms + this.#timeout_ms;
   }
 
-  /** Whether a call that has just begun may be over already. Looks at no clock: that would take a good part of the call's time. */
-  get is_tight(): boolean {
-    return this.#timeout_ms <= TIGHT_MS || this.signal?.aborted === true;
+  /** Whether a call that has just started could already be expired. It avoids reading the clock, which is costly. */
+  get may_expire_soon(): boolean {
+    return this.#timeout_ms <= SHORT_TIMEOUT_MS || this.signal?.aborted === true;
   }
 
-  /** A call begins that has this limit. */
+  /** Registers a call that uses this deadline. */
   begin(): void {
     this.#running += 1;
   }
 
-  /** One has ended. Returns whether it was the last. */
+  /** Unregisters a call. Returns true if it was the last one. */
   end(): boolean {
     this.#running -= 1;
     if (this.#running === 0) for (const listener of this.#listeners.splice(0)) listener();
     return this.#running === 0;
   }
 
-  /** Resolves when no call runs any more that has this limit. */
+  /** Resolves when every call that uses this deadline has ended. */
   ended(): Promise<void> {
     if (this.#running === 0) return Promise.resolve();
     return new Promise((resolve) => this.#listeners.push(resolve));
   }
 
-  /** What is left of the call's time, in milliseconds; 0 or less: nothing. */
+  /** The remaining time in milliseconds. It is 0 or negative after the timeout. */
   get left_ms(): number {
     return this.until_ms - performance.now();
   }
 
-  /** Tells something of it when the caller aborts the call, until `unwatch`. */
-  watch(ending: Ending): void {
+  /** Notifies `waiter` if the caller aborts, until `unwatch` is called. */
+  watch(waiter: Waiter): void {
     if (this.signal === undefined) return;
-    if (this.#endings.size === 0) this.signal.addEventListener('abort', this.#onAbort);
-    this.#endings.add(ending);
+    if (this.#waiters.size === 0) this.signal.addEventListener('abort', this.#onAbort);
+    this.#waiters.add(waiter);
   }
 
-  unwatch(ending: Ending): void {
-    if (this.#endings.delete(ending) && this.#endings.size === 0) {
+  unwatch(waiter: Waiter): void {
+    if (this.#waiters.delete(waiter) && this.#waiters.size === 0) {
       this.signal?.removeEventListener('abort', this.#onAbort);
     }
   }
 
-  /** Whether the call has to end. */
-  get over(): boolean {
+  /** Whether the call was aborted or has timed out. */
+  get expired(): boolean {
     return this.signal?.aborted === true || this.left_ms <= 0;
   }
 
-  /** Waits, at most until the call has to end. */
+  /** Sleeps for `wait_ms`, or until the deadline expires if that is sooner. */
   pause(wait_ms: number): Promise<void> {
     return pause(Math.min(wait_ms, this.left_ms), this.signal);
   }
 
-  /** The error of a call that this limit ended. */
+  /** Makes the error for a call whose deadline expired. */
   error(outcome_unknown: boolean): EnqueueError {
     if (this.signal?.aborted === true) {
       const cause: unknown = this.signal.reason;

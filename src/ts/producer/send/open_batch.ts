@@ -1,163 +1,167 @@
-/** An Add that takes items until it is sent, what of each call travels in it, and the line in which it waits. */
+/** The accumulator's data structures: a batch (one future Add), its entries (one per call), and send queues. */
 
 import type { Addr } from '../../protocol/messages.js';
 import type { Due } from '../../store_client/add_body.js';
 import type { AddedItems, Route } from '../../store_client/store_client.js';
-import type { CallDeadline, Ending } from './call_deadline.js';
+import type { CallDeadline, Waiter } from './call_deadline.js';
 
 /**
- * Items and bytes of an Add of many calls that goes to a store which takes many Adds at once, where the topic's limits for an Add of one
- * call are lower. Larger ones would save little, and are more for consumers to read at once.
+ * Size limits of a batch that several calls share, if the store supports AddMany. Such a batch may exceed the topic's
+ * `batch_limit`. Larger batches would save little, and consumers would have to read more at once.
  */
 const SHARED_ITEMS_MAX = 1_000;
 const SHARED_BYTES_MAX = 512 * 1024;
 
-/** An item of an Add. */
-export interface SentItem {
+/** An item in a batch. */
+export interface BatchItem {
   readonly bytes: Uint8Array;
-  /** Of `bytes`. */
+  /** The length of `bytes`, available without creating a view. */
   readonly length: number;
-  /** 0: none. */
+  /** The sequence number, or 0 for none. */
   readonly sequence: number;
   readonly due: Due | null;
 }
 
-/** How large an Add of one call may be, and how long it waits to get larger; from the topic's configuration. */
+/** The topic's limits on the size of an Add, and how long a batch lingers for more items. */
 export interface AddLimits {
   readonly items_max: number;
   readonly bytes_max: number;
   readonly delay_ms: number;
 }
 
-/** A request under way; it is given up when nobody waits for it any more. */
-export interface Request {
+/** A request in flight. It is aborted when no call waits for it any more. */
+interface Request {
   readonly controller: AbortController;
-  /** Those whose calls wait. */
-  parcels: number;
+  /** The number of entries whose calls are still waiting. */
+  entries: number;
 }
 
-/** Where the items of a call are: among those of an Add, from `first` on. */
-export interface Landed {
+/** The result of an Add for one entry. The entry's cursors start at index `first` of `added.cursors`. */
+export interface AppendResult {
   readonly added: AddedItems;
   readonly first: number;
 }
 
-/** Items of one call that travel in one Add. */
-export abstract class Parcel implements Ending {
-  readonly limit: CallDeadline;
-  /** Null: not handed in yet. */
-  #add: OpenAdd | null = null;
-  #over = false;
+/** The items that one call contributes to one batch. */
+export abstract class BatchEntry implements Waiter {
+  readonly deadline: CallDeadline;
+  /** Null before the entry joins a batch and after it is done. */
+  #batch: OpenBatch | null = null;
+  #done = false;
 
-  constructor(limit: CallDeadline) {
-    this.limit = limit;
+  constructor(deadline: CallDeadline) {
+    this.deadline = deadline;
   }
 
   /** Number of items. */
   abstract get size(): number;
 
-  /** Hears where the items are; or null, and why not: an EnqueueError, or a mistake of this program. */
-  protected abstract onEnd(landed: Landed | null, cause: unknown): void;
+  /** Receives the result, or null and the cause of the failure: an EnqueueError or an unexpected exception. */
+  protected abstract onEnd(result: AppendResult | null, cause: unknown): void;
 
-  /** It has its answer, or its caller waits no longer. */
-  get over(): boolean {
-    return this.#over;
+  /** Whether the entry has succeeded, failed or expired. */
+  get done(): boolean {
+    return this.#done;
   }
 
-  putInto(add: OpenAdd): void {
-    this.#add = add;
-    this.limit.watch(this);
+  putInto(batch: OpenBatch): void {
+    this.#batch = batch;
+    this.deadline.watch(this);
   }
 
-  landed(added: AddedItems, first: number): void {
+  succeed(added: AddedItems, first: number): void {
     this.#end({ added, first }, undefined);
   }
 
-  failed(cause: unknown): void {
+  fail(cause: unknown): void {
     this.#end(null, cause);
   }
 
-  /** Ends the call if it has to. Items that have left stay in their request, and keep their places in it. */
-  endIfOver(): void {
-    if (this.#over || !this.limit.over) return;
-    const has_left = this.#add?.leave(this) ?? false;
-    this.failed(this.limit.error(has_left));
+  /**
+   * Fails the entry if its deadline has expired. Items that were already sent stay in the batch, to keep the indices.
+   */
+  failIfExpired(): void {
+    if (this.#done || !this.deadline.expired) return;
+    const was_sent = this.#batch?.withdraw(this) ?? false;
+    this.fail(this.deadline.error(was_sent));
   }
 
-  #end(landed: Landed | null, cause: unknown): void {
-    if (this.#over) return;
-    this.#over = true;
-    this.limit.unwatch(this);
-    this.#add?.ended();
-    this.#add = null;
-    this.onEnd(landed, cause);
+  #end(result: AppendResult | null, cause: unknown): void {
+    if (this.#done) return;
+    this.#done = true;
+    this.deadline.unwatch(this);
+    this.#batch?.entryDone();
+    this.#batch = null;
+    this.onEnd(result, cause);
   }
 }
 
-/** An Add that takes further items until it is sent. */
-export class OpenAdd {
+/** The items of one Add to one queue. A batch accepts more items until it is sent. */
+export class OpenBatch {
   readonly key: string;
   readonly route: Route;
   readonly limits: AddLimits;
-  readonly parcels: Parcel[] = [];
-  /** Those of all parcels, in their order. */
-  readonly items: SentItem[] = [];
+  readonly entries: BatchEntry[] = [];
+  /** The items of all entries, in entry order. */
+  readonly items: BatchItem[] = [];
   bytes = 0;
-  /** Waits for more items no longer. */
+  /** Whether the batch has stopped lingering for more items. */
   ready: boolean;
-  timer: NodeJS.Timeout | undefined;
-  /** Where it waits. */
-  line: Line;
+  linger_timer: NodeJS.Timeout | undefined;
+  /** The send queue that the batch waits in. */
+  send_queue: SendQueue;
   request: Request | null = null;
-  /** Rings when the first of the calls has to end. Most calls may take the same time: then it is set once for all of them. */
-  #alarm: NodeJS.Timeout | undefined;
-  #alarm_ms = Number.POSITIVE_INFINITY;
+  /**
+   * Fires at the earliest deadline of the entries. Most calls have the same timeout, so it is usually set only once.
+   */
+  #deadline_timer: NodeJS.Timeout | undefined;
+  #deadline_timer_ms = Number.POSITIVE_INFINITY;
 
-  constructor(key: string, route: Route, limits: AddLimits, line: Line) {
-    this.line = line;
+  constructor(key: string, route: Route, limits: AddLimits, send_queue: SendQueue) {
+    this.send_queue = send_queue;
     this.key = key;
     this.route = route;
     this.limits = limits;
     this.ready = limits.delay_ms <= 0;
   }
 
-  /** `items`: those of the parcel, which take so many bytes. */
-  put(parcel: Parcel, items: readonly SentItem[], bytes: number): void {
-    this.parcels.push(parcel);
+  /** Appends an entry with its items, whose total size is `bytes`. */
+  put(entry: BatchEntry, items: readonly BatchItem[], bytes: number): void {
+    this.entries.push(entry);
     for (const item of items) this.items.push(item);
     this.bytes += bytes;
-    parcel.putInto(this);
-    this.#wakeAt(parcel.limit.until_ms);
+    entry.putInto(this);
+    this.#armDeadlineTimer(entry.deadline.until_ms);
   }
 
-  itemsOf(parcel: Parcel): readonly SentItem[] {
-    const first = this.#firstOf(parcel);
-    return this.items.slice(first, first + parcel.size);
+  itemsOf(entry: BatchEntry): readonly BatchItem[] {
+    const first = this.#firstIndexOf(entry);
+    return this.items.slice(first, first + entry.size);
   }
 
-  /** A call ends before it has its answer. Returns whether its items have left. */
-  leave(parcel: Parcel): boolean {
+  /** Withdraws an expired entry. Returns true if its items were already sent. */
+  withdraw(entry: BatchEntry): boolean {
     if (this.request !== null) {
-      if (this.request.parcels === 1) this.request.controller.abort();
+      if (this.request.entries === 1) this.request.controller.abort();
       return true;
     }
-    for (const { length } of this.items.splice(this.#firstOf(parcel), parcel.size)) this.bytes -= length;
-    this.parcels.splice(this.parcels.indexOf(parcel), 1);
+    for (const { length } of this.items.splice(this.#firstIndexOf(entry), entry.size)) this.bytes -= length;
+    this.entries.splice(this.entries.indexOf(entry), 1);
     return false;
   }
 
-  /** A call has its answer, or waits for none any more. */
-  ended(): void {
-    if (this.request !== null) this.request.parcels -= 1;
+  /** Records that one entry has stopped waiting for the request. */
+  entryDone(): void {
+    if (this.request !== null) this.request.entries -= 1;
   }
 
-  /** Stores that take many Adds at once have less work with few large ones. */
-  hasRoom(items: number, bytes: number): boolean {
+  /** Whether more items fit. Stores with AddMany get larger batches, which cost them less work per item. */
+  hasCapacity(items: number, bytes: number): boolean {
     const all_items = this.items.length + items;
     const all_bytes = this.bytes + bytes;
     if (all_bytes > this.limits.bytes_max) return false;
     if (all_items <= this.limits.items_max) return true;
-    return this.line.master !== null && all_items <= SHARED_ITEMS_MAX && all_bytes <= SHARED_BYTES_MAX;
+    return this.send_queue.master !== null && all_items <= SHARED_ITEMS_MAX && all_bytes <= SHARED_BYTES_MAX;
   }
 
   get half_full(): boolean {
@@ -165,52 +169,52 @@ export class OpenAdd {
   }
 
   /**
-   * All calls have ended. Lets go of them: what V8 has not collected yet of the tables of Adds may hold on to this one, and would have each
-   * small collection copy all of its items.
+   * Releases the items once all calls have ended. Discarded map tables that V8 has not collected yet may still refer to
+   * this batch, and every minor garbage collection would then copy its items.
    */
   close(): void {
-    clearTimeout(this.#alarm);
-    this.parcels.length = 0;
+    clearTimeout(this.#deadline_timer);
+    this.entries.length = 0;
     this.items.length = 0;
   }
 
-  #firstOf(parcel: Parcel): number {
+  #firstIndexOf(entry: BatchEntry): number {
     let first = 0;
-    for (const other of this.parcels) {
-      if (other === parcel) break;
+    for (const other of this.entries) {
+      if (other === entry) break;
       first += other.size;
     }
     return first;
   }
 
-  #wakeAt(until_ms: number): void {
-    if (until_ms >= this.#alarm_ms) return;
-    clearTimeout(this.#alarm);
-    this.#alarm_ms = until_ms;
-    this.#alarm = setTimeout(() => this.#endCalls(), until_ms - performance.now());
+  #armDeadlineTimer(until_ms: number): void {
+    if (until_ms >= this.#deadline_timer_ms) return;
+    clearTimeout(this.#deadline_timer);
+    this.#deadline_timer_ms = until_ms;
+    this.#deadline_timer = setTimeout(() => this.#failExpiredEntries(), until_ms - performance.now());
   }
 
-  #endCalls(): void {
-    this.#alarm_ms = Number.POSITIVE_INFINITY;
-    for (const parcel of [...this.parcels]) {
-      parcel.endIfOver();
-      if (!parcel.over) this.#wakeAt(parcel.limit.until_ms);
+  #failExpiredEntries(): void {
+    this.#deadline_timer_ms = Number.POSITIVE_INFINITY;
+    for (const entry of [...this.entries]) {
+      entry.failIfExpired();
+      if (!entry.done) this.#armDeadlineTimer(entry.deadline.until_ms);
     }
   }
 }
 
-/** Adds that go the same way, in the order of their requests. */
-export class Line {
+/** The batches that wait for one master, or for one queue if its master is unknown or lacks AddMany. */
+export class SendQueue {
   readonly key: string;
-  /** Takes several Adds in one request; null: each finds its way by itself. */
+  /** The master to send an AddMany to. If null, each batch is sent as a plain Add that follows redirects. */
   readonly master: Addr | null;
-  waiting: OpenAdd[] = [];
-  /** Items that wait, or a few more: those of callers that have gone. */
+  waiting: OpenBatch[] = [];
+  /** The number of waiting items. It may still include items of expired calls. */
   items = 0;
-  /** Requests under way that others wait for. */
+  /** The number of requests in flight, not counting slow ones. */
   requests = 0;
-  /** Those that take so long that nobody does any more. */
-  late = 0;
+  /** The number of requests in flight that have taken so long that batches stopped waiting for them. */
+  slow_requests = 0;
 
   constructor(key: string, master: Addr | null) {
     this.key = key;

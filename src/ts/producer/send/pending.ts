@@ -3,54 +3,56 @@ import { assert } from '../../errors.js';
 import { RetCode } from '../../protocol/ret_code.js';
 import type { Due } from '../../store_client/add_body.js';
 import { EnqueueError } from '../../store_client/enqueue_error.js';
-import type { Choice, Selectable } from '../routing/selector.js';
-import type { SentItem } from './open_batch.js';
+import type { EncodedItem } from '../item.js';
+import type { Destination } from '../routing/selector.js';
+import type { BatchItem } from './open_batch.js';
 
-/** An item as it is sent: what decides where it goes, and its bytes as a QItem. */
-export interface EncodedItem extends Selectable {
-  readonly bytes: Uint8Array;
-  /** Null or left out: now. */
-  readonly due?: Due | null;
-}
-
-/** Where an item was put. */
-export interface Placement {
+/** Where an enqueued item was stored. */
+export interface EnqueueResult {
   readonly store_id: number;
   readonly queue_id: number;
   /**
-   * The item's place in its queue. 2^64-1 if the queue's configuration says to drop everything, and for an item that is due later:
-   * it gets its place then. A store of the C++ original gives all items of a batch the same cursor.
+   * The item's position in its queue, which handlers see as `cursor_id`. It is 2^64-1 if the queue has `drop_all` set,
+   * or if the item is delayed and so has no position yet. A store of the C++ original gives all items of a batch the
+   * same cursor.
    */
   readonly cursor: bigint;
 }
 
-/** What became of one item: where it was put, or why not. */
+/** @deprecated Use `EnqueueResult`, which is the same type. */
+export type Placement = EnqueueResult;
+
+/** The result of one item of `enqueueAll`: either `placement` or `error` is set. */
 export type SendResult =
-  | { readonly placement: Placement; readonly error?: undefined }
+  | { readonly placement: EnqueueResult; readonly error?: undefined }
   | { readonly placement?: undefined; readonly error: EnqueueError };
 
-/** An item on its way. */
-export class Pending implements SentItem, Selectable {
+/** The retry state of one item on the sender's slow path. */
+export class PendingItem implements BatchItem, EncodedItem {
   readonly pub_id: number;
   readonly count: number;
   readonly uin: bigint;
-  /** In place of a `uin` that is 0. */
+  /** The random routing key, used if `uin` is 0. */
   readonly key: number;
   readonly bytes: Uint8Array;
   readonly due: Due | null;
-  /** The stores that retries of this round have to do without; null: none yet. */
+  /** The stores already tried in this round, or null for none. */
   tried: Set<StoreConfig> | null = null;
-  placement: Placement | undefined;
+  placement: EnqueueResult | undefined;
   error: EnqueueError | undefined;
-  /** The error that says whether to try again: its own, or that of an item in front of it. */
-  decisive: EnqueueError | undefined;
-  maybe_sent = false;
-  /** Where it has to stay, because it, or an item in front of it, may be there already; the store takes it once only. */
-  pinned: Choice | undefined;
-  /** Its number in the queue `sequence_of`; 0: none. */
+  /** The error that decides whether to retry: the item's own, or that of the earlier item that held it back. */
+  root_error: EnqueueError | undefined;
+  /** Whether any attempt ended with an unknown outcome. */
+  maybe_stored = false;
+  /**
+   * The queue that retries must use, because this item or an earlier one may already be stored there, and only that
+   * queue can deduplicate it.
+   */
+  pinned: Destination | undefined;
+  /** The item's sequence number in the queue with route key `sequence_route`, or 0 for none. */
   sequence = 0;
-  sequence_of = '';
-  /** Trying again is in vain. */
+  sequence_route = '';
+  /** Whether retrying is pointless. */
   final = false;
 
   constructor({ pub_id, count, uin, bytes, due = null }: EncodedItem, key: number) {
@@ -66,35 +68,35 @@ export class Pending implements SentItem, Selectable {
     return this.bytes.length;
   }
 
-  /** Its first try was made. */
-  sent(choice: Choice, sequence: number): void {
-    this.tried = new Set([choice.store]);
+  /** Records a first attempt that the fast path made. */
+  recordFirstAttempt(destination: Destination, sequence: number): void {
+    this.tried = new Set([destination.store]);
     this.sequence = sequence;
-    if (sequence !== 0) this.sequence_of = choice.key;
+    if (sequence !== 0) this.sequence_route = destination.key;
   }
 
-  fail(error: EnqueueError, decisive = error): void {
+  fail(error: EnqueueError, root_error = error): void {
     this.error = error;
-    this.decisive = decisive;
-    this.maybe_sent ||= error.outcome_unknown;
+    this.root_error = root_error;
+    this.maybe_stored ||= error.outcome_unknown;
   }
 
-  place(placement: Placement): void {
+  succeed(placement: EnqueueResult): void {
     this.placement = placement;
     this.error = undefined;
-    this.decisive = undefined;
+    this.root_error = undefined;
   }
 
-  /** The store took it at some time, or gave it up for lost: it does not know any more. */
-  forgotten(): void {
-    const message = 'the store remembers this item no longer, and cannot tell whether it has it';
+  /** Fails the item for good: the store has forgotten its sequence number and cannot tell whether it was stored. */
+  failAsForgotten(): void {
+    const message = 'the store has forgotten this sequence number, so the item may or may not be stored';
     this.fail(new EnqueueError(RetCode.PROPOSE, message, { outcome_unknown: true }));
     this.final = true;
   }
 
   result(): SendResult {
     if (this.placement !== undefined) return { placement: this.placement };
-    assert(this.error !== undefined, 'an item was placed or has failed');
-    return { error: this.maybe_sent ? this.error.withOutcomeUnknown() : this.error };
+    assert(this.error !== undefined, 'a finished item must have a result or an error');
+    return { error: this.maybe_stored ? this.error.withOutcomeUnknown() : this.error };
   }
 }

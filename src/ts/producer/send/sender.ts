@@ -1,79 +1,91 @@
+/**
+ * Sending: batching (accumulator.ts), sequence numbers (sequences.ts) and retries (this file). There are two paths:
+ *
+ * - The fast path, `sendSingle`, makes the first attempt of a single item with as few allocations as possible.
+ * - The slow path, `#sendWithRetries`, handles everything else: calls with several items, unusual single items, and
+ *   single items whose first attempt failed.
+ */
 import { Backoff, type BackoffLimits } from '../../common/backoff.js';
 import type { StoreConfig, TopicFiles } from '../../config/global_config.js';
 import { errorMessage } from '../../errors.js';
+import { WIRE_CURSOR_NONE } from '../../protocol/limits.js';
 import { RetCode } from '../../protocol/ret_code.js';
 import { EnqueueError } from '../../store_client/enqueue_error.js';
-import { type AddedItems, CURSOR_UNKNOWN, type StoreClient } from '../../store_client/store_client.js';
+import type { AddedItems, StoreClient } from '../../store_client/store_client.js';
 import { producer_events } from '../events.js';
-import { StoreBlocks } from '../routing/circuit_breaker.js';
-import { type Choice, NOWHERE, Selector } from '../routing/selector.js';
-import { Outbox } from './accumulator.js';
+import type { EncodedItem } from '../item.js';
+import { CircuitBreaker } from '../routing/circuit_breaker.js';
+import { type Destination, NO_STORES, Selector } from '../routing/selector.js';
+import { Accumulator } from './accumulator.js';
 import type { CallDeadline } from './call_deadline.js';
-import { type AddLimits, type Landed, Parcel } from './open_batch.js';
-import { type EncodedItem, Pending, type Placement, type SendResult } from './pending.js';
+import { type AddLimits, type AppendResult, BatchEntry } from './open_batch.js';
+import { type EnqueueResult, PendingItem, type SendResult } from './pending.js';
 import { Sequences } from './sequences.js';
-import { LoneItem, type Resolve } from './single_send.js';
+import { type Resolve, SingleSend } from './single_send.js';
 
-/** Waits between two rounds of tries while a queue has no master. */
+/** Backoff between rounds of attempts, for example while a queue has no master. */
 export const FAILOVER_BACKOFF: BackoffLimits = { first_ms: 20, longest_ms: 500 };
 
-/** The cursor of an item that was not enqueued because its queue's configuration says to drop everything. */
-export const CURSOR_DROPPED = 0xffff_ffff_ffff_ffffn;
-
-/** How a sender goes about it. */
+/** Options of a `Sender`. */
 export interface SendOptions {
   /** How long to wait for a queue to have a master again, in milliseconds. */
   readonly failover_wait_ms: number;
-  /** Whether items that may be in the queue already are sent again. */
+  /** Whether to retry items that may already be stored, at the risk of duplicates. */
   readonly retry_unknown: boolean;
   /**
-   * Whether items get sequences, by which a store takes each once only: then they are sent again, to the same queue, for as long as
-   * the call may take. Stores that do not know of sequences get them once.
+   * Whether items get sequence numbers. On a store that deduplicates, an item with an unknown outcome is then retried
+   * on the same queue until the call's deadline.
    */
   readonly idempotent?: boolean;
-  /** Failures in a row after which a store is avoided, if retries may switch stores; 0 or left out: never. */
+  /** Consecutive failures after which a store is avoided, if retries may switch stores. 0 or undefined disables it. */
   readonly store_failures_max?: number;
-  /** Hears that a call of `sendOne` ended, before its caller does: the length of its item, its limit, and whether it failed. */
-  readonly onLoneEnd?: (item_bytes: number, limit: CallDeadline, failed: boolean) => void;
+  /** Called when a `sendSingle` call ends, before its caller resumes. */
+  readonly onSingleEnd?: (item_bytes: number, deadline: CallDeadline, failed: boolean) => void;
 }
 
-/** Items of a call that go to one queue together. */
-class Part extends Parcel {
+/** A batch entry of the slow path, which settles a promise. */
+class SlowPathEntry extends BatchEntry {
   readonly size: number;
-  readonly #resolve: (landed: Landed) => void;
+  readonly #resolve: (result: AppendResult) => void;
   readonly #reject: (cause: unknown) => void;
 
-  constructor(size: number, limit: CallDeadline, resolve: (landed: Landed) => void, reject: (cause: unknown) => void) {
-    super(limit);
+  constructor(
+    size: number,
+    deadline: CallDeadline,
+    resolve: (result: AppendResult) => void,
+    reject: (cause: unknown) => void,
+  ) {
+    super(deadline);
     this.size = size;
     this.#resolve = resolve;
     this.#reject = reject;
   }
 
-  protected onEnd(landed: Landed | null, cause: unknown): void {
-    if (landed === null) this.#reject(cause);
-    else this.#resolve(landed);
+  protected onEnd(result: AppendResult | null, cause: unknown): void {
+    if (result === null) this.#reject(cause);
+    else this.#resolve(result);
   }
 }
 
-/** Where a lone item goes, and the key by which it was chosen if the item has none. */
-interface Place {
+/** The destination of a fast-path item, and the random routing key that was drawn for it. */
+interface FastRoute {
   readonly pub_id: number;
   readonly key: number;
-  readonly choice: Choice;
+  readonly destination: Destination;
 }
 
-interface Group {
-  readonly choice: Choice;
-  readonly members: Pending[];
+/** The items of one attempt that go to the same queue. */
+interface QueueItems {
+  readonly destination: Destination;
+  readonly items: PendingItem[];
 }
 
 /**
- * Sends the items of one topic: chooses their queues, splits them into requests, and tries again where that is safe.
+ * Sends the items of one topic: chooses their queues, splits them into Adds, and retries where that is safe.
  *
- * A round is one try and as many retries as the configuration says, switching store and queue if it says so. When a
- * round ends because of a change of master, which is over soon and before which nothing was enqueued, the next one
- * follows after a wait. Of the items that go to one queue none is sent before those in front of it are in the queue.
+ * A round is one attempt plus the topic's `producer_nretry_raw_add` retries, which may switch store and queue. If a
+ * round fails for a transient reason, such as a change of master, another round follows after a backoff. Within a call,
+ * an Add is sent to a queue only after the previous Add to that queue has succeeded.
  */
 export class Sender {
   #selector: Selector;
@@ -81,12 +93,12 @@ export class Sender {
   #limits: AddLimits;
   readonly #options: SendOptions;
   readonly #sequences: Sequences | null;
-  readonly #blocks: StoreBlocks;
-  readonly #outbox: Outbox;
-  /** Of the last lone item without an ordering key. */
-  #last_place: Place | null = null;
-  /** How many such items have gone there in a row. */
-  #run_items = 0;
+  readonly #breaker: CircuitBreaker;
+  readonly #accumulator: Accumulator;
+  /** The route of the latest single item without an ordering key. Further such items stick to it. */
+  #sticky_route: FastRoute | null = null;
+  /** How many items have used the sticky route. */
+  #sticky_items = 0;
 
   constructor(files: TopicFiles, client: StoreClient, options: SendOptions) {
     this.#selector = new Selector(files);
@@ -95,203 +107,216 @@ export class Sender {
     this.#options = options;
     this.#sequences = options.idempotent === true ? new Sequences() : null;
     const { topic_id } = files.info;
-    this.#blocks = new StoreBlocks({ topic_id, failures_max: options.store_failures_max ?? 0 });
-    this.#outbox = new Outbox(client, this.#sequences);
+    this.#breaker = new CircuitBreaker({ topic_id, failures_max: options.store_failures_max ?? 0 });
+    this.#accumulator = new Accumulator(client, this.#sequences);
   }
 
-  /** Goes by a changed configuration of the topic from now on; items on their way do so with their next try. */
+  /** Applies a reloaded topic configuration. Items in flight use it from their next attempt. */
   use(files: TopicFiles): void {
     this.#files = files;
     this.#selector = new Selector(files);
     this.#limits = limitsOf(files);
-    this.#last_place = null;
+    this.#sticky_route = null;
   }
 
-  /** Sends items; resolves to their results in the same order. */
-  async send(items: readonly EncodedItem[], limit: CallDeadline): Promise<SendResult[]> {
-    // Items without a key that are handed in together go together, into one queue.
+  /** Sends items on the slow path and resolves to their results in the same order. */
+  async send(items: readonly EncodedItem[], deadline: CallDeadline): Promise<SendResult[]> {
+    // One random key for the whole call sends its unkeyed items to the same queue.
     const key = this.#selector.randomKey();
-    const all = items.map((item) => new Pending(item, key));
-    await this.#sendAll(all, limit, 0);
+    const all = items.map((item) => new PendingItem(item, key));
+    await this.#sendWithRetries(all, deadline, 0);
     return all.map((pending) => pending.result());
   }
 
-  /** Sends one item, and resolves its caller's promise. */
-  sendOne(item: EncodedItem, limit: CallDeadline, resolve: Resolve): void {
-    const place = this.#plainPlace(item, limit);
-    if (place === null) {
-      resolve(this.#sendLone(new Pending(item, this.#selector.randomKey()), limit, 0));
+  /** Sends one item, on the fast path if possible, and passes the outcome to `resolve`. */
+  sendSingle(item: EncodedItem, deadline: CallDeadline, resolve: Resolve): void {
+    const fast_route = this.#fastRoute(item, deadline);
+    if (fast_route === null) {
+      resolve(this.#sendSingleSlowly(new PendingItem(item, this.#selector.randomKey()), deadline, 0));
       return;
     }
-    const { key, choice } = place;
-    const { route } = choice;
-    const sequence = this.#sequences?.open(choice.key) ?? 0;
-    const lone = new LoneItem(item, key, choice, sequence, limit, resolve, this.#onLoneEnd);
-    this.#blocks.trying(route.store_id);
-    this.#outbox.add(choice.key, route, lone, [lone], this.#limits);
+    const { key, destination } = fast_route;
+    const { route } = destination;
+    const sequence = this.#sequences?.allocate(destination.key) ?? 0;
+    const single = new SingleSend(item, key, destination, sequence, deadline, resolve, this.#onSingleEnd);
+    this.#breaker.recordAttempt(route.store_id);
+    this.#accumulator.append(destination.key, route, single, [single], this.#limits);
   }
 
   /**
-   * Where a lone item goes; null if there is more to it than to send it there. Items without an ordering key that gather go in runs
-   * of `batch_limit`, for one queue each: an Add for each queue would be a quarter more work for the stores.
+   * Routes an item for the fast path, or returns null if it needs the slow path. While a batch is open, items without
+   * an ordering key stick to one queue for up to `batch_limit` items. Spreading them over all queues would cost the
+   * stores about a quarter more work.
    */
-  #plainPlace(item: EncodedItem, limit: CallDeadline): Place | null {
+  #fastRoute(item: EncodedItem, deadline: CallDeadline): FastRoute | null {
     const { pub_id, uin, bytes, due = null } = item;
-    if (bytes.length > this.#limits.bytes_max || limit.is_tight) return null;
-    const last = this.#last_place;
-    const gathers = uin === 0n && due === null;
-    const joins = gathers && last?.pub_id === pub_id && this.#run_items < this.#limits.items_max && !this.#blocks.any;
-    if (joins && this.#outbox.gathers(last.choice.key, bytes.length)) {
-      this.#run_items += 1;
+    if (bytes.length > this.#limits.bytes_max || deadline.may_expire_soon) return null;
+    const last = this.#sticky_route;
+    const is_sticky = uin === 0n && due === null;
+    const joins =
+      is_sticky &&
+      last?.pub_id === pub_id &&
+      this.#sticky_items < this.#limits.items_max &&
+      !this.#breaker.has_failures;
+    if (joins && this.#accumulator.canJoin(last.destination.key, bytes.length)) {
+      this.#sticky_items += 1;
       return last;
     }
     const key = this.#selector.randomKey();
     try {
-      const choice = this.#selector.choose(item, key, 0, NOWHERE, this.#blockedNow());
-      if (choice.drop_all) return null;
-      const place = { pub_id, key, choice };
-      if (gathers) {
-        this.#last_place = place;
-        this.#run_items = 1;
+      const destination = this.#selector.choose(item, key, 0, NO_STORES, this.#snapshotBlocked());
+      if (destination.drop_all) return null;
+      const fast_route = { pub_id, key, destination };
+      if (is_sticky) {
+        this.#sticky_route = fast_route;
+        this.#sticky_items = 1;
       }
-      return place;
+      return fast_route;
     } catch {
-      // It comes up again on the other way, where it ends the call.
+      // The slow path hits the same error and reports it.
       return null;
     }
   }
 
-  /** One for all lone items. */
-  readonly #onLoneEnd = (lone: LoneItem, landed: Landed | null, cause: unknown): void => {
-    const { choice, limit, sequence, resolve } = lone;
-    const { store_id, queue_id } = choice.route;
-    const cursor = landed?.added.cursors[landed.first];
-    if (landed !== null && cursor !== undefined && cursor !== CURSOR_UNKNOWN) {
-      this.#answered(store_id, landed.added);
-      this.#outbox.settle(choice.key, sequence);
-      this.#options.onLoneEnd?.(lone.length, limit, false);
+  /** Ends a fast-path attempt. All items share this callback, which avoids a closure per item. */
+  readonly #onSingleEnd = (single: SingleSend, result: AppendResult | null, cause: unknown): void => {
+    const { destination, deadline, sequence, resolve } = single;
+    const { store_id, queue_id } = destination.route;
+    const cursor = result?.added.cursors[result.first];
+    if (result !== null && cursor !== undefined && cursor !== WIRE_CURSOR_NONE) {
+      this.#recordStoreReply(store_id, result.added);
+      this.#accumulator.settle(destination.key, sequence);
+      this.#options.onSingleEnd?.(single.length, deadline, false);
       resolve({ store_id, queue_id, cursor });
       return;
     }
-    const pending = new Pending(lone, lone.key);
-    pending.sent(choice, sequence);
-    if (landed === null) this.#refused(choice, [pending], [], cause);
-    else this.#taken(choice, [pending], landed);
-    resolve(this.#sendLone(pending, limit, 1));
+    const pending = new PendingItem(single, single.key);
+    pending.recordFirstAttempt(destination, sequence);
+    if (result === null) this.#onAddFailure(destination, [pending], [], cause);
+    else this.#onAddSuccess(destination, [pending], result);
+    resolve(this.#sendSingleSlowly(pending, deadline, 1));
   };
 
-  /** What `sendOne` does where there is more to an item than its first try. Throws EnqueueError. */
-  async #sendLone(pending: Pending, limit: CallDeadline, attempt: number): Promise<Placement> {
+  /** Continues a `sendSingle` call on the slow path. Throws EnqueueError. */
+  async #sendSingleSlowly(pending: PendingItem, deadline: CallDeadline, attempt: number): Promise<EnqueueResult> {
     let failed = true;
     try {
-      await this.#sendAll([pending], limit, attempt);
+      await this.#sendWithRetries([pending], deadline, attempt);
       const { placement, error } = pending.result();
       if (placement === undefined) throw error;
       failed = false;
       return placement;
     } finally {
-      this.#options.onLoneEnd?.(pending.length, limit, failed);
+      this.#options.onSingleEnd?.(pending.length, deadline, failed);
     }
   }
 
-  /** Sends items until they are taken, or nothing more can be done for them. From attempt 1 on the first try was made, and failed. */
-  async #sendAll(all: readonly Pending[], limit: CallDeadline, attempt: number): Promise<void> {
+  /**
+   * The slow path: sends items until each has succeeded or failed for good. `attempt` is the number of attempts already
+   * made.
+   */
+  async #sendWithRetries(all: readonly PendingItem[], deadline: CallDeadline, attempt: number): Promise<void> {
     const wait_until_ms = performance.now() + this.#options.failover_wait_ms;
     try {
-      const failed = await this.#round(this.#refuseTooLarge(all), limit, attempt);
-      if (failed.length > 0) await this.#sendAgain(failed, wait_until_ms, limit);
+      const failed = await this.#runRound(this.#failTooLarge(all), deadline, attempt);
+      if (failed.length > 0) await this.#retryRounds(failed, wait_until_ms, deadline);
     } finally {
       for (const pending of all) this.#settle(pending);
     }
   }
 
-  /** Round after round of what failed in the first one, as long as that may help. */
-  async #sendAgain(failed: readonly Pending[], wait_until_ms: number, limit: CallDeadline): Promise<void> {
+  /** Runs further rounds, with backoff, for the items that failed in the first round. */
+  async #retryRounds(failed: readonly PendingItem[], wait_until_ms: number, deadline: CallDeadline): Promise<void> {
     const backoff = new Backoff(FAILOVER_BACKOFF);
-    let open = failed;
+    let remaining = failed;
     for (;;) {
-      open = open.filter((pending) => this.#mayWait(pending));
+      remaining = remaining.filter((pending) => this.#mayRetryLater(pending));
       const wait_ms = backoff.next();
-      // What may be in the queue is tried until the call ends: nobody could tell otherwise.
-      if (performance.now() + wait_ms > wait_until_ms) open = open.filter((pending) => isSafeAgain(pending));
-      if (open.length === 0) return;
-      await limit.pause(wait_ms);
-      if (limit.over) {
-        for (const pending of open) pending.fail(limit.error(false));
+      // Pinned items outlast the failover wait, because only a retry can resolve their unknown outcome.
+      if (performance.now() + wait_ms > wait_until_ms) remaining = remaining.filter((pending) => isPinned(pending));
+      if (remaining.length === 0) return;
+      await deadline.pause(wait_ms);
+      if (deadline.expired) {
+        for (const pending of remaining) pending.fail(deadline.error(false));
         return;
       }
-      this.#tellRetry(open.length, 0);
-      open = await this.#round(open, limit);
+      this.#publishRetry(remaining.length, 0);
+      remaining = await this.#runRound(remaining, deadline);
     }
   }
 
-  /** Lets nothing wait for more items that is here now. */
+  /** Sends lingering batches without waiting for more items. */
   flush(): void {
-    this.#outbox.flush();
+    this.#accumulator.flush();
   }
 
-  #tellRetry(items: number, attempt: number): void {
+  #publishRetry(items: number, attempt: number): void {
     producer_events.retry.publish({ topic_id: this.#files.info.topic_id, items, attempt });
   }
 
-  /** Marks the items that no request can hold; returns the others. */
-  #refuseTooLarge(all: readonly Pending[]): readonly Pending[] {
+  /** Fails the items that are too large for a request, and returns the others. */
+  #failTooLarge(all: readonly PendingItem[]): readonly PendingItem[] {
     const limit_bytes = this.#limits.bytes_max;
     return all.filter((pending) => {
       const bytes = pending.length;
       if (bytes <= limit_bytes) return true;
-      const message = `an item of ${bytes} bytes is above items_byte_size_limit, ${limit_bytes} bytes`;
+      const message = `an item of ${bytes} bytes exceeds items_byte_size_limit, ${limit_bytes} bytes`;
       pending.fail(new EnqueueError(RetCode.SIZE_TOO_LARGE, message));
       return false;
     });
   }
 
-  /** One try and the configured retries; returns the items that failed. From attempt 1 on that many tries of the round were made. */
-  async #round(items: readonly Pending[], limit: CallDeadline, begin = 0): Promise<readonly Pending[]> {
-    if (begin === 0) for (const pending of items) pending.tried = null;
-    let again = begin === 0 ? items : this.#toRetry(items, begin, limit);
-    for (let attempt = begin; again.length > 0; attempt += 1) {
-      if (attempt > 0) this.#tellRetry(again.length, attempt);
-      await Promise.all(this.#groups(again, attempt).map((group) => this.#sendGroup(group, limit)));
-      again = this.#toRetry(again, attempt + 1, limit);
+  /** Runs one round, starting at `first_attempt`. Returns the items that failed. */
+  async #runRound(
+    items: readonly PendingItem[],
+    deadline: CallDeadline,
+    first_attempt = 0,
+  ): Promise<readonly PendingItem[]> {
+    if (first_attempt === 0) for (const pending of items) pending.tried = null;
+    let remaining = first_attempt === 0 ? items : this.#toRetry(items, first_attempt, deadline);
+    for (let attempt = first_attempt; remaining.length > 0; attempt += 1) {
+      if (attempt > 0) this.#publishRetry(remaining.length, attempt);
+      await Promise.all(this.#groupByQueue(remaining, attempt).map((group) => this.#sendToQueue(group, deadline)));
+      remaining = this.#toRetry(remaining, attempt + 1, deadline);
     }
     return items.filter(({ error }) => error !== undefined);
   }
 
-  /** Those of the items that failed with which another try of the round is worth making, after so many. */
-  #toRetry(items: readonly Pending[], tries: number, limit: CallDeadline): readonly Pending[] {
-    if (tries > this.#files.topic.topic.producer_nretry_raw_add) return [];
-    return items.filter((pending) => this.#mayRetry(pending, limit));
+  /** Returns the items to retry in this round after `attempts` attempts. */
+  #toRetry(items: readonly PendingItem[], attempts: number, deadline: CallDeadline): readonly PendingItem[] {
+    if (attempts > this.#files.topic.topic.producer_nretry_raw_add) return [];
+    return items.filter((pending) => this.#mayRetryNow(pending, deadline));
   }
 
-  /** The items by where they go, each group in the order of `items`. An item without a place fails. */
-  #groups(items: readonly Pending[], attempt: number): Group[] {
-    const groups = new Map<string, Group>();
-    const isBlocked = this.#blockedNow();
+  /** Groups items by destination, keeping their order. An item without a destination fails. */
+  #groupByQueue(items: readonly PendingItem[], attempt: number): QueueItems[] {
+    const groups = new Map<string, QueueItems>();
+    const isBlocked = this.#snapshotBlocked();
     for (const pending of items) {
-      const choice = this.#pinned(pending) ?? this.#choose(pending, attempt, isBlocked);
-      if (choice === undefined) continue;
-      const group = groups.get(choice.key);
-      if (group === undefined) groups.set(choice.key, { choice, members: [pending] });
-      else group.members.push(pending);
+      const destination = this.#pinnedDestination(pending) ?? this.#choose(pending, attempt, isBlocked);
+      if (destination === undefined) continue;
+      const group = groups.get(destination.key);
+      if (group === undefined) groups.set(destination.key, { destination, items: [pending] });
+      else group.items.push(pending);
     }
     return [...groups.values()];
   }
 
-  /** Says of all items of one attempt the same, so that those of a key stay together. */
-  #blockedNow(): (store: StoreConfig) => boolean {
-    if (!this.#blocks.any) return none;
-    const blocked = this.#files.stores.filter(({ store_id }) => this.#blocks.isBlocked(store_id));
+  /** Takes a snapshot of the blocked stores, so that one attempt routes all items of a key alike. */
+  #snapshotBlocked(): (store: StoreConfig) => boolean {
+    if (!this.#breaker.has_failures) return neverBlocked;
+    const blocked = this.#files.stores.filter(({ store_id }) => this.#breaker.isBlocked(store_id));
     return (store) => blocked.includes(store);
   }
 
-  /** Undefined: it has no place, and failed. */
-  #choose(pending: Pending, attempt: number, isBlocked: (store: StoreConfig) => boolean): Choice | undefined {
+  /** Chooses a destination. If there is none, fails the item and returns undefined. */
+  #choose(pending: PendingItem, attempt: number, isBlocked: (store: StoreConfig) => boolean): Destination | undefined {
     const { pub_id, count, key, tried } = pending;
     try {
-      const choice = this.#selector.choose(pending, key, attempt, tried ?? NOWHERE, isBlocked);
-      if (this.#files.topic.topic.producer_nretry_raw_add > 0) pending.tried = (tried ?? new Set()).add(choice.store);
-      return choice;
+      const destination = this.#selector.choose(pending, key, attempt, tried ?? NO_STORES, isBlocked);
+      if (this.#files.topic.topic.producer_nretry_raw_add > 0)
+        pending.tried = (tried ?? new Set()).add(destination.store);
+      return destination;
     } catch (error) {
       if (!(error instanceof EnqueueError)) throw error;
       pending.fail(error);
@@ -301,134 +326,152 @@ export class Sender {
     }
   }
 
-  /** Sends request after request, and stops at the first that fails: what comes behind must not get ahead. */
-  async #sendGroup({ choice, members }: Group, limit: CallDeadline): Promise<void> {
-    const { topic_id, store_id, queue_id } = choice.route;
-    if (choice.drop_all) {
-      producer_events.drop.publish({ topic_id, queue_id, items: members.length });
-      for (const pending of members) pending.place({ store_id, queue_id, cursor: CURSOR_DROPPED });
+  /** Sends a queue's items one Add at a time. It stops at the first failure, so that later items cannot overtake. */
+  async #sendToQueue({ destination, items }: QueueItems, deadline: CallDeadline): Promise<void> {
+    const { topic_id, store_id, queue_id } = destination.route;
+    if (destination.drop_all) {
+      producer_events.drop.publish({ topic_id, queue_id, items: items.length });
+      for (const pending of items) pending.succeed({ store_id, queue_id, cursor: WIRE_CURSOR_NONE });
       return;
     }
-    const parts = this.#split(members);
-    this.#blocks.trying(store_id);
-    for (const [n, part] of parts.entries()) {
+    const chunks = this.#split(items);
+    this.#breaker.recordAttempt(store_id);
+    for (const [n, chunk] of chunks.entries()) {
       try {
-        this.#taken(choice, part, await this.#add(choice, part, limit));
+        this.#onAddSuccess(destination, chunk, await this.#add(destination, chunk, deadline));
       } catch (error) {
-        this.#refused(choice, part, parts.slice(n + 1).flat(), error);
+        this.#onAddFailure(destination, chunk, chunks.slice(n + 1).flat(), error);
         return;
       }
     }
   }
 
-  /** The store answered that it took the items, now or before. */
-  #taken({ route: { store_id, queue_id } }: Choice, part: readonly Pending[], { added, first }: Landed): void {
-    this.#answered(store_id, added);
-    let at = first;
-    for (const pending of part) {
-      const cursor = added.cursors[at] ?? CURSOR_UNKNOWN;
-      at += 1;
-      if (cursor === CURSOR_UNKNOWN && pending.due === null) pending.forgotten();
-      else pending.place({ store_id, queue_id, cursor });
-      // At once: what follows in this call may wait for that.
+  /** Records a successful Add, whose items were stored by this attempt or an earlier one. */
+  #onAddSuccess(
+    { route: { store_id, queue_id } }: Destination,
+    chunk: readonly PendingItem[],
+    { added, first }: AppendResult,
+  ): void {
+    this.#recordStoreReply(store_id, added);
+    let index = first;
+    for (const pending of chunk) {
+      const cursor = added.cursors[index] ?? WIRE_CURSOR_NONE;
+      index += 1;
+      if (cursor === WIRE_CURSOR_NONE && pending.due === null) pending.failAsForgotten();
+      else pending.succeed({ store_id, queue_id, cursor });
+      // Settle now: a later Add of this call may be parked until this number is settled.
       this.#settle(pending);
     }
   }
 
-  #answered(store_id: number, added: AddedItems): void {
-    this.#blocks.succeeded(store_id);
-    if (added.sequenced) this.#sequences?.stores.add(store_id);
+  #recordStoreReply(store_id: number, added: AddedItems): void {
+    this.#breaker.recordSuccess(store_id);
+    if (added.sequenced) this.#sequences?.deduplicating_stores.add(store_id);
   }
 
-  /** The items of a request failed, and with them those `behind` them. */
-  #refused(choice: Choice, part: readonly Pending[], behind: readonly Pending[], cause: unknown): void {
-    const error = cause instanceof EnqueueError ? cause : unexpected(cause);
-    const { store_id } = choice.route;
-    this.#blocks.failed(store_id, error);
-    for (const pending of part) {
+  /** Fails the items of an Add, and the `later` items for the same queue, which were not sent. */
+  #onAddFailure(
+    destination: Destination,
+    chunk: readonly PendingItem[],
+    later: readonly PendingItem[],
+    cause: unknown,
+  ): void {
+    const error = cause instanceof EnqueueError ? cause : unexpectedError(cause);
+    const { store_id } = destination.route;
+    this.#breaker.recordFailure(store_id, error);
+    for (const pending of chunk) {
       pending.fail(error);
-      // What certainly was not taken gets a new number if it goes there again: nobody has to wait for the old one.
-      if (!pending.maybe_sent) this.#settle(pending);
+      // An item that was certainly not stored gets a new number on retry, so its old number holds nothing up.
+      if (!pending.maybe_stored) this.#settle(pending);
     }
-    for (const pending of behind) pending.fail(heldBack(error), error);
-    if (error.outcome_unknown && this.#sequences?.stores.has(store_id) === true) {
-      // Once more to the same store, which may have a new master by then; whoever bears an item twice is not to wait for one that hangs.
+    for (const pending of later) pending.fail(heldBackError(error), error);
+    if (error.outcome_unknown && this.#sequences?.deduplicating_stores.has(store_id) === true) {
+      // Retry on the same queue, which can deduplicate and may have a new master by then. With `retry_unknown` the
+      // caller accepts duplicates, so unpin the item after one such retry instead of waiting for a hung store.
       const { retry_unknown } = this.#options;
-      for (const pending of [...part, ...behind]) {
-        pending.pinned = retry_unknown && pending.pinned !== undefined ? undefined : choice;
+      for (const pending of [...chunk, ...later]) {
+        pending.pinned = retry_unknown && pending.pinned !== undefined ? undefined : destination;
       }
     }
   }
 
-  /** Cuts the items into requests that keep to the topic's limits; items that are due later have requests of their own. */
-  #split(members: readonly Pending[]): Pending[][] {
+  /** Splits items into Adds within the topic's limits. Delayed and immediate items never share an Add. */
+  #split(items: readonly PendingItem[]): PendingItem[][] {
     const { batch_limit, items_byte_size_limit } = this.#files.topic.topic;
-    const parts: Pending[][] = [];
-    let part: Pending[] = [];
-    let part_bytes = 0;
-    for (const pending of members) {
+    const chunks: PendingItem[][] = [];
+    let chunk: PendingItem[] = [];
+    let chunk_bytes = 0;
+    for (const pending of items) {
       const { length } = pending;
-      const is_full = part.length === batch_limit || part_bytes + length > items_byte_size_limit;
-      const [first] = part;
+      const is_full = chunk.length === batch_limit || chunk_bytes + length > items_byte_size_limit;
+      const [first] = chunk;
       if (first !== undefined && (is_full || (first.due === null) !== (pending.due === null))) {
-        parts.push(part);
-        part = [];
-        part_bytes = 0;
+        chunks.push(chunk);
+        chunk = [];
+        chunk_bytes = 0;
       }
-      part.push(pending);
-      part_bytes += length;
+      chunk.push(pending);
+      chunk_bytes += length;
     }
-    parts.push(part);
-    return parts;
+    chunks.push(chunk);
+    return chunks;
   }
 
-  /** Sends items in one Add, with those of others. Throws EnqueueError. */
-  #add({ route, key }: Choice, part: readonly Pending[], limit: CallDeadline): Promise<Landed> {
-    if (limit.over) throw limit.error(false);
-    for (const pending of part) this.#number(pending, key);
+  /** Sends items in one Add, which other calls may share. Throws EnqueueError. */
+  #add({ route, key }: Destination, chunk: readonly PendingItem[], deadline: CallDeadline): Promise<AppendResult> {
+    if (deadline.expired) throw deadline.error(false);
+    for (const pending of chunk) this.#assignSequence(pending, key);
     return new Promise((resolve, reject) => {
-      this.#outbox.add(key, route, new Part(part.length, limit, resolve, reject), part, this.#limits);
+      this.#accumulator.append(
+        key,
+        route,
+        new SlowPathEntry(chunk.length, deadline, resolve, reject),
+        chunk,
+        this.#limits,
+      );
     });
   }
 
-  /** Gives the item its number in the queue: the same one for as long as it may be there already. */
-  #number(pending: Pending, key: string): void {
-    if (this.#sequences === null || pending.sequence_of === key) return;
+  /** Assigns a sequence number. An item keeps its number for as long as it may be stored in this queue. */
+  #assignSequence(pending: PendingItem, key: string): void {
+    if (this.#sequences === null || pending.sequence_route === key) return;
     this.#settle(pending);
-    pending.sequence = this.#sequences.open(key);
-    pending.sequence_of = key;
+    pending.sequence = this.#sequences.allocate(key);
+    pending.sequence_route = key;
   }
 
-  #settle(pending: Pending): void {
+  #settle(pending: PendingItem): void {
     if (pending.sequence === 0) return;
-    this.#outbox.settle(pending.sequence_of, pending.sequence);
+    this.#accumulator.settle(pending.sequence_route, pending.sequence);
     pending.sequence = 0;
-    pending.sequence_of = '';
+    pending.sequence_route = '';
   }
 
-  /** Where an item has to stay; its store may have other addresses meanwhile. */
-  #pinned({ pinned }: Pending): Choice | undefined {
+  /** Returns the destination that an item is pinned to, with the store's current addresses. */
+  #pinnedDestination({ pinned }: PendingItem): Destination | undefined {
     if (pinned === undefined) return undefined;
     const addrs = this.#files.stores.find(({ store_id }) => store_id === pinned.route.store_id)?.addrs;
     return addrs === undefined ? pinned : { ...pinned, route: { ...pinned.route, addrs } };
   }
 
-  #mayRetry(pending: Pending, limit: CallDeadline): boolean {
-    const { decisive: error, final } = pending;
-    if (error === undefined || final || limit.over) return false;
-    if (error.outcome_unknown) return this.#options.retry_unknown || isSafeAgain(pending);
-    return error.passing || error.ret < 0;
+  /** Whether to retry an item immediately, within the current round. */
+  #mayRetryNow(pending: PendingItem, deadline: CallDeadline): boolean {
+    const { root_error: error, final } = pending;
+    if (error === undefined || final || deadline.expired) return false;
+    if (error.outcome_unknown) return this.#options.retry_unknown || isPinned(pending);
+    return error.transient || error.ret < 0;
   }
 
-  #mayWait(pending: Pending): boolean {
-    const { decisive: error, final } = pending;
+  /** Whether to retry an item in another round, after a backoff. */
+  #mayRetryLater(pending: PendingItem): boolean {
+    const { root_error: error, final } = pending;
     if (error === undefined || final) return false;
-    if (error.outcome_unknown) return this.#options.retry_unknown || isSafeAgain(pending);
-    return error.passing || (error.retryable && isSafeAgain(pending));
+    if (error.outcome_unknown) return this.#options.retry_unknown || isPinned(pending);
+    return error.transient || (error.retryable && isPinned(pending));
   }
 }
 
-function none(): boolean {
+function neverBlocked(): boolean {
   return false;
 }
 
@@ -437,19 +480,19 @@ function limitsOf({ topic }: TopicFiles): AddLimits {
   return { items_max: batch_limit, bytes_max: items_byte_size_limit, delay_ms: producer_batch_delay_time_ms };
 }
 
-/** Whether an item that may be in its queue does not come twice when it is sent again. */
-function isSafeAgain({ pinned }: Pending): boolean {
+/** Whether the item is pinned to a queue that deduplicates it, which makes a retry safe. */
+function isPinned({ pinned }: PendingItem): boolean {
   return pinned !== undefined;
 }
 
-/** A mistake of this program, which must not cost its caller more than the items in question. */
-function unexpected(cause: unknown): EnqueueError {
-  const message = `unexpected: ${errorMessage(cause)}`;
+/** Wraps an unexpected exception, so that a bug fails only the affected items. */
+function unexpectedError(cause: unknown): EnqueueError {
+  const message = `unexpectedError: ${errorMessage(cause)}`;
   return new EnqueueError(RetCode.UNEXPECTED, message, { outcome_unknown: true, cause });
 }
 
-/** The error of items behind those of a request that failed: they were not sent, and go the same way as the others. */
-function heldBack(error: EnqueueError): EnqueueError {
+/** Makes the error for items that were not sent because an earlier Add to their queue failed. */
+function heldBackError(error: EnqueueError): EnqueueError {
   const message = `not sent, because an earlier item for the same queue failed: ${error.message}`;
   return new EnqueueError(error.ret, message, { code: error.code, cause: error });
 }

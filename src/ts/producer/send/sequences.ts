@@ -1,76 +1,78 @@
 /**
- * Numbers the items of one producer for each queue, so that a store knows an item that comes again, and tells it which numbers do
- * not come any more.
+ * Sequence numbers for the idempotent producer. Items are numbered per queue, so that the store can recognise a retry.
+ * A number is "settled" once the producer will never send it again. Each Add reports the lowest unsettled number, and
+ * the store may forget everything below it.
  */
 import { randomBytes } from 'node:crypto';
 import { assert } from '../../errors.js';
 import type { Sequencing } from '../../store_client/add_body.js';
 
 /**
- * Numbers that are so far ahead of the lowest one that is not settled wait for it: a store would forget that one for them. It is half
- * of what stores remember of a producer and a queue, because an Add that leaves may have newer items besides.
+ * How far a number may be ahead of the lowest unsettled one before its item must wait. Otherwise the store could evict
+ * the unsettled number. This is half of what a store remembers per producer and queue, because a batch may also contain
+ * newer items.
  */
 export const AHEAD_MAX = 8_192;
 
-/** Settled numbers in front are forgotten when they are so many. */
-const FORGET_MIN = 1_024;
+/** Minimum length of the settled prefix before it is trimmed from the array. */
+const TRIM_MIN = 1_024;
 
-/** The numbers of one queue, from the lowest that is not settled on. */
+/** Tracks which sequence numbers of one queue are settled. */
 class QueueSequences {
   #first = 1;
   /** Whether the number `#first + index` is settled. */
   #settled: boolean[] = [];
-  /** Where the lowest is that is not settled. */
-  #lowest_at = 0;
+  /** The index of the lowest unsettled number. */
+  #lowest_index = 0;
 
-  /** Lower numbers are settled. */
+  /** The lowest unsettled number. */
   get lowest(): number {
-    return this.#first + this.#lowest_at;
+    return this.#first + this.#lowest_index;
   }
 
-  /** The next number that is given. */
+  /** The next number to allocate. */
   get next(): number {
     return this.#first + this.#settled.length;
   }
 
-  open(): number {
+  allocate(): number {
     return this.#first + this.#settled.push(false) - 1;
   }
 
   settle(sequence: number): void {
-    const at = sequence - this.#first;
-    assert(this.#settled[at] === false, 'a sequence is settled once');
-    this.#settled[at] = true;
-    while (this.#settled[this.#lowest_at] === true) this.#lowest_at += 1;
-    if (this.#lowest_at < FORGET_MIN || 2 * this.#lowest_at < this.#settled.length) return;
-    this.#settled = this.#settled.slice(this.#lowest_at);
-    this.#first += this.#lowest_at;
-    this.#lowest_at = 0;
+    const index = sequence - this.#first;
+    assert(this.#settled[index] === false, 'a sequence number must be settled only once');
+    this.#settled[index] = true;
+    while (this.#settled[this.#lowest_index] === true) this.#lowest_index += 1;
+    if (this.#lowest_index < TRIM_MIN || 2 * this.#lowest_index < this.#settled.length) return;
+    this.#settled = this.#settled.slice(this.#lowest_index);
+    this.#first += this.#lowest_index;
+    this.#lowest_index = 0;
   }
 }
 
-/** See the head of this file. */
+/** Allocates and settles the sequence numbers of one producer. */
 export class Sequences {
-  /** Random, so that no two producers have the same; never 0. */
+  /** Random, so that producers do not collide. Never 0, which means "not idempotent". */
   readonly producer_id = randomBytes(8).readBigUInt64LE() | 1n;
-  /** Stores that were seen to take an item with a sequence once only. */
-  readonly stores = new Set<number>();
+  /** The ids of the stores whose replies have shown that they deduplicate. */
+  readonly deduplicating_stores = new Set<number>();
   readonly #queues = new Map<string, QueueSequences>();
 
-  /** The next number for a queue. */
-  open(route_key: string): number {
+  /** Allocates the next sequence number of a queue. */
+  allocate(route_key: string): number {
     let queue = this.#queues.get(route_key);
     if (queue === undefined) {
       queue = new QueueSequences();
       this.#queues.set(route_key, queue);
     }
-    return queue.open();
+    return queue.allocate();
   }
 
-  /** The item with this number is not sent to that queue any more. */
+  /** Marks a number as never to be sent to this queue again. */
   settle(route_key: string, sequence: number): void {
     const queue = this.#queues.get(route_key);
-    assert(queue !== undefined, 'the queue gave the sequence');
+    assert(queue !== undefined, 'a settled sequence number must have been allocated');
     queue.settle(sequence);
   }
 
@@ -82,7 +84,7 @@ export class Sequences {
     return queue.next > end && items.every(({ sequence }) => sequence >= end);
   }
 
-  /** What a request for the queue says of its items, which have these numbers. */
+  /** Returns the idempotence fields of an Add whose items have these numbers. */
   sequencing(route_key: string, sequences: readonly number[]): Sequencing {
     const settled_below = this.#queues.get(route_key)?.lowest ?? 0;
     return { producer_id: this.producer_id, settled_below, sequences };

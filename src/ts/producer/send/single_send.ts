@@ -1,50 +1,52 @@
 import type { Due } from '../../store_client/add_body.js';
-import type { Choice, Selectable } from '../routing/selector.js';
+import type { EncodedItem } from '../item.js';
+import type { Destination } from '../routing/selector.js';
 import type { CallDeadline } from './call_deadline.js';
-import { type Landed, Parcel, type SentItem } from './open_batch.js';
-import type { EncodedItem, Placement } from './pending.js';
+import { type AppendResult, BatchEntry, type BatchItem } from './open_batch.js';
+import type { EnqueueResult } from './pending.js';
 
-/** Answers a caller; a promise that rejects answers him with its error. */
-export type Resolve = (placement: Placement | Promise<Placement>) => void;
+/** Resolves the promise of an `enqueue` call. Passing a rejected promise fails the call. */
+export type Resolve = (placement: EnqueueResult | Promise<EnqueueResult>) => void;
 
 /**
- * An item that is alone in its call, at its first try. Thousands may be on their way, and most are taken at once: so this is the only
- * object that such a call keeps, besides its promise. A view of the item's bytes would be another one.
+ * The first attempt of a single item on the sender's fast path. Thousands may be in flight, so this is the only object
+ * that such a call retains besides its promise. It stores the buffer and offset of the item's bytes, because a
+ * Uint8Array view would be another object.
  */
-export class LoneItem extends Parcel implements SentItem, Selectable {
+export class SingleSend extends BatchEntry implements BatchItem, EncodedItem {
   readonly pub_id: number;
   readonly count: number;
   readonly uin: bigint;
   readonly due: Due | null;
-  readonly #memory: ArrayBufferLike;
-  readonly #memory_at: number;
+  readonly #buffer: ArrayBufferLike;
+  readonly #offset: number;
   readonly length: number;
-  /** In place of a `uin` that is 0. */
+  /** The random routing key, used if `uin` is 0. */
   readonly key: number;
-  readonly choice: Choice;
+  readonly destination: Destination;
   readonly sequence: number;
   readonly resolve: Resolve;
-  readonly #onEnd: (item: LoneItem, landed: Landed | null, cause: unknown) => void;
+  readonly #onEnd: (item: SingleSend, result: AppendResult | null, cause: unknown) => void;
 
   constructor(
     { pub_id, count, uin, bytes, due = null }: EncodedItem,
     key: number,
-    choice: Choice,
+    destination: Destination,
     sequence: number,
-    limit: CallDeadline,
+    deadline: CallDeadline,
     resolve: Resolve,
-    onEnd: (item: LoneItem, landed: Landed | null, cause: unknown) => void,
+    onEnd: (item: SingleSend, result: AppendResult | null, cause: unknown) => void,
   ) {
-    super(limit);
+    super(deadline);
     this.pub_id = pub_id;
     this.count = count;
     this.uin = uin;
     this.due = due;
-    this.#memory = bytes.buffer;
-    this.#memory_at = bytes.byteOffset;
+    this.#buffer = bytes.buffer;
+    this.#offset = bytes.byteOffset;
     this.length = bytes.length;
     this.key = key;
-    this.choice = choice;
+    this.destination = destination;
     this.sequence = sequence;
     this.resolve = resolve;
     this.#onEnd = onEnd;
@@ -55,10 +57,10 @@ export class LoneItem extends Parcel implements SentItem, Selectable {
   }
 
   get bytes(): Uint8Array {
-    return new Uint8Array(this.#memory, this.#memory_at, this.length);
+    return new Uint8Array(this.#buffer, this.#offset, this.length);
   }
 
-  protected onEnd(landed: Landed | null, cause: unknown): void {
-    this.#onEnd(this, landed, cause);
+  protected onEnd(result: AppendResult | null, cause: unknown): void {
+    this.#onEnd(this, result, cause);
   }
 }
