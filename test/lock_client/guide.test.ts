@@ -7,7 +7,7 @@ import { promisify } from 'node:util';
 import test from 'ava';
 import { LockCluster } from '../lock/lock_fixture.js';
 
-test('the example of the guide does what it says', async (t) => {
+test('the lock example in the guide prints the expected output', async (t) => {
   const cluster = await LockCluster.start(t, { replicas: 1, topic: { lock_paxos_master_lease: 5_000 } });
   const guide = readFileSync('docs/guide.md', 'utf8');
   const [, example] = /^## Locks and small values\n.*?```ts\n(.*?)```/ms.exec(guide) ?? [];

@@ -9,10 +9,11 @@ import { RetCode } from '../../src/ts/protocol/ret_code.js';
 import { RpcClient } from '../../src/ts/rpc/client/client.js';
 import { type MasterCall, MasterClient, type MasterResponse } from '../../src/ts/rpc/client/master_client.js';
 import { LOCK_ID, LockCluster, TOPIC_ID } from '../lock/lock_fixture.js';
+import { fullTest } from '../support/tiers.js';
 
 const LONG_MS = 60_000;
-/** A busy machine must not cost mastership where no failover is wanted. */
-const patient = { lock_paxos_master_lease: 5_000 };
+/** A long master lease, so that a busy machine does not cause a failover. */
+const LONG_MASTER_LEASE = { lock_paxos_master_lease: 5_000 };
 
 async function open(t: ExecutionContext, cluster: LockCluster): Promise<LockClient> {
   const { global_config_path } = cluster;
@@ -21,8 +22,8 @@ async function open(t: ExecutionContext, cluster: LockCluster): Promise<LockClie
   return locks;
 }
 
-function single(t: ExecutionContext): Promise<LockCluster> {
-  return LockCluster.start(t, { replicas: 1, topic: patient });
+function singleReplica(t: ExecutionContext): Promise<LockCluster> {
+  return LockCluster.start(t, { replicas: 1, topic: LONG_MASTER_LEASE });
 }
 
 function fired(signal: AbortSignal): Promise<unknown> {
@@ -33,8 +34,8 @@ function fired(signal: AbortSignal): Promise<unknown> {
   });
 }
 
-test('a lock is held by one, until it is released', async (t) => {
-  const cluster = await single(t);
+test('grants a lock to one holder until it is released', async (t) => {
+  const cluster = await singleReplica(t);
   const [one, two] = [await open(t, cluster), await open(t, cluster)];
   const lock = await one.acquire('k', { lease_ms: LONG_MS });
   t.true(lock.held);
@@ -53,8 +54,8 @@ test('a lock is held by one, until it is released', async (t) => {
   t.true(next.token > lock.token);
 });
 
-test('who waits can give up', async (t) => {
-  const cluster = await single(t);
+test('aborts a waiting acquisition', async (t) => {
+  const cluster = await singleReplica(t);
   const locks = await open(t, cluster);
   await locks.acquire('k', { lease_ms: LONG_MS });
   const stop = new AbortController();
@@ -64,8 +65,8 @@ test('who waits can give up', async (t) => {
   t.like(error?.cause, { message: 'enough' });
 });
 
-test('a lock is renewed for as long as it is held', async (t) => {
-  const cluster = await single(t);
+fullTest('a lock is renewed for as long as it is held', async (t) => {
+  const cluster = await singleReplica(t);
   const locks = await open(t, cluster);
   const lock = await locks.acquire('k', { lease_ms: 6_000 });
   await cluster.until(
@@ -77,7 +78,7 @@ test('a lock is renewed for as long as it is held', async (t) => {
 });
 
 test('a lock that was taken away is lost', async (t) => {
-  const cluster = await single(t);
+  const cluster = await singleReplica(t);
   const locks = await open(t, cluster);
   const lock = await locks.acquire('k', { lease_ms: 300 });
   t.true(await locks.delete('k'));
@@ -86,10 +87,10 @@ test('a lock that was taken away is lost', async (t) => {
   await t.notThrowsAsync(lock.release());
 });
 
-test('a lock that nobody renews is lost while its lease still runs', async (t) => {
-  const cluster = await single(t);
+test('reports a lock as lost before its lease expires if renewal fails', async (t) => {
+  const cluster = await singleReplica(t);
   const locks = await open(t, cluster);
-  // So long that a busy machine does not use it up while the server runs.
+  // Long enough that a busy machine cannot use up the lease before the server is stopped.
   const lease_ms = 5_000;
   const began_ms = performance.now();
   const lock = await locks.acquire('k', { lease_ms });
@@ -101,7 +102,7 @@ test('a lock that nobody renews is lost while its lease still runs', async (t) =
   t.not(await locks.get('k'), null, 'for others the lease goes on');
 });
 
-test('locks are held by one over changes of the master, and their tokens rise', async (t) => {
+test('keeps mutual exclusion and increasing tokens across a failover', async (t) => {
   const cluster = await LockCluster.start(t, { replicas: 3 });
   const clients = await Promise.all([1, 2, 3, 4].map(() => open(t, cluster)));
   let holder: number | null = null;
@@ -128,8 +129,8 @@ test('locks are held by one over changes of the master, and their tokens rise', 
   );
 });
 
-test('values are set, compared, swapped, deleted, and end', async (t) => {
-  const cluster = await single(t);
+test('sets, swaps, deletes and expires values', async (t) => {
+  const cluster = await singleReplica(t);
   const locks = await open(t, cluster);
   t.is(await locks.get('k'), null);
   t.is(await locks.set('k', 'one'), 1n);
@@ -149,8 +150,8 @@ test('values are set, compared, swapped, deleted, and end', async (t) => {
   await lock.release();
 });
 
-test('who watches a key sees its changes', async (t) => {
-  const cluster = await single(t);
+test('watch yields each change of a key', async (t) => {
+  const cluster = await singleReplica(t);
   const locks = await open(t, cluster);
   const stop = new AbortController();
   const seen: (string | null)[] = [];
@@ -166,15 +167,15 @@ test('who watches a key sees its changes', async (t) => {
   t.deepEqual(seen, [null, 'a', 'a', null]);
 });
 
-/** Lets calls through to the real servers, and loses answers that it is told to lose. */
-class Losing {
+/** Forwards calls to the real servers and drops selected replies. */
+class ReplyDropper {
   readonly lost: string[] = [];
-  /** Methods whose next answers are lost. */
+  /** The methods whose next replies are dropped. */
   readonly next: string[] = [];
-  /** Told of each answer before the client gets it. */
+  /** Called before the client receives each reply. */
   onAnswer: () => void = () => undefined;
-  /** No answer arrives before. */
-  held_up: Promise<unknown> = Promise.resolve();
+  /** Replies are held back until this resolves. */
+  reply_gate: Promise<unknown> = Promise.resolve();
   readonly answered: string[] = [];
   /** When each call began. */
   readonly called_ms: number[] = [];
@@ -187,7 +188,7 @@ class Losing {
   async call(call: MasterCall): Promise<MasterResponse> {
     this.called_ms.push(performance.now());
     const response = await this.#masters.call(call);
-    await this.held_up;
+    await this.reply_gate;
     this.answered.push(call.method);
     this.onAnswer();
     const at = this.next.indexOf(call.method);
@@ -198,17 +199,17 @@ class Losing {
   }
 }
 
-async function losing(t: ExecutionContext) {
-  const cluster = await single(t);
+async function startWithReplyDropper(t: ExecutionContext) {
+  const cluster = await singleReplica(t);
   const client = new RpcClient();
   t.teardown(() => client.close());
-  const masters = new Losing(new MasterClient(client));
+  const masters = new ReplyDropper(new MasterClient(client));
   const calls = new LockCalls(masters, { topic_id: TOPIC_ID, lock_id: LOCK_ID, addrs: cluster.addresses });
   return { cluster, masters, calls, locks: new LockClient(calls, {}) };
 }
 
-test('an acquisition whose answer was lost is found again', async (t) => {
-  const { masters, locks } = await losing(t);
+test('recovers an acquisition whose reply was lost', async (t) => {
+  const { masters, locks } = await startWithReplyDropper(t);
   masters.next.push('AcquireLock', 'AcquireLock');
   const lock = await locks.acquire('k', { lease_ms: LONG_MS });
   t.is(lock.token, 3n);
@@ -217,8 +218,8 @@ test('an acquisition whose answer was lost is found again', async (t) => {
   t.is(await locks.get('k'), null);
 });
 
-test('what was acquired after its caller had given up is released', async (t) => {
-  const { masters, calls, locks } = await losing(t);
+test('releases a lock that is granted after the caller aborted', async (t) => {
+  const { masters, calls, locks } = await startWithReplyDropper(t);
   const stop = new AbortController();
   masters.onAnswer = () => stop.abort();
   const acquiring = locks.acquire('k', { lease_ms: LONG_MS, signal: stop.signal });
@@ -228,10 +229,10 @@ test('what was acquired after its caller had given up is released', async (t) =>
   t.is(await calls.getString('k', { timeout_ms: LONG_MS }), null);
 });
 
-test('who waits for a while gives up although no server answers; what was acquired nevertheless is released', async (t) => {
-  const { masters, calls, locks } = await losing(t);
+test('gives up after wait_ms without a reply, and releases a late grant', async (t) => {
+  const { masters, calls, locks } = await startWithReplyDropper(t);
   const answer = new AbortController();
-  masters.held_up = fired(answer.signal);
+  masters.reply_gate = fired(answer.signal);
   const acquiring = locks.acquire('k', { lease_ms: LONG_MS, wait_ms: 10 });
   await t.throwsAsync(acquiring, { instanceOf: LockError, message: /"k" was not acquired within 10 ms/ });
   answer.abort();
@@ -240,10 +241,10 @@ test('who waits for a while gives up although no server answers; what was acquir
   t.is(await calls.getString('k', { timeout_ms: LONG_MS }), null);
 });
 
-test('neither renewals nor releases whose answers were lost lose the lock', async (t) => {
-  const { cluster, masters, locks } = await losing(t);
+fullTest('survives lost replies to a renewal and a release', async (t) => {
+  const { cluster, masters, locks } = await startWithReplyDropper(t);
   const lock: HeldLock = await locks.acquire('k', { lease_ms: 12_000 });
-  // A second one would leave little of the lease, and a busy machine takes its time.
+  // Drop only one reply: a second would leave too little of the lease on a busy machine.
   masters.next.push('AcquireLock');
   await cluster.until('a renewal was lost, and one was not', async () => {
     return masters.next.length === 0 && ((await locks.get('k'))?.version ?? 0n) >= lock.token + 2n;
@@ -255,32 +256,29 @@ test('neither renewals nor releases whose answers were lost lose the lock', asyn
   t.false(lock.lost.aborted);
 });
 
-// By itself: while the servers of the other tests start in this thread, the whole lease may go by.
-test.serial(
-  'who waits for the lock of one that died gets it soon after the end of the lease, and not before',
-  async (t) => {
-    const { masters, calls, locks } = await losing(t);
-    const lease_ms = 1_500;
-    const dead = { lock_key: 'k', client_id: 'dead', version: 0n, lease_time_ms: BigInt(lease_ms) };
-    const began_ms = performance.now();
-    const { version } = await calls.acquireLock(dead, { timeout_ms: LONG_MS });
-    const ends_ms = performance.now() + lease_ms;
-    const lock = await locks.acquire('k', { lease_ms: LONG_MS });
-    t.true(performance.now() >= began_ms + lease_ms, 'not before');
-    t.true(lock.token > version);
-    const tries = masters.called_ms.slice(1);
-    t.true(tries.length > 2);
-    // All but the last were refused.
-    t.true((tries.at(-2) ?? 0) <= ends_ms + lease_ms / 3, 'none was refused long after the lease was over');
-    await lock.release();
-  },
-);
+// Serial, because starting the servers of other tests in this thread could use up the whole lease.
+test.serial('acquires the lock of a dead holder soon after its lease expires, and not before', async (t) => {
+  const { masters, calls, locks } = await startWithReplyDropper(t);
+  const lease_ms = 1_500;
+  const dead = { lock_key: 'k', client_id: 'dead', version: 0n, lease_time_ms: BigInt(lease_ms) };
+  const began_ms = performance.now();
+  const { version } = await calls.acquireLock(dead, { timeout_ms: LONG_MS });
+  const ends_ms = performance.now() + lease_ms;
+  const lock = await locks.acquire('k', { lease_ms: LONG_MS });
+  t.true(performance.now() >= began_ms + lease_ms, 'not before');
+  t.true(lock.token > version);
+  const tries = masters.called_ms.slice(1);
+  t.true(tries.length > 2);
+  // All but the last were refused.
+  t.true((tries.at(-2) ?? 0) <= ends_ms + lease_ms / 3, 'none was refused long after the lease was over');
+  await lock.release();
+});
 
-test('what is no lease, and what is not configured, is refused', async (t) => {
-  const cluster = await single(t);
+test('rejects an invalid lease, key, lock id or topic', async (t) => {
+  const cluster = await singleReplica(t);
   const locks = await open(t, cluster);
   for (const lease_ms of [0, 49, Number.NaN, Number.POSITIVE_INFINITY]) {
-    await t.throwsAsync(locks.acquire('k', { lease_ms }), { instanceOf: LockError, message: /a lease of/ });
+    await t.throwsAsync(locks.acquire('k', { lease_ms }), { instanceOf: LockError, message: /lease_ms must be/ });
   }
   await t.throwsAsync(locks.get(''), { instanceOf: LockError, message: /-10203 \(KEY\)/ });
   const { global_config_path } = cluster;

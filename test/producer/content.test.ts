@@ -24,7 +24,7 @@ async function start(t: ExecutionContext, options: Partial<ProducerOptions> = {}
   return { ...deployed, producer, enqueued };
 }
 
-test('an object is sent as JSON, or as the codec of the producer says', async (t) => {
+test('encodes an object as JSON or with a custom codec', async (t) => {
   const one = await start(t);
   const object = { amount: 3.5, to: 'Zoë' };
   t.deepEqual(JSON.parse(Buffer.from((await one.enqueued({ ...head, object })).buffer).toString()), object);
@@ -33,7 +33,7 @@ test('an object is sent as JSON, or as the codec of the producer says', async (t
   t.is(Buffer.from((await other.enqueued({ ...head, object })).buffer).toString(), 'mine');
 });
 
-test('what no codec can encode is refused, and says why', async (t) => {
+test('rejects an object that the codec cannot encode', async (t) => {
   const { producer, store } = await start(t);
   for (const object of [undefined, () => 1, 1n]) {
     const error = await t.throwsAsync(producer.enqueue({ ...head, object }), { instanceOf: EnqueueError });
@@ -43,7 +43,7 @@ test('what no codec can encode is refused, and says why', async (t) => {
   t.is(store.adds.length, 0);
 });
 
-test('JSON that is checked has a type, and what is something else is an error', (t) => {
+test('the JSON codec applies its type guard and rejects malformed input', (t) => {
   const isNumber = (value: unknown): value is number => typeof value === 'number';
   const numbers = json(isNumber);
   t.is(numbers.decode(numbers.encode(7)) + 1, 8);
@@ -52,7 +52,7 @@ test('JSON that is checked has a type, and what is something else is an error', 
   t.throws(() => json().decode(Buffer.from([0x22, 0xff, 0x22])), { code: 'PROTOBUF_PARSE' });
 });
 
-test('contents that get smaller are compressed, and the hash is of what the application gave', async (t) => {
+test('compresses payloads that shrink, and hashes the uncompressed bytes', async (t) => {
   const { enqueued } = await start(t, { compressor: gzip(), compress_bytes_min: 100 });
   const text = 'x'.repeat(1_000);
   const sent = await enqueued({ ...head, buffer: text });
@@ -64,7 +64,7 @@ test('contents that get smaller are compressed, and the hash is of what the appl
   for (const buffer of ['x'.repeat(99), random]) t.is((await enqueued({ ...head, buffer })).buffer_type, 0);
 });
 
-test('a content that the application compressed itself travels as it is, with its number', async (t) => {
+test('sends a precompressed payload unchanged, with its buffer_type', async (t) => {
   const { enqueued, producer } = await start(t, { compressor: gzip() });
   const buffer = 'x'.repeat(1_000);
   const sent = await enqueued({ ...head, buffer, buffer_type: 3 });
@@ -75,7 +75,7 @@ test('a content that the application compressed itself travels as it is, with it
   }
 });
 
-test('a compressor that fails is an error of the call', async (t) => {
+test('fails the call if the compressor throws', async (t) => {
   const compress = (): Uint8Array => {
     throw new Error('out of order');
   };
@@ -84,7 +84,7 @@ test('a compressor that fails is an error of the call', async (t) => {
   t.regex(error?.message ?? '', /cannot compress the content of an item: out of order/);
 });
 
-test('cookies travel beside the content', async (t) => {
+test('sends user cookies with the payload', async (t) => {
   const { enqueued, producer } = await start(t);
   const sent = await enqueued({ ...head, buffer: 'a', user_cookies: { trace: 'abc', raw: Buffer.from([1, 2]) } });
   const cookies = sent.meta?.user_cookies?.cookies.map(({ key, val }) => [key, Buffer.from(val).toString('hex')]);

@@ -1,4 +1,4 @@
-// Goal: each letter is found once while Paxos groups move. Method: replicas that lead other groups with each answer.
+// Each dead letter must be found exactly once while Paxos groups change leaders between replies.
 import test, { type ExecutionContext } from 'ava';
 import { DeadLetters } from '../../src/ts/producer/dead_letter_client.js';
 import { decode, encode } from '../../src/ts/protocol/messages.js';
@@ -9,7 +9,9 @@ import { PATIENCE_MS } from '../support/patience.js';
 
 const GROUPS = 2;
 
-/** A store with so many letters, whose n-th answer is of a replica that leads `led[n]`; later ones lead nothing. */
+/**
+ * Starts a store with `count` dead letters. Reply n claims to lead the Paxos groups `led[n]`; later replies lead none.
+ */
 async function setUp(t: ExecutionContext, count: number, led: number[][], failover_wait_ms = PATIENCE_MS) {
   const { store, global_config_path } = await deploy(t);
   const ids = Array.from({ length: count }, (_, n) => BigInt(GROUPS + n));
@@ -31,17 +33,17 @@ async function setUp(t: ExecutionContext, count: number, led: number[][], failov
   return { store, letters, ids, listed };
 }
 
-test('a letter is shown once its group has a leader again', async (t) => {
+test('shows a dead letter once its Paxos group has a leader again', async (t) => {
   const { letters } = await setUp(t, 4, [[0], [], [], [0], [1]]);
   t.like(await letters.show(1, 3n), { letter_id: 3n });
 });
 
-test('a group that two replicas answer for is listed once, and does not stand in for another', async (t) => {
+test('counts a Paxos group once if two replicas claim to lead it', async (t) => {
   const { ids, listed } = await setUp(t, 4, [[0], [0], [], [1]]);
   t.deepEqual(await listed(), ids);
 });
 
-test('a group that leaves or comes between two pages is listed whole', async (t) => {
+test('lists a Paxos group completely if its leader changes between pages', async (t) => {
   for (const led of [
     [[0, 1], [0], [1], [1]],
     [[0], [0, 1], [1], [1]],
@@ -56,7 +58,7 @@ test('a group that stays without a leader is an error', async (t) => {
   await t.throwsAsync(listed, { code: 'RPC_RESULT', message: '1 of 2 Paxos groups have no leader that answers' });
 });
 
-test('the wait begins when a round has failed, however long that took', async (t) => {
+test('starts the failover wait only after the first failed round', async (t) => {
   const { ids, listed } = await setUp(t, 4, [[], [], [], [0, 1]], 0);
   t.deepEqual(await listed(), ids);
 });
@@ -66,7 +68,7 @@ test('closing ends the wait', async (t) => {
   await Promise.all([t.throwsAsync(listed, { code: 'CLOSED' }), letters.close()]);
 });
 
-test('a letter is dropped once its group has a leader again', async (t) => {
+test('drops a dead letter once its Paxos group has a leader again', async (t) => {
   const { store, letters } = await setUp(t, 0, []);
   let refusals = 2 * store.addrs.length;
   store.operatorAnswer = () => {

@@ -1,9 +1,9 @@
 import test, { type ExecutionContext } from 'ava';
 import { Producer, type ProducerOptions } from '../../src/ts/producer/producer.js';
+import { WIRE_CURSOR_NONE } from '../../src/ts/protocol/limits.js';
 import { decode } from '../../src/ts/protocol/messages.js';
 import { EnqueueError } from '../../src/ts/store_client/enqueue_error.js';
 import { deploy } from '../support/deployment.js';
-import { CURSOR_NONE } from '../support/fake_store.js';
 
 async function start(t: ExecutionContext, options: Partial<ProducerOptions> = {}) {
   const deployed = await deploy(t);
@@ -19,7 +19,7 @@ function item(text: string, when: { readonly delay_ms?: number; readonly deliver
   return { pub_id: 1, handle_id: 2, uin: 5n, buffer: text, ...when };
 }
 
-test('items that are due later travel apart from the others, with their numbers', async (t) => {
+test('sends delayed items in a separate Add, with their sequence numbers', async (t) => {
   const { producer, store } = await start(t);
   const results = await producer.enqueueAll([
     item('now'),
@@ -29,7 +29,7 @@ test('items that are due later travel apart from the others, with their numbers'
   ]);
   t.deepEqual(
     results.map(({ placement }) => placement?.cursor),
-    [1n, CURSOR_NONE, CURSOR_NONE, 2n],
+    [1n, WIRE_CURSOR_NONE, WIRE_CURSOR_NONE, 2n],
   );
   t.deepEqual(store.texts(0), ['now', 'now too']);
   const request = store.adds.find((add) => add.request.delayed_items.length > 0)?.request;
@@ -41,7 +41,7 @@ test('items that are due later travel apart from the others, with their numbers'
   t.deepEqual(texts, ['later', 'at a time']);
 });
 
-test('a store that cannot deliver later takes nothing, and the error says so', async (t) => {
+test('fails with UNSUPPORTED if the store lacks delayed delivery', async (t) => {
   const { producer, store } = await start(t);
   store.delaying = false;
   const error = await t.throwsAsync(producer.enqueue(item('later', { delay_ms: 50 })), { instanceOf: EnqueueError });
@@ -51,7 +51,7 @@ test('a store that cannot deliver later takes nothing, and the error says so', a
   t.deepEqual(store.texts(0), ['now']);
 });
 
-test('an item whose fate is unknown is sent again, as due as before', async (t) => {
+test('retries a delayed item with the same due time', async (t) => {
   const { producer, store } = await start(t);
   await producer.enqueue(item('now'));
   let failures = 1;
@@ -65,7 +65,7 @@ test('an item whose fate is unknown is sent again, as due as before', async (t) 
   t.deepEqual(second, first);
 });
 
-test('a time that is none is refused', async (t) => {
+test('rejects an invalid delay_ms or deliver_at', async (t) => {
   const { producer, store } = await start(t);
   for (const when of [
     { delay_ms: -1 },
@@ -82,7 +82,7 @@ test('a time that is none is refused', async (t) => {
   t.is(store.adds.length, 0);
 });
 
-test('a time too far ahead is refused before it travels with the items of others', async (t) => {
+test('rejects a deliver_at too far ahead before it joins a batch', async (t) => {
   const { producer, store } = await start(t);
   const error = await t.throwsAsync(producer.enqueue(item('never', { deliver_at: new Date('2999-01-01') })));
   t.like(error, { ret: -2, outcome_unknown: false });

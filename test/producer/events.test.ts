@@ -11,13 +11,13 @@ function item(pub_id: number, buffer = 'abc') {
   return { pub_id, handle_id: 1, uin: 7n, buffer };
 }
 
-/** Channels belong to the process: one test after the other. */
-test.serial('a producer tells what becomes of its items', async (t) => {
-  const heard: [string, unknown][] = [];
+/** Event channels are process-wide, so these tests are serial. */
+test.serial('publishes events for stored, failed, dropped and rejected items', async (t) => {
+  const events: [string, unknown][] = [];
   const names: readonly (keyof ProducerEvents)[] = [
     ...(['enqueue', 'enqueue_end', 'refuse', 'select_fail', 'drop', 'add', 'add_succ', 'add_fail', 'retry'] as const),
   ];
-  for (const name of names) t.teardown(producer_events[name].subscribe((message) => heard.push([name, message])));
+  for (const name of names) t.teardown(producer_events[name].subscribe((message) => events.push([name, message])));
   const { global_config_path, store } = await deploy(t, {
     topic: { producer_nretry_raw_add: 1, items_byte_size_limit: 1_000 },
     queue_infos: [quickQueue(1, '0'), quickQueue(2, '1', { drop_all: 1 })],
@@ -28,38 +28,38 @@ test.serial('a producer tells what becomes of its items', async (t) => {
 
   await producer.enqueue(item(1));
   t.deepEqual(
-    heard.map(([name]) => name),
+    events.map(([name]) => name),
     ['enqueue', 'add', 'add_succ', 'enqueue_end'],
   );
-  t.like(heard[0]?.[1], { topic_id: 1000, items: 1, given: [item(1)] });
+  t.like(events[0]?.[1], { topic_id: 1000, items: 1, given: [item(1)] });
   const where = { topic_id: 1000, store_id: 1, queue_id: 0, items: 1 };
-  t.like(heard[1]?.[1], where);
-  t.like(heard[2]?.[1], { ...where, cursor_id: 1n });
-  t.like(heard[3]?.[1], { topic_id: 1000, items: 1, failed: 0 });
+  t.like(events[1]?.[1], where);
+  t.like(events[2]?.[1], { ...where, cursor_id: 1n });
+  t.like(events[3]?.[1], { topic_id: 1000, items: 1, failed: 0 });
 
-  heard.length = 0;
+  events.length = 0;
   store.addFault = () => ({ result: RetCode.PROPOSE_FAST_REJECT });
   await t.throwsAsync(producer.enqueue(item(1)), { instanceOf: EnqueueError });
   t.deepEqual(
-    heard.map(([name]) => name),
+    events.map(([name]) => name),
     ['enqueue', 'add', 'add_fail', 'retry', 'add', 'add_fail', 'enqueue_end'],
   );
-  t.like(heard[2]?.[1], { ...where, ret: RetCode.PROPOSE_FAST_REJECT, outcome_unknown: false });
-  t.like(heard[3]?.[1], { items: 1, attempt: 1 });
-  t.like(heard[6]?.[1], { items: 1, failed: 1 });
+  t.like(events[2]?.[1], { ...where, ret: RetCode.PROPOSE_FAST_REJECT, outcome_unknown: false });
+  t.like(events[3]?.[1], { items: 1, attempt: 1 });
+  t.like(events[6]?.[1], { items: 1, failed: 1 });
 
-  heard.length = 0;
+  events.length = 0;
   await producer.enqueue(item(2));
   t.deepEqual(
-    heard.map(([name]) => name),
+    events.map(([name]) => name),
     ['enqueue', 'drop', 'enqueue_end'],
   );
 
-  heard.length = 0;
+  events.length = 0;
   await t.throwsAsync(producer.enqueue(item(3)), { instanceOf: EnqueueError });
   await t.throwsAsync(producer.enqueue(item(1, 'x'.repeat(2_000))), { instanceOf: EnqueueError });
   t.deepEqual(
-    heard.filter(([name]) => name === 'select_fail' || name === 'refuse').map(([, message]) => message),
+    events.filter(([name]) => name === 'select_fail' || name === 'refuse').map(([, message]) => message),
     [
       { items: 1, ret: RetCode.RANGE_PUB },
       { items: 1, ret: RetCode.SIZE_TOO_LARGE },
@@ -67,7 +67,7 @@ test.serial('a producer tells what becomes of its items', async (t) => {
   );
 });
 
-test.serial('metrics are made of the events, until that is ended', async (t) => {
+test.serial('updates metrics from events until unsubscribed', async (t) => {
   const registry = new Registry();
   const end = producerMetrics(registry);
   const { global_config_path } = await deploy(t);

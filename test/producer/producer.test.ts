@@ -4,9 +4,9 @@ import test, { type ExecutionContext } from 'ava';
 import { PhxError } from '../../src/ts/errors.js';
 import { Producer, type ProducerOptions } from '../../src/ts/producer/producer.js';
 import { itemHash, murmurHash64A } from '../../src/ts/protocol/hash.js';
+import { WIRE_CURSOR_NONE } from '../../src/ts/protocol/limits.js';
 import { EnqueueError } from '../../src/ts/store_client/enqueue_error.js';
 import { type Deployment, type DeploymentOptions, deploy, quickQueue } from '../support/deployment.js';
-import { CURSOR_NONE } from '../support/fake_store.js';
 
 interface Fixture extends Deployment {
   readonly producer: Producer;
@@ -19,7 +19,7 @@ async function start(
 ): Promise<Fixture> {
   const deployed = await deploy(t, deployment);
   const { global_config_path } = deployed;
-  // A busy machine may need some time to connect even to itself.
+  // Even a loopback connection can be slow on a busy machine.
   const producer = new Producer({ global_config_path, connect_timeout_ms: 5_000, ...options });
   t.teardown(() => producer.close());
   return { ...deployed, producer };
@@ -44,12 +44,12 @@ test('an item arrives with all the fields that the C++ producer writes', async (
   const [added] = request?.items ?? [];
   const now_ms = Number(added?.atime) * 1000 + (added?.atime_ms ?? 0);
   t.true(now_ms >= before_ms && now_ms <= Date.now());
-  const same = { consumer_group_ids: CURSOR_NONE, pub_id: 1, atime: added?.atime, atime_ms: added?.atime_ms };
+  const same = { consumer_group_ids: WIRE_CURSOR_NONE, pub_id: 1, atime: added?.atime, atime_ms: added?.atime_ms };
   t.like(added, {
     ...same,
     buffer_type: 0,
     count: 0,
-    cursor_id: CURSOR_NONE,
+    cursor_id: WIRE_CURSOR_NONE,
     sys_cookies: { cookies: [] },
     meta: {
       ...same,
@@ -65,7 +65,7 @@ test('an item arrives with all the fields that the C++ producer writes', async (
   t.like(request, { topic_id: 1000, store_id: 1, queue_id: 0, master_addr: store.addrs[0] });
 });
 
-test('the groups of an item become bits', async (t) => {
+test('encodes the consumer groups of an item as a bit mask', async (t) => {
   const pubs = [{ pub_id: 1, queue_info_ids: [1], consumer_group_ids: [1, 3, 64] }];
   const consumer_groups = [1, 3, 64].map((consumer_group_id) => ({ consumer_group_id }));
   const { producer, store } = await start(t, {}, { pubs, consumer_groups });
@@ -73,7 +73,7 @@ test('the groups of an item become bits', async (t) => {
   t.is(store.items(0)[0]?.consumer_group_ids, (1n << 63n) | 1n);
 });
 
-test('a request that reaches another replica follows to the master, and later ones go there at once', async (t) => {
+test('follows a redirect to the master and caches it', async (t) => {
   const { producer, store } = await start(t);
   store.master = 2;
   await producer.enqueue(item('a'));
@@ -86,7 +86,7 @@ test('a request that reaches another replica follows to the master, and later on
   t.deepEqual(store.texts(0), ['a', 'b', 'c']);
 });
 
-test('a queue without a master is waited for', async (t) => {
+test('waits for a queue to get a master', async (t) => {
   const { producer, store } = await start(t, { timeout_ms: 60_000, failover_wait_ms: 60_000 });
   store.master = null;
   const enqueued = producer.enqueue(item('a'));
@@ -96,7 +96,7 @@ test('a queue without a master is waited for', async (t) => {
   t.deepEqual(store.texts(0), ['a']);
 });
 
-test('replicas that cannot be reached are waited for, and then it is certain that nothing was enqueued', async (t) => {
+test('fails with a known outcome if no replica is reachable', async (t) => {
   const { producer, store } = await start(t, { failover_wait_ms: 50 });
   await store.stop();
   const error = await failure(t, producer.enqueue(item('a')));
@@ -105,7 +105,7 @@ test('replicas that cannot be reached are waited for, and then it is certain tha
   t.false(error.outcome_unknown);
 });
 
-test('without a wait, no master is an error at once', async (t) => {
+test('fails at once without a master if failover_wait_ms is 0', async (t) => {
   const { producer, store } = await start(t, { failover_wait_ms: 0 });
   store.master = null;
   const error = await failure(t, producer.enqueue(item('a')));
@@ -113,8 +113,8 @@ test('without a wait, no master is an error at once', async (t) => {
   t.is(store.adds.length, 3);
 });
 
-test('an Add without an answer may have been taken: it is reported, and sent nowhere else', async (t) => {
-  // So long that the Add has left by then, on a busy machine too.
+test('reports an unknown outcome for an Add without a reply, and does not resend it', async (t) => {
+  // Long enough for the Add to be sent, even on a busy machine.
   const { producer, store } = await start(t, { socket_timeout_ms: 4_000 });
   store.addFault = () => 'taken in silence';
   const error = await failure(t, producer.enqueue(item('a')));
@@ -123,7 +123,7 @@ test('an Add without an answer may have been taken: it is reported, and sent now
   t.deepEqual(store.texts(0), ['a']);
 });
 
-test('an Add whose connection breaks may have been taken', async (t) => {
+test('reports an unknown outcome if the connection breaks', async (t) => {
   const { producer, store } = await start(t, { failover_wait_ms: 0 });
   store.addFault = () => 'silence';
   const enqueued = failure(t, producer.enqueue(item('a')));
@@ -150,7 +150,7 @@ for (const [ret, outcome_unknown] of [
   });
 }
 
-test('who asks for it has items of unknown fate sent again, and gets them twice', async (t) => {
+test('retry_unknown resends an item with an unknown outcome, which duplicates it', async (t) => {
   const { producer, store } = await start(t, { retry_unknown: true });
   let first = true;
   store.addFault = () => {
@@ -163,7 +163,7 @@ test('who asks for it has items of unknown fate sent again, and gets them twice'
   t.deepEqual(store.texts(0), ['a', 'a']);
 });
 
-test('what may have been taken once stays unknown, whatever the last try says', async (t) => {
+test('an unknown outcome stays unknown when a later attempt is rejected', async (t) => {
   const { producer, store } = await start(t, { retry_unknown: true });
   let first = true;
   store.addFault = () => {
@@ -194,7 +194,7 @@ test('configured retries go to other queues and stores', async (t) => {
   t.is(new Set(seen.map((place) => place.split('/')[0])).size, 3);
 });
 
-test('an abort ends a wait for a master; one while an Add runs leaves the outcome open', async (t) => {
+test('an abort ends the call, with an unknown outcome if the Add was sent', async (t) => {
   const { producer, store } = await start(t);
   store.master = null;
   const waiting = new AbortController();
@@ -217,9 +217,9 @@ test('an abort ends a wait for a master; one while an Add runs leaves the outcom
   t.like(await second, { code: 'ABORTED', outcome_unknown: true });
 });
 
-test('an enqueue ends with its time', async (t) => {
+test('an enqueue fails after timeout_ms', async (t) => {
   const { producer, store } = await start(t);
-  // The first call sets the topic up, which may take all of a short time.
+  // The first call initialises the topic, which could use up a short timeout.
   await producer.enqueue(item('first'));
   store.addFault = () => 'silence';
   const error = await failure(t, producer.enqueue(item('a'), { timeout_ms: 50 }));
@@ -228,7 +228,7 @@ test('an enqueue ends with its time', async (t) => {
 
 test('an enqueue ends at its deadline, and sends nothing after it', async (t) => {
   const { producer, store } = await start(t, { timeout_ms: 60_000 });
-  // The first call sets the topic up, which may take all of a short time.
+  // The first call initialises the topic, which could use up a short timeout.
   await producer.enqueue(item('first'));
   store.addFault = () => 'silence';
   const at = (left_ms: number) => ({ deadline: new Date(Date.now() + left_ms) });
@@ -272,7 +272,7 @@ test('where there are several topics, each item has to name its own', async (t) 
   }
 });
 
-test('close waits for what runs, and refuses what comes after it', async (t) => {
+test('close waits for calls in flight and rejects new ones', async (t) => {
   const { producer, store } = await start(t, {}, { topic: { producer_batch_delay_time_ms: 60_000 } });
   const enqueued = producer.enqueue(item('a'));
   const closed = producer.close();
@@ -282,7 +282,7 @@ test('close waits for what runs, and refuses what comes after it', async (t) => 
   t.deepEqual(store.texts(0), ['a']);
 });
 
-test('more items or bytes on their way than the limits allow are refused', async (t) => {
+test('rejects calls beyond pending_items_max or pending_bytes_max', async (t) => {
   const { producer, store } = await start(t, { pending_items_max: 2, pending_bytes_max: 10_000 });
   store.addFault = () => 'silence';
   const end = new AbortController();
@@ -330,7 +330,7 @@ test('many items go in few requests, within the limits, and in order per key', a
   }
 });
 
-test('behind a request that failed nothing is sent to the same queue', async (t) => {
+test('sends nothing more to a queue after a failed request of the same call', async (t) => {
   const { producer, store } = await start(t, {}, { topic: { batch_limit: 2, producer_nretry_raw_add: 3 } });
   store.addFault = ({ items }) =>
     items.some(({ buffer }) => buffer[0] === 0x63) ? { result: -10318, taken: true } : null;
@@ -342,7 +342,7 @@ test('behind a request that failed nothing is sent to the same queue', async (t)
   );
 });
 
-test('items that are wrong are refused before anything is sent', async (t) => {
+test('rejects invalid items before sending anything', async (t) => {
   const { producer, store } = await start(t, {}, { topic: { items_byte_size_limit: 1_000 } });
   const good = item('a');
   for (const [bad, ret] of [
@@ -366,13 +366,13 @@ test('items that are wrong are refused before anything is sent', async (t) => {
   await t.throwsAsync(producer.enqueueAll([JSON.parse('null'), good]), { instanceOf: TypeError });
 });
 
-test('a queue that drops everything takes items without a request', async (t) => {
+test('a drop_all queue accepts items without a request', async (t) => {
   const { producer, store } = await start(t, {}, { queue_infos: [quickQueue(1, '0', { drop_all: 1 })] });
-  t.is((await producer.enqueue(item('a'))).cursor, CURSOR_NONE);
+  t.is((await producer.enqueue(item('a'))).cursor, WIRE_CURSOR_NONE);
   t.is(store.adds.length, 0);
 });
 
-test('a configuration that is not there is one clear error', async (t) => {
+test('reports a missing configuration file as a CONFIG error', async (t) => {
   const error = await t.throwsAsync(Producer.open({ global_config_path: 'nowhere/global.conf' }), {
     instanceOf: PhxError,
   });
@@ -380,7 +380,7 @@ test('a configuration that is not there is one clear error', async (t) => {
   t.regex(error?.message ?? '', /nowhere\/global\.conf/);
 });
 
-test('a key is a text, whose hash is the uin', async (t) => {
+test('hashes a string key into the uin', async (t) => {
   const { producer, store } = await start(t);
   const keyed = (key: string) => ({ pub_id: 1, handle_id: 2, key, buffer: key });
   await producer.enqueueAll([keyed('customer 42'), keyed('customer 43'), keyed('customer 42')]);
@@ -392,7 +392,7 @@ test('a key is a text, whose hash is the uin', async (t) => {
   await failure(t, producer.enqueue(keyed('')));
 });
 
-test('flush sends what waits in a batch, and waits for it', async (t) => {
+test('flush sends lingering batches and waits for them', async (t) => {
   const { producer, store } = await start(
     t,
     {},

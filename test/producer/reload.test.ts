@@ -36,13 +36,13 @@ test('a producer follows changed files: new pubs, other queues, other stores', a
     pub_ids: [[2], [1]],
   });
   t.is(await enqueued(producer, 2), 5);
-  t.is(stores[0]?.items(5).length, 1, 'the rings were built anew');
+  t.is(stores[0]?.items(5).length, 1, 'the rings were rebuilt');
   t.is(await enqueued(producer, 1), 5);
   t.is(stores[1]?.items(5).length, 1);
   t.is(producer.config_state?.reload_failures, 0);
 });
 
-test('a producer that is told not to look at the files goes on as it began', async (t) => {
+test('keeps its initial configuration if watch_config is false', async (t) => {
   const { global_config_path, configure } = await deploy(t);
   const producer = new Producer({ global_config_path, connect_timeout_ms: 5_000, watch_config: false });
   const other = new Producer({ global_config_path, connect_timeout_ms: 5_000 });
@@ -54,7 +54,7 @@ test('a producer that is told not to look at the files goes on as it began', asy
   t.is(producer.config_state, null);
 });
 
-test('files that cannot be worked with are refused, with a line that says why', async (t) => {
+test('rejects an invalid configuration change and logs the reason', async (t) => {
   const lines: string[] = [];
   const { global_config_path, configure } = await deploy(t);
   const producer = new Producer({

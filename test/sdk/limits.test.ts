@@ -31,7 +31,7 @@ async function lockSetUp(t: ExecutionContext, options: Partial<LockClientOptions
   return { table, servers, locks };
 }
 
-test('the limit of a lock call covers all its tries', async (t) => {
+test('the timeout of a lock call covers all its attempts', async (t) => {
   for (const call of [(locks: LockClient) => locks.get('k'), (locks: LockClient) => locks.tryAcquire('k', LEASE)]) {
     const { servers, locks } = await lockSetUp(t, { timeout_ms: 500 });
     servers.freezes = () => true;
@@ -40,13 +40,13 @@ test('the limit of a lock call covers all its tries', async (t) => {
   }
 });
 
-test('one frozen lock server leaves a read time for the others', async (t) => {
+test('a read succeeds although one lock server is frozen', async (t) => {
   const { servers, locks } = await lockSetUp(t, { timeout_ms: 6_000 });
   servers.freezes = () => servers.unanswered === 0;
   t.is(await locks.get('k'), null);
 });
 
-test('closing a lock client ends although an acquisition never does', async (t) => {
+test('closing a lock client finishes although an acquisition hangs', async (t) => {
   const calls = new LockCalls({ call: () => new Promise(() => undefined) }, { topic_id: 1, lock_id: 1, addrs: [] });
   const locks = new LockClient(calls, { timeout_ms: 50 });
   const failed = t.throwsAsync(locks.acquire('k', LEASE), { code: 'CLOSED' });
@@ -132,7 +132,7 @@ test('without onWarning, an unknown option causes a process warning', async (t) 
   t.true(messages.includes('unknown Producer option "retries" is ignored'));
 });
 
-test('a content that consumers could not decompress is refused', async (t) => {
+test('rejects a payload too large for consumers to decompress', async (t) => {
   const { store, global_config_path } = await deploy(t);
   const producer = new Producer({ global_config_path, compressor: gzip(), ...PATIENT_PRODUCER });
   t.teardown(() => producer.close());

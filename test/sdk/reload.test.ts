@@ -14,7 +14,7 @@ import { PATIENCE_MS, PATIENT_PRODUCER, until } from '../support/patience.js';
 
 const NO_LETTERS = { result: RetCode.OK, body: [encode('DeadLettersResponse', { groups: 1, led_group_ids: [0] })] };
 
-/** Runs `change`, and resolves when so many clients have loaded the changed files. */
+/** Runs `change` and waits until `clients` clients have reloaded the configuration. */
 async function reloaded({ global_config_path }: Deployment, clients: number, change: () => void): Promise<void> {
   let reloads = 0;
   const unsubscribe = config_events.reload.subscribe(({ config }) => {

@@ -1,15 +1,15 @@
-// Goal: requests that are written around encoded items are what the encoder of whole messages makes of the same content.
+// Bodies built from encoded items must match the output of the general protobuf encoder.
 import test from 'ava';
 import { decode, encode } from '../../src/ts/protocol/messages.js';
 import { addBody, addManyBody, bytesOf, delayedAddBody } from '../../src/ts/store_client/add_body.js';
 
 const SERVER = { ip: '127.0.0.1', port: 5100, paxos_port: 5200 };
 const route = (queue_id: number) => ({ topic_id: 1000, store_id: 2, queue_id });
-/** Lengths of one to three bytes in their field. */
+/** These sizes need length prefixes of one to three bytes. */
 const ITEMS = [1, 100, 200, 20_000].map((length) => encode('QItem', { buffer: Buffer.alloc(length, 'x'), pub_id: 7 }));
 const SEQUENCING = { producer_id: 5n, settled_below: 3, sequences: [3, 4, 5, 0] };
 
-test('an Add has its route, its items as they are, and who is to take them', (t) => {
+test('an Add contains its route, its unchanged items and the master address', (t) => {
   const request = decode('AddRequest', bytesOf(addBody(route(3), ITEMS, SERVER, SEQUENCING)));
   t.like(request, { ...route(3), master_addr: SERVER, producer_id: 5n });
   t.deepEqual(
@@ -18,7 +18,7 @@ test('an Add has its route, its items as they are, and who is to take them', (t)
   );
 });
 
-test('an item without a sequence is in no run of those that have one', (t) => {
+test('an item without a sequence number forms its own run', (t) => {
   const sequences = [0, 1, 2, 0, 0, 7];
   const items = sequences.map(() => encode('QItem', {}));
   const body = bytesOf(addBody(route(3), items, SERVER, { ...SEQUENCING, sequences }));
@@ -32,7 +32,7 @@ test('an item without a sequence is in no run of those that have one', (t) => {
   ]);
 });
 
-test('several Adds in one request are the same as each by itself', (t) => {
+test('an AddMany body matches the encoded list of its Adds', (t) => {
   const adds = [
     addBody(route(1), ITEMS, SERVER),
     addBody(route(2), [], SERVER),

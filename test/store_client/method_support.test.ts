@@ -5,7 +5,7 @@ import { MethodSupport } from '../../src/ts/store_client/method_support.js';
 
 const addr = { ip: '127.0.0.1', port: 5100, paxos_port: 5101 };
 
-/** A server that answers with a code, or does not answer. */
+/** Fakes a server that replies with `answer.result`, or fails the call if that is null. */
 function serversAt(answer: { result: number | null }) {
   const asked: number[] = [];
   const clock = { now_ms: 0 };
@@ -21,7 +21,7 @@ async function settled(): Promise<void> {
   await new Promise((resolve) => setImmediate(resolve));
 }
 
-test('a server is asked once, without items, and known from then on', async (t) => {
+test('probes a server once with an empty request and caches the result', async (t) => {
   const { servers, asked } = serversAt({ result: 0 });
   t.false(servers.has(addr));
   t.false(servers.has(addr));
@@ -33,7 +33,7 @@ test('a server is asked once, without items, and known from then on', async (t) 
   t.is(asked.length, 2);
 });
 
-test('one that does not know the method is asked again after a minute', async (t) => {
+test('probes a server without the method again after a minute', async (t) => {
   const answer = { result: -1 };
   const { servers, asked, clock } = serversAt(answer);
   servers.has(addr);
@@ -49,7 +49,7 @@ test('one that does not know the method is asked again after a minute', async (t
   t.is(asked.length, 2);
 });
 
-test('one that does not answer is asked with the next Add', async (t) => {
+test('probes again on the next use if the server did not reply', async (t) => {
   const { servers, asked } = serversAt({ result: null });
   servers.has(addr);
   await settled();

@@ -1,4 +1,4 @@
-// Goal: the memory of a large request is that of the next one only when the server has all of it.
+// A request buffer may be reused only after the server has received all of it.
 import test from 'ava';
 import { encode } from '../../src/ts/protocol/messages.js';
 import { RpcClient } from '../../src/ts/rpc/client/client.js';
@@ -10,7 +10,7 @@ const ITEM_BYTES = 200_000;
 const QUEUES = 3;
 const ROUNDS = 3;
 
-test('large requests that are under way at once keep their items', async (t) => {
+test('concurrent large requests do not overwrite each other', async (t) => {
   const store = await FakeStore.start(1, 1);
   t.teardown(() => store.stop());
   store.supports_add_many = true;

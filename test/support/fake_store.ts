@@ -1,4 +1,4 @@
-/** A store in memory that speaks the wire over real sockets, and fails as a test wants it to. */
+/** An in-memory store that serves the wire protocol on real sockets, with injectable faults. */
 import { SILENT_LOGGER } from '../../src/ts/common/logger.js';
 import {
   type AddRequest,
@@ -14,10 +14,9 @@ import { type RpcAnswer, RpcServer } from '../../src/ts/rpc/server/server.js';
 import { addMany } from '../../src/ts/store/add/add_many.js';
 import { PATIENCE_MS } from './patience.js';
 
-export const CURSOR_NONE = 0xffff_ffff_ffff_ffffn;
 const HOST = '127.0.0.1';
 
-/** What becomes of an Add in place of success: a code, with or without taking the items; or no answer at all. */
+/** A fault for one Add: a return code or no reply ("silence"). With "taken", the items are stored anyway. */
 export type AddFault = { readonly result: number; readonly taken?: boolean } | 'silence' | 'taken in silence';
 
 /** An Add that arrived. */
@@ -36,35 +35,35 @@ export class FakeStore {
   readonly store_id: number;
   /** Which replica leads; null: none. */
   master: number | null = 0;
-  /** Decides the fate of an Add at the master; null: it succeeds. */
+  /** Chooses the fault for an Add at the master, or null for success. */
   addFault: (request: AddRequest) => AddFault | null = () => null;
-  /** Adds at all replicas are answered after this. */
+  /** Replies to Adds are held back until this resolves. */
   add_reply_gate: Promise<unknown> = Promise.resolve();
   /** Code that Gets at the master fail with. */
   get_result: number = RetCode.OK;
-  /** How many tokens a TakeTokens gets at the master; null: the store knows no such method. */
+  /** Returns the number of tokens to grant. If null, the store does not support TakeTokens. */
   tokens: ((wanted: number) => number) | null = null;
   /** Answers the methods of operators: DeadLetters, DropDeadLetter, Replay and ResetFences. */
   operatorAnswer: (replica: number, body: Uint8Array) => RpcAnswer = () => ({ result: RetCode.NO_MASTER, body: [] });
   /** All TakeTokens at the master, in order of arrival. */
   readonly tokens_asked: TakeTokensRequest[] = [];
   tokens_granted = 0;
-  /** Takes several Adds in one request; a store of the C++ original does not. */
+  /** Whether the store supports AddMany. The C++ original does not. */
   supports_add_many = false;
-  /** How many Adds each AddMany had that was taken. */
+  /** The number of Adds in each accepted AddMany. */
   readonly many: number[] = [];
   /** All Adds, redirected ones too, in order of arrival. */
   readonly adds: SeenAdd[] = [];
-  /** Of the replicas; they stay when one has stopped and is asked no more. */
+  /** The addresses of all replicas, including stopped ones. */
   readonly addrs: Addr[] = [];
   /** All Gets at the master, in order of arrival. */
   readonly gets: GetRequest[] = [];
-  /** A Get that finds nothing and asks to wait is answered only when its queue has something. */
+  /** Whether an empty long-polling Get is held until its queue has items. */
   holds_idle_gets = false;
   readonly #held = new Set<() => void>();
-  /** Takes items with sequences once, and says so. */
+  /** Whether the store deduplicates by sequence number. */
   sequencing = false;
-  /** Keeps items aside that are due later, for ever; a store of the C++ original takes no notice of them. */
+  /** Whether the store acknowledges delayed items. It never delivers them. The C++ original ignores them. */
   delaying = false;
   /** Cursors by queue, producer and sequence. */
   readonly #sequenced = new Map<string, bigint>();
@@ -129,13 +128,13 @@ export class FakeStore {
     return this.items(queue_id).filter(({ cursor_id }) => cursor_id <= prev).length;
   }
 
-  /** Resolves when a condition holds; it is looked at after each request. */
+  /** Resolves when the condition holds. It is checked after each request. */
   async until(condition: () => boolean, what: string): Promise<void> {
     if (condition()) return;
     await new Promise<void>((resolve, reject) => {
       const timer = setTimeout(() => {
         this.#watchers.delete(check);
-        reject(new Error(`still not after ${PATIENCE_MS} ms: ${what}`));
+        reject(new Error(`timed out after ${PATIENCE_MS} ms waiting for: ${what}`));
       }, PATIENCE_MS);
       const check = (): void => {
         if (!condition()) return;
@@ -147,10 +146,7 @@ export class FakeStore {
     });
   }
 
-  /**
-   * Forgets what was handed out and not acknowledged, as a new master does, and acknowledgements behind `prev`, as one that had not
-   * heard of them.
-   */
+  /** Simulates a new master: forgets unacknowledged deliveries, and any acknowledgements after `prev`. */
   rewind(queue_id: number, prev?: bigint): void {
     const cursors = this.#cursors.get(`1/${queue_id}`);
     if (cursors === undefined) return;
@@ -167,7 +163,7 @@ export class FakeStore {
       queue.push({ ...item, cursor_id: this.#next_cursor });
       this.#next_cursor += 1n;
     }
-    for (const lookAgain of this.#held) lookAgain();
+    for (const wake of this.#held) wake();
     return first;
   }
 
@@ -185,18 +181,18 @@ export class FakeStore {
     return addMany(body, (add) => this.#add(replica, add));
   }
 
-  /** Takes the items, or does what the test wants; null: it never answers. */
+  /** Stores the items or applies the injected fault. Returns null if there is to be no reply. */
   #take(request: AddRequest): RpcAnswer | null {
-    const fate = this.addFault(request) ?? { result: RetCode.OK, taken: true };
-    if (fate === 'silence') return null;
-    const taken = fate === 'taken in silence' || fate.taken === true;
+    const fault = this.addFault(request) ?? { result: RetCode.OK, taken: true };
+    if (fault === 'silence') return null;
+    const taken = fault === 'taken in silence' || fault.taken === true;
     const cursors = taken ? this.#put(request) : [];
-    if (fate === 'taken in silence') return null;
+    if (fault === 'taken in silence') return null;
     const [cursor_id] = cursors;
     const cursor_runs = this.sequencing ? cursors.map((cursor) => ({ first_cursor_id: cursor, items: 1 })) : [];
     const response = { cursor_id, redirect_addr: {}, cursor_runs, sequenced: this.sequencing };
     if (this.delaying) Object.assign(response, { delayed_items: request.delayed_items.length });
-    return answer(fate.result, encode('AddResponse', response));
+    return answer(fault.result, encode('AddResponse', response));
   }
 
   /** Puts the items of a request into its queue; resolves to their cursors. */
@@ -222,10 +218,10 @@ export class FakeStore {
       this.#changed();
       return answer(this.get_result, encode('GetResponse', { redirect_addr: {} }));
     }
-    return this.#handOut(request);
+    return this.#deliver(request);
   }
 
-  async #handOut(request: GetRequest): Promise<RpcAnswer> {
+  async #deliver(request: GetRequest): Promise<RpcAnswer> {
     const cursors = this.#acknowledge(request);
     const mask = 1n << BigInt(request.consumer_group_id - 1);
     const items = this.items(request.queue_id)
@@ -236,7 +232,7 @@ export class FakeStore {
     this.#changed();
     if (items.length === 0 && request.wait_ms > 0 && this.holds_idle_gets) {
       await new Promise<void>((resolve) => this.#held.add(resolve));
-      return this.#handOut(request);
+      return this.#deliver(request);
     }
     const { prev, next } = cursors;
     const response = { items, prev_cursor_id: prev, next_cursor_id: next, redirect_addr: {} };
@@ -255,7 +251,9 @@ export class FakeStore {
     return answer(RetCode.OK, encode('TakeTokensResponse', { granted, wait_ms, redirect_addr: {} }));
   }
 
-  /** A consumer that does not know where it was gets again what was not acknowledged. */
+  /**
+   * Applies a Get's acknowledgement. If its cursors do not match, delivery restarts after the last acknowledged item.
+   */
   #acknowledge({ consumer_group_id, queue_id, prev_cursor_id, next_cursor_id }: GetRequest): Cursors {
     const key = `${consumer_group_id}/${queue_id}`;
     const cursors = this.#cursors.get(key) ?? { prev: 0n, next: 0n };

@@ -4,11 +4,12 @@ import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { buffer } from 'node:stream/consumers';
 import type { ExecutionContext } from 'ava';
+import { UINT64_MAX } from '../../src/ts/protocol/limits.js';
 import { type Addr, decode, encode, type StringInfo } from '../../src/ts/protocol/messages.js';
 import { RetCode } from '../../src/ts/protocol/ret_code.js';
 import type { RpcReply } from '../../src/ts/rpc/client/call.js';
 
-const ANY_VERSION = 2n ** 64n - 1n;
+const ANY_VERSION = UINT64_MAX;
 
 /** Answers a call; null: the server is frozen and never answers. */
 export type Answer = (method: string, body: Uint8Array) => RpcReply | null;

@@ -12,7 +12,7 @@ async function filesOf(t: ExecutionContext, options: DeploymentOptions): Promise
   return loadGlobalConfig(global_config_path).requireTopic('test', { file: 'test', key: 'topic' });
 }
 
-test('a key has its queue, and retries go to the next ones', async (t) => {
+test('routes a key to a fixed queue, and retries to the following queues', async (t) => {
   const selector = new Selector(await filesOf(t, { queue_infos: [quickQueue(1, '10-19')] }));
   const queues = [0, 1, 2].map((attempt) => selector.choose(item, 0, attempt, NONE).route.queue_id);
   t.deepEqual(queues, [15, 16, 17]);
@@ -60,7 +60,7 @@ test('retries stay with the store if the configuration says so', async (t) => {
   t.is(selector.choose(item, 0, 1, new Set([first.store])).store, first.store);
 });
 
-test('an item without a key, or whose key is not to be looked at, goes by the random one', async (t) => {
+test('routes by the random key if the uin is 0 or handle_by_random_uin is set', async (t) => {
   const queue_infos = [quickQueue(1, '0-9'), quickQueue(2, '20-29', { handle_by_random_uin: 1 })];
   const pubs = [1, 2].map((pub_id) => ({ pub_id, queue_info_ids: [pub_id], consumer_group_ids: [1] }));
   const selector = new Selector(await filesOf(t, { queue_infos, pubs }));
@@ -68,7 +68,7 @@ test('an item without a key, or whose key is not to be looked at, goes by the ra
   t.is(selector.choose({ pub_id: 2, count: 0, uin: 7n }, 123, 0, NONE).route.queue_id, 25);
 });
 
-test('an item walks down its chain, and there is an end', async (t) => {
+test('routes by retry count and fails at the end of the retry chain', async (t) => {
   const queue_infos = [quickQueue(1, '0', { count: 1 }), quickQueue(2, '1', { count: 2 })];
   const pubs = [{ pub_id: 1, queue_info_ids: [1, 2], consumer_group_ids: [1] }];
   const selector = new Selector(await filesOf(t, { queue_infos, pubs }));

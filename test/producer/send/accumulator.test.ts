@@ -8,7 +8,7 @@ import { PATIENCE_MS, PATIENT_PRODUCER } from '../../support/patience.js';
 
 const limits = { ...PATIENT_PRODUCER, socket_timeout_ms: PATIENCE_MS };
 
-/** A store of ten queues; the producer has seen its master, and whether it takes several Adds at a time. */
+/** Starts a store with ten queues, and a producer that already knows the master and whether it supports AddMany. */
 async function start(t: ExecutionContext, supports_add_many: boolean, deployment: DeploymentOptions = {}) {
   const { store, global_config_path } = await deploy(t, { queue_infos: [quickQueue(1, '0-9')], ...deployment });
   store.supports_add_many = supports_add_many;
@@ -16,10 +16,10 @@ async function start(t: ExecutionContext, supports_add_many: boolean, deployment
   const producer = new Producer({ global_config_path, ...limits });
   t.teardown(() => producer.close());
   const all = (): string[] => Array.from({ length: 10 }, (_, queue_id) => store.texts(queue_id)).flat();
-  // The first items find the master of each queue, the next ones ask what it knows.
+  // The first call finds each queue's master, and the second triggers the AddMany probe.
   await producer.enqueueAll(Array.from({ length: 100 }, (_, n) => item('first', n)));
   await producer.enqueueAll(Array.from({ length: 100 }, (_, n) => item('second', n)));
-  // That it has heard the answer shows only in what it sends.
+  // The only sign that the probe has finished is an AddMany request.
   const deadline_ms = performance.now() + PATIENCE_MS;
   while (supports_add_many && !store.many.some((adds) => adds > 0)) {
     if (performance.now() > deadline_ms) throw new Error('no Adds share a request');
@@ -34,22 +34,22 @@ function item(buffer: string, n = 0) {
   return { pub_id: 1, handle_id: 1, uin: BigInt(n + 1), buffer };
 }
 
-/** Holds the answers of a store back until it is called. */
+/** Holds back the store's replies until the returned function is called. */
 function hold(store: { add_reply_gate: Promise<unknown> }): () => void {
-  let go = (): void => undefined;
+  let release = (): void => undefined;
   store.add_reply_gate = new Promise<void>((resolve) => {
-    go = resolve;
+    release = resolve;
   });
-  return () => go();
+  return () => release();
 }
 
 for (const supports_add_many of [false, true]) {
-  const by = supports_add_many ? 'a store that takes many Adds at once' : 'a store of the original';
+  const by = supports_add_many ? 'a store with AddMany' : 'a store without AddMany';
 
-  test(`what comes while a request is under way gathers, and leaves together, to ${by}`, async (t) => {
+  test(`batches the items that arrive while a request is in flight, for ${by}`, async (t) => {
     const { store, producer, all } = await start(t, supports_add_many);
     const before = all().length;
-    const go = hold(store);
+    const release = hold(store);
     const enqueued: Promise<{ queue_id: number; cursor: bigint }>[] = [];
     const enqueue = (round: number): void => {
       for (let n = 0; n < 100; n += 1) enqueued.push(producer.enqueue(item(`${round}/${n}`, n)));
@@ -58,7 +58,7 @@ for (const supports_add_many of [false, true]) {
     enqueue(0);
     await store.until(() => store.adds.length === seen + 10, 'ten queues get an Add');
     for (let round = 1; round < 5; round += 1) enqueue(round);
-    go();
+    release();
     const placements = await Promise.all(enqueued);
     t.is(all().length, before + 500);
     t.is(store.adds.length, seen + 20, 'the other rounds share Adds');
@@ -69,13 +69,13 @@ for (const supports_add_many of [false, true]) {
     t.deepEqual(store.many, supports_add_many ? [10, 10] : []);
   });
 
-  test(`an Add of many calls has ${supports_add_many ? 'more than' : 'at most'} batch_limit items, to ${by}`, async (t) => {
+  test(`an Add of many calls has ${supports_add_many ? 'more than' : 'at most'} batch_limit items, for ${by}`, async (t) => {
     const { store, producer } = await start(t, supports_add_many);
-    const go = hold(store);
+    const release = hold(store);
     const first = producer.enqueue(item('first'));
     await store.until(() => store.adds.length === 1, 'the first request');
     const enqueued = Array.from({ length: 250 }, (_, n) => producer.enqueue(item(`${n}`)));
-    go();
+    release();
     await Promise.all([first, ...enqueued]);
     t.is(store.adds.length, supports_add_many ? 2 : 4);
     const { queue_id } = await first;
@@ -87,20 +87,20 @@ for (const supports_add_many of [false, true]) {
   });
 }
 
-test('lone items without a key gather in one queue until an Add is full, and then in another one', async (t) => {
+test('single unkeyed items stick to one queue until the batch is full', async (t) => {
   const { store, producer } = await start(t, true);
-  const go = hold(store);
+  const release = hold(store);
   const first = producer.enqueue(item('first'));
   await store.until(() => store.adds.length === 1, 'the first request');
   const enqueued = Array.from({ length: 150 }, (_, n) => producer.enqueue({ ...item(`${n}`), uin: 0n }));
-  go();
+  release();
   await first;
   const queues = (await Promise.all(enqueued)).map(({ queue_id }) => queue_id);
   t.is(new Set(queues.slice(0, 100)).size, 1, 'batch_limit is 100');
-  t.is(new Set(queues.slice(100)).size, 1, 'the next one may be the same, by chance');
+  t.is(new Set(queues.slice(100)).size, 1, 'the next one may be the same, since it is random');
 });
 
-test('they go on in runs of batch_limit when an Add waits for each queue', async (t) => {
+test('unkeyed items keep runs of batch_limit when every queue has an open batch', async (t) => {
   const { store, producer } = await start(t, true);
   const enqueued = Array.from({ length: 2_900 }, (_, n) => producer.enqueue({ ...item(`${n}`), uin: 0n }));
   const queues = (await Promise.all(enqueued)).map(({ queue_id }) => queue_id);
@@ -120,20 +120,20 @@ test('items with a key in the same queue do not change the length of a run', asy
   t.true(new Set(queues).size > 1);
 });
 
-test('an Add that is full by its bytes ends the gathering, too', async (t) => {
+test('unkeyed items switch queue when the batch reaches its byte limit', async (t) => {
   const { store, producer } = await start(t, true, { topic: { items_byte_size_limit: 10_000 } });
-  const go = hold(store);
+  const release = hold(store);
   const first = producer.enqueue(item('first'));
   await store.until(() => store.adds.length === 1, 'the first request');
   const large = { ...item('x'.repeat(4_000)), uin: 0n };
   const enqueued = Array.from({ length: 80 }, () => producer.enqueue(large));
-  go();
+  release();
   await first;
   const queues = new Set((await Promise.all(enqueued)).map(({ queue_id }) => queue_id));
   t.true(queues.size > 2, `${queues.size} queues`);
 });
 
-test('lone items without a key, one after the other, go to all queues', async (t) => {
+test('sequential unkeyed items spread over all queues', async (t) => {
   const { producer } = await start(t, true);
   const queues = new Set<number>();
   for (let n = 0; n < 200 && queues.size < 10; n += 1) {
@@ -142,19 +142,19 @@ test('lone items without a key, one after the other, go to all queues', async (t
   t.is(queues.size, 10);
 });
 
-test('what fills a request does not wait for the answer to the one before it', async (t) => {
+test('sends a full request without waiting for the previous reply', async (t) => {
   const { store, producer } = await start(t, true);
-  const go = hold(store);
+  const release = hold(store);
   const enqueued = [producer.enqueue(item('first'))];
   await store.until(() => store.adds.length === 1, 'the first request');
   for (let n = 0; n < 3_000; n += 1) enqueued.push(producer.enqueue(item(`${n}`, n)));
   await store.until(() => store.many.length === 1, 'the second request');
-  go();
+  release();
   await Promise.all(enqueued);
   t.is(store.many.length, 1);
 });
 
-test('requests that get no answer keep nobody else from his', async (t) => {
+test('hung requests do not block other calls', async (t) => {
   const { store, producer } = await start(t, true);
   store.addFault = ({ items }) => (Buffer.from(items[0]?.buffer ?? []).toString() === 'stuck' ? 'silence' : null);
   const aborted = new AbortController();
@@ -171,18 +171,18 @@ test('requests that get no answer keep nobody else from his', async (t) => {
 
 test('a call that goes to many queues listens once to the signal of its caller', async (t) => {
   const { store, producer } = await start(t, true);
-  const go = hold(store);
+  const release = hold(store);
   const { signal } = new AbortController();
   const items = Array.from({ length: 100 }, (_, n) => item(`${n}`, n));
   const enqueued = producer.enqueueAll(items, { signal });
   await store.until(() => store.adds.length > 0, 'the request');
   t.is(getEventListeners(signal, 'abort').length, 1);
-  go();
+  release();
   await enqueued;
   t.is(getEventListeners(signal, 'abort').length, 0);
 });
 
-test('a lone item leaves by itself, at once', async (t) => {
+test('sends a single item at once, as a plain Add', async (t) => {
   const { store, producer } = await start(t, true);
   await producer.enqueue(item('a'));
   t.is(store.adds.length, 1);
@@ -198,7 +198,7 @@ test('when the master has changed, each Add of a request finds the new one', asy
   t.is(all().length, before + 100);
 });
 
-test('a server that knows the method no longer gets its items one Add after the other, each once', async (t) => {
+test('falls back to plain Adds without duplicates if the server loses AddMany', async (t) => {
   const { store, producer, all } = await start(t, true);
   const before = all().length;
   store.supports_add_many = false;
@@ -207,31 +207,31 @@ test('a server that knows the method no longer gets its items one Add after the 
   t.is(all().length, before + 100);
 });
 
-test('who gives up while his item waits takes it with him; the others go on', async (t) => {
+test('an aborted call withdraws its unsent item and leaves the others in the batch', async (t) => {
   const { store, producer, all } = await start(t, true);
-  const go = hold(store);
-  const under_way = [producer.enqueue(item('a'))];
+  const release = hold(store);
+  const in_flight = [producer.enqueue(item('a'))];
   await store.until(() => store.adds.length === 1, 'the first request');
-  under_way.push(producer.enqueue(item('b')));
+  in_flight.push(producer.enqueue(item('b')));
   const [waits, left] = [new AbortController(), new AbortController()];
   const aborted = producer.enqueue(item('c'), { signal: waits.signal });
-  under_way.push(producer.enqueue(item('d')));
+  in_flight.push(producer.enqueue(item('d')));
   waits.abort();
   t.like(await t.throwsAsync(aborted, { instanceOf: EnqueueError }), { code: 'ABORTED', outcome_unknown: false });
-  go();
-  await Promise.all(under_way);
+  release();
+  await Promise.all(in_flight);
   const texts = all().filter((text) => text.length === 1);
   t.deepEqual(texts.sort(), ['a', 'b', 'd']);
-  const go_on = hold(store);
+  const releaseAgain = hold(store);
   const seen = store.adds.length;
   const gone = producer.enqueue(item('e'), { signal: left.signal });
   await store.until(() => store.adds.length > seen, 'it has left');
   left.abort();
   t.like(await t.throwsAsync(gone, { instanceOf: EnqueueError }), { code: 'ABORTED', outcome_unknown: true });
-  go_on();
+  releaseAgain();
 });
 
-test('where the configuration says so, an Add waits until it is half full, or flushed', async (t) => {
+test('with a batch delay, an Add waits until it is half full or flushed', async (t) => {
   const topic = { producer_batch_delay_time_ms: PATIENCE_MS, batch_limit: 10 };
   const { store, global_config_path } = await deploy(t, { topic });
   const producer = new Producer({ global_config_path, ...limits });
@@ -239,15 +239,15 @@ test('where the configuration says so, an Add waits until it is half full, or fl
   const half = Promise.all([...'abcde'].map((text) => producer.enqueue(item(text))));
   await half;
   t.deepEqual(store.texts(0), [...'abcde']);
-  const lone = producer.enqueue(item('f'));
+  const single = producer.enqueue(item('f'));
   await new Promise((resolve) => setImmediate(resolve));
   t.deepEqual(store.texts(0), [...'abcde']);
   await producer.flush();
-  await lone;
+  await single;
   t.deepEqual(store.texts(0), [...'abcdef']);
 });
 
-test('what a store finds wrong with the item of one caller costs no other one his', async (t) => {
+test('a rejected item does not fail other calls in its batch', async (t) => {
   const { store, producer } = await start(t, true);
   store.addFault = ({ items }) => {
     return items.some(({ buffer }) => Buffer.from(buffer).toString() === 'wrong') ? { result: RetCode.ARG } : null;
@@ -259,7 +259,7 @@ test('what a store finds wrong with the item of one caller costs no other one hi
   );
 });
 
-test('what certainly was not taken has a new number when it is sent again', async (t) => {
+test('an item that was certainly not stored gets a new sequence number on retry', async (t) => {
   const { store, producer } = await start(t, false);
   store.addFault = () => {
     store.addFault = () => null;

@@ -3,7 +3,7 @@ import { Producer, type ProducerOptions } from '../../../src/ts/producer/produce
 import { EnqueueError } from '../../../src/ts/store_client/enqueue_error.js';
 import { deploy, quickQueue } from '../../support/deployment.js';
 
-/** Two stores that serve everything, ten queues, and retries that go elsewhere if they may. */
+/** Starts two stores with ten queues. Retries may switch both store and queue. */
 async function start(t: ExecutionContext, options: Partial<ProducerOptions> = {}) {
   const deployed = await deploy(t, {
     stores: 2,
@@ -23,7 +23,7 @@ function item(text: string, uin = 5n) {
   return { pub_id: 1, handle_id: 2, uin, buffer: text };
 }
 
-test('an item that was taken without an answer is sent again to its queue, and is there once', async (t) => {
+test('retries an unknown outcome on the same queue and stores the item once', async (t) => {
   const { producer, stores, all } = await start(t);
   const first = await producer.enqueue(item('first'));
   const store = stores.find(({ store_id }) => store_id === first.store_id);
@@ -37,7 +37,7 @@ test('an item that was taken without an answer is sent again to its queue, and i
   t.is(stores.flatMap(({ adds }) => adds).filter(({ request }) => request.producer_id === 0n).length, 0);
 });
 
-test('whoever bears an item twice does not wait for a store that hangs', async (t) => {
+test('retry_unknown moves to another store after one retry', async (t) => {
   const { producer, stores } = await start(t, { retry_unknown: true });
   const first = await producer.enqueue(item('first'));
   const store = stores.find(({ store_id }) => store_id === first.store_id);
@@ -50,7 +50,7 @@ test('whoever bears an item twice does not wait for a store that hangs', async (
   t.deepEqual(again, one, 'with the same number');
 });
 
-test('after an unknown outcome it stays, even when the queue then has no master for a while', async (t) => {
+test('an item with an unknown outcome stays pinned while its queue has no master', async (t) => {
   const { producer, stores, all } = await start(t);
   const first = await producer.enqueue(item('first'));
   const store = stores.find(({ store_id }) => store_id === first.store_id);
@@ -72,7 +72,7 @@ test('after an unknown outcome it stays, even when the queue then has no master 
   t.deepEqual(all(), ['first', 'a', 'b']);
 });
 
-test('when nothing was taken it may go elsewhere, with a number of that queue', async (t) => {
+test('an item that was certainly not stored may move to another store', async (t) => {
   const { producer, stores, all } = await start(t);
   const first = await producer.enqueue(item('first'));
   const store = stores.find(({ store_id }) => store_id === first.store_id);
@@ -83,7 +83,7 @@ test('when nothing was taken it may go elsewhere, with a number of that queue', 
   t.deepEqual(all().sort(), ['a', 'first']);
 });
 
-test('a store that does not look at the numbers gets an item of unknown fate once', async (t) => {
+test('does not retry an unknown outcome on a store without deduplication', async (t) => {
   const { producer, stores, all } = await start(t);
   for (const store of stores) {
     store.sequencing = false;
@@ -94,7 +94,7 @@ test('a store that does not look at the numbers gets an item of unknown fate onc
   t.deepEqual(all(), ['a']);
 });
 
-test('numbers of calls that have ended are settled, those of calls that run are not', async (t) => {
+test('settled_below advances past finished calls only', async (t) => {
   const { producer, stores } = await start(t, { timeout_ms: 60_000 });
   const first = await producer.enqueue(item('first'));
   const store = stores.find(({ store_id }) => store_id === first.store_id);

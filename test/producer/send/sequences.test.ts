@@ -6,11 +6,12 @@ import { EnqueueError } from '../../../src/ts/store_client/enqueue_error.js';
 import { deploy, quickQueue } from '../../support/deployment.js';
 import type { FakeStore } from '../../support/fake_store.js';
 import { PATIENCE_MS, PATIENT_PRODUCER } from '../../support/patience.js';
+import { fullTest } from '../../support/tiers.js';
 
-/** More than a store remembers of a producer in a queue. */
+/** More items than a store remembers per producer and queue. */
 const MANY = SEQUENCE_LIMITS.open_max + 2_000;
 
-/** A store with a queue for each of two pubs; the producer knows that it looks at the numbers. */
+/** Starts a store with a queue for each of two pubs, and lets the producer learn that it deduplicates. */
 async function start(t: ExecutionContext, options: Partial<ProducerOptions> = {}) {
   const { store, global_config_path } = await deploy(t, {
     queue_infos: [quickQueue(1, '0'), quickQueue(2, '1')],
@@ -29,7 +30,7 @@ function item(buffer: string, pub_id = 1) {
   return { pub_id, handle_id: 1, uin: 1n, buffer };
 }
 
-/** Enqueues an item whose requests hang, or only the first of them; it has arrived when this resolves. */
+/** Enqueues an item whose first `times` requests hang. Resolves once the store has received it. */
 async function hang(store: FakeStore, producer: Producer, options: EnqueueOptions = {}, times = 1_000) {
   let left = times;
   store.addFault = ({ items }) => {
@@ -45,14 +46,14 @@ async function hang(store: FakeStore, producer: Producer, options: EnqueueOption
   return { held };
 }
 
-/** So many newer items, enqueued at once; the first of them are there when this resolves. */
+/** Enqueues MANY newer items at once. Resolves when those within the sequence window are stored. */
 async function overtake(producer: Producer, pub_id = 1) {
   const newer = Array.from({ length: MANY }, (_, n) => producer.enqueue(item(`${n}`, pub_id)));
   await Promise.all(newer.slice(0, AHEAD_MAX - 1));
   return newer;
 }
 
-/** What a store that forgets says of the items of a queue, in the order in which they came: how many it cannot tell anything of. */
+/** Replays the Adds against the real deduplication state, and counts the items that it had forgotten. */
 function forgotten({ adds }: FakeStore, queue_id = 0): number {
   const sequences = new GroupSequences();
   let cursor = 0;
@@ -73,7 +74,7 @@ function forgotten({ adds }: FakeStore, queue_id = 0): number {
     .reduce((count, taken) => count + (taken.cursor === 0 ? taken.items : 0), 0);
 }
 
-test('an item whose request hung is sent again before its number is forgotten, whatever came behind it', async (t) => {
+test('retries a hung item before the store forgets its sequence number', async (t) => {
   const { store, producer } = await start(t, { socket_timeout_ms: 3_000 });
   const { held } = await hang(store, producer, {}, 1);
   const newer = await overtake(producer);
@@ -83,7 +84,7 @@ test('an item whose request hung is sent again before its number is forgotten, w
   t.is(forgotten(store), 0);
 });
 
-test('who waits for an item goes on when its caller gives it up', async (t) => {
+test('releases parked items when the hung call is aborted', async (t) => {
   const { store, producer } = await start(t);
   const aborted = new AbortController();
   const { held } = await hang(store, producer, { signal: aborted.signal });
@@ -95,7 +96,7 @@ test('who waits for an item goes on when its caller gives it up', async (t) => {
   t.is(store.texts(0).length, MANY + 1);
 });
 
-test('who waits for an item goes on when its time is over, and closing the producer waits for all', async (t) => {
+fullTest('releases parked items when the hung call times out, and close waits for them', async (t) => {
   const { store, producer } = await start(t);
   const { held } = await hang(store, producer, { timeout_ms: 3_000 });
   const newer = await overtake(producer);
@@ -107,7 +108,7 @@ test('who waits for an item goes on when its time is over, and closing the produ
   t.is(store.texts(0).length, MANY + 1);
 });
 
-test('who waits in vain ends in time, and nobody waits for him', async (t) => {
+test('a parked item times out without being sent', async (t) => {
   const { store, producer } = await start(t);
   const aborted = new AbortController();
   const { held } = await hang(store, producer, { signal: aborted.signal });
@@ -121,7 +122,7 @@ test('who waits in vain ends in time, and nobody waits for him', async (t) => {
   t.false(store.texts(0).includes('late'));
 });
 
-test('an item that hangs keeps those for other queues from nothing', async (t) => {
+test('a hung item does not hold up other queues', async (t) => {
   const { store, producer } = await start(t);
   const aborted = new AbortController();
   const { held } = await hang(store, producer, { signal: aborted.signal });
@@ -134,7 +135,7 @@ test('an item that hangs keeps those for other queues from nothing', async (t) =
   await Promise.all(newer);
 });
 
-test('a call with more items than a store remembers waits for nothing of its own', async (t) => {
+test('a call larger than the sequence window does not block itself', async (t) => {
   const { store, producer } = await start(t);
   const results = await producer.enqueueAll(Array.from({ length: MANY }, (_, n) => item(`${n}`)));
   t.true(results.every(({ placement }) => placement !== undefined));
