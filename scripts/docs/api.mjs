@@ -1,0 +1,55 @@
+// Generates the API reference from the TSDoc in the built declaration files of the package's entry points.
+import { readFileSync } from 'node:fs';
+import { dirname, join } from 'node:path';
+
+export const path = 'docs/reference/api.md';
+
+const ENTRIES = { phxqueue: 'dist/src/ts/index.d.ts', 'phxqueue/metrics': 'dist/src/ts/metrics.d.ts' };
+// The compiler starts each declaration in the first column and indents its members, so two patterns suffice.
+const EXPORT_LIST = /^export (?:type )?\{([^}]*)\} from '(.*)\.js';/gm;
+const DECLARATION =
+  /^(\/\*\*(?:(?!\*\/)[\s\S])*\*\/\n)?(?:export )?(?:declare )?((?:abstract )?(?:class|interface|type|function|const) (\w+).*(?:\n[ }].*)*)/gm;
+
+/** Returns the declarations of `name` in a file, following re-exports. */
+function declarationsOf(file, name) {
+  const text = readFileSync(file, 'utf8');
+  const found = [...text.matchAll(DECLARATION)].filter((match) => match[3] === name);
+  if (found.length > 0) return found;
+  const source = exportsOf(file).find((each) => each.name === name);
+  if (source === undefined) throw new Error(`${file} does not declare ${name}`);
+  return declarationsOf(source.file, name);
+}
+
+function exportsOf(file) {
+  return [...readFileSync(file, 'utf8').matchAll(EXPORT_LIST)].flatMap(([, names, from]) =>
+    (names.match(/\w+(?=\s*(?:,|$))/g) ?? []).map((name) => ({ name, file: join(dirname(file), `${from}.d.ts`) })),
+  );
+}
+
+function renderDeclaration([, comment = '', code]) {
+  const prose = comment
+    .replace(/^\/\*\*|\*\/\n$/g, '')
+    .replace(/^ \* ?/gm, '')
+    .replace('@example', 'Example:\n')
+    .replace('@deprecated', '**Deprecated.**')
+    .trim();
+  return `${prose}\n\n\`\`\`ts\n${code.replace(/^ *#private;\n/m, '')}\n\`\`\``.trim();
+}
+
+export function render() {
+  const parts = [
+    '# API reference',
+    'Generated from the TSDoc comments by `npm run docs`. Error codes are explained in [errors.md](errors.md).',
+  ];
+  for (const [entry, entry_file] of Object.entries(ENTRIES)) {
+    const exported = exportsOf(entry_file).sort((a, b) => a.name.localeCompare(b.name, 'en'));
+    parts.push(`## Module \`${entry}\``, exported.map(({ name }) => `[${name}](#${name.toLowerCase()})`).join(',\n'));
+    if (entry === 'phxqueue') {
+      parts.push('The producer, lock and dead-letter clients share these options:');
+      parts.push(...declarationsOf('dist/src/ts/config/client_config.d.ts', 'ClientOptions').map(renderDeclaration));
+    }
+    for (const { name, file } of exported)
+      parts.push(`### ${name}`, ...declarationsOf(file, name).map(renderDeclaration));
+  }
+  return `${parts.join('\n\n')}\n`;
+}
