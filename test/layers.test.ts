@@ -11,7 +11,7 @@ const COMMON: readonly string[] = ['disk.js', 'errors.js', 'event_channel.js', '
 const ALLOWED: Readonly<Record<string, readonly string[]>> = {
   common: [],
   protocol: [],
-  store_client: ['protocol', 'config', 'rpc', 'producer'],
+  store_client: ['protocol', 'config', 'rpc'],
   config: ['protocol'],
   wal: [],
   'paxos/core': [],
