@@ -6,7 +6,7 @@ export const path = 'docs/reference/api.md';
 
 const ENTRIES = { phxqueue: 'dist/src/ts/index.d.ts', 'phxqueue/metrics': 'dist/src/ts/metrics.d.ts' };
 // The compiler starts each declaration in the first column and indents its members, so two patterns suffice.
-const EXPORT_LIST = /^export (?:type )?\{([^}]*)\} from '(.*)\.js';/gm;
+const NAME_LIST = /^(?:import|export) (?:type )?\{([^}]*)\} from '(.*)\.js';/gm;
 const DECLARATION =
   /^(\/\*\*(?:(?!\*\/)[\s\S])*\*\/\n)?(?:export )?(?:declare )?((?:abstract )?(?:class|interface|type|function|const) (\w+).*(?:\n[ }].*)*)/gm;
 
@@ -15,13 +15,14 @@ function declarationsOf(file, name) {
   const text = readFileSync(file, 'utf8');
   const found = [...text.matchAll(DECLARATION)].filter((match) => match[3] === name);
   if (found.length > 0) return found;
-  const source = exportsOf(file).find((each) => each.name === name);
+  const source = importedNames(file).find((each) => each.name === name);
   if (source === undefined) throw new Error(`${file} does not declare ${name}`);
   return declarationsOf(source.file, name);
 }
 
-function exportsOf(file) {
-  return [...readFileSync(file, 'utf8').matchAll(EXPORT_LIST)].flatMap(([, names, from]) =>
+/** Lists the names that a file imports or re-exports, each with its source file. */
+function importedNames(file) {
+  return [...readFileSync(file, 'utf8').matchAll(NAME_LIST)].flatMap(([, names, from]) =>
     (names.match(/\w+(?=\s*(?:,|$))/g) ?? []).map((name) => ({ name, file: join(dirname(file), `${from}.d.ts`) })),
   );
 }
@@ -42,7 +43,7 @@ export function render() {
     'Generated from the TSDoc comments by `npm run docs`. Error codes are explained in [errors.md](errors.md).',
   ];
   for (const [entry, entry_file] of Object.entries(ENTRIES)) {
-    const exported = exportsOf(entry_file).sort((a, b) => a.name.localeCompare(b.name, 'en'));
+    const exported = importedNames(entry_file).sort((a, b) => a.name.localeCompare(b.name, 'en'));
     parts.push(`## Module \`${entry}\``, exported.map(({ name }) => `[${name}](#${name.toLowerCase()})`).join(',\n'));
     if (entry === 'phxqueue') {
       parts.push('The producer, lock and dead-letter clients share these options:');
