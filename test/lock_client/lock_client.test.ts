@@ -99,7 +99,7 @@ test('reports a lock as lost before its lease expires if renewal fails', async (
   t.false(lock.held);
   t.true(performance.now() >= began_ms + lease_ms / 2, 'not without a try');
   await cluster.startAll();
-  t.not(await locks.get('k'), null, 'for others the lease goes on');
+  t.not(await locks.get('k'), null, 'the lease is still valid on the server');
 });
 
 test('keeps mutual exclusion and increasing tokens across a failover', async (t) => {
