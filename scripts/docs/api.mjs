@@ -5,10 +5,11 @@ import { dirname, join } from 'node:path';
 export const path = 'docs/reference/api.md';
 
 const ENTRIES = { phxqueue: 'dist/src/ts/index.d.ts', 'phxqueue/metrics': 'dist/src/ts/metrics.d.ts' };
-// The compiler starts each declaration in the first column and indents its members, so two patterns suffice.
+// The compiler starts each declaration in the first column and indents its members, so patterns suffice.
 const NAME_LIST = /^(?:import|export) (?:type )?\{([^}]*)\} from '(.*)\.js';/gm;
-const DECLARATION =
-  /^(\/\*\*(?:(?!\*\/)[\s\S])*\*\/\n)?(?:export )?(?:declare )?((?:abstract )?(?:class|interface|type|function|const) (\w+).*(?:\n[ }].*)*)/gm;
+const DOC_COMMENT = /\/\*\*(?:(?!\*\/)[\s\S])*\*\/\n/.source;
+const CODE = /(?:abstract )?(?:class|interface|type|function|const) (\w+).*(?:\n[ }].*)*/.source;
+const DECLARATION = new RegExp(`^(${DOC_COMMENT})?(?:export )?(?:declare )?(${CODE})`, 'gm');
 
 /** Returns the declarations of `name` in a file, following re-exports. */
 function declarationsOf(file, name) {
