@@ -102,11 +102,13 @@ test.serial('histories of keys and locks hold over kills, pauses and partitions 
       operations += history.length;
       unknown += history.filter(({ answer }) => answer === null).length;
       t.is(checkLinearizable(history), null, name);
-      t.is(checkHolders(clients.flatMap((client) => client.tenures(name))), null, name);
+      t.is(checkHolders(clients.flatMap((client) => client.holdingPeriods(name))), null, name);
     }
   }
-  const tenures = clients.flatMap((client) => Array.from({ length: KEYS }, (_, key) => client.tenures(`lock ${key}`)));
-  t.log({ operations, unknown, acquired: tenures.flat().length });
+  const holdingPeriods = clients.flatMap((client) =>
+    Array.from({ length: KEYS }, (_, key) => client.holdingPeriods(`lock ${key}`)),
+  );
+  t.log({ operations, unknown, acquired: holdingPeriods.flat().length });
   t.true(operations >= OPERATIONS_MIN);
-  t.true(tenures.flat().length > 0);
+  t.true(holdingPeriods.flat().length > 0);
 });

@@ -22,7 +22,7 @@ export class HistoryClient {
   readonly #keys: number;
   readonly #reads_only: boolean;
   readonly #histories = new Map<string, Event[]>();
-  readonly #tenures = new Map<string, Tenure[]>();
+  readonly #holdingPeriods = new Map<string, Tenure[]>();
   #values = 0;
 
   /** One that reads only has no way to learn from its writes who leads. */
@@ -37,8 +37,8 @@ export class HistoryClient {
     return this.#histories.get(key) ?? [];
   }
 
-  tenures(key: string): readonly Tenure[] {
-    return this.#tenures.get(key) ?? [];
+  holdingPeriods(key: string): readonly Tenure[] {
+    return this.#holdingPeriods.get(key) ?? [];
   }
 
   /** Works until the signal fires. */
@@ -79,8 +79,11 @@ export class HistoryClient {
     const releases = Math.random() < RELEASES;
     if (releases) await delay(Math.random() * HOLD_MS_MAX);
     const released_ms = releases ? performance.now() : Number.POSITIVE_INFINITY;
-    const tenures = this.#tenures.get(key) ?? [];
-    this.#tenures.set(key, [...tenures, { token, called_ms, answered_ms, lease_ms: LEASE_MS, released_ms }]);
+    const holdingPeriods = this.#holdingPeriods.get(key) ?? [];
+    this.#holdingPeriods.set(key, [
+      ...holdingPeriods,
+      { token, called_ms, answered_ms, lease_ms: LEASE_MS, released_ms },
+    ]);
     if (!releases) return;
     const release = { ...info, version: token, lease_time_ms: 0n };
     await this.#record(key, { type: 'delete', expected: token }, async () =>

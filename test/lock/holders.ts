@@ -11,8 +11,8 @@ export interface Tenure {
 }
 
 /** Null if it is so, else what is wrong. The holder knows that it holds the lock until its lease, counted from the call, ends. */
-export function checkHolders(tenures: readonly Tenure[]): string | null {
-  const by_token = tenures.toSorted((a, b) => Number(a.token - b.token));
+export function checkHolders(holdingPeriods: readonly Tenure[]): string | null {
+  const by_token = holdingPeriods.toSorted((a, b) => Number(a.token - b.token));
   for (const [i, next] of by_token.entries()) {
     const before = by_token[i - 1];
     if (before === undefined) continue;

@@ -10,7 +10,7 @@ const LOCKS: ListedSets<LockConfig> = {
   noun: 'lock',
   of: (files) => files.locks,
   idOf: ({ lock_id }) => lock_id,
-  placeOf: ({ info }) => `${info.lock_config_path}: locks`,
+  keyPathOf: ({ info }) => `${info.lock_config_path}: locks`,
   put: (files, sets) => ({ ...files, locks: sets }),
 };
 

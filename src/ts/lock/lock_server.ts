@@ -176,7 +176,7 @@ export class LockServer {
       hasSpace: (group) => node.router.hasSpace(group),
     });
     return {
-      beforeHandOver: async () => undefined,
+      beforeTransfer: async () => undefined,
       release: () => undefined,
       stop: async () => {
         clearInterval(timer);

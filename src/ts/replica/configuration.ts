@@ -22,7 +22,7 @@ export interface ListedSets<Listed extends ReplicaSet> {
   readonly of: (files: TopicFiles) => readonly Listed[];
   readonly idOf: (set: Listed) => number;
   /** The file that lists them, and the key in it. */
-  readonly placeOf: (files: TopicFiles) => string;
+  readonly keyPathOf: (files: TopicFiles) => string;
   /** The files with other sets. */
   readonly put: (files: TopicFiles, sets: readonly Listed[]) => TopicFiles;
 }
@@ -135,7 +135,7 @@ export class ReplicaConfiguration<Listed extends ReplicaSet> {
     );
     if (this.#set !== null && !this.#keepsPlace(fresh, this.#set)) {
       const what = `${own.ip}:${own.port} is not at its place of ${sets.noun} ${sets.idOf(this.#set)} any more`;
-      lines.push(`${sets.placeOf(fresh)}: ${what}; its replicas stay as they were`);
+      lines.push(`${sets.keyPathOf(fresh)}: ${what}; its replicas stay as they were`);
     }
     return lines;
   }

@@ -97,7 +97,7 @@ export interface Running<Machine extends StateMachine> {
 /** A service that serves, on its way out. */
 export interface Serving {
   /** Does what only a master can do: leadership goes to others now. Called before each hand-over. */
-  beforeHandOver(): Promise<void>;
+  beforeTransfer(): Promise<void>;
   /** Answers requests that wait for something to happen. */
   release(): void;
   /** Ends its timers. `graceful`: finishes what it has begun. */
@@ -309,7 +309,7 @@ export class ReplicaServer<Machine extends StateMachine> {
     return {
       successors: (group) => leader_transfers.successors(group),
       transfer: async (group, place) => {
-        await this.#serving?.beforeHandOver();
+        await this.#serving?.beforeTransfer();
         return leader_transfers.transfer(group, place);
       },
     };
@@ -395,9 +395,9 @@ export class ReplicaServer<Machine extends StateMachine> {
 
   #departure(): DepartureParts {
     return {
-      beforeHandOver: async () => {
+      beforeTransfer: async () => {
         await this.#mastership?.close();
-        await this.#serving?.beforeHandOver();
+        await this.#serving?.beforeTransfer();
       },
       leader_transfers: this.#running?.node.leader_transfers ?? null,
       rpc: this.#rpc,

@@ -161,7 +161,7 @@ export class StoreServing implements Serving {
   }
 
   /** Replicates pending acknowledgements while this replica is still the master. */
-  beforeHandOver(): Promise<void> {
+  beforeTransfer(): Promise<void> {
     return this.#cursor_sync.flush();
   }
 

@@ -17,7 +17,7 @@ class Going {
       this.done.push(what);
     };
     await depart({
-      beforeHandOver: async () => note('flush'),
+      beforeTransfer: async () => note('flush'),
       leader_transfers: {
         transferAll: async () => {
           note('hand over');

@@ -9,7 +9,7 @@ const REDIRECTING_MAX_MS = 2_000;
 /** What takes part; null where the replica did not get so far. */
 export interface DepartureParts {
   /** Does what only a master can do. */
-  readonly beforeHandOver: () => Promise<void>;
+  readonly beforeTransfer: () => Promise<void>;
   readonly leader_transfers: Pick<LeaderTransfers, 'transferAll'> | null;
   readonly rpc: Pick<RpcServer, 'drain' | 'quiet'> | null;
   /** Whether there are other replicas. */
@@ -34,9 +34,9 @@ export async function depart(parts: DepartureParts): Promise<void> {
 
 /** Lets other replicas lead what this one leads. */
 export async function leadNothing({
-  beforeHandOver,
+  beforeTransfer,
   leader_transfers,
-}: Pick<DepartureParts, 'beforeHandOver' | 'leader_transfers'>): Promise<void> {
-  await beforeHandOver();
+}: Pick<DepartureParts, 'beforeTransfer' | 'leader_transfers'>): Promise<void> {
+  await beforeTransfer();
   await leader_transfers?.transferAll();
 }

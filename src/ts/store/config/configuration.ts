@@ -19,7 +19,7 @@ const STORES: ListedSets<StoreConfig> = {
   noun: 'store',
   of: (files) => files.stores,
   idOf: ({ store_id }) => store_id,
-  placeOf: ({ info }) => `${info.store_config_path}: stores`,
+  keyPathOf: ({ info }) => `${info.store_config_path}: stores`,
   put: (files, sets) => ({ ...files, stores: sets }),
 };
 
