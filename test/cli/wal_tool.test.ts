@@ -56,7 +56,7 @@ test('invalid arguments and folders without a log produce a one-line error and e
     [['inspect', '--write', empty], /Unknown option '--write'/],
     [['repair', empty, empty], /unexpected argument/],
     [['dump', empty, '--group', 'x'], /--group must be an integer from 0 to 4294967295, not "x"/],
-    [['dump', empty, '--through', '1e3'], /--through must be an integer/],
+    [['dump', empty, '--through', '1.5'], /--through must be an integer/],
     [['dump', empty, '--kind', 'seal'], /--kind must be one of entry, state, all, not "seal"/],
     [['dump', empty, '--bodies', 'utf'], /--bodies must be one of none, hex, base64, text/],
     [['dump', empty, '--from', '3', '--through', '2'], /--from 3 is greater than --through 2/],

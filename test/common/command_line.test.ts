@@ -3,6 +3,7 @@ import {
   defineCommand,
   findSubcommand,
   parseCommand,
+  parseInteger,
   printHelp,
   runCommand,
   UsageError,
@@ -115,4 +116,11 @@ test('--help works without the required options, and shows the whole table', (t)
     'Examples:',
     '  bin/tool copy -q 1',
   ]);
+});
+
+test('parseInteger accepts exponents and hexadecimal numbers, and does not round 64-bit values', (t) => {
+  const max = 2n ** 64n - 1n;
+  const parse = (text: string): bigint => parseInteger('--count', text, 0, max);
+  t.deepEqual(['1e3', '0x10', String(max)].map(parse), [1000n, 16n, max]);
+  for (const text of ['', ' ', '-1', '1.5', '1e30', 'ten']) t.throws(() => parse(text), { instanceOf: UsageError });
 });
