@@ -125,6 +125,7 @@ test('reset-fences lets consumers without locks fetch again', async (t) => {
   await caller.add(4, ['a']);
   await caller.get(4, NO_CURSOR, NO_CURSOR, { fence_token: 12n });
   await t.throwsAsync(caller.get(4, NO_CURSOR, NO_CURSOR, { process_id: 1n }), { message: 'Get: 10302' });
+  t.is((await run(cluster, 'reset-fences', '5')).status, 2, 'a forgotten --queue must not clear every queue');
   t.is((await run(cluster, 'reset-fences', '--queue', '5')).status, 0);
   await t.throwsAsync(caller.get(4, NO_CURSOR, NO_CURSOR, { process_id: 1n }), { message: 'Get: 10302' });
   const { status, lines } = await run(cluster, 'reset-fences', '--queue', '4', '--group', '1');

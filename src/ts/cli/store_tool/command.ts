@@ -35,7 +35,7 @@ export interface Context<O extends Options> extends Parsed<O>, CommandOutput {
 
 /**
  * Builds a subcommand from its table and its action. The action gets an open `Target`, which is closed afterwards.
- * Surplus positional arguments are ignored unless the table sets `arguments_max`.
+ * Surplus positional arguments are ignored unless the table sets `arguments_max`, as commands that change data must.
  */
 export function defineSubcommand<const O extends Options>(
   table: Omit<Command<O>, 'usage_exit_code'>,

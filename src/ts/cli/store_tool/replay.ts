@@ -10,6 +10,7 @@ const TIMEOUT_MS = 60_000;
 export const REPLAY_COMMAND = defineSubcommand(
   {
     name: 'replay',
+    arguments_max: 0,
     summary: 'Deliver items again, or show the progress of replays.',
     usage: ['[--cursor C | --since S] [--group G]... [--pub P]... [options]'],
     description: `Rewinds consumer groups to a cursor or a time. The store can redeliver only the items that it still

@@ -6,6 +6,7 @@ import { callMasters } from './json_call.js';
 export const RESET_FENCES_COMMAND = defineSubcommand(
   {
     name: 'reset-fences',
+    arguments_max: 0,
     summary: 'Clear the fencing tokens of queues.',
     usage: ['[--queue Q]... [--group G]... [options]'],
     description: `Once a consumer has fetched from a queue under a lock, the store rejects consumers of that group that

@@ -11,6 +11,7 @@ const TIMEOUT_MS = 120_000;
 export const TRANSFER_LEADERSHIP_COMMAND = defineSubcommand(
   {
     name: 'transfer-leadership',
+    arguments_max: 0,
     alias: 'hand-over',
     summary: 'Move the leadership of Paxos groups to another replica.',
     usage: ['(--group G | --from REPLICA) [--to REPLICA] [options]'],
