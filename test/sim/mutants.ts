@@ -1,14 +1,11 @@
-/**
- * Mistakes that an implementation could make, as changes to the compiled core, shell and log: a simulator that does not find
- * them proves nothing about the program that it passes.
- */
+/** Deliberate bugs in the Paxos core, the node and the log, which the simulator of whole replicas must catch. */
 import { CORE_MUTANTS } from '../support/core_mutants.js';
 import type { Mutant } from '../support/mutants.js';
 
 export const MUTANTS: readonly Mutant[] = [
   ...CORE_MUTANTS,
   {
-    name: 'what was handed to the log counts as durable',
+    name: 'a write counts as durable as soon as it is submitted',
     changes: [
       {
         file: 'paxos/storage/log_writer.js',
@@ -19,17 +16,17 @@ export const MUTANTS: readonly Mutant[] = [
     ],
   },
   {
-    name: 'a restart forgets what was accepted',
+    name: 'a restart forgets the accepted values',
     changes: [{ file: 'paxos/storage/records.js', from: 'entries: [...unapplied.values()]', to: 'entries: []' }],
   },
   {
-    name: 'a restart forgets the promise, and which ballots were used',
+    name: 'a restart forgets the promise and the used ballots',
     changes: [
       { file: 'paxos/storage/records.js', from: 'promised: promisedIn(log, group)', to: 'promised: NO_BALLOT' },
     ],
   },
   {
-    name: 'values that a restart keeps are applied though nobody knows that they were chosen',
+    name: 'a restart applies values that are not known to be chosen',
     changes: [
       {
         file: 'paxos/storage/records.js',
@@ -39,11 +36,11 @@ export const MUTANTS: readonly Mutant[] = [
     ],
   },
   {
-    name: 'the machine may sleep without notice',
+    name: 'a suspend of the machine is not detected',
     changes: [{ file: 'paxos/driver/clock_watch.js', from: 'jump_ms <= this.#tolerance_ms', to: 'true' }],
   },
   {
-    name: 'the cache takes one group for another',
+    name: 'the value cache confuses two groups',
     changes: [
       {
         file: 'paxos/storage/value_cache.js',
@@ -53,7 +50,7 @@ export const MUTANTS: readonly Mutant[] = [
     ],
   },
   {
-    name: 'a replica votes before others found that its folder is not an older copy',
+    name: 'a replica votes before its peers confirm that its data is current',
     changes: [
       {
         file: 'paxos/bootstrap/machine.js',
@@ -63,7 +60,7 @@ export const MUTANTS: readonly Mutant[] = [
     ],
   },
   {
-    name: 'an older copy of a folder is not found out',
+    name: 'a stale copy of a data folder is not detected',
     changes: [
       {
         file: 'paxos/bootstrap/peer_memory.js',
@@ -73,7 +70,7 @@ export const MUTANTS: readonly Mutant[] = [
     ],
   },
   {
-    name: 'a replica on an empty folder takes itself for the founder that it was',
+    name: 'a replica with an empty folder acts as an initial member',
     changes: [
       {
         file: 'paxos/bootstrap/machine.js',
@@ -83,7 +80,7 @@ export const MUTANTS: readonly Mutant[] = [
     ],
   },
   {
-    name: 'a replica that joins votes under the id of its predecessor',
+    name: 'a joining replica votes under the id of its predecessor',
     changes: [
       {
         file: 'paxos/bootstrap/machine.js',
@@ -103,7 +100,7 @@ export const MUTANTS: readonly Mutant[] = [
     ],
   },
   {
-    name: 'a replica that joins votes before all groups name it',
+    name: 'a joining replica votes before every group lists it',
     changes: [
       {
         file: 'paxos/bootstrap/machine.js',
@@ -113,7 +110,7 @@ export const MUTANTS: readonly Mutant[] = [
     ],
   },
   {
-    name: 'a folder that was replaced is not found out',
+    name: 'a replaced incarnation is not detected',
     changes: [{ file: 'paxos/bootstrap/peer_memory.js', from: 'peer.member_id >= member_id', to: 'false' }],
   },
   {
@@ -121,7 +118,7 @@ export const MUTANTS: readonly Mutant[] = [
     changes: [{ file: 'paxos/storage/records.js', from: 'chain: checkpoint?.record.chain ?? 0 }', to: 'chain: 0 }' }],
   },
   {
-    name: 'the log is truncated to its checkpoint, though items before it are needed',
+    name: 'the log is truncated to its checkpoint although older items are needed',
     changes: [
       {
         file: 'paxos/checkpoint/store.js',
@@ -131,7 +128,7 @@ export const MUTANTS: readonly Mutant[] = [
     ],
   },
   {
-    name: 'the log is truncated above what its checkpoint holds',
+    name: 'the log is truncated beyond its checkpoint',
     changes: [
       {
         file: 'paxos/checkpoint/store.js',
@@ -141,7 +138,7 @@ export const MUTANTS: readonly Mutant[] = [
     ],
   },
   {
-    name: 'a checkpoint counts, and the log is truncated, before it is durable',
+    name: 'the log is truncated before the checkpoint is durable',
     changes: [
       {
         file: 'paxos/checkpoint/store.js',
@@ -151,7 +148,7 @@ export const MUTANTS: readonly Mutant[] = [
     ],
   },
   {
-    name: 'a group serves though entries are missing that its checkpoint needs',
+    name: 'a group serves although entries that its checkpoint needs are missing',
     changes: [
       {
         file: 'paxos/driver/recovery.js',
@@ -161,7 +158,7 @@ export const MUTANTS: readonly Mutant[] = [
     ],
   },
   {
-    name: 'an entry that was only learned says that all before it is chosen',
+    name: 'a learned entry advances the commit index at recovery',
     changes: [
       {
         file: 'paxos/storage/records.js',
@@ -171,7 +168,7 @@ export const MUTANTS: readonly Mutant[] = [
     ],
   },
   {
-    name: 'the core goes on below the checkpoint that it was brought',
+    name: 'the core ignores an installed checkpoint',
     changes: [
       {
         file: 'paxos/state_transfer/coordinator.js',
@@ -199,7 +196,7 @@ export const MUTANTS: readonly Mutant[] = [
     changes: [{ file: 'wal/portable.js', from: 'else\n                    this.fail(error);', to: '' }],
   },
   {
-    name: 'what recovery read is not made durable',
+    name: 'recovery does not make the tail of the log durable',
     changes: [
       {
         file: 'wal/portable/recovery.js',
@@ -209,7 +206,7 @@ export const MUTANTS: readonly Mutant[] = [
     ],
   },
   {
-    name: 'recovery syncs what it read without writing it again',
+    name: 'recovery syncs the tail of the log without rewriting it',
     changes: [
       {
         file: 'wal/portable/recovery.js',
@@ -229,7 +226,7 @@ export const MUTANTS: readonly Mutant[] = [
     ],
   },
   {
-    name: 'damage in the midst of a segment is taken for its end',
+    name: 'damage inside a segment is mistaken for its end',
     changes: [{ file: 'wal/format/segment_scan.js', from: 'if (!wasDurable(at)) {', to: 'if (true) {' }],
   },
   {
@@ -239,7 +236,7 @@ export const MUTANTS: readonly Mutant[] = [
     ],
   },
   {
-    name: 'segments are removed before the marks say so',
+    name: 'segments are removed before the marks record the removal',
     changes: [
       {
         file: 'wal/portable/maintenance.js',
@@ -259,14 +256,14 @@ export const MUTANTS: readonly Mutant[] = [
     ],
   },
   {
-    name: 'a copy takes the place of its successor',
+    name: 'a compacted copy overrides a newer record',
     changes: [
       { file: 'wal/portable.js', from: 'if (copied_from !== 0 &&', to: 'if (false &&' },
       { file: 'wal/portable/maintenance.js', from: 'living.filter((record) => !waiting.has(record))', to: 'living' },
     ],
   },
   {
-    name: 'a segment is removed though something lives in it',
+    name: 'a segment is removed although it has a live record',
     changes: [
       { file: 'wal/portable/contents.js', from: 'return live_records === 0 &&', to: 'return live_records <= 1 &&' },
     ],
@@ -283,6 +280,7 @@ export const MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a body that no single bit explains counts as corrected',
+    test_file: 'test/wal/repair/scrubber.test.js',
     changes: [
       {
         file: 'wal/repair/log_repair.js',
@@ -293,10 +291,12 @@ export const MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a hole is covered while entries in it are needed',
+    test_file: 'test/wal/repair/scrubber.test.js',
     changes: [{ file: 'wal/repair/scrubber.js', from: '!(await source.replaceEntries(this.#throttle))', to: 'false' }],
   },
   {
     name: 'a hole is covered while state records in it are needed',
+    test_file: 'test/wal/repair/scrubber.test.js',
     changes: [
       {
         file: 'wal/repair/scrubber.js',
@@ -307,6 +307,7 @@ export const MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a state record is copied while a newer one is in flight',
+    test_file: 'test/paxos/repair/record_replacer.test.js',
     changes: [
       { file: 'paxos/repair/record_replacer.js', from: 'log.stats().appended_states !== appended_states', to: 'false' },
       { file: 'paxos/repair/record_replacer.js', from: '!(await this.#append([]))', to: 'false' },
@@ -314,6 +315,7 @@ export const MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a fetched entry replaces a vote as if it had only been learned',
+    test_file: 'test/paxos/repair/record_replacer.test.js',
     changes: [
       {
         file: 'paxos/repair/record_replacer.js',
@@ -323,7 +325,7 @@ export const MUTANTS: readonly Mutant[] = [
     ],
   },
   {
-    name: 'the scrubber takes the end of the log for a hole',
+    name: 'the scrubber mistakes the end of the log for a hole',
     changes: [
       {
         file: 'wal/repair/log_repair.js',

@@ -10,7 +10,7 @@ import { eraseSector, flipBit, keyOf, type Target, targetsOf } from './damage.js
 import type { Machine } from './machine.js';
 import type { World } from './world.js';
 
-/** Of the flips: in all logs rather than in two, in a record with the same key everywhere, and followed by a crash. */
+/** Probabilities that a flip hits all logs instead of two, hits the same record in each, and is followed by a crash. */
 const IN_ALL_LOGS = 0.2;
 const SAME_KEY = 0.5;
 const THEN_CRASH = 0.5;
@@ -25,7 +25,7 @@ const RECORD_TYPES = [
 ] as const;
 type RecordType = (typeof RECORD_TYPES)[number];
 
-/** Flips one bit in a record of each of two logs, or of all. No log may be given up for that. */
+/** Flips one bit in a record of each of two logs, or of all. This must not cause any log to be quarantined. */
 export function flipBits(world: World): void {
   const { random } = world;
   // A bit that flips between the correction and the engine's own reading of the log is not corrected.

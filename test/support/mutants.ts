@@ -1,98 +1,106 @@
-/** Mistakes that a simulator has to find, as changes to compiled code: one that does not proves nothing about the code that it passes. */
+/**
+ * Mutation tests for the simulators. Each mutant is a deliberate bug, patched into a copy of the compiled code. A
+ * simulator that misses such bugs would prove nothing about the real code.
+ */
 import { type SpawnSyncReturns, spawnSync } from 'node:child_process';
-import { cpSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { cpSync, mkdtempSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
-import { dirname, join } from 'node:path';
+import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import test, { type ExecutionContext } from 'ava';
+import { fullTest } from './tiers.js';
 
-/** A change of one compiled file of src/ts; each text must be there exactly once. */
+/** A replacement in one compiled file of src/ts. `from` must occur exactly once. */
 export interface Change {
   readonly file: string;
   readonly from: string;
   readonly to: string;
 }
 
+/** The simulators, by their folder in test/. */
+export type SimulatorName = 'sim' | 'sim_core';
+
+/** A deliberate bug. */
 export interface Mutant {
   readonly name: string;
   readonly changes: readonly Change[];
+  /** For each simulator, a seed that is known to catch the bug. It is tried first, to save the search. */
+  readonly seeds?: Partial<Record<SimulatorName, number>>;
+  /** The compiled test file that must fail instead, for a bug that random faults trigger too rarely. */
+  readonly test_file?: string;
 }
 
-/** A simulator and what it runs. */
-export interface Simulator {
-  /** Folder of its `run.js`. */
-  readonly folder: string;
-  /** Compiled folders and files that it needs. */
-  readonly parts: readonly string[];
-  readonly seeds_max: number;
-}
+const ROOT = fileURLToPath(new URL('../../..', import.meta.url));
+const SOURCE = join('dist', 'src', 'ts');
+/** Allows for a search through all seeds on a busy machine. */
+const TIMEOUT_MS = 30 * 60_000;
 
-const COMPILED = fileURLToPath(new URL('../..', import.meta.url));
-const SOURCE = join('src', 'ts');
-const FULL = process.env['PHXQUEUE_TEST_FULL'] === '1';
-/** For all seeds on a machine that is busy with something else, too. */
-const TIMEOUT_MS = 20 * 60_000;
+/** Declares a quick test that all mutants still apply, and one test per mutant for the full tier. */
+export function testMutants(simulator: SimulatorName, mutants: readonly Mutant[], seeds_max: number): void {
+  test('every mutant applies to the compiled code', (t) => {
+    for (const mutant of mutants) t.notThrows(() => mutatedFiles(mutant));
+  });
 
-/** Makes tests of whether the mutants still apply, named `title`, and can be run, and a long one for each of them. */
-export function testMutants(title: string, mutants: readonly Mutant[], simulator: Simulator): void {
-  const { seeds_max } = simulator;
-  test(title, (t) => {
-    for (const mutant of mutants) t.notThrows(() => changedFiles(mutant));
+  fullTest('an unchanged copy passes the simulator and the test files', (t) => {
+    t.timeout(TIMEOUT_MS);
+    const folder = copyProject(t, { name: 'none', changes: [] });
+    const files = new Set(mutants.flatMap(({ test_file }) => test_file ?? []));
+    const runs = [simulate(folder, simulator, 1, 1), ...[...files].map((file) => runTestFile(folder, file))];
+    for (const { status, stdout, stderr } of runs) t.is(status, 0, stdout + stderr);
   });
-  test('the copy in which mutants run passes a seed where nothing is changed', (t) => {
-    const path = folder(t);
-    buildMutant({ name: 'none', changes: [] }, simulator, path);
-    const { status, stdout, stderr } = simulate({ ...simulator, seeds_max: 1 }, path);
-    t.is(status, 0, stdout + stderr);
-  });
+
   for (const mutant of mutants) {
-    const run = FULL ? test.serial : test.serial.skip;
-    run(`found: ${mutant.name}`, (t) => {
-      t.timeout(TIMEOUT_MS + 10_000);
-      const path = folder(t);
-      buildMutant(mutant, simulator, path);
-      const { status, stdout } = simulate(simulator, path);
-      t.not(
-        status,
-        null,
-        `not found in ${TIMEOUT_MS / 60_000} minutes: the machine may be too slow for ${seeds_max} seeds`,
-      );
-      t.is(status, 1, `not found in ${seeds_max} seeds`);
-      const found = /seed \d+ FAILED: .*/.exec(stdout);
-      t.truthy(found, `it died otherwise: ${stdout}`);
-      t.log(found?.[0]);
+    fullTest(`catches: ${mutant.name}`, (t) => {
+      t.timeout(2 * TIMEOUT_MS);
+      const folder = copyProject(t, mutant);
+      if (mutant.test_file !== undefined) {
+        t.regex(runTestFile(folder, mutant.test_file).stdout, /^not ok \d+ - (?!.*Uncaught exception)/m);
+        return;
+      }
+      const seed = mutant.seeds?.[simulator];
+      const known = seed === undefined ? null : failureOf(simulate(folder, simulator, seed, 1));
+      const failure = known ?? failureOf(simulate(folder, simulator, 1, seeds_max));
+      t.not(failure, null, `not caught within ${seeds_max} seeds or ${TIMEOUT_MS / 60_000} minutes`);
+      t.log(known ?? `record this seed with the mutant: ${failure}`);
     });
   }
 }
 
-function folder(t: ExecutionContext): string {
-  const path = mkdtempSync(join(tmpdir(), 'phxqueue-mutant-'));
-  t.teardown(() => rmSync(path, { recursive: true, force: true }));
-  return path;
+function failureOf({ status, stdout }: SpawnSyncReturns<string>): string | null {
+  return status === 1 ? (/seed \d+ FAILED: .*/.exec(stdout)?.[0] ?? null) : null;
 }
 
-function simulate(simulator: Simulator, path: string): SpawnSyncReturns<string> {
-  const args = [join(path, simulator.folder, 'run.js'), '--seeds', String(simulator.seeds_max), '--bail'];
-  return spawnSync(process.execPath, args, { encoding: 'utf8', timeout: TIMEOUT_MS });
+function simulate(folder: string, simulator: SimulatorName, from: number, seeds: number): SpawnSyncReturns<string> {
+  return run(folder, [`dist/test/${simulator}/run.js`, '--from', String(from), '--seeds', String(seeds), '--bail']);
 }
 
-/** The files that a mutant changes, by name, as they are then. Throws if a text to change is not found once. */
-function changedFiles({ name, changes }: Mutant): ReadonlyMap<string, string> {
+function runTestFile(folder: string, file: string): SpawnSyncReturns<string> {
+  return run(folder, ['node_modules/ava/entrypoints/cli.mjs', '--tap', join('dist', file)]);
+}
+
+function run(cwd: string, args: readonly string[]): SpawnSyncReturns<string> {
+  return spawnSync(process.execPath, args, { cwd, encoding: 'utf8', timeout: TIMEOUT_MS });
+}
+
+/** Returns the new text of each file that the mutant changes. Throws unless each `from` occurs exactly once. */
+function mutatedFiles({ name, changes }: Mutant): ReadonlyMap<string, string> {
   const texts = new Map<string, string>();
   for (const { file, from, to } of changes) {
-    const pieces = (texts.get(file) ?? readFileSync(join(COMPILED, SOURCE, file), 'utf8')).split(from);
-    if (pieces.length !== 2) throw new Error(`${name}: "${from}" is ${pieces.length - 1} times in ${file}`);
+    const pieces = (texts.get(file) ?? readFileSync(join(ROOT, SOURCE, file), 'utf8')).split(from);
+    if (pieces.length !== 2) throw new Error(`${name}: "${from}" occurs ${pieces.length - 1} times in ${file}`);
     texts.set(file, pieces.join(to));
   }
   return texts;
 }
 
-/** Writes simulator and program, with the mutant's changes, into `path`. */
-function buildMutant(mutant: Mutant, { folder, parts }: Simulator, path: string): void {
-  for (const part of [folder, ...parts]) {
-    mkdirSync(dirname(join(path, part)), { recursive: true });
-    cpSync(join(COMPILED, part), join(path, part), { recursive: true });
-  }
-  writeFileSync(join(path, 'package.json'), '{"type":"module"}\n');
-  for (const [file, text] of changedFiles(mutant)) writeFileSync(join(path, SOURCE, file), text);
+/** Copies the compiled project into a temporary folder and applies the mutant there. */
+function copyProject(t: ExecutionContext, mutant: Mutant): string {
+  const folder = mkdtempSync(join(tmpdir(), 'phxqueue-mutant-'));
+  t.teardown(() => rmSync(folder, { recursive: true, force: true }));
+  const filter = (path: string): boolean => !/\.(?:map|d\.ts)$/.test(path);
+  for (const name of ['dist', 'package.json'])
+    cpSync(join(ROOT, name), join(folder, name), { recursive: true, filter });
+  for (const name of ['node_modules', 'native', 'src', 'bin']) symlinkSync(join(ROOT, name), join(folder, name));
+  for (const [file, text] of mutatedFiles(mutant)) writeFileSync(join(folder, SOURCE, file), text);
+  return folder;
 }

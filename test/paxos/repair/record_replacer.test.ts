@@ -81,6 +81,14 @@ for (const engine of engines) {
     t.is(promisedIn(log, 0), NEWER);
     t.is(log.stats().appended_states, 3);
   });
+
+  test(`${engine}: rewriting the states waits for a promise that was appended just before`, async (t) => {
+    const { log, replacer } = await replacerOf(t, engine);
+    const promised = append(log, recordOf(0, { type: 'promise', ballot: NEWER }));
+    t.true(await replacer.rewriteStates());
+    await promised;
+    t.is(promisedIn(log, 0), NEWER);
+  });
 }
 
 test('an entry that no peer supplies is unavailable only if all peers are connected', async (t) => {

@@ -32,6 +32,7 @@ class ScrubFixture {
   readonly repair: LogRepair;
   readonly scrubber: Scrubber;
   has_copies = true;
+  can_rewrite_states = true;
   #begin: () => void = () => undefined;
   #onPause: () => void = () => undefined;
   #onFailure: (error: unknown) => void = () => undefined;
@@ -50,7 +51,7 @@ class ScrubFixture {
           await log.read(1, instance).catch(() => this.#replace(instance));
         return this.has_copies;
       },
-      rewriteStates: async () => true,
+      rewriteStates: async () => this.can_rewrite_states,
     };
     const after = (delay_ms: number, run: () => void): (() => void) => {
       if (delay_ms === LIMITS.pause_ms_min) {
@@ -188,6 +189,30 @@ for (const engine of engines) {
     t.is(fixture.repair.repairs.page_cache, 1);
   });
 }
+
+test('replaces a body that no single flipped bit explains with a copy', async (t) => {
+  const fixture = await ScrubFixture.make(t, 'portable');
+  fixture.write(1, offsetOf(2) + 100, Buffer.from('damage'));
+  fixture.has_copies = false;
+  await fixture.pass();
+  t.is(fixture.scrubber.stats.unrepaired, 1);
+  fixture.has_copies = true;
+  await fixture.pass();
+  t.is(fixture.scrubber.stats.unrepaired, 0);
+  t.deepEqual((await entriesOf(fixture.log, 1))[1], [2, bodyOf(2)]);
+});
+
+test('does not cover an erased range until the state records are rewritten', async (t) => {
+  const fixture = await ScrubFixture.make(t, 'portable');
+  fixture.write(1, 5120, Buffer.alloc(1024));
+  const damaged = fixture.bytes(1);
+  fixture.can_rewrite_states = false;
+  await fixture.pass();
+  t.deepEqual(fixture.bytes(1), damaged);
+  fixture.can_rewrite_states = true;
+  await fixture.pass();
+  await assertIntact(t, fixture);
+});
 
 test('reports a fatal error if a repair cannot be written', async (t) => {
   class BrokenDisk extends NodeRepairFiles {
