@@ -1,118 +1,145 @@
+/** Checks the direction of imports in src/ts. */
 import { readdirSync, readFileSync } from 'node:fs';
-import { dirname, join, relative, resolve } from 'node:path';
+import { dirname, join } from 'node:path';
 import test from 'ava';
 
-const SOURCE = resolve('src/ts');
+const SOURCE = 'src/ts';
 
-/** What every folder may import. */
-const COMMON: readonly string[] = ['disk.js', 'errors.js', 'event_channel.js', 'socket_reader.js', 'work_budget.js'];
-
-/** Which folders a folder may import from, besides itself and COMMON. */
-const ALLOWED: Readonly<Record<string, readonly string[]>> = {
-  common: [],
-  protocol: [],
-  store_client: ['protocol', 'config', 'rpc'],
-  config: ['protocol'],
-  wal: [],
-  'paxos/core': [],
-  paxos: ['paxos/core', 'wal'],
-  ops: [],
-  rpc: ['protocol'],
-  replica: ['protocol', 'config', 'wal', 'paxos/core', 'paxos', 'rpc', 'ops'],
-  store: ['protocol', 'config', 'wal', 'paxos/core', 'paxos', 'rpc', 'ops', 'replica'],
-  lock: ['protocol', 'config', 'wal', 'paxos/core', 'paxos', 'rpc', 'ops', 'replica'],
-  lock_client: ['protocol', 'config', 'rpc', 'producer'],
-  scheduler: ['protocol', 'config', 'rpc', 'ops', 'producer', 'lock_client'],
-  producer: ['store_client', 'protocol', 'config', 'rpc'],
-  consumer: ['store_client', 'protocol', 'config', 'rpc', 'producer', 'ops', 'lock_client'],
-  cli: [
-    'store_client',
-    'protocol',
-    'config',
-    'wal',
-    'paxos/core',
-    'paxos',
-    'rpc',
-    'ops',
-    'producer',
-    'consumer',
-    'store',
-    'replica',
-    'lock',
-    'lock_client',
-    'scheduler',
-  ],
+/** The other subsystems that each subsystem may import, types included. Every file may import `common` and `errors.ts`. */
+const SUBSYSTEMS: Readonly<Record<string, string>> = {
+  common: '',
+  protocol: '',
+  wal: '',
+  ops: '',
+  config: 'protocol',
+  rpc: 'protocol',
+  paxos: 'wal',
+  replica: 'protocol config wal paxos rpc ops',
+  store: 'protocol config wal paxos rpc ops replica',
+  lock: 'protocol config paxos rpc ops replica',
+  store_client: 'protocol rpc',
+  lock_client: 'protocol config rpc',
+  scheduler: 'protocol config rpc ops lock_client',
+  producer: 'protocol config rpc store_client',
+  consumer: 'protocol config rpc ops store_client lock_client',
+  cli: 'protocol config wal paxos rpc replica store store_client producer consumer',
 };
 
-/** What would make the protocol core depend on more than its inputs. */
+/** A consumer enqueues only to retry, so only these files may import the producer. */
+const RETRY_FILES: readonly string[] = ['consumer/retry/retry.ts', 'consumer/runtime.ts'];
+
+/**
+ * The sibling folders whose code each sub-folder may import; unlisted sub-folders import none. The files at the top of a
+ * subsystem wire its sub-folders together or are shared by them, so they are not restricted.
+ */
+const SUBFOLDERS: Readonly<Record<string, string>> = {
+  'config/server': 'syntax',
+  'consumer/dispatch': 'retry',
+  'consumer/fetch': 'dispatch',
+  'consumer/server': 'fetch',
+  'paxos/features': 'core',
+  'paxos/checkpoint': 'core',
+  'paxos/storage': 'core checkpoint',
+  'paxos/membership': 'core checkpoint',
+  'paxos/bootstrap': 'core storage',
+  'paxos/repair': 'core checkpoint storage state_transfer',
+  'paxos/state_transfer': 'core checkpoint storage repair',
+  'paxos/transport': 'core bootstrap state_transfer',
+  'paxos/driver': 'core checkpoint storage state_transfer repair',
+  'producer/send': 'routing',
+  'store/rpc': 'queue',
+  'store/dedup': 'queue',
+  'store/fences': 'queue',
+  'store/reconciliation': 'queue',
+  'store/admin': 'rpc',
+  'store/coordination': 'queue rpc',
+  'store/dead_letters': 'queue rpc',
+  'store/delayed': 'queue rpc config state',
+  'store/replay': 'queue state',
+  'store/state': 'queue dead_letters dedup delayed fences reconciliation replay retention',
+  'store/add': 'queue rpc config state',
+  'store/get': 'queue rpc state fences reconciliation',
+  'store/retention': 'queue get replay',
+  'wal/portable': 'format',
+  'wal/repair': 'format',
+};
+
+/** Deterministic state machines, whose results depend only on their inputs. */
+const PURE = /^paxos\/(?:core\/|bootstrap\/(?:machine|peer_memory|node_report)\.ts)/;
 const IMPURE =
   /\b(?:Date|Math\.random|performance|process|set(?:Timeout|Interval|Immediate)|queueMicrotask|Promise|async|await)\b/;
 
-interface Source {
-  /** Relative to src/ts. */
-  readonly path: string;
-  readonly text: string;
-  readonly imports: readonly string[];
-}
+const FILES = readdirSync(SOURCE, { recursive: true, encoding: 'utf8' })
+  .filter((path) => path.endsWith('.ts') && !path.includes('generated'))
+  .map((path) => ({ path, code: withoutComments(readFileSync(join(SOURCE, path), 'utf8')) }));
 
-function sources(): Source[] {
-  return readdirSync(SOURCE, { recursive: true, encoding: 'utf8' })
-    .filter((path) => path.endsWith('.ts') && !path.includes('generated'))
-    .map((path) => {
-      const text = readFileSync(join(SOURCE, path), 'utf8');
-      const imports = [...text.matchAll(/(?:from|import)\s*\(?\s*'([^']+)'/g)].map(([, name]) => name ?? '');
-      return { path, text, imports };
-    });
-}
-
-function folderOf(path: string): string {
-  if (path.startsWith('paxos/core/')) return 'paxos/core';
-  return path.includes('/') ? (path.split('/')[0] ?? '') : '';
-}
+const IMPORTS = FILES.flatMap(({ path, code }) =>
+  [...code.matchAll(/(?:^(?:import|export) (type )?[^;]*?from |import\()'([^']+)'/gm)].map(([, type, name = '']) => ({
+    from: path,
+    /** Null for a package. */
+    to: name.startsWith('.') ? join(dirname(path), name).replace(/\.js$/, '.ts') : null,
+    is_type: type !== undefined,
+  })),
+);
+const LOCAL_IMPORTS = IMPORTS.flatMap(({ to, ...rest }) => (to === null ? [] : [{ to, ...rest }]));
+const CODE_IMPORTS = LOCAL_IMPORTS.filter(({ is_type }) => !is_type);
 
 function withoutComments(text: string): string {
   return text.replace(/\/\*[\s\S]*?\*\//g, '').replace(/\/\/.*$/gm, '');
 }
 
-test('imports point downward only', (t) => {
-  const all = sources();
-  t.true(all.length > 50, 'the sources were found');
-  const wrong: string[] = [];
-  for (const { path, imports } of all) {
-    const folder = folderOf(path);
-    if (folder === '') continue;
-    const allowed = ALLOWED[folder];
-    t.truthy(allowed, `${folder} has a place in the layers`);
-    for (const name of imports.filter((candidate) => candidate.startsWith('.'))) {
-      const target = relative(SOURCE, resolve(SOURCE, dirname(path), name));
-      const targetFolder = folderOf(target);
-      const fine =
-        COMMON.includes(target) ||
-        targetFolder === 'common' ||
-        targetFolder === folder ||
-        allowed?.includes(targetFolder) === true;
-      if (!fine) wrong.push(`${path} imports ${target}`);
-    }
-  }
-  t.deepEqual(wrong, []);
+function foldersOf(path: string): string[] {
+  return path.split('/').slice(0, -1);
+}
+
+test('subsystems import only the layers below them', (t) => {
+  t.true(LOCAL_IMPORTS.length > 500, 'the imports were found');
+  const forbidden = LOCAL_IMPORTS.filter(({ from, to }) => {
+    const [[subsystem], [target = to]] = [foldersOf(from), foldersOf(to)];
+    if (subsystem === undefined || [subsystem, 'common', 'errors.ts'].includes(target)) return false;
+    if (target === 'producer' && RETRY_FILES.includes(from)) return false;
+    return !SUBSYSTEMS[subsystem]?.split(' ').includes(target);
+  });
+  t.deepEqual(forbidden, []);
 });
 
-/** Step machines outside of the core. */
-const PURE: readonly string[] = [
-  'paxos/bootstrap/machine.ts',
-  'paxos/bootstrap/peer_memory.ts',
-  'paxos/bootstrap/node_report.ts',
-];
-
-test('the protocol core has no packages, clock, randomness or promises', (t) => {
-  const core = sources().filter(({ path }) => folderOf(path) === 'paxos/core' || PURE.includes(path));
-  t.true(core.length > 5, 'the core was found');
-  for (const { path, text, imports } of core) {
-    t.deepEqual(
-      imports.filter((name) => !name.startsWith('.')),
-      [],
-      path,
+test('sub-folders import only the sibling folders that are listed for them', (t) => {
+  const forbidden = CODE_IMPORTS.filter(({ from, to }) => {
+    const [[subsystem, folder], [target_subsystem, target]] = [foldersOf(from), foldersOf(to)];
+    if (subsystem !== target_subsystem || folder === undefined || target === undefined) return false;
+    return (
+      target !== folder && target !== 'generated' && !SUBFOLDERS[`${subsystem}/${folder}`]?.split(' ').includes(target)
     );
-    t.is(IMPURE.exec(withoutComments(text)), null, path);
-  }
+  });
+  t.deepEqual(forbidden, []);
+});
+
+test('no file imports its own code through a cycle', (t) => {
+  const cycles: string[] = [];
+  const visited = new Set<string>();
+  const visit = (file: string, trail: readonly string[]): void => {
+    if (trail.includes(file)) cycles.push([...trail.slice(trail.indexOf(file)), file].join(' -> '));
+    if (visited.has(file)) return;
+    visited.add(file);
+    for (const { from, to } of CODE_IMPORTS) if (from === file) visit(to, [...trail, file]);
+  };
+  for (const { path } of FILES) visit(path, []);
+  t.deepEqual(cycles, []);
+});
+
+test('the Paxos core imports nothing but itself and errors.ts', (t) => {
+  const outside = IMPORTS.filter(
+    ({ from, to }) => from.startsWith('paxos/core/') && to !== 'errors.ts' && !to?.startsWith('paxos/core/'),
+  );
+  t.deepEqual(outside, []);
+});
+
+test('the deterministic state machines use no packages, clock, randomness or promises', (t) => {
+  const pure = FILES.filter(({ path }) => PURE.test(path));
+  t.true(pure.length > 5, 'the files were found');
+  for (const { path, code } of pure) t.is(IMPURE.exec(code), null, path);
+  t.deepEqual(
+    IMPORTS.filter(({ from, to }) => PURE.test(from) && to === null),
+    [],
+  );
 });
