@@ -9,7 +9,7 @@ const root = fileURLToPath(new URL('..', import.meta.url));
 /** Builds everything that is not up to date. Ends the process with a message if the TypeScript does not compile. */
 export async function build() {
   const began_ms = performance.now();
-  // Loaded only now: they stand on packages, which had to be installed first.
+  // These modules import packages, so they can be loaded only after the installation.
   const { buildProto } = await import('./build_proto.mjs');
   const { buildNative } = await import('./build_native.mjs');
   await buildProto();

@@ -1,4 +1,4 @@
-// Builds the native log engine (crates/wal) into native/, unless what is there was built from the same sources.
+// Builds the native log engine (crates/wal) into native/, unless the addon there is up to date.
 import { spawnSync } from 'node:child_process';
 import { createHash } from 'node:crypto';
 import { copyFileSync, mkdirSync, readdirSync, readFileSync, renameSync, statSync, writeFileSync } from 'node:fs';
@@ -10,11 +10,11 @@ const native = join(root, 'native');
 const RUST_MINIMUM = [1, 88];
 const SOURCES = ['Cargo.toml', 'Cargo.lock', 'crates/wal/Cargo.toml', 'crates/wal/build.rs', 'crates/wal/src'];
 const OUTPUT = ['index.js', 'index.d.ts'];
-/** In native/: what the addon there was built from. */
+/** The file in native/ that holds the hash of the addon's sources. */
 const STAMP = 'built_from';
 
 /**
- * Builds the addon. Where that is impossible it says why in one line and returns false, or throws if it is required.
+ * Builds the addon. On failure it logs the reason and returns false, or throws if `required` is set.
  *
  * @param {{required?: boolean, log?: (line: string) => void}} options
  * @returns {boolean} whether native/ holds a current addon
@@ -29,7 +29,7 @@ export function buildNative({ required = false, log = console.log } = {}) {
   return false;
 }
 
-/** Why there is no usable Rust, or null. */
+/** Returns the reason that the Rust toolchain is unusable, or null. */
 export function missingToolchain() {
   for (const tool of ['cargo', 'rustc']) {
     const { status, stdout } = run(tool, ['--version']);
@@ -41,7 +41,7 @@ export function missingToolchain() {
   return null;
 }
 
-/** Why the addon does not compile, or null. */
+/** Compiles the addon. Returns the reason of a failure, or null. */
 function compile(stamp, log) {
   log('Building the native log engine (some minutes the first time) ...');
   const built = join(root, 'target', 'native');
@@ -56,7 +56,7 @@ function compile(stamp, log) {
   return null;
 }
 
-/** Names the sources, the compiler and the platform. */
+/** Hashes the sources, the compiler and the platform. */
 function sourceStamp() {
   const hash = createHash('sha256');
   hash.update(`${process.platform} ${process.arch} ${run('rustc', ['--version']).stdout ?? ''}`);
@@ -76,7 +76,7 @@ function builtStamp() {
   }
 }
 
-/** By renaming: a process that has the old addon mapped keeps it. */
+/** Replaces files by renaming, so that a running process keeps its mapping of the old addon. */
 function install(from, to) {
   mkdirSync(to, { recursive: true });
   for (const name of readdirSync(from)) {

@@ -12,7 +12,7 @@ export function install(root) {
     console.error(`Node ${process.versions.node} is too old: install Node ${OLDEST_NODE.join('.')} or newer`);
     process.exit(1);
   }
-  // npm writes this file last, so it tells whether an installation was completed.
+  // npm writes this file last, so it exists only after a complete installation.
   const installed = join(root, 'node_modules', '.package-lock.json');
   if (existsSync(installed) && statSync(installed).mtimeMs >= statSync(join(root, 'package-lock.json')).mtimeMs) return;
   console.log('Installing packages (npm ci) ...');

@@ -1,4 +1,4 @@
-// `npm test [-- --full]`: installs, builds, runs all tests; the last line is `N passed, N failed`.
+// `npm test [-- --unit | --full]`: installs, builds and runs a tier of tests. The last line is `N passed, N failed`.
 import { spawn } from 'node:child_process';
 import { rmSync } from 'node:fs';
 import { join } from 'node:path';
@@ -9,13 +9,32 @@ import { install } from './install.mjs';
 
 const root = fileURLToPath(new URL('..', import.meta.url));
 const full = process.argv.includes('--full');
+const unit = process.argv.includes('--unit');
 const test_env = { ...process.env, ...(full ? { PHXQUEUE_TEST_FULL: '1' } : {}) };
 
+/** The tests of `npm run test:unit`: folders of logic that starts no server. */
+const UNIT_TESTS = [
+  'layers',
+  'common/!(disk)',
+  'protocol/*',
+  'config/syntax/*',
+  'rpc/server/http/*',
+  'wal/format/*',
+  'paxos/{core,storage}/*',
+  'paxos/bootstrap/{machine,node_records}',
+  'store/{add,queue,state,dedup,fences}/*',
+  'store/{dead_letters,delayed}/state',
+  'producer/routing/*',
+  'consumer/dispatch/{delivery,lanes}',
+  'lock/{command,lock_table,snapshot}',
+  'scheduler/{balance,weights}',
+].map((pattern) => `dist/test/${pattern}.test.js`);
+
 install(root);
-// Tests that were renamed or removed must not run on.
+// The compiler leaves the output of renamed and deleted tests behind.
 rmSync(join(root, 'dist', 'test'), { recursive: true, force: true });
 await build();
-const results = [await lint(), await ava(), await cargo()];
+const results = unit ? [await ava(UNIT_TESTS)] : [await lint(), await ava(), await cargo()];
 const sum = (kind) => results.reduce((total, result) => total + result[kind], 0);
 process.exitCode = sum('failed') === 0 ? 0 : 1;
 console.log(`${sum('passed')} passed, ${sum('failed')} failed`);
@@ -26,12 +45,12 @@ async function lint() {
   return status === 0 ? { passed: 1, failed: 0 } : { passed: 0, failed: 1 };
 }
 
-async function ava() {
+async function ava(files = []) {
   console.log(`\n== TypeScript${full ? ', with the long campaigns' : ''}`);
-  const { status, output } = await run(process.execPath, [bin('ava', 'entrypoints', 'cli.mjs')], test_env);
+  const { status, output } = await run(process.execPath, [bin('ava', 'entrypoints', 'cli.mjs'), ...files], test_env);
   const count = (mark) => output.match(new RegExp(`^ +${mark} `, 'gm'))?.length ?? 0;
   const failed = count('✘');
-  // A file that does not load, or a crash, fails without a failed test.
+  // A crash or an import error fails the run without failing a test.
   return { passed: count('✔'), failed: status !== 0 && failed === 0 ? 1 : failed };
 }
 
@@ -42,9 +61,11 @@ async function cargo() {
     console.log(`skipped: ${reason}`);
     return { passed: 0, failed: 0 };
   }
-  // Without the binding to Node.js, which has no tests here: its packages take longer to compile than the engine.
+  // The Node.js binding is excluded: it has no Rust tests, and its dependencies compile more slowly than the engine.
   const args = ['test', '--locked', '--quiet', '--workspace', '--no-default-features'];
-  const { status, output } = await run('cargo', args, test_env);
+  // Optimising pays off only for the long sweeps. The test profile keeps its assertions and overflow checks.
+  const env = full ? { ...test_env, CARGO_PROFILE_TEST_OPT_LEVEL: '2' } : test_env;
+  const { status, output } = await run('cargo', args, env);
   let passed = 0;
   let failed = 0;
   for (const [, ok, bad] of output.matchAll(/(\d+) passed; (\d+) failed/g)) {
@@ -58,7 +79,7 @@ function bin(...parts) {
   return join(root, 'node_modules', ...parts);
 }
 
-/** Runs a program; shows its output, and returns it. */
+/** Runs a program, and both prints and returns its output. */
 function run(command, args, env = process.env) {
   return new Promise((resolve) => {
     const child = spawn(command, args, { cwd: root, env, stdio: ['ignore', 'pipe', 'pipe'] });

@@ -5,7 +5,7 @@ import test from 'ava';
 const LINE_MAX = 140;
 const TEXT = /\.(?:ts|mjs|rs|md|json|toml|proto|conf|sh|yml)$|^bin\/|^\.ci\//;
 const UNWRAPPED = /package(?:-lock)?\.json$|Cargo\.lock$|^test\/fixtures\/|\.md$/;
-/** Put together here, so that this file does not find itself. */
+/** The words are split so that this file does not match its own pattern. */
 const UNFINISHED = new RegExp(`\\b(?:${['TO' + 'DO', 'FIX' + 'ME', 'XX' + 'X'].join('|')})\\b`);
 const MACHINE_PATH = /\/(?:home|Users|root|work)\/[a-z]/;
 
@@ -35,7 +35,7 @@ const isCheckout = (() => {
     return false;
   }
 })();
-// A copy without its history cannot say which files belong to the project.
+// Only git can list the project's files, so these tests need a checkout.
 const tidy = isCheckout ? test : test.skip;
 
 tidy('lines are wrapped', (t) => {
@@ -47,7 +47,7 @@ tidy('lines are wrapped', (t) => {
   );
 });
 
-tidy('nothing is marked as unfinished, and nothing names a machine', (t) => {
+tidy('no file has an unfinished-work marker or a machine-specific path', (t) => {
   const files = trackedFiles().filter(({ path }) => !path.startsWith('test/fixtures/'));
   t.deepEqual(
     offences(files, (line) => UNFINISHED.test(line)),
