@@ -1,13 +1,13 @@
-/** Damage beyond correction in the log of a stopped store, with real processes. */
+/** Damages the log of a stopped store process beyond what checksums can correct. */
 import { readdir } from 'node:fs/promises';
 import { join } from 'node:path';
-import test from 'ava';
 import { rot } from '../store/bit_rot.js';
+import { fullTest } from '../support/tiers.js';
 import { assertBalanced, deploy, says } from './fixture.js';
 
 const GROUPS = 4;
 
-test.serial('a store whose log is damaged sets it aside and votes again by itself, and nothing is lost', async (t) => {
+fullTest('a replica quarantines its damaged log and rejoins as a voter, and no item is lost', async (t) => {
   const { cluster, ledger, load } = await deploy(t, { groups: GROUPS });
   await load.run(300);
   let items = 300;
@@ -33,7 +33,7 @@ test.serial('a store whose log is damaged sets it aside and votes again by itsel
     );
     t.is(await cluster.metric(damaged, 'phxqueue_log_set_aside'), 1);
   }
-  // The two whose logs were damaged are a majority now.
+  // Without store 0, the two replicas that rejoined must form the majority.
   await cluster.stores[0]?.kill();
   await load.run(100);
   items += 100;

@@ -1,10 +1,11 @@
-/** What Gets ask for by extension fields, on three replicas that are killed. */
-import test, { type ExecutionContext } from 'ava';
+/** Tests the `durable` and `stale` extension fields of Get while replicas are killed. */
+import type { ExecutionContext } from 'ava';
 import type { LocalCluster } from '../../harness/local_cluster.js';
 import { decode, encode, type GetRequest, type GetResponse, type Init } from '../../src/ts/protocol/messages.js';
 import { RetCode } from '../../src/ts/protocol/ret_code.js';
 import { RpcClient } from '../../src/ts/rpc/client/client.js';
 import { NO_CURSOR, STORE_ID, TOPIC_ID } from '../store/requests.js';
+import { fullTest } from '../support/tiers.js';
 import { deploy, PATIENT_STORES, STAYING_MASTERS, says } from './fixture.js';
 
 const KILLS = 3;
@@ -12,51 +13,48 @@ const ITEMS = 200;
 const FETCHED = 20;
 const CONSUMER_GROUP = 1;
 
-/** So long that no master loses its lease for want of a processor. */
+/** Long enough that CPU starvation costs no master its lease. */
 const LEASE_MS = 2_000;
 const OPTIONS = { consumers: 0, queues: 1, lease_ms: LEASE_MS, topic: { ...PATIENT_STORES, ...STAYING_MASTERS } };
-const ANEW = { prev_cursor_id: NO_CURSOR, next_cursor_id: NO_CURSOR };
+const NO_CURSORS = { prev_cursor_id: NO_CURSOR, next_cursor_id: NO_CURSOR };
 
 type Get = (store: number, changes: Init<GetRequest>) => Promise<GetResponse>;
 
-function getter(t: ExecutionContext, cluster: LocalCluster): Get {
+function makeGet(t: ExecutionContext, cluster: LocalCluster): Get {
   const client = new RpcClient();
   t.teardown(() => client.close());
   return async (store, changes) => {
     const request = { topic_id: TOPIC_ID, store_id: STORE_ID, queue_id: 0, consumer_group_id: CONSUMER_GROUP };
-    const body = encode('GetRequest', { ...request, ...ANEW, limit: FETCHED, ...changes });
+    const body = encode('GetRequest', { ...request, ...NO_CURSORS, limit: FETCHED, ...changes });
     const reply = await client.call(cluster.storeAddress(store), 'store', 'Get', body);
     t.is(reply.result, RetCode.OK);
     return decode('GetResponse', reply.body);
   };
 }
 
-test.serial(
-  'what a durable Get acknowledged is acknowledged at the next master, however soon its own is killed',
-  async (t) => {
-    const { cluster, load } = await deploy(t, OPTIONS);
-    const get = getter(t, cluster);
-    await load.run(ITEMS);
-    for (let kill = 0; kill < KILLS; kill += 1) {
-      const master = await cluster.master();
-      const fetched = await get(master, {});
-      t.is(fetched.items.length, FETCHED);
-      const through = fetched.next_cursor_id;
-      const acknowledgement = { prev_cursor_id: through, next_cursor_id: through, limit: 0, durable: true };
-      t.is((await get(master, acknowledgement)).prev_cursor_id, through);
-      await cluster.stores[master]?.kill();
-      const resumed = await get(await cluster.master(), {});
-      t.is(resumed.prev_cursor_id, through);
-      t.is(resumed.items[0]?.cursor_id, through + 1n);
-      cluster.stores[master]?.start();
-      await cluster.storeReady(master);
-    }
-  },
-);
-
-test.serial('a stale Get is answered by each replica, also by one that is alone, and moves nothing', async (t) => {
+fullTest('a durable acknowledgement survives an immediate kill of the master', async (t) => {
   const { cluster, load } = await deploy(t, OPTIONS);
-  const get = getter(t, cluster);
+  const get = makeGet(t, cluster);
+  await load.run(ITEMS);
+  for (let kill = 0; kill < KILLS; kill += 1) {
+    const master = await cluster.master();
+    const fetched = await get(master, {});
+    t.is(fetched.items.length, FETCHED);
+    const through = fetched.next_cursor_id;
+    const acknowledgement = { prev_cursor_id: through, next_cursor_id: through, limit: 0, durable: true };
+    t.is((await get(master, acknowledgement)).prev_cursor_id, through);
+    await cluster.stores[master]?.kill();
+    const resumed = await get(await cluster.master(), {});
+    t.is(resumed.prev_cursor_id, through);
+    t.is(resumed.items[0]?.cursor_id, through + 1n);
+    cluster.stores[master]?.start();
+    await cluster.storeReady(master);
+  }
+});
+
+fullTest('every replica answers a stale Get, even without a majority, and no cursor moves', async (t) => {
+  const { cluster, load } = await deploy(t, OPTIONS);
+  const get = makeGet(t, cluster);
   await load.run(ITEMS);
   const everything = { limit: 2 * ITEMS, stale: true };
   const items: GetResponse['items'][] = [];

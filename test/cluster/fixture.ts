@@ -1,3 +1,7 @@
+/**
+ * The tests in this folder run stores, consumers and lock servers as real processes, and inject faults such as kills,
+ * pauses and wiped disks. This file holds their shared setup and assertions.
+ */
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -8,21 +12,26 @@ import { KeyedLoad } from '../../harness/keyed_load.js';
 import { LocalCluster, type LocalClusterOptions } from '../../harness/local_cluster.js';
 import { Producer } from '../../src/ts/producer/producer.js';
 import { PATIENCE_MS, PATIENT_PRODUCER } from '../support/patience.js';
+import { IS_FULL } from '../support/tiers.js';
 
-/** How long the consumers may take to hand out everything after the last fault, in milliseconds. */
+/** How long the consumers may take to deliver all items after the last fault. */
 export const SETTLE_WITHIN_MS = PATIENCE_MS;
 
-/** Keys of the topic for tests in which no enqueue may fail: else one is refused if the machine holds another up for 0.8 s. */
+/**
+ * Topic settings for tests in which no enqueue may fail. With the defaults, a store refuses Adds after a busy machine
+ * has delayed one for 0.8 s.
+ */
 export const PATIENT_STORES = {
   store_paxos_propose_timeout_ms: 20_000,
   store_paxos_propose_wait_time_threshold_ms: 0,
 };
-/** Keys of the topic for tests that keep to the master that they found: else its group goes home after 10 s. */
+/** Topic settings that keep leadership in place. By default it returns to the preferred leader after 10 s. */
 export const STAYING_MASTERS = { store_adjust_master_rate_time_interval_s: 3_600 };
 const KEYS = 50;
 const PRINTED_LINES = 30;
 const POLL_MS = 20;
 
+/** A cluster, a producer with a load generator, and the ledger that matches deliveries against enqueues. */
 export interface Deployment {
   readonly cluster: LocalCluster;
   readonly ledger: DeliveryLedger;
@@ -30,18 +39,18 @@ export interface Deployment {
   readonly producer: Producer;
 }
 
-export interface LoadOptions {
-  /** Least wait between two items of a key, but at full load. */
+interface LoadOptions {
+  /** The minimum pause between two items of a key. The full test tier ignores it. */
   readonly pause_ms?: number;
-  /** How many keys the load has. Default 50. */
+  /** The number of keys in the load. The default is 50. */
   readonly keys?: number;
-  /** Whether the producer sends again what may have been stored. */
+  /** Whether the producer retries an Add whose outcome is unknown. */
   readonly retry_unknown?: boolean;
 }
 
 /**
- * Starts servers as processes in a folder of their own; everything is stopped and removed when the test ends. One consumer with one
- * worker, unless more are asked for: what is tested are the stores, and each process takes its time to start.
+ * Starts a cluster of processes in a temporary folder, and removes it when the test ends. The default is one consumer
+ * with one worker, because most tests target the stores and each process is slow to start.
  */
 export async function deploy(
   t: ExecutionContext,
@@ -53,7 +62,7 @@ export async function deploy(
   return deployment;
 }
 
-/** The same, but nothing runs yet. */
+/** Like `deploy`, but starts no process. */
 export async function prepare(
   t: ExecutionContext,
   options: Omit<LocalClusterOptions, 'folder'> = {},
@@ -79,16 +88,16 @@ export async function prepare(
     ...PATIENT_PRODUCER,
   });
   t.teardown(() => producer.close());
-  const load = new KeyedLoad({ producer, ledger, keys, pause_ms: pauseOf(pause_ms) });
+  const load = new KeyedLoad({ producer, ledger, keys, pause_ms: loadPauseMs(pause_ms) });
   return { cluster, ledger, load, producer };
 }
 
-/** How long a load pauses between two items of a key: not at all in `npm run test:full`, which meets all faults at full load. */
-export function pauseOf(pause_ms: number): number {
-  return process.env['PHXQUEUE_TEST_FULL'] === '1' ? 0 : pause_ms;
+/** Returns the pause between two items of a key. It is 0 in the full tier, so that faults happen at full load. */
+export function loadPauseMs(pause_ms: number): number {
+  return IS_FULL ? 0 : pause_ms;
 }
 
-/** The last lines of each store: what a failure that does not come again leaves behind. */
+/** Logs the last lines of each store, because a failure may not be reproducible. */
 async function printLogs(t: ExecutionContext, cluster: LocalCluster): Promise<void> {
   for (const store of cluster.stores.keys()) {
     const lines = (await cluster.storeLog(store)).trimEnd().split('\n');
@@ -96,7 +105,7 @@ async function printLogs(t: ExecutionContext, cluster: LocalCluster): Promise<vo
   }
 }
 
-/** All acknowledged items arrive, and every key is in order. */
+/** Asserts that every acknowledged item is delivered, in the order of its key. */
 export async function assertBalanced(t: ExecutionContext, ledger: DeliveryLedger, acknowledged: number): Promise<void> {
   await ledger.settled(SETTLE_WITHIN_MS);
   const balance = ledger.balance();
@@ -106,7 +115,7 @@ export async function assertBalanced(t: ExecutionContext, ledger: DeliveryLedger
   t.is(balance.out_of_order, 0);
 }
 
-/** Waits until a store's /readyz says something; false if it does not in time. */
+/** Waits until the body of a store's /readyz matches `pattern`. Returns false on timeout. */
 export async function says(cluster: LocalCluster, store: number, pattern: RegExp): Promise<boolean> {
   const deadline_ms = performance.now() + PATIENCE_MS;
   while (performance.now() < deadline_ms) {
@@ -117,16 +126,16 @@ export async function says(cluster: LocalCluster, store: number, pattern: RegExp
   return false;
 }
 
-/** Waits until each group is led by the store that `homeOf` says; false if that does not come about. */
-export async function spread(
+/** Waits until each Paxos group is led by the store that `expectedLeader` returns. Returns false on timeout. */
+export async function waitForLeaders(
   cluster: LocalCluster,
   groups: number,
-  homeOf: (group: number) => number,
+  expectedLeader: (group: number) => number,
 ): Promise<boolean> {
   const deadline_ms = performance.now() + SETTLE_WITHIN_MS;
   while (performance.now() < deadline_ms) {
     const leaders = await Promise.all(Array.from({ length: groups }, (_, group) => cluster.master(group)));
-    if (leaders.every((leader, group) => leader === homeOf(group))) return true;
+    if (leaders.every((leader, group) => leader === expectedLeader(group))) return true;
     await delay(POLL_MS);
   }
   return false;

@@ -1,15 +1,12 @@
 import { connect, type Socket } from 'node:net';
 
-/** Bytes that may wait to be written to one connection; beyond that nothing is offered to it. */
+/** A connection gets no more requests while its write buffer exceeds this size. */
 const UNWRITTEN_BYTES_MAX = 256 * 1024;
 const TICK_MS = 10;
 
-/** What came back, by result. */
-export type Results = ReadonlyMap<string, number>;
-
 /**
- * Sends one request again and again over many connections at a rate of its own, whatever comes back and how fast: clients that
- * do not wait for answers are the worst that there are. Connections that end are opened anew.
+ * An open-loop load generator. It repeats one request over many connections at a fixed rate and never waits for
+ * replies, which is the worst case for a server. It reopens connections that close.
  */
 export class Flood {
   readonly #port: number;
@@ -26,25 +23,25 @@ export class Flood {
     this.#sockets = new Array<Socket | null>(connections).fill(null);
   }
 
-  /** Requests that were written. */
+  /** The number of requests written so far. */
   get offered(): number {
     return this.#offered;
   }
 
-  /** Answers so far. */
-  get results(): Results {
+  /** The number of replies so far, by result code. */
+  get results(): ReadonlyMap<string, number> {
     return this.#results;
   }
 
   start(requests_per_s: number): void {
     for (const index of this.#sockets.keys()) this.#open(index);
-    const each = Math.max(1, Math.ceil((requests_per_s * TICK_MS) / 1000 / this.#sockets.length));
-    const burst = Buffer.concat(new Array<Buffer>(each).fill(this.#request));
+    const burst_size = Math.max(1, Math.ceil((requests_per_s * TICK_MS) / 1000 / this.#sockets.length));
+    const burst = Buffer.concat(new Array<Buffer>(burst_size).fill(this.#request));
     this.#timer = setInterval(() => {
       for (const socket of this.#sockets) {
         if (socket === null || !socket.writable || socket.writableLength > UNWRITTEN_BYTES_MAX) continue;
         socket.write(burst);
-        this.#offered += each;
+        this.#offered += burst_size;
       }
     }, TICK_MS);
   }
@@ -67,7 +64,7 @@ export class Flood {
       }
       rest = rest.slice(end + 1);
     });
-    // A reset is an end, too.
+    // The close handler deals with resets too.
     socket.on('error', () => undefined);
     socket.on('close', () => {
       if (!this.#stopped) this.#open(index);

@@ -2,11 +2,12 @@ import test from 'ava';
 import { reconcile } from '../../src/ts/cli/store_tool/reconcile.js';
 import { loadGlobalConfig } from '../../src/ts/config/global_config.js';
 import { RpcClient } from '../../src/ts/rpc/client/client.js';
+import { IS_FULL } from '../support/tiers.js';
 import { assertBalanced, deploy, SETTLE_WITHIN_MS } from './fixture.js';
 
-const ITEMS = 3_000;
+const ITEMS = IS_FULL ? 3_000 : 1_000;
 
-test.serial('all consumers are killed, and their successors go on behind the last acknowledgement', async (t) => {
+test.serial('consumers that are all killed resume after their last acknowledgement', async (t) => {
   const { cluster, ledger, load } = await deploy(t, { consumers: 2, nproc: 2 });
   const running = load.run(ITEMS);
   t.true(await ledger.reached(ITEMS / 4, SETTLE_WITHIN_MS));
@@ -19,8 +20,8 @@ test.serial('all consumers are killed, and their successors go on behind the las
   const [topic] = loadGlobalConfig(cluster.global_config_path).topics;
   const addresses = topic?.stores[0]?.addrs ?? [];
   t.is(addresses.length, 3);
-  const said: string[] = [];
-  const code = await reconcile({ client, addresses, queue_id: null, print: (line) => said.push(line) });
-  t.log(said.join('\n'));
-  t.is(code, 0, 'the stores found in and out equal');
+  const lines: string[] = [];
+  const code = await reconcile({ client, addresses, queue_id: null, print: (line) => lines.push(line) });
+  t.log(lines.join('\n'));
+  t.is(code, 0, 'the stores reconcile the appended items with the delivered ones');
 });

@@ -1,6 +1,6 @@
 /**
- * What clients of real lock servers see while these are killed, paused and cut off from each other: each key's history is
- * linearizable, and each lock has one holder at a time.
+ * Records the operations of clients while real lock servers are killed, paused and partitioned. Each key's history must
+ * be linearizable, and each lock must have at most one holder at a time.
  */
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
@@ -17,18 +17,22 @@ import { HistoryClient } from '../lock/history_client.js';
 import { checkHolders } from '../lock/holders.js';
 import { checkLinearizable } from '../lock/linearizability.js';
 import { until } from '../support/patience.js';
+import { IS_FULL } from '../support/tiers.js';
 import { Partition } from './partition.js';
 
 const CLIENTS = 8;
 const READERS = 4;
 const KEYS = 4;
 const GROUPS = 2;
-/** Each makes another server the master of a group. */
-const FAULTS = ['kill', 'pause', 'cut off', 'cut off', 'kill', 'pause'] as const;
-const CALM_MS = 500;
-/** Longer than a lease of the masters: meanwhile another one leads. */
+type Fault = 'kill' | 'pause' | 'partition';
+/** Each fault moves a Paxos group to another master. */
+const FAULTS: readonly Fault[] = IS_FULL
+  ? ['kill', 'pause', 'partition', 'partition', 'kill', 'pause']
+  : ['kill', 'pause', 'partition'];
+const FAULT_FREE_MS = 500;
+/** Longer than a master's lease, so that another server can take over. */
 const PAUSE_MS = 1_200;
-const OPERATIONS_MIN = 200;
+const OPERATIONS_MIN = IS_FULL ? 200 : 100;
 
 async function deploy(t: ExecutionContext): Promise<{ cluster: LocalCluster; partition: Partition }> {
   const folder = await mkdtemp(join(tmpdir(), 'phxqueue-locks-'));
@@ -41,19 +45,14 @@ async function deploy(t: ExecutionContext): Promise<{ cluster: LocalCluster; par
     for (const relay of relays) relay.close();
     await rm(folder, { recursive: true, force: true });
   });
-  // The store is in the configuration only.
+  // The configuration needs a store, but the test never starts it.
   for (const server of cluster.locks) server.start();
   await cluster.ready();
   return { cluster, partition };
 }
 
-/** Does it to whichever server leads a group; starts it again, or lets it go on, once others led or could. */
-async function strike(
-  cluster: LocalCluster,
-  partition: Partition,
-  fault: (typeof FAULTS)[number],
-  group: number,
-): Promise<void> {
+/** Injects a fault into the master of a Paxos group, and ends the fault once another server has led or could have. */
+async function injectFault(cluster: LocalCluster, partition: Partition, fault: Fault, group: number): Promise<void> {
   const master = await cluster.lockMaster(group);
   const server = cluster.locks[master];
   if (fault === 'kill') {
@@ -65,50 +64,53 @@ async function strike(
     await delay(PAUSE_MS);
     server?.signal('SIGCONT');
   } else {
-    // Clients reach it all the while.
+    // Clients can still reach the isolated server.
     partition.isolate(master);
-    await until('another one leads', async () => (await cluster.lockMaster(group)) !== master);
-    await delay(CALM_MS);
+    await until('another server is master', async () => (await cluster.lockMaster(group)) !== master);
+    await delay(FAULT_FREE_MS);
     partition.heal();
   }
   await cluster.lockReady(master);
 }
 
-test.serial('histories of keys and locks hold over kills, pauses and partitions of the masters', async (t) => {
-  const { cluster, partition } = await deploy(t);
-  const rpc = new RpcClient({ socket_timeout_ms: 1_000 });
-  t.teardown(() => rpc.close());
-  const [topic] = loadGlobalConfig(cluster.global_config_path).topics;
-  const addrs = topic?.locks[0]?.addrs ?? [];
-  const clients = Array.from({ length: CLIENTS + READERS }, (_, client) => {
-    // Each finds the masters by itself.
-    const calls = new LockCalls(new MasterClient(rpc), { topic_id: 1000, lock_id: 1, addrs });
-    return new HistoryClient(calls, client, KEYS, client >= CLIENTS);
-  });
-  const stop = new AbortController();
-  const running = Promise.all(clients.map((client) => client.run(stop.signal)));
-  for (const [i, fault] of FAULTS.entries()) {
-    await delay(CALM_MS);
-    await strike(cluster, partition, fault, i % GROUPS);
-  }
-  stop.abort();
-  await running;
-
-  let operations = 0;
-  let unknown = 0;
-  for (let key = 0; key < KEYS; key += 1) {
-    for (const name of [`value ${key}`, `lock ${key}`]) {
-      const history = clients.flatMap((client) => client.history(name));
-      operations += history.length;
-      unknown += history.filter(({ answer }) => answer === null).length;
-      t.is(checkLinearizable(history), null, name);
-      t.is(checkHolders(clients.flatMap((client) => client.holdingPeriods(name))), null, name);
+test.serial(
+  'keys stay linearizable and locks exclusive while masters are killed, paused and partitioned',
+  async (t) => {
+    const { cluster, partition } = await deploy(t);
+    const rpc = new RpcClient({ socket_timeout_ms: 1_000 });
+    t.teardown(() => rpc.close());
+    const [topic] = loadGlobalConfig(cluster.global_config_path).topics;
+    const addrs = topic?.locks[0]?.addrs ?? [];
+    const clients = Array.from({ length: CLIENTS + READERS }, (_, client) => {
+      // Each client has its own cache of masters.
+      const calls = new LockCalls(new MasterClient(rpc), { topic_id: 1000, lock_id: 1, addrs });
+      return new HistoryClient(calls, client, KEYS, client >= CLIENTS);
+    });
+    const stop = new AbortController();
+    const running = Promise.all(clients.map((client) => client.run(stop.signal)));
+    for (const [i, fault] of FAULTS.entries()) {
+      await delay(FAULT_FREE_MS);
+      await injectFault(cluster, partition, fault, i % GROUPS);
     }
-  }
-  const holdingPeriods = clients.flatMap((client) =>
-    Array.from({ length: KEYS }, (_, key) => client.holdingPeriods(`lock ${key}`)),
-  );
-  t.log({ operations, unknown, acquired: holdingPeriods.flat().length });
-  t.true(operations >= OPERATIONS_MIN);
-  t.true(holdingPeriods.flat().length > 0);
-});
+    stop.abort();
+    await running;
+
+    let operations = 0;
+    let unknown = 0;
+    for (let key = 0; key < KEYS; key += 1) {
+      for (const name of [`value ${key}`, `lock ${key}`]) {
+        const history = clients.flatMap((client) => client.history(name));
+        operations += history.length;
+        unknown += history.filter(({ answer }) => answer === null).length;
+        t.is(checkLinearizable(history), null, name);
+        t.is(checkHolders(clients.flatMap((client) => client.holdingPeriods(name))), null, name);
+      }
+    }
+    const holdingPeriods = clients.flatMap((client) =>
+      Array.from({ length: KEYS }, (_, key) => client.holdingPeriods(`lock ${key}`)),
+    );
+    t.log({ operations, unknown, acquired: holdingPeriods.flat().length });
+    t.true(operations >= OPERATIONS_MIN);
+    t.true(holdingPeriods.flat().length > 0);
+  },
+);

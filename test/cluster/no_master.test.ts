@@ -5,7 +5,7 @@ import test from 'ava';
 import { LocalCluster } from '../../harness/local_cluster.js';
 import { until } from '../support/patience.js';
 
-test('the line about a lost majority counts replicas that were configured after the start', async (t) => {
+test('the log line about a lost majority counts replicas that were configured after start-up', async (t) => {
   const folder = mkdtempSync(join(tmpdir(), 'phxqueue-no-master-'));
   const cluster = await LocalCluster.prepare({ folder, stores: 3, consumers: 1 });
   t.teardown(async () => {
@@ -17,7 +17,7 @@ test('the line about a lost majority counts replicas that were configured after 
   await cluster.ready();
   await cluster.configureStores(3);
   await until(
-    'the store has the new list',
+    'the store has reloaded the replica list',
     async () => (await cluster.metric(0, 'phxqueue_paxos_members_mismatch')) === 1,
   );
   await cluster.stores[1]?.kill();

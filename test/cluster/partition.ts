@@ -1,60 +1,63 @@
 import type { Socket } from 'node:net';
 
-/** Two replicas that talk; who called is known from the first bytes. */
-interface Talk {
-  readonly caller: Socket;
-  readonly callee: Socket;
+/** A relayed connection between two replicas. `from` is null until the dialer's hello has arrived. */
+interface Link {
+  readonly dialer: Socket;
+  readonly listener: Socket;
   readonly to: number;
   from: number | null;
-  /** Bytes were swallowed: what followed them would make no sense. */
-  is_torn: boolean;
+  /** True once bytes have been dropped. The rest of the stream is then unusable. */
+  lost_bytes: boolean;
 }
 
-/** Cuts one replica off from its peers as a network does that drops packets: connections stay, and nothing comes through. */
+/** Isolates one replica from its peers like a network that drops packets: connections stay open but carry no data. */
 export class Partition {
-  readonly #talks = new Set<Talk>();
+  readonly #links = new Set<Link>();
   #isolated: number | null = null;
 
-  /** For `relayPeers`. */
-  readonly relay = (caller: Socket, callee: Socket, to: number): void => {
-    const talk: Talk = { caller, callee, to, from: null, is_torn: false };
-    this.#talks.add(talk);
-    caller.on('data', (bytes) => {
-      talk.from ??= callerOf(bytes);
-      this.#pass(talk, bytes, callee);
+  /** Relays one connection. Pass this callback to `relayPeers`. */
+  readonly relay = (dialer: Socket, listener: Socket, to: number): void => {
+    const link: Link = { dialer, listener, to, from: null, lost_bytes: false };
+    this.#links.add(link);
+    dialer.on('data', (bytes) => {
+      link.from ??= dialerOf(bytes);
+      this.#forward(link, bytes, listener);
     });
-    callee.on('data', (bytes) => this.#pass(talk, bytes, caller));
-    for (const socket of [caller, callee]) {
+    listener.on('data', (bytes) => this.#forward(link, bytes, dialer));
+    for (const socket of [dialer, listener]) {
       socket.on('error', () => socket.destroy());
-      socket.on('close', () => this.#end(talk));
+      socket.on('close', () => this.#end(link));
     }
   };
 
-  /** From now on this replica, counted from 0, and the others hear nothing from each other. */
+  /** Drops all traffic between this replica (counted from 0) and its peers. */
   isolate(replica: number): void {
     this.#isolated = replica;
   }
 
-  /** All hear each other again, once they have called anew. */
+  /** Ends the partition. Closes the connections that lost bytes, so that the replicas redial. */
   heal(): void {
     this.#isolated = null;
-    for (const talk of this.#talks) if (talk.is_torn) this.#end(talk);
+    for (const link of this.#links) if (link.lost_bytes) this.#end(link);
   }
 
-  #pass(talk: Talk, bytes: Buffer, to: Socket): void {
-    talk.is_torn ||= this.#isolated !== null && (talk.from === this.#isolated || talk.to === this.#isolated);
-    if (!talk.is_torn) to.write(bytes);
+  #forward(link: Link, bytes: Buffer, to: Socket): void {
+    link.lost_bytes ||= this.#isolated !== null && (link.from === this.#isolated || link.to === this.#isolated);
+    if (!link.lost_bytes) to.write(bytes);
   }
 
-  #end(talk: Talk): void {
-    this.#talks.delete(talk);
-    talk.caller.destroy();
-    talk.callee.destroy();
+  #end(link: Link): void {
+    this.#links.delete(link);
+    link.dialer.destroy();
+    link.listener.destroy();
   }
 }
 
-/** The caller's introduction begins with its number, counted from 1 (src/ts/paxos/transport/handshake.ts). */
-function callerOf(bytes: Buffer): number | null {
+/**
+ * Reads the dialer's replica number from its hello (src/ts/paxos/transport/handshake.ts), and returns it counted from
+ * 0.
+ */
+function dialerOf(bytes: Buffer): number | null {
   const [, replica] = /"from":(\d+)/.exec(bytes.toString('latin1')) ?? [];
   return replica === undefined ? null : Number(replica) - 1;
 }

@@ -4,49 +4,46 @@ import { RetCode } from '../../src/ts/protocol/ret_code.js';
 import { RpcClient } from '../../src/ts/rpc/client/client.js';
 import { NO_CURSOR, STORE_ID, TOPIC_ID } from '../store/requests.js';
 import { deploy, SETTLE_WITHIN_MS } from './fixture.js';
-import { assertReconciled } from './reconciled.js';
+import { assertReconciled } from './reconciliation.js';
 
-/** So long that nobody else loses a lease for want of a processor. */
+/** Long enough that CPU starvation costs no other master its lease. */
 const LEASE_MS = 2_000;
-/** Gets that lie in the sockets of the paused store: the first thing that it sees when it goes on. */
+/** The number of Gets that queue up in the paused store's sockets. It reads them as soon as it resumes. */
 const WAITING_GETS = 20;
 const QUEUES = 10;
-/** A consumer group that nobody else fetches for: what these Gets move is of no account. */
+/** No consumer uses this consumer group, so the test's own Gets do not disturb the load. */
 const OTHER_CONSUMER_GROUP = 2;
 
-test.serial(
-  'a leader that stands still finds another one in its place, and never answers as a second one',
-  async (t) => {
-    // Nobody hands groups over in this test: who is replaced stays so.
-    const topic = { store_adjust_master_rate_time_interval_s: 600 };
-    const deployment = await deploy(t, { lease_ms: LEASE_MS, topic }, { pause_ms: 100 });
-    const { cluster, ledger, load } = deployment;
-    const client = new RpcClient();
-    t.teardown(() => client.close());
-    const get = async (store: number, n: number): Promise<number> => {
-      const request = { topic_id: TOPIC_ID, store_id: STORE_ID, queue_id: n % QUEUES, limit: 1 };
-      const cursors = { prev_cursor_id: NO_CURSOR, next_cursor_id: NO_CURSOR };
-      const body = encode('GetRequest', { ...request, ...cursors, consumer_group_id: OTHER_CONSUMER_GROUP });
-      const timeout_ms = SETTLE_WITHIN_MS;
-      return (await client.call(cluster.storeAddress(store), 'store', 'Get', body, { timeout_ms })).result;
-    };
-    const enough = new AbortController();
-    t.teardown(() => enough.abort());
-    const running = load.run(Number.MAX_SAFE_INTEGER, enough.signal);
-    t.true(await ledger.reached(300, SETTLE_WITHIN_MS));
-    const paused = await cluster.master();
-    t.is(await get(paused, 0), RetCode.OK, 'the leader answers');
-    cluster.stores[paused]?.signal('SIGSTOP');
-    t.true(await ledger.reached(ledger.balance().consumed + 300, SETTLE_WITHIN_MS), 'the others serve');
-    const others = cluster.stores.map((_, store) => store).filter((store) => store !== paused);
-    const waiting = Array.from({ length: WAITING_GETS }, (_, n) => get(paused, n));
-    const leading = await Promise.all(others.map((store) => get(store, 0)));
-    t.is(leading.filter((result) => result === RetCode.OK).length, 1, `one of the others leads: ${leading}`);
-    cluster.stores[paused]?.signal('SIGCONT');
-    for (const result of await Promise.all(waiting)) t.not(result, RetCode.OK, 'the old leader serves nothing');
-    enough.abort();
-    await running;
-    t.not(await cluster.master(), paused);
-    await assertReconciled(t, deployment, load.report().acknowledged);
-  },
-);
+test.serial('a paused master is replaced, and does not act as master when it resumes', async (t) => {
+  // Prevents leadership from returning to the paused replica during the test.
+  const topic = { store_adjust_master_rate_time_interval_s: 600 };
+  const deployment = await deploy(t, { lease_ms: LEASE_MS, topic }, { pause_ms: 100 });
+  const { cluster, ledger, load } = deployment;
+  const client = new RpcClient();
+  t.teardown(() => client.close());
+  const get = async (store: number, n: number): Promise<number> => {
+    const request = { topic_id: TOPIC_ID, store_id: STORE_ID, queue_id: n % QUEUES, limit: 1 };
+    const cursors = { prev_cursor_id: NO_CURSOR, next_cursor_id: NO_CURSOR };
+    const body = encode('GetRequest', { ...request, ...cursors, consumer_group_id: OTHER_CONSUMER_GROUP });
+    const timeout_ms = SETTLE_WITHIN_MS;
+    return (await client.call(cluster.storeAddress(store), 'store', 'Get', body, { timeout_ms })).result;
+  };
+  const stop_load = new AbortController();
+  t.teardown(() => stop_load.abort());
+  const running = load.run(Number.MAX_SAFE_INTEGER, stop_load.signal);
+  t.true(await ledger.reached(300, SETTLE_WITHIN_MS));
+  const paused = await cluster.master();
+  t.is(await get(paused, 0), RetCode.OK, 'the master serves before the pause');
+  cluster.stores[paused]?.signal('SIGSTOP');
+  t.true(await ledger.reached(ledger.balance().consumed + 300, SETTLE_WITHIN_MS), 'the other replicas serve');
+  const others = cluster.stores.map((_, store) => store).filter((store) => store !== paused);
+  const waiting = Array.from({ length: WAITING_GETS }, (_, n) => get(paused, n));
+  const results = await Promise.all(others.map((store) => get(store, 0)));
+  t.is(results.filter((result) => result === RetCode.OK).length, 1, `one of the others leads: ${results}`);
+  cluster.stores[paused]?.signal('SIGCONT');
+  for (const result of await Promise.all(waiting)) t.not(result, RetCode.OK, 'the former master serves no Get');
+  stop_load.abort();
+  await running;
+  t.not(await cluster.master(), paused);
+  await assertReconciled(t, deployment, load.report().acknowledged);
+});

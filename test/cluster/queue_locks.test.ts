@@ -1,19 +1,20 @@
 /**
- * Goal: with queue locks no group has two consumers on one queue, and none is left without. Method: real lock servers, stores and
- * consumers under load; one consumer sleeps, workers and all, for longer than its leases while the configuration gives its queues to the
- * others; one is killed, one is stopped.
+ * With queue locks, each queue must have exactly one consumer per consumer group. Under load, this test pauses one
+ * consumer and its workers for longer than their leases, and reassigns its queues. Then it kills a second consumer and
+ * stops a third.
  */
 import test from 'ava';
+import { IS_FULL } from '../support/tiers.js';
 import { deploy, SETTLE_WITHIN_MS } from './fixture.js';
-import { assertReconciled } from './reconciled.js';
+import { assertReconciled } from './reconciliation.js';
 
-/** In each of three parts. */
-const ITEMS = 1_000;
+/** The number of items in each of the three phases. */
+const ITEMS = IS_FULL ? 1_000 : 400;
 const LEASE_S = 2;
-const REFUSED = 'phxqueue_store_requests_total{method="Get",result="ACQUIRE_LOCK_FAIL"}';
+const FENCED_GETS_METRIC = 'phxqueue_store_requests_total{method="Get",result="ACQUIRE_LOCK_FAIL"}';
 
 test.serial(
-  'the queues of a consumer that sleeps go to others, and nothing is lost or out of order when it wakes',
+  'the queues of a paused consumer move to others, and no item is lost or reordered when it resumes',
   async (t) => {
     const deployment = await deploy(t, {
       locks: 3,
@@ -26,29 +27,32 @@ test.serial(
     await load.run(ITEMS);
     t.true(await ledger.settled(SETTLE_WITHIN_MS));
 
-    const going = load.run(ITEMS);
+    const second_phase = load.run(ITEMS);
     t.true(await ledger.reached(ITEMS + ITEMS / 8, SETTLE_WITHIN_MS));
     // The workers hold the locks.
-    const sleepers = await cluster.workerPids(0);
-    t.is(sleepers.length, 2);
-    for (const pid of sleepers) process.kill(pid, 'SIGSTOP');
+    const paused_workers = await cluster.workerPids(0);
+    t.is(paused_workers.length, 2);
+    for (const pid of paused_workers) process.kill(pid, 'SIGSTOP');
     cluster.consumers[0]?.signal('SIGSTOP');
     await cluster.weighConsumers([0, 1_000, 1_000]);
-    await going;
-    t.true(await ledger.settled(SETTLE_WITHIN_MS), 'its queues are served by others once its leases are over');
-    for (const pid of sleepers) process.kill(pid, 'SIGCONT');
+    await second_phase;
+    t.true(await ledger.settled(SETTLE_WITHIN_MS), 'other consumers serve its queues once its leases have expired');
+    for (const pid of paused_workers) process.kill(pid, 'SIGCONT');
     cluster.consumers[0]?.signal('SIGCONT');
 
-    const last = load.run(ITEMS);
+    const third_phase = load.run(ITEMS);
     t.true(await ledger.reached(2 * ITEMS + ITEMS / 4, SETTLE_WITHIN_MS));
     await cluster.consumers[1]?.kill();
     cluster.consumers[1]?.start();
-    t.true(await ledger.reached(2 * ITEMS + ITEMS / 2, SETTLE_WITHIN_MS), 'a killed one serves again after a lease');
+    t.true(
+      await ledger.reached(2 * ITEMS + ITEMS / 2, SETTLE_WITHIN_MS),
+      'a killed consumer serves again after its old leases expire',
+    );
     await cluster.consumers[2]?.stop();
     cluster.consumers[2]?.start();
-    await last;
+    await third_phase;
     await assertReconciled(t, deployment, 3 * ITEMS);
-    const refused = await Promise.all(cluster.stores.map((_, store) => cluster.metric(store, REFUSED)));
+    const refused = await Promise.all(cluster.stores.map((_, store) => cluster.metric(store, FENCED_GETS_METRIC)));
     t.log(`refused Gets of former holders: ${refused.map((count) => count ?? 0).join(', ')}`);
   },
 );

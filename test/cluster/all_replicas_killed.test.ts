@@ -1,14 +1,16 @@
 import test from 'ava';
+import { IS_FULL } from '../support/tiers.js';
 import { deploy, SETTLE_WITHIN_MS } from './fixture.js';
-import { assertReconciled } from './reconciled.js';
+import { assertReconciled } from './reconciliation.js';
 
-const ITEMS = 3_000;
+const ITEMS = IS_FULL ? 3_000 : 1_200;
+const ROUNDS = IS_FULL ? 2 : 1;
 
-test.serial('all three stores are killed at once and lose nothing that was acknowledged', async (t) => {
+test.serial('no acknowledged item is lost when all three replicas are killed at once', async (t) => {
   const deployment = await deploy(t);
   const { cluster, ledger, load } = deployment;
   const running = load.run(ITEMS);
-  for (let round = 1; round <= 2; round += 1) {
+  for (let round = 1; round <= ROUNDS; round += 1) {
     t.true(await ledger.reached((round * ITEMS) / 4, SETTLE_WITHIN_MS));
     await Promise.all(cluster.stores.map((store) => store.kill()));
     for (const store of cluster.stores) store.start();

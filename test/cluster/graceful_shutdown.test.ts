@@ -1,12 +1,13 @@
 import test from 'ava';
+import { IS_FULL } from '../support/tiers.js';
 import { assertBalanced, deploy, PATIENT_STORES, SETTLE_WITHIN_MS } from './fixture.js';
 
-const ITEMS = 6_000;
-/** So long that nobody takes a lease that ran out for one that was handed over, however busy the machine is. */
+const ITEMS = IS_FULL ? 6_000 : 3_000;
+/** Long enough that a lease expiry cannot be mistaken for a leadership transfer, even on a busy machine. */
 const LEASE_MS = 20_000;
 
 test.serial(
-  'a leading store that is asked to stop hands over: no enqueue fails, and nobody waits for its lease',
+  'a master transfers leadership on shutdown, so no enqueue fails or waits for the lease to expire',
   async (t) => {
     const { cluster, ledger, load } = await deploy(t, { lease_ms: LEASE_MS, topic: PATIENT_STORES });
     const stopped = await cluster.master();
