@@ -1,4 +1,4 @@
-/** What a store answers to Adds, over raw HTTP; each test is named after the rule that it checks (docs/wire-format.md). */
+/** Tests a store's replies to Add over raw HTTP. Each test checks one rule of docs/reference/wire-protocol.md. */
 import test from 'ava';
 import { decode, encode } from '../../src/ts/protocol/messages.js';
 import { RetCode, TransportResult } from '../../src/ts/protocol/ret_code.js';
@@ -14,7 +14,7 @@ test.before(async () => {
 });
 test.after.always(() => store?.stop());
 
-test.serial('0 OK: the cursor of the answer is that of the first item, the others follow one by one', async (t) => {
+test.serial("0 OK: the reply has the first item's cursor, and the other items get consecutive cursors", async (t) => {
   const queue = store.freshQueue();
   const first = await store.add(queue, 'a', 'b', 'c');
   const second = await store.add(queue, 'd');
@@ -26,7 +26,7 @@ test.serial('0 OK: the cursor of the answer is that of the first item, the other
   );
 });
 
-test.serial('0 OK: an Add without items does nothing, even for another topic, store and queue', async (t) => {
+test.serial('0 OK: an Add without items does nothing, even if its topic, store and queue are wrong', async (t) => {
   for (const [queue, changes] of [
     [0, {}],
     [QUEUES, { topic_id: 1, store_id: 77 }],
@@ -37,7 +37,7 @@ test.serial('0 OK: an Add without items does nothing, even for another topic, st
   }
 });
 
-test.serial('AddMany: each Add is answered as if it had come alone, in their order', async (t) => {
+test.serial('AddMany: each Add gets its own result, in request order', async (t) => {
   const [one, other] = [store.freshQueue(), store.freshQueue()];
   const adds = [
     store.addBody(one, ['a', 'b']),
@@ -64,12 +64,12 @@ test.serial('AddMany: each Add is answered as if it had come alone, in their ord
 });
 
 test.serial(
-  'AddMany: one that is malformed or has more than 256 Adds does nothing; an empty one is answered',
+  'AddMany: a malformed request or one with more than 256 Adds stores nothing, and an empty one succeeds',
   async (t) => {
     const queue = store.freshQueue();
     const add = store.addBody(queue, ['x']);
-    const whole = encode('AddManyRequest', { adds: [add, add] });
-    t.is((await store.call('AddMany', whole.subarray(0, whole.length - 1))).result, TransportResult.BAD_REQUEST);
+    const complete = encode('AddManyRequest', { adds: [add, add] });
+    t.is((await store.call('AddMany', complete.subarray(0, complete.length - 1))).result, TransportResult.BAD_REQUEST);
     const many = encode('AddManyRequest', { adds: Array.from({ length: 257 }, () => store.addBody(queue, [])) });
     t.is((await store.call('AddMany', many)).result, RetCode.SIZE_TOO_LARGE);
     t.deepEqual((await store.get(queue)).items, []);
@@ -77,7 +77,7 @@ test.serial(
   },
 );
 
-test.serial('redirect_addr is in every answer, and empty where there is nowhere to go', async (t) => {
+test.serial('every reply has a redirect_addr, which is empty unless it redirects', async (t) => {
   const queue = store.freshQueue();
   for (const body of [store.addBody(queue, ['x']), store.addBody(queue, []), store.addBody(QUEUES, ['x'])]) {
     t.deepEqual(decode('AddResponse', (await store.call('Add', body)).body).redirect_addr, {
@@ -88,28 +88,28 @@ test.serial('redirect_addr is in every answer, and empty where there is nowhere 
   }
 });
 
-test.serial('-10102 RANGE_TOPIC: another topic in the request, or in the meta of one item', async (t) => {
+test.serial('-10102 RANGE_TOPIC: the request or the meta of any item has the wrong topic', async (t) => {
   const queue = store.freshQueue();
   t.is(await store.addResult(queue, ['x'], { topic_id: TOPIC_ID + 1 }), RetCode.RANGE_TOPIC);
-  const stranger = testItem('x', { meta: { topic_id: TOPIC_ID + 1, handle_id: 2 } });
-  t.is(await store.addResult(queue, ['mine', stranger]), RetCode.RANGE_TOPIC);
+  const wrong_topic = testItem('x', { meta: { topic_id: TOPIC_ID + 1, handle_id: 2 } });
+  t.is(await store.addResult(queue, ['mine', wrong_topic]), RetCode.RANGE_TOPIC);
   const { meta, ...without_meta } = testItem('x');
   t.truthy(meta);
   t.is(await store.addResult(queue, [without_meta]), RetCode.RANGE_TOPIC);
-  t.deepEqual((await store.get(queue)).items, [], 'all or none of the items are taken');
+  t.deepEqual((await store.get(queue)).items, [], 'an Add stores all of its items or none');
 });
 
-test.serial('-10103 RANGE_STORE: another store', async (t) => {
+test.serial('-10103 RANGE_STORE: the request has the wrong store', async (t) => {
   t.is(await store.addResult(store.freshQueue(), ['x'], { store_id: STORE_ID + 1 }), RetCode.RANGE_STORE);
 });
 
-test.serial('-10110 RANGE_PUB: a queue that no pub uses, whatever its number', async (t) => {
+test.serial('-10110 RANGE_PUB: no pub uses the queue', async (t) => {
   for (const queue of [QUEUES, 2_000, 2_147_483_647, -1]) {
     t.is(await store.addResult(queue, ['x']), RetCode.RANGE_PUB, String(queue));
   }
 });
 
-test.serial('10108 SIZE_TOO_LARGE: items of more than items_byte_size_limit together, not a byte less', async (t) => {
+test.serial('10108 SIZE_TOO_LARGE: the items together exceed items_byte_size_limit by one byte', async (t) => {
   const queue = store.freshQueue();
   const framing = encode('QItem', testItem('x'.repeat(10_000))).length - 10_000;
   const one = testItem('x'.repeat(BYTES_MAX / 2 - framing));
@@ -120,7 +120,7 @@ test.serial('10108 SIZE_TOO_LARGE: items of more than items_byte_size_limit toge
   t.is((await store.get(queue)).items.length, 2);
 });
 
-test.serial('10108 SIZE_TOO_LARGE: a body larger than any Add may be, which is not even held in memory', async (t) => {
+test.serial('10108 SIZE_TOO_LARGE: the body is larger than any valid Add', async (t) => {
   const connection = await store.connect();
   t.teardown(() => connection.close());
   const reply = await connection.exchange(
@@ -129,17 +129,17 @@ test.serial('10108 SIZE_TOO_LARGE: a body larger than any Add may be, which is n
   t.is(reply.headers.get('x-phxrpc-result'), String(RetCode.SIZE_TOO_LARGE));
 });
 
-test.serial('10108 SIZE_TOO_LARGE: more than 10,000 items', async (t) => {
+test.serial('10108 SIZE_TOO_LARGE: the Add has more than 10,000 items', async (t) => {
   const items = Array.from({ length: 10_001 }, () => ({}));
   t.is(await store.addResult(store.freshQueue(), items), RetCode.SIZE_TOO_LARGE);
 });
 
-test.serial('-22: a body that is no AddRequest, wherever it is damaged', async (t) => {
+test.serial('-22: the body is not a valid AddRequest, wherever the damage is', async (t) => {
   const queue = store.freshQueue();
-  const sound = store.addBody(queue, ['abc']);
-  const broken_item = Buffer.from(sound);
+  const valid = store.addBody(queue, ['abc']);
+  const broken_item = Buffer.from(valid);
   broken_item[broken_item.length - 1] = 0xff;
-  for (const body of [Buffer.from('ffffff', 'hex'), sound.subarray(0, sound.length - 3), broken_item]) {
+  for (const body of [Buffer.from('ffffff', 'hex'), valid.subarray(0, valid.length - 3), broken_item]) {
     const { result, status_line } = await store.call('Add', body);
     t.is(result, TransportResult.BAD_REQUEST);
     t.regex(status_line, /^HTTP\/1\.[01] 200 /);
@@ -147,13 +147,13 @@ test.serial('-22: a body that is no AddRequest, wherever it is damaged', async (
   t.deepEqual((await store.get(queue)).items, []);
 });
 
-test.serial('-22 comes before all codes that the fields would give', async (t) => {
+test.serial('-22 takes precedence over the codes for wrong fields', async (t) => {
   const body = Buffer.from(store.addBody(QUEUES, ['abc'], { store_id: STORE_ID + 1 }));
   body[body.length - 1] = 0xff;
   t.is((await store.call('Add', body)).result, TransportResult.BAD_REQUEST);
 });
 
-test.serial('404 and -1: a method that does not exist', async (t) => {
+test.serial('HTTP 404 and result -1: the method does not exist', async (t) => {
   const connection = await store.connect();
   t.teardown(() => connection.close());
   const reply = await connection.exchange(request('store/Remove', ''));
@@ -161,16 +161,16 @@ test.serial('404 and -1: a method that does not exist', async (t) => {
   t.is(reply.headers.get('x-phxrpc-result'), '-1');
 });
 
-test.serial('PHXEcho sends the text back', async (t) => {
+test.serial('PHXEcho returns its text', async (t) => {
   const { result, body } = await store.call('PHXEcho', encode('StringValue', { value: 'hello' }));
   t.is(result, 0);
   t.is(decode('StringValue', body).value, 'hello');
 });
 
-test.serial('the bytes of an item come out as they went in, unknown fields too, but for the cursor', async (t) => {
+test.serial('an item is delivered unchanged except for its cursor, including unknown fields', async (t) => {
   const queue = store.freshQueue();
   const item = encode('QItem', testItem('abc'));
-  // Field 1500, a varint: no program knows it.
+  // Field 1500 is a varint that no schema defines.
   const extended = Buffer.concat([item, Buffer.from('e05d2a', 'hex')]);
   const head = encode('AddRequest', { topic_id: TOPIC_ID, store_id: STORE_ID, queue_id: queue });
   const body = Buffer.concat([head, Buffer.from([0x92, 0x03, extended.length]), extended]);
@@ -184,7 +184,7 @@ test.serial('the bytes of an item come out as they went in, unknown fields too, 
   t.true(Buffer.from(delivered?.original ?? []).includes(Buffer.from('e05d2a', 'hex')));
 });
 
-test.serial('one connection takes many requests, in pieces of any size', async (t) => {
+test.serial('one connection carries many requests, in chunks of any size', async (t) => {
   const queue = store.freshQueue();
   const connection = await store.connect();
   t.teardown(() => connection.close());
@@ -196,7 +196,7 @@ test.serial('one connection takes many requests, in pieces of any size', async (
     for (let at = 0; at < bytes.length; at += step) connection.send(bytes.subarray(at, at + step));
     t.is((await connection.reply()).headers.get('x-phxrpc-result'), '0');
   }
-  // Without waiting for the answers in between.
+  // Pipeline two requests.
   connection.send(...['third', 'fourth'].map((text) => request('store/Add', store.addBody(queue, [text]))));
   await connection.reply();
   await connection.reply();

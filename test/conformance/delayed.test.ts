@@ -1,4 +1,4 @@
-/** What a store answers to Adds of delayed items, over raw HTTP; each test is named after the rule that it checks (docs/wire-format.md). */
+/** Tests Adds of delayed items over raw HTTP. Each test checks one rule of docs/reference/wire-protocol.md. */
 import test from 'ava';
 import { type AddResponse, type DelayedItem, decode, encode, type Init } from '../../src/ts/protocol/messages.js';
 import { RetCode, TransportResult } from '../../src/ts/protocol/ret_code.js';
@@ -8,7 +8,7 @@ import { StoreUnderTest, texts } from './store_under_test.js';
 
 const BYTES_MAX = 20_000;
 const HOUR_MS = 3_600_000n;
-/** The overhead of an item that waits is about 200 bytes. */
+/** Each delayed item counts for about 200 bytes more than its size. */
 const DELAYED_BYTES_MAX = 30_000;
 let store: StoreUnderTest;
 
@@ -34,64 +34,70 @@ async function add(
   return { result, ...decode('AddResponse', body) };
 }
 
-test.serial('0 OK: delayed items are counted, have no cursor, and come once they are due, bytes and all', async (t) => {
-  const queue = store.freshQueue();
-  const answer = await add(queue, [
-    { item: item('later'), delay_ms: 1_500n },
-    // Field 1500, a varint: no program knows it.
-    { item: Buffer.concat([item('over'), Buffer.from('e05d2a', 'hex')]), deliver_at_ms: 1n },
-  ]);
-  t.like(answer, { result: RetCode.OK, delayed_items: 2, cursor_id: 0n, sequenced: false, cursor_runs: [] });
-  t.deepEqual(answer.redirect_addr, { ip: '', port: 0, paxos_port: 0 });
-  await store.add(queue, 'now');
-  await until('all are there', async () => (await store.get(queue)).items.length === 3);
-  const { body } = await store.call('Get', store.getBody(queue));
-  const got = decode('GetResponse', body);
-  t.deepEqual(texts(got).toSorted(), ['later', 'now', 'over']);
-  t.is(texts(got).at(-1), 'later');
-  t.true(body.includes(Buffer.from('e05d2a', 'hex')));
-});
+test.serial(
+  '0 OK: the reply counts delayed items and has no cursor, and they are delivered intact when due',
+  async (t) => {
+    const queue = store.freshQueue();
+    const answer = await add(queue, [
+      { item: item('later'), delay_ms: 1_500n },
+      // Field 1500 is a varint that no schema defines.
+      { item: Buffer.concat([item('over'), Buffer.from('e05d2a', 'hex')]), deliver_at_ms: 1n },
+    ]);
+    t.like(answer, { result: RetCode.OK, delayed_items: 2, cursor_id: 0n, sequenced: false, cursor_runs: [] });
+    t.deepEqual(answer.redirect_addr, { ip: '', port: 0, paxos_port: 0 });
+    await store.add(queue, 'now');
+    await until('all items are in the queue', async () => (await store.get(queue)).items.length === 3);
+    const { body } = await store.call('Get', store.getBody(queue));
+    const got = decode('GetResponse', body);
+    t.deepEqual(texts(got).toSorted(), ['later', 'now', 'over']);
+    t.is(texts(got).at(-1), 'later');
+    t.true(body.includes(Buffer.from('e05d2a', 'hex')));
+  },
+);
 
-test.serial('of items that are due at the same time the one that came first comes first', async (t) => {
+test.serial('items that are due at the same time keep the order in which they were added', async (t) => {
   const queue = store.freshQueue();
-  const wanted = Array.from({ length: 20 }, (_, n) => `${n}`);
+  const expected = Array.from({ length: 20 }, (_, n) => `${n}`);
   const deliver_at_ms = BigInt(Date.now() + 200);
-  for (const text of wanted) await add(queue, [{ item: item(text), deliver_at_ms }]);
-  await until('all are there', async () => (await store.get(queue)).items.length === wanted.length);
-  t.deepEqual(texts(await store.get(queue)), wanted);
+  for (const text of expected) await add(queue, [{ item: item(text), deliver_at_ms }]);
+  await until('all items are in the queue', async () => (await store.get(queue)).items.length === expected.length);
+  t.deepEqual(texts(await store.get(queue)), expected);
 });
 
-test.serial('in a request with items the delayed ones do not count, and the answer says so', async (t) => {
+test.serial('a request with ordinary items ignores its delayed items, and the reply counts none', async (t) => {
   const queue = store.freshQueue();
   const answer = await add(queue, [{ item: item('delayed'), delay_ms: 1n }], { items: ['now'] });
   t.like(answer, { result: RetCode.OK, delayed_items: 0 });
   t.deepEqual(texts(await store.get(queue)), ['now']);
 });
 
-test.serial('a sequence is taken once, waiting or not, and not below what is settled', async (t) => {
+test.serial('a sequence number is stored once, and is not accepted below settled_below', async (t) => {
   const queue = store.freshQueue();
   const one = { item: item('one'), delay_ms: 1n, sequence: 1n };
   const producer_id = 99n;
   for (let i = 0; i < 2; i += 1) {
     t.like(await add(queue, [one], { producer_id }), { result: RetCode.OK, delayed_items: 1, sequenced: true });
-    await until('it is there', async () => (await store.get(queue)).items.length === 1);
+    await until('the item is in the queue', async () => (await store.get(queue)).items.length === 1);
   }
   const two = { item: item('two'), delay_ms: 1n, sequence: 2n };
   t.like(await add(queue, [two], { producer_id, settled_below: 3n }), { delayed_items: 1 });
   t.like(await add(queue, [two], { producer_id }), { result: RetCode.OK, delayed_items: 0, sequenced: true });
-  await until('it is there', async () => (await store.get(queue)).items.length === 2);
+  await until('the item is in the queue', async () => (await store.get(queue)).items.length === 2);
 });
 
-test.serial('-22: an item that cannot be read; -2: too far ahead; 10108: too large', async (t) => {
-  const queue = store.freshQueue();
-  const { result } = await store.call('Add', encodeMalformed(queue));
-  t.is(result, TransportResult.BAD_REQUEST);
-  t.is((await add(queue, [{ item: item('a'), delay_ms: 367n * 24n * HOUR_MS }])).result, RetCode.ARG);
-  t.is((await add(queue, [{ item: item('x'.repeat(BYTES_MAX)) }])).result, RetCode.SIZE_TOO_LARGE);
-  t.deepEqual((await store.get(queue)).items, []);
-});
+test.serial(
+  'refuses a delayed item that is malformed (-22), due too far ahead (-2) or too large (10108)',
+  async (t) => {
+    const queue = store.freshQueue();
+    const { result } = await store.call('Add', encodeMalformed(queue));
+    t.is(result, TransportResult.BAD_REQUEST);
+    t.is((await add(queue, [{ item: item('a'), delay_ms: 367n * 24n * HOUR_MS }])).result, RetCode.ARG);
+    t.is((await add(queue, [{ item: item('x'.repeat(BYTES_MAX)) }])).result, RetCode.SIZE_TOO_LARGE);
+    t.deepEqual((await store.get(queue)).items, []);
+  },
+);
 
-test.serial('-10319: no room for more that wait', async (t) => {
+test.serial('-10319 PROPOSE_FAST_REJECT: the delayed items would exceed store_delayed_bytes', async (t) => {
   const queue = store.freshQueue();
   const large = [{ item: item('x'.repeat(15_000)), delay_ms: HOUR_MS }];
   t.is((await add(queue, large)).result, RetCode.OK);

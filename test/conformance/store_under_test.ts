@@ -1,6 +1,6 @@
 /**
- * Stores as processes, and requests to them byte by byte over sockets: what is tested here is what any client sees, and none
- * of this project's clients has a part in it. The protobuf encoder is the only thing in common.
+ * The tests in this folder check the wire protocol as any client sees it. They run stores as processes and write raw
+ * bytes to sockets. Of this project's client code they use only the protobuf codec.
  */
 import { mkdtemp, readFile, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
@@ -19,7 +19,10 @@ import { NO_CURSOR, STORE_ID, TOPIC_ID, testItem } from '../store/requests.js';
 import { RawConnection, request } from '../support/raw_connection.js';
 
 export const QUEUES = 200;
-/** Items of handler 9, of key 666, and, for group 3 alone, of pub 2 are passed over; and all of queue 150 for group 2. */
+/**
+ * The skip rules: handler 9 and key 666 for all consumer groups, pub 2 for consumer group 3, and the queues from
+ * SKIPPING_QUEUE on for consumer group 2.
+ */
 const SKIP_INFOS = [
   { handle_id: 9 },
   { uin: 666 },
@@ -27,27 +30,29 @@ const SKIP_INFOS = [
   { queue_info_id: 2, consumer_group_id: 2 },
 ];
 export const SKIPPING_QUEUE = 150;
-/** A busy machine is no reason for an Add to time out, nor for a Get to end with a part of its items. */
-const PATIENT = { store_paxos_propose_timeout_ms: 20_000, store_get_loop_max_time_ms: 20_000 };
+/** Keeps a busy machine from timing out an Add or cutting a Get short. */
+const LONG_TIMEOUTS = { store_paxos_propose_timeout_ms: 20_000, store_get_loop_max_time_ms: 20_000 };
 
-export interface UnderTestOptions {
-  /** Replicas; 1 unless said otherwise. */
+interface UnderTestOptions {
+  /** The number of replicas. The default is 1. */
   readonly stores?: number;
-  /** Lease of the master; a long one, unless said otherwise: a busy machine must not cost mastership where nobody asks twice. */
+  /** The master's lease. The default is long, because most tests do not retry after a change of master. */
   readonly lease_ms?: number;
-  /** Keys of the topic. */
+  /** Topic settings. */
   readonly topic?: Readonly<Record<string, number>>;
-  /** Further keys of [Server] of every store, as text. */
+  /** Extra lines for the [Server] section of every store. */
   readonly server_keys?: string;
 }
 
-export interface Answer {
-  /** X-PHXRPC-Result. */
+/** A store's HTTP reply. */
+export interface Reply {
+  /** The value of the X-PHXRPC-Result header. */
   readonly result: number;
   readonly status_line: string;
   readonly body: Buffer;
 }
 
+/** A store that runs as one or more processes, and methods that call it over raw HTTP. */
 export class StoreUnderTest {
   readonly cluster: LocalCluster;
   readonly #connections = new Map<number, RawConnection>();
@@ -57,7 +62,7 @@ export class StoreUnderTest {
     this.cluster = cluster;
   }
 
-  /** A topic of queues 0 to 199, consumer groups 1 to 3, of which 1 alone is waited for. */
+  /** Starts a store whose topic has queues 0 to 199 and consumer groups 1 to 3. */
   static async start(options: UnderTestOptions = {}): Promise<StoreUnderTest> {
     const folder = await mkdtemp(join(tmpdir(), 'phxqueue-conformance-'));
     const cluster = await LocalCluster.prepare({
@@ -66,8 +71,7 @@ export class StoreUnderTest {
       consumers: 0,
       queues: QUEUES,
       lease_ms: options.lease_ms ?? 5_000,
-      // The leadership stays where a test finds it: it is not brought home.
-      topic: { ...STAYING_MASTERS, ...PATIENT, ...options.topic },
+      topic: { ...STAYING_MASTERS, ...LONG_TIMEOUTS, ...options.topic },
     });
     await rewriteTopic(join(folder, 'etc', 'topicconfig.conf'));
     for (const index of cluster.stores.keys()) {
@@ -85,25 +89,25 @@ export class StoreUnderTest {
     await rm(this.cluster.folder, { recursive: true, force: true });
   }
 
-  /** A queue that no other test uses. */
+  /** Returns a queue that no other test uses. */
   freshQueue(): number {
     this.#next_queue += 1;
     return this.#next_queue - 1;
   }
 
-  /** A connection of its own to a replica. */
+  /** Opens a new connection to a replica. */
   connect(replica = 0): Promise<RawConnection> {
     return RawConnection.open(this.cluster.storeAddress(replica).port);
   }
 
-  /** Sends the body of a call to a replica, over the connection that is kept to it. */
-  async call(method: string, body: Uint8Array | string, replica = 0): Promise<Answer> {
+  /** Calls a replica over a connection that all calls to this replica share. */
+  async call(method: string, body: Uint8Array | string, replica = 0): Promise<Reply> {
     let connection = this.#connections.get(replica);
     if (connection === undefined || connection.socket.destroyed) {
       connection = await this.connect(replica);
       this.#connections.set(replica, connection);
     }
-    return answerOf(connection, method, body);
+    return callOn(connection, method, body);
   }
 
   addBody(queue_id: number, items: readonly (string | Init<QItem>)[], changes: Destination = {}): Uint8Array {
@@ -129,19 +133,19 @@ export class StoreUnderTest {
     });
   }
 
-  /** Adds; returns the cursor of the first item. Throws if the answer is not OK. */
+  /** Adds items and returns the cursor of the first. Throws unless the result is OK. */
   async add(queue_id: number, ...items: readonly (string | Init<QItem>)[]): Promise<bigint> {
     const { result, body } = await this.call('Add', this.addBody(queue_id, items));
     if (result !== 0) throw new Error(`Add: ${result}`);
     return decode('AddResponse', body).cursor_id;
   }
 
-  /** The result of an Add. */
+  /** Sends an Add and returns its result code. */
   async addResult(queue_id: number, items: readonly (string | Init<QItem>)[], changes?: Destination): Promise<number> {
     return (await this.call('Add', this.addBody(queue_id, items, changes))).result;
   }
 
-  /** Gets; throws if the answer is not OK. */
+  /** Sends a Get. Throws unless the result is OK. */
   async get(queue_id: number, changes: Init<GetRequest> = {}): Promise<GetResponse> {
     const { result, body } = await this.call('Get', this.getBody(queue_id, changes));
     if (result !== 0) throw new Error(`Get: ${result}`);
@@ -157,26 +161,27 @@ export class StoreUnderTest {
   }
 }
 
-/** The outer fields of a request that tests get wrong. */
+/** The request fields that tests set to wrong values. */
 interface Destination {
   readonly topic_id?: number;
   readonly store_id?: number;
 }
 
-/** One exchange over a connection. */
-export async function answerOf(connection: RawConnection, method: string, body: Uint8Array | string): Promise<Answer> {
+/** Sends one request over the given connection and returns the reply. */
+export async function callOn(connection: RawConnection, method: string, body: Uint8Array | string): Promise<Reply> {
   const reply = await connection.exchange(request(`store/${method}`, body));
   const result = reply.headers.get('x-phxrpc-result');
-  if (result === undefined) throw new Error(`a reply without a result: ${reply.status_line}`);
-  if (!reply.headers.has('content-length')) throw new Error('a reply without a length');
+  if (result === undefined) throw new Error(`the reply has no result header: ${reply.status_line}`);
+  if (!reply.headers.has('content-length')) throw new Error('the reply has no Content-Length');
   return { result: Number(result), status_line: reply.status_line, body: reply.body };
 }
 
-/** `prev` and `next` of the Get that acknowledges all of an answer. */
-export function behind({ next_cursor_id }: GetResponse): { prev_cursor_id: bigint; next_cursor_id: bigint } {
+/** Returns the cursors for a Get that acknowledges all items of a reply. */
+export function acknowledging({ next_cursor_id }: GetResponse): { prev_cursor_id: bigint; next_cursor_id: bigint } {
   return { prev_cursor_id: next_cursor_id, next_cursor_id };
 }
 
+/** Returns the payloads of a reply as strings. */
 export function texts({ items }: GetResponse): string[] {
   return items.map(({ buffer }) => Buffer.from(buffer).toString());
 }
