@@ -5,7 +5,7 @@ import type { LocalCluster } from '../../harness/local_cluster.js';
 import { RetCode } from '../../src/ts/protocol/ret_code.js';
 import { RpcClient } from '../../src/ts/rpc/client/client.js';
 import { fullTest } from '../support/tiers.js';
-import { assertBalanced, deploy, prepare, says } from './fixture.js';
+import { assertBalanced, deploy, prepare, waitForReadyz } from './fixture.js';
 
 const GET_BODY = Buffer.from([0x08, 0xe8, 0x07, 0x10, 0x01, 0x18, 0x00, 0x28, 0x0a, 0x38, 0x01]);
 
@@ -31,7 +31,7 @@ test.serial('a new cluster serves only after all its replicas have started', asy
   for (const store of [0, 1]) {
     t.true(await cluster.storeLogged(store, 'does not serve yet: waiting for replica 3'));
     t.is(await getResult(cluster, store), RetCode.NO_MASTER);
-    t.true(await says(cluster, store, /^waiting for replica 3 .* all 3 replicas are up at the same time/));
+    t.true(await waitForReadyz(cluster, store, /^waiting for replica 3 .* all 3 replicas are up at the same time/));
   }
   cluster.stores[2]?.start();
   await cluster.ready();
@@ -59,7 +59,7 @@ fullTest('two replicas in turn lose their disks and rejoin as voters, and no ite
   await load.run(100);
   items += 100;
   await cluster.stores[0]?.kill();
-  t.true(await says(cluster, 2, /without a master/));
+  t.true(await waitForReadyz(cluster, 2, /without a master/));
   cluster.stores[0]?.start();
   cluster.stores[1]?.start();
   await cluster.ready();
@@ -78,7 +78,7 @@ fullTest('with two of three disks wiped, no replica serves and each logs the rea
   for (const store of [1, 2]) {
     t.true(await cluster.storeLogged(store, 'does not serve yet: waiting for replica 1'));
     // The log line may date from the first bootstrap, so check the current state too.
-    t.true(await says(cluster, store, /^waiting for replica 1/));
+    t.true(await waitForReadyz(cluster, store, /^waiting for replica 1/));
     t.is(await getResult(cluster, store), RetCode.NO_MASTER);
   }
   cluster.stores[0]?.start();

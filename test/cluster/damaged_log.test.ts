@@ -3,7 +3,7 @@ import { readdir } from 'node:fs/promises';
 import { join } from 'node:path';
 import { rot } from '../store/bit_rot.js';
 import { fullTest } from '../support/tiers.js';
-import { assertBalanced, deploy, says } from './fixture.js';
+import { assertBalanced, deploy, waitForReadyz } from './fixture.js';
 
 const GROUPS = 4;
 
@@ -38,7 +38,7 @@ fullTest('a replica quarantines its damaged log and rejoins as a voter, and no i
   await load.run(100);
   items += 100;
   await cluster.stores[1]?.kill();
-  t.true(await says(cluster, 2, /without a master/));
+  t.true(await waitForReadyz(cluster, 2, /without a master/));
   cluster.stores[0]?.start();
   cluster.stores[1]?.start();
   await cluster.ready();

@@ -7,7 +7,7 @@ import { DeadLetters } from '../../src/ts/producer/dead_letter_client.js';
 import { Producer } from '../../src/ts/producer/producer.js';
 import { PATIENCE_MS, PATIENT_PRODUCER, until } from '../support/patience.js';
 import { fullTest } from '../support/tiers.js';
-import { PATIENT_STORES, prepare, STAYING_MASTERS } from './fixture.js';
+import { LENIENT_PROPOSE_LIMITS, NO_LEADER_BALANCING, prepare } from './fixture.js';
 
 const UNKNOWN_HANDLE_ID = 77;
 const ITEMS = 5;
@@ -18,7 +18,7 @@ const LEASE_MS = 4_000;
 fullTest(
   'items that exhaust their retries stay dead letters across a failover, until they are redriven or dropped',
   async (t) => {
-    const topic = { ...PATIENT_STORES, ...STAYING_MASTERS };
+    const topic = { ...LENIENT_PROPOSE_LIMITS, ...NO_LEADER_BALANCING };
     const { cluster } = await prepare(t, { queues: 2, lease_ms: LEASE_MS, topic });
     await cluster.start();
     const { global_config_path } = cluster;

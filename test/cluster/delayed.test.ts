@@ -6,7 +6,7 @@ import { Producer } from '../../src/ts/producer/producer.js';
 import { PATIENT_PRODUCER, until } from '../support/patience.js';
 import { fullTest } from '../support/tiers.js';
 import { drainQueues } from './drain_queues.js';
-import { prepare, says } from './fixture.js';
+import { prepare, waitForReadyz } from './fixture.js';
 import { assertReconciled } from './reconciliation.js';
 
 const QUEUES = 4;
@@ -44,7 +44,7 @@ fullTest('each delayed item reaches its queue exactly once although masters are 
     await cluster.stores[killed]?.kill();
     cluster.stores[killed]?.start();
     await running;
-    t.true(await says(cluster, killed, /^ok/), 'the killed replica is ready again');
+    t.true(await waitForReadyz(cluster, killed, /^ok/), 'the killed replica is ready again');
   }
   const found = await drainQueues(global_config_path, QUEUES, sent.length);
   t.is(found.length, sent.length);

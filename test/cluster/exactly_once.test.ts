@@ -10,7 +10,7 @@ import { decode, encode } from '../../src/ts/protocol/messages.js';
 import { RetCode } from '../../src/ts/protocol/ret_code.js';
 import { RpcClient } from '../../src/ts/rpc/client/client.js';
 import { PATIENT_PRODUCER, until } from '../support/patience.js';
-import { prepare, says } from './fixture.js';
+import { prepare, waitForReadyz } from './fixture.js';
 
 const QUEUES = 4;
 const KEYS = 60;
@@ -41,7 +41,7 @@ test.serial('each item that is enqueued while masters are killed is stored exact
     await cluster.stores[killed]?.kill();
     cluster.stores[killed]?.start();
     await running;
-    t.true(await says(cluster, killed, /^ok/), 'the killed replica is ready again');
+    t.true(await waitForReadyz(cluster, killed, /^ok/), 'the killed replica is ready again');
     deduplicated = await deduplicatedItems(cluster);
   }
   t.true(deduplicated > 0, 'no kill happened between an append and its reply');

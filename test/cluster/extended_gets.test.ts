@@ -6,7 +6,7 @@ import { RetCode } from '../../src/ts/protocol/ret_code.js';
 import { RpcClient } from '../../src/ts/rpc/client/client.js';
 import { NO_CURSOR, STORE_ID, TOPIC_ID } from '../store/requests.js';
 import { fullTest } from '../support/tiers.js';
-import { deploy, PATIENT_STORES, STAYING_MASTERS, says } from './fixture.js';
+import { deploy, LENIENT_PROPOSE_LIMITS, NO_LEADER_BALANCING, waitForReadyz } from './fixture.js';
 
 const KILLS = 3;
 const ITEMS = 200;
@@ -15,7 +15,12 @@ const CONSUMER_GROUP = 1;
 
 /** Long enough that CPU starvation costs no master its lease. */
 const LEASE_MS = 2_000;
-const OPTIONS = { consumers: 0, queues: 1, lease_ms: LEASE_MS, topic: { ...PATIENT_STORES, ...STAYING_MASTERS } };
+const OPTIONS = {
+  consumers: 0,
+  queues: 1,
+  lease_ms: LEASE_MS,
+  topic: { ...LENIENT_PROPOSE_LIMITS, ...NO_LEADER_BALANCING },
+};
 const NO_CURSORS = { prev_cursor_id: NO_CURSOR, next_cursor_id: NO_CURSOR };
 
 type Get = (store: number, changes: Init<GetRequest>) => Promise<GetResponse>;
@@ -69,6 +74,6 @@ fullTest('every replica answers a stale Get, even without a majority, and no cur
   const fetched = await get(master, {});
   t.is(fetched.items[0]?.cursor_id, 1n, 'nothing was acknowledged');
   for (const [store, server] of cluster.stores.entries()) if (store !== master) await server.kill();
-  t.true(await says(cluster, master, /without a master/));
+  t.true(await waitForReadyz(cluster, master, /without a master/));
   t.is((await get(master, everything)).items.length, ITEMS);
 });

@@ -21,12 +21,12 @@ export const SETTLE_WITHIN_MS = PATIENCE_MS;
  * Topic settings for tests in which no enqueue may fail. With the defaults, a store refuses Adds after a busy machine
  * has delayed one for 0.8 s.
  */
-export const PATIENT_STORES = {
+export const LENIENT_PROPOSE_LIMITS = {
   store_paxos_propose_timeout_ms: 20_000,
   store_paxos_propose_wait_time_threshold_ms: 0,
 };
 /** Topic settings that keep leadership in place. By default it returns to the preferred leader after 10 s. */
-export const STAYING_MASTERS = { store_adjust_master_rate_time_interval_s: 3_600 };
+export const NO_LEADER_BALANCING = { store_adjust_master_rate_time_interval_s: 3_600 };
 const KEYS = 50;
 const PRINTED_LINES = 30;
 const POLL_MS = 20;
@@ -116,7 +116,7 @@ export async function assertBalanced(t: ExecutionContext, ledger: DeliveryLedger
 }
 
 /** Waits until the body of a store's /readyz matches `pattern`. Returns false on timeout. */
-export async function says(cluster: LocalCluster, store: number, pattern: RegExp): Promise<boolean> {
+export async function waitForReadyz(cluster: LocalCluster, store: number, pattern: RegExp): Promise<boolean> {
   const deadline_ms = performance.now() + PATIENCE_MS;
   while (performance.now() < deadline_ms) {
     const response = await fetch(cluster.storeUrl(store, '/readyz')).catch(() => null);

@@ -1,6 +1,6 @@
 import test from 'ava';
 import { IS_FULL } from '../support/tiers.js';
-import { assertBalanced, deploy, PATIENT_STORES, SETTLE_WITHIN_MS } from './fixture.js';
+import { assertBalanced, deploy, LENIENT_PROPOSE_LIMITS, SETTLE_WITHIN_MS } from './fixture.js';
 
 const ITEMS = IS_FULL ? 6_000 : 3_000;
 /** Long enough that a lease expiry cannot be mistaken for a leadership transfer, even on a busy machine. */
@@ -9,7 +9,7 @@ const LEASE_MS = 20_000;
 test.serial(
   'a master transfers leadership on shutdown, so no enqueue fails or waits for the lease to expire',
   async (t) => {
-    const { cluster, ledger, load } = await deploy(t, { lease_ms: LEASE_MS, topic: PATIENT_STORES });
+    const { cluster, ledger, load } = await deploy(t, { lease_ms: LEASE_MS, topic: LENIENT_PROPOSE_LIMITS });
     const stopped = await cluster.master();
     const running = load.run(ITEMS);
     t.true(await ledger.reached(ITEMS / 4, SETTLE_WITHIN_MS));

@@ -1,6 +1,6 @@
 import test from 'ava';
 import { IS_FULL } from '../support/tiers.js';
-import { deploy, SETTLE_WITHIN_MS, STAYING_MASTERS } from './fixture.js';
+import { deploy, NO_LEADER_BALANCING, SETTLE_WITHIN_MS } from './fixture.js';
 import { assertReconciled } from './reconciliation.js';
 
 const FOLLOWER_PHASE_ITEMS = IS_FULL ? 1_000 : 400;
@@ -9,7 +9,7 @@ const MASTER_PHASE_ITEMS = IS_FULL ? 5_000 : 2_000;
 const LEASE_MS = 2_000;
 
 test.serial('no item is lost when first a follower and then the master is killed and restarted', async (t) => {
-  const deployment = await deploy(t, { lease_ms: LEASE_MS, topic: STAYING_MASTERS });
+  const deployment = await deploy(t, { lease_ms: LEASE_MS, topic: NO_LEADER_BALANCING });
   const { cluster, ledger, load } = deployment;
   const leader = await cluster.master();
   const follower = (leader + 1) % 3;

@@ -7,7 +7,7 @@ import { Producer } from '../../src/ts/producer/producer.js';
 import { PATIENT_PRODUCER } from '../support/patience.js';
 import { IS_FULL } from '../support/tiers.js';
 import { drainQueues } from './drain_queues.js';
-import { PATIENT_STORES, prepare } from './fixture.js';
+import { LENIENT_PROPOSE_LIMITS, prepare } from './fixture.js';
 
 const QUEUES = 2;
 /** Enough concurrent callers to fill requests of 2 MiB, the largest that a producer sends. */
@@ -16,7 +16,7 @@ const ITEMS = IS_FULL ? 40_000 : 20_000;
 const REPEATS = 128;
 
 test.serial('payloads of large requests stay intact, also when the master is killed', async (t) => {
-  const { cluster } = await prepare(t, { consumers: 0, queues: QUEUES, topic: PATIENT_STORES });
+  const { cluster } = await prepare(t, { consumers: 0, queues: QUEUES, topic: LENIENT_PROPOSE_LIMITS });
   await cluster.start();
   const { global_config_path } = cluster;
   const producer = await Producer.open({ global_config_path, retry_unknown: true, ...PATIENT_PRODUCER });

@@ -8,7 +8,7 @@ import { type LocalCluster, READY_WITHIN_MS } from '../../harness/local_cluster.
 import { Producer } from '../../src/ts/producer/producer.js';
 import { PATIENT_PRODUCER } from '../support/patience.js';
 import { fullTest } from '../support/tiers.js';
-import { assertBalanced, deploy, loadPauseMs, prepare, SETTLE_WITHIN_MS, says } from './fixture.js';
+import { assertBalanced, deploy, loadPauseMs, prepare, SETTLE_WITHIN_MS, waitForReadyz } from './fixture.js';
 
 const TOOL = resolve('bin/store_tool_main');
 
@@ -79,7 +79,7 @@ fullTest('a store grows from three to five replicas and shrinks again under load
   const running = background_load.run(Number.MAX_SAFE_INTEGER, stop_load.signal);
   cluster.stores[3]?.start();
   cluster.stores[4]?.start();
-  t.true(await says(cluster, 3, /an operator has to add it/));
+  t.true(await waitForReadyz(cluster, 3, /an operator has to add it/));
   for (const replica of ['4', '5']) {
     t.like(await members(cluster, 'add', replica), { code: 0 }, `replica ${replica}`);
   }

@@ -1,6 +1,6 @@
 import test from 'ava';
 import { RpcClient } from '../../src/ts/rpc/client/client.js';
-import { deploy, says } from './fixture.js';
+import { deploy, waitForReadyz } from './fixture.js';
 
 test.serial(
   'one replica of three refuses requests and reports why, and serves again once a second one is back',
@@ -10,7 +10,7 @@ test.serial(
     await Promise.all([cluster.stores[1]?.kill(), cluster.stores[2]?.kill()]);
     t.true(await cluster.storeLogged(0, 'MASTERSTAT: ERR: Propose err. paxos_ret 404'));
     // The log line may date from start-up, so check the current state too.
-    t.true(await says(cluster, 0, /^group 0 without a master/));
+    t.true(await waitForReadyz(cluster, 0, /^group 0 without a master/));
     const client = new RpcClient();
     t.teardown(() => client.close());
     const body = Buffer.from([0x08, 0xe8, 0x07, 0x10, 0x01, 0x18, 0x00, 0x28, 0x0a, 0x38, 0x01]);

@@ -10,7 +10,7 @@ import { RetCode } from '../../src/ts/protocol/ret_code.js';
 import { addBody, testItem } from '../store/requests.js';
 import { RawConnection, request } from '../support/raw_connection.js';
 import { IS_FULL } from '../support/tiers.js';
-import { prepare, SETTLE_WITHIN_MS, STAYING_MASTERS } from './fixture.js';
+import { NO_LEADER_BALANCING, prepare, SETTLE_WITHIN_MS } from './fixture.js';
 import { Flood } from './flood.js';
 
 const FLOOD_MS = IS_FULL ? 60_000 : 4_000;
@@ -28,7 +28,7 @@ test('at ten times the sustainable load, memory stays bounded, the master stays 
     queues: 1,
     // With a long lease, only the flood can cost the master its lease, and other load on the machine cannot.
     lease_ms: 3_000,
-    topic: { store_paxos_max_hold_threads: 10, ...STAYING_MASTERS },
+    topic: { store_paxos_max_hold_threads: 10, ...NO_LEADER_BALANCING },
   });
   await cluster.start();
   const master = await cluster.master();

@@ -1,6 +1,6 @@
 import test from 'ava';
 import { fullTest } from '../support/tiers.js';
-import { assertBalanced, deploy, PATIENT_STORES, SETTLE_WITHIN_MS, waitForLeaders } from './fixture.js';
+import { assertBalanced, deploy, LENIENT_PROPOSE_LIMITS, SETTLE_WITHIN_MS, waitForLeaders } from './fixture.js';
 
 const GROUPS = 6;
 const ITEMS_BEFORE = 500;
@@ -9,7 +9,7 @@ const PAUSE_MS = 100;
 const LEASE_MS = 2_000;
 
 fullTest('a restarted replica regains the Paxos groups that prefer it, and no enqueue fails meanwhile', async (t) => {
-  const topic = { ...PATIENT_STORES, store_adjust_master_rate_time_interval_s: 1 };
+  const topic = { ...LENIENT_PROPOSE_LIMITS, store_adjust_master_rate_time_interval_s: 1 };
   const options = { groups: GROUPS, lease_ms: LEASE_MS, topic };
   const { cluster, ledger, load } = await deploy(t, options, { pause_ms: PAUSE_MS });
   t.true(await waitForLeaders(cluster, GROUPS, (group) => group % 3), 'the preferred leaders lead');

@@ -1,5 +1,5 @@
 import { fullTest } from '../support/tiers.js';
-import { deploy, PATIENT_STORES, SETTLE_WITHIN_MS, waitForLeaders } from './fixture.js';
+import { deploy, LENIENT_PROPOSE_LIMITS, SETTLE_WITHIN_MS, waitForLeaders } from './fixture.js';
 import { assertReconciled } from './reconciliation.js';
 
 const GROUPS = 3;
@@ -8,7 +8,7 @@ const ITEMS_PER_RESTART = 500;
 const LEASE_MS = 3_000;
 
 fullTest('a rolling restart under load fails no enqueue, and loses or reorders no item', async (t) => {
-  const topic = { ...PATIENT_STORES, store_adjust_master_rate_time_interval_s: 1 };
+  const topic = { ...LENIENT_PROPOSE_LIMITS, store_adjust_master_rate_time_interval_s: 1 };
   const deployment = await deploy(t, { groups: GROUPS, lease_ms: LEASE_MS, topic });
   const { cluster, ledger, load } = deployment;
   t.true(await waitForLeaders(cluster, GROUPS, (group) => group % 3), 'the preferred leaders lead');

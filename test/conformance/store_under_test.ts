@@ -14,7 +14,7 @@ import {
   type Init,
   type QItem,
 } from '../../src/ts/protocol/messages.js';
-import { STAYING_MASTERS } from '../cluster/fixture.js';
+import { NO_LEADER_BALANCING } from '../cluster/fixture.js';
 import { NO_CURSOR, STORE_ID, TOPIC_ID, testItem } from '../store/requests.js';
 import { RawConnection, request } from '../support/raw_connection.js';
 
@@ -71,7 +71,7 @@ export class StoreUnderTest {
       consumers: 0,
       queues: QUEUES,
       lease_ms: options.lease_ms ?? 5_000,
-      topic: { ...STAYING_MASTERS, ...LONG_TIMEOUTS, ...options.topic },
+      topic: { ...NO_LEADER_BALANCING, ...LONG_TIMEOUTS, ...options.topic },
     });
     await rewriteTopic(join(folder, 'etc', 'topicconfig.conf'));
     for (const index of cluster.stores.keys()) {

@@ -4,16 +4,16 @@ import type { LocalClusterOptions } from '../../harness/local_cluster.js';
 import { loadGlobalConfig } from '../../src/ts/config/global_config.js';
 import { Consumer, type ConsumerOptions } from '../../src/ts/consumer/consumer.js';
 import { DeadLetters } from '../../src/ts/producer/dead_letter_client.js';
-import { PATIENT_STORES, prepare, says } from '../cluster/fixture.js';
+import { LENIENT_PROPOSE_LIMITS, prepare, waitForReadyz } from '../cluster/fixture.js';
 import { PATIENCE_MS } from '../support/patience.js';
 import { Lines } from '../support/workers.js';
 
 /** Starts the stores of a topic. By default it has one store with one queue, and no retries. */
 export async function realStores(t: ExecutionContext, options: Omit<LocalClusterOptions, 'folder'> = {}) {
-  const defaults = { stores: 1, queues: 1, groups: 1, lease_ms: 1_000, topic: PATIENT_STORES };
+  const defaults = { stores: 1, queues: 1, groups: 1, lease_ms: 1_000, topic: LENIENT_PROPOSE_LIMITS };
   const { cluster, producer } = await prepare(t, { ...defaults, ...options });
   for (const store of cluster.stores) store.start();
-  for (const store of cluster.stores.keys()) t.true(await says(cluster, store, /^ok/));
+  for (const store of cluster.stores.keys()) t.true(await waitForReadyz(cluster, store, /^ok/));
   const { global_config_path } = cluster;
   const { ip = '', port = 0 } = loadGlobalConfig(global_config_path).topics[0]?.consumers[0]?.addr ?? {};
   const identity = { global_config_path, ip, port };

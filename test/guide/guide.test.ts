@@ -18,7 +18,7 @@ import { producer_events } from '../../src/ts/producer/events.js';
 import { rpc_events } from '../../src/ts/rpc/events.js';
 import { scheduler_events } from '../../src/ts/scheduler/events.js';
 import { store_events } from '../../src/ts/store/events.js';
-import { PATIENT_STORES, prepare, STAYING_MASTERS } from '../cluster/fixture.js';
+import { LENIENT_PROPOSE_LIMITS, NO_LEADER_BALANCING, prepare } from '../cluster/fixture.js';
 import { PATIENCE_MS } from '../support/patience.js';
 
 const PORT = 8003;
@@ -112,7 +112,7 @@ async function application(t: ExecutionContext, cluster_folder: string, port: nu
 }
 
 test('the programs of the guide do what they say', async (t) => {
-  const topic = { ...PATIENT_STORES, ...STAYING_MASTERS };
+  const topic = { ...LENIENT_PROPOSE_LIMITS, ...NO_LEADER_BALANCING };
   const { cluster, producer } = await prepare(t, { consumers: 1, lease_ms: LEASE_MS, topic });
   const topic_path = join(cluster.folder, 'etc', 'topicconfig.conf');
   writeFileSync(topic_path, JSON.stringify({ ...readJson(topic_path), ...settings('queue_infos') }));

@@ -7,7 +7,7 @@ import { rpc_events } from '../../src/ts/rpc/events.js';
 import { store_events } from '../../src/ts/store/events.js';
 import { EMPTY_DIGEST } from '../../src/ts/store/queue/digest.js';
 import { Findings } from '../../src/ts/store/reconciliation/findings.js';
-import { STAYING_MASTERS } from '../cluster/fixture.js';
+import { NO_LEADER_BALANCING } from '../cluster/fixture.js';
 import { Caller, fillAndConsume } from './caller.js';
 import { NO_CURSOR } from './requests.js';
 import { StoreCluster } from './store_fixture.js';
@@ -33,7 +33,7 @@ test.serial(
     const hand_overs = collect(t, paxos_events.hand_over);
     const topic = { store_make_cp_interval_s: 1, store_paxos_hold_log_count: 0 };
     // Avoid failovers: a new master would not know the latest delivered and acknowledged cursors.
-    const staying = { store_paxos_master_lease: 5_000, ...STAYING_MASTERS };
+    const staying = { store_paxos_master_lease: 5_000, ...NO_LEADER_BALANCING };
     // Retention must never wait for group 40. It would if its first review found that group's cursor.
     const ignored = { consumer_ignore_consumer_group_ids: [40] };
     const cluster = await StoreCluster.start(t, { replicas: 3, topic: { ...topic, ...staying, ...ignored } });

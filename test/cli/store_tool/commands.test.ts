@@ -3,7 +3,7 @@ import { readFileSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import test, { type ExecutionContext } from 'ava';
 import { storeTool } from '../../../src/ts/cli/store_tool.js';
-import { STAYING_MASTERS } from '../../cluster/fixture.js';
+import { NO_LEADER_BALANCING } from '../../cluster/fixture.js';
 import { Caller } from '../../store/caller.js';
 import { NO_CURSOR } from '../../store/requests.js';
 import { StoreCluster } from '../../store/store_fixture.js';
@@ -36,7 +36,7 @@ function runProgram(
 
 async function startThreeReplicas(t: ExecutionContext): Promise<{ cluster: StoreCluster; caller: Caller }> {
   // Masters must not change: the lease is long enough for a busy machine, and leader balancing is held off.
-  const topic = { store_paxos_master_lease: 5_000, ...STAYING_MASTERS };
+  const topic = { store_paxos_master_lease: 5_000, ...NO_LEADER_BALANCING };
   const cluster = await StoreCluster.start(t, { replicas: 3, groups: 2, topic });
   return { cluster, caller: new Caller(t, cluster) };
 }

@@ -11,7 +11,7 @@ import {
   type TakeOverRequest,
   type TakeOverResponse,
 } from '../../../src/ts/protocol/messages.js';
-import { PATIENT_STORES } from '../../cluster/fixture.js';
+import { LENIENT_PROPOSE_LIMITS } from '../../cluster/fixture.js';
 import { CONSUMER_PORT, type DeploymentOptions, deploy } from '../../support/deployment.js';
 import { realStores } from '../real_stores.js';
 
@@ -99,7 +99,7 @@ test('stops polling and drops the taken-over queues when takeover is disabled', 
 test('warns instead of logging an empty list when its only queue goes back to the owner', async (t) => {
   const { identity, startConsumer } = await realStores(t, {
     consumers: 2,
-    topic: { ...PATIENT_STORES, consumer_takeover_s: 1 },
+    topic: { ...LENIENT_PROPOSE_LIMITS, consumer_takeover_s: 1 },
   });
   const files = loadGlobalConfig(identity.global_config_path).requireTopic('test', { file: 'test', key: 'topic' });
   const portWith = (queues: number): number =>

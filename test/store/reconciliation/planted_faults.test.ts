@@ -11,7 +11,7 @@ import { QueueIndex } from '../../../src/ts/store/queue/queue_index.js';
 import type { ReadWindow } from '../../../src/ts/store/queue/read_window.js';
 import type { ReconciliationReport } from '../../../src/ts/store/reconciliation/report.js';
 import { StoreStateMachine } from '../../../src/ts/store/state/state_machine.js';
-import { STAYING_MASTERS } from '../../cluster/fixture.js';
+import { NO_LEADER_BALANCING } from '../../cluster/fixture.js';
 import { Caller } from '../caller.js';
 import { NO_CURSOR } from '../requests.js';
 import { StoreCluster } from '../store_fixture.js';
@@ -21,7 +21,7 @@ const REPORTED_WITHIN_MS = 30_000;
 const QUEUE = 3;
 const ITEMS = ['a', 'b', 'c', 'd', 'e'];
 /** Avoids master changes, because a new master would not know the latest deliveries and acknowledgements. */
-const STABLE_MASTERS = { store_paxos_master_lease: 3_000, ...STAYING_MASTERS };
+const STABLE_MASTERS = { store_paxos_master_lease: 3_000, ...NO_LEADER_BALANCING };
 
 interface Setup {
   readonly cluster: StoreCluster;

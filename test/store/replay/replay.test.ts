@@ -7,7 +7,7 @@ import { type ReplayOptions, replay } from '../../../src/ts/cli/store_tool/repla
 import { RpcClient } from '../../../src/ts/rpc/client/client.js';
 import type { ReconciliationReport } from '../../../src/ts/store/reconciliation/report.js';
 import type { QueueDepth } from '../../../src/ts/store/status.js';
-import { STAYING_MASTERS } from '../../cluster/fixture.js';
+import { NO_LEADER_BALANCING } from '../../cluster/fixture.js';
 import { Caller } from '../caller.js';
 import { NO_CURSOR } from '../requests.js';
 import { StoreCluster } from '../store_fixture.js';
@@ -15,7 +15,7 @@ import { StoreCluster } from '../store_fixture.js';
 const QUEUE = 3;
 
 /** Avoids master changes, because a new master would not know the latest deliveries and acknowledgements. */
-const STABLE_MASTERS = { store_paxos_master_lease: 3_000, ...STAYING_MASTERS };
+const STABLE_MASTERS = { store_paxos_master_lease: 3_000, ...NO_LEADER_BALANCING };
 /** Also makes each replica trim its excess history every second. */
 const FREQUENT_TRIMS = { store_make_cp_interval_s: 1, ...STABLE_MASTERS };
 
