@@ -127,7 +127,7 @@ fullTest('the members command reports a change that it cannot make, and sets the
   const absent = await expectRefusal(cluster, /has not connected to join/, 'add', '4');
   t.is(absent.code, 1);
   t.regex(absent.text, /replica 4 has not connected to join/);
-  for (const invalid of [['add'], ['remove', 'nobody'], ['promote'], ['list', '1'], ['remove', '1', '--learner']]) {
+  for (const invalid of [['add'], ['remove', 'unknown'], ['promote'], ['list', '1'], ['remove', '1', '--learner']]) {
     t.is((await members(cluster, ...invalid)).code, 2, invalid.join(' '));
   }
   // A replica that is down can be removed. The two that remain must then both be up.

@@ -22,7 +22,7 @@ const OVERLOAD_FACTOR = 10;
 const RSS_MAX_MIB = 700;
 const SAMPLE_MS = 250;
 
-test('at ten times the sustainable load, memory stays bounded, the master stays and acknowledged items are stored', async (t) => {
+test('under a tenfold overload, the master stays, bounds its memory and stores what it acknowledges', async (t) => {
   const { cluster } = await prepare(t, {
     consumers: 0,
     queues: 1,

@@ -1,4 +1,3 @@
-import test from 'ava';
 import { fullTest } from '../support/tiers.js';
 import { assertBalanced, deploy, LENIENT_PROPOSE_LIMITS, SETTLE_WITHIN_MS, waitForLeaders } from './fixture.js';
 
@@ -30,7 +29,7 @@ fullTest('a restarted replica regains the Paxos groups that prefer it, and no en
   await assertBalanced(t, ledger, acknowledged);
 });
 
-test.serial('replicas in the preferred site lead all Paxos groups', async (t) => {
+fullTest('replicas in the preferred site lead all Paxos groups', async (t) => {
   const { cluster } = await deploy(t, {
     groups: GROUPS,
     consumers: 0,
