@@ -5,6 +5,7 @@ import { join, resolve } from 'node:path';
 import { text } from 'node:stream/consumers';
 import test from 'ava';
 import { LockCluster } from '../lock/lock_fixture.js';
+import { fullTest } from '../support/tiers.js';
 
 interface Run {
   readonly code: unknown;
@@ -20,7 +21,7 @@ async function tool(...args: readonly string[]): Promise<Run> {
   return { code, output, errors };
 }
 
-test('each method reaches the master of its key', async (t) => {
+fullTest('each method reaches the master of its key', async (t) => {
   // Leader balancing is held off, because the tool does not wait while a group has no master.
   const topic = { lock_paxos_master_lease: 5_000, lock_adjust_master_rate_time_interval_s: 3_600 };
   const cluster = await LockCluster.start(t, { replicas: 3, topic });

@@ -5,6 +5,7 @@ import { join, resolve } from 'node:path';
 import test, { type ExecutionContext } from 'ava';
 import { CONSUMER_PORT, type Deployment, deploy } from '../support/deployment.js';
 import { PATIENCE_MS, until } from '../support/patience.js';
+import { fullTest } from '../support/tiers.js';
 
 /** Runs a program from bin/ as a child process, and lets a test wait for its output. */
 class Program {
@@ -142,7 +143,7 @@ test('a missing configuration or an invalid argument produces a one-line error',
   }
 });
 
-test('the benchmark exits with 1 if it enqueued nothing', async (t) => {
+fullTest('the benchmark exits with 1 if it enqueued nothing', async (t) => {
   const { folder, store } = await deploy(t);
   store.addFault = () => ({ result: -1 });
   const program = new Program(t, 'producer_benchmark_main', ['100', '1', '1', '10', '--seconds', '1'], folder);
@@ -150,7 +151,7 @@ test('the benchmark exits with 1 if it enqueued nothing', async (t) => {
   t.is(program.errors, 'producer_benchmark_main: no item was enqueued\n');
 });
 
-test('the benchmark enqueues items, and prints its report after --seconds or at Ctrl-C', async (t) => {
+fullTest('the benchmark enqueues items, and prints its report after --seconds or at Ctrl-C', async (t) => {
   const { folder, store } = await deploy(t);
   const timed = new Program(t, 'producer_benchmark_main', ['200', '2', '3', '10', '--seconds', '1'], folder);
   t.is(await timed.exitCode(), 0, timed.errors);

@@ -7,6 +7,7 @@ import { decode, encode } from '../../src/ts/protocol/messages.js';
 import { RetCode, TransportResult } from '../../src/ts/protocol/ret_code.js';
 import { answerUpgrade } from '../../src/ts/replica/upgrade_method.js';
 import { StoreCluster } from '../store/store_fixture.js';
+import { fullTest } from '../support/tiers.js';
 
 const CLUSTER = { topic_id: 1000, id: 1 };
 
@@ -83,7 +84,7 @@ test('a server refuses an Upgrade request that is malformed or meant for another
   t.is((await call('{"topic_id":1000,"id":1,"level":1}')).result, RetCode.NO_MASTER);
 });
 
-test('store_tool_main upgrade reports the level of real stores, and rejects stray arguments', async (t) => {
+fullTest('store_tool_main upgrade reports the level of real stores, and rejects stray arguments', async (t) => {
   const cluster = await StoreCluster.start(t, { replicas: 3, groups: 2, topic: { store_paxos_master_lease: 5_000 } });
   const run = async (...args: string[]) => {
     const lines: string[] = [];

@@ -2,6 +2,7 @@
 import test, { type ExecutionContext } from 'ava';
 import { stateHash } from '../sim/state_check.js';
 import { SHORT_POLL_MS, until, untilFound } from '../support/patience.js';
+import { fullTest } from '../support/tiers.js';
 import { entriesAfter } from './index_entries.js';
 import { type Filter, Replicas, trim } from './replicas.js';
 
@@ -88,7 +89,7 @@ test('a lagging replica catches up from a checkpoint under load, and reaches the
   await assertConverged(t, cluster);
 });
 
-test('a replica that falls behind a second time catches up again', async (t) => {
+fullTest('a replica that falls behind a second time catches up again', async (t) => {
   const cluster = await withLaggingReplica(t);
   await cluster.start(LAGGING);
   await cluster.settled();
@@ -114,24 +115,27 @@ test('a receiver that crashes during a checkpoint transfer starts over', async (
   await assertConverged(t, cluster);
 });
 
-test('a receiver that crashes while it fetches missing entries starts over, and is not suspended meanwhile', async (t) => {
-  const cluster = await withLaggingReplica(t);
-  cluster.filter = dropValues;
-  await cluster.start(LAGGING);
-  const fetches = /^3 fetching entries for a checkpoint group=0 suspended=false from=\d+ through=\d+/;
-  await untilFound('the replica fetches entries', () => cluster.lines.find((line) => fetches.test(line)));
-  t.false(cluster.at(LAGGING).node.status(0).is_suspended);
-  // How many of its old entries the replica knew to be chosen at start-up depends on timing.
-  t.true(cluster.at(LAGGING).machine.lastCursor(0) <= 5, 'the old state stays until all entries have arrived');
-  await cluster.crash(LAGGING);
-  await cluster.start(LAGGING);
-  const { node } = cluster.at(LAGGING);
-  t.false(node.status(0).is_suspended);
-  cluster.filter = passAll;
-  await assertConverged(t, cluster);
-});
+fullTest(
+  'a receiver that crashes while it fetches missing entries starts over, and is not suspended meanwhile',
+  async (t) => {
+    const cluster = await withLaggingReplica(t);
+    cluster.filter = dropValues;
+    await cluster.start(LAGGING);
+    const fetches = /^3 fetching entries for a checkpoint group=0 suspended=false from=\d+ through=\d+/;
+    await untilFound('the replica fetches entries', () => cluster.lines.find((line) => fetches.test(line)));
+    t.false(cluster.at(LAGGING).node.status(0).is_suspended);
+    // How many of its old entries the replica knew to be chosen at start-up depends on timing.
+    t.true(cluster.at(LAGGING).machine.lastCursor(0) <= 5, 'the old state stays until all entries have arrived');
+    await cluster.crash(LAGGING);
+    await cluster.start(LAGGING);
+    const { node } = cluster.at(LAGGING);
+    t.false(node.status(0).is_suspended);
+    cluster.filter = passAll;
+    await assertConverged(t, cluster);
+  },
+);
 
-test('a replica that is fetching missing entries still votes, so another replica can lose its disk', async (t) => {
+fullTest('a replica that is fetching missing entries still votes, so another replica can lose its disk', async (t) => {
   const { cluster, node, master } = await withOneFetching(t);
   const lost = 3 - master;
   await cluster.stop(lost);
@@ -145,7 +149,7 @@ test('a replica that is fetching missing entries still votes, so another replica
   await assertConverged(t, cluster);
 });
 
-test('a leader that lacks entries steps down for a replica that has them', async (t) => {
+fullTest('a leader that lacks entries steps down for a replica that has them', async (t) => {
   const { cluster, node, master } = await withOneFetching(t);
   await cluster.stop(3 - master);
   // Drop heartbeats to the lagging replica and pre-vote replies to the master, so only the lagging one can be elected.

@@ -7,10 +7,13 @@ import { logIdentity } from '../../src/ts/paxos/bootstrap/identity.js';
 import { NODE_GROUP } from '../../src/ts/paxos/bootstrap/node_records.js';
 import { RecordKind } from '../../src/ts/wal/engine.js';
 import { openPortable } from '../../src/ts/wal/portable.js';
+import { fullTest, IS_FULL } from '../support/tiers.js';
 import { append } from '../wal/fixture.js';
 import { findRecord, flip, ROTS, type Rot, rot } from './bit_rot.js';
 import { Caller, fillAndConsume, firstRetained } from './caller.js';
 import { StoreCluster } from './store_fixture.js';
+
+const DAMAGED_PARTS: readonly Rot[] = IS_FULL ? ROTS : ['an entry', 'the header of a record'];
 
 function identityOf(replica: number): Identity {
   return { cluster: 'test/store/1', replica: replica + 1, groups: 1 };
@@ -52,7 +55,7 @@ test.serial('a replica rejoins as a voter after each kind of log damage, and no 
   const caller = new Caller(t, cluster);
   await fillAndConsume(caller);
   const texts = ['kept'];
-  for (const [index, part] of ROTS.entries()) {
+  for (const [index, part] of DAMAGED_PARTS.entries()) {
     const replica = index % 3;
     if (part === 'a checkpoint') {
       await cluster.until('the replica has a checkpoint', async () => (await firstRetained(cluster, replica)) > 1);
@@ -70,7 +73,7 @@ test.serial('a replica rejoins as a voter after each kind of log damage, and no 
   t.deepEqual(cluster.fatal, []);
 });
 
-test.serial(
+fullTest(
   'damaged entries that are known to be chosen are fetched again, on two of three replicas at once',
   async (t) => {
     const cluster = await StoreCluster.start(t, { replicas: 3 });
@@ -111,37 +114,34 @@ test.serial(
   },
 );
 
-test.serial(
-  'three replicas with different damaged entries fetch them from each other, and all vote again',
-  async (t) => {
-    const cluster = await StoreCluster.start(t, { replicas: 3 });
-    const caller = new Caller(t, cluster);
-    const texts = Array.from({ length: 40 }, (_, i) => `item ${i}`);
-    for (const text of texts) await caller.add(0, [text]);
-    await cluster.close();
-    for (const [replica, instance] of [
-      [0, 20],
-      [0, 25],
-      [1, 18],
-      [1, 23],
-      [2, 21],
-    ] as const) {
-      const { path, at } = await findRecord(logOf(cluster, replica), identityOf(replica), (record) => {
-        return record.kind === RecordKind.entry && record.group === 0 && record.instance === instance;
-      });
-      await flip(path, at);
-    }
-    await cluster.startAll();
-    await caller.add(0, ['after that']);
-    t.deepEqual(
-      (await caller.getAll(0)).items.map(([, text]) => text),
-      [...texts, 'after that'],
-    );
-    for (const replica of [0, 1, 2]) t.deepEqual(await quarantinedLogs(cluster, replica), []);
-  },
-);
+fullTest('three replicas with different damaged entries fetch them from each other, and all vote again', async (t) => {
+  const cluster = await StoreCluster.start(t, { replicas: 3 });
+  const caller = new Caller(t, cluster);
+  const texts = Array.from({ length: 40 }, (_, i) => `item ${i}`);
+  for (const text of texts) await caller.add(0, [text]);
+  await cluster.close();
+  for (const [replica, instance] of [
+    [0, 20],
+    [0, 25],
+    [1, 18],
+    [1, 23],
+    [2, 21],
+  ] as const) {
+    const { path, at } = await findRecord(logOf(cluster, replica), identityOf(replica), (record) => {
+      return record.kind === RecordKind.entry && record.group === 0 && record.instance === instance;
+    });
+    await flip(path, at);
+  }
+  await cluster.startAll();
+  await caller.add(0, ['after that']);
+  t.deepEqual(
+    (await caller.getAll(0)).items.map(([, text]) => text),
+    [...texts, 'after that'],
+  );
+  for (const replica of [0, 1, 2]) t.deepEqual(await quarantinedLogs(cluster, replica), []);
+});
 
-test.serial(
+fullTest(
   'replicas whose logs are all damaged do not bootstrap a new cluster, and recover once the logs are restored',
   async (t) => {
     const cluster = await StoreCluster.start(t, { replicas: 3 });
@@ -184,7 +184,7 @@ test.serial(
   },
 );
 
-test.serial('a second damaged log is not quarantined while the first one still exists', async (t) => {
+fullTest('a second damaged log is not quarantined while the first one still exists', async (t) => {
   const cluster = await StoreCluster.start(t, { replicas: 3 });
   await new Caller(t, cluster).add(0, ['one']);
   await damage(cluster, 2, 'an entry');

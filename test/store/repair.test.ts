@@ -11,6 +11,7 @@ import { RecordKind } from '../../src/ts/wal/engine.js';
 import { RECORD_HEADER_BYTES } from '../../src/ts/wal/format/format.js';
 import type { ScannedRecord } from '../../src/ts/wal/format/segment_scan.js';
 import { walTool } from '../cli/wal_tool/fixture.js';
+import { fullTest } from '../support/tiers.js';
 import { type EngineName, engines } from '../wal/fixture.js';
 import { findRecord, flip, overwrite } from './bit_rot.js';
 import { Caller, fillAndConsume, firstRetained } from './caller.js';
@@ -81,7 +82,8 @@ async function withCheckpoint(t: ExecutionContext, engine: EngineName): Promise<
 }
 
 for (const engine of engines) {
-  test.serial(`${engine}: a flipped bit in each kind of record of two stopped stores loses nothing`, async (t) => {
+  const engineTest = engine === engines.at(-1) ? test.serial : fullTest;
+  engineTest(`${engine}: a flipped bit in each kind of record of two stopped stores loses nothing`, async (t) => {
     const cluster = await withCheckpoint(t, engine);
     const kinds = [
       isEntry,
@@ -107,7 +109,7 @@ for (const engine of engines) {
     }
   });
 
-  test.serial(`${engine}: two running stores repair erased sectors from the third and from memory`, async (t) => {
+  fullTest(`${engine}: two running stores repair erased sectors from the third and from memory`, async (t) => {
     const cluster = await withCheckpoint(t, engine);
     const caller = new Caller(t, cluster);
     const texts = Array.from({ length: 30 }, (_, index) => `item ${index}`);
@@ -140,7 +142,7 @@ for (const engine of engines) {
   });
 }
 
-test.serial('a large entry is fetched if it is known to be chosen, and corrected if it may be a vote', async (t) => {
+fullTest('a large entry is fetched if it is known to be chosen, and corrected if it may be a vote', async (t) => {
   const cluster = await start(t, 'portable');
   const caller = new Caller(t, cluster);
   const texts = [LARGE_ITEM, 'small', `${LARGE_ITEM}last`];
@@ -161,22 +163,19 @@ test.serial('a large entry is fetched if it is known to be chosen, and corrected
   await assertServes(t, cluster, texts);
 });
 
-test.serial(
-  'a large entry with a flipped bit in all three logs is corrected once no peer has supplied it',
-  async (t) => {
-    const cluster = await start(t, 'portable');
-    const caller = new Caller(t, cluster);
-    const texts = [LARGE_ITEM, 'a', 'b', 'c'];
-    for (const text of texts) await caller.add(0, [text]);
-    await cluster.close();
-    for (const replica of [0, 1, 2]) {
-      const { path, at } = await find(cluster, replica, isLarge);
-      await flip(path, at + replica, ONE_BIT);
-    }
-    await cluster.startAll();
-    await assertServes(t, cluster, texts);
-  },
-);
+fullTest('a large entry with a flipped bit in all three logs is corrected once no peer has supplied it', async (t) => {
+  const cluster = await start(t, 'portable');
+  const caller = new Caller(t, cluster);
+  const texts = [LARGE_ITEM, 'a', 'b', 'c'];
+  for (const text of texts) await caller.add(0, [text]);
+  await cluster.close();
+  for (const replica of [0, 1, 2]) {
+    const { path, at } = await find(cluster, replica, isLarge);
+    await flip(path, at + replica, ONE_BIT);
+  }
+  await cluster.startAll();
+  await assertServes(t, cluster, texts);
+});
 
 test.serial('a store without peers corrects a large entry, both at start-up and when a Get reads it', async (t) => {
   const cluster = await start(t, 'portable', 1);

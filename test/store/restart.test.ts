@@ -2,6 +2,7 @@ import { readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import test from 'ava';
 import { GROWTH_ITEMS_MAX } from '../../src/ts/store/retention/retention_watch.js';
+import { fullTest } from '../support/tiers.js';
 import { Caller, fillAndConsume, firstRetained } from './caller.js';
 import { addBody, NO_CURSOR, testItem } from './requests.js';
 import { StoreCluster } from './store_fixture.js';
@@ -127,7 +128,7 @@ test('recovery reads only the items that were unacknowledged at the checkpoint',
   t.deepEqual(after, { prev: last - 1n, items: [[last, 'kept']] });
 });
 
-test('retention runs before its interval ends once a million items have been added', async (t) => {
+fullTest('retention runs before its interval ends once a million items have been added', async (t) => {
   const topic = { store_make_cp_interval_s: 3_600, store_paxos_hold_log_count: 0 };
   const cluster = await StoreCluster.start(t, { replicas: 1, topic });
   const caller = new Caller(t, cluster);

@@ -7,6 +7,7 @@ import { NO_LEADER_BALANCING } from '../../cluster/fixture.js';
 import { Caller } from '../../store/caller.js';
 import { NO_CURSOR } from '../../store/requests.js';
 import { StoreCluster } from '../../store/store_fixture.js';
+import { fullTest } from '../../support/tiers.js';
 
 interface Outcome {
   readonly status: number;
@@ -187,22 +188,25 @@ test("each subcommand has help, and appears in the program's help and in the ref
   }
 });
 
-test('test_get_main prints the items of a queue, and each Get acknowledges those of the previous one', async (t) => {
-  const { cluster, caller } = await startThreeReplicas(t);
-  await caller.add(4, ['a', 'b']);
-  const get = (...more: string[]) => {
-    const args = ['-f', join(cluster.folder, 'global.conf'), '-t', '1000', '-s', '1', '-q', '4', '-c', '1', ...more];
-    return runProgram(resolve('bin/test_get_main'), args);
-  };
-  const random = await get('-r', '--count', '2');
-  t.regex(random.output, /^ret 0 OK items 2 .*\n {2}cursor_id \d+ handle_id 2 uin 7 pub_id 1 count 0 "a"$/m);
-  t.is((await caller.getAll(4)).items.length, 2, 'with -r nothing is acknowledged');
-  const taken = await get('--count', '2');
-  t.is(taken.status, 0, taken.errors);
-  t.regex(taken.output, /"b"\nret 0 OK items 0 /);
-  t.is((await caller.getAll(4)).items.length, 0);
-  const wrong = await get('-q', '77', '--count', '5');
-  t.is(wrong.status, 1);
-  t.is(wrong.output.trim().split('\n').length, 1, 'it stops at the first negative code');
-  t.regex((await runProgram(resolve('bin/test_get_main'), ['--help'])).output, /It ACKNOWLEDGES/);
-});
+fullTest(
+  'test_get_main prints the items of a queue, and each Get acknowledges those of the previous one',
+  async (t) => {
+    const { cluster, caller } = await startThreeReplicas(t);
+    await caller.add(4, ['a', 'b']);
+    const get = (...more: string[]) => {
+      const args = ['-f', join(cluster.folder, 'global.conf'), '-t', '1000', '-s', '1', '-q', '4', '-c', '1', ...more];
+      return runProgram(resolve('bin/test_get_main'), args);
+    };
+    const random = await get('-r', '--count', '2');
+    t.regex(random.output, /^ret 0 OK items 2 .*\n {2}cursor_id \d+ handle_id 2 uin 7 pub_id 1 count 0 "a"$/m);
+    t.is((await caller.getAll(4)).items.length, 2, 'with -r nothing is acknowledged');
+    const taken = await get('--count', '2');
+    t.is(taken.status, 0, taken.errors);
+    t.regex(taken.output, /"b"\nret 0 OK items 0 /);
+    t.is((await caller.getAll(4)).items.length, 0);
+    const wrong = await get('-q', '77', '--count', '5');
+    t.is(wrong.status, 1);
+    t.is(wrong.output.trim().split('\n').length, 1, 'it stops at the first negative code');
+    t.regex((await runProgram(resolve('bin/test_get_main'), ['--help'])).output, /It ACKNOWLEDGES/);
+  },
+);

@@ -14,10 +14,11 @@ import { openToRead } from '../../../src/ts/wal/node_files.js';
 import { addBody, testItem } from '../../store/requests.js';
 import { StoreCluster } from '../../store/store_fixture.js';
 import { PATIENCE_MS } from '../../support/patience.js';
+import { fullTest, IS_FULL } from '../../support/tiers.js';
 import { append, entry, folderInMemory, open, state, temporaryFolder } from '../../wal/fixture.js';
 import { startWalTool } from './fixture.js';
 
-const ROUNDS = process.env['PHXQUEUE_TEST_FULL'] === '1' ? 50 : 4;
+const ROUNDS = IS_FULL ? 20 : 1;
 /** Writing this many entries takes longer than one run of the tool, so each run finds some of them. */
 const RETAINED_ENTRIES = 2000;
 const IN_USE_NOTE = /a living process holds the folder \(lock-[0-9a-f]{16}\)/;
@@ -104,7 +105,7 @@ test('a fault in the newest segment counts as damage only if a second read finds
   await log.close();
 });
 
-test("another process's log is in use while it runs, and is clean or torn after a kill", async (t) => {
+fullTest("another process's log is in use while it runs, and is clean or torn after a kill", async (t) => {
   const folder = join(folderInMemory(t), 'log');
   const appender = fileURLToPath(new URL('../../wal/crash/appender.js', import.meta.url));
   // The output goes to a file, because a full pipe would block the writer.

@@ -7,11 +7,12 @@ import test from 'ava';
 import { workerLaunch } from '../../../src/ts/consumer/workers/worker_launch.js';
 import { CONSUMER_PORT, deploy } from '../../support/deployment.js';
 import { queueItem } from '../../support/items.js';
+import { fullTest } from '../../support/tiers.js';
 import { startWorkers } from '../../support/workers.js';
 
 const SLOW_TO_LOAD = new URL('../programs/slow_to_load.js', import.meta.url);
 
-test.serial('a worker that hangs while it loads its module is replaced', async (t) => {
+fullTest('a worker that hangs while it loads its module is replaced', async (t) => {
   const folder = mkdtempSync(join(tmpdir(), 'phxqueue-load-'));
   t.teardown(() => rmSync(folder, { recursive: true }));
   process.env['PHXQUEUE_TEST_MARKER'] = join(folder, 'marker');

@@ -13,6 +13,7 @@ import { encodeHello } from '../../../src/ts/paxos/transport/handshake.js';
 import type { LogEngine } from '../../../src/ts/wal/engine.js';
 import { openLog } from '../../../src/ts/wal/open.js';
 import { SHORT_POLL_MS, until } from '../../support/patience.js';
+import { fullTest } from '../../support/tiers.js';
 import { all, type Cluster, cluster, votes } from '../node_cluster.js';
 import { HOST } from '../transport/sockets.js';
 
@@ -125,7 +126,7 @@ async function joiningAt3(three: Cluster): Promise<string> {
   return predecessor;
 }
 
-test.serial('a replica resumes joining after a restart, and its restored predecessor is stale', async (t) => {
+fullTest('a replica resumes joining after a restart, and its restored predecessor is stale', async (t) => {
   const three = await cluster(t);
   const predecessor = await joiningAt3(three);
   t.is(three.at(3).node.votes, false);
@@ -146,7 +147,7 @@ test.serial('a replica resumes joining after a restart, and its restored predece
   t.deepEqual(three.at(3).recorder.applied, ['one', 'two', 'three', 'four']);
 });
 
-test.serial('a folder that some groups have replaced gives up its vote in all groups', async (t) => {
+fullTest('a folder that some groups have replaced gives up its vote in all groups', async (t) => {
   const three = await cluster(t);
   const predecessor = await joiningAt3(three);
   await three.stop(3);
@@ -182,7 +183,7 @@ async function startCopyOf(three: Cluster, replica: number, to: number): Promise
   socket.destroy();
 }
 
-test.serial('a write in flight when a replica loses its vote still counts after it rejoins', async (t) => {
+fullTest('a write in flight when a replica loses its vote still counts after it rejoins', async (t) => {
   const three = await cluster(t);
   let held: (() => void)[] | null = null;
   let slow = 0;

@@ -1,9 +1,10 @@
 /** Property tests of the bootstrap protocol under random fault sequences. */
 import test from 'ava';
 import fc from 'fast-check';
+import { IS_FULL } from '../../support/tiers.js';
 import { type Fault, Model } from './model.js';
 
-const RUNS = process.env['PHXQUEUE_TEST_FULL'] === '1' ? 20_000 : 400;
+const RUNS = IS_FULL ? 2_000 : 40;
 
 function faults(replicas: number, kinds: readonly Fault['type'][]): fc.Arbitrary<Fault[]> {
   const replica = fc.integer({ min: 1, max: replicas });

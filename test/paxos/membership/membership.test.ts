@@ -3,6 +3,7 @@ import { rmSync } from 'node:fs';
 import test from 'ava';
 import type { TargetRole } from '../../../src/ts/paxos/membership/reconfigure.js';
 import { until } from '../../support/patience.js';
+import { fullTest } from '../../support/tiers.js';
 import { type Cluster, cluster, votes } from '../node_cluster.js';
 
 const GROUPS = 4;
@@ -126,7 +127,7 @@ test.serial('a store grows from three to five replicas and shrinks again, only o
   t.is(applied.at(-1), 'two of three');
 });
 
-test.serial('each replica of a grown store can lose its disk and rejoin', async (t) => {
+fullTest('each replica of a grown store can lose its disk and rejoin', async (t) => {
   const store = await threeOfFive(t);
   for (const replica of [4, 5]) {
     await store.start(replica);
@@ -227,7 +228,7 @@ test.serial('peers connect to a replica at its new configured address', async (t
   t.deepEqual(store.at(3).recorder.applied, ['first', 'second']);
 });
 
-test.serial('a new voter learns of its promotion although the leader stops right afterwards', async (t) => {
+fullTest('a new voter learns of its promotion although the leader stops right afterwards', async (t) => {
   const store = await threeOfFive(t);
   await store.start(4);
   await setRole(store, 4, 'voter');

@@ -17,6 +17,7 @@ import { Incoming } from '../../../src/ts/paxos/transport/incoming.js';
 import { SEND_QUEUE_BYTES_MAX } from '../../../src/ts/paxos/transport/outgoing.js';
 import { type HandshakeHandler, Transport } from '../../../src/ts/paxos/transport/transport.js';
 import { until, untilFound } from '../../support/patience.js';
+import { fullTest } from '../../support/tiers.js';
 import { acceptAll, HOST, reportOf, silentPeer } from './sockets.js';
 
 const CLUSTER = 'test/store/1';
@@ -249,7 +250,7 @@ test('redials both connections to an unresponsive peer', async (t) => {
   t.regex(one.warnings.join('\n'), /peer is not responding; reconnecting replica=2/);
 });
 
-test('redials only the data connection if only that one is unresponsive', async (t) => {
+fullTest('redials only the data connection if only that one is unresponsive', async (t) => {
   const replicas = await replicasOf(2);
   const deaf = await silentPeer(replicas[1]?.paxos_port ?? 0);
   t.teardown(() => deaf.close());

@@ -7,6 +7,7 @@ import test, { type ExecutionContext } from 'ava';
 import { reconcile } from '../../../src/ts/cli/store_tool/reconcile.js';
 import { Producer } from '../../../src/ts/producer/producer.js';
 import { RpcClient } from '../../../src/ts/rpc/client/client.js';
+import { fullTest } from '../../support/tiers.js';
 import { Caller } from '../caller.js';
 import { NO_CURSOR } from '../requests.js';
 import { StoreCluster } from '../store_fixture.js';
@@ -69,7 +70,7 @@ async function delayedCount(cluster: StoreCluster, replica: number): Promise<num
   return Number(/^phxqueue_store_delayed_items (\d+)$/m.exec(await page.text())?.[1]);
 }
 
-test.serial('delivers a delayed item when it is due, without blocking later items', async (t) => {
+fullTest('delivers a delayed item when it is due, without blocking later items', async (t) => {
   const setup = await setUp(t);
   const { producer } = setup;
   // The items go out in three consecutive Adds. The delay is long enough for all three to finish on a busy machine.

@@ -12,6 +12,7 @@ import type { ReadWindow } from '../../../src/ts/store/queue/read_window.js';
 import type { ReconciliationReport } from '../../../src/ts/store/reconciliation/report.js';
 import { StoreStateMachine } from '../../../src/ts/store/state/state_machine.js';
 import { NO_LEADER_BALANCING } from '../../cluster/fixture.js';
+import { fullTest } from '../../support/tiers.js';
 import { Caller } from '../caller.js';
 import { NO_CURSOR } from '../requests.js';
 import { StoreCluster } from '../store_fixture.js';
@@ -152,7 +153,7 @@ test.serial('without a fault, the append and delivery digests match on all repli
   t.deepEqual([partly.code, partly.lines.at(-1)], [3, 'not every replica answered']);
 });
 
-test.serial('the digests survive a crash of all replicas and a failover', async (t) => {
+fullTest('the digests survive a crash of all replicas and a failover', async (t) => {
   const setup = await setUp(t);
   const { cluster, caller, reports } = setup;
   await caller.add(QUEUE, ITEMS);
@@ -186,7 +187,7 @@ test.serial('an entry that one replica lost from its index is reported', async (
   t.like(finding, { queue_id: QUEUE, consumer_group: null, through_cursor: 2 * ITEMS.length });
 });
 
-test.serial('an item that a Get skips is reported once it is acknowledged', async (t) => {
+fullTest('an item that a Get skips is reported once it is acknowledged', async (t) => {
   const setup = await setUp(t);
   await setup.caller.add(QUEUE, ITEMS);
   inject(t, QueueIndex.prototype, 'readInto', (_self, original, args: [ReadWindow, ...unknown[]]) => {
@@ -218,7 +219,7 @@ test.serial('an item that a Get skips is reported once it is acknowledged', asyn
   t.is((await tool(setup, 1)).code, 0);
 });
 
-test.serial('an instance that one replica applies twice is reported', async (t) => {
+fullTest('an instance that one replica applies twice is reported', async (t) => {
   const setup = await setUp(t);
   await setup.caller.add(QUEUE, ITEMS);
   let chosen: StoreStateMachine | null = null;
@@ -257,7 +258,7 @@ test.serial('a byte that flips between the log and the reply is reported', async
   t.like(finding, { queue_id: QUEUE, consumer_group: 1, through_cursor: Number(cursor) });
 });
 
-test.serial('a consumer that accounts for fewer items than it got is reported', async (t) => {
+fullTest('a consumer that accounts for fewer items than it got is reported', async (t) => {
   const setup = await setUp(t);
   await setup.caller.add(QUEUE, ITEMS);
   const { prev_cursor_id, next_cursor_id } = await setup.caller.get(QUEUE, NO_CURSOR, NO_CURSOR);

@@ -8,6 +8,7 @@ import { RpcClient } from '../../../src/ts/rpc/client/client.js';
 import type { ReconciliationReport } from '../../../src/ts/store/reconciliation/report.js';
 import type { QueueDepth } from '../../../src/ts/store/status.js';
 import { NO_LEADER_BALANCING } from '../../cluster/fixture.js';
+import { fullTest } from '../../support/tiers.js';
 import { Caller } from '../caller.js';
 import { NO_CURSOR } from '../requests.js';
 import { StoreCluster } from '../store_fixture.js';
@@ -109,30 +110,27 @@ test.serial('a replay by cursor redelivers the items after the cursor and report
   await clean(t, setup);
 });
 
-test.serial(
-  'a replay by time redelivers the items added since then, only to the selected consumer groups',
-  async (t) => {
-    const setup = await setUp(t, STABLE_MASTERS);
-    const { caller, cluster } = setup;
-    await caller.add(QUEUE, ['before', 'before']);
-    const second = Math.floor(Date.now() / 1_000) + 1;
-    await cluster.until('the next second has come', () => Date.now() >= second * 1_000);
-    for (let i = 0; i < 3; i += 1) await caller.add(QUEUE, ['after']);
-    t.is((await consume(caller)).length, 5);
-    await replicated(cluster);
-    await tool(setup, { timestamp_s: second, consumer_group_ids: [2] });
-    await tool(setup, { timestamp_s: second, pub_ids: [7] });
-    t.deepEqual(await consume(caller), []);
-    await tool(setup, { timestamp_s: second, consumer_group_ids: [1], pub_ids: [1] });
-    t.deepEqual(await consume(caller), [3n, 4n, 5n]);
-    await tool(setup, { timestamp_s: 0 });
-    t.deepEqual(await consume(caller), [1n, 2n, 3n, 4n, 5n]);
-    await replicated(cluster);
-    await clean(t, setup);
-  },
-);
+fullTest('a replay by time redelivers the items added since then, only to the selected consumer groups', async (t) => {
+  const setup = await setUp(t, STABLE_MASTERS);
+  const { caller, cluster } = setup;
+  await caller.add(QUEUE, ['before', 'before']);
+  const second = Math.floor(Date.now() / 1_000) + 1;
+  await cluster.until('the next second has come', () => Date.now() >= second * 1_000);
+  for (let i = 0; i < 3; i += 1) await caller.add(QUEUE, ['after']);
+  t.is((await consume(caller)).length, 5);
+  await replicated(cluster);
+  await tool(setup, { timestamp_s: second, consumer_group_ids: [2] });
+  await tool(setup, { timestamp_s: second, pub_ids: [7] });
+  t.deepEqual(await consume(caller), []);
+  await tool(setup, { timestamp_s: second, consumer_group_ids: [1], pub_ids: [1] });
+  t.deepEqual(await consume(caller), [3n, 4n, 5n]);
+  await tool(setup, { timestamp_s: 0 });
+  t.deepEqual(await consume(caller), [1n, 2n, 3n, 4n, 5n]);
+  await replicated(cluster);
+  await clean(t, setup);
+});
 
-test.serial('reports skipped items when a replica with less history takes over during a replay', async (t) => {
+fullTest('reports skipped items when a replica with less history takes over during a replay', async (t) => {
   const setup = await setUp(t, FREQUENT_TRIMS);
   const { caller, client, cluster } = setup;
   await cluster.until('every Paxos group has applied its first AUDIT', async () => {
@@ -171,7 +169,7 @@ test.serial('reports skipped items when a replica with less history takes over d
   });
 });
 
-test.serial('a configured replay runs once, despite restarts and failovers', async (t) => {
+fullTest('a configured replay runs once, despite restarts and failovers', async (t) => {
   const setup = await setUp(t);
   const { caller, cluster } = setup;
   await caller.add(QUEUE, ['a', 'b', 'c']);

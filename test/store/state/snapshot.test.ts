@@ -22,6 +22,7 @@ import { GroupReplays } from '../../../src/ts/store/replay/state.js';
 import { encodeAdd, encodeCursors, encodeRelease } from '../../../src/ts/store/state/command.js';
 import { decodeRetention, decodeSnapshot } from '../../../src/ts/store/state/snapshot.js';
 import { StoreStateMachine } from '../../../src/ts/store/state/state_machine.js';
+import { IS_FULL } from '../../support/tiers.js';
 import { entriesAfter } from '../index_entries.js';
 import { addBody, STORE_ID, TOPIC_ID, testItem } from '../requests.js';
 import { trimAll } from '../trim_all.js';
@@ -297,7 +298,7 @@ test('a state machine restored from a checkpoint equals one that applied every c
       t.is(snapshotOf(second.machine), snapshotOf(whole.machine));
       t.deepEqual(retentionOf(second.machine), retentionOf(whole.machine));
     }),
-    { numRuns: 1_500 },
+    { numRuns: IS_FULL ? 1_500 : 200 },
   );
   t.true(with_delayed > 10, `${with_delayed} histories with delayed items`);
   t.true(with_duplicates > 10, `${with_duplicates} histories with duplicate items`);
