@@ -1,11 +1,11 @@
 /**
- * Goal: what docs/guide.md shows works. Method: its programs and settings are taken from the page, compiled as its tsconfig.json says,
- * and run one after the other, in the folder of an application, against real stores; so is the program of the README.
- * The program of the locks is run by test/lock_client/guide.test.ts.
+ * Checks the examples in the README and the user docs. The tests extract the programs and JSON settings from the pages,
+ * compile them with the documented tsconfig.json, and run them in an application folder against real stores.
+ * test/lock_client/guide.test.ts runs the lock example.
  */
 import { type ChildProcess, execFile, spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { mkdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs';
+import { mkdirSync, readdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { promisify } from 'node:util';
 import test, { type ExecutionContext } from 'ava';
@@ -20,29 +20,36 @@ import { scheduler_events } from '../../src/ts/scheduler/events.js';
 import { store_events } from '../../src/ts/store/events.js';
 import { LENIENT_PROPOSE_LIMITS, NO_LEADER_BALANCING, prepare } from '../cluster/fixture.js';
 import { PATIENCE_MS } from '../support/patience.js';
+import { fullTest } from '../support/tiers.js';
 
-const PORT = 8003;
-/** So long that no master loses its lease for want of a processor: `DeadLetters` does not wait for another one. */
+/** The consumer port in the examples. The tests replace it with the port of their own cluster's consumer. */
+const EXAMPLE_PORT = 8003;
+/** Long enough that a master keeps its lease on an overloaded machine. */
 const LEASE_MS = 4_000;
-const guide = readFileSync('docs/guide.md', 'utf8');
+const PAGES = [
+  'README.md',
+  'docs/getting-started.md',
+  ...readdirSync('docs/guide').map((name) => `docs/guide/${name}`),
+];
+const docs = PAGES.map((path) => readFileSync(path, 'utf8')).join('\n');
 
-/** The programs of the page by their names, which their first lines say. */
+/** Returns the TypeScript examples by file name. The first line of each example is a comment with that name. */
 function programs(): Map<string, string> {
-  const blocks = [...guide.matchAll(/^```ts\n(.*?)^```/gms)].map(([, text = '']) => text);
+  const blocks = [...docs.matchAll(/^```ts\n(.*?)^```/gms)].map(([, text = '']) => text);
   return new Map(
     blocks.map((text) => {
       const [, name] = /^\/\/ (\w+\.ts)\n/.exec(text) ?? [];
-      if (name === undefined) throw new Error(`a program has no name:\n${text}`);
+      if (name === undefined) throw new Error(`an example does not start with its file name:\n${text}`);
       return [name, text];
     }),
   );
 }
 
-/** The settings of the page that have this key. */
+/** Returns the only JSON example that has `key` at its top level. */
 function settings(key: string): Record<string, unknown> {
-  const blocks = [...guide.matchAll(/^```json\n(.*?)^```/gms)].map(([, text = '']) => JSON.parse(text));
+  const blocks = [...docs.matchAll(/^```json\n(.*?)^```/gms)].map(([, text = '']) => JSON.parse(text));
   const found = blocks.filter((block) => key in block);
-  if (found.length !== 1) throw new Error(`${found.length} settings have ${key}`);
+  if (found.length !== 1) throw new Error(`expected one JSON example with the key ${key}, found ${found.length}`);
   return found[0];
 }
 
@@ -50,8 +57,8 @@ function readJson(path: string): Record<string, unknown> {
   return JSON.parse(readFileSync(path, 'utf8'));
 }
 
-/** A running program of the application. */
-class Running {
+/** A running example program, with its combined stdout and stderr. */
+class Program {
   output = '';
   readonly child: ChildProcess;
   readonly #exited: Promise<unknown[]>;
@@ -71,12 +78,13 @@ class Running {
     const deadline_ms = performance.now() + PATIENCE_MS;
     while (!(await holds())) {
       const is_over = performance.now() > deadline_ms || this.child.exitCode !== null;
-      if (is_over) throw new Error(`still not:\n${this.output}`);
+      if (is_over)
+        throw new Error(`the program exited or timed out before the condition held; its output:\n${this.output}`);
       await new Promise((done) => setTimeout(done, 20));
     }
   }
 
-  async says(...texts: readonly string[]): Promise<void> {
+  async prints(...texts: readonly string[]): Promise<void> {
     await this.until(() => texts.every((text) => this.output.includes(text)));
   }
 
@@ -91,7 +99,7 @@ class Running {
   }
 }
 
-/** The folder of an application beside a cluster, with the programs compiled. */
+/** Creates an application folder next to a cluster, compiles all examples in it, and returns its path. */
 async function application(t: ExecutionContext, cluster_folder: string, port: number): Promise<string> {
   const folder = join(cluster_folder, 'shop');
   mkdirSync(join(folder, 'node_modules'), { recursive: true });
@@ -102,16 +110,31 @@ async function application(t: ExecutionContext, cluster_folder: string, port: nu
   const typeRoots = [resolve('node_modules/@types')];
   const tsconfig = { compilerOptions: { ...Object(compilerOptions), typeRoots } };
   writeFileSync(join(folder, 'tsconfig.json'), JSON.stringify(tsconfig));
-  const [, embedded = ''] = /^## Embed it\n.*?^```ts\n(.*?)^```/ms.exec(readFileSync('README.md', 'utf8')) ?? [];
-  const all = [...programs(), ['embedded.ts', embedded] as const];
-  for (const [name, text] of all) writeFileSync(join(folder, name), text.replaceAll(`port: ${PORT}`, `port: ${port}`));
+  for (const [name, text] of programs()) {
+    writeFileSync(join(folder, name), text.replaceAll(`port: ${EXAMPLE_PORT}`, `port: ${port}`));
+  }
   const compiler = resolve('node_modules/typescript/bin/tsc');
   const compiled = promisify(execFile)(process.execPath, [compiler], { cwd: folder });
   await t.notThrowsAsync(compiled.catch((error) => Promise.reject(new Error(error.stdout))));
   return folder;
 }
 
-test('the programs of the guide do what they say', async (t) => {
+test.serial('all examples compile, and the getting-started programs print the documented output', async (t) => {
+  const topic = { ...PATIENT_STORES, ...STAYING_MASTERS };
+  const { cluster } = await prepare(t, { consumers: 1, lease_ms: LEASE_MS, topic });
+  for (const store of cluster.stores) store.start();
+  const folder = await application(t, cluster.folder, cluster.consumerIdentity(0).port);
+  await cluster.ready();
+
+  const producer = new Program(t, folder, ['producer.js']);
+  t.is(await producer.exitCode(), 0, producer.output);
+  t.regex(producer.output, /^store 1, queue \d+, cursor 1\n$/);
+  const consumer = new Program(t, folder, ['consumer.js']);
+  await consumer.prints('42: paid 3.50, attempt 1');
+  t.is(await consumer.stop(), 0);
+});
+
+fullTest('all producer and consumer examples work against a cluster with the documented retry chain', async (t) => {
   const topic = { ...LENIENT_PROPOSE_LIMITS, ...NO_LEADER_BALANCING };
   const { cluster, producer } = await prepare(t, { consumers: 1, lease_ms: LEASE_MS, topic });
   const topic_path = join(cluster.folder, 'etc', 'topicconfig.conf');
@@ -120,7 +143,7 @@ test('the programs of the guide do what they say', async (t) => {
   await cluster.ready();
   const { port } = cluster.consumerIdentity(0);
   const folder = await application(t, cluster.folder, port);
-  const run = (...args: readonly string[]): Running => new Running(t, folder, args);
+  const run = (...args: readonly string[]): Program => new Program(t, folder, args);
 
   const first = run('producer.js');
   t.is(await first.exitCode(), 0, first.output);
@@ -129,15 +152,15 @@ test('the programs of the guide do what they say', async (t) => {
   t.is(await careful.exitCode(), 0, careful.output);
   t.is(careful.output, 'enqueued\n');
 
-  // Two items that the handler does not want become dead letters, after four deliveries each.
+  // The handler rejects these two items, so each becomes a dead letter after four attempts.
   for (const buffer of ['unpaid', 'broken']) await producer.enqueue({ pub_id: 1, handle_id: 7, buffer });
   const consumer = run('--import', './watch.js', 'consumer.js');
-  await consumer.says('42: paid 3.50, attempt 1', '42: paid 4.50, attempt 1', 'handler 7 says OK');
-  const letters = new DeadLetters({ global_config_path: cluster.global_config_path });
-  t.teardown(() => letters.close());
-  // None is told while another store takes over the lead.
-  await consumer.until(async () => (await letters.list(1).catch(() => [])).length === 2);
-  await consumer.says('unpaid, attempt 4', 'broken, attempt 4', 'handler 7 says ERROR');
+  await consumer.prints('42: paid 3.50, attempt 1', '42: paid 4.50, attempt 1', 'handler 7 returned OK');
+  const dead_letters = new DeadLetters({ global_config_path: cluster.global_config_path });
+  t.teardown(() => dead_letters.close());
+  // Listing can fail during a change of master.
+  await consumer.until(async () => (await dead_letters.list(1).catch(() => [])).length === 2);
+  await consumer.prints('unpaid, attempt 4', 'broken, attempt 4', 'handler 7 returned ERROR');
   t.false(consumer.output.includes('attempt 5'));
   t.is(await consumer.stop(), 0);
 
@@ -145,22 +168,22 @@ test('the programs of the guide do what they say', async (t) => {
   t.is(await dead.exitCode(), 0, dead.output);
   t.regex(dead.output, /^unpaid, 4 attempts: .+$/m);
   t.regex(dead.output, /^broken, 4 attempts: .+$/m);
-  t.deepEqual(await letters.list(1), []);
+  t.deepEqual(await dead_letters.list(1), []);
 
   const line = { pub_id: 1, handle_id: 7, uin: '9', client_id: '', consumer_group_id: 1, buffer_type: 0 };
   const buffer_base64 = Buffer.from('paid from a file').toString('base64');
   writeFileSync(join(folder, 'letters.jsonl'), `${JSON.stringify({ ...line, buffer_base64 })}\n`);
   const file = run('enqueue_file.js', 'letters.jsonl');
   t.is(await file.exitCode(), 0, file.output);
-  const embedded = run('embedded.js');
-  await embedded.says('42n paid 3.50', '9n paid from a file', 'unpaid');
-  t.is(await embedded.stop(), 0);
+  const readme_example = run('example.js');
+  await readme_example.prints('42n paid 3.50', '9n paid from a file', 'unpaid');
+  t.is(await readme_example.stop(), 0);
 
   const orders = run('orders.js');
   t.is(await orders.exitCode(), 0, orders.output);
   t.regex(orders.output, /^(queue \d\n){2}$/);
   const workers = run('workers.js');
-  await workers.says('Zoë orders 50 articles, trace a1b2', 'Zoë orders 0 articles, trace a1b2');
+  await workers.prints('Zoë orders 50 articles, trace a1b2', 'Zoë orders 0 articles, trace a1b2');
   t.is(await workers.stop(), 0);
 
   const server_path = join(cluster.folder, 'etc', 'consumer_server.0.conf');
@@ -171,18 +194,18 @@ test('the programs of the guide do what they say', async (t) => {
   const again = run('orders.js');
   t.is(await again.exitCode(), 0, again.output);
   const server = run(resolve('bin/consumer_main'), '-c', 'etc/consumer_server.0.conf');
-  await server.says('Zoë orders 50 articles, trace a1b2');
+  await server.prints('Zoë orders 50 articles, trace a1b2');
   t.is(await server.stop(), 0);
 });
 
-test('the guide has the channels that there are', (t) => {
+test('the events page lists exactly the channels that exist', (t) => {
   const clients = [producer_events, consumer_events, config_events];
   const servers = [store_events, lock_events, scheduler_events, paxos_events, rpc_events];
   const channels = [...clients, ...servers].flatMap((events) => Object.values(events).map(({ name }) => name));
-  // In each row the first one has its whole name.
-  const rows = [...guide.matchAll(/^\| (`phxqueue:(\w+):.+?) \|/gm)];
-  const told = rows.flatMap(([, names = '', who]) =>
-    [...names.matchAll(/:(\w+)`/g)].map(([, event]) => `phxqueue:${who}:${event}`),
+  // A table row gives its first channel in full, and abbreviates the others as `…:event`.
+  const rows = [...docs.matchAll(/^\| (`phxqueue:(\w+):.+?) \|/gm)];
+  const documented = rows.flatMap(([, names = '', component]) =>
+    [...names.matchAll(/:(\w+)`/g)].map(([, event]) => `phxqueue:${component}:${event}`),
   );
-  t.deepEqual(told.sort(), channels.sort());
+  t.deepEqual(documented.sort(), channels.sort());
 });

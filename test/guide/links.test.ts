@@ -1,0 +1,90 @@
+/** Checks that links between Markdown pages, and documentation paths named in source files, lead somewhere. */
+import { execFileSync } from 'node:child_process';
+import { existsSync, readFileSync } from 'node:fs';
+import { dirname, join } from 'node:path';
+import test from 'ava';
+
+const SOURCE = /\.(?:ts|mjs|js|rs|proto|json|toml|conf|sh|yml|template)$|^bin\/|^\.ci\//;
+const DOC_PATH = /\bdocs\/[\w/-]+\.md(?:#[\w-]+)?/g;
+const CODE_BLOCK = /^ *```.*?^ *```/gms;
+const CODE_SPAN = /`[^`\n]*`/g;
+/** Captures the target of an inline link or image, or of a link reference definition. */
+const LINK = /\]\(([^)\s]+)[^)]*\)|^\[[^\]\n]+\]: +(\S+)/gm;
+const URL_SCHEME = /^[a-z]+:/;
+
+/** Returns the anchors of a page's headings, as GitHub generates them. */
+function anchorsOf(markdown: string): Set<string> {
+  const anchors = new Set<string>();
+  for (const [, heading = ''] of markdown.replace(CODE_BLOCK, '').matchAll(/^#{1,6} +(.+)$/gm)) {
+    const text = heading.replace(/\]\([^)]*\)/g, '').trim();
+    const slug = text
+      .toLowerCase()
+      .replace(/[^\p{L}\p{N}_ -]/gu, '')
+      .replaceAll(' ', '-');
+    let anchor = slug;
+    for (let repeat = 1; anchors.has(anchor); repeat++) anchor = `${slug}-${repeat}`;
+    anchors.add(anchor);
+  }
+  return anchors;
+}
+
+/** Returns the targets of a page's relative links, ignoring code. */
+function linksOf(markdown: string): string[] {
+  const prose = markdown.replace(CODE_BLOCK, '').replace(CODE_SPAN, '');
+  return [...prose.matchAll(LINK)]
+    .map(([, inline, reference]) => inline ?? reference ?? '')
+    .filter((target) => !URL_SCHEME.test(target));
+}
+
+/** Checks that a link's file and anchor exist. `page` holds the link, and the link's path is relative to it. */
+function resolves(page: string, link: string): boolean {
+  const [file = '', anchor] = decodeURI(link).split('#');
+  const path = file === '' ? page : join(dirname(page), file);
+  if (!existsSync(path)) return false;
+  return anchor === undefined || !path.endsWith('.md') || anchorsOf(readFileSync(path, 'utf8')).has(anchor);
+}
+
+/** Lists the files that Git tracks, except for fixtures. The list is empty outside a Git checkout. */
+function trackedFiles(): string[] {
+  if (!existsSync('.git')) return [];
+  const paths = execFileSync('git', ['ls-files'], { encoding: 'utf8' }).trim().split('\n');
+  return paths.filter((path) => !path.startsWith('test/fixtures/') && existsSync(path));
+}
+
+const files = trackedFiles();
+const checkoutTest = files.length > 0 ? test : test.skip;
+
+test('finds relative links and heading anchors outside code', (t) => {
+  const page = '# A `b_c`, d\n## Same\n## Same\n```\n# no [x](no.md)\n```\n[`a`](a.md#b) `[x](no.md)` [c](https://c)';
+  t.deepEqual([...anchorsOf(page)], ['a-b_c-d', 'same', 'same-1']);
+  t.deepEqual(linksOf(page), ['a.md#b']);
+});
+
+test('detects a missing file and a missing anchor', (t) => {
+  t.true(resolves('docs/README.md', '../README.md#guarantees'));
+  t.false(resolves('docs/README.md', 'missing.md'));
+  t.false(resolves('docs/README.md', '#missing'));
+});
+
+checkoutTest('every relative Markdown link leads to an existing file and heading', (t) => {
+  const broken = files
+    .filter((path) => path.endsWith('.md'))
+    .flatMap((page) =>
+      linksOf(readFileSync(page, 'utf8'))
+        .filter((link) => !resolves(page, link))
+        .map((link) => `${page}: ${link}`),
+    );
+  t.deepEqual(broken, []);
+});
+
+checkoutTest('every documentation path in a source file exists', (t) => {
+  const broken = files
+    .filter((path) => SOURCE.test(path))
+    .flatMap((path) =>
+      (readFileSync(path, 'utf8').match(DOC_PATH) ?? [])
+        // These paths are relative to the repository's root, like the links of the README.
+        .filter((link) => !resolves('README.md', link))
+        .map((link) => `${path}: ${link}`),
+    );
+  t.deepEqual(broken, []);
+});
