@@ -120,7 +120,7 @@ async function application(t: ExecutionContext, cluster_folder: string, port: nu
 }
 
 test.serial('all examples compile, and the getting-started programs print the documented output', async (t) => {
-  const topic = { ...PATIENT_STORES, ...STAYING_MASTERS };
+  const topic = { ...LENIENT_PROPOSE_LIMITS, ...NO_LEADER_BALANCING };
   const { cluster } = await prepare(t, { consumers: 1, lease_ms: LEASE_MS, topic });
   for (const store of cluster.stores) store.start();
   const folder = await application(t, cluster.folder, cluster.consumerIdentity(0).port);
