@@ -8,13 +8,13 @@ import { REPLICAS_MAX } from '../../src/ts/paxos/core/member_ids.js';
 import { LOCK_ID, LockCluster } from '../lock/lock_fixture.js';
 import { HOST } from '../paxos/transport/sockets.js';
 
-/** The configuration of the last of so many replicas, and what changes the list of them. */
+/** Returns the configuration of the last of `replicas` replicas, and a function that rewrites the address list. */
 async function configure(t: ExecutionContext, replicas: number, onChange: () => void) {
   const cluster = await LockCluster.prepare(t, { replicas });
   const global = loadGlobalConfig(cluster.global_config_path);
   const [files] = global.topics;
   const own = cluster.addresses.at(-1);
-  if (files === undefined || own === undefined) throw new Error('there is a topic with a lock');
+  if (files === undefined || own === undefined) throw new Error('the fixture must have a topic with a lock');
   const configuration = new LockConfiguration({
     global,
     files,
@@ -35,8 +35,8 @@ async function configure(t: ExecutionContext, replicas: number, onChange: () => 
   return { cluster, configuration, change };
 }
 
-test('more replicas than there can be are refused, and nothing changes', async (t) => {
-  const { cluster, configuration, change } = await configure(t, 1, () => t.fail('it is put to work'));
+test('refuses a reload with too many replicas, and keeps the old list', async (t) => {
+  const { cluster, configuration, change } = await configure(t, 1, () => t.fail('the invalid list was applied'));
   const more = Array.from({ length: REPLICAS_MAX }, (_, i) => ({ ip: HOST, port: 10_001 + i, paxos_port: 20_001 + i }));
   await change((addrs) => [...addrs, ...more]);
   await cluster.until('the files are refused', () => configuration.state.refused !== null);
@@ -44,17 +44,17 @@ test('more replicas than there can be are refused, and nothing changes', async (
   t.is(configuration.replicas.length, 1);
 });
 
-test('a replica that is left out of the list knows it, and keeps to the others as they were', async (t) => {
+test('a replica that is removed from the list reports that, and keeps its previous peers', async (t) => {
   let changes = 0;
   const { cluster, configuration, change } = await configure(t, 3, () => {
     changes += 1;
   });
   t.true(configuration.is_listed);
   await change((addrs) => addrs.slice(0, 2));
-  await cluster.until('the files are taken', () => changes === 1);
+  await cluster.until('the change is applied', () => changes === 1);
   t.false(configuration.is_listed);
   t.is(configuration.replicas.length, 3);
   await change((addrs) => addrs);
-  await cluster.until('they are taken again', () => changes === 2);
+  await cluster.until('the second change is applied', () => changes === 2);
   t.true(configuration.is_listed);
 });

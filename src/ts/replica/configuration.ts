@@ -1,5 +1,5 @@
-/** The configuration of a running replica: what was loaded last, with the replica in the place that it began in. */
-import type { Logger } from '../common/logger.js';
+/** Tracks a running replica's configuration across reloads. */
+import type { LogFields, Logger } from '../common/logger.js';
 import type { GlobalConfig, TopicFiles } from '../config/global_config.js';
 import type { Topic } from '../config/schema.js';
 import { type ConfigState, ConfigWatch } from '../config/watch.js';
@@ -8,50 +8,54 @@ import { checkReplicaCount } from '../paxos/core/member_ids.js';
 import type { Replica } from '../paxos/replicated_log.js';
 import type { ServerAddress } from './leadership/mastership.js';
 
-type Own = { readonly ip: string; readonly port: number };
+type OwnAddress = { readonly ip: string; readonly port: number };
 
-/** Replicas that belong together: a store, or a lock. */
+/** The replicas of one store or one lock. */
 interface ReplicaSet {
   readonly addrs: readonly ServerAddress[];
 }
 
-/** The replica sets of one service, as the files of a topic list them. */
+/** Describes how a topic's configuration lists the replica sets of one service. */
 export interface ListedSets<Listed extends ReplicaSet> {
-  /** What one of them is called. */
+  /** The name of a replica set in messages: "store" or "lock". */
   readonly noun: string;
-  readonly of: (files: TopicFiles) => readonly Listed[];
+  readonly setsOf: (files: TopicFiles) => readonly Listed[];
   readonly idOf: (set: Listed) => number;
-  /** The file that lists them, and the key in it. */
+  /** Returns the file and key that list the sets, for messages. */
   readonly keyPathOf: (files: TopicFiles) => string;
-  /** The files with other sets. */
+  /** Returns a copy of `files` that lists `sets` instead. */
   readonly put: (files: TopicFiles, sets: readonly Listed[]) => TopicFiles;
 }
 
+/** Options of `ReplicaConfiguration`. */
 export interface ReplicaConfigurationOptions<Listed extends ReplicaSet> {
-  /** What the replica starts with. */
+  /** The configuration at startup. */
   readonly global: GlobalConfig;
   readonly files: TopicFiles;
-  /** Its own address, as the files list it. */
-  readonly own: Own;
+  /** This replica's client address, as the files list it. */
+  readonly own: OwnAddress;
   readonly sets: ListedSets<Listed>;
-  /** Keys whose changes need a restart, given the topic as it was at the start. */
+  /** Returns the changed keys that take effect only after a restart. */
   readonly fixedKeys: (fresh: Topic, started: Topic) => readonly (keyof Topic)[];
   readonly logger: Logger;
-  /** A changed configuration is at work. */
+  /** Called after a changed configuration has been applied. */
   readonly onChange: () => void;
 }
 
-/** See the head of this file. */
+/**
+ * Holds the last accepted configuration. A running replica cannot change its replica number, so the previous address
+ * list stays in effect if a reload moves or removes this replica.
+ */
 export class ReplicaConfiguration<Listed extends ReplicaSet> {
   readonly #options: ReplicaConfigurationOptions<Listed>;
   readonly #watch: ConfigWatch;
   #files: TopicFiles;
-  /** The set as it was listed last with this replica in its place. */
+  /** The last version of the set that listed this replica under its current number. */
   #set: Listed | null;
-  /** The newest files list its set without this replica. */
-  #left_out = false;
-  /** What was said to need a restart. */
-  #said = '';
+  /** True if the newest files list the set without this replica. */
+  #is_removed = false;
+  /** The last "needs a restart" warnings, serialized. */
+  #warned = '';
 
   constructor(options: ReplicaConfigurationOptions<Listed>) {
     const { global, files, logger } = options;
@@ -73,14 +77,14 @@ export class ReplicaConfiguration<Listed extends ReplicaSet> {
     return this.#files.topic.topic;
   }
 
-  /** The replica set that it belongs to; null if the files did not list it when it began. */
+  /** This replica's set, or null if the files did not list the replica at startup. */
   get set(): Listed | null {
     return this.#set;
   }
 
-  /** Whether clients find this replica in the newest files: one that was left out is not to lead. */
+  /** False if the newest files removed this replica. Clients cannot find it then, so it must not lead. */
   get is_listed(): boolean {
-    return !this.#left_out;
+    return !this.#is_removed;
   }
 
   get replicas(): readonly Replica[] {
@@ -101,78 +105,91 @@ export class ReplicaConfiguration<Listed extends ReplicaSet> {
     const fresh = config.topicByName(info.topic_name);
     if (fresh === undefined || fresh.info.topic_id !== info.topic_id) {
       const topic = `topic ${info.topic_id} "${info.topic_name}"`;
-      const what = `topic_infos: ${topic}, which this ${sets.noun} serves, is not there any more`;
-      throw new PhxError('CONFIG', `${config.file}: ${what}; put it back, or stop the ${sets.noun}`);
+      const problem = `topic_infos: ${topic}, which this ${sets.noun} serves, is missing`;
+      throw new PhxError('CONFIG', `${config.file}: ${problem}; restore it, or stop the ${sets.noun}`);
     }
-    const unchangeable = this.#needsRestart(fresh);
-    // What was said before is no news; what has gone back to what runs is.
-    if (unchangeable.join() !== this.#said) for (const line of unchangeable) logger.warn(`${line}: needs a restart`);
-    this.#said = unchangeable.join();
-    const left_out = this.#isLeftOut(fresh);
-    const files = this.#withOwnPlace(fresh);
+    const pending = this.#changesNeedingRestart(fresh);
+    // Warn again only if the list of pending changes differs from the last one.
+    const serialized = pending.map((fields) => Object.values(fields)).join();
+    if (serialized !== this.#warned)
+      for (const fields of pending) logger.warn(fields, 'configuration change needs a restart');
+    this.#warned = serialized;
+    const is_removed = this.#isRemoved(fresh);
+    const files = this.#withOwnNumber(fresh);
     const set = this.#find(files);
     checkReplicaCount(set?.addrs.length ?? 0);
-    this.#left_out = left_out;
+    this.#is_removed = is_removed;
     this.#files = files;
     this.#set = set;
     onChange();
   }
 
-  /** Files without any of the replicas are a mistake, or of a time to come; without one of them they mean that one. */
-  #isLeftOut(fresh: TopicFiles): boolean {
+  /**
+   * A replica counts as removed only if one of its current peers is still listed. A list with none of them is a mistake
+   * or describes a future cluster.
+   */
+  #isRemoved(fresh: TopicFiles): boolean {
     const running = this.#set;
     const listed = (running === null ? undefined : this.#listed(fresh, running))?.addrs ?? [];
-    const isListed = ({ ip, port }: Own): boolean => listed.some((addr) => addr.ip === ip && addr.port === port);
+    const isListed = ({ ip, port }: OwnAddress): boolean => listed.some((addr) => addr.ip === ip && addr.port === port);
     return !isListed(this.#options.own) && running?.addrs.some(isListed) === true;
   }
 
-  #needsRestart(fresh: TopicFiles): string[] {
+  #changesNeedingRestart(fresh: TopicFiles): LogFields[] {
     const { files: started, fixedKeys, own, sets } = this.#options;
-    const [now, then] = [fresh.topic.topic, started.topic.topic];
-    const path = fresh.info.topic_config_path;
-    const lines = fixedKeys(now, then).map(
-      (key) => `${path}: topic.${key}: ${now[key] ?? 'no value'} instead of ${then[key] ?? 'no value'}`,
+    const [configured, running] = [fresh.topic.topic, started.topic.topic];
+    const changes = fixedKeys(configured, running).map(
+      (key): LogFields => ({
+        file: fresh.info.topic_config_path,
+        key: `topic.${key}`,
+        configured: configured[key] ?? 'unset',
+        running: running[key] ?? 'unset',
+      }),
     );
-    if (this.#set !== null && !this.#keepsPlace(fresh, this.#set)) {
-      const what = `${own.ip}:${own.port} is not at its place of ${sets.noun} ${sets.idOf(this.#set)} any more`;
-      lines.push(`${sets.keyPathOf(fresh)}: ${what}; its replicas stay as they were`);
+    if (this.#set !== null && !this.#keepsNumber(fresh, this.#set)) {
+      changes.push({
+        key: sets.keyPathOf(fresh),
+        [`${sets.noun}_id`]: sets.idOf(this.#set),
+        address: `${own.ip}:${own.port}`,
+        reason: 'this replica was moved or removed; the previous address list stays in effect',
+      });
     }
-    return lines;
+    return changes;
   }
 
   #find(files: TopicFiles): Listed | null {
-    return this.#options.sets.of(files).find((set) => this.#placeIn(set) >= 0) ?? null;
+    return this.#options.sets.setsOf(files).find((set) => this.#indexIn(set) >= 0) ?? null;
   }
 
-  /** Where this replica is in the list of a set, -1 if nowhere: that is its number. */
-  #placeIn(set: Listed | undefined): number {
+  /** This replica's index in the set's address list (its replica number minus 1), or -1. */
+  #indexIn(set: Listed | undefined): number {
     const { ip, port } = this.#options.own;
     return set?.addrs.findIndex((addr) => addr.ip === ip && addr.port === port) ?? -1;
   }
 
-  /** Whether the files list this replica where it was: other replicas may come, go and move. */
-  #keepsPlace(files: TopicFiles, running: Listed): boolean {
-    return this.#placeIn(this.#listed(files, running)) === this.#placeIn(running);
+  /** True if `files` give this replica its current number. Other replicas may be added, removed or moved. */
+  #keepsNumber(files: TopicFiles, running: Listed): boolean {
+    return this.#indexIn(this.#listed(files, running)) === this.#indexIn(running);
   }
 
   #listed(files: TopicFiles, running: Listed): Listed | undefined {
     const { sets } = this.#options;
-    return sets.of(files).find((set) => sets.idOf(set) === sets.idOf(running));
+    return sets.setsOf(files).find((set) => sets.idOf(set) === sets.idOf(running));
   }
 
-  /** The files with the replicas as they were, where they do not list this replica at its place. */
-  #withOwnPlace(files: TopicFiles): TopicFiles {
+  /** Returns `files`, with the running address list restored if they move or remove this replica. */
+  #withOwnNumber(files: TopicFiles): TopicFiles {
     const { sets } = this.#options;
     const running = this.#set;
-    if (running === null || this.#keepsPlace(files, running)) return files;
-    const others = sets.of(files).filter((set) => sets.idOf(set) !== sets.idOf(running));
+    if (running === null || this.#keepsNumber(files, running)) return files;
+    const others = sets.setsOf(files).filter((set) => sets.idOf(set) !== sets.idOf(running));
     const listed = this.#listed(files, running) ?? running;
-    // Its own address finds the set that it began with first, whatever other one lists it now.
+    // The running set goes first, so that `#find` returns it even if another set also lists this address.
     return sets.put(files, [{ ...listed, addrs: running.addrs }, ...others]);
   }
 }
 
-/** The replicas of a set: the number of each is its place in the list. */
+/** Lists the replicas of a set. A replica's number is its position in the address list, starting at 1. */
 export function replicasOf({ addrs }: ReplicaSet): readonly Replica[] {
   return addrs.map((addr, i) => ({ id: i + 1, host: addr.ip, paxos_port: addr.paxos_port }));
 }

@@ -1,4 +1,4 @@
-/** Settles the settings of a replica that earlier releases read differently and that only the network can decide. */
+/** Resolves the settings that release 0.1.0 parsed differently and that can be checked only over the network. */
 
 import { connect } from 'node:net';
 import type { Logger } from '../common/logger.js';
@@ -12,7 +12,7 @@ import { encodeHello, HelloReplyReader } from '../paxos/transport/handshake.js';
 
 /** How long a peer may take to answer, in milliseconds. */
 const PROBE_TIMEOUT_MS = 5_000;
-/** The probe is refused before the peer looks at its report, which only has to be well-formed. */
+/** The peer rejects the probe before it reads the report, so the report only has to be well-formed. */
 const PROBE_ID = '0000000000000000';
 
 interface Cluster {
@@ -30,40 +30,44 @@ export async function confirmConf(
   const warn = (line: string): void => logger.warn(line);
   // The server logs the warnings of the global configuration when it loads that again.
   const cluster = (): Cluster => findCluster(conf, () => undefined);
-  return withUsableAdmin(await withPeerGroups(conf, groups_key, cluster, warn), warn);
+  return withUsableAdmin(await withPeerGroups(conf, groups_key, cluster, logger), warn);
 }
 
 /**
- * A replica with an empty data folder may be joining a cluster that an earlier release formed while skipping the line
- * with the number of groups. It can join only with the cluster's number, so it asks its peers before it claims the folder.
+ * A replica with an empty data folder may be joining a cluster that release 0.1.0 bootstrapped while ignoring the line
+ * with the number of Paxos groups. The replica must use the cluster's number, so it asks its peers before it claims the
+ * folder.
  */
 async function withPeerGroups(
   conf: ReplicaConf,
   key: string,
   findCluster: () => Cluster,
-  warn: (line: string) => void,
+  logger: Logger,
 ): Promise<ReplicaConf> {
   const { previous_groups, groups } = conf;
   if (previous_groups === undefined) return conf;
   const cluster = findCluster();
   const peers = cluster.replicas.filter(({ id }) => id !== cluster.identity.replica);
   const answers = await Promise.all(peers.map((peer) => askGroups(cluster, peer)));
-  const place = { file: conf.file, key };
+  const location = { file: conf.file, key };
   const line = plainLine(key, previous_groups);
   if (answers.includes(previous_groups)) {
-    const what = `${groups} is not used: earlier releases skipped this line, and the other replicas have ${previous_groups} Paxos groups`;
-    warn(problemLine(place, what, `write ${line}`));
+    const problem = `${groups} is not used: release 0.1.0 skipped this line, and the other replicas have ${previous_groups} Paxos groups`;
+    logger.warn(problemLine(location, problem, `write ${line}`));
     return { ...conf, groups: previous_groups };
   }
   if (peers.length > 0 && !answers.includes(groups)) {
-    const what = `no other replica confirmed ${groups} Paxos groups, and an earlier release would have used ${previous_groups}`;
-    const fix = `if such a release formed the cluster, stop this server, empty ${conf.data_dir} and write ${line}`;
-    warn(problemLine(place, what, fix));
+    const problem = `no other replica confirmed ${groups} Paxos groups, and release 0.1.0 would have used ${previous_groups}`;
+    const fix = `if that release bootstrapped the cluster, stop this server, empty ${conf.data_dir} and write ${line}`;
+    logger.warn(problemLine(location, problem, fix));
   }
   return conf;
 }
 
-/** Sends a handshake with zero groups. Every release refuses it and names its own number. Null: no usable answer. */
+/**
+ * Asks a peer for its number of Paxos groups by sending a hello with zero groups. Every release rejects that hello and
+ * states its own number. Resolves to null if there is no usable reply.
+ */
 function askGroups({ identity, replicas }: Cluster, peer: Replica): Promise<number | null> {
   const report = {
     incarnation: PROBE_ID,

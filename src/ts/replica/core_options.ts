@@ -1,39 +1,39 @@
-/** How the keys of a topic steer the protocol core of a replicated service. */
+/** Derives the Paxos timeouts and limits of a store or lock server from its configured lease. */
 import { type CoreOptions, DEFAULT_CORE_OPTIONS } from '../paxos/core/types.js';
 
-/** Longest wait for the answer of a replica far away. */
+/** Upper bound of the timeouts that grow with the lease. */
 const FAR_TIMEOUT_MAX_MS = 2_000;
-/** Longest pause of a group for a hand-over that does not come about: shorter than proposals wait. */
-const HAND_OVER_MAX_MS = 1_000;
+/** A failed leadership transfer pauses a Paxos group for at most this long, which is less than the proposal timeout. */
+const TRANSFER_TIMEOUT_MAX_MS = 1_000;
 
-/** Values that are accepted above the chosen prefix: of all groups of a server, of each at least, and of each at most. */
+/** Budget for values that are accepted beyond the chosen prefix, shared by all Paxos groups of a server. */
 const ACCEPTED_AHEAD_BYTES = 512 * 1024 * 1024;
-/** Twice what a leader has in flight with full batches. */
+/** Minimum budget per Paxos group: twice the bytes that a leader has in flight with full batches. */
 const ACCEPTED_AHEAD_BYTES_MIN = 16 * 1024 * 1024;
 
 /**
- * The core options for a number of groups and a configured lease, which stays fixed; with null the lease adapts. A long
- * configured lease means that the replicas are far apart, so the timeouts grow with it.
+ * Returns the Paxos core options. A configured lease is fixed; with null the lease adapts. A long configured lease
+ * means that the replicas are far apart, so the timeouts grow with it.
  */
 export function optionsFor(configured_lease_ms: number | null, groups: number): CoreOptions {
-  const usual = DEFAULT_CORE_OPTIONS;
-  const lease_ms = configured_lease_ms ?? usual.lease_ms;
-  const scaled = (usual_ms: number, max_ms: number): number =>
-    Math.max(usual_ms, Math.min(max_ms, Math.round((usual_ms * lease_ms) / usual.lease_ms)));
+  const defaults = DEFAULT_CORE_OPTIONS;
+  const lease_ms = configured_lease_ms ?? defaults.lease_ms;
+  const scaled = (default_ms: number, max_ms: number): number =>
+    Math.max(default_ms, Math.min(max_ms, Math.round((default_ms * lease_ms) / defaults.lease_ms)));
   return {
-    ...usual,
+    ...defaults,
     lease_ms,
-    lease_max_ms: configured_lease_ms ?? usual.lease_max_ms,
+    lease_max_ms: configured_lease_ms ?? defaults.lease_max_ms,
     accepted_ahead_bytes_max: Math.min(
-      usual.accepted_ahead_bytes_max,
+      defaults.accepted_ahead_bytes_max,
       Math.max(ACCEPTED_AHEAD_BYTES_MIN, ACCEPTED_AHEAD_BYTES / groups),
     ),
-    lease_margin_ms: scaled(usual.lease_margin_ms, lease_ms / 20),
-    heartbeat_ms: Math.round((usual.heartbeat_ms * lease_ms) / usual.lease_ms),
-    election_jitter_ms: scaled(usual.election_jitter_ms, FAR_TIMEOUT_MAX_MS / 2),
-    election_timeout_ms: scaled(usual.election_timeout_ms, FAR_TIMEOUT_MAX_MS),
-    retransmit_ms: scaled(usual.retransmit_ms, FAR_TIMEOUT_MAX_MS),
-    fetch_timeout_ms: scaled(usual.fetch_timeout_ms, FAR_TIMEOUT_MAX_MS),
-    transfer_timeout_ms: Math.min(lease_ms, HAND_OVER_MAX_MS),
+    lease_margin_ms: scaled(defaults.lease_margin_ms, lease_ms / 20),
+    heartbeat_ms: Math.round((defaults.heartbeat_ms * lease_ms) / defaults.lease_ms),
+    election_jitter_ms: scaled(defaults.election_jitter_ms, FAR_TIMEOUT_MAX_MS / 2),
+    election_timeout_ms: scaled(defaults.election_timeout_ms, FAR_TIMEOUT_MAX_MS),
+    retransmit_ms: scaled(defaults.retransmit_ms, FAR_TIMEOUT_MAX_MS),
+    fetch_timeout_ms: scaled(defaults.fetch_timeout_ms, FAR_TIMEOUT_MAX_MS),
+    transfer_timeout_ms: Math.min(lease_ms, TRANSFER_TIMEOUT_MAX_MS),
   };
 }

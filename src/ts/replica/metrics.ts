@@ -1,4 +1,4 @@
-/** What every replica of a service measures. The names are an interface: people's dashboards use them. */
+/** The metrics that stores and lock servers share. Dashboards depend on the names, so they must not change. */
 import { Counter, Gauge, Histogram, type Registry } from 'prom-client';
 import { assert } from '../errors.js';
 import { mirrorAsCounter } from '../ops/metrics.js';
@@ -8,7 +8,7 @@ import type { PaxosNode } from '../paxos/node.js';
 import { retCodeName } from '../protocol/ret_code.js';
 import type { RpcServer } from '../rpc/server/server.js';
 import type { LogEngine } from '../wal/engine.js';
-import type { HandOverReason } from './leadership/balancer.js';
+import type { TransferReason } from './leadership/balancer.js';
 
 const LATENCY_BUCKETS_S = [0.0005, 0.001, 0.002, 0.005, 0.01, 0.02, 0.05, 0.1, 0.2, 0.5, 1, 2, 5];
 
@@ -27,38 +27,36 @@ const COUNTING_GAUGES = [
   'phxqueue_rpc_oversized',
 ] as const;
 
-/** The parts of a running replica that are asked when the metrics are read. */
+/** The components of a running replica that a scrape reads. */
 export interface ReplicaParts {
   readonly node: PaxosNode;
   readonly log: LogEngine;
   readonly rpc: RpcServer;
-  /** Whether there is a damaged log that was set aside. */
-  readonly set_aside: () => boolean;
-  /** Requests that are refused while the disk is full, for people. */
-  readonly refused_when_full: string;
+  /** Returns true while a quarantined log is in the data folder. */
+  readonly isQuarantined: () => boolean;
 }
 
-/** Gives the values of a metric, each with a value for each label. */
+/** Reports a metric's current values by calling `set` once per combination of labels. */
 type ReadValues = (set: (value: number, ...labels: string[]) => void) => void;
 
-/** To the requests for one method. */
-interface Answers {
-  /** How many had each return code. */
+/** The request statistics of one RPC method. */
+interface MethodStats {
+  /** The number of responses, by return code. */
   readonly results: Map<number, number>;
   readonly latencies_s: Observations;
 }
 
-/** Counts requests as they end; everything else is read from the parts when somebody asks. */
+/** Counts requests as they complete. Most other values are read from the replica's components at scrape time. */
 export class ReplicaMetrics {
   readonly registry: Registry;
   readonly #service: string;
   readonly #latency: Histogram<'method'>;
-  readonly #hand_overs: Counter<'reason' | 'result'>;
-  readonly #ends: (() => void)[] = [];
+  readonly #transfers: readonly Counter<'reason' | 'result'>[];
+  readonly #unsubscribes: (() => void)[] = [];
   /** By method. */
-  readonly #answers = new Map<string, Answers>();
+  readonly #method_stats = new Map<string, MethodStats>();
 
-  /** `service` is part of the names. */
+  /** `service` ("store" or "lock") becomes part of the metric names. */
   constructor(registry: Registry, service: string) {
     this.registry = registry;
     this.#service = service;
@@ -68,39 +66,38 @@ export class ReplicaMetrics {
       'Requests answered, by method and result',
       ['method', 'result'],
       (set) => {
-        for (const [method, { results }] of this.#answers) {
+        for (const [method, { results }] of this.#method_stats) {
           for (const [result, requests] of results) set(requests, method, retCodeName(result));
         }
       },
     );
     this.#latency = new Histogram({
       name: `phxqueue_${service}_request_seconds`,
-      help: 'Time from the whole request to its answer',
+      help: 'Time from receiving a complete request to its response',
       labelNames: ['method'],
       buckets: LATENCY_BUCKETS_S,
       registers,
       collect: () => {
-        for (const { latencies_s } of this.#answers.values()) latencies_s.flush();
+        for (const { latencies_s } of this.#method_stats.values()) latencies_s.flush();
       },
     });
-    this.#hand_overs = new Counter({
-      name: `phxqueue_${service}_hand_overs_total`,
-      help: 'Tries to hand the leadership of a Paxos group over to a replica where it is better placed',
-      labelNames: ['reason', 'result'],
-      registers,
-    });
+    const transfers = `phxqueue_${service}_leadership_transfers_total`;
+    this.#transfers = [
+      { name: transfers, help: 'Attempts of the leader balancer to transfer a Paxos group, by reason and result' },
+      { name: `phxqueue_${service}_hand_overs_total`, help: `Deprecated: use ${transfers}` },
+    ].map(({ name, help }) => new Counter({ name, help, labelNames: ['reason', 'result'], registers }));
     this.#observeEvents(registers);
   }
 
-  /** Counts no more of what happens in this process. */
+  /** Unsubscribes from the process-wide Paxos events. */
   close(): void {
-    for (const end of this.#ends) end();
+    for (const unsubscribe of this.#unsubscribes) unsubscribe();
   }
 
-  /** What the replication tells as it happens: it knows nothing of metrics. */
+  /** The Paxos layer does not depend on metrics, so these are derived from its events. */
   #observeEvents(registers: Registry[]): void {
     const proposals = new Map<string, number>();
-    this.counter('phxqueue_paxos_proposals_total', 'Proposals that ended, by result', ['result'], (set) => {
+    this.counter('phxqueue_paxos_proposals_total', 'Completed proposals, by result', ['result'], (set) => {
       for (const [result, ended] of proposals) set(ended, result);
     });
     const histogram = (name: string, help: string, buckets: number[]): Observations => {
@@ -111,20 +108,20 @@ export class ReplicaMetrics {
     };
     const proposal_s = histogram(
       'phxqueue_paxos_proposal_seconds',
-      'Time from a proposal until it was applied here, or refused',
+      'Time from a proposal until this replica applied or rejected it',
       LATENCY_BUCKETS_S,
     );
     const append_s = histogram(
       'phxqueue_log_append_seconds',
-      'Time from giving records to the log until they were durable',
+      'Time from appending records to the log until they were durable',
       LATENCY_BUCKETS_S,
     );
     const append_records = histogram(
       'phxqueue_log_append_batch_records',
-      'Records that were given to the log at once',
+      'Records per append to the log',
       [1, 2, 5, 10, 20, 50, 100, 200, 500, 1000],
     );
-    this.#ends.push(
+    this.#unsubscribes.push(
       paxos_events.propose_end.subscribe(({ result, elapsed_ms }) => {
         proposals.set(result, (proposals.get(result) ?? 0) + 1);
         proposal_s.observe(elapsed_ms / 1_000);
@@ -138,22 +135,22 @@ export class ReplicaMetrics {
 
   /** Counts a request that was answered with `result` after `elapsed_ms`. */
   answered(method: string, result: number, elapsed_ms: number): void {
-    let answers = this.#answers.get(method);
-    if (answers === undefined) {
-      answers = { results: new Map(), latencies_s: new Observations(this.#latency.labels(method)) };
-      this.#answers.set(method, answers);
+    let method_stats = this.#method_stats.get(method);
+    if (method_stats === undefined) {
+      method_stats = { results: new Map(), latencies_s: new Observations(this.#latency.labels(method)) };
+      this.#method_stats.set(method, method_stats);
     }
-    const { results, latencies_s } = answers;
+    const { results, latencies_s } = method_stats;
     results.set(result, (results.get(result) ?? 0) + 1);
     latencies_s.observe(elapsed_ms / 1_000);
   }
 
-  /** Counts a try to hand the leadership of a Paxos group over. */
-  handedOver(reason: HandOverReason, done: boolean): void {
-    this.#hand_overs.labels(reason, done ? 'done' : 'failed').inc();
+  /** Counts one leadership transfer attempt. */
+  countTransfer(reason: TransferReason, done: boolean): void {
+    for (const counter of this.#transfers) counter.labels(reason, done ? 'done' : 'failed').inc();
   }
 
-  /** Registers the gauges of a replica whose parts are all there. */
+  /** Registers the gauges. Call it once the replica has started all its components. */
   observe(parts: ReplicaParts): void {
     this.#observeGroups(parts);
     this.#observeLog(parts);
@@ -162,16 +159,16 @@ export class ReplicaMetrics {
     for (const name of COUNTING_GAUGES) mirrorAsCounter(this.registry, name);
   }
 
-  /** Registers a counter whose sums are read when somebody asks: what is counted often is counted without its help. */
+  /** Registers a counter that is read at scrape time, so that hot paths can count without calling prom-client. */
   counter(name: string, help: string, labelNames: readonly string[], read: ReadValues): void {
     const registers = [this.registry];
-    readWhenAsked((collect) => new Counter({ name, help, labelNames, registers, collect }), labelNames, read);
+    collectOnScrape((collect) => new Counter({ name, help, labelNames, registers, collect }), labelNames, read);
   }
 
-  /** Registers a gauge whose values are read when somebody asks. */
+  /** Registers a gauge that is read at scrape time. */
   gauge(name: string, help: string, labelNames: readonly string[], read: ReadValues): void {
     const registers = [this.registry];
-    readWhenAsked((collect) => new Gauge({ name, help, labelNames, registers, collect }), labelNames, read);
+    collectOnScrape((collect) => new Gauge({ name, help, labelNames, registers, collect }), labelNames, read);
   }
 
   #observeGroups({ node }: ReplicaParts): void {
@@ -180,7 +177,7 @@ export class ReplicaMetrics {
         for (let group = 0; group < node.groups; group += 1) set(read(group), String(group));
       });
     };
-    perGroup(`phxqueue_${this.#service}_master`, '1 where this replica is master of the Paxos group', (group) =>
+    perGroup(`phxqueue_${this.#service}_master`, '1 if this replica is master of the Paxos group', (group) =>
       node.mastership(group).role === 'master' ? 1 : 0,
     );
     perGroup(
@@ -194,10 +191,12 @@ export class ReplicaMetrics {
     );
     perGroup(
       'phxqueue_paxos_chosen_instance',
-      'Highest instance up to which all are known to be chosen',
+      'End of the contiguous prefix of instances that are known to be chosen',
       (group) => node.status(group).chosen_through,
     );
-    perGroup('phxqueue_paxos_applied_instance', 'Highest instance applied here', (group) => node.appliedThrough(group));
+    perGroup('phxqueue_paxos_applied_instance', 'Highest instance that this replica has applied', (group) =>
+      node.appliedThrough(group),
+    );
     perGroup(
       'phxqueue_paxos_checkpoint_instance',
       'Instance of the newest checkpoint, 0 if there is none',
@@ -208,14 +207,16 @@ export class ReplicaMetrics {
       'Lowest instance that the log keeps',
       (group) => node.status(group).first_retained,
     );
+    const suspended = (group: number): number => (node.status(group).is_suspended ? 1 : 0);
     perGroup(
-      'phxqueue_paxos_stands_still',
-      '1 where this replica takes no part in the Paxos group: a state is put in place, or damaged entries are fetched',
-      (group) => (node.status(group).is_suspended ? 1 : 0),
+      'phxqueue_paxos_suspended',
+      '1 while the Paxos group is suspended on this replica, to install a checkpoint or to fetch damaged entries',
+      suspended,
     );
+    perGroup('phxqueue_paxos_stands_still', 'Deprecated: use phxqueue_paxos_suspended', suspended);
     perGroup(
       'phxqueue_paxos_fetches',
-      '1 where entries are fetched for a checkpoint that came; the replica takes part meanwhile',
+      '1 while this replica fetches the entries that a received checkpoint needs; the Paxos group keeps running',
       (group) => (node.status(group).fetches ? 1 : 0),
     );
     perGroup(
@@ -225,12 +226,13 @@ export class ReplicaMetrics {
     );
     perGroup(
       'phxqueue_paxos_waiting_proposals',
-      'Proposals that wait for a place in the pipeline',
+      'Proposals that wait for a free slot in the pipeline',
       (group) => node.status(group).waiting,
     );
   }
 
-  #observeLog({ log, set_aside, refused_when_full }: ReplicaParts): void {
+  #observeLog({ log, isQuarantined }: ReplicaParts): void {
+    const quarantined = (): number => (isQuarantined() ? 1 : 0);
     for (const [name, help, read] of [
       ['phxqueue_log_segments', 'Segment files', () => log.stats().segments],
       ['phxqueue_log_disk_bytes', 'Bytes of all files of the log', () => log.stats().disk_bytes],
@@ -242,20 +244,17 @@ export class ReplicaMetrics {
       ],
       [
         'phxqueue_log_low_on_space',
-        `1 while the disk has no room for another segment; ${refused_when_full} are refused if a majority is full`,
+        '1 while the disk has no space for another segment; new data is refused if a majority of the disks is full',
         () => (log.low_on_space ? 1 : 0),
       ],
-      [
-        'phxqueue_log_set_aside',
-        '1 while a damaged log that was set aside is in the data folder',
-        () => (set_aside() ? 1 : 0),
-      ],
-      ['phxqueue_log_index_bytes', 'Memory of the index of the log', () => log.stats().index_bytes],
+      ['phxqueue_log_quarantined', '1 while a damaged log is quarantined in the data folder', quarantined],
+      ['phxqueue_log_set_aside', 'Deprecated: use phxqueue_log_quarantined', quarantined],
+      ['phxqueue_log_index_bytes', 'Memory used by the log index', () => log.stats().index_bytes],
       ['phxqueue_log_appended_records', 'Records appended since the start', () => log.stats().appended_records],
       ['phxqueue_log_appended_bytes', 'Bytes appended since the start', () => log.stats().appended_bytes],
       [
         'phxqueue_log_written_bytes',
-        'Bytes of the blocks written since the start: of records, and of segments that were prepared',
+        'Bytes written to disk since the start, including segment preallocation',
         () => log.stats().written_bytes,
       ],
       ['phxqueue_log_syncs', 'Syncs since the start', () => log.stats().syncs],
@@ -274,16 +273,16 @@ export class ReplicaMetrics {
     this.gauge('phxqueue_paxos_votes', '1 if this replica has a vote', [], (set) => set(node.votes ? 1 : 0));
     this.gauge(
       'phxqueue_paxos_members_mismatch',
-      '1 while the configuration lists other replicas than the Paxos groups have as members',
+      "1 while the configured replicas differ from the Paxos groups' membership",
       [],
       (set) => set(node.membership.config_drift === '' ? 0 : 1),
     );
     this.gauge(
       'phxqueue_paxos_round_trip_seconds',
-      'Time that the last answer to a heartbeat took; only where this replica leads a group',
+      'Round-trip time of the last heartbeat to a peer; reported only while this replica leads a Paxos group',
       ['replica'],
       (set) => {
-        for (const [place, took_ms] of node.round_trips) set(took_ms / 1_000, String(place));
+        for (const [replica, took_ms] of node.round_trips) set(took_ms / 1_000, String(replica));
       },
     );
     for (const [name, help, read] of [
@@ -298,13 +297,13 @@ export class ReplicaMetrics {
 
   #observeRpc(rpc: RpcServer): void {
     for (const [name, help, read] of [
-      ['phxqueue_rpc_connections', 'Connections of clients', 'connections'],
+      ['phxqueue_rpc_connections', 'Open client connections', 'connections'],
       ['phxqueue_rpc_requests_in_flight', 'Requests that are being processed', 'requests_in_work'],
       ['phxqueue_rpc_requests_in_work', 'Deprecated: use phxqueue_rpc_requests_in_flight', 'requests_in_work'],
       ['phxqueue_rpc_buffered_bytes', 'Bytes held for requests and replies', 'buffered_bytes'],
-      ['phxqueue_rpc_overloads', 'Connections and requests refused for lack of room since the start', 'overloads'],
+      ['phxqueue_rpc_overloads', 'Connections and requests refused because of overload since the start', 'overloads'],
       ['phxqueue_rpc_oversized', 'Requests refused for their size since the start', 'oversized'],
-      ['phxqueue_rpc_malformed', 'Requests that could not be understood since the start', 'malformed'],
+      ['phxqueue_rpc_malformed', 'Malformed requests since the start', 'malformed'],
     ] as const) {
       this.gauge(name, help, [], (set) => set(rpc.stats()[read]));
     }
@@ -317,11 +316,11 @@ interface Metric {
   labels(...values: string[]): { inc(value: number): void };
 }
 
-function readWhenAsked(make: (collect: () => void) => Metric, labelNames: readonly string[], read: ReadValues): void {
+function collectOnScrape(make: (collect: () => void) => Metric, labelNames: readonly string[], read: ReadValues): void {
   const metric = make(() => {
     metric.reset();
     read((value, ...labels) => {
-      assert(labels.length === labelNames.length, 'a value has all its labels');
+      assert(labels.length === labelNames.length, 'a metric value needs one value per label');
       metric.labels(...labels).inc(value);
     });
   });

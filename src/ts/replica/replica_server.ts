@@ -1,11 +1,11 @@
 /**
- * What runs in the process of every replica of a replicated service, put together, started and stopped in order: data folder,
- * log, requests, admin pages, Paxos. The service brings its state machine and its methods.
+ * This folder holds the server code that stores and lock servers share: startup and shutdown, configuration reloads,
+ * leader balancing, metrics and the status page. Each service supplies its state machine and RPC methods.
  */
 
 import { resolve } from 'node:path';
 import { performance } from 'node:perf_hooks';
-import type { Logger } from '../common/logger.js';
+import type { LogFields, Logger } from '../common/logger.js';
 import type { ReplicaConf } from '../config/server/server_conf.js';
 import { PhxError } from '../errors.js';
 import { AdminServer, type Condition } from '../ops/admin.js';
@@ -21,39 +21,36 @@ import { type RpcMethod, RpcServer } from '../rpc/server/server.js';
 import type { LogEngine } from '../wal/engine.js';
 import type { openLog } from '../wal/open.js';
 import type { LogRepair } from '../wal/repair/log_repair.js';
-import { MastershipKeeper } from './leadership/balancer.js';
+import { LeaderBalancer } from './leadership/balancer.js';
 import { DistanceWatch } from './leadership/distance_watch.js';
 import { groupList, MasterWatch } from './leadership/master_watch.js';
 import { mastersView, NoMasterLog } from './leadership/no_master.js';
 import type { MastershipRules } from './leadership/preferred_leader.js';
-import { type DepartureParts, depart, leadNothing } from './leadership/shutdown.js';
+import { type ShutdownOptions, shutDownGracefully, transferAllGroups } from './leadership/shutdown.js';
 import type { ReplicaMetrics } from './metrics.js';
 import { replicaStatus } from './status.js';
 import { answerUpgrade, type ClusterId } from './upgrade_method.js';
-import { makeDataFolder } from './wal/data_folder.js';
-import { isDamage, LogHome } from './wal/log_directory.js';
+import { isDamage, LogDirectory, makeDataFolder } from './wal/log_directory.js';
 import { openReplicaLog, replicaLogRepair } from './wal/open_log.js';
 import { observeRepair } from './wal/repair_metrics.js';
 
-/** How often it looks who leads, who is better placed to, how far the others are, and whether the disk has room. */
-const LOOK_MS = 1_000;
-/** How long requests in work may take once the replica stops; a proposal has its own, usually shorter limit. */
+/** How often the replica checks masters, leader balance, round-trip times and disk space. */
+const POLL_MS = 1_000;
+/** How long in-flight requests may run during shutdown. Proposals have their own, usually shorter, timeout. */
 const CLOSE_GRACE_MS = 3_000;
 
-/** What a replica needs from the process around it. */
+/** The options that the hosting process passes to a replica. */
 export interface ProcessOptions {
   readonly logger: Logger;
-  /** Opens the log; tests put a failing one in its place. */
+  /** Opens the log. Tests substitute one that fails. */
   readonly openLog?: typeof openLog;
-  /** A new cluster forms with a majority of its replicas. */
+  /** Lets a new cluster bootstrap with only a majority of its replicas. */
   readonly form_with_majority?: boolean;
-  /** Asked from time to time of each Paxos group that this replica leads: true hands it over to another replica. */
-  readonly shouldDropMaster?: (group: number) => boolean;
-  /** The replica cannot keep its promises any more and stopped answering: the process has to end. Called once. */
+  /** Called once, after the replica has stopped because of an unrecoverable error. The process must then exit. */
   readonly onFatal: (error: unknown) => void;
 }
 
-/** What a service is made of, to run as a replica. */
+/** The service-specific half of a replica, supplied by the store or the lock server. */
 export interface ServiceParts<Machine extends StateMachine> {
   readonly service: RpcService;
   readonly cluster: ClusterId;
@@ -62,63 +59,61 @@ export interface ServiceParts<Machine extends StateMachine> {
   readonly replicas: readonly Replica[];
   readonly core: CoreOptions;
   readonly checkpoints: CheckpointOptions;
-  /** Who should lead which Paxos group, as it is now. */
+  /** Returns the leader balancing rules of the current configuration. */
   readonly mastership: () => MastershipRules;
-  /** Read for each proposal. */
+  /** Read for each proposal, so that a getter can follow configuration reloads. */
   readonly propose_timeout_ms: number;
   readonly body_bytes_max: number;
   readonly methods: Readonly<Record<string, RpcMethod>>;
   readonly metrics: ReplicaMetrics;
-  /** Requests that are refused while the disk is full, for people. */
-  readonly refused_when_full: string;
-  /** What is not done while there is no master, for people. */
-  readonly without_master: string;
-  /** A state machine that knows nothing yet. */
+  /** The RPC method that is refused while a majority of the disks is full. Used as a log field. */
+  readonly disk_full_method: string;
+  /** Creates an empty state machine. */
   readonly newMachine: () => Machine;
-  /** What was read of the log, for people. */
-  readonly contentsOf: (machine: Machine) => string;
-  /** Begins to serve. */
+  /** Returns log fields that summarize the state after the log has been replayed. */
+  readonly contentsOf: (machine: Machine) => LogFields;
+  /** Starts serving requests. Called after the log has been replayed. */
   readonly serve: (running: Running<Machine>) => Serving;
-  /** What the service adds to the page `/status`. */
+  /** Returns the service's own keys of `/status`. */
   readonly status: () => Readonly<Record<string, unknown>>;
 }
 
-/** The parts of a replica that has read its log. */
+/** The components of a replica that has replayed its log. */
 export interface Running<Machine extends StateMachine> {
   readonly node: PaxosNode;
   readonly log: LogEngine;
   readonly machine: Machine;
-  /** Hands leadership over, after what only a master can do. */
+  /** Transfers leadership, calling `Serving.beforeTransfer` first. */
   readonly leader_transfers: Pick<LeaderTransfers, 'transfer' | 'successors'>;
-  /** The replica cannot go on: stops, and has the process ended. */
+  /** Stops the replica after an unrecoverable error and asks the process to exit. */
   readonly fail: (error: unknown) => void;
 }
 
-/** A service that serves, on its way out. */
+/** The hooks through which a replica winds a running service down. */
 export interface Serving {
-  /** Does what only a master can do: leadership goes to others now. Called before each hand-over. */
+  /** Finishes the work that only a master can do. Called before each leadership transfer. */
   beforeTransfer(): Promise<void>;
-  /** Answers requests that wait for something to happen. */
+  /** Answers all long-polling requests. */
   release(): void;
-  /** Ends its timers. `graceful`: finishes what it has begun. */
+  /** Stops the service's timers. If `graceful`, it first finishes the work in flight. */
   stop(graceful: boolean): Promise<void>;
 }
 
-/** See the head of this file. */
+/** Runs one replica. It starts the data folder, admin pages, log, RPC server and Paxos node, and stops them again. */
 export class ReplicaServer<Machine extends StateMachine> {
   readonly #parts: ServiceParts<Machine>;
   readonly #options: ProcessOptions;
-  readonly #logs: LogHome;
+  readonly #logs: LogDirectory;
   readonly #no_master: NoMasterLog;
   readonly #repair: LogRepair;
-  /** What was started, in this order; `close` goes backwards. */
+  /** Stop functions in startup order. Shutdown calls them in reverse. */
   readonly #stops: ((graceful: boolean) => Promise<void>)[] = [];
   #rpc: RpcServer | null = null;
   #admin: AdminServer | null = null;
   #watch: MasterWatch | null = null;
   #running: Running<Machine> | null = null;
   #serving: Serving | null = null;
-  #mastership: MastershipKeeper | null = null;
+  #balancer: LeaderBalancer | null = null;
   #low_on_space = false;
   #failed: string | null = null;
   #closing: Promise<void> | null = null;
@@ -129,18 +124,18 @@ export class ReplicaServer<Machine extends StateMachine> {
     this.#options = options;
     this.#no_master = new NoMasterLog(options.logger);
     this.#repair = replicaLogRepair(conf, identity, options);
-    this.#logs = new LogHome({
+    this.#logs = new LogDirectory({
       data_dir: conf.data_dir,
       open: (folder) => openReplicaLog(conf, identity, folder, options, this.#repair),
-      // Alone it has nobody from whom to learn what was lost.
-      may_set_aside: conf.set_aside_damage && replicas.length > 1,
+      // A single replica has no peer from which to recover the lost data.
+      may_quarantine: conf.set_aside_damage && replicas.length > 1,
       logger: options.logger,
     });
   }
 
   /**
-   * Starts a replica; resolves once it listens and has read its log, without waiting for the other replicas. Throws
-   * PhxError CONFIG or LOG_*; nothing is left running then.
+   * Starts a replica. Resolves once it listens and has replayed its log, without waiting for its peers. On failure it
+   * stops everything that it started and throws PhxError CONFIG or LOG_*.
    */
   static async start<Machine extends StateMachine>(
     parts: ServiceParts<Machine>,
@@ -150,7 +145,7 @@ export class ReplicaServer<Machine extends StateMachine> {
     try {
       await server.#start();
     } catch (error) {
-      // What stops it already may not be done; what was started after that is left to end.
+      // A shutdown may already be running. Wait for it, then stop the components that were started after it began.
       await server.halt().catch(() => undefined);
       await server.#stopAll(false);
       throw error;
@@ -158,52 +153,58 @@ export class ReplicaServer<Machine extends StateMachine> {
     return server;
   }
 
-  /** Port of the admin pages, null if there are none. */
+  /** The port of the admin pages, or null if they are disabled. */
   get admin_port(): number | null {
     return this.#admin?.port ?? null;
   }
 
-  /** Whether the storage works. */
+  /** The replica is healthy until an unrecoverable error, such as a storage failure, stops it. */
   health(): Condition {
     return { ok: this.#failed === null, reason: this.#failed ?? '' };
   }
 
-  /** Whether it can serve, or says who does: it may vote, and every Paxos group has a master. */
+  /** The replica is ready when it may vote and every Paxos group has a master, so it can serve or redirect. */
   ready(): Condition {
     if (this.#failed !== null) return this.health();
     if (this.#watch === null || this.#running === null) return { ok: false, reason: 'the log is being read' };
-    const { not_ready_reason: obstacle } = this.#running.node;
-    if (obstacle !== '') return { ok: false, reason: `${obstacle}${this.#setAsideNote()}` };
+    const { not_ready_reason } = this.#running.node;
+    if (not_ready_reason !== '') return { ok: false, reason: `${not_ready_reason}${this.#quarantineNote()}` };
     const masterless = this.#watch.masterless();
     if (masterless.length === 0) return { ok: true, reason: '' };
     return { ok: false, reason: `${groupList(masterless)} without a master` };
   }
 
-  /** What it does now; see status.ts. */
+  /** Returns the content of `/status`. */
   status(): Readonly<Record<string, unknown>> {
     const { service, identity, status } = this.#parts;
-    const about = { program: `${service}_main`, replica: identity.replica, log_set_aside: this.#logs.set_aside };
+    const { quarantined } = this.#logs;
+    // `log_set_aside` is the deprecated name of `log_quarantined`.
+    const about = {
+      program: `${service}_main`,
+      replica: identity.replica,
+      log_quarantined: quarantined,
+      log_set_aside: quarantined,
+    };
     const running = this.#running === null ? {} : replicaStatus(this.#running.node, this.#running.log);
     return { ...about, ...running, ...status() };
   }
 
-  /** Stops: hands the leadership of its groups over, finishes the requests in work, closes the log. */
+  /** Shuts down gracefully: transfers leadership, finishes in-flight requests and closes the log. */
   close(): Promise<void> {
     return this.#stop(true);
   }
 
-  /** Stops at once: what is not durable yet is given up, as in a crash. */
+  /** Stops immediately. As in a crash, writes that are not yet durable may be lost. */
   halt(): Promise<void> {
     return this.#stop(false);
   }
 
-  /** The replica cannot go on: stops, and has the process ended. */
+  /** Stops the replica after an unrecoverable error, then calls `onFatal`. */
   fail(error: unknown): void {
     if (this.#failed !== null) return;
-    const what = error instanceof PhxError ? `${error.code}: ${error.message}` : describeDefect(error);
-    this.#failed = what;
-    this.#options.logger.error(`${what}; this replica stops`);
-    // What else fails while it stops changes nothing any more.
+    this.#failed = describeFailure(error);
+    this.#options.logger.error({ error: this.#failed }, 'this replica stops after a fatal error');
+    // Further errors during the halt are ignored; the first error is the one to report.
     const end = (): void => this.#options.onFatal(error);
     this.halt().then(end, end);
   }
@@ -212,15 +213,15 @@ export class ReplicaServer<Machine extends StateMachine> {
     const { service, conf, identity, metrics } = this.#parts;
     this.#stops.push(async () => metrics.close());
     const section = `${service.charAt(0).toUpperCase()}${service.slice(1)}`;
-    await makeDataFolder(conf, section, (line) => this.#options.logger.info(line));
+    await makeDataFolder(conf, section, this.#options.logger);
     await claimFolder(conf.data_dir, identity);
     this.#stops.push(() => this.#logs.close());
-    // Before the log is read, which may take minutes: whoever looks after the process sees that it lives.
+    // Replaying the log can take minutes, so the admin pages start first and answer health checks meanwhile.
     await this.#listenAdmin();
     const opened = await this.#logs.open();
-    // From here on clients get an answer: 10105 until a master is known.
+    // From here on clients get a response: NO_MASTER (10105) until a master is known.
     const rpc = await this.#listen();
-    const running = await this.#joinAnyhow(opened);
+    const running = await this.#joinOrQuarantine(opened);
     if (this.#failed !== null) throw new PhxError('LOG_POISONED', this.#failed);
     this.#serve(running, rpc);
   }
@@ -261,17 +262,17 @@ export class ReplicaServer<Machine extends StateMachine> {
     });
     this.#admin = server;
     this.#stops.push(() => server.close());
-    this.#options.logger.info(`admin pages on http://${conf.admin.ip}:${server.port}/`);
+    this.#options.logger.info({ url: `http://${conf.admin.ip}:${server.port}/` }, 'serving admin pages');
   }
 
-  /** Joins; with another log if it turns out that this one is damaged. */
-  async #joinAnyhow(opened: LogEngine): Promise<Running<Machine>> {
+  /** Starts the Paxos node. If replay finds damage, quarantines the log and starts again with a new one. */
+  async #joinOrQuarantine(opened: LogEngine): Promise<Running<Machine>> {
     try {
       return await this.#join(opened);
     } catch (error) {
       if (!isDamage(error)) throw error;
-      // What was read of the damaged one is forgotten.
-      return this.#join(await this.#logs.setAside(error));
+      // `#join` creates a new state machine, which discards the state replayed from the damaged log.
+      return this.#join(await this.#logs.quarantine(error));
     }
   }
 
@@ -296,95 +297,92 @@ export class ReplicaServer<Machine extends StateMachine> {
       logger,
       level_max: FEATURE_LEVEL_MAX,
       form_with_majority,
-      onNoMaster: (groups, connected_peers, obstacle) => this.#sayNoMaster(groups, connected_peers, obstacle),
+      onNoMaster: (groups, connected_peers, reason) => this.#logNoMaster(groups, connected_peers, reason),
       onFailure: (error) => this.fail(error),
     });
     this.#stops.push(() => node.close());
     const took_ms = Math.round(performance.now() - began_ms);
-    logger.info(`read ${contentsOf(machine)} of ${identity.groups} Paxos groups in ${took_ms} ms`);
-    return { node, log, machine, leader_transfers: this.#handOversOf(node), fail: (error) => this.fail(error) };
+    logger.info({ ...contentsOf(machine), groups: identity.groups, took_ms }, 'replayed the log');
+    return { node, log, machine, leader_transfers: this.#transfersOf(node), fail: (error) => this.fail(error) };
   }
 
-  #handOversOf({ leader_transfers }: PaxosNode): Pick<LeaderTransfers, 'transfer' | 'successors'> {
+  #transfersOf({ leader_transfers }: PaxosNode): Pick<LeaderTransfers, 'transfer' | 'successors'> {
     return {
       successors: (group) => leader_transfers.successors(group),
-      transfer: async (group, place) => {
+      transfer: async (group, replica) => {
         await this.#serving?.beforeTransfer();
-        return leader_transfers.transfer(group, place);
+        return leader_transfers.transfer(group, replica);
       },
     };
   }
 
-  #keepMastership({ node, leader_transfers }: Running<Machine>): MastershipKeeper {
+  #createBalancer({ node, leader_transfers }: Running<Machine>): LeaderBalancer {
     const { mastership, metrics } = this.#parts;
-    const { logger, shouldDropMaster = () => false } = this.#options;
-    return new MastershipKeeper({
+    return new LeaderBalancer({
       log: node,
       leader_transfers,
       rules: mastership,
-      logger,
-      shouldDrop: shouldDropMaster,
+      logger: this.#options.logger,
       now_ms: () => performance.now(),
-      onHandOver: (reason, done) => metrics.handedOver(reason, done),
+      onTransfer: (reason, done) => metrics.countTransfer(reason, done),
     });
   }
 
   #serve(running: Running<Machine>, rpc: RpcServer): void {
-    const { service, core, metrics, refused_when_full, serve } = this.#parts;
+    const { service, core, metrics, serve } = this.#parts;
     const { node, log } = running;
-    const watch = new MasterWatch(node, (line) => this.#options.logger.info(line));
+    const watch = new MasterWatch(node, this.#options.logger);
     const distances = new DistanceWatch({
       node,
       lease_ms: core.lease_ms,
       lease_key: `${service}_paxos_master_lease`,
-      warn: (line) => this.#options.logger.warn(line),
+      logger: this.#options.logger,
     });
     this.#watch = watch;
     this.#running = running;
     const serving = serve(running);
     this.#serving = serving;
-    const keeper = this.#keepMastership(running);
-    this.#mastership = keeper;
+    const balancer = this.#createBalancer(running);
+    this.#balancer = balancer;
     const timer = setInterval(() => {
       watch.check();
-      distances.look();
+      distances.poll();
       this.#watchSpace(log);
-      keeper.look().catch((error: unknown) => this.fail(error));
-    }, LOOK_MS);
+      balancer.poll().catch((error: unknown) => this.fail(error));
+    }, POLL_MS);
     this.#stops.push(async (graceful) => {
       clearInterval(timer);
       await serving.stop(graceful);
     });
     observeRepair(metrics, this.#repair, node);
-    metrics.observe({ node, log, rpc, refused_when_full, set_aside: () => this.#logs.set_aside !== null });
+    metrics.observe({ node, log, rpc, isQuarantined: () => this.#logs.quarantined !== null });
   }
 
-  #setAsideNote(): string {
-    const { set_aside } = this.#logs;
-    return set_aside === null ? '' : `; a damaged log was set aside as ${set_aside}`;
+  #quarantineNote(): string {
+    const { quarantined } = this.#logs;
+    return quarantined === null ? '' : `; a damaged log was quarantined as ${quarantined}`;
   }
 
   #watchSpace(log: LogEngine): void {
     if (log.low_on_space === this.#low_on_space) return;
     this.#low_on_space = log.low_on_space;
-    const { conf, refused_when_full } = this.#parts;
+    const { conf, disk_full_method: method } = this.#parts;
     if (this.#low_on_space) {
       this.#options.logger.error(
-        `the disk of ${resolve(conf.data_dir)} has no room for another segment of the log: this replica hands its groups ` +
-          `to replicas with space. While a majority of the disks is full, ${refused_when_full} are refused with -10319. ` +
-          'Make space; the replica then recovers by itself',
+        { data_dir: resolve(conf.data_dir), method },
+        'disk is full: transferring leadership to replicas with space. While a majority of the disks is full, new data ' +
+          'is refused with -10319. Free some space; the replica then recovers by itself',
       );
     } else {
-      this.#options.logger.info(`the disk has room again: ${refused_when_full} are taken`);
+      this.#options.logger.info({ method }, 'disk has space again: accepting new data');
     }
   }
 
-  #sayNoMaster(groups: readonly number[], connected_peers: number, obstacle: string): void {
+  #logNoMaster(groups: readonly number[], connected_peers: number, not_ready_reason: string): void {
     if (this.#running === null) return;
     const { node } = this.#running;
-    const is_new = !node.is_bootstrapped && this.#logs.set_aside === null;
-    const { without_master: until_then } = this.#parts;
-    const state = { connected_peers, obstacle, is_new, until_then, ...mastersView(node, groups) };
+    const is_new = !node.is_bootstrapped && this.#logs.quarantined === null;
+    const state = { connected_peers, not_ready_reason, is_new, ...mastersView(node, groups) };
     this.#no_master.report(state, performance.now());
   }
 
@@ -393,10 +391,10 @@ export class ReplicaServer<Machine extends StateMachine> {
     return this.#closing;
   }
 
-  #departure(): DepartureParts {
+  #shutdown(): ShutdownOptions {
     return {
       beforeTransfer: async () => {
-        await this.#mastership?.close();
+        await this.#balancer?.close();
         await this.#serving?.beforeTransfer();
       },
       leader_transfers: this.#running?.node.leader_transfers ?? null,
@@ -407,13 +405,13 @@ export class ReplicaServer<Machine extends StateMachine> {
   }
 
   async #stopAll(graceful: boolean): Promise<void> {
-    // Requests in work need everything below them: they come first, then the parts in reverse order.
+    // In-flight requests need all other components, so the RPC server closes first and the rest in reverse order.
     const failures: unknown[] = [];
-    const departure = graceful && this.#failed === null ? this.#departure() : null;
-    if (departure !== null) await depart(departure).catch((error: unknown) => failures.push(error));
+    const shutdown = graceful && this.#failed === null ? this.#shutdown() : null;
+    if (shutdown !== null) await shutDownGracefully(shutdown).catch((error: unknown) => failures.push(error));
     this.#serving?.release();
     await this.#rpc?.close(graceful ? CLOSE_GRACE_MS : 0);
-    if (departure !== null) await leadNothing(departure).catch((error: unknown) => failures.push(error));
+    if (shutdown !== null) await transferAllGroups(shutdown).catch((error: unknown) => failures.push(error));
     for (let stop = this.#stops.pop(); stop !== undefined; stop = this.#stops.pop()) {
       await stop(graceful).catch((error: unknown) => failures.push(error));
     }
@@ -421,6 +419,7 @@ export class ReplicaServer<Machine extends StateMachine> {
   }
 }
 
-function describeDefect(error: unknown): string {
+function describeFailure(error: unknown): string {
+  if (error instanceof PhxError) return `${error.code}: ${error.message}`;
   return error instanceof Error ? (error.stack ?? error.message) : String(error);
 }

@@ -1,21 +1,14 @@
-/** What a replica does now, for people and their scripts: a part of the page `/status` of every replicated service. */
+/** Builds the part of `/status` that stores and lock servers share. Scripts depend on the keys. */
 import type { ConfigState } from '../config/watch.js';
 import type { PaxosNode } from '../paxos/node.js';
 import type { LogEngine } from '../wal/engine.js';
 
-/** Who leads each Paxos group, as far as this replica knows, and how it stands here. */
+/** Returns each Paxos group's master and progress, as this replica sees them. */
 function groupStatuses(node: PaxosNode) {
   return Array.from({ length: node.groups }, (_, group) => {
     const mastership = node.mastership(group);
     const master = mastership.role === 'follower' ? mastership.master : node.self;
-    const {
-      lease_left_ms,
-      members,
-      checkpoint,
-      first_retained,
-      is_suspended: stands_still,
-      ...state
-    } = node.status(group);
+    const { lease_left_ms, members, checkpoint, first_retained, ...state } = node.status(group);
     return {
       group,
       master: mastership.role === 'unknown' ? null : master,
@@ -28,13 +21,15 @@ function groupStatuses(node: PaxosNode) {
       first_retained_instance: first_retained,
       waiting_proposals: state.waiting,
       feature_level: node.featureLevel(group),
-      stands_still,
-      members,
+      suspended: state.is_suspended,
+      // Deprecated: `stands_still` is the released name of `suspended`, and a member's `place` that of `replica`.
+      stands_still: state.is_suspended,
+      members: members.map((member) => ({ ...member, replica: member.place })),
     };
   });
 }
 
-/** The whole. */
+/** Returns the Paxos and log sections of `/status`. */
 export function replicaStatus(node: PaxosNode, log: LogEngine): Readonly<Record<string, unknown>> {
   const { connected_peers, sent_bytes, received_bytes, dropped_messages } = node.router.stats();
   return {
@@ -50,7 +45,7 @@ export function replicaStatus(node: PaxosNode, log: LogEngine): Readonly<Record<
   };
 }
 
-/** When the configuration that runs was loaded, and why changed files are not at work. */
+/** Returns the `config` section of `/status`: the load time, reload counts, and why the last reload was refused. */
 export function configStatus({ loaded_at_ms, reloads, reload_failures, refused }: ConfigState) {
   return { loaded_at: new Date(loaded_at_ms).toISOString(), reloads, reload_failures, refused };
 }

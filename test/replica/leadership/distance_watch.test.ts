@@ -1,41 +1,43 @@
 import test from 'ava';
+import { lineLogger } from '../../../src/ts/common/logger.js';
 import { DistanceWatch } from '../../../src/ts/replica/leadership/distance_watch.js';
 
-function watching(round_trips: Map<number, number>): { readonly watch: DistanceWatch; readonly said: string[] } {
-  const said: string[] = [];
+function watching(round_trips: Map<number, number>): { readonly watch: DistanceWatch; readonly lines: string[] } {
+  const lines: string[] = [];
   const node = { round_trips };
-  const watch = new DistanceWatch({ node, lease_ms: 300, lease_key: 'lease_key', warn: (line) => said.push(line) });
-  return { watch, said };
+  const logger = lineLogger((_level, line) => lines.push(line));
+  const watch = new DistanceWatch({ node, lease_ms: 300, lease_key: 'lease_key', logger });
+  return { watch, lines };
 }
 
-test('a replica that is too far away for the lease is told once, with the lease that it needs', (t) => {
-  const { watch, said } = watching(
+test('warns once about a peer that is too distant for the lease, and recommends a lease', (t) => {
+  const { watch, lines } = watching(
     new Map([
       [2, 0.4],
       [3, 149.2],
     ]),
   );
-  for (let look = 0; look < 100; look += 1) watch.look();
-  t.is(said.length, 1);
-  t.regex(said[0] ?? '', /^replica 3 is 150 ms away.* set lease_key to 1500 or more/);
+  for (let poll = 0; poll < 100; poll += 1) watch.poll();
+  t.is(lines.length, 1);
+  t.regex(lines[0] ?? '', /^lease is too short .* replica=3 round_trip_ms=150 .* key=lease_key recommended_ms=1500$/);
 });
 
-test('a replica that answers slowly most of the time is not far away', (t) => {
+test('does not warn about a busy peer that sometimes answers quickly', (t) => {
   const round_trips = new Map([[2, 0]]);
-  const { watch, said } = watching(round_trips);
-  for (let look = 0; look < 100; look += 1) {
-    round_trips.set(2, look % 10 === 0 ? 1 : 200);
-    watch.look();
+  const { watch, lines } = watching(round_trips);
+  for (let poll = 0; poll < 100; poll += 1) {
+    round_trips.set(2, poll % 10 === 0 ? 1 : 200);
+    watch.poll();
   }
-  t.deepEqual(said, []);
+  t.deepEqual(lines, []);
 });
 
-test('who comes nearer, and goes away again, is told again', (t) => {
+test('warns again if the round trip recovers and then grows again', (t) => {
   const round_trips = new Map([[2, 100]]);
-  const { watch, said } = watching(round_trips);
+  const { watch, lines } = watching(round_trips);
   for (const round_trip_ms of [100, 1, 100]) {
     round_trips.set(2, round_trip_ms);
-    for (let look = 0; look < 30; look += 1) watch.look();
+    for (let poll = 0; poll < 30; poll += 1) watch.poll();
   }
-  t.is(said.length, 2);
+  t.is(lines.length, 2);
 });

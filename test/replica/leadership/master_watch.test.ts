@@ -1,9 +1,10 @@
 import test from 'ava';
+import { lineLogger } from '../../../src/ts/common/logger.js';
 import type { Mastership } from '../../../src/ts/paxos/replicated_log.js';
 import { groupList, MasterWatch } from '../../../src/ts/replica/leadership/master_watch.js';
 import { TEST_REPLICAS } from '../../store/requests.js';
 
-test('says what changed, once, with the groups that changed alike in one line', (t) => {
+test('logs each change of master once, with one line per new master', (t) => {
   const masters = new Map<number, Mastership>();
   const lines: string[] = [];
   const log = {
@@ -11,7 +12,10 @@ test('says what changed, once, with the groups that changed alike in one line', 
     replicas: TEST_REPLICAS,
     mastership: (group: number): Mastership => masters.get(group) ?? { role: 'unknown' },
   };
-  const watch = new MasterWatch(log, (line) => lines.push(line));
+  const watch = new MasterWatch(
+    log,
+    lineLogger((_level, line) => lines.push(line)),
+  );
   watch.check();
   t.deepEqual(lines, []);
   t.deepEqual(watch.masterless(), [0, 1, 2, 3, 4]);
@@ -30,7 +34,7 @@ test('says what changed, once, with the groups that changed alike in one line', 
   t.deepEqual(watch.masterless(), [4]);
 });
 
-test('lists of groups are short', (t) => {
+test('formats consecutive groups as ranges', (t) => {
   t.is(groupList([5]), 'group 5');
   t.is(groupList([0, 1]), 'groups 0-1');
   t.is(groupList([0, 2, 3, 4, 9]), 'groups 0, 2-4, 9');

@@ -7,12 +7,11 @@ const ALONE: NoMaster = {
   replicas: 3,
   voters: 3,
   connected_peers: 0,
-  obstacle: '',
+  not_ready_reason: '',
   is_new: false,
-  until_then: 'nothing is served',
 };
 
-/** The lines of a replica that reports the same state every 5 s for `seconds`. */
+/** Returns the log lines of a replica that reports the same state every 5 s for `seconds`. */
 function logged(change: Partial<NoMaster>, seconds = 0): string[] {
   const lines: string[] = [];
   const log = new NoMasterLog(lineLogger((level, line) => lines.push(`${level.toUpperCase()} ${line}`)));
@@ -20,22 +19,26 @@ function logged(change: Partial<NoMaster>, seconds = 0): string[] {
   return lines;
 }
 
-test('a lost majority is an error every time', (t) => {
+test('logs a lost majority as an error every time', (t) => {
   const line =
     'ERROR MASTERSTAT: ERR: Propose err. paxos_ret 404: no master for group 0: fewer than a majority of the replicas ' +
-    'can be reached (1 of 3, 2 are needed): start the others or look at the network; until then nothing is served';
+    'can be reached (1 of 3, 2 are needed): start the others or check the network';
   t.deepEqual(logged({}, 5), [line, line]);
 });
 
-test('a new replica says once why it waits, and warns every minute', (t) => {
-  const line = 'this replica is new and does not serve yet: it waits; until then nothing is served';
-  t.deepEqual(logged({ is_new: true, obstacle: 'it waits' }, 125), [`INFO ${line}`, `WARN ${line}`, `WARN ${line}`]);
+test('a new replica logs once why it waits, then warns every minute', (t) => {
+  const line = 'this replica is new and does not serve yet reason="it waits"';
+  t.deepEqual(logged({ is_new: true, not_ready_reason: 'it waits' }, 125), [
+    `INFO ${line}`,
+    `WARN ${line}`,
+    `WARN ${line}`,
+  ]);
 });
 
 test('a replica without a vote that knows all masters does not report them as missing', (t) => {
   t.deepEqual(logged({ groups: [] }, 10), []);
-  t.deepEqual(logged({ groups: [], obstacle: 'it catches up' }, 10), [
-    'INFO this replica follows the masters but does not vote yet: it catches up',
+  t.deepEqual(logged({ groups: [], not_ready_reason: 'it catches up' }, 10), [
+    'INFO this replica follows the masters but does not vote yet reason="it catches up"',
   ]);
 });
 

@@ -1,36 +1,36 @@
 import test from 'ava';
-import { type DepartureParts, depart } from '../../../src/ts/replica/leadership/shutdown.js';
+import { type ShutdownOptions, shutDownGracefully } from '../../../src/ts/replica/leadership/shutdown.js';
 
-/** A replica that goes; `quiet` says for each look whether no client came. */
-class Going {
+/** Records the steps of a shutdown. `quiet` gives, for each poll, whether no client called. */
+class Shutdown {
   now_ms = 0;
   readonly done: string[] = [];
   readonly #quiet: readonly boolean[];
-  #looks = 0;
+  #polls = 0;
 
   constructor(...quiet: boolean[]) {
     this.#quiet = quiet;
   }
 
-  async go(changes: Partial<DepartureParts> = {}): Promise<string[]> {
-    const note = (what: string): void => {
-      this.done.push(what);
+  async run(changes: Partial<ShutdownOptions> = {}): Promise<string[]> {
+    const note = (step: string): void => {
+      this.done.push(step);
     };
-    await depart({
+    await shutDownGracefully({
       beforeTransfer: async () => note('flush'),
       leader_transfers: {
         transferAll: async () => {
-          note('hand over');
+          note('transfer');
           return 1;
         },
       },
       rpc: {
         drain: () => note('drain'),
         quiet: async (quiet_ms) => {
-          note('look');
+          note('poll');
           this.now_ms += quiet_ms;
-          this.#looks += 1;
-          return this.#quiet[this.#looks - 1] ?? false;
+          this.#polls += 1;
+          return this.#quiet[this.#polls - 1] ?? false;
         },
       },
       has_others: true,
@@ -41,22 +41,22 @@ class Going {
   }
 }
 
-test('what only a master can do is done, then others lead, and clients are told until they stay away', async (t) => {
-  t.deepEqual(await new Going(true).go(), ['flush', 'hand over', 'drain', 'look']);
+test('flushes, transfers leadership, then redirects clients until they stop calling', async (t) => {
+  t.deepEqual(await new Shutdown(true).run(), ['flush', 'transfer', 'drain', 'poll']);
 });
 
-test('what was brought home while clients still came is handed over once more', async (t) => {
-  const done = await new Going(false, true).go();
-  t.deepEqual(done.slice(3), ['look', 'flush', 'hand over', 'look']);
+test('transfers leadership again while clients keep calling, in case a group came back', async (t) => {
+  const done = await new Shutdown(false, true).run();
+  t.deepEqual(done.slice(3), ['poll', 'flush', 'transfer', 'poll']);
 });
 
-test('clients that go on coming are waited for no longer than 2 s', async (t) => {
-  const going = new Going();
-  await going.go();
-  t.is(going.now_ms, 2_000);
+test('redirects clients for at most 2 s', async (t) => {
+  const shutdown = new Shutdown();
+  await shutdown.run();
+  t.is(shutdown.now_ms, 2_000);
 });
 
-test('the only replica of a service, and one that has not opened its port, wait for nobody', async (t) => {
-  t.false((await new Going(true).go({ has_others: false })).includes('look'));
-  t.deepEqual(await new Going(true).go({ rpc: null }), ['flush', 'hand over']);
+test('does not wait for clients if there are no peers or the RPC port is not open', async (t) => {
+  t.false((await new Shutdown(true).run({ has_others: false })).includes('poll'));
+  t.deepEqual(await new Shutdown(true).run({ rpc: null }), ['flush', 'transfer']);
 });

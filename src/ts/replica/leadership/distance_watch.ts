@@ -1,50 +1,51 @@
-/**
- * Warns where replicas are too far apart for the lease that is configured. All timeouts follow from the lease, which all replicas have
- * to agree on, so none of them sets it by what it measures.
- */
+import type { Logger } from '../../common/logger.js';
 import type { PaxosNode } from '../../paxos/node.js';
 
-/** A lease should be so many round trips long. */
+/** A lease should last at least this many round trips. */
 const ROUND_TRIPS_PER_LEASE = 10;
-/** Of so many looks the quickest answer counts: a busy machine is not far away. */
-const LOOKS = 10;
+/** The minimum of this many samples counts, so that a busy peer is not mistaken for a distant one. */
+const SAMPLES = 10;
 
-export interface DistanceWatchParts {
+/** Options of `DistanceWatch`. */
+export interface DistanceWatchOptions {
   readonly node: Pick<PaxosNode, 'round_trips'>;
   readonly lease_ms: number;
-  /** The key of the configuration that sets the lease. */
+  /** The configuration key that sets the lease. */
   readonly lease_key: string;
-  readonly warn: (line: string) => void;
+  readonly logger: Logger;
 }
 
-/** See the head of this file. Who owns it calls `look` from time to time. */
+/**
+ * Warns when the round trip to a peer is too long for the lease. It only warns, because all timeouts derive from the
+ * configured lease and all replicas must agree on it. Call `poll` periodically.
+ */
 export class DistanceWatch {
-  readonly #parts: DistanceWatchParts;
-  /** By place: the last answers, in milliseconds. */
-  readonly #took = new Map<number, number[]>();
+  readonly #options: DistanceWatchOptions;
+  /** By replica number: the latest round-trip times in milliseconds. */
+  readonly #samples = new Map<number, number[]>();
   readonly #warned = new Set<number>();
 
-  constructor(parts: DistanceWatchParts) {
-    this.#parts = parts;
+  constructor(options: DistanceWatchOptions) {
+    this.#options = options;
   }
 
-  look(): void {
-    const { node, lease_ms, lease_key, warn } = this.#parts;
-    for (const [place, took_ms] of node.round_trips) {
-      const took = this.#took.get(place) ?? [];
-      this.#took.set(place, took);
-      took.push(took_ms);
-      if (took.length <= LOOKS) continue;
-      took.shift();
-      const round_trip_ms = Math.ceil(Math.min(...took));
-      const wanted_ms = ROUND_TRIPS_PER_LEASE * round_trip_ms;
-      if (wanted_ms <= lease_ms) {
-        this.#warned.delete(place);
-      } else if (!this.#warned.has(place)) {
-        this.#warned.add(place);
-        warn(
-          `replica ${place} is ${round_trip_ms} ms away, there and back, and a lease lasts ${lease_ms} ms: masters change at the ` +
-            `least delay; set ${lease_key} to ${wanted_ms} or more, on all replicas`,
+  poll(): void {
+    const { node, lease_ms, lease_key, logger } = this.#options;
+    for (const [replica, took_ms] of node.round_trips) {
+      const samples = this.#samples.get(replica) ?? [];
+      this.#samples.set(replica, samples);
+      samples.push(took_ms);
+      if (samples.length <= SAMPLES) continue;
+      samples.shift();
+      const round_trip_ms = Math.ceil(Math.min(...samples));
+      const recommended_ms = ROUND_TRIPS_PER_LEASE * round_trip_ms;
+      if (recommended_ms <= lease_ms) {
+        this.#warned.delete(replica);
+      } else if (!this.#warned.has(replica)) {
+        this.#warned.add(replica);
+        logger.warn(
+          { replica, round_trip_ms, lease_ms, key: lease_key, recommended_ms },
+          'lease is too short for the round trip to a peer, so small delays change the master; raise it on all replicas',
         );
       }
     }

@@ -1,20 +1,20 @@
-/** Says in the log, and to who listens, who leads which Paxos groups, whenever that changes. */
+import type { Logger } from '../../common/logger.js';
 import { paxos_events } from '../../paxos/events.js';
 import type { Mastership, Replica, ReplicatedLog } from '../../paxos/replicated_log.js';
 
-/** See the head of this file. Who owns it calls `check` from time to time. */
+/** Logs and publishes each change of a Paxos group's master. Call `check` periodically. */
 export class MasterWatch {
   readonly #log: Pick<ReplicatedLog, 'groups' | 'mastership' | 'replicas'>;
-  readonly #say: (line: string) => void;
+  readonly #logger: Logger;
   readonly #known: string[];
 
-  constructor(log: Pick<ReplicatedLog, 'groups' | 'mastership' | 'replicas'>, say: (line: string) => void) {
+  constructor(log: Pick<ReplicatedLog, 'groups' | 'mastership' | 'replicas'>, logger: Logger) {
     this.#log = log;
-    this.#say = say;
+    this.#logger = logger;
     this.#known = new Array<string>(log.groups).fill('no master');
   }
 
-  /** Compares with the last call; groups that changed alike share a line. */
+  /** Reports the changes since the last call. Groups with the same new master share one log line. */
   check(): void {
     const changed = new Map<string, number[]>();
     for (let group = 0; group < this.#log.groups; group += 1) {
@@ -27,10 +27,10 @@ export class MasterWatch {
       if (groups === undefined) changed.set(state, [group]);
       else groups.push(group);
     }
-    for (const [state, groups] of changed) this.#say(`MASTERSTAT: INFO: ${groupList(groups)}: ${state}`);
+    for (const [state, groups] of changed) this.#logger.info(`MASTERSTAT: INFO: ${groupList(groups)}: ${state}`);
   }
 
-  /** Groups without a known master at this moment. */
+  /** Returns the groups that have no known master. */
   masterless(): number[] {
     const masterless: number[] = [];
     for (let group = 0; group < this.#log.groups; group += 1) {
@@ -40,7 +40,7 @@ export class MasterWatch {
   }
 }
 
-/** Ascending groups as text, e.g. `groups 0-3, 7`. */
+/** Formats ascending group numbers as ranges, e.g. `groups 0-3, 7`. */
 export function groupList(groups: readonly number[]): string {
   const spans: string[] = [];
   let from = 0;

@@ -1,32 +1,32 @@
-/** What every replicated service answers where it does not serve: who leads instead, and what became of a proposal. */
+/** Builds the refusals that stores and lock servers return when they are not master or a proposal fails. */
 import type { PhxError } from '../../errors.js';
 import type { Replica, ReplicatedLog } from '../../paxos/replicated_log.js';
 import { RetCode } from '../../protocol/ret_code.js';
 
-/** Address of a server as the wire and the configuration name it. */
+/** A server's address, as it appears on the wire and in the configuration. */
 export interface ServerAddress {
   readonly ip: string;
   readonly port: number;
   readonly paxos_port: number;
 }
 
-/** Why a request is refused, and where to go instead if that is known. */
+/** The return code of a refused request, and the server to try instead if one is known. */
 export interface Refusal {
   readonly code: RetCode;
   readonly redirect: ServerAddress | null;
 }
 
-/** Finds the address at which clients reach a replica, null if the configuration has none. */
+/** Maps a replica to its client address, or to null if the configuration has none. */
 export interface AddressBook {
   addressOf(replica: Replica): ServerAddress | null;
 }
 
-/** A refusal without a redirection. */
+/** Creates a refusal without a redirect. */
 export function refusal(code: RetCode): Refusal {
   return { code, redirect: null };
 }
 
-/** Checks that this replica leads a Paxos group at this moment. Returns null if so. */
+/** Returns null if this replica is currently master of the Paxos group, and otherwise the refusal to send. */
 export function checkMaster(addresses: AddressBook, log: ReplicatedLog, group: number): Refusal | null {
   const mastership = log.mastership(group);
   if (mastership.role === 'master') return null;
@@ -37,8 +37,8 @@ export function checkMaster(addresses: AddressBook, log: ReplicatedLog, group: n
   return { code: RetCode.NOT_MASTER, redirect };
 }
 
-/** What a client hears of a proposal that failed; `whoLeads` says who leads by now, null if this replica does. */
-export function proposalRefusal({ code }: PhxError, whoLeads: () => Refusal | null): Refusal {
+/** Maps a failed proposal to a refusal. `recheckMaster` repeats `checkMaster` for the proposal's group. */
+export function proposalRefusal({ code }: PhxError, recheckMaster: () => Refusal | null): Refusal {
   switch (code) {
     case 'PROPOSE_TIMEOUT':
       return refusal(RetCode.PROPOSE_TIMEOUT);
@@ -48,8 +48,8 @@ export function proposalRefusal({ code }: PhxError, whoLeads: () => Refusal | nu
       return refusal(RetCode.SIZE_TOO_LARGE);
     case 'NOT_MASTER':
     case 'NO_MASTER':
-      // Nothing was proposed. If this replica leads again by now, the client may just as well ask once more.
-      return whoLeads() ?? refusal(RetCode.NO_MASTER);
+      // Nothing was proposed, so the client can safely retry, even if this replica has become master again.
+      return recheckMaster() ?? refusal(RetCode.NO_MASTER);
     default:
       return refusal(RetCode.PROPOSE);
   }

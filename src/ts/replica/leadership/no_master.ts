@@ -1,4 +1,4 @@
-/** Logs why Paxos groups have no master, and what to do. */
+/** Logs why Paxos groups have no master, and what the operator can do. */
 import type { Logger } from '../../common/logger.js';
 import type { PaxosNode } from '../../paxos/node.js';
 import { groupList } from './master_watch.js';
@@ -8,19 +8,17 @@ const REMINDER_MS = 60_000;
 
 /** The view of a replica that cannot serve some Paxos groups. */
 export interface NoMaster {
-  /** The groups without a known master. Empty if the replica follows a master everywhere but has no vote. */
+  /** The groups without a known master. Empty if all groups have a master but this replica cannot vote. */
   readonly groups: readonly number[];
-  /** How many replicas it knows now, itself and learners included. */
+  /** The number of known replicas, including this one and learners. */
   readonly replicas: number;
-  /** How many of them vote. */
+  /** The number of voting replicas. */
   readonly voters: number;
   readonly connected_peers: number;
   /** Why this replica does not vote; empty if it does, or if it is a learner. */
-  readonly obstacle: string;
-  /** The replica is new and has not seen its cluster form yet. */
+  readonly not_ready_reason: string;
+  /** True if the replica is new and has not completed the bootstrap. */
   readonly is_new: boolean;
-  /** The consequence for clients, as the end of a sentence. */
-  readonly until_then: string;
 }
 
 /** Reads the current membership from the node, because replicas may have been added or removed since the start. */
@@ -45,36 +43,37 @@ export class NoMasterLog {
 
   /** Call it every few seconds while the replica cannot serve. */
   report(state: NoMaster, now_ms: number): void {
-    const { groups, obstacle, is_new, until_then } = state;
+    const { groups, not_ready_reason: reason, is_new } = state;
     if (is_new) {
-      this.#waiting(`this replica is new and does not serve yet: ${obstacle}; until then ${until_then}`, now_ms);
+      this.#logWait('this replica is new and does not serve yet', reason, now_ms);
     } else if (groups.length > 0) {
       this.#logger.error(noMasterLine(state));
-    } else if (obstacle !== '') {
-      this.#waiting(`this replica follows the masters but does not vote yet: ${obstacle}`, now_ms);
+    } else if (reason !== '') {
+      this.#logWait('this replica follows the masters but does not vote yet', reason, now_ms);
     }
   }
 
-  /** A wait is information at first, and a warning when it makes no progress. */
-  #waiting(line: string, now_ms: number): void {
+  /** Logs a new reason at info level, and an unchanged one as a periodic warning. */
+  #logWait(message: string, reason: string, now_ms: number): void {
+    const line = message + reason;
     const is_repeat = line === this.#last.line;
     if (is_repeat && now_ms - this.#last.at_ms < REMINDER_MS) return;
     this.#last = { line, at_ms: now_ms };
-    this.#logger[is_repeat ? 'warn' : 'info'](line);
+    this.#logger[is_repeat ? 'warn' : 'info']({ reason }, message);
   }
 }
 
 /** The line begins as in the C++ original, because alerts match on it. */
-function noMasterLine({ groups, replicas, voters, connected_peers, obstacle, until_then }: NoMaster): string {
+function noMasterLine({ groups, replicas, voters, connected_peers, not_ready_reason }: NoMaster): string {
   const majority = Math.floor(voters / 2) + 1;
   const connected = connected_peers + 1;
   const reachable = `${connected} of ${replicas} replicas are connected`;
   const meaning =
-    obstacle !== ''
-      ? `this replica does not vote: ${obstacle} (${reachable})`
+    not_ready_reason !== ''
+      ? `this replica does not vote: ${not_ready_reason} (${reachable})`
       : connected < majority
         ? `fewer than a majority of the replicas can be reached (${connected} of ${replicas}, ${majority} ` +
-          `are needed): start the others or look at the network; until then ${until_then}`
+          'are needed): start the others or check the network'
         : `${reachable}, but none has won an election; if this lasts, check /readyz and the load of each replica`;
   return `MASTERSTAT: ERR: Propose err. paxos_ret 404: no master for ${groupList(groups)}: ${meaning}`;
 }

@@ -1,44 +1,44 @@
-/** Which replica should lead which Paxos group, by the configuration. */
+/** Derives each Paxos group's preferred leader from the configuration. */
 
-/** What the configuration says about mastership. */
+/** The rules by which `LeaderBalancer` distributes leadership. */
 export interface MastershipRules {
-  /** How often mastership is looked at, and how long a replica has to be fit before groups are handed over to it. */
+  /** The time between balancing rounds, and how long a replica must be eligible before it receives groups. */
   readonly interval_ms: number;
-  /** How many Paxos groups one replica may lead, if others can lead them. */
+  /** The most Paxos groups that one replica should lead, provided that other replicas can take the rest. */
   readonly groups_max: number;
-  /** How well a group is placed at a replica: 0 at its home; the lower, the better. */
-  readonly rank: (group: number, place: number) => number;
+  /** Ranks a replica as the leader of a group. Lower is better, and 0 is the preferred leader. */
+  readonly rank: (group: number, replica: number) => number;
 }
 
-/** The keys that the rules follow from. */
+/** The configuration values from which the rules are derived. */
 export interface MastershipSettings {
-  /** The labels of the replicas' sites in the order of their places; empty: none. */
+  /** Each replica's site label, in order of replica number. An empty label means no site. */
   readonly sites: readonly string[];
-  /** The site where groups are led if possible; empty: any. */
+  /** The site that should lead the groups. Empty means any site. */
   readonly preferred_site: string;
   readonly interval_s: number;
   /** Share of the groups that one replica may lead, in percent. */
   readonly max_rate: number;
 }
 
-const RANK = { home: 0, preferred_site: 1, elsewhere: 2 } as const;
+const RANK = { preferred_leader: 0, preferred_site: 1, elsewhere: 2 } as const;
 
-/** The rules for a service of so many Paxos groups. */
+/** Builds the rules for a service with `groups` Paxos groups. */
 export function mastershipRules(settings: MastershipSettings, groups: number): MastershipRules {
-  const homes = homesOf(settings);
+  const preferred = preferredLeaders(settings);
   return {
     interval_ms: Math.max(1, settings.interval_s) * 1_000,
     groups_max: Math.floor((groups * settings.max_rate) / 100),
-    rank: (group, place) => {
-      if (homes.length === 0 || homes[group % homes.length] === place) return RANK.home;
-      return settings.preferred_site !== '' && homes.includes(place) ? RANK.preferred_site : RANK.elsewhere;
+    rank: (group, replica) => {
+      if (preferred.length === 0 || preferred[group % preferred.length] === replica) return RANK.preferred_leader;
+      return settings.preferred_site !== '' && preferred.includes(replica) ? RANK.preferred_site : RANK.elsewhere;
     },
   };
 }
 
-/** The places that groups are at home, in turn: those of the preferred site, or all if there is none. */
-function homesOf({ sites, preferred_site }: MastershipSettings): readonly number[] {
-  const places = sites.map((site, index) => ({ place: index + 1, site }));
-  const preferred = preferred_site === '' ? [] : places.filter((replica) => replica.site === preferred_site);
-  return (preferred.length > 0 ? preferred : places).map(({ place }) => place);
+/** The replicas that share the groups round-robin: those at the preferred site, or all if that site has none. */
+function preferredLeaders({ sites, preferred_site }: MastershipSettings): readonly number[] {
+  const replicas = sites.map((site, index) => ({ replica: index + 1, site }));
+  const preferred = preferred_site === '' ? [] : replicas.filter((replica) => replica.site === preferred_site);
+  return (preferred.length > 0 ? preferred : replicas).map(({ replica }) => replica);
 }

@@ -1,14 +1,14 @@
-/** How a replica that is asked to stop goes: others lead first, and clients are told where to go until they stay away. */
+/** Graceful shutdown of a replica: transfer leadership, then redirect clients until they stop calling. */
 import type { LeaderTransfers } from '../../paxos/driver/leader_transfers.js';
 import type { RpcServer } from '../../rpc/server/server.js';
 
-/** Clients are sent to the new masters until none came for so long; then the connections that they do not use are closed. */
+/** Redirecting ends once no request has arrived for this long. Idle connections are closed after that. */
 const REDIRECTING_MS = 250;
 const REDIRECTING_MAX_MS = 2_000;
 
-/** What takes part; null where the replica did not get so far. */
-export interface DepartureParts {
-  /** Does what only a master can do. */
+/** The components that a graceful shutdown uses. A component is null if startup did not reach it. */
+export interface ShutdownOptions {
+  /** Finishes the work that only a master can do. */
   readonly beforeTransfer: () => Promise<void>;
   readonly leader_transfers: Pick<LeaderTransfers, 'transferAll'> | null;
   readonly rpc: Pick<RpcServer, 'drain' | 'quiet'> | null;
@@ -18,25 +18,25 @@ export interface DepartureParts {
   readonly now_ms: () => number;
 }
 
-/** Lets other replicas lead while requests are still answered, with where to go. */
-export async function depart(parts: DepartureParts): Promise<void> {
+/** Transfers all leadership, then keeps redirecting clients until they stop calling or the time limit passes. */
+export async function shutDownGracefully(parts: ShutdownOptions): Promise<void> {
   const { rpc, has_others, now_ms } = parts;
-  await leadNothing(parts);
-  // Also where it led nothing: clients that look for a master come here, too.
+  await transferAllGroups(parts);
+  // Drain even if this replica led nothing, because clients that search for a master call it too.
   if (rpc === null || !has_others) return;
   rpc.drain();
   const until_ms = now_ms() + REDIRECTING_MAX_MS;
   while (!(await rpc.quiet(REDIRECTING_MS, 0)) && now_ms() < until_ms) {
-    // The others do not know that this replica goes: they may have brought a group home.
-    await leadNothing(parts);
+    // The peers do not know about the shutdown, so they may have transferred a group back.
+    await transferAllGroups(parts);
   }
 }
 
-/** Lets other replicas lead what this one leads. */
-export async function leadNothing({
+/** Transfers every group that this replica leads to another replica. */
+export async function transferAllGroups({
   beforeTransfer,
   leader_transfers,
-}: Pick<DepartureParts, 'beforeTransfer' | 'leader_transfers'>): Promise<void> {
+}: Pick<ShutdownOptions, 'beforeTransfer' | 'leader_transfers'>): Promise<void> {
   await beforeTransfer();
   await leader_transfers?.transferAll();
 }

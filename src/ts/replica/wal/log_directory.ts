@@ -1,82 +1,102 @@
 /**
- * The log of a replica and its place in the data folder. A damaged log is set aside there under another name, and one begins in
- * its place whose replica joins anew; nothing is deleted. The order is the crash rule: the new log is whole and says what it is
- * before the damaged one loses its name, so a start finds a log, or one that only lacks its name (docs/operations.md).
+ * This folder opens a replica's write-ahead log within its data folder, and handles damage to that log.
  */
 
 import { randomBytes } from 'node:crypto';
 import { existsSync } from 'node:fs';
-import { join } from 'node:path';
+import { mkdir } from 'node:fs/promises';
+import { join, resolve } from 'node:path';
 import type { Logger } from '../../common/logger.js';
+import { configError } from '../../config/report.js';
+import type { ReplicaConf } from '../../config/server/server_conf.js';
 import { errorMessage, PhxError } from '../../errors.js';
 import { recordsAfterDamage } from '../../paxos/bootstrap/node_records.js';
 import { appendDurably } from '../../paxos/checkpoint/store.js';
 import type { LogEngine } from '../../wal/engine.js';
 import type { LogFiles } from '../../wal/files.js';
 import { NodeFiles } from '../../wal/node_files.js';
-import { LOG_FOLDER } from './log_folder.js';
 
-/** A log in the making, in the place of a damaged one. */
+/** The log's folder within a replica's data folder. */
+export const LOG_FOLDER = 'log';
+/** The folder in which the replacement for a damaged log is prepared. */
 export const NEW_LOG_FOLDER = 'log.new';
-const SET_ASIDE = /^log\.damaged-\d{8}T\d{6}Z$/;
+const QUARANTINED_NAME = /^log\.damaged-\d{8}T\d{6}Z$/;
 
-export interface LogHomeOptions {
+/** Creates the data folder if it is missing. `section` is the .conf section to name in the PhxError CONFIG. */
+export async function makeDataFolder({ data_dir, file }: ReplicaConf, section: string, logger: Logger): Promise<void> {
+  try {
+    const created = await mkdir(data_dir, { recursive: true });
+    if (created !== undefined) logger.info({ data_dir: resolve(data_dir) }, 'created the data folder');
+  } catch (error) {
+    const problem = `${data_dir} cannot be created (${errorMessage(error)})`;
+    throw configError({ file, key: `${section}.DataDirPath` }, problem, 'choose a writable folder');
+  }
+}
+
+/** Options of `LogDirectory`. */
+export interface LogDirectoryOptions {
   readonly data_dir: string;
-  /** Opens the log of a folder. */
+  /** Opens the log in the given folder. */
   readonly open: (folder: string) => Promise<LogEngine>;
-  /** Whether a damaged log may be set aside. */
-  readonly may_set_aside: boolean;
+  /** Whether a damaged log may be quarantined. */
+  readonly may_quarantine: boolean;
   readonly logger: Logger;
-  /** Those of this machine by default. */
+  /** Defaults to the real file system. */
   readonly files?: LogFiles;
 }
 
-/** See the head of this file. */
-export class LogHome {
-  readonly #options: LogHomeOptions;
+/**
+ * Opens a replica's log and quarantines it if it is damaged. The damaged log is renamed, never deleted, and the replica
+ * rejoins its cluster with a new log.
+ *
+ * The order of steps makes this crash-safe: the new log is complete and records its origin before the damaged log is
+ * renamed. A restart therefore finds either `log` or a complete `log.new`. See docs/operations/recovery.md.
+ */
+export class LogDirectory {
+  readonly #options: LogDirectoryOptions;
   readonly #files: LogFiles;
   #log: LogEngine | null = null;
-  #set_aside: string | null = null;
+  #quarantined: string | null = null;
 
-  constructor(options: LogHomeOptions) {
+  constructor(options: LogDirectoryOptions) {
     this.#options = options;
     this.#files = options.files ?? new NodeFiles();
   }
 
-  /** The folder of the log that was set aside, null if there is none. */
-  get set_aside(): string | null {
-    return this.#set_aside !== null && existsSync(this.#set_aside) ? this.#set_aside : null;
+  /** The path of the quarantined log, or null if there is none. */
+  get quarantined(): string | null {
+    return this.#quarantined !== null && existsSync(this.#quarantined) ? this.#quarantined : null;
   }
 
-  /** Opens the log; sets a damaged one aside. Throws LOG_* and what the files throw. */
+  /** Opens the log, quarantining it first if it is damaged. Throws LOG_* and file system errors. */
   async open(): Promise<LogEngine> {
     try {
       return await this.#open();
     } catch (error) {
       if (!isDamage(error)) throw error;
-      return this.setAside(error);
+      return this.quarantine(error);
     }
   }
 
   /**
-   * Sets the log aside because of this damage, and opens another one. Throws LOG_CORRUPT where that is switched off or was done
-   * before, LOG_LOCKED, LOG_IO.
+   * Quarantines the log and opens a new one. Throws LOG_CORRUPT if quarantine is disabled or a quarantined log already
+   * exists. Also throws LOG_LOCKED and LOG_IO.
    */
-  async setAside(damage: PhxError): Promise<LogEngine> {
-    if (!this.#options.may_set_aside) throw damage;
+  async quarantine(damage: PhxError): Promise<LogEngine> {
+    if (!this.#options.may_quarantine) throw damage;
     await this.close();
     try {
-      await this.#exchange(damage);
+      await this.#swapInNewLog(damage);
     } catch (cause) {
       if (cause instanceof PhxError) throw cause;
       const reason = errorMessage(cause);
-      const message = `the log is damaged (${damage.message}), and cannot be set aside: ${reason}`;
+      const message = `the log is damaged (${damage.message}), and cannot be quarantined: ${reason}`;
       throw new PhxError('LOG_IO', message, { cause });
     }
     return this.#open();
   }
 
-  /** Closes the log that is open. */
+  /** Closes the log if it is open. */
   async close(): Promise<void> {
     const log = this.#log;
     this.#log = null;
@@ -86,78 +106,79 @@ export class LogHome {
   async #open(): Promise<LogEngine> {
     const { data_dir, logger } = this.#options;
     const names = await this.#files.list(data_dir);
-    if (!names.includes(LOG_FOLDER) && names.includes(NEW_LOG_FOLDER)) await this.#moveIn();
-    const [found] = names.filter((name) => SET_ASIDE.test(name));
-    this.#set_aside = found === undefined ? null : join(data_dir, found);
+    if (!names.includes(LOG_FOLDER) && names.includes(NEW_LOG_FOLDER)) await this.#activateNewLog();
+    const [found] = names.filter((name) => QUARANTINED_NAME.test(name));
+    this.#quarantined = found === undefined ? null : join(data_dir, found);
     const log = await this.#options.open(join(data_dir, LOG_FOLDER));
     this.#log = log;
-    if (this.#set_aside === null) return log;
+    if (this.#quarantined === null) return log;
     logger.warn(
-      `${this.#set_aside} holds a damaged log that was set aside: once this replica is ready nothing needs it, so delete it; ` +
-        'while it is there, no other one is set aside',
+      { path: this.#quarantined },
+      'a damaged log is quarantined; delete it once this replica is ready, because it blocks any further quarantine',
     );
-    // Whoever took the new log away did not undo the damage.
-    if (log.groups().length === 0) await begin(log);
+    // An empty log beside a quarantined one means that the replacement was deleted. Record the damage again.
+    if (log.groups().length === 0) await recordDamage(log);
     return log;
   }
 
-  async #exchange(damage: PhxError): Promise<void> {
+  async #swapInNewLog(damage: PhxError): Promise<void> {
     const { data_dir, logger } = this.#options;
     const folder = join(data_dir, LOG_FOLDER);
-    // Nobody else may take it for a log meanwhile.
+    // The lock keeps other processes from opening the log during the swap.
     const lock = await this.#files.lockFolder(folder);
     try {
       const names = await this.#files.list(data_dir);
-      const earlier = names.find((name) => SET_ASIDE.test(name));
-      if (earlier !== undefined) throw refusal(damage, join(data_dir, earlier));
-      await this.#makeNew(names.includes(NEW_LOG_FOLDER));
-      const set_aside = join(data_dir, `log.damaged-${timestamp(new Date())}`);
-      await this.#files.rename(folder, set_aside);
+      const earlier = names.find((name) => QUARANTINED_NAME.test(name));
+      if (earlier !== undefined) throw alreadyQuarantined(damage, join(data_dir, earlier));
+      await this.#prepareNewLog(names.includes(NEW_LOG_FOLDER));
+      const quarantined = join(data_dir, `log.damaged-${timestamp(new Date())}`);
+      await this.#files.rename(folder, quarantined);
       await this.#files.syncFolder(data_dir);
-      await this.#moveIn();
+      await this.#activateNewLog();
       logger.error(
-        `THE LOG WAS DAMAGED (${damage.message}). It is set aside as ${set_aside}, nothing of it is deleted. This replica joins ` +
-          'its cluster anew, and has no vote until it has caught up: do not stop another one meanwhile, and look at the disk',
+        { error: damage.message, path: quarantined },
+        'THE LOG WAS DAMAGED and is quarantined; nothing was deleted. This replica rejoins its cluster and cannot vote ' +
+          'until it has caught up. Do not stop another replica meanwhile, and check the disk',
       );
     } finally {
       await lock.release();
     }
   }
 
-  /** Makes the new log, whole and closed. What a crash left of one never said anything. */
-  async #makeNew(leftover: boolean): Promise<void> {
+  /** Writes and closes the replacement log. One left by a crash was never used, so it is safe to delete. */
+  async #prepareNewLog(leftover: boolean): Promise<void> {
     const folder = join(this.#options.data_dir, NEW_LOG_FOLDER);
     if (leftover) {
       for (const name of await this.#files.list(folder)) await this.#files.unlink(join(folder, name));
     }
     const log = await this.#options.open(folder);
     try {
-      await begin(log);
+      await recordDamage(log);
     } finally {
       await log.close();
     }
   }
 
-  async #moveIn(): Promise<void> {
+  async #activateNewLog(): Promise<void> {
     const { data_dir } = this.#options;
     await this.#files.rename(join(data_dir, NEW_LOG_FOLDER), join(data_dir, LOG_FOLDER));
     await this.#files.syncFolder(data_dir);
   }
 }
 
-/** Whether an error says that a log is damaged. */
+/** Returns true if the error reports a damaged log. */
 export function isDamage(error: unknown): error is PhxError {
   return error instanceof PhxError && error.code === 'LOG_CORRUPT';
 }
 
-function begin(log: LogEngine): Promise<void> {
+function recordDamage(log: LogEngine): Promise<void> {
   return appendDurably(log, recordsAfterDamage(randomBytes(8).toString('hex')));
 }
 
-function refusal(damage: PhxError, earlier: string): PhxError {
+function alreadyQuarantined(damage: PhxError, earlier: string): PhxError {
   const message =
-    `${damage.message}; it is not set aside, because ${earlier} is still there from earlier damage: look at the disk, and if ` +
-    'all other replicas are ready, delete that folder and start again';
+    `${damage.message}; the log is not quarantined, because ${earlier} is still there from earlier damage: ` +
+    'check the disk, and if all other replicas are ready, delete that folder and start again';
   return new PhxError('LOG_CORRUPT', message, { cause: damage });
 }
 

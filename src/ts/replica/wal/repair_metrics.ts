@@ -6,7 +6,7 @@ import type { ReplicaMetrics } from '../metrics.js';
 
 /** Registers the metrics of scrubbing and repair. */
 export function observeRepair(metrics: ReplicaMetrics, repair: LogRepair, { background_repair }: PaxosNode): void {
-  assert(background_repair !== null, 'the node of a server repairs its log');
+  assert(background_repair !== null, "a server's Paxos node must have background repair");
   metrics.counter(
     'phxqueue_log_repairs_total',
     'Repairs of the log, by the source of the correct bytes',
@@ -21,7 +21,7 @@ export function observeRepair(metrics: ReplicaMetrics, repair: LogRepair, { back
   metrics.counter('phxqueue_log_scrub_bytes_total', 'Bytes that the scrubber has read', [], (set) =>
     set(background_repair.stats.read_bytes),
   );
-  metrics.gauge('phxqueue_log_unrepaired_damage', 'Damaged places that the scrubber could not repair yet', [], (set) =>
+  metrics.gauge('phxqueue_log_unrepaired_damage', 'Damaged regions that the scrubber could not repair yet', [], (set) =>
     set(background_repair.stats.unrepaired),
   );
 }

@@ -1,2 +1,0 @@
-/** Folder of the log within a replica's data folder. */
-export const LOG_FOLDER = 'log';
