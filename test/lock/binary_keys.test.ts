@@ -1,6 +1,7 @@
 import test, { type ExecutionContext } from 'ava';
 import { storedKey } from '../../src/ts/lock/raw_fields.js';
 import { LockClient } from '../../src/ts/lock_client/lock_client.js';
+import { UINT64_MAX } from '../../src/ts/protocol/limits.js';
 import { decode, encode } from '../../src/ts/protocol/messages.js';
 import { RetCode } from '../../src/ts/protocol/ret_code.js';
 import { RpcClient } from '../../src/ts/rpc/client/client.js';
@@ -51,7 +52,7 @@ test('keys that are not UTF-8 stay distinct, also after a restart', async (t) =>
   }
   await call(
     'DeleteString',
-    encode('DeleteStringRequest', { string_key_info: { key, version: 2n ** 64n - 1n }, ...HEAD }),
+    encode('DeleteStringRequest', { string_key_info: { key, version: UINT64_MAX }, ...HEAD }),
     0xfe,
   );
   t.is((await call('GetString', get, 0xfe)).result, RetCode.KEY_NOT_EXIST);
@@ -85,7 +86,7 @@ test('at feature level 0 a key that is not UTF-8 is stored as release 0.1.0 stor
   );
 });
 
-test('a key with a lone surrogate finds the record that release 0.1.0 stored for it', async (t) => {
+test('a key with an unpaired surrogate finds the record that release 0.1.0 stored for it', async (t) => {
   const { cluster } = await setUp(t);
   const locks = await LockClient.open({ global_config_path: cluster.global_config_path, timeout_ms: 60_000 });
   t.teardown(() => locks.close());

@@ -1,4 +1,4 @@
-/** A lock's group on a real log: what a checkpoint holds, a restart finds without the entries below it. */
+/** Runs a lock group on a real log, to check that a restart needs no entries below the checkpoint. */
 
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -18,7 +18,7 @@ import { until } from '../support/patience.js';
 const KEYS = 30;
 const LEASE_MS = 600_000;
 
-test('a restart goes on from a checkpoint: records, versions and time', async (t) => {
+test('a restart restores records, versions and time from a checkpoint', async (t) => {
   const folder = mkdtempSync(join(tmpdir(), 'phxqueue-lock-checkpoint-'));
   t.teardown(() => rmSync(folder, { recursive: true, force: true }));
   const identity = { cluster: 'test/lock/1', replica: 1, groups: 1 };
@@ -55,7 +55,7 @@ test('a restart goes on from a checkpoint: records, versions and time', async (t
   for (let i = 0; i < KEYS; i += 1) t.deepEqual(await acquire(before, `k${i}`), { code: 0, version: i + 1 });
   t.is(await before.node.checkpoint(), 1);
   t.true((before.log.bounds(0)?.first ?? Number.POSITIVE_INFINITY) > KEYS, 'the entries are gone');
-  await acquire(before, 'behind the checkpoint');
+  await acquire(before, 'after the checkpoint');
   const records = [...before.machine.table(0).records()];
   const { time_ms } = before.machine.table(0);
   await before.node.close();
@@ -64,7 +64,7 @@ test('a restart goes on from a checkpoint: records, versions and time', async (t
   const after = await start();
   t.deepEqual([...after.machine.table(0).records()], records);
   t.true(after.machine.clock(0).now_ms() >= time_ms);
-  t.true(after.machine.clock(0).now_ms() < time_ms + LEASE_MS, 'the lease goes on');
+  t.true(after.machine.clock(0).now_ms() < time_ms + LEASE_MS, 'the lease has not expired');
   t.deepEqual(await acquire(after, 'new'), { code: 0, version: KEYS + 2 });
   await after.node.close();
   await after.log.close();

@@ -33,11 +33,11 @@ const COMMANDS: readonly LockCommand[] = [
   { kind: CommandKind.time, ...stamp },
 ];
 
-test('commands come back as they were', (t) => {
+test('commands survive an encode and decode round trip', (t) => {
   for (const command of COMMANDS) t.deepEqual(decodeCommand(Buffer.concat(encodeCommand(command))), command);
 });
 
-test('the bytes of a command stay what they are', (t) => {
+test('the encoding of commands is stable', (t) => {
   t.deepEqual(
     COMMANDS.map((command) => Buffer.concat(encodeCommand(command)).toString('hex')),
     [
@@ -57,13 +57,13 @@ test('an unknown command stops the process', (t) => {
   ] as const) {
     const other = Buffer.from(bytes ?? []);
     other[at] = value;
-    t.throws(() => decodeCommand(other), { message: /unknown here: a newer program wrote it/ });
+    t.throws(() => decodeCommand(other), { message: /unknown lock command .*: a newer release wrote it/ });
   }
   const [cut] = encodeCommand({ kind: CommandKind.delete, ...stamp, expected: 0, exact: false, key: 'key' });
   t.throws(() => decodeCommand((cut ?? Buffer.alloc(0)).subarray(0, -1)), { message: /assertion failed/ });
 });
 
-test('numbers without end are 2^64 - 1', (t) => {
+test('Infinity is encoded as 2^64 - 1', (t) => {
   t.is(fromWire(2n ** 64n - 1n), Number.POSITIVE_INFINITY);
   t.is(fromWire(2n ** 60n), Number.POSITIVE_INFINITY);
   t.is(fromWire(60_000n), 60_000);

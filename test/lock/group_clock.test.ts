@@ -4,7 +4,7 @@ import { GroupClock } from '../../src/ts/lock/group_clock.js';
 const SELF = 1;
 const OTHER = 2;
 
-test('it goes on from the newest replicated time with the time that passed here', (t) => {
+test('reads the newest replicated time plus the locally elapsed time', (t) => {
   let now_ms = 5_000;
   const clock = new GroupClock(() => now_ms, SELF);
   t.is(clock.now_ms(), 0);
@@ -16,7 +16,7 @@ test('it goes on from the newest replicated time with the time that passed here'
   t.is(clock.now_ms(), 800);
 });
 
-test('commands that were on their way do not hold back the clock that stamped them', (t) => {
+test('the replication delay of its own commands does not slow the clock', (t) => {
   let now_ms = 0;
   const clock = new GroupClock(() => now_ms, SELF);
   for (let i = 0; i < 100; i += 1) {
@@ -27,13 +27,13 @@ test('commands that were on their way do not hold back the clock that stamped th
   t.is(clock.now_ms(), 500);
 });
 
-test('the time of another master counts, even if it is behind', (t) => {
+test('adopts the time of another master, even if that time is earlier', (t) => {
   let now_ms = 0;
   const clock = new GroupClock(() => now_ms, SELF);
   clock.applied(1_000, OTHER);
   now_ms += 500;
   t.is(clock.now_ms(), 1_500);
-  // This one was deposed; the new master had heard of 1000 a little later.
+  // This replica lost leadership. The new master applied time 1000 slightly later, so its clock lags.
   clock.applied(1_490, OTHER);
   t.is(clock.now_ms(), 1_490);
 });

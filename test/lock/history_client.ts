@@ -1,31 +1,31 @@
-/** A client that works with values and locks at random, and writes down what it asked for, when, and what it was answered. */
 import { setTimeout as delay } from 'node:timers/promises';
 import type { LockCalls, WriteResult } from '../../src/ts/lock_client/lock_calls.js';
 import { LockError } from '../../src/ts/lock_client/lock_error.js';
+import { UINT64_MAX } from '../../src/ts/protocol/limits.js';
 import { RetCode } from '../../src/ts/protocol/ret_code.js';
-import type { Tenure } from './holders.js';
+import type { HoldingPeriod } from './holders.js';
 import type { Answer, Event, Operation } from './linearizability.js';
 
 const LEASE_MS = 600;
-const FOREVER = 2n ** 64n - 1n;
-const ANY_VERSION = 2n ** 64n - 1n;
+const FOREVER = UINT64_MAX;
+const ANY_VERSION = UINT64_MAX;
 const TIMEOUT_MS = 1_500;
 const PAUSE_MS = 3;
 const HOLD_MS_MAX = 2 * LEASE_MS;
-/** Of the locks that it gets, those that it releases. */
+/** The fraction of acquired locks that the client releases. The rest expire. */
 const RELEASES = 0.7;
 
-/** See the head of this file. */
+/** Runs random operations on values and locks, and records each call, its timing and its response. */
 export class HistoryClient {
   readonly #calls: LockCalls;
   readonly #self: number;
   readonly #keys: number;
   readonly #reads_only: boolean;
   readonly #histories = new Map<string, Event[]>();
-  readonly #holdingPeriods = new Map<string, Tenure[]>();
+  readonly #periods = new Map<string, HoldingPeriod[]>();
   #values = 0;
 
-  /** One that reads only has no way to learn from its writes who leads. */
+  /** A `reads_only` client never learns the current master from a write, so it can expose stale reads. */
   constructor(calls: LockCalls, self: number, keys: number, reads_only: boolean) {
     this.#calls = calls;
     this.#self = self;
@@ -37,11 +37,11 @@ export class HistoryClient {
     return this.#histories.get(key) ?? [];
   }
 
-  holdingPeriods(key: string): readonly Tenure[] {
-    return this.#holdingPeriods.get(key) ?? [];
+  holdingPeriods(key: string): readonly HoldingPeriod[] {
+    return this.#periods.get(key) ?? [];
   }
 
-  /** Works until the signal fires. */
+  /** Runs operations until the signal is aborted. */
   async run(signal: AbortSignal): Promise<void> {
     const known = new Map<string, bigint>();
     while (!signal.aborted) {
@@ -79,11 +79,8 @@ export class HistoryClient {
     const releases = Math.random() < RELEASES;
     if (releases) await delay(Math.random() * HOLD_MS_MAX);
     const released_ms = releases ? performance.now() : Number.POSITIVE_INFINITY;
-    const holdingPeriods = this.#holdingPeriods.get(key) ?? [];
-    this.#holdingPeriods.set(key, [
-      ...holdingPeriods,
-      { token, called_ms, answered_ms, lease_ms: LEASE_MS, released_ms },
-    ]);
+    const periods = this.#periods.get(key) ?? [];
+    this.#periods.set(key, [...periods, { token, called_ms, answered_ms, lease_ms: LEASE_MS, released_ms }]);
     if (!releases) return;
     const release = { ...info, version: token, lease_time_ms: 0n };
     await this.#record(key, { type: 'delete', expected: token }, async () =>
@@ -118,7 +115,7 @@ export class HistoryClient {
     return `${this.#self}-${this.#values}`;
   }
 
-  /** What certainly was not carried out leaves no trace. */
+  /** Runs a call and records it. Failed reads, and writes that certainly had no effect, are not recorded. */
   async #record(key: string, operation: Operation, call: () => Promise<Answer>): Promise<Answer | null> {
     const history = this.#histories.get(key) ?? [];
     this.#histories.set(key, history);

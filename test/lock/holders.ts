@@ -1,18 +1,18 @@
-/** Checks that a lock had one holder at a time, and that tokens rose from holder to holder. */
+/** Checks that a lock had one holder at a time, and that fencing tokens increased from holder to holder. */
 
-/** One acquisition that succeeded; times are on one clock. */
-export interface Tenure {
+/** One successful acquisition. All times come from the same clock. */
+export interface HoldingPeriod {
   readonly token: bigint;
   readonly called_ms: number;
   readonly answered_ms: number;
   readonly lease_ms: number;
-  /** When the holder began to release it, Infinity if it let the lease run out. */
+  /** When the holder started to release the lock, or Infinity if it let the lease expire. */
   readonly released_ms: number;
 }
 
-/** Null if it is so, else what is wrong. The holder knows that it holds the lock until its lease, counted from the call, ends. */
-export function checkHolders(holdingPeriods: readonly Tenure[]): string | null {
-  const by_token = holdingPeriods.toSorted((a, b) => Number(a.token - b.token));
+/** Returns a description of the first violation, or null. A holder's lease counts from the time of its call. */
+export function checkHolders(periods: readonly HoldingPeriod[]): string | null {
+  const by_token = periods.toSorted((a, b) => Number(a.token - b.token));
   for (const [i, next] of by_token.entries()) {
     const before = by_token[i - 1];
     if (before === undefined) continue;

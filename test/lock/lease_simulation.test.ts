@@ -1,9 +1,10 @@
-/** Never two holders, and no lease much longer than asked for, whatever the clocks do within their drift. */
+/** Checks that a lock never has two holders and a lease never lasts much too long, given bounded clock drift. */
 import test from 'ava';
 import { Random } from '../sim/random.js';
+import { IS_FULL } from '../support/tiers.js';
 import { type LeasePlan, LeaseWorld } from './lease_world.js';
 
-const SEEDS = 40;
+const SEEDS = IS_FULL ? 40 : 12;
 const plan: LeasePlan = { drift: 0, replica_rate: 1, margin: 0, changes: 0.01, steps: 3_000 };
 
 async function run(seeds: number, changes: Partial<LeasePlan>) {
@@ -22,19 +23,19 @@ async function run(seeds: number, changes: Partial<LeasePlan>) {
   return { grants, masters, longer_ms, violations };
 }
 
-test('clocks that run alike: holders may use their lease to the end', async (t) => {
+test('without drift, holders can safely use their whole lease', async (t) => {
   const { grants, masters, longer_ms, violations } = await run(SEEDS, {});
   t.log({ grants, masters, longer_ms });
   t.deepEqual(violations, []);
   t.true(grants > 10 * SEEDS && masters > 5 * SEEDS, `${grants} grants, ${masters} changes of the master`);
 });
 
-test('clocks that drift: holders who leave a margin are alone', async (t) => {
+test('with drift, a safety margin keeps the lock exclusive', async (t) => {
   const { violations } = await run(SEEDS, { drift: 0.02, margin: 1 / 8 });
   t.deepEqual(violations, []);
 });
 
-test('clocks that run wild are caught, in both directions', async (t) => {
+test('the simulation detects clocks that run far too fast or too slow', async (t) => {
   const fast = await run(5, { replica_rate: 1.3 });
   t.true(fast.violations.some((violation) => /got the lock/.test(violation)));
   const slow = await run(5, { replica_rate: 0.5, changes: 0 });

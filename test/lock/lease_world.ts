@@ -1,7 +1,7 @@
 /**
- * Leases in a world of simulated time: replicas and clients whose clocks run at different rates, commands on their way, masters
- * that are replaced, with or without what they had proposed, and replicas that start anew. What Paxos promises is taken for
- * granted (one log, one master at a time, who has applied all of it); the tables and clocks are the real ones.
+ * Simulates leases with drifting clocks, replication delay, replica restarts, and master changes that may lose
+ * proposals. The tables and clocks are the real ones. Paxos is assumed correct: there is one log and one master at a
+ * time, and the master has applied the whole log.
  */
 import { CommandKind, encodeCommand } from '../../src/ts/lock/command.js';
 import type { WriteResult } from '../../src/ts/lock/lock_table.js';
@@ -13,11 +13,11 @@ import type { Random } from '../sim/random.js';
 export interface LeasePlan {
   /** Clocks run at rates between 1 - drift and 1 + drift. */
   readonly drift: number;
-  /** Of the replicas' clocks alone; 1 unless the test wants to see two holders. */
+  /** The rate of the replicas' clocks relative to the clients'. It is 1 unless the test provokes violations. */
   readonly replica_rate: number;
-  /** Part of the lease that holders leave, against drift. */
+  /** The fraction of the lease that holders leave unused, to allow for drift. */
   readonly margin: number;
-  /** How likely it is in a step that the master is replaced. */
+  /** The probability of a master change in each step. */
   readonly changes: number;
   readonly steps: number;
 }
@@ -27,11 +27,11 @@ const REPLICAS = 3;
 const CLIENTS = 4;
 const LEASE_MS = 1_000;
 const TIME_SYNC_MS = 1_000;
-/** How long a request takes to the master, and a command to be chosen. */
+/** The longest delay for a request to reach the master, and for a command to be chosen. */
 const DELAY_MS_MAX = 40;
-const DIES = 0.05;
+const CRASH_PROBABILITY = 0.05;
 const MASTERLESS_MS_MAX = 800;
-/** A lease gets longer by this at most, each time that the master changes: two times may be lost, and all come late. */
+/** The most that one master change may extend a lease: two lost time commands, the election, and delays. */
 const LONGER_MS_MAX = 2 * TIME_SYNC_MS + MASTERLESS_MS_MAX + 400;
 
 interface Replica {
@@ -43,41 +43,41 @@ interface Replica {
 interface Client {
   readonly name: string;
   readonly clock: (now_ms: number) => number;
-  /** On its own clock; it believes that it holds the lock until then. */
+  /** The client believes that it holds the lock until this time on its own clock. */
   held_until_ms: number;
   version: number;
 }
 
-interface Flying {
+interface Proposal {
   readonly bytes: Uint8Array;
-  /** When it was proposed, and how often the master had changed by then. */
+  /** When the command was proposed, and the number of master changes until then. */
   readonly proposed: { readonly at_ms: number; readonly changes: number };
   readonly due_ms: number;
-  /** Null: nobody waits for it any more. */
+  /** Null if no client waits for the result. */
   onApplied: ((result: WriteResult) => void) | null;
 }
 
-/** See the head of this file. */
+/** One seeded run of the lease simulation. */
 export class LeaseWorld {
   readonly #random: Random;
   readonly #plan: LeasePlan;
   readonly #replicas: Replica[];
   readonly #clients: Client[];
-  readonly #log: Pick<Flying, 'bytes' | 'proposed'>[] = [];
-  /** By version. */
-  readonly #grants = new Map<number, Flying['proposed']>();
-  #flying: Flying[] = [];
+  readonly #log: Pick<Proposal, 'bytes' | 'proposed'>[] = [];
+  /** The proposal of each grant, by version. */
+  readonly #grants = new Map<number, Proposal['proposed']>();
+  #in_flight: Proposal[] = [];
   #master: number | null = 0;
   #master_from_ms = 0;
   #now_ms = 0;
   #synced_ms = 0;
-  #selves = 1;
-  /** How often the lock was given to somebody, and how often the master changed. */
+  #process_ids = 1;
+  /** The numbers of lock grants and of master changes. */
   grants = 0;
   changes = 0;
-  /** The most by which a lease was longer than it was asked for. */
+  /** The largest amount by which a lease exceeded its requested length. */
   longer_ms = 0;
-  /** What must not be. */
+  /** Descriptions of the invariant violations found. */
   readonly violations: string[] = [];
   #last_token = 0;
 
@@ -96,7 +96,7 @@ export class LeaseWorld {
   async run(): Promise<void> {
     for (let step = 0; step < this.#plan.steps; step += 1) {
       this.#now_ms += this.#random.between(0, 20);
-      this.#land();
+      this.#chooseDue();
       this.#followersApply();
       if (this.#master === null) await this.#elect();
       else if (this.#random.chance(this.#plan.changes)) this.#depose();
@@ -112,8 +112,8 @@ export class LeaseWorld {
   }
 
   #newMachine(clock: (now_ms: number) => number): LockStateMachine {
-    this.#selves += 1;
-    return new LockStateMachine(1, () => clock(this.#now_ms), this.#selves);
+    this.#process_ids += 1;
+    return new LockStateMachine(1, () => clock(this.#now_ms), this.#process_ids);
   }
 
   #lead(master: number): void {
@@ -128,7 +128,7 @@ export class LeaseWorld {
     }
   }
 
-  /** No lease lasts longer than it may. */
+  /** Records a violation if the current lease has lasted too long. */
   #checkLength(machine: LockStateMachine): void {
     const record = machine.table(0).record(KEY);
     const grant = this.#grants.get(record?.version ?? 0);
@@ -140,7 +140,7 @@ export class LeaseWorld {
     this.violations.push(`version ${record.version} lasts ${longer_ms} ms longer than its lease`);
   }
 
-  /** A client that holds the lock renews or releases it, one that does not tries to get it. */
+  /** The holder renews or releases the lock. Any other client tries to acquire it. */
   #ask(master: number, client: Client): void {
     const sent_ms = client.clock(this.#now_ms - this.#random.between(0, DELAY_MS_MAX));
     const holds = this.#holds(client);
@@ -160,14 +160,14 @@ export class LeaseWorld {
   #propose(
     master: number,
     encode: (stamp: { time_ms: number; stamped_by: number }) => Uint8Array[],
-    onApplied: Flying['onApplied'],
+    onApplied: Proposal['onApplied'],
   ): void {
     const clock = this.#at(master).machine.clock(0);
     const bytes = Buffer.concat(encode({ time_ms: clock.now_ms(), stamped_by: clock.self }));
-    // In order: those proposed later are chosen later.
-    const due_ms = Math.max(this.#flying.at(-1)?.due_ms ?? 0, this.#now_ms + this.#random.between(0, DELAY_MS_MAX));
+    // Commands are chosen in the order in which they were proposed.
+    const due_ms = Math.max(this.#in_flight.at(-1)?.due_ms ?? 0, this.#now_ms + this.#random.between(0, DELAY_MS_MAX));
     const proposed = { at_ms: this.#now_ms, changes: this.changes };
-    this.#flying.push({ bytes, proposed, due_ms, onApplied });
+    this.#in_flight.push({ bytes, proposed, due_ms, onApplied });
   }
 
   #granted(client: Client, version: number, sent_ms: number): void {
@@ -180,8 +180,8 @@ export class LeaseWorld {
     }
     client.version = version;
     client.held_until_ms = Number.NEGATIVE_INFINITY;
-    // Some die, and let their lease run out.
-    if (this.#random.chance(DIES)) return;
+    // Some clients crash and let their lease expire.
+    if (this.#random.chance(CRASH_PROBABILITY)) return;
     client.held_until_ms = sent_ms + LEASE_MS * (1 - this.#plan.margin);
   }
 
@@ -189,15 +189,15 @@ export class LeaseWorld {
     return clock(this.#now_ms) < held_until_ms;
   }
 
-  /** What is due is chosen, and applied by the master at once. */
-  #land(): void {
+  /** Chooses the commands that are due, and applies them on the master immediately. */
+  #chooseDue(): void {
     if (this.#master === null) return;
-    while (this.#flying[0] !== undefined && this.#flying[0].due_ms <= this.#now_ms) {
-      const [landed] = this.#flying.splice(0, 1);
-      if (landed === undefined) return;
-      this.#log.push(landed);
+    while (this.#in_flight[0] !== undefined && this.#in_flight[0].due_ms <= this.#now_ms) {
+      const [chosen] = this.#in_flight.splice(0, 1);
+      if (chosen === undefined) return;
+      this.#log.push(chosen);
       const [result] = this.#apply(this.#at(this.#master));
-      if (result !== undefined) landed.onApplied?.(result);
+      if (result !== undefined) chosen.onApplied?.(result);
     }
   }
 
@@ -222,11 +222,11 @@ export class LeaseWorld {
     return results;
   }
 
-  /** Nobody hears what becomes of what is on its way; some of it may still be chosen, by the next master. */
+  /** Removes the master. In-flight commands get no response, but the next master may still choose some of them. */
   #depose(): void {
     this.changes += 1;
-    const kept = this.#random.integer(0, this.#flying.length);
-    this.#flying = this.#flying.slice(0, kept).map((flying) => ({ ...flying, due_ms: 0, onApplied: null }));
+    const kept = this.#random.integer(0, this.#in_flight.length);
+    this.#in_flight = this.#in_flight.slice(0, kept).map((in_flight) => ({ ...in_flight, due_ms: 0, onApplied: null }));
     this.#master = null;
     this.#master_from_ms = this.#now_ms + this.#random.between(0, MASTERLESS_MS_MAX);
   }
@@ -235,7 +235,7 @@ export class LeaseWorld {
     if (this.#now_ms < this.#master_from_ms) return;
     const master = this.#random.integer(0, REPLICAS - 1);
     if (this.#random.chance(0.3)) await this.#restart(this.#at(master));
-    this.#log.push(...this.#flying.splice(0));
+    this.#log.push(...this.#in_flight.splice(0));
     this.#apply(this.#at(master));
     this.#master = master;
   }
@@ -245,7 +245,7 @@ export class LeaseWorld {
     if (index !== this.#master) await this.#restart(this.#at(index));
   }
 
-  /** From a checkpoint, or from the whole log. */
+  /** Restarts a replica from either a checkpoint or the whole log. */
   async #restart(replica: Replica): Promise<void> {
     const before = replica.machine;
     replica.machine = this.#newMachine(replica.clock);

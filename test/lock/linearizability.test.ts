@@ -1,4 +1,4 @@
-/** The checkers themselves: what they accept, and that they bite. */
+/** Tests that the history checkers accept valid histories and reject invalid ones. */
 import test from 'ava';
 import { checkHolders } from './holders.js';
 import { type Answer, checkLinearizable, type Event, type Operation } from './linearizability.js';
@@ -14,7 +14,7 @@ const set = (value: string, expected: bigint | null = null): Operation => ({ typ
 const written = (version: bigint): Answer => ({ type: 'written', version });
 const found = (value: string, version: bigint): Answer => ({ type: 'found', value, version });
 
-test('operations one after the other', (t) => {
+test('accepts a sequential history', (t) => {
   const history = [
     event(0, 1, get, missing),
     event(2, 3, set('a', 0n), written(1n)),
@@ -28,7 +28,7 @@ test('operations one after the other', (t) => {
   t.is(checkLinearizable(history), null);
 });
 
-test('operations at the same time may take effect in any order', (t) => {
+test('concurrent operations may take effect in any order', (t) => {
   const history = [
     event(0, 100, set('a'), written(1n)),
     event(0, 100, set('b'), written(2n)),
@@ -47,7 +47,7 @@ test('a stale read is caught', (t) => {
   t.regex(checkLinearizable(history) ?? '', /none of these fits:\n.*"answered_ms":5/);
 });
 
-test('two reads that see a change and then do not are caught', (t) => {
+test('a read that returns an older value than a previous read is caught', (t) => {
   const history = [
     event(0, 1, set('a'), written(1n)),
     event(2, 100, set('b'), written(2n)),
@@ -57,7 +57,7 @@ test('two reads that see a change and then do not are caught', (t) => {
   t.not(checkLinearizable(history), null);
 });
 
-test('two swaps from one version are caught', (t) => {
+test('two successful compare-and-swaps on the same version are caught', (t) => {
   const history = [
     event(0, 1, set('a'), written(1n)),
     event(2, 9, set('b', 1n), written(2n)),
@@ -71,11 +71,11 @@ test('a write that was lost is caught', (t) => {
   t.not(checkLinearizable(history), null);
 });
 
-test('a refusal without a reason is caught', (t) => {
+test('a refusal of a write whose condition held is caught', (t) => {
   t.not(checkLinearizable([event(0, 1, set('a', 0n), refused)]), null);
 });
 
-test('what has no answer took effect at some time, or never', (t) => {
+test('an unanswered write may take effect at any time, or never', (t) => {
   const unknown = event(0, 0, set('a'), null);
   t.is(checkLinearizable([unknown, event(1, 2, get, missing)]), null);
   t.is(checkLinearizable([unknown, event(1, 2, get, missing), event(3, 4, get, found('a', 1n))]), null);
@@ -83,7 +83,7 @@ test('what has no answer took effect at some time, or never', (t) => {
   t.not(checkLinearizable([unknown, event(1, 2, get, found('a', 1n)), event(3, 4, get, missing)]), null);
 });
 
-test('a lease ends not before its time', (t) => {
+test('a lease may expire late but not early', (t) => {
   const acquire = (value: string): Operation => ({ type: 'acquire', value, lease_ms: 100 });
   const first = event(0, 10, acquire('a'), written(1n));
   t.is(checkLinearizable([first, event(20, 30, acquire('b'), refused)]), null);
@@ -93,7 +93,7 @@ test('a lease ends not before its time', (t) => {
   t.not(checkLinearizable([first, event(20, 99, get, missing)]), null);
 });
 
-test('long histories of many clients are checked in no time', (t) => {
+test('checks a long history of concurrent clients', (t) => {
   const history: Event[] = [];
   for (let round = 0; round < 300; round += 1) {
     const at = round * 10;
@@ -106,7 +106,7 @@ test('long histories of many clients are checked in no time', (t) => {
   t.is(checkLinearizable(history), null);
 });
 
-test('two holders at a time, and tokens that fall, are caught', (t) => {
+test('overlapping holders and decreasing tokens are caught', (t) => {
   const first = { token: 1n, called_ms: 0, answered_ms: 5, lease_ms: 100, released_ms: Number.POSITIVE_INFINITY };
   const next = { token: 2n, called_ms: 50, answered_ms: 101, lease_ms: 100, released_ms: Number.POSITIVE_INFINITY };
   t.is(checkHolders([next, first]), null);

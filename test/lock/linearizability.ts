@@ -1,54 +1,54 @@
 /**
- * Checks that a history of one key is linearizable: that there is an order of its operations in which each took effect at one
- * moment between its call and its answer, and in which every answer is the one that the rules of a key give. An operation
- * without an answer took effect at any moment after its call, or never.
+ * Checks that the history of one key is linearizable: its operations can be ordered so that each takes effect between
+ * its call and its response, and every response matches the sequential rules. An operation without a response may take
+ * effect at any time after its call, or never.
  *
- * The search is that of Wing and Gong with memory (Lowe): take any operation that nobody has to come before, apply it, go on;
- * go back where no answer fits. What was tried from (operations taken, state) is not tried again.
+ * The search is Wing and Gong's, with Lowe's memoization. It applies any operation that no remaining operation must
+ * precede, and backtracks when a response does not match. Each pair (applied operations, state) is visited once.
  */
 
-/** What an operation asked for. Written values are unique in a history, so a value names the write that it comes from. */
+/** A requested operation. Written values are unique within a history, so a value identifies its write. */
 export type Operation =
   | { readonly type: 'get' }
-  /** `expected`: the version that the key must have, 0n: it is missing; null: whatever it is. */
+  /** `expected` is the required version. 0n requires a missing key, and null matches any version. */
   | { readonly type: 'set'; readonly value: string; readonly expected: bigint | null }
   | { readonly type: 'delete'; readonly expected: bigint | null }
-  /** Takes the lock if the key is missing; the lease runs for at least `lease_ms` from the call on. */
+  /** Takes the lock if the key is missing. The lease lasts at least `lease_ms` from the call. */
   | { readonly type: 'acquire'; readonly value: string; readonly lease_ms: number };
 
-/** What it was answered with. */
+/** The response to an operation. */
 export type Answer =
   | { readonly type: 'found'; readonly value: string; readonly version: bigint }
   | { readonly type: 'missing' }
   | { readonly type: 'written'; readonly version: bigint }
   | { readonly type: 'refused' };
 
-/** One operation of a history; times are on one clock. */
+/** One operation of a history. All times come from the same clock. */
 export interface Event {
   readonly operation: Operation;
   readonly called_ms: number;
-  /** Null: nobody knows what became of it. */
+  /** Null if the outcome is unknown. */
   readonly answer: Answer | null;
-  /** Infinity where there is no answer. */
+  /** Infinity if there was no response. */
   readonly answered_ms: number;
 }
 
-/** Index of the write that a key's value comes from; -1: the key is missing. */
+/** The index of the write that produced the key's value, or -1 if the key is missing. */
 type State = number;
 const MISSING: State = -1;
 const LINES_SHOWN = 10;
 
-/** Null if the history is linearizable; else the longest order of it that fits, for people. */
+/** Returns null if the history is linearizable, and otherwise a description of the longest valid order. */
 export function checkLinearizable(history: readonly Event[]): string | null {
   return new Search(history).run();
 }
 
 class Search {
   readonly #events: readonly Event[];
-  /** By value, the version that a write got, as far as an answer tells. */
+  /** By written value: its version, if any response revealed it. */
   readonly #versions = new Map<string, bigint>();
   readonly #writers = new Map<string, number>();
-  readonly #tried = new Set<string>();
+  readonly #tester = new Set<string>();
   #longest: readonly number[] = [];
 
   constructor(history: readonly Event[]) {
@@ -70,7 +70,7 @@ class Search {
     return `after\n${order}\nnone of these fits:\n${next.map(text).join('\n')}`;
   }
 
-  /** Depth first, without recursion: histories are long. */
+  /** Searches depth first. It is iterative, because long histories would overflow the stack. */
   #search(): boolean {
     const order: number[] = [];
     const taken = new Set<number>();
@@ -88,11 +88,11 @@ class Search {
       const [index, state] = move;
       taken.add(index);
       const key = `${state}:${keyOf(taken)}`;
-      if (this.#tried.has(key)) {
+      if (this.#tester.has(key)) {
         taken.delete(index);
         continue;
       }
-      this.#tried.add(key);
+      this.#tester.add(key);
       order.push(index);
       if (order.length > this.#longest.length) this.#longest = [...order];
       steps.push(this.#moves(taken, state));
@@ -104,7 +104,7 @@ class Search {
     return this.#events.every(({ answer }, index) => answer === null || taken.has(index));
   }
 
-  /** Operations that may come next: none that is left ended before they were called. */
+  /** Returns the operations that may come next: those called before any remaining operation completed. */
   #candidates(taken: ReadonlySet<number>): number[] {
     let first_end_ms = Number.POSITIVE_INFINITY;
     const left: number[] = [];
@@ -117,7 +117,7 @@ class Search {
     return left.filter((index) => (this.#events[index]?.called_ms ?? 0) <= first_end_ms);
   }
 
-  /** The last one is the first to be tried: what ended first, most likely took effect first. */
+  /** Returns the possible next steps. The earliest to complete is last, so it is tried first as the likeliest. */
   #moves(taken: ReadonlySet<number>, state: State): [number, State][] {
     const end = (index: number): number => this.#events[index]?.answered_ms ?? 0;
     return this.#candidates(taken)
@@ -125,7 +125,7 @@ class Search {
       .flatMap((index) => this.#after(index, state).map((next): [number, State] => [index, next]));
   }
 
-  /** The states that the operation may leave, none if its answer does not fit. */
+  /** Returns the possible states after the operation. Empty if its response is impossible. */
   #after(index: number, state: State): State[] {
     const event = this.#events[index];
     if (event === undefined) return [];
@@ -133,7 +133,7 @@ class Search {
     return [...new Set(states.flatMap((before) => this.#apply(index, event, before)))];
   }
 
-  /** A lease may be over if it began so long before the end of the operation that looks. */
+  /** A lease may have expired if its whole length passed before the observing operation completed. */
   #mayBeOver(state: State, { answered_ms }: Event): boolean {
     const writer = this.#events[state];
     if (writer?.operation.type !== 'acquire') return false;
@@ -164,7 +164,7 @@ class Search {
     return expected === null || this.#versionOf(state) === expected;
   }
 
-  /** 0n: the key is missing. Undefined: a version that nobody heard of, so nobody can expect it. */
+  /** Returns 0n for a missing key, and undefined for a version that no client saw and so none can expect. */
   #versionOf(state: State): bigint | undefined {
     const operation = this.#events[state]?.operation;
     if (operation === undefined) return 0n;
@@ -172,7 +172,7 @@ class Search {
   }
 }
 
-/** What was taken: all up to some event, and some after it. */
+/** Encodes a set of indexes as the length of its contiguous prefix plus the remaining indexes. */
 function keyOf(taken: ReadonlySet<number>): string {
   let through = 0;
   while (taken.has(through)) through += 1;

@@ -12,22 +12,22 @@ import { PATIENCE_MS } from '../support/patience.js';
 
 export const TOPIC_ID = 1000;
 export const LOCK_ID = 1;
-/** A busy machine must not cost masterships and answers. */
+/** Long timeouts, so that a busy test machine causes no elections or failed proposals. */
 const PATIENT = { lock_paxos_master_lease: 2_000, lock_paxos_propose_timeout_ms: 20_000 };
 const POLL_MS = 10;
 
 export interface LockClusterOptions {
   readonly replicas: number;
   readonly groups?: number;
-  /** More keys of the topic. */
+  /** Additional topic settings. */
   readonly topic?: Readonly<Record<string, unknown>>;
 }
 
-/** Replicas of one lock within this process, on loopback, with real files. Stopped and removed when the test ends. */
+/** Runs the replicas of one lock in this process, on loopback and with real files. Cleans up when the test ends. */
 export class LockCluster {
   readonly folder: string;
   readonly addresses: readonly { readonly ip: string; readonly port: number; readonly paxos_port: number }[];
-  /** What the replicas logged, e.g. `0 WARN ...`. */
+  /** The replicas' log lines, e.g. `0 WARN ...`. */
   readonly lines: string[] = [];
   readonly fatal: unknown[] = [];
   readonly #servers = new Map<number, LockServer>();
@@ -41,7 +41,7 @@ export class LockCluster {
     }));
   }
 
-  /** Writes the configuration; nothing runs yet. */
+  /** Writes the configuration without starting any replica. */
   static async prepare(t: ExecutionContext, options: LockClusterOptions): Promise<LockCluster> {
     const folder = await mkdtemp(join(tmpdir(), 'phxqueue-lock-'));
     const cluster = new LockCluster(folder, await freePorts(2 * options.replicas));
@@ -113,7 +113,7 @@ export class LockCluster {
     return Number(line.slice(name.length + 1));
   }
 
-  /** The replica that leads a group; waits until one does. */
+  /** Waits until the group has a master, and returns that replica's index. */
   async master(group = 0): Promise<number> {
     let master: number | undefined;
     await this.until('a replica leads', async () => {
@@ -125,7 +125,7 @@ export class LockCluster {
     return master ?? 0;
   }
 
-  /** Waits until something holds. */
+  /** Polls until `holds` returns true. Throws with the replicas' logs on timeout. */
   async until(what: string, holds: () => boolean | Promise<boolean>): Promise<void> {
     const deadline_ms = performance.now() + PATIENCE_MS;
     while (!(await holds())) {

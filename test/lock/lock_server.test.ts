@@ -1,18 +1,20 @@
-/** Lock servers in this process: what outlives a restart and a change of master, and how they clean up. */
+/** Tests in-process lock servers: restarts, master changes, purging, reloads and the admin pages. */
 import { readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import test, { type ExecutionContext } from 'ava';
 import { PhxError } from '../../src/ts/errors.js';
 import { lock_events } from '../../src/ts/lock/events.js';
+import { UINT64_MAX } from '../../src/ts/protocol/limits.js';
 import { decode, encode } from '../../src/ts/protocol/messages.js';
 import { RetCode } from '../../src/ts/protocol/ret_code.js';
 import { RpcClient } from '../../src/ts/rpc/client/client.js';
+import { fullTest } from '../support/tiers.js';
 import { LOCK_ID, LockCluster, TOPIC_ID } from './lock_fixture.js';
 
-const FORCE = 2n ** 64n - 1n;
+const FORCE = UINT64_MAX;
 const here = { topic_id: TOPIC_ID, lock_id: LOCK_ID };
 
-/** Calls whichever replica is master, until it answers. */
+/** Tries each replica in turn until the master answers. */
 class Caller {
   readonly #cluster: LockCluster;
   readonly #client = new RpcClient();
@@ -44,7 +46,7 @@ class Caller {
     await this.#cluster.until(`${method} is answered`, async () => {
       for (const address of this.#cluster.addresses) {
         answer = await this.#client.call(address, 'lock', method, body).catch((error: unknown) => {
-          // None of these calls does harm if it is made twice.
+          // These calls are safe to repeat.
           if (error instanceof PhxError && error.retryable) return null;
           throw error;
         });
@@ -56,7 +58,7 @@ class Caller {
   }
 }
 
-test('locks, strings and versions outlive a crash of all replicas, and leases go on', async (t) => {
+test('locks, versions and leases survive a crash of all replicas', async (t) => {
   const cluster = await LockCluster.start(t, { replicas: 3, groups: 4 });
   const caller = new Caller(t, cluster);
   t.deepEqual(await caller.acquire('long', 'a', 600_000n), [RetCode.OK, 1n]);
@@ -69,17 +71,17 @@ test('locks, strings and versions outlive a crash of all replicas, and leases go
   await cluster.until('the other lease ends', async () => (await caller.holder('short')) === undefined);
 });
 
-test.serial('a lock server tells what is written, and what it forgets', async (t) => {
+test.serial('publishes write and purge events', async (t) => {
   const writes: unknown[] = [];
   t.teardown(lock_events.write.subscribe((write) => writes.push(write)));
   const purged = new Promise((resolve) => t.teardown(lock_events.purge.subscribe(resolve)));
   const caller = new Caller(t, await LockCluster.start(t, { replicas: 1 }));
-  const [, version] = await caller.acquire('told', 'a', 1n);
-  t.deepEqual(writes, [{ write: 'acquire', key: 'told', ret: RetCode.OK, version: Number(version) }]);
+  const [, version] = await caller.acquire('key', 'a', 1n);
+  t.deepEqual(writes, [{ write: 'acquire', key: 'key', ret: RetCode.OK, version: Number(version) }]);
   t.deepEqual(await purged, { keys: 1 });
 });
 
-test('a lease that ran when the master died ends at the next one', async (t) => {
+test('a lease survives the crash of the master, and expires on the next master', async (t) => {
   const cluster = await LockCluster.start(t, { replicas: 3 });
   const caller = new Caller(t, cluster);
   await caller.acquire('k', 'a', 5_000n);
@@ -89,7 +91,7 @@ test('a lease that ran when the master died ends at the next one', async (t) => 
   await cluster.until('another one gets it', async () => (await caller.acquire('k', 'b', 60_000n))[0] === RetCode.OK);
 });
 
-test('records that are over are forgotten by all replicas, and the time of a group stops with its last lease', async (t) => {
+fullTest('all replicas purge expired records', async (t) => {
   const cluster = await LockCluster.start(t, { replicas: 3, groups: 2 });
   const caller = new Caller(t, cluster);
   for (let first = 0; first < 600; first += 50) {
@@ -100,13 +102,13 @@ test('records that are over are forgotten by all replicas, and the time of a gro
     (await cluster.metric(replica, 'phxqueue_lock_keys{group="0"}')) +
     (await cluster.metric(replica, 'phxqueue_lock_keys{group="1"}'));
   for (const replica of [0, 1, 2]) {
-    await cluster.until(`replica ${replica} forgets`, async () => (await keysOf(replica)) === 0);
+    await cluster.until(`replica ${replica} has purged its keys`, async () => (await keysOf(replica)) === 0);
   }
   t.is(await cluster.metric(0, 'phxqueue_lock_purged_total'), 600);
   t.is(await cluster.metric(0, 'phxqueue_lock_state_bytes{group="0"}'), 0);
 });
 
-test('what keeps a lock server from starting is one CONFIG line', async (t) => {
+test('a second server on the same data folder fails with LOG_LOCKED, and the first stays healthy', async (t) => {
   const cluster = await LockCluster.prepare(t, { replicas: 1 });
   const { ip, port } = cluster.addresses[0] ?? { ip: '', port: 0 };
   const server = await cluster.startOne(0);
@@ -115,32 +117,50 @@ test('what keeps a lock server from starting is one CONFIG line', async (t) => {
   t.deepEqual(server.health(), { ok: true, reason: '' });
 });
 
-test('Paxos groups are led where they are at home, and go back there after a failure', async (t) => {
+test('serves the standard metric and status names beside the deprecated ones', async (t) => {
+  const cluster = await LockCluster.start(t, { replicas: 1 });
+  for (const name of [
+    'paxos_suspended{group="0"}',
+    'paxos_stands_still{group="0"}',
+    'log_quarantined',
+    'log_set_aside',
+  ]) {
+    t.is(await cluster.metric(0, `phxqueue_${name}`), 0, name);
+  }
+  const page = await fetch(`http://${cluster.addresses[0]?.ip}:${cluster.server(0).admin_port}/status`);
+  t.like(await page.json(), {
+    log_quarantined: null,
+    log_set_aside: null,
+    groups: [{ suspended: false, stands_still: false, members: [{ replica: 1, place: 1 }] }],
+  });
+});
+
+fullTest('Paxos groups move to their preferred leaders, and return there after a failure', async (t) => {
   const cluster = await LockCluster.start(t, { replicas: 3, groups: 3 });
-  const allAtHome = async (): Promise<boolean> => {
+  const allPreferred = async (): Promise<boolean> => {
     for (const group of [0, 1, 2]) if ((await cluster.master(group)) !== group) return false;
     return true;
   };
-  await cluster.until('each replica leads its group', allAtHome);
+  await cluster.until('each replica leads its group', allPreferred);
   await cluster.halt(1);
   await cluster.until('another one leads its group', async () => (await cluster.master(1)) !== 1);
   await cluster.startOne(1);
-  await cluster.until('each replica leads its group again', allAtHome);
+  await cluster.until('each replica leads its group again', allPreferred);
   t.deepEqual(cluster.fatal, []);
 });
 
-test('a lock server takes changed files while it runs, and says what needs a restart', async (t) => {
+test('applies a changed configuration while running, and logs the keys that need a restart', async (t) => {
   const cluster = await LockCluster.start(t, { replicas: 1 });
-  const said = (pattern: RegExp): Promise<void> =>
-    cluster.until(`it says ${pattern}`, () => cluster.lines.some((line) => pattern.test(line)));
+  const untilLogged = (pattern: RegExp): Promise<void> =>
+    cluster.until(`it logs ${pattern}`, () => cluster.lines.some((line) => pattern.test(line)));
   const path = join(cluster.folder, 'topic.conf');
   const config = JSON.parse(await readFile(path, 'utf8'));
   Object.assign(config.topic, { lock_paxos_master_lease: 900, lock_paxos_propose_timeout_ms: 10_000 });
   await writeFile(path, JSON.stringify(config));
-  await said(/0 WARN .*topic\.lock_paxos_master_lease: 900 instead of 2000: needs a restart/);
+  await untilLogged(/0 WARN .*needs a restart .*key=topic\.lock_paxos_master_lease configured=900 running=2000/);
   t.is(await cluster.metric(0, 'phxqueue_config_reloads_total'), 1);
   config.topic.lock_paxos_propose_timeout_ms = 'long';
   await writeFile(path, JSON.stringify(config));
-  await said(/0 ERROR changed configuration refused, .*lock_paxos_propose_timeout_ms/);
+  await untilLogged(/0 ERROR changed configuration refused, .*lock_paxos_propose_timeout_ms/);
   t.deepEqual(await new Caller(t, cluster).acquire('k', 'a', 600_000n), [RetCode.OK, 1n]);
 });

@@ -1,11 +1,11 @@
-/** A million keys have to fit into 1 GiB, with all else that a lock server needs, and a checkpoint beside them. */
+/** A million keys must fit in 1 GiB, together with a checkpoint and the rest of the lock server. */
 import test from 'ava';
 import { CommandKind, decodeCommand, encodeCommand } from '../../src/ts/lock/command.js';
 import { LockTable } from '../../src/ts/lock/lock_table.js';
 import { collect } from '../support/collector.js';
 
 const KEYS = 100_000;
-/** Of a key of 20 bytes with a value of 20 bytes and a lease. */
+/** The memory limit for a 20-byte key with a 20-byte value and a lease. */
 const BYTES_MAX = 400;
 
 function held(): number {
@@ -14,7 +14,7 @@ function held(): number {
   return heapUsed + arrayBuffers;
 }
 
-test('a key takes little memory, and none once it is forgotten', (t) => {
+test('a key uses little memory, and releases it when purged', (t) => {
   const table = new LockTable();
   const before = held();
   for (let i = 0; i < KEYS; i += 1) {

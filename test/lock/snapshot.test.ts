@@ -21,10 +21,10 @@ function filled(keys: number): LockTable {
   return table;
 }
 
-test('a table comes back as it was', async (t) => {
+test('a table survives a snapshot round trip', async (t) => {
   const table = filled(10_000);
   const parts = await encodeSnapshot(table);
-  t.true(parts.length > 2, 'it is put together in several turns');
+  t.true(parts.length > 2, 'the snapshot is encoded in several parts');
   const found = decodeSnapshot(Buffer.concat(parts));
   t.deepEqual([...found.records()], [...table.records()]);
   t.is(found.time_ms, 20);
@@ -33,7 +33,7 @@ test('a table comes back as it was', async (t) => {
   t.is(found.leases, table.leases);
 });
 
-test('the snapshot is that of the moment of the call', async (t) => {
+test('a snapshot ignores writes made while it is being encoded', async (t) => {
   const table = filled(50_000);
   const before = Buffer.concat(await encodeSnapshot(table));
   const encoding = encodeSnapshot(table);
@@ -43,14 +43,14 @@ test('the snapshot is that of the moment of the call', async (t) => {
   t.true(Buffer.concat(await encoding).equals(before));
 });
 
-test('equal states have equal bytes, whatever was purged, and where a replica was restored', async (t) => {
+test('equal states give equal snapshots, regardless of purging and restoring', async (t) => {
   const lived = filled(100);
   const restored = decodeSnapshot(Buffer.concat(await encodeSnapshot(lived)));
   const purged = filled(100);
   for (const table of [lived, restored, purged]) {
     table.apply({ kind: CommandKind.time, ...stamp(1_060) });
     if (table === purged) t.true(table.purge(1_000) >= 0);
-    // Over, but not necessarily forgotten.
+    // These two keys have expired, but are not necessarily purged.
     put(table, 'key 3 ü', Buffer.from('again'), 10_000, 3_000);
     put(table, 'key 4 ü', Buffer.from('again'), 10_000, 3_000);
     if (table === purged) t.true(table.purge(1_000) > 0);
@@ -62,7 +62,7 @@ test('equal states have equal bytes, whatever was purged, and where a replica wa
   t.deepEqual(bytes[2], bytes[0]);
 });
 
-test('damaged and newer snapshots are told apart', async (t) => {
+test('distinguishes a damaged snapshot from one of a newer release', async (t) => {
   const bytes = Buffer.concat(await encodeSnapshot(filled(3)));
   for (const length of [0, 10, 30, bytes.length - 1]) {
     t.throws(() => decodeSnapshot(bytes.subarray(0, length)), { code: 'LOG_CORRUPT' });
@@ -73,12 +73,12 @@ test('damaged and newer snapshots are told apart', async (t) => {
   t.throws(() => decodeSnapshot(newer), { code: 'LOG_FORMAT' });
 });
 
-test('versions go on after a restored snapshot, and so does the time', async (t) => {
+test('versions and time continue from a restored snapshot', async (t) => {
   let now_ms = 0;
   const machine = new LockStateMachine(2, () => now_ms, 7);
   const table = filled(5);
   machine.restore(1, Buffer.concat(await encodeSnapshot(table)));
-  t.is(machine.table(1).size, 0, 'what there was stays until all is there');
+  t.is(machine.table(1).size, 0, 'the old table stays until restored() is called');
   machine.restored(1);
   now_ms += 100;
   t.is(machine.clock(1).now_ms(), 120);
@@ -90,7 +90,7 @@ test('versions go on after a restored snapshot, and so does the time', async (t)
   t.is(machine.clock(0).now_ms(), 100);
 });
 
-test('keys go to the groups of the original', (t) => {
+test('maps keys to the same Paxos groups as the C++ original', (t) => {
   t.is(groupOfKey('1000-1-1-0', 100), 34);
   t.is(groupOfKey('__scheduler__.__master__', 100), 4);
   t.is(groupOfKey('anything', 1), 0);

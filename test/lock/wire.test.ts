@@ -1,18 +1,19 @@
-/** The lock servers from outside, byte for byte: what unmodified C++ clients send, and the rules one by one. */
+/** Tests the lock protocol over raw connections, including requests captured from C++ clients. */
 import test, { type ExecutionContext } from 'ava';
+import { UINT64_MAX } from '../../src/ts/protocol/limits.js';
 import { decode, encode, type Init, type LockInfo, type StringInfo } from '../../src/ts/protocol/messages.js';
 import { RetCode } from '../../src/ts/protocol/ret_code.js';
 import { capturedExchanges } from '../fixtures/wire.js';
 import { RawConnection, type RawReply, request } from '../support/raw_connection.js';
 import { LOCK_ID, LockCluster, TOPIC_ID } from './lock_fixture.js';
 
-/** A busy machine must not cost mastership here: nobody asks twice. */
+/** A long lease, because these tests do not retry if a busy machine causes an election. */
 const patient = { lock_paxos_master_lease: 5_000 };
-const FORCE = 2n ** 64n - 1n;
-const FOREVER = 2n ** 64n - 1n;
+const FORCE = UINT64_MAX;
+const FOREVER = UINT64_MAX;
 const here = { topic_id: TOPIC_ID, lock_id: LOCK_ID };
 
-/** A connection to one server that speaks the methods of the lock. */
+/** Calls the lock methods over one raw connection. */
 class Client {
   readonly connection: RawConnection;
 
@@ -64,7 +65,7 @@ async function single(t: ExecutionContext, groups = 1): Promise<Client> {
   return Client.open(t, await LockCluster.start(t, { replicas: 1, groups, topic: patient }));
 }
 
-test('what C++ clients were captured to send gets what C++ servers were captured to answer, byte for byte', async (t) => {
+test('answers captured C++ client requests with the same bytes as the C++ server', async (t) => {
   const cluster = await LockCluster.start(t, { replicas: 1, topic: patient });
   const served = capturedExchanges().filter(
     ({ uri, result }) => uri.includes('/lock/') && result !== RetCode.NOT_MASTER,
@@ -79,14 +80,14 @@ test('what C++ clients were captured to send gets what C++ servers were captured
     const reply = await connection.exchange(bytes);
     t.regex(reply.status_line, /^HTTP\/1\.[01] 200 /);
     t.is(resultOf(reply), result, uri);
-    // Versions count the writes here; in the original they are numbers of Paxos instances, 73 and 75 in the capture.
+    // Versions count writes here. In the C++ original they are Paxos instances: 73 and 75 in the capture.
     const expected = response_body.toString('hex').replace('1049', '1001').replace('104b', '1003');
     t.is(reply.body.toString('hex'), expected, uri);
   }
 });
 
 test('a follower sends clients to the master, with the captured bytes', async (t) => {
-  // The group is not brought home meanwhile.
+  // The long interval keeps the leader balancer from moving the group during the test.
   const topic = { ...patient, lock_adjust_master_rate_time_interval_s: 3_600 };
   const cluster = await LockCluster.start(t, { replicas: 3, topic });
   const master = await cluster.master();
@@ -104,7 +105,7 @@ test('a follower sends clients to the master, with the captured bytes', async (t
   }
 });
 
-test('without a majority the answer is 10105', async (t) => {
+test('returns NO_MASTER without a majority', async (t) => {
   const cluster = await LockCluster.prepare(t, { replicas: 3 });
   await cluster.startOne(0);
   const client = await Client.open(t, cluster);
@@ -112,7 +113,7 @@ test('without a majority the answer is 10105', async (t) => {
   t.is(await client.set({ key: 'k', lease_time_ms: FOREVER }), RetCode.NO_MASTER);
 });
 
-test('strings: compare-and-swap, force, no lease deletes', async (t) => {
+test('strings support compare-and-swap and forced writes, and a lease of 0 deletes', async (t) => {
   const client = await single(t);
   const value = Buffer.from([0, 1, 255]);
   t.deepEqual(await client.get('k'), [RetCode.KEY_NOT_EXIST, undefined]);
@@ -129,7 +130,7 @@ test('strings: compare-and-swap, force, no lease deletes', async (t) => {
   t.is(await client.delete('k', 3n), RetCode.OK);
 });
 
-test('locks as the C++ consumer takes them: look, acquire with the version that was seen, be beaten, renew, release', async (t) => {
+test('supports the lock sequence of the C++ consumer: read, acquire, lose a race, renew, release', async (t) => {
   const client = await single(t);
   t.deepEqual(await client.info('1000-1-1-0'), [RetCode.KEY_NOT_EXIST, undefined]);
   t.is(await client.acquire('1000-1-1-0', 'a', 0n, 60_000n), RetCode.OK);
@@ -148,19 +149,19 @@ test('locks as the C++ consumer takes them: look, acquire with the version that 
   ]);
 });
 
-test('a lease ends: for reads, for comparisons and for others', async (t) => {
+test('an expired lease is missing for reads, comparisons and other clients', async (t) => {
   const cluster = await LockCluster.start(t, { replicas: 1, topic: patient });
   const client = await Client.open(t, cluster);
   t.is(await client.acquire('k', 'a', 0n, 50n), RetCode.OK);
-  await cluster.until('the lease is over', async () => (await client.info('k'))[0] === RetCode.KEY_NOT_EXIST);
+  await cluster.until('the lease expires', async () => (await client.info('k'))[0] === RetCode.KEY_NOT_EXIST);
   t.is(await client.acquire('k', 'b', 1n, 50n), RetCode.OK);
   await cluster.until('a third one gets it', async () => (await client.acquire('k', 'c', 0n, 60_000n)) === RetCode.OK);
   t.is((await client.info('k'))[1]?.client_id, 'c');
   t.is(await client.set({ key: 's', version: 0n, lease_time_ms: 50n }), RetCode.OK);
-  await cluster.until('the string is over', async () => (await client.get('s'))[0] === RetCode.KEY_NOT_EXIST);
+  await cluster.until('the string expires', async () => (await client.get('s'))[0] === RetCode.KEY_NOT_EXIST);
 });
 
-test('a request that says exact compares a missing key as version 0, and hears of the new version', async (t) => {
+test('an exact request compares a missing key as version 0, and returns the new version', async (t) => {
   const { connection } = await single(t);
   const acquire = async (version: bigint): Promise<[number, bigint]> => {
     const lock_info = { lock_key: 'k', client_id: 'a', version, lease_time_ms: FOREVER };
@@ -173,7 +174,7 @@ test('a request that says exact compares a missing key as version 0, and hears o
   t.deepEqual(await acquire(1n), [RetCode.OK, 2n]);
 });
 
-test('strings and locks share their keys, and what is no lock can be looked at as one', async (t) => {
+test('strings and locks share one key space, and each can be read as the other', async (t) => {
   const client = await single(t);
   t.is(await client.acquire('k', 'me', 0n, FOREVER), RetCode.OK);
   t.is((await client.get('k'))[1]?.value.toString(), Buffer.from('me').toString());
@@ -183,7 +184,7 @@ test('strings and locks share their keys, and what is no lock can be looked at a
   t.like((await client.info('k'))[1], { client_id: 'x', version: 3n });
 });
 
-test('versions belong to one write each, also of writes that share a Paxos instance', async (t) => {
+test('each write gets its own version, even within one Paxos instance', async (t) => {
   const cluster = await LockCluster.start(t, { replicas: 1, topic: patient });
   const clients = await Promise.all(Array.from({ length: 20 }, () => Client.open(t, cluster)));
   await Promise.all(clients.map((client, i) => client.set({ key: `k${i}`, version: FORCE, lease_time_ms: FOREVER })));
@@ -191,7 +192,7 @@ test('versions belong to one write each, also of writes that share a Paxos insta
   t.is(new Set(versions).size, 20);
 });
 
-test('refusals carry a result and a length', async (t) => {
+test('rejects invalid requests with the matching return code', async (t) => {
   const client = await single(t, 3);
   const string_info = { key: 'k', version: 0n, value: Buffer.from('v'), lease_time_ms: FOREVER };
   for (const [what, method, body, result] of [

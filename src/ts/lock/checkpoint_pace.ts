@@ -1,24 +1,22 @@
-/**
- * How often checkpoints are made. Each holds all records, so the more there are the seldomer they come: what they write stays
- * below a rate, and a start reads again what came in the time that one takes to write at that rate.
- */
-
-/** Time between two checkpoints, in milliseconds, at least. */
+/** How often the lock server checks whether a checkpoint is due, in milliseconds. */
 export const CHECKPOINT_MS = 10_000;
-/** Bytes of checkpoints written in a second, at most, on average. */
+/** The limit on the average checkpoint write rate. */
 const BYTES_PER_S = 4 * 1024 * 1024;
 
-/** See the head of this file. */
+/**
+ * Limits the checkpoint write rate. Each checkpoint holds all records, so a larger state gets fewer checkpoints. A
+ * restart replays the commands that were chosen since the last one.
+ */
 export class CheckpointPace {
   #next_ms = 0;
 
-  /** Whether it is time. */
+  /** Returns true if the next checkpoint may be written. */
   due(now_ms: number): boolean {
     return now_ms >= this.#next_ms;
   }
 
-  /** Checkpoints of records of so many bytes were made. */
-  made(now_ms: number, bytes: number): void {
+  /** Records that checkpoints totalling `bytes` were written. */
+  record(now_ms: number, bytes: number): void {
     this.#next_ms = now_ms + Math.max(CHECKPOINT_MS / 2, (bytes * 1_000) / BYTES_PER_S);
   }
 }

@@ -1,32 +1,31 @@
-/**
- * Keeps the time of the Paxos groups going, and forgets the records whose lease is over. Only the time is replicated: which
- * leases are over follows from it, so each replica forgets them by itself, however many they are.
- */
 import { PhxError } from '../errors.js';
 import type { ReplicatedLog } from '../paxos/replicated_log.js';
 import { advanceTime } from './keys.js';
 import type { LockStateMachine } from './state_machine.js';
 
-/** How often records are forgotten, in milliseconds, and how many in one step: a few milliseconds of work. */
+/** How often expired records are purged, and how many per step. A full step takes a few milliseconds. */
 const PURGE_EVERY_MS = 50;
 const PURGE_RECORDS_MAX = 5_000;
 /**
- * The time of a group that has leases is replicated so often. It is also what a lease may get longer by, at most, if all
- * replicas of a group stop at once, besides the time for which they are away.
+ * How often the time of a group with leases is replicated. If all replicas stop at once, a lease is extended by at most
+ * this much plus the downtime.
  */
-export const TIME_SYNC_MS = 1_000;
+const TIME_SYNC_MS = 1_000;
 
-/** What the cleaner works with. */
+/** Options of `LockCleaner`. */
 export interface CleanerOptions {
   readonly log: ReplicatedLog;
   readonly machine: LockStateMachine;
-  /** So many records were forgotten. */
+  /** Called with the number of purged records. */
   readonly onPurged: (records: number) => void;
-  /** A bug, or a state that must not be. */
-  readonly onDefect: (error: unknown) => void;
+  /** Called with an unexpected error. */
+  readonly onBug: (error: unknown) => void;
 }
 
-/** See the head of this file. */
+/**
+ * Advances each Paxos group's replicated time and purges expired records. Only the time is replicated. Expiry follows
+ * from it, so each replica purges on its own, however many records expire.
+ */
 export class LockCleaner {
   readonly #options: CleanerOptions;
   readonly #advancing = new Set<number>();
@@ -47,7 +46,7 @@ export class LockCleaner {
     for (const timer of this.#timers) clearInterval(timer);
   }
 
-  /** Forgets some of the records that are over. */
+  /** Purges up to `PURGE_RECORDS_MAX` expired records. */
   purge(): void {
     const { log, machine, onPurged } = this.#options;
     let left = PURGE_RECORDS_MAX;
@@ -55,19 +54,19 @@ export class LockCleaner {
     if (left < PURGE_RECORDS_MAX) onPurged(PURGE_RECORDS_MAX - left);
   }
 
-  /** Replicates the time of the groups that this replica leads, where leases run and it is not known well enough. */
+  /** Proposes the current time in each group that this replica leads, if it has leases and its time is stale. */
   syncTime(): void {
-    const { log, machine, onDefect } = this.#options;
+    const { log, machine, onBug } = this.#options;
     for (let group = 0; group < log.groups; group += 1) {
       const table = machine.table(group);
-      const behind_ms = machine.clock(group).now_ms() - table.time_ms;
-      const due = table.leases > 0 && behind_ms >= (TIME_SYNC_MS * 3) / 4 && !this.#advancing.has(group);
+      const lag_ms = machine.clock(group).now_ms() - table.time_ms;
+      const due = table.leases > 0 && lag_ms >= (TIME_SYNC_MS * 3) / 4 && !this.#advancing.has(group);
       if (!due || log.mastership(group).role !== 'master') continue;
       this.#advancing.add(group);
       advanceTime(group, this.#options)
         .catch((error: unknown) => {
-          // Whoever leads by then does it.
-          if (!(error instanceof PhxError)) onDefect(error);
+          // A failed proposal is harmless: the current or next master tries again.
+          if (!(error instanceof PhxError)) onBug(error);
         })
         .finally(() => this.#advancing.delete(group));
     }

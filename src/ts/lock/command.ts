@@ -1,19 +1,20 @@
 /**
- * The commands that the lock servers replicate, as bytes. All integers are little-endian.
+ * The binary format of the commands that lock servers replicate. All integers are little-endian.
  *
  *   every command     kind u8 | version u8 | stamped by u32 | time in ms u64 | ...
  *   SET, ACQUIRE      kind 33, 34 | ... | flags u8 | expected version u64 | lease in ms u64 | key bytes u16 | key | value
  *   DELETE            kind 35     | ... | flags u8 | expected version u64 | key bytes u16 | key
- *   TIME              kind 36     | ... nothing more: the time of the group goes on
+ *   TIME              kind 36     | no further fields; it only advances the group's time
  *
- * The time is that of the group's clock on the replica that proposed the command (group_clock.ts). An expected version of
- * 2^64 - 1 is any; a lease of 2^64 - 1 is for ever. Flag 1: the expected version is compared with that of a missing key, 0.
+ * The time comes from the proposer's `GroupClock`. An expected version of 2^64 - 1 matches any version, and a lease of
+ * 2^64 - 1 never expires. Flag 1 (exact) makes a missing key compare as version 0.
  *
- * A replica that does not know a kind or version stops: to skip a command would make it differ from the others.
+ * A replica stops at an unknown kind or version, because skipping the command would make its state diverge.
  */
 import { assert } from '../errors.js';
+import { UINT64_MAX } from '../protocol/limits.js';
 
-/** Kinds of commands. A number is never used again for something else, nor by a store: nobody takes one log for another. */
+/** Command kinds. Numbers are never reused and differ from the store's, so the two logs cannot be confused. */
 export const CommandKind = { set: 33, acquire: 34, delete: 35, time: 36 } as const;
 const COMMAND_VERSION = 1;
 const FLAG_EXACT = 1;
@@ -32,39 +33,42 @@ export interface Stamp {
   readonly stamped_by: number;
 }
 
-/** What a write demands of the record that it replaces. */
+/** The compare-and-swap condition of a write. */
 export interface Condition {
-  /** Version that the record must have; null: whatever it is. */
+  /** The version that the record must have. Null matches any version. */
   readonly expected: number | null;
-  /** A missing key has version 0; else it has whatever version is expected. */
+  /** If true, a missing key has version 0. Otherwise a missing key matches any expected version. */
   readonly exact: boolean;
 }
 
-/** A SET or an ACQUIRE: `value` is the holder's client id in the latter. */
+/** A SET or an ACQUIRE. In an ACQUIRE, `value` is the holder's client id. */
 export interface PutCommand extends Stamp, Condition {
   readonly kind: typeof CommandKind.set | typeof CommandKind.acquire;
   readonly key: string;
   readonly value: Uint8Array;
-  /** Infinity: for ever. 0 takes the record away. */
+  /** Infinity never expires. 0 deletes the record. */
   readonly lease_ms: number;
 }
 
+/** Deletes a key. */
 export interface DeleteCommand extends Stamp, Condition {
   readonly kind: typeof CommandKind.delete;
   readonly key: string;
 }
 
+/** Advances the group's replicated time without writing a key. */
 export interface TimeCommand extends Stamp {
   readonly kind: typeof CommandKind.time;
 }
 
+/** Any command in a lock server's log. */
 export type LockCommand = PutCommand | DeleteCommand | TimeCommand;
 
-/** A command as a proposal. */
+/** Encodes a command for `propose`. */
 export function encodeCommand(command: LockCommand): Uint8Array[] {
   if (command.kind === CommandKind.time) return [withHead(command, HEAD_BYTES)];
   const key = Buffer.from(command.key);
-  assert(key.length <= STORED_KEY_BYTES_MAX, 'a key is bounded');
+  assert(key.length <= STORED_KEY_BYTES_MAX, 'the key of a lock command is too long');
   const puts = command.kind !== CommandKind.delete;
   const value = puts ? command.value : new Uint8Array(0);
   const key_at = (puts ? LEASE_AT + 8 : LEASE_AT) + 2;
@@ -78,22 +82,25 @@ export function encodeCommand(command: LockCommand): Uint8Array[] {
   return [bytes];
 }
 
-/** Reads a command; its value is a view. An unknown or damaged one fails an assertion, which stops the process. */
+/**
+ * Decodes a command; its value is a view of `bytes`. An unknown or damaged command fails an assertion, which stops the
+ * process.
+ */
 export function decodeCommand(bytes: Uint8Array): LockCommand {
   const view = Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength);
-  assert(view.length >= HEAD_BYTES, 'a command has a head');
+  assert(view.length >= HEAD_BYTES, 'a lock command is shorter than its header');
   const kind = view.readUInt8(0);
   const version = view.readUInt8(1);
-  const unknown = `command of kind ${kind} version ${version} is unknown here: a newer program wrote it`;
+  const unknown = `unknown lock command of kind ${kind} version ${version}: a newer release wrote it`;
   assert(version === COMMAND_VERSION, unknown);
   const stamp = { stamped_by: view.readUInt32LE(2), time_ms: Number(view.readBigUInt64LE(6)) };
   if (kind === CommandKind.time) return { kind, ...stamp };
   assert(kind === CommandKind.set || kind === CommandKind.acquire || kind === CommandKind.delete, unknown);
   const puts = kind !== CommandKind.delete;
   const key_at = (puts ? LEASE_AT + 8 : LEASE_AT) + 2;
-  assert(view.length >= key_at, 'a write has its fields');
+  assert(view.length >= key_at, 'a lock command is shorter than its fixed fields');
   const value_at = key_at + view.readUInt16LE(key_at - 2);
-  assert(puts ? view.length >= value_at : view.length === value_at, 'a write has its key');
+  assert(puts ? view.length >= value_at : view.length === value_at, 'a lock command does not match its key length');
   const expected = fromWire(view.readBigUInt64LE(EXPECTED_AT));
   const condition = {
     expected: expected === Number.POSITIVE_INFINITY ? null : expected,
@@ -105,14 +112,14 @@ export function decodeCommand(bytes: Uint8Array): LockCommand {
   return { kind, ...stamp, ...condition, lease_ms, value: view.subarray(value_at) };
 }
 
-/** 2^64 - 1 and whatever a number cannot hold exactly is Infinity: as a lease, longer than anything lasts. */
+/** Converts a u64 to a number. Values above the safe integer range, such as 2^64 - 1, become Infinity. */
 export function fromWire(value: bigint): number {
   return value > BigInt(Number.MAX_SAFE_INTEGER) ? Number.POSITIVE_INFINITY : Number(value);
 }
 
-/** Infinity is 2^64 - 1. */
+/** Converts a number to a u64. Infinity becomes 2^64 - 1. */
 export function toWire(value: number): bigint {
-  return value === Number.POSITIVE_INFINITY ? 0xffff_ffff_ffff_ffffn : BigInt(value);
+  return value === Number.POSITIVE_INFINITY ? UINT64_MAX : BigInt(value);
 }
 
 function withHead({ kind, stamped_by, time_ms }: LockCommand, bytes: number): Buffer {

@@ -1,4 +1,3 @@
-/** The configuration of a running lock server, and what follows from it. */
 import type { LockConfig, Topic } from '../config/schema.js';
 import type { ConfigState } from '../config/watch.js';
 import type { Replica } from '../paxos/replicated_log.js';
@@ -8,18 +7,19 @@ import { type MastershipRules, mastershipRules } from '../replica/leadership/pre
 
 const LOCKS: ListedSets<LockConfig> = {
   noun: 'lock',
-  of: (files) => files.locks,
+  setsOf: (files) => files.locks,
   idOf: ({ lock_id }) => lock_id,
   keyPathOf: ({ info }) => `${info.lock_config_path}: locks`,
   put: (files, sets) => ({ ...files, locks: sets }),
 };
 
+/** Options of `LockConfiguration`. */
 export interface LockConfigurationOptions extends Omit<ReplicaConfigurationOptions<LockConfig>, 'sets' | 'fixedKeys'> {
   readonly lock_id: number;
   readonly groups: number;
 }
 
-/** See the head of this file. */
+/** A lock server's view of its configuration, kept current across reloads. */
 export class LockConfiguration implements AddressBook {
   readonly topic_id: number;
   readonly lock_id: number;
@@ -72,8 +72,8 @@ export class LockConfiguration implements AddressBook {
   }
 }
 
-/** Keys that the replication is built from; docs/configuration.md marks them. */
-const FIXED = [
+/** Keys that take effect only after a restart. docs/reference/configuration.md marks them. */
+const RESTART_KEYS = [
   'lock_paxos_master_lease',
   'lock_paxos_max_hold_threads',
   'lock_paxos_batch_count',
@@ -81,5 +81,5 @@ const FIXED = [
 ] as const;
 
 function fixedKeys(fresh: Topic, started: Topic): readonly (keyof Topic)[] {
-  return FIXED.filter((key) => fresh[key] !== started[key]);
+  return RESTART_KEYS.filter((key) => fresh[key] !== started[key]);
 }

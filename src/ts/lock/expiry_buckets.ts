@@ -1,13 +1,12 @@
-/** Records by the time at which their leases end. To add, to remove and to find those that are over costs the same for any number. */
-import type { LockRecord } from './lock_table.js';
+import type { LockRecord } from './record.js';
 
-/** Records of one bucket end within so many milliseconds of each other. */
+/** The width of one bucket, in milliseconds. */
 const BUCKET_MS = 512;
 
-/** See the head of this file. */
+/** Indexes records by expiry time. Adding, removing and finding an expired record each take constant time. */
 export class ExpiryBuckets {
   readonly #buckets = new Map<number, Set<LockRecord>>();
-  /** Buckets below are empty. */
+  /** All buckets below this one are empty. */
   #first: number;
   #size = 0;
 
@@ -37,7 +36,9 @@ export class ExpiryBuckets {
     if (bucket.size === 0) this.#buckets.delete(number);
   }
 
-  /** Hands out records of whole buckets that are over, about `records_max` at most; `take` removes them. Returns how many. */
+  /**
+   * Passes up to `records_max` records of fully expired buckets to `take`, which must remove them. Returns the count.
+   */
   drain(time_ms: number, records_max: number, take: (record: LockRecord) => void): number {
     const end = bucketOf(time_ms);
     let taken = 0;

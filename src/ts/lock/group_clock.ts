@@ -1,44 +1,44 @@
 /**
- * The clock by which a Paxos group of locks is led. What it reads enters the commands that this replica proposes, and only
- * what was replicated decides whether a lease is over.
+ * The lease clock of one Paxos group. Its readings are stamped on the commands that this replica proposes, and only
+ * replicated times decide whether a lease has expired.
  *
- * It goes on from the newest replicated time with the monotonic time that passed here since that time was applied. What was
- * applied here had been read before, on the replica that led: so this clock is never ahead of the one that it goes on from,
- * and a change of master never shortens a lease. It lengthens one by the time for which the command was on its way here.
+ * A reading is the newest replicated time plus the local monotonic time since that time was applied. The previous
+ * master read that time before it was applied here, so this clock is never ahead of that master's clock. A change of
+ * master therefore never shortens a lease; it extends the lease by the command's replication delay.
  */
 
 /** Milliseconds on a monotonic clock. */
 export type MonotonicClock = () => number;
 
-/** See the head of this file. */
+/** Estimates a Paxos group's current time from its newest replicated time and the local monotonic clock. */
 export class GroupClock {
-  /** Stamps the commands of this process. */
+  /** The id that this process stamps on its commands. */
   readonly self: number;
   readonly #monotonic_ms: MonotonicClock;
   #base_ms = 0;
   #base_at_ms: number;
 
-  /** `self`: what the commands that this process stamps are known by, chosen anew at each start. */
+  /** `self` must be chosen afresh each time the process starts. */
   constructor(monotonic_ms: MonotonicClock, self: number) {
     this.#monotonic_ms = monotonic_ms;
     this.self = self;
     this.#base_at_ms = monotonic_ms();
   }
 
-  /** The time of the group, in whole milliseconds, if this replica leads it. */
+  /** Returns the group's time in whole milliseconds. It is authoritative only while this replica leads. */
   now_ms(): number {
     return this.#base_ms + Math.floor(this.#monotonic_ms() - this.#base_at_ms);
   }
 
   /**
-   * A command with this time was applied. Its own times tell this clock nothing; those of others count whatever it read
-   * before, so that neither the drift of two clocks nor times that were never chosen add up.
+   * Called for each applied command. This process's own stamps are ignored. Another process's stamp resets the clock,
+   * even backwards, so that clock drift and times that were never chosen do not accumulate.
    */
   applied(time_ms: number, stamped_by: number): void {
     if (stamped_by !== this.self) this.restored(time_ms);
   }
 
-  /** This is the newest replicated time. */
+  /** Resets the clock to the newest replicated time. */
   restored(time_ms: number): void {
     this.#base_ms = time_ms;
     this.#base_at_ms = this.#monotonic_ms();

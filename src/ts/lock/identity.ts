@@ -1,4 +1,4 @@
-/** Which replica of which lock a server is, by its own file and the global configuration. */
+/** Finds out which replica of which lock a server is, from its .conf file and the global configuration. */
 import { type GlobalConfig, loadGlobalConfig, type TopicFiles } from '../config/global_config.js';
 import { ownLock } from '../config/server/own_address.js';
 import type { LockConf } from '../config/server/server_conf.js';
@@ -6,8 +6,8 @@ import type { Identity } from '../paxos/bootstrap/identity.js';
 import type { Replica } from '../paxos/replicated_log.js';
 import { replicasOf } from '../replica/configuration.js';
 
-/** The place of a replica. */
-export interface LockPlace {
+/** A lock server's identity and peers, with the configuration that they were read from. */
+export interface LockIdentity {
   readonly global: GlobalConfig;
   readonly files: TopicFiles;
   readonly lock_id: number;
@@ -16,10 +16,10 @@ export interface LockPlace {
 }
 
 /**
- * Loads the global configuration and finds the replica in it. Throws PhxError CONFIG if a file is wrong or does not list
- * the address; `onWarning` gets what is only odd, line by line.
+ * Loads the global configuration and finds this replica in it. Throws PhxError CONFIG if a file is invalid or does not
+ * list the replica's address. `onWarning` receives each non-fatal problem.
  */
-export function findPlace(conf: LockConf, onWarning: (line: string) => void): LockPlace {
+export function findIdentity(conf: LockConf, onWarning: (line: string) => void): LockIdentity {
   const { server, paxos_port, file, groups, topic } = conf;
   const global = loadGlobalConfig(conf.global_config_path, { onWarning });
   const files = global.requireTopic(topic, { file, key: 'Lock.Topic' });

@@ -1,4 +1,4 @@
-/** Reads and writes of one key: who may answer, and what has to be decided before anybody hears of it. */
+/** Linearizable reads and writes of one key, with the checks that precede them. */
 import { assert, PhxError } from '../errors.js';
 import type { ReplicatedLog } from '../paxos/replicated_log.js';
 import { RetCode } from '../protocol/ret_code.js';
@@ -17,45 +17,46 @@ import {
   type PutCommand,
   type Stamp,
 } from './command.js';
-import type { LockRecord, WriteResult } from './lock_table.js';
+import type { WriteResult } from './lock_table.js';
 import { STATE_BYTES_MAX, VALUE_BYTES_MAX } from './options.js';
 import { wireKeyBytes } from './raw_fields.js';
+import type { LockRecord } from './record.js';
 import { groupOfKey, type LockStateMachine } from './state_machine.js';
 
-/** What a lock server knows of itself, as it is now. */
+/** A lock server's own ids and its peers' current addresses. */
 export type LockView = AddressBook & Destination;
 
-/** What requests are served with. */
+/** The replicated state and the Paxos log that requests are served from. */
 export interface Replication {
   readonly view: LockView;
   readonly log: ReplicatedLog;
   readonly machine: LockStateMachine;
-  /** Whether the disk has room for strings; what is left serves locks. */
+  /** Whether there is disk space for SetString. When space is low, the remainder is reserved for locks. */
   readonly hasSpace: (group: number) => boolean;
 }
 
-/** Which lock servers a request is for. */
+/** The topic and lock that a request is addressed to. */
 export interface Destination {
   readonly topic_id: number;
   readonly lock_id: number;
 }
 
-/** A write before it is stamped. */
+/** A write command without its time stamp. */
 export type Write = Omit<PutCommand, keyof Stamp> | Omit<DeleteCommand, keyof Stamp>;
 
-/** A record that was read; null if there is none. */
+/** The result of a read. `record` is null if the key is missing. */
 export interface Found {
   readonly record: LockRecord | null;
 }
 
-/** Checks that a request is for this server. Returns null if so. */
+/** Returns null if the request is addressed to this server, and otherwise the refusal to send. */
 export function checkDestination({ topic_id, lock_id }: Destination, destination: Destination): Refusal | null {
   if (destination.topic_id !== topic_id) return refusal(RetCode.RANGE_TOPIC);
   if (destination.lock_id !== lock_id) return refusal(RetCode.RANGE_LOCK);
   return null;
 }
 
-/** Reads a key as it is at some moment of the call. */
+/** Reads a key on the master. The result was current at some moment during the call. */
 export async function readKey(key: string, replication: Replication): Promise<Found | Refusal> {
   const { view, log, machine } = replication;
   if (!isKey(key)) return refusal(RetCode.KEY);
@@ -64,9 +65,9 @@ export async function readKey(key: string, replication: Replication): Promise<Fo
   if (elsewhere !== null) return elsewhere;
   for (;;) {
     const record = machine.table(group).record(key) ?? null;
-    // The next master's clock may be behind this one: nobody hears that a lease is over before all replicas know it.
+    // The next master's clock may lag this one, so an expiry is replicated before any client sees it.
     if (record === null || record.expires_ms > machine.clock(group).now_ms()) {
-      // While this process stood still, another replica may have become master.
+      // Check again: another replica may have become master while this process was stalled.
       return checkMaster(view, log, group) ?? { record };
     }
     try {
@@ -78,18 +79,18 @@ export async function readKey(key: string, replication: Replication): Promise<Fo
   }
 }
 
-/** Writes a key. The result says what became of it once it was applied. */
+/** Proposes a write, and resolves with its result once it has been applied. */
 export async function writeKey(write: Write, replication: Replication): Promise<WriteResult | Refusal> {
   const { view, log, machine } = replication;
   if (!isKey(write.key)) return refusal(RetCode.KEY);
   const group = groupOfKey(write.key, log.groups);
-  const refused = checkMaster(view, log, group) ?? checkRoom(group, write, replication);
+  const refused = checkMaster(view, log, group) ?? checkCapacity(group, write, replication);
   if (refused !== null) return refused;
   const { self: stamped_by } = machine.clock(group);
   const time_ms = machine.clock(group).now_ms();
   try {
     const { result } = await log.propose(group, encodeCommand({ stamped_by, time_ms, ...write }));
-    assert(isWriteResult(result), 'a write has its result');
+    assert(isWriteResult(result), 'applying a write must return a WriteResult');
     return result;
   } catch (error) {
     if (!(error instanceof PhxError)) throw error;
@@ -97,7 +98,7 @@ export async function writeKey(write: Write, replication: Replication): Promise<
   }
 }
 
-/** Replicates the time of a group's clock. Rejects as `propose` does. */
+/** Replicates the current reading of a group's clock. Rejects with the errors of `propose`. */
 export async function advanceTime(
   group: number,
   { log, machine }: Pick<Replication, 'log' | 'machine'>,
@@ -111,11 +112,11 @@ function isKey(key: string): boolean {
   return key !== '' && wireKeyBytes(key) <= KEY_BYTES_MAX;
 }
 
-function checkRoom(group: number, write: Write, { machine, hasSpace }: Replication): Refusal | null {
+function checkCapacity(group: number, write: Write, { machine, hasSpace }: Replication): Refusal | null {
   if (write.kind === CommandKind.delete || write.lease_ms === 0) return null;
   if (write.value.length > VALUE_BYTES_MAX) return refusal(RetCode.SIZE_TOO_LARGE);
   const table = machine.table(group);
-  // Locks that are there are renewed all the same.
+  // A full group still accepts writes that do not grow a value, so existing locks can be renewed.
   const grows = write.value.length > (table.record(write.key)?.value.length ?? -1);
   if (grows && table.bytes > STATE_BYTES_MAX) return refusal(RetCode.SIZE_TOO_LARGE);
   return write.kind === CommandKind.set && !hasSpace(group) ? refusal(RetCode.PROPOSE_FAST_REJECT) : null;

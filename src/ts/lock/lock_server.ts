@@ -1,4 +1,7 @@
-/** A replica of a lock: the service on its state machine, as a replica runs. */
+/**
+ * This folder holds the lock server: a Paxos-replicated key-value store with leases, which consumers and schedulers use
+ * for locks. This file connects its state machine and RPC service to a `ReplicaServer`.
+ */
 import { randomInt } from 'node:crypto';
 import { performance } from 'node:perf_hooks';
 import { Registry } from 'prom-client';
@@ -13,21 +16,21 @@ import { CHECKPOINT_MS, CheckpointPace } from './checkpoint_pace.js';
 import { LockCleaner } from './cleaner.js';
 import { LockConfiguration } from './configuration.js';
 import { lock_events } from './events.js';
-import { findPlace, type LockPlace } from './identity.js';
+import { findIdentity, type LockIdentity } from './identity.js';
 import { LockMetrics } from './metrics.js';
 import { BODY_BYTES_MAX, checkpointOptions, coreOptions } from './options.js';
 import { LockService } from './service.js';
 import { LockStateMachine } from './state_machine.js';
 
-/** What a lock server needs from the process around it. */
+/** Options of `startLockServer`. */
 export interface LockServerOptions extends ProcessOptions {
-  /** Takes its metrics; a server without one has its own. */
+  /** The registry for the server's metrics. By default the server creates its own. */
   readonly registry?: Registry;
 }
 
 /**
- * Starts a replica; resolves once it listens and has read its log, without waiting for the other replicas. Throws
- * PhxError CONFIG or LOG_*; nothing is left running then.
+ * Starts a lock server. Resolves once it listens and has replayed its log, without waiting for its peers. On failure it
+ * stops everything that it started and throws PhxError CONFIG or LOG_*.
  */
 export async function startLockServer(conf: LockConf, options: LockServerOptions): Promise<LockServer> {
   const server = new LockServer(conf, options);
@@ -35,11 +38,11 @@ export async function startLockServer(conf: LockConf, options: LockServerOptions
   return server;
 }
 
-/** A replica; made by `startLockServer`. */
+/** One replica of a lock. Create it with `startLockServer`. */
 export class LockServer {
   readonly #conf: LockConf;
   readonly #options: LockServerOptions;
-  readonly #place: LockPlace;
+  readonly #identity: LockIdentity;
   readonly #configuration: LockConfiguration;
   readonly #service: LockService;
   readonly #replica_metrics: ReplicaMetrics;
@@ -50,10 +53,10 @@ export class LockServer {
   constructor(conf: LockConf, options: LockServerOptions) {
     this.#conf = conf;
     this.#options = options;
-    this.#place = findPlace(conf, (line) => options.logger.warn(line));
+    this.#identity = findIdentity(conf, (line) => options.logger.warn(line));
     this.#replica_metrics = new ReplicaMetrics(options.registry ?? new Registry(), 'lock');
     this.#metrics = new LockMetrics(this.#replica_metrics);
-    const { global, files, lock_id } = this.#place;
+    const { global, files, lock_id } = this.#identity;
     this.#configuration = new LockConfiguration({
       global,
       files,
@@ -67,15 +70,15 @@ export class LockServer {
     this.#service = new LockService({ metrics: this.#replica_metrics, logger: options.logger });
   }
 
-  /** See `startLockServer`. Called once. */
+  /** Starts the replica. Only `startLockServer` calls this. */
   async start(): Promise<void> {
     const configuration = this.#configuration;
-    const { identity, replicas } = this.#place;
+    const { identity, replicas } = this.#identity;
     const { topic } = configuration;
     const starting = ReplicaServer.start<LockStateMachine>(
       {
         service: 'lock',
-        cluster: { topic_id: this.#place.files.info.topic_id, id: this.#place.lock_id },
+        cluster: { topic_id: this.#identity.files.info.topic_id, id: this.#identity.lock_id },
         conf: this.#conf,
         identity,
         replicas,
@@ -88,9 +91,8 @@ export class LockServer {
         body_bytes_max: BODY_BYTES_MAX,
         methods: this.#service.methods,
         metrics: this.#replica_metrics,
-        refused_when_full: 'SetStrings',
-        without_master: 'nothing is served',
-        contentsOf: (machine) => `${keysOf(machine, identity.groups)} keys`,
+        disk_full_method: 'SetString',
+        contentsOf: (machine) => ({ keys: sumOverTables(machine, identity.groups, 'size') }),
         status: () => this.#status(),
         newMachine: () => new LockStateMachine(identity.groups, () => performance.now(), randomInt(2 ** 32)),
         serve: (running) => this.#serve(running),
@@ -103,46 +105,46 @@ export class LockServer {
     });
   }
 
-  /** What it does, for people. */
+  /** A summary for the startup log line. */
   get description(): string {
     const { bind_ip, port } = this.#conf.server;
-    const { files, identity, replicas, lock_id } = this.#place;
+    const { files, identity, replicas, lock_id } = this.#identity;
     const replica = `replica ${identity.replica} of ${replicas.length}`;
     return `serves lock ${lock_id} of topic ${files.info.topic_name} on ${bind_ip}:${port} (${replica})`;
   }
 
-  /** Port of the admin pages, null if there are none. */
+  /** The port of the admin pages, or null if they are disabled. */
   get admin_port(): number | null {
     return this.#replica?.admin_port ?? null;
   }
 
-  /** Whether the storage works. */
+  /** The server is healthy until an unrecoverable error, such as a storage failure, stops it. */
   health(): Condition {
-    return this.#replica?.health() ?? { ok: false, reason: 'it does not run' };
+    return this.#replica?.health() ?? { ok: false, reason: 'the server is not running' };
   }
 
-  /** Whether it can serve, or says who does. */
+  /** The server is ready when it can serve or redirect every request. */
   ready(): Condition {
-    return this.#replica?.ready() ?? { ok: false, reason: 'it does not run' };
+    return this.#replica?.ready() ?? { ok: false, reason: 'the server is not running' };
   }
 
-  /** Stops: hands the leadership of its groups over, finishes the requests in work, closes the log. */
+  /** Shuts down gracefully: transfers leadership, finishes in-flight requests and closes the log. */
   async close(): Promise<void> {
     await this.#replica?.close().finally(() => this.#configuration.close());
   }
 
-  /** Stops at once: what is not durable yet is given up, as in a crash. */
+  /** Stops immediately. As in a crash, writes that are not yet durable may be lost. */
   async halt(): Promise<void> {
     await this.#replica?.halt().finally(() => this.#configuration.close());
   }
 
-  /** A changed configuration is at work. */
+  /** Passes the configured replica list to the Paxos membership. */
   #reconfigure(): void {
     this.#membership?.configure(this.#configuration.replicas, this.#configuration.is_listed);
   }
 
   #status(): Readonly<Record<string, unknown>> {
-    const { files, lock_id } = this.#place;
+    const { files, lock_id } = this.#identity;
     const { topic_id, topic_name } = files.info;
     return { topic_id, topic_name, lock_id, config: configStatus(this.#configuration.state) };
   }
@@ -155,13 +157,13 @@ export class LockServer {
         this.#metrics.purged(records);
         lock_events.purge.publish({ keys: records });
       },
-      onDefect: fail,
+      onBug: fail,
     });
     const pace = new CheckpointPace();
     const checkpoint = async (): Promise<void> => {
       if (!pace.due(performance.now()) && !log.low_on_space) return;
-      // What fails in it goes to the replica.
-      if ((await node.checkpoint()) > 0) pace.made(performance.now(), stateBytes(machine, node.groups));
+      // The node reports checkpoint errors through its `onFailure`, so none is caught here.
+      if ((await node.checkpoint()) > 0) pace.record(performance.now(), sumOverTables(machine, node.groups, 'bytes'));
     };
     const timer = setInterval(() => void checkpoint(), CHECKPOINT_MS);
     cleaner.start();
@@ -186,14 +188,8 @@ export class LockServer {
   }
 }
 
-function stateBytes(machine: LockStateMachine, groups: number): number {
-  let bytes = 0;
-  for (let group = 0; group < groups; group += 1) bytes += machine.table(group).bytes;
-  return bytes;
-}
-
-function keysOf(machine: LockStateMachine, groups: number): number {
-  let keys = 0;
-  for (let group = 0; group < groups; group += 1) keys += machine.table(group).size;
-  return keys;
+function sumOverTables(machine: LockStateMachine, groups: number, field: 'size' | 'bytes'): number {
+  let sum = 0;
+  for (let group = 0; group < groups; group += 1) sum += machine.table(group)[field];
+  return sum;
 }

@@ -1,39 +1,26 @@
 /**
- * The replicated state of one Paxos group: its time, its counter, and the record of each key. Every replica applies the same
- * commands in the same order, so nothing here may depend on a clock, on configuration or on chance.
+ * The replicated state of one Paxos group: its time, its version counter and each key's record. Every replica applies
+ * the same commands in the same order, so nothing here may depend on a clock, configuration or randomness.
  *
- * Invariant: the counter rises with each write that succeeds, and the record has its value: a version belongs to one write,
- * also after the key was deleted.
+ * Invariant: each successful write increments the counter, and the record takes the counter as its version. A version
+ * therefore identifies one write, even after the key was deleted.
  *
- * Invariant: a record whose lease is over at the group's time counts as missing. Whether it still takes up memory here makes
- * no difference to any answer, nor to a snapshot.
+ * Invariant: a record that has expired at the group's time counts as missing. Whether it has been purged from memory
+ * affects neither responses nor snapshots.
  */
 import { RetCode } from '../protocol/ret_code.js';
 import { CommandKind, type Condition, type DeleteCommand, type LockCommand, type PutCommand } from './command.js';
 import { ExpiryBuckets } from './expiry_buckets.js';
-import { encodedBytes } from './snapshot.js';
+import { encodedBytes, type LockRecord } from './record.js';
 
-/** What is kept of a key; never changed, a write makes another one. */
-export interface LockRecord {
-  readonly key: string;
-  /** Bytes as characters U+0000 to U+00FF: a third of the memory of a Buffer. */
-  readonly value: string;
-  readonly version: number;
-  readonly lease_ms: number;
-  /** On the group's clock; Infinity: never. */
-  readonly expires_ms: number;
-  /** AcquireLock wrote it. */
-  readonly is_lock: boolean;
-}
-
-/** What applying a write gives to its proposer. */
+/** The result of an applied write, returned to its proposer. */
 export interface WriteResult {
   readonly code: RetCode;
-  /** Of the record that was written; 0 where none was. */
+  /** The version of the written record, or 0 if none was written. */
   readonly version: number;
 }
 
-/** What is kept of a group apart from its records. */
+/** A group's replicated state apart from its records. */
 export interface GroupState {
   readonly time_ms: number;
   readonly counter: number;
@@ -41,7 +28,7 @@ export interface GroupState {
 
 const DONE: WriteResult = { code: RetCode.OK, version: 0 };
 
-/** See the head of this file. */
+/** The deterministic key-value table of one Paxos group, with versions and leases. */
 export class LockTable {
   readonly #records = new Map<string, LockRecord>();
   readonly #expiries: ExpiryBuckets;
@@ -65,17 +52,17 @@ export class LockTable {
     return this.#counter;
   }
 
-  /** Records in memory, those included that are over but not purged. */
+  /** The number of records in memory, including expired ones that are not yet purged. */
   get size(): number {
     return this.#records.size;
   }
 
-  /** Bytes of a snapshot of all of them. */
+  /** The encoded size of all records in memory. */
   get bytes(): number {
     return this.#bytes;
   }
 
-  /** Records that are not for ever. */
+  /** The number of records that have a finite lease. */
   get leases(): number {
     return this.#expiries.size;
   }
@@ -86,17 +73,17 @@ export class LockTable {
     return record !== undefined && record.expires_ms > this.#time_ms ? record : undefined;
   }
 
-  /** All records at the replicated time, in the order in which they were first written since they were missing. */
+  /** Yields the unexpired records in order of creation. Overwriting an unexpired key keeps its position. */
   *records(): Generator<LockRecord> {
     for (const record of this.#records.values()) if (record.expires_ms > this.#time_ms) yield record;
   }
 
-  /** References to all records that are in memory, for those who look at them later. */
+  /** Returns all records in memory, including expired ones. Later writes do not affect the array. */
   all(): LockRecord[] {
     return [...this.#records.values()];
   }
 
-  /** Takes in a record of a snapshot. */
+  /** Inserts a record from a snapshot. */
   restore(record: LockRecord): void {
     this.#put(record);
   }
@@ -115,7 +102,7 @@ export class LockTable {
     }
   }
 
-  /** Forgets records that are over, at most about so many; returns how many it forgot. */
+  /** Removes up to `records_max` expired records from memory, and returns the count. */
   purge(records_max: number): number {
     return this.#expiries.drain(this.#time_ms, records_max, (record) => this.#remove(record));
   }
@@ -123,24 +110,24 @@ export class LockTable {
   #set(command: PutCommand): WriteResult {
     const found = this.record(command.key);
     if (command.lease_ms === 0) return this.#delete(command, found);
-    if (!fulfils(command, found)) return refused(RetCode.VERSION_NOT_EQUAL);
-    // Whoever holds a lock would not hear of it. To break one, it has to be deleted.
+    if (!meetsCondition(command, found)) return refused(RetCode.VERSION_NOT_EQUAL);
+    // The holder would not notice that its lock was overwritten. Breaking a lock requires an explicit delete.
     if (found?.is_lock === true && found.value !== textOf(command.value)) return refused(RetCode.ACQUIRE_LOCK_FAIL);
     return this.#write(command, found?.is_lock === true);
   }
 
   #acquire(command: PutCommand): WriteResult {
     const found = this.record(command.key);
-    // There is no force here: a record that is there has to be known.
-    const knows = command.expected !== null || found === undefined;
-    if (!knows || !fulfils(command, found)) return refused(RetCode.VERSION_NOT_EQUAL);
+    // An acquire cannot be forced: if the record exists, the caller must state its version.
+    const states_version = command.expected !== null || found === undefined;
+    if (!states_version || !meetsCondition(command, found)) return refused(RetCode.VERSION_NOT_EQUAL);
     if (found !== undefined && found.value !== textOf(command.value)) return refused(RetCode.ACQUIRE_LOCK_FAIL);
     if (command.lease_ms === 0) return this.#delete(command, found);
     return this.#write(command, true);
   }
 
   #delete(command: DeleteCommand | PutCommand, found: LockRecord | undefined): WriteResult {
-    if (!fulfils(command, found)) return refused(RetCode.VERSION_NOT_EQUAL);
+    if (!meetsCondition(command, found)) return refused(RetCode.VERSION_NOT_EQUAL);
     if (found === undefined) return DONE;
     this.#remove(found);
     this.#counter += 1;
@@ -157,8 +144,8 @@ export class LockTable {
   #put(record: LockRecord): void {
     const before = this.#records.get(record.key);
     if (before !== undefined) {
-      this.#forget(before);
-      // Others may have purged it: then the key is a new one, at the end of the order.
+      this.#unindex(before);
+      // Other replicas may have purged the expired record. Reinsert the key at the end, so that the order matches.
       if (before.expires_ms <= this.#time_ms) this.#records.delete(record.key);
     }
     this.#records.set(record.key, record);
@@ -167,17 +154,17 @@ export class LockTable {
   }
 
   #remove(record: LockRecord): void {
-    this.#forget(record);
+    this.#unindex(record);
     this.#records.delete(record.key);
   }
 
-  #forget(record: LockRecord): void {
+  #unindex(record: LockRecord): void {
     this.#bytes -= encodedBytes(record);
     this.#expiries.remove(record);
   }
 }
 
-function fulfils({ expected, exact }: Condition, found: LockRecord | undefined): boolean {
+function meetsCondition({ expected, exact }: Condition, found: LockRecord | undefined): boolean {
   if (expected === null) return true;
   if (found === undefined) return !exact || expected === 0;
   return expected === found.version;

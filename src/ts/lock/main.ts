@@ -1,23 +1,23 @@
-/** lock_main: a replica of a lock as a server process. */
+/** The entry point of `lock_main`, which runs one lock server replica. */
 import { loadLockConf } from '../config/server/server_conf.js';
 import { runServer } from '../ops/lifecycle.js';
 import { SERVERS } from '../ops/server_commands.js';
 import { confirmConf } from '../replica/confirm_conf.js';
-import { findPlace } from './identity.js';
+import { findIdentity } from './identity.js';
 import { startLockServer } from './lock_server.js';
 
 export { LockServer, type LockServerOptions, startLockServer } from './lock_server.js';
 
 const FORM_WITH_MAJORITY = 'form-with-majority';
 
-/** Runs the program with its command-line arguments; sets the exit code. */
+/** Runs the program with its command-line arguments, and sets the exit code. */
 export async function main(argv: readonly string[]): Promise<void> {
   await runServer(
     {
       ...SERVERS.lock,
       loadConf: (path, onWarning) => loadLockConf(path, { onWarning }),
       start: async (conf, { logger, registry, switches, fail }) =>
-        startLockServer(await confirmConf(conf, 'Lock.NrGroup', findPlace, logger), {
+        startLockServer(await confirmConf(conf, 'Lock.NrGroup', findIdentity, logger), {
           logger,
           registry,
           form_with_majority: switches.has(FORM_WITH_MAJORITY),

@@ -2,7 +2,7 @@ import { Counter } from 'prom-client';
 import type { ReplicaMetrics } from '../replica/metrics.js';
 import type { LockTable } from './lock_table.js';
 
-/** What a lock server measures besides what every replica does. */
+/** The metrics that a lock server adds to `ReplicaMetrics`. */
 export class LockMetrics {
   readonly #metrics: ReplicaMetrics;
   readonly #purged: Counter;
@@ -11,7 +11,7 @@ export class LockMetrics {
     this.#metrics = metrics;
     this.#purged = new Counter({
       name: 'phxqueue_lock_purged_total',
-      help: 'Records forgotten after their lease was over',
+      help: 'Expired records that were purged from memory',
       registers: [metrics.registry],
     });
   }
@@ -23,8 +23,8 @@ export class LockMetrics {
   /** Registers the gauges of the groups' tables. */
   observe(groups: number, tableOf: (group: number) => LockTable): void {
     for (const [name, help, read] of [
-      ['phxqueue_lock_keys', 'Keys in memory, those included that are over but not forgotten yet', 'size'],
-      ['phxqueue_lock_leases', 'Those of them that are not for ever', 'leases'],
+      ['phxqueue_lock_keys', 'Keys in memory, including expired ones that are not yet purged', 'size'],
+      ['phxqueue_lock_leases', 'Keys in memory that have a finite lease', 'leases'],
       ['phxqueue_lock_state_bytes', 'Bytes of the keys and values in a checkpoint', 'bytes'],
       ['phxqueue_lock_version', 'Version of the newest write', 'counter'],
       ['phxqueue_lock_time_ms', 'Replicated time of the Paxos group', 'time_ms'],

@@ -1,4 +1,4 @@
-/** How the topic's `lock_*` keys steer the replication, and the limits of the lock service. */
+/** The lock service's limits, and the Paxos options that derive from a topic's `lock_*` keys. */
 import type { Topic } from '../config/schema.js';
 import { type CheckpointOptions, DEFAULT_CHECKPOINT_OPTIONS } from '../paxos/checkpoint/checkpointer.js';
 import type { CoreOptions } from '../paxos/core/types.js';
@@ -6,17 +6,17 @@ import { optionsFor } from '../replica/core_options.js';
 
 /** Longest value of a string, and longest client id, in bytes. */
 export const VALUE_BYTES_MAX = 1024 * 1024;
-/** Largest body of a request: a value, a key, and what surrounds them. */
+/** The largest request body: a value plus space for the key and the other fields. */
 export const BODY_BYTES_MAX = VALUE_BYTES_MAX + 64 * 1024;
 /**
- * Bytes of the records of one Paxos group; beyond, no value gets longer. A checkpoint holds all of them, and what is proposed when
- * they come here (97 MiB at most), in CHECKPOINT_BYTES_MAX.
+ * Once a Paxos group's records exceed this size, writes that grow a value are refused. This size plus the proposals in
+ * flight (at most 97 MiB) must fit in CHECKPOINT_BYTES_MAX.
  */
 export const STATE_BYTES_MAX = 144 * 1024 * 1024;
-/** Bytes of log that a server keeps for replicas that lag behind, all of its Paxos groups together. */
+/** Bytes of log that a server retains for lagging replicas, across all its Paxos groups. */
 const HELD_BYTES_MAX = 128 * 1024 * 1024;
 
-/** Options of the protocol core. */
+/** Returns the Paxos core options of a lock server. */
 export function coreOptions(topic: Topic, groups: number): CoreOptions {
   const { lock_paxos_max_hold_threads, lock_paxos_batch_count } = topic;
   return {
@@ -25,7 +25,7 @@ export function coreOptions(topic: Topic, groups: number): CoreOptions {
   };
 }
 
-/** When the Paxos groups get checkpoints, and what of their logs stays behind them. */
+/** Returns when to checkpoint, and how much log to retain below a checkpoint. */
 export function checkpointOptions(topic: Topic, groups: number): CheckpointOptions {
   return {
     ...DEFAULT_CHECKPOINT_OPTIONS,

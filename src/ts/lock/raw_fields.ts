@@ -7,14 +7,14 @@ import protobuf from 'protobufjs/minimal.js';
 import { encode } from '../protocol/messages.js';
 import { WireReader, WireType } from '../protocol/wire_reader.js';
 import { toWire } from './command.js';
-import type { LockRecord } from './lock_table.js';
+import type { LockRecord } from './record.js';
 
-/** Field numbers from a request down to a field. All lock requests have their key, or their record, in field 3. */
+/** Paths of protobuf field numbers. Every lock request has its key, or the message containing it, in field 3. */
 export const READ_KEY = [3] as const;
 export const WRITE_KEY = [3, 1] as const;
 export const CLIENT_ID = [3, 3] as const;
 
-/** Begins an escaped key. Unicode reserves U+FFFF for internal use, so no real text begins like this. */
+/** The prefix of an escaped key. Unicode reserves U+FFFF for internal use, so no real text starts with it. */
 const ESCAPE = '\uffff\0bytes:';
 
 /** Reads a length-delimited field from a message that is known to be well-formed. A missing field is empty. */
@@ -57,7 +57,7 @@ export function wireKeyBytes(stored: string): number {
 }
 
 /**
- * Encodes a GetStringResponse, or with a null key a GetLockInfoResponse, which the original sends without the key.
+ * Encodes a GetStringResponse or, with a null key, a GetLockInfoResponse, in which the C++ original omits the key.
  * The two messages have the same layout.
  */
 export function recordResponse(key: Uint8Array | null, { version, value, lease_ms }: LockRecord): Uint8Array[] {

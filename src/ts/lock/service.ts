@@ -1,9 +1,10 @@
-/** The methods of the lock's RPC service: bodies in, replies out, and what is counted and logged on the way. */
+/** The lock server's RPC methods: decoding, encoding, request metrics and logging of refusals. */
 
 import { performance } from 'node:perf_hooks';
 import type { Logger } from '../common/logger.js';
 import { ThrottledLogger } from '../common/throttled_logger.js';
 import { PhxError } from '../errors.js';
+import { UINT64_MAX } from '../protocol/limits.js';
 import { decode, encode } from '../protocol/messages.js';
 import { RetCode, retCodeName, TransportResult } from '../protocol/ret_code.js';
 import { type Refusal, refusal } from '../replica/leadership/mastership.js';
@@ -29,9 +30,9 @@ const WRITES = {
   [CommandKind.acquire]: 'acquire',
   [CommandKind.delete]: 'delete',
 } as const;
-const ANY_VERSION = 0xffff_ffff_ffff_ffffn;
-/** What a client does wrong, or a disk that is full; all else happens in a cluster that works. */
-const WORTH_A_LINE: ReadonlySet<number> = new Set([
+const ANY_VERSION = UINT64_MAX;
+/** Results that indicate a client mistake or a failed proposal. The others are routine and are not logged. */
+const LOGGED_RESULTS: ReadonlySet<number> = new Set([
   RetCode.KEY,
   RetCode.RANGE_TOPIC,
   RetCode.RANGE_LOCK,
@@ -42,18 +43,18 @@ const WORTH_A_LINE: ReadonlySet<number> = new Set([
   RetCode.PROPOSE_FAST_REJECT,
 ]);
 
-/** What a `LockService` is made of. */
+/** Options of `LockService`. */
 export interface LockServiceOptions {
   readonly metrics: Pick<ReplicaMetrics, 'answered'>;
   readonly logger: Logger;
 }
 
-/** A request that writes. */
+/** The fields that all write requests share. */
 interface WriteRequest extends Destination {
   readonly exact: boolean;
 }
 
-/** Until `serve` is called all methods answer that there is no master. */
+/** Implements the lock RPC methods. Until `serve` is called, they all return NO_MASTER. */
 export class LockService {
   readonly methods = {
     GetString: (body: Uint8Array): Promise<RpcAnswer> => this.#answer('GetString', () => this.#getString(body)),
@@ -66,7 +67,7 @@ export class LockService {
   readonly #options: LockServiceOptions;
   readonly #refusals: ThrottledLogger;
   #replication: Replication | null = null;
-  /** The level of the group that holds the unescaped key decides, so two masters never serve the two spellings at once. */
+  /** Uses the feature level of the unescaped key's group, so that two masters never serve both spellings at once. */
   readonly #mayEscape = (text: string): boolean => {
     const log = this.#replication?.log;
     if (log === undefined) return false;
@@ -78,7 +79,7 @@ export class LockService {
     this.#refusals = new ThrottledLogger(options.logger);
   }
 
-  /** From now on requests are served. */
+  /** Starts serving requests from the replicated state. */
   serve(replication: Replication): void {
     this.#replication = replication;
   }
@@ -89,7 +90,7 @@ export class LockService {
     try {
       const reply = await work();
       result = reply.result;
-      if (WORTH_A_LINE.has(result)) {
+      if (LOGGED_RESULTS.has(result)) {
         this.#refusals.warn(`${method} ${result}`, { method, ret: retCodeName(result) }, 'request refused');
       }
       return reply;
@@ -147,7 +148,7 @@ export class LockService {
     const version_written = 'redirect' in done ? 0 : done.version;
     lock_events.write.publish({ write: WRITES[write.kind], key: write.key, ret: done.code, version: version_written });
     if ('redirect' in done) return refusalReply(done);
-    // Clients of the original get what they always got, byte for byte.
+    // Only `exact` requests get the version, so C++ clients receive the same bytes as from the original server.
     const version = request.exact && done.version > 0 ? { version: BigInt(done.version) } : {};
     return { result: done.code, body: [encode('AcquireLockResponse', { redirect_addr: {}, ...version })] };
   }
@@ -159,13 +160,13 @@ function readReply(key: Uint8Array | null, found: Found | Refusal): RpcAnswer {
   return { result: RetCode.OK, body: recordResponse(key, found.record) };
 }
 
-/** All responses have their redirect_addr in the same field, and it is there even if there is nowhere to go. */
+/** All response types have `redirect_addr` in the same field. It is present, but empty, if there is no redirect. */
 function refusalReply({ code, redirect }: Refusal): RpcAnswer {
   return { result: code, body: [encode('AcquireLockResponse', { redirect_addr: redirect ?? {} })] };
 }
 
 function conditionOf(version: bigint, { exact }: WriteRequest): Condition {
-  // No record has a version that a number cannot hold.
+  // Clamping is safe, because real versions never reach MAX_SAFE_INTEGER.
   const expected = version === ANY_VERSION ? null : Math.min(Number(version), Number.MAX_SAFE_INTEGER);
   return { expected, exact };
 }

@@ -1,31 +1,26 @@
 /**
- * What a checkpoint holds of a Paxos group's locks, as bytes. All integers are little-endian.
+ * The snapshot format of one Paxos group's lock table. All integers are little-endian.
  *
- *   snapshot   version u16 | zero u16 | records u32 | time in ms u64 | counter u64 | the records, as they were first written
- *   record     flags u8 | key bytes u16 | value bytes u32 | version u64 | lease in ms u64 | end of the lease u64 | key | value
+ *   snapshot   version u16 | zero u16 | records u32 | time in ms u64 | counter u64 | records in order of creation
+ *   record     flags u8 | key bytes u16 | value bytes u32 | version u64 | lease in ms u64 | expiry u64 | key | value
  *
- * Flag 1: AcquireLock wrote it. A lease of 2^64 - 1 is for ever, and so is its end. Records whose lease is over are left out.
+ * Flag 1 marks a record that AcquireLock wrote. A lease or expiry of 2^64 - 1 means never. Expired records are omitted.
  */
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { PhxError } from '../errors.js';
 import { fromWire, toWire } from './command.js';
-import { type GroupState, type LockRecord, LockTable } from './lock_table.js';
+import { type GroupState, LockTable } from './lock_table.js';
+import { encodedBytes, type LockRecord, RECORD_HEADER_BYTES } from './record.js';
 
 const VERSION = 1;
 const HEADER_BYTES = 24;
-const RECORD_BYTES = 31;
 const FLAG_LOCK = 1;
-/** Bytes of one part: so many are encoded before others get their turn, in about a millisecond. */
+/** Bytes encoded before yielding to the event loop. One part takes about a millisecond. */
 const PART_BYTES_MAX = 256 * 1024;
 
-/** Bytes of a record in a snapshot. */
-export function encodedBytes({ key, value }: LockRecord): number {
-  return RECORD_BYTES + Buffer.byteLength(key) + value.length;
-}
-
 /**
- * The snapshot of a table as it is at the call; it may change while this encodes, one part in each turn of the event loop, as
- * records are never changed.
+ * Encodes the table as of the call, one part per turn of the event loop. The table may change meanwhile, because
+ * records are immutable.
  */
 export async function encodeSnapshot(table: LockTable): Promise<Uint8Array[]> {
   const { time_ms, counter } = table;
@@ -54,13 +49,12 @@ export async function encodeSnapshot(table: LockTable): Promise<Uint8Array[]> {
   return parts;
 }
 
-/** Reads a snapshot. Throws LOG_CORRUPT, LOG_FORMAT for one of newer software. */
+/** Decodes a snapshot. Throws LOG_FORMAT if a newer release wrote it, and LOG_CORRUPT if it is malformed. */
 export function decodeSnapshot(bytes: Uint8Array): LockTable {
   const view = Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength);
   const found = view.length < 2 ? 0 : view.readUInt16LE(0);
   if (found > VERSION) {
-    const what = `the snapshot of a checkpoint is of version ${found}: was it written by a newer release?`;
-    throw new PhxError('LOG_FORMAT', what);
+    throw new PhxError('LOG_FORMAT', `the lock snapshot has version ${found}: was it written by a newer release?`);
   }
   if (found !== VERSION || view.length < HEADER_BYTES) throw corrupt();
   const count = view.readUInt32LE(4);
@@ -68,8 +62,8 @@ export function decodeSnapshot(bytes: Uint8Array): LockTable {
   const table = new LockTable(state);
   let at = HEADER_BYTES;
   for (let i = 0; i < count; i += 1) {
-    if (at + RECORD_BYTES > view.length) throw corrupt();
-    const key_at = at + RECORD_BYTES;
+    if (at + RECORD_HEADER_BYTES > view.length) throw corrupt();
+    const key_at = at + RECORD_HEADER_BYTES;
     const value_at = key_at + view.readUInt16LE(at + 1);
     const end = value_at + view.readUInt32LE(at + 3);
     if (end > view.length) throw corrupt();
@@ -96,10 +90,10 @@ function header(count: number, { time_ms, counter }: GroupState): Uint8Array {
   return bytes;
 }
 
-/** Returns where the record ends. */
+/** Returns the offset after the record. */
 function writeRecord(bytes: Buffer, at: number, record: LockRecord): number {
   const { key, value, is_lock } = record;
-  const key_at = at + RECORD_BYTES;
+  const key_at = at + RECORD_HEADER_BYTES;
   const key_bytes = bytes.write(key, key_at);
   bytes.writeUInt8(is_lock ? FLAG_LOCK : 0, at);
   bytes.writeUInt16LE(key_bytes, at + 1);
@@ -112,5 +106,5 @@ function writeRecord(bytes: Buffer, at: number, record: LockRecord): number {
 }
 
 function corrupt(): PhxError {
-  return new PhxError('LOG_CORRUPT', 'the snapshot of a checkpoint is not what it should be');
+  return new PhxError('LOG_CORRUPT', 'the lock snapshot in a checkpoint is malformed');
 }

@@ -1,4 +1,3 @@
-/** The lock service as a replicated state machine: one table and one clock for each Paxos group. */
 import { assert } from '../errors.js';
 import type { Command, StateMachine } from '../paxos/replicated_log.js';
 import { murmurHash64A } from '../protocol/hash.js';
@@ -9,19 +8,19 @@ import { decodeSnapshot, encodeSnapshot } from './snapshot.js';
 
 const HASH_SEED = 0xc70f_6907n;
 
-/** Paxos group that a key belongs to: as in the original, the upper half of the hash of its bytes. */
+/** Returns a key's Paxos group. As in the C++ original, it uses the upper 32 bits of the key's hash. */
 export function groupOfKey(key: string, groups: number): number {
   if (groups === 1) return 0;
   return Number((murmurHash64A(Buffer.from(key), HASH_SEED) >> 32n) % BigInt(groups));
 }
 
-/** See the head of this file. */
+/** The lock service's replicated state machine: one table and one clock per Paxos group. */
 export class LockStateMachine implements StateMachine {
   readonly #clocks: GroupClock[];
   readonly #tables: LockTable[];
   readonly #restoring = new Map<number, LockTable>();
 
-  /** `self`: a number of 32 bits by which the commands of this process are known, chosen anew at each start. */
+  /** `self` is a 32-bit id that marks this process's commands. It must be chosen afresh at each startup. */
   constructor(groups: number, monotonic_ms: MonotonicClock, self: number) {
     this.#clocks = Array.from({ length: groups }, () => new GroupClock(monotonic_ms, self));
     this.#tables = Array.from({ length: groups }, () => new LockTable());
@@ -29,13 +28,13 @@ export class LockStateMachine implements StateMachine {
 
   table(group: number): LockTable {
     const table = this.#tables[group];
-    assert(table !== undefined, 'the group exists');
+    assert(table !== undefined, 'the Paxos group is out of range');
     return table;
   }
 
   clock(group: number): GroupClock {
     const clock = this.#clocks[group];
-    assert(clock !== undefined, 'the group exists');
+    assert(clock !== undefined, 'the Paxos group is out of range');
     return clock;
   }
 
@@ -58,7 +57,7 @@ export class LockStateMachine implements StateMachine {
     return [];
   }
 
-  /** All of the state is in the snapshot. */
+  /** The snapshot holds the whole state, so no log entry below a checkpoint is needed. */
   firstNeeded(): number {
     return Number.POSITIVE_INFINITY;
   }
@@ -71,7 +70,7 @@ export class LockStateMachine implements StateMachine {
 
   restored(group: number): void {
     const table = this.#restoring.get(group);
-    assert(table !== undefined, 'a group has its state back after it was restored');
+    assert(table !== undefined, 'restore() must be called before restored()');
     this.#restoring.delete(group);
     this.#tables[group] = table;
     this.clock(group).restored(table.time_ms);
