@@ -24,7 +24,7 @@ function listed(ports: readonly number[], scale = 1000) {
   return ports.map((port) => ({ addr: addrOf(port), scale, consumer_group_ids: [] }));
 }
 
-/** Lets time pass, in steps of a second; those that live report every 3 s. */
+/** Advances time in steps of one second. The consumers in `living` report every 3 s. */
 function run(balance: Balance, from_s: number, to_s: number, living: readonly number[], cpu = 0): void {
   for (let at_s = from_s; at_s < to_s; at_s += 1) {
     if (at_s % 3 === 0) {
@@ -38,7 +38,7 @@ function scales(balance: Balance): number[] {
   return balance.scales().map(({ scale }) => scale);
 }
 
-test('a new leader says nothing until all have reported, or had the time to; nobody is zeroed for want of a report', (t) => {
+test('a new leader is not ready until all consumers have reported or timed out, and zeroes no weight before that', (t) => {
   const balance = new Balance(listed([1, 2]), SETTINGS, 0);
   t.false(balance.ready);
   t.true(balance.report(addrOf(1), IDLE, 0));
@@ -55,7 +55,7 @@ test('a new leader says nothing until all have reported, or had the time to; nob
   t.deepEqual(scales(other), [1000, 0]);
 });
 
-test('an idle cluster, too, loses a dead consumer within the keep time and one interval, and has it back', (t) => {
+test('an idle cluster detects a dead consumer within the keep time plus one interval, and revives it', (t) => {
   const balance = new Balance(listed([1, 2, 3]), SETTINGS, 0);
   run(balance, 0, 31, [1, 2, 3]);
   // The last report of 3 was at 30 s.
@@ -68,17 +68,17 @@ test('an idle cluster, too, loses a dead consumer within the keep time and one i
   t.deepEqual(scales(balance), [1000, 1000, 1000]);
 });
 
-test('nobody is dead between two reports, however seldom they are asked for', (t) => {
+test('declares no consumer dead between two reports, however long the report interval is', (t) => {
   const balance = new Balance(listed([1, 2, 3]), { ...SETTINGS, scheduler_get_scale_interval_s: 30 }, 0);
   for (let at_s = 1; at_s < 300; at_s += 1) {
-    // One after the other, so that somebody was always heard.
+    // The reports are staggered, so that some consumer has always reported recently.
     if (at_s % 10 === 0) balance.report(addrOf(((at_s / 10) % 3) + 1), IDLE, at_s * 1_000);
     balance.tick(at_s * 1_000);
     t.false(scales(balance).includes(0), `after ${at_s} s`);
   }
 });
 
-test('if nobody was heard the scheduler was deaf: it begins anew, and zeroes nobody', (t) => {
+test('resets instead of declaring all consumers dead when none has reported', (t) => {
   const balance = new Balance(listed([1, 2]), SETTINGS, 0);
   run(balance, 0, 10, [1, 2]);
   t.true(balance.ready);
@@ -89,7 +89,7 @@ test('if nobody was heard the scheduler was deaf: it begins anew, and zeroes nob
   t.true(balance.ready);
 });
 
-test('only configured consumers count; the reply lists them by address', (t) => {
+test('accepts only configured consumers, and lists them by address', (t) => {
   const balance = new Balance(listed([3, 1, 2]), SETTINGS, 0);
   t.false(balance.report(addrOf(9), IDLE, 0));
   t.deepEqual(
@@ -107,10 +107,10 @@ test('a changed configuration adds, removes and reweighs consumers at once', (t)
     { addr: { ip: '127.0.0.1', port: 3 }, scale: 1000 },
   ]);
   run(balance, 10, 29, [2]);
-  t.deepEqual(scales(balance), [500, 1000], 'the new one has the time to report');
+  t.deepEqual(scales(balance), [500, 1000], 'the new consumer gets time to report');
 });
 
-test('small weights are not lost to whole numbers', (t) => {
+test('small weights are not lost to rounding', (t) => {
   const settings = { ...SETTINGS, scheduler_use_init_weight: 0, scheduler_weight_sticky: 0 };
   const balance = new Balance(listed([1, 2], 1), settings, 0);
   for (let at_s = 0; at_s < 60; at_s += 1) {
@@ -121,7 +121,7 @@ test('small weights are not lost to whole numbers', (t) => {
   t.deepEqual(scales(balance), [1, 2]);
 });
 
-test('a load follows the mean of the reports, but not every wobble', (t) => {
+test('the load follows the moving average, but ignores small fluctuations', (t) => {
   const window = new LoadWindow();
   t.is(window.load, null);
   for (const load of [50, 54, 46]) window.add(load, 5);
@@ -131,7 +131,7 @@ test('a load follows the mean of the reports, but not every wobble', (t) => {
   t.is(window.load, 80);
   window.restart();
   for (const load of [80, 80, 20, 20]) window.add(load, 5);
-  t.is(window.settled, null, 'two reports are stale, two too few');
+  t.is(window.settled, null, 'two reports are stale, and the other two are too few');
   window.add(20, 5);
   t.is(window.settled, 20);
   t.is(loadOf({ cpu: 40, proc_used_ratio: 50 }, 1), 60);

@@ -1,10 +1,11 @@
 import test from 'ava';
+import { lineLogger } from '../../src/ts/common/logger.js';
 import { PhxError } from '../../src/ts/errors.js';
 import { Leadership } from '../../src/ts/scheduler/leadership.js';
 
-test('files that cannot be read while somebody changes them are read again', async (t) => {
-  const defects: unknown[] = [];
-  const said: string[] = [];
+test('retries when the configuration files are half-written', async (t) => {
+  const bugs: unknown[] = [];
+  const lines: string[] = [];
   await new Promise<void>((resolve) => {
     let tries = 0;
     const leadership = new Leadership({
@@ -16,10 +17,10 @@ test('files that cannot be read while somebody changes them are read again', asy
       },
       onLead: () => t.fail(),
       onEnd: () => t.fail(),
-      log: (_, line) => said.push(line),
-      onDefect: (error) => defects.push(error),
+      logger: lineLogger((_level, line) => lines.push(line)),
+      onBug: (error) => bugs.push(error),
     });
   });
-  t.deepEqual(defects, []);
-  t.deepEqual(said, ['no leader can be elected, trying again: half of a file']);
+  t.deepEqual(bugs, []);
+  t.deepEqual(lines, ['cannot elect a leader; retrying reason="half of a file"']);
 });

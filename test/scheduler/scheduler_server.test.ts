@@ -16,7 +16,7 @@ import { LockCluster, TOPIC_ID } from '../lock/lock_fixture.js';
 import { HOST } from '../paxos/transport/sockets.js';
 import { RawConnection, type RawReply, request } from '../support/raw_connection.js';
 
-/** A lease so long that nothing in a test can wait for its end. */
+/** A lease that outlasts every test. */
 const LONG_S = 600;
 const CONSUMERS = [8001, 8002, 8003];
 
@@ -28,7 +28,7 @@ interface Setting {
   readonly lines: string[];
 }
 
-/** Configures schedulers on one IP; nothing of them runs yet. */
+/** Writes the configuration of schedulers that share one IP address, without starting them. */
 async function configure(
   t: ExecutionContext,
   options: { readonly schedulers: number; readonly locks?: boolean; readonly topic?: Record<string, unknown> },
@@ -93,11 +93,11 @@ function scalesOf(reply: RawReply): (readonly [number | undefined, number])[] {
   return decode('GetAddrScaleResponse', reply.body).addr_scales.map(({ addr, scale }) => [addr?.port, scale]);
 }
 
-test('what C++ consumers were captured to send gets what C++ schedulers were captured to answer, byte for byte', async (t) => {
+test('answers captured C++ consumer requests with the same bytes as the C++ scheduler', async (t) => {
   const setting = await configure(t, { schedulers: 1, locks: false });
   const scheduler = await start(t, setting, 0);
   const [port = 0] = setting.ports;
-  t.true(scheduler.leads, 'the only one there is needs no lock');
+  t.true(scheduler.leads, 'a single scheduler needs no lock');
   t.is(resultOf(await ask(t, port, 8001)), RetCode.NOT_READY);
   t.is(resultOf(await ask(t, port, 8003)), RetCode.NOT_READY);
   const captured = capturedExchanges().filter(({ uri, result }) => uri.includes('/scheduler/') && result === 0);
@@ -114,7 +114,7 @@ test('what C++ consumers were captured to send gets what C++ schedulers were cap
   }
 });
 
-test('who asks wrongly hears why', async (t) => {
+test('rejects and logs requests from an unknown topic or consumer', async (t) => {
   const setting = await configure(t, { schedulers: 1, locks: false });
   await start(t, setting, 0);
   const [port = 0] = setting.ports;
@@ -123,19 +123,19 @@ test('who asks wrongly hears why', async (t) => {
   t.true(setting.lines.some((line) => /unconfigured .* topic_id=1000 consumer=\S+:9999$/.test(line)));
 });
 
-test.serial('a scheduler tells whether it leads, and what it found at its consumers', async (t) => {
+test.serial('publishes leadership changes and balancing rounds', async (t) => {
   const [leads, rounds]: [boolean[], unknown[]] = [[], []];
   t.teardown(scheduler_events.lead.subscribe((lead) => leads.push(lead.leads)));
   t.teardown(scheduler_events.round.subscribe((round) => rounds.push(round)));
   const setting = await configure(t, { schedulers: 1 });
   const scheduler = await start(t, setting, 0);
-  await setting.cluster.until('a round is told', () => rounds.length > 0);
+  await setting.cluster.until('a round is published', () => rounds.length > 0);
   t.deepEqual(rounds[0], { topic_name: 'test', died: [], revived: [], reweighed: 0 });
   await scheduler.close();
   t.deepEqual(leads, [true, false]);
 });
 
-test('of schedulers on one machine one leads, and the next one as soon as it stops', async (t) => {
+test('one of two schedulers on a machine leads, and the other takes over as soon as it stops', async (t) => {
   const setting = await configure(t, { schedulers: 2 });
   const first = await start(t, setting, 0);
   await setting.cluster.until('the first one leads', () => first.leads);
@@ -155,12 +155,12 @@ test('of schedulers on one machine one leads, and the next one as soon as it sto
   t.like(status, { leads: true, leader: 'elected', topics: { test: { ready: true } } });
 
   await first.close();
-  // With a lease of ten minutes only a release makes that possible.
+  // The lease lasts ten minutes, so this succeeds only if the first scheduler released the lock.
   await setting.cluster.until('the second one leads', () => second.leads);
   t.is(resultOf(await ask(t, second_port, 8001)), RetCode.NOT_READY);
 });
 
-test('the scheduler that the configuration names leads, without a lock; another name is picked up', async (t) => {
+test('the configured leader leads without a lock, and a reload can change it', async (t) => {
   const setting = await configure(t, { schedulers: 2, locks: false, topic: {} });
   const [first_port = 0, second_port = 0] = setting.ports;
   const name = (port: number): Promise<void> =>
@@ -170,7 +170,7 @@ test('the scheduler that the configuration names leads, without a lock; another 
       pubs: [{ pub_id: 1, consumer_group_ids: [1], queue_info_ids: [1] }],
       consumer_groups: [{ consumer_group_id: 1 }],
     });
-  await t.throwsAsync(start(t, setting, 0), { code: 'CONFIG', message: /no locks that elect one of them/ });
+  await t.throwsAsync(start(t, setting, 0), { code: 'CONFIG', message: /no lock servers to elect a leader/ });
   await name(first_port);
   const first = await start(t, setting, 0);
   const second = await start(t, setting, 1);
@@ -179,19 +179,19 @@ test('the scheduler that the configuration names leads, without a lock; another 
   await setting.cluster.until('the second one leads', () => second.leads && !first.leads);
 });
 
-test('a scheduler that no lock server answers says so, and leads once one does', async (t) => {
+test('a scheduler is not ready while the lock servers are down, and leads once they are back', async (t) => {
   const setting = await configure(t, { schedulers: 1 });
   await setting.cluster.haltAll();
   const scheduler = await start(t, setting, 0);
   t.false(scheduler.ready().ok, 'it is not ready before a lock server has answered');
-  await setting.cluster.until('it says that it cannot be elected', () => /ECONNREFUSED/.test(scheduler.ready().reason));
+  await setting.cluster.until('it reports the connection error', () => /ECONNREFUSED/.test(scheduler.ready().reason));
   t.false(scheduler.leads);
   await setting.cluster.startAll();
   await setting.cluster.until('it leads', () => scheduler.leads);
   t.true(scheduler.ready().ok);
 });
 
-test('a scheduler that is taken out of the configuration leaves the lead to the others', async (t) => {
+test('a scheduler that is removed from the configuration resigns', async (t) => {
   const setting = await configure(t, { schedulers: 2 });
   const first = await start(t, setting, 0);
   await setting.cluster.until('the first one leads', () => first.leads);
@@ -199,11 +199,14 @@ test('a scheduler that is taken out of the configuration leaves the lead to the 
   await setting.json('schedulers.conf', { scheduler: { addrs: [{ ip: HOST, port: setting.ports[1] }] } });
   await setting.cluster.until('the second one leads', () => second.leads);
   t.false(first.leads);
-  t.true(setting.lines.some((line) => line.startsWith('0 the configuration lists this scheduler no more')));
+  t.true(setting.lines.some((line) => line.startsWith('0 this scheduler was removed from the configuration')));
 });
 
-test('a scheduler does not start where one that does not exist is to lead', async (t) => {
+test('refuses to start if the configured leader is not a listed scheduler', async (t) => {
   const named = { scheduler_master_ip: HOST, scheduler_master_port: 1 };
   const setting = await configure(t, { schedulers: 1, locks: false, topic: named });
-  await t.throwsAsync(start(t, setting, 0), { code: 'CONFIG', message: /127\.0\.0\.1:1 is no scheduler of the topic/ });
+  await t.throwsAsync(start(t, setting, 0), {
+    code: 'CONFIG',
+    message: /127\.0\.0\.1:1 is not a scheduler of the topic/,
+  });
 });

@@ -1,8 +1,3 @@
-/**
- * Consumers and a scheduler without processes or clocks. Each consumer has a machine of its own strength that may also do
- * something else, and takes its queues by the ring, as real ones do; queues carry unlike traffic. Everything follows from a
- * seed.
- */
 import type { Topic } from '../../src/ts/config/schema.js';
 import { ConsumerRing } from '../../src/ts/protocol/ring.js';
 import { Balance, type BalanceSettings } from '../../src/ts/scheduler/balance.js';
@@ -28,11 +23,11 @@ export interface SimulationOptions {
   readonly seed: number;
   readonly consumers: number;
   readonly queues: number;
-  /** Parts of the machines' strength, from weakest to strongest; the mean is 1. */
+  /** The machines' relative capacities, from weakest to strongest. The mean is 1. */
   readonly strengths: readonly number[];
   /** Mean load of the cluster in percent. */
   readonly mean_load: number;
-  /** How much a reported load may be off, in percent points up or down. */
+  /** The largest error of a reported load, in percentage points. */
   readonly noise?: number;
   readonly settings?: Partial<Topic>;
 }
@@ -40,15 +35,15 @@ export interface SimulationOptions {
 interface SimulatedConsumer {
   readonly addr: { readonly ip: string; readonly port: number; readonly paxos_port: number };
   readonly strength: number;
-  /** What else the machine does, in percent. */
+  /** The machine's load from other programs, in percent. */
   background: number;
   running: boolean;
-  /** The weights that it got last, as a text that tells them from others. */
+  /** The last weights that this consumer received, as JSON. Also used as a cache key. */
   view: string;
   load: number;
 }
 
-/** A number in [0, 1) after the other. */
+/** Returns a seeded generator of numbers in [0, 1). */
 function randomOf(seed: number): () => number {
   let state = seed >>> 0;
   return () => {
@@ -59,18 +54,22 @@ function randomOf(seed: number): () => number {
   };
 }
 
-/** See the head of this file. */
+/**
+ * A seeded simulation of consumers and a scheduler, without processes or real time. Each consumer runs on a machine
+ * with its own capacity and background load, and picks its queues from the real hash ring. Queues carry unequal
+ * traffic.
+ */
 export class SimulatedConsumers {
   readonly balance: Balance;
   readonly consumers: SimulatedConsumer[];
-  /** Rounds that changed weights: when, in seconds, and of how many consumers. */
+  /** The rounds that changed weights: the time in seconds, and the number of consumers affected. */
   readonly changes: { readonly at_s: number; readonly reweighed: number }[] = [];
   readonly deaths: { readonly at_ms: number; readonly port: number }[] = [];
   now_ms = 0;
   readonly #traffic: readonly number[];
   readonly #random: () => number;
   readonly #noise: number;
-  /** Owners by the weights that say so. */
+  /** Caches each queue's owner, by set of weights. */
   readonly #owners = new Map<string, readonly number[]>();
   readonly #work = new Map<string, readonly number[]>();
 
@@ -94,7 +93,7 @@ export class SimulatedConsumers {
     this.#load();
   }
 
-  /** Lets `seconds` pass. */
+  /** Advances the simulation by `seconds`. */
   run(seconds: number): void {
     const end_ms = this.now_ms + seconds * 1_000;
     while (this.now_ms < end_ms) {
@@ -111,7 +110,7 @@ export class SimulatedConsumers {
     }
   }
 
-  /** Loads of those that run, descending. */
+  /** The loads of the running consumers, in descending order. */
   get loads(): number[] {
     return this.consumers
       .filter(({ running }) => running)
@@ -119,7 +118,7 @@ export class SimulatedConsumers {
       .sort((a, b) => b - a);
   }
 
-  /** Queues that no running consumer takes for its own. */
+  /** The number of queues that no running consumer owns. */
   get unserved(): number {
     const served = new Set<number>();
     for (const [i, { running, view }] of this.consumers.entries()) {
@@ -136,7 +135,7 @@ export class SimulatedConsumers {
     if (this.balance.ready) consumer.view = JSON.stringify(this.balance.scales().map(({ scale }) => scale));
   }
 
-  /** A machine cannot do more than all it can. */
+  /** Recomputes each machine's load, capped at 100 %. */
   #load(): void {
     for (const [i, consumer] of this.consumers.entries()) {
       const work = this.#workBy(consumer.view)[i] ?? 0;
@@ -144,7 +143,7 @@ export class SimulatedConsumers {
     }
   }
 
-  /** What each consumer has to do if all go by these weights. */
+  /** Returns each consumer's traffic under the given weights. */
   #workBy(view: string): readonly number[] {
     const known = this.#work.get(view);
     if (known !== undefined) return known;

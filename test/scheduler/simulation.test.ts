@@ -1,19 +1,20 @@
-/** A cluster of 100 consumers and 2,000 queues, balanced; docs/operations.md has the figures. */
+/** Simulates load balancing with 100 consumers and 2,000 queues. */
 import test from 'ava';
+import { IS_FULL } from '../support/tiers.js';
 import { SimulatedConsumers } from './simulated_consumers.js';
 
 const STRENGTHS = [0.5, 0.75, 1, 1.25, 1.5];
 const uneven = { consumers: 100, queues: 2_000, strengths: STRENGTHS, noise: 4 };
 
-for (const seed of [1, 2, 3]) {
-  test(`uneven machines are balanced within a minute, and then left alone (seed ${seed})`, (t) => {
+for (const seed of IS_FULL ? [1, 2, 3] : [1]) {
+  test(`balances uneven machines within a minute, then stays stable (seed ${seed})`, (t) => {
     const cluster = new SimulatedConsumers({
       ...uneven,
       seed,
       mean_load: 50,
       settings: { scheduler_max_mean_load_percent: 130 },
     });
-    t.true(cluster.loads.filter((load) => load > 80).length >= 10, 'it begins uneven');
+    t.true(cluster.loads.filter((load) => load > 80).length >= 10, 'the initial load is uneven');
     cluster.run(60);
     const { loads } = cluster;
     t.log(`max ${loads[0]?.toFixed(0)} %, ${loads.filter((load) => load > 80).length} of 100 above 80 %`);
@@ -26,7 +27,7 @@ for (const seed of [1, 2, 3]) {
   });
 }
 
-test('where queues cannot be cut finely enough, weights do not change for ever', (t) => {
+test('stops changing weights when the queues are too coarse to balance', (t) => {
   const cluster = new SimulatedConsumers({
     ...uneven,
     seed: 1,
@@ -38,7 +39,7 @@ test('where queues cannot be cut finely enough, weights do not change for ever',
   t.true(cluster.changes.length >= 1 && cluster.changes.length <= 6);
 });
 
-test('a machine that begins to do something else sheds queues', (t) => {
+test('a machine that gains background load sheds queues', (t) => {
   const cluster = new SimulatedConsumers({ ...uneven, seed: 4, strengths: [1], mean_load: 40 });
   cluster.run(60);
   const [busy] = cluster.consumers;
@@ -70,6 +71,6 @@ test('the queues of a dead consumer are served by others in less than 30 s, at d
     cluster.deaths.map(({ port }) => port),
     [dying.addr.port],
   );
-  // Silent from its last report on.
+  // The timeout counts from the consumer's last report.
   t.true((cluster.deaths[0]?.at_ms ?? Number.POSITIVE_INFINITY) - died_ms <= 22_000);
 });

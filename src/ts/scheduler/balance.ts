@@ -1,21 +1,17 @@
-/**
- * The consumers of a topic as the leading scheduler knows them: who lives, how busy each is, what each weighs. Without clock
- * or timers: the caller says what time it is, in milliseconds of a clock that never goes back.
- */
 import type { ConsumerConfig, Topic } from '../config/schema.js';
 import { type Endpoint, encodeAddr } from '../protocol/address.js';
 import { LoadWindow, loadOf, type ReportedLoad } from './load_window.js';
 import { type WeightSettings, weigh } from './weights.js';
 
 /**
- * Each change of weights goes half as far of its way as the one before: queues cannot be cut, and where that leaves somebody
- * overloaded they must not be moved for ever. After as long without a change the next one goes twice as far again.
+ * Each reweighting halves the gain. Queues are indivisible, so a consumer may stay overloaded, and queues must not keep
+ * moving then. After this long without a change, the gain doubles again.
  */
 const GAIN_RECOVERY_MS = 300_000;
-/** A consumer is not dead for one report that was lost, or came late. */
+/** A consumer is declared dead only after this many report intervals, so one lost or late report is harmless. */
 const REPORTS_MISSED = 3;
 
-/** Settings of a topic that the balance depends on. */
+/** The topic settings that balancing depends on. */
 export type BalanceSettings = WeightSettings &
   Pick<
     Topic,
@@ -26,23 +22,23 @@ export type BalanceSettings = WeightSettings &
     | 'scheduler_load_use_proc_used_ratio'
   >;
 
-/** What a round came to. */
+/** The outcome of one balancing round. */
 export interface Round {
-  /** Consumers that were found dead, and dead ones that are back. */
+  /** The consumers that this round declared dead. `revived` lists dead consumers that reported again. */
   readonly died: readonly Endpoint[];
   readonly revived: readonly Endpoint[];
-  /** Living consumers whose weight changed. */
+  /** The number of live consumers whose weight changed. */
   readonly reweighed: number;
 }
 
-/** A consumer, for status pages. */
+/** One consumer's entry on the status page. */
 export interface ConsumerState {
   readonly addr: Endpoint;
   readonly alive: boolean;
   readonly weight: number;
   readonly initial: number;
   readonly load: number | null;
-  /** Since its last report, null if there was none. */
+  /** The time since the last report, or null if there was none. */
   readonly silent_ms: number | null;
 }
 
@@ -52,20 +48,23 @@ interface Member {
   weight: number;
   alive: boolean;
   load: LoadWindow;
-  /** When it could first be expected to report. */
+  /** When tracking of this consumer began. Silence counts from here until its first report. */
   expected_ms: number;
   reported_ms: number | null;
 }
 
-/** See the head of this file. */
+/**
+ * Tracks the liveness, load and weight of one topic's consumers on the leading scheduler. It has no clock or timers:
+ * the caller passes monotonic time in milliseconds.
+ */
 export class Balance {
-  /** Ascending by the number of the address, as replies list them. */
+  /** Sorted by encoded address, which is the order of the responses. */
   #members = new Map<bigint, Member>();
   #settings: BalanceSettings;
   #began_ms: number;
   #next_round_ms: number;
   #ready = false;
-  /** Of the next change of weights, and when it was set. */
+  /** The fraction of the full correction that the next reweighting applies. */
   #gain = 1;
   #gain_set_ms: number;
 
@@ -78,7 +77,7 @@ export class Balance {
     this.begin(now_ms);
   }
 
-  /** This scheduler leads from now on: what it heard earlier is old, and who is silent has yet to find it. */
+  /** Resets all state for a new term as leader. Old reports are stale, and consumers need time to find the leader. */
   begin(now_ms: number): void {
     this.#began_ms = now_ms;
     this.#next_round_ms = now_ms + this.#settings.scheduler_load_balance_interval_s * 1_000;
@@ -87,7 +86,7 @@ export class Balance {
     for (const [code, { addr, initial }] of this.#members) this.#members.set(code, newMember(addr, initial, now_ms));
   }
 
-  /** Takes a changed configuration over. What is known of consumers that stay is kept. */
+  /** Applies a changed configuration, keeping the state of the consumers that remain. */
   configure(consumers: readonly ConsumerConfig[], settings: BalanceSettings, now_ms: number): void {
     this.#settings = settings;
     this.#next_round_ms = Math.min(this.#next_round_ms, now_ms + settings.scheduler_load_balance_interval_s * 1_000);
@@ -109,7 +108,7 @@ export class Balance {
     if (moved) this.#startOver();
   }
 
-  /** Takes the load of a consumer; whether the consumer is one of the topic's. */
+  /** Records a consumer's load. Returns false if the consumer is not configured for the topic. */
   report(addr: Endpoint, load: ReportedLoad, now_ms: number): boolean {
     const member = this.#members.get(encodeAddr({ ip: addr.ip, port: addr.port }));
     if (member === undefined) return false;
@@ -121,19 +120,19 @@ export class Balance {
   }
 
   /**
-   * Whether it is known who lives: all have reported, or had the time to. Until then consumers better keep the weights that
-   * they have: the dead ones of before would come back for a while.
+   * True once every consumer has reported or has had time to. Until then consumers should keep their current weights,
+   * because the new ones would temporarily include dead consumers.
    */
   get ready(): boolean {
     return this.#ready;
   }
 
-  /** Looks at the consumers if that is due; null if it is not. */
+  /** Runs a balancing round if one is due. Returns null otherwise. */
   tick(now_ms: number): Round | null {
     if (now_ms < this.#next_round_ms) return null;
     this.#next_round_ms = now_ms + this.#settings.scheduler_load_balance_interval_s * 1_000;
-    // If none was heard it is more likely that this scheduler was deaf, or stood still, than that all are gone.
-    if (![...this.#members.values()].some((member) => this.#isHeard(member, now_ms))) {
+    // If no consumer reported, this scheduler was probably partitioned or stalled, so it declares none dead.
+    if (![...this.#members.values()].some((member) => this.#reportedRecently(member, now_ms))) {
       this.begin(now_ms);
       return { died: [], revived: [], reweighed: 0 };
     }
@@ -142,7 +141,7 @@ export class Balance {
     return { ...changed, reweighed: this.#reweigh(now_ms) };
   }
 
-  /** Everybody's weight: 0 for the dead, whole numbers of at least 1 for the others unless configured otherwise. */
+  /** Returns all weights as integers: 0 for a dead consumer, and otherwise at least 1 unless configured as 0. */
   scales(): { readonly addr: Endpoint; readonly scale: number }[] {
     return [...this.#members.values()].map(({ addr, weight, alive, initial }) => ({
       addr,
@@ -161,7 +160,7 @@ export class Balance {
     }));
   }
 
-  /** Consumers that live, and all. */
+  /** The numbers of live and of configured consumers. */
   get counts(): { readonly alive: number; readonly all: number } {
     return { alive: [...this.#members.values()].filter(({ alive }) => alive).length, all: this.#members.size };
   }
@@ -171,7 +170,7 @@ export class Balance {
     return Math.max(scheduler_hash_keep_time_s, REPORTS_MISSED * scheduler_get_scale_interval_s) * 1_000;
   }
 
-  #isHeard({ reported_ms, expected_ms }: Member, now_ms: number): boolean {
+  #reportedRecently({ reported_ms, expected_ms }: Member, now_ms: number): boolean {
     return now_ms - (reported_ms ?? expected_ms) < this.#keep_ms;
   }
 
@@ -179,7 +178,7 @@ export class Balance {
     const died: Endpoint[] = [];
     const revived: Endpoint[] = [];
     for (const member of this.#members.values()) {
-      const alive = this.#isHeard(member, now_ms);
+      const alive = this.#reportedRecently(member, now_ms);
       if (alive === member.alive) continue;
       (alive ? revived : died).push(member.addr);
       member.alive = alive;
@@ -193,7 +192,7 @@ export class Balance {
   #reweigh(now_ms: number): number {
     const rest_ms = now_ms - this.#gain_set_ms;
     if (this.#gain < 1 && rest_ms >= GAIN_RECOVERY_MS) this.#setGain(this.#gain * 2, now_ms);
-    // One that is configured to get nothing does not take part.
+    // A consumer with a configured weight of 0 is not balanced.
     const living = [...this.#members.values()].filter(({ alive, initial }) => alive && initial > 0);
     const weights = weigh(
       living.map(({ initial, weight, load }) => ({ initial, weight, load: load.settled })),
@@ -218,7 +217,7 @@ export class Balance {
     this.#gain_set_ms = now_ms;
   }
 
-  /** Queues went elsewhere for other reasons than load. */
+  /** Called when queues moved for a reason other than load, which invalidates the gain and the load samples. */
   #startOver(): void {
     this.#gain = 1;
     this.#restartLoads();

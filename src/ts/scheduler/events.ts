@@ -1,10 +1,10 @@
-/** What a scheduler does, as it happens: channels of node:diagnostics_channel. */
 import { EventChannel } from '../common/event_channel.js';
 import type { Round } from './balance.js';
 
+/** The node:diagnostics_channel events of a scheduler. */
 export const scheduler_events = {
-  /** This scheduler leads from now on, or does no more. */
+  /** Published when this scheduler gains or loses leadership. */
   lead: new EventChannel<{ readonly leads: boolean }>('phxqueue:scheduler:lead'),
-  /** The consumers of a topic were looked at: who died, who is back, how many of the others have another weight. */
+  /** Published after each balancing round of a topic. */
   round: new EventChannel<Round & { readonly topic_name: string }>('phxqueue:scheduler:round'),
 };

@@ -1,4 +1,4 @@
-/** What a scheduler is by its own file and the global configuration: one of a topic's, and how their leader is found. */
+/** Derives from the configuration how a topic's schedulers choose their leader. */
 import type { TopicFiles } from '../config/global_config.js';
 import { configError } from '../config/report.js';
 import { isScheduler, ownScheduler } from '../config/server/own_address.js';
@@ -6,7 +6,7 @@ import type { SchedulerConf } from '../config/server/server_conf.js';
 import { namedScheduler } from '../config/topic.js';
 import type { LeaderRule } from './leadership.js';
 
-/** How the leader of the schedulers is found. Throws PhxError CONFIG if this one is not listed, or there is no way. */
+/** Returns the leader rule. Throws PhxError CONFIG if this scheduler is not listed or no leader can be chosen. */
 export function leaderRule(files: TopicFiles, conf: SchedulerConf): LeaderRule {
   const { info, topic, scheduler, locks } = files;
   const { bind_ip, port } = conf.server;
@@ -14,11 +14,11 @@ export function leaderRule(files: TopicFiles, conf: SchedulerConf): LeaderRule {
   const { scheduler_lock_key, scheduler_lock_lease_time_s } = topic.topic;
   const named = namedScheduler(files);
   if (named !== null && !isScheduler(files, named)) {
-    const place = { file: info.topic_config_path, key: 'topic.scheduler_master_ip' };
+    const location = { file: info.topic_config_path, key: 'topic.scheduler_master_ip' };
     throw configError(
-      place,
-      `${named.ip}:${named.port} is no scheduler of the topic`,
-      'name one that is listed, or none',
+      location,
+      `${named.ip}:${named.port} is not a scheduler of the topic`,
+      'name a listed scheduler, or remove the key',
     );
   }
   if (named !== null) return { kind: 'fixed', leads: bind_ip === named.ip && port === named.port };
@@ -26,7 +26,7 @@ export function leaderRule(files: TopicFiles, conf: SchedulerConf): LeaderRule {
     return { kind: 'elected', key: scheduler_lock_key, lease_ms: scheduler_lock_lease_time_s * 1_000 };
   }
   if (scheduler.addrs.length === 1) return { kind: 'fixed', leads: true };
-  const place = { file: info.scheduler_config_path, key: 'scheduler.addrs' };
-  const what = `lists ${scheduler.addrs.length} schedulers, and the topic has no locks that elect one of them`;
-  throw configError(place, what, 'list lock servers, or only one scheduler');
+  const location = { file: info.scheduler_config_path, key: 'scheduler.addrs' };
+  const problem = `lists ${scheduler.addrs.length} schedulers, but the topic has no lock servers to elect a leader`;
+  throw configError(location, problem, 'list lock servers, or only one scheduler');
 }

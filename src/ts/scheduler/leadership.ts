@@ -1,42 +1,42 @@
-/** Which of a topic's schedulers leads: the one that the configuration names, or the one that holds the lock. */
-
 import { pause } from '../common/backoff.js';
+import type { Logger } from '../common/logger.js';
 import { PhxError } from '../errors.js';
 import type { HeldLock } from '../lock_client/held_lock.js';
 import type { LockClient } from '../lock_client/lock_client.js';
 
-/** Wait after a try that no lock server answered, in milliseconds. */
+/** The delay before retrying after a failed attempt to take the lock, in milliseconds. */
 const RETRY_MS = 1_000;
 
-/** How the leader is found. */
+/** How the schedulers of a topic choose their leader. */
 export type LeaderRule =
-  /** It is the one that the configuration names, or the only one that there is. */
+  /** The configuration names the leader, or lists only one scheduler. */
   | { readonly kind: 'fixed'; readonly leads: boolean }
   | { readonly kind: 'elected'; readonly key: string; readonly lease_ms: number };
 
+/** Options of `Leadership`. */
 export interface LeadershipOptions {
   readonly rule: LeaderRule;
-  /** Not needed for a fixed leader. */
+  /** Opens the lock client. Not called if the leader is fixed. */
   readonly openLocks: () => Promise<LockClient>;
-  /** This scheduler leads from now on; called once for each time that it does. */
+  /** Called each time this scheduler becomes leader. */
   readonly onLead: () => void;
   readonly onEnd: (why: string) => void;
-  readonly log: (level: 'info' | 'warn', line: string) => void;
-  /** Gets what must not happen. */
-  readonly onDefect: (error: unknown) => void;
+  readonly logger: Logger;
+  /** Called with an unexpected error. */
+  readonly onBug: (error: unknown) => void;
 }
 
-/** See the head of this file. */
+/** Decides whether this scheduler leads: either the configuration names it, or it holds the election lock. */
 export class Leadership {
   readonly #options: LeadershipOptions;
   readonly #stop = new AbortController();
   readonly #running: Promise<void>;
   #held: HeldLock | null = null;
-  /** Why the last attempt to take the lock got no answer. */
-  #obstacle: string | null = null;
+  /** Why the last attempt to take the lock failed, or null if a lock server answered. */
+  #failure: string | null = null;
   #has_answer = false;
 
-  /** Begins to compete. */
+  /** Starts campaigning immediately. */
   constructor(options: LeadershipOptions) {
     this.#options = options;
     const { rule } = options;
@@ -45,10 +45,10 @@ export class Leadership {
       this.#running = Promise.resolve();
       return;
     }
-    this.#running = this.#compete(rule.key, rule.lease_ms).catch(options.onDefect);
+    this.#running = this.#campaign(rule.key, rule.lease_ms).catch(options.onBug);
   }
 
-  /** Whether this scheduler certainly leads at this moment. */
+  /** True only while this scheduler is certain that it leads. */
   get leads(): boolean {
     const { rule } = this.#options;
     if (this.#stop.signal.aborted) return false;
@@ -56,33 +56,33 @@ export class Leadership {
   }
 
   /** Why this scheduler cannot take part in an election; null if it can, or if the leader is fixed. */
-  get obstacle(): string | null {
-    if (this.#has_answer || this.#options.rule.kind === 'fixed') return this.#obstacle;
-    return this.#obstacle ?? 'no lock server has answered yet; schedulers need the lock servers to elect a leader';
+  get not_ready_reason(): string | null {
+    if (this.#has_answer || this.#options.rule.kind === 'fixed') return this.#failure;
+    return this.#failure ?? 'no lock server has answered yet; schedulers need the lock servers to elect a leader';
   }
 
-  /** Gives the lead up: another one can have it once this resolves. */
+  /** Resigns. Another scheduler can take the lock once this resolves. */
   async close(): Promise<void> {
     this.#stop.abort();
     await this.#running;
   }
 
-  async #compete(key: string, lease_ms: number): Promise<void> {
+  async #campaign(key: string, lease_ms: number): Promise<void> {
     const { signal } = this.#stop;
     let locks: LockClient | null = null;
     while (!signal.aborted) {
       try {
-        // It reads the configuration, which somebody may be changing.
+        // Opening reads the configuration files, which may be half-written, so it is retried too.
         locks ??= await this.#options.openLocks();
         const lock = await locks.tryAcquire(key, { lease_ms, signal });
-        this.#obstacle = null;
+        this.#failure = null;
         this.#has_answer = true;
         if (lock !== null) await this.#lead(lock, signal);
         else await pause(Math.min(RETRY_MS, lease_ms / 4), signal);
       } catch (error) {
         if (!(error instanceof PhxError)) throw error;
         if (signal.aborted) break;
-        this.#say(error.message);
+        this.#recordFailure(error.message);
         await pause(RETRY_MS, signal);
       }
     }
@@ -95,17 +95,17 @@ export class Leadership {
     await either(lock.lost, signal);
     this.#held = null;
     const { reason } = lock.lost;
-    this.#options.onEnd(signal.aborted ? 'it stops' : reason instanceof Error ? reason.message : 'the lock is lost');
+    this.#options.onEnd(signal.aborted ? 'resigned' : reason instanceof Error ? reason.message : 'the lock was lost');
     if (signal.aborted) await lock.release();
   }
 
-  #say(reason: string): void {
-    if (this.#obstacle === null) this.#options.log('warn', `no leader can be elected, trying again: ${reason}`);
-    this.#obstacle = reason;
+  #recordFailure(reason: string): void {
+    if (this.#failure === null) this.#options.logger.warn({ reason }, 'cannot elect a leader; retrying');
+    this.#failure = reason;
   }
 }
 
-/** Resolves when one of the two fires. */
+/** Resolves when either signal is aborted. */
 function either(one: AbortSignal, other: AbortSignal): Promise<void> {
   if (one.aborted || other.aborted) return Promise.resolve();
   return new Promise((resolve) => {

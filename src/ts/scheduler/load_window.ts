@@ -1,30 +1,33 @@
-/** How busy a consumer is: the mean of its last reports, held on to while it changes only a little. */
+/** The number of reports in the moving average. */
 const SAMPLES_MAX = 6;
-/** As many reports make a mean that weights may follow. */
+/** The number of reports needed before the average may drive a reweighting. */
 const SAMPLES_MIN = 3;
-/** Reports after a change of weights that still tell of those before: the one that fetches the new ones, and the next. */
+/**
+ * Reports ignored after a reweighting, because they reflect the old weights: the one that fetches the new weights, and
+ * the next.
+ */
 const STALE_REPORTS = 2;
 
-/** What a consumer says of itself. */
+/** The load that a consumer reports. */
 export interface ReportedLoad {
-  /** Percent of its machine's processors. */
+  /** CPU usage of the consumer's machine, in percent. */
   readonly cpu: number;
-  /** Percent of its workers. */
+  /** The share of busy workers, in percent. */
   readonly proc_used_ratio: number;
 }
 
-/** A load as one number: that of the processors, raised by busy workers as far as the configuration says. */
+/** Combines a report into one number: CPU usage, scaled up by worker usage times `use_proc_used_ratio`. */
 export function loadOf({ cpu, proc_used_ratio }: ReportedLoad, use_proc_used_ratio: number): number {
   return Math.max(0, cpu) * (1 + (Math.max(0, proc_used_ratio) / 100) * use_proc_used_ratio);
 }
 
-/** See the head of this file. */
+/** A moving average of one consumer's load, with hysteresis so that small fluctuations are ignored. */
 export class LoadWindow {
   #samples: number[] = [];
   #stale = 0;
   #sticky: number | null = null;
 
-  /** Takes a report; the load moves if the mean is further from it than `sticky`. */
+  /** Adds a report. The load changes only if the average differs from it by more than `sticky`. */
   add(load: number, sticky: number): void {
     if (this.#stale > 0) {
       this.#stale -= 1;
@@ -35,17 +38,17 @@ export class LoadWindow {
     if (this.#sticky === null || this.#sticky <= 0 || Math.abs(mean - this.#sticky) > sticky) this.#sticky = mean;
   }
 
-  /** The load, for people; null before the first report that counts. */
+  /** The load to display, or null before the first counted report. */
   get load(): number | null {
     return this.#sticky;
   }
 
-  /** The load that weights may follow; null as long as there are too few reports since they changed. */
+  /** The load to balance by, or null until enough reports have arrived since the last reweighting. */
   get settled(): number | null {
     return this.#samples.length < SAMPLES_MIN ? null : this.#sticky;
   }
 
-  /** The weights change: what was reported so far says nothing about the new ones. */
+  /** Discards the samples, because they were measured under the previous weights. */
   restart(): void {
     this.#samples = [];
     this.#stale = STALE_REPORTS;

@@ -1,11 +1,11 @@
-/** scheduler_main: tells the consumers what each of them weighs. */
+/** The entry point of `scheduler_main`, which assigns weights to consumers. */
 import { withUsableAdmin } from '../config/server/optional_admin.js';
 import { loadSchedulerConf } from '../config/server/server_conf.js';
 import { runServer } from '../ops/lifecycle.js';
 import { SERVERS } from '../ops/server_commands.js';
 import { startScheduler } from './scheduler_server.js';
 
-/** Runs the program with its command-line arguments; sets the exit code. */
+/** Runs the program with its command-line arguments, and sets the exit code. */
 export function main(argv: readonly string[]): Promise<void> {
   return runServer(
     {

@@ -1,17 +1,16 @@
-/** What a scheduler measures. The names are an interface: people's dashboards use them. */
 import { Counter, Gauge, Histogram, type Registry } from 'prom-client';
 import { retCodeName } from '../protocol/ret_code.js';
 import type { Round } from './balance.js';
 
 const LATENCY_BUCKETS_S = [0.0005, 0.001, 0.002, 0.005, 0.01, 0.05, 0.1, 0.5, 1];
 
-/** Gauges, read when somebody asks. */
-export interface SchedulerFigures {
+/** The values behind the gauges, read at scrape time. */
+export interface SchedulerStats {
   readonly leads: boolean;
   readonly consumers: { readonly alive: number; readonly all: number };
 }
 
-/** See the head of this file. */
+/** A scheduler's metrics. Dashboards depend on the names, so they must not change. */
 export class SchedulerMetrics {
   readonly #requests: Counter<'method' | 'result'>;
   readonly #latency: Histogram<'method'>;
@@ -20,7 +19,7 @@ export class SchedulerMetrics {
   readonly #deaths: Counter;
   readonly #reweighed: Counter;
 
-  constructor(registry: Registry, figures: () => SchedulerFigures) {
+  constructor(registry: Registry, stats: () => SchedulerStats) {
     const registers = [registry];
     const counter = (name: string, help: string): Counter =>
       new Counter({ name: `phxqueue_scheduler_${name}`, help, registers });
@@ -32,28 +31,28 @@ export class SchedulerMetrics {
     });
     this.#latency = new Histogram({
       name: 'phxqueue_scheduler_request_seconds',
-      help: 'Time from the whole request to its answer',
+      help: 'Time from receiving a complete request to its response',
       labelNames: ['method'],
       buckets: LATENCY_BUCKETS_S,
       registers,
     });
-    this.#elections = counter('elections_total', 'Times that this scheduler came to lead');
-    this.#rounds = counter('rounds_total', 'Times that the weights were looked at');
-    this.#deaths = counter('consumer_deaths_total', 'Consumers that were found dead');
-    this.#reweighed = counter('reweighed_total', 'Living consumers whose weight changed');
-    const gauge = (name: string, help: string, read: (now: SchedulerFigures) => number): void => {
+    this.#elections = counter('elections_total', 'Times that this scheduler became leader');
+    this.#rounds = counter('rounds_total', 'Balancing rounds');
+    this.#deaths = counter('consumer_deaths_total', 'Consumers that were declared dead');
+    this.#reweighed = counter('reweighed_total', 'Weight changes of live consumers');
+    const gauge = (name: string, help: string, read: (now: SchedulerStats) => number): void => {
       new Gauge({
         name: `phxqueue_scheduler_${name}`,
         help,
         registers,
         collect() {
-          this.set(read(figures()));
+          this.set(read(stats()));
         },
       });
     };
     gauge('leads', '1 while this scheduler leads', ({ leads }) => Number(leads));
     gauge('consumers', 'Configured consumers of all topics', ({ consumers }) => consumers.all);
-    gauge('consumers_alive', 'Those of them that live; of a scheduler that leads', ({ consumers }) => consumers.alive);
+    gauge('consumers_alive', 'Live consumers; meaningful only on the leader', ({ consumers }) => consumers.alive);
   }
 
   answered(method: string, result: number, elapsed_ms: number): void {

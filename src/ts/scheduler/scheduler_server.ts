@@ -1,4 +1,8 @@
-/** A scheduler as it runs: configuration, leadership, balances, requests and admin pages. */
+/**
+ * This folder holds the scheduler. Consumers report their load to the leading scheduler and receive every consumer's
+ * weight, which determines how the queues are divided. This file connects configuration, leader election, balancing,
+ * the RPC server and the admin pages.
+ */
 
 import { isDeepStrictEqual } from 'node:util';
 import type { Registry } from 'prom-client';
@@ -18,26 +22,26 @@ import { SchedulerMetrics } from './metrics.js';
 import { SchedulerService } from './service.js';
 import { TopicBalances } from './topics.js';
 
-/** How often is looked whether a round is due, in milliseconds. */
+/** How often the scheduler checks whether a balancing round is due, in milliseconds. */
 const TICK_MS = 250;
-/** How long requests in work may take once the scheduler stops, in milliseconds. */
+/** How long in-flight requests may run during shutdown, in milliseconds. */
 const CLOSE_GRACE_MS = 1_000;
 const BODY_BYTES_MAX = 64 * 1024;
 
-/** Of one that was taken out of the configuration: consumers ask the others. */
+/** The rule for a scheduler that was removed from the configuration: it never leads. */
 const RETIRED: LeaderRule = { kind: 'fixed', leads: false };
 
-/** What a scheduler needs from the process around it. */
+/** Options of `startScheduler`. */
 export interface SchedulerOptions {
   readonly logger: Logger;
   readonly registry: Registry;
-  /** Something happened that must not. Called at most once. */
+  /** Called at most once, with an unexpected error. */
   readonly onFatal: (error: unknown) => void;
-  /** A clock that never goes back, in milliseconds; tests have their own. */
+  /** A monotonic clock in milliseconds. Tests substitute their own. */
   readonly now_ms?: () => number;
 }
 
-/** Starts a scheduler; resolves once it listens. Throws PhxError CONFIG; nothing is left running then. */
+/** Starts a scheduler and resolves once it listens. On failure it stops everything and throws PhxError CONFIG. */
 export async function startScheduler(conf: SchedulerConf, options: SchedulerOptions): Promise<Scheduler> {
   const onWarning = (line: string): void => options.logger.warn(line);
   const config = loadGlobalConfig(conf.global_config_path, { onWarning });
@@ -51,7 +55,7 @@ export async function startScheduler(conf: SchedulerConf, options: SchedulerOpti
   return scheduler;
 }
 
-/** See the head of this file; made by `startScheduler`. */
+/** A running scheduler. Create it with `startScheduler`. */
 export class Scheduler {
   readonly #conf: SchedulerConf;
   readonly #options: SchedulerOptions;
@@ -62,7 +66,7 @@ export class Scheduler {
   #config: GlobalConfig;
   #rule: LeaderRule;
   #leadership: Leadership | null = null;
-  #following: Promise<void> = Promise.resolve();
+  #campaign_restart: Promise<void> = Promise.resolve();
   #rpc: RpcServer | null = null;
   #admin: AdminServer | null = null;
   #closing: Promise<void> | null = null;
@@ -80,20 +84,20 @@ export class Scheduler {
     }));
   }
 
-  /** See `startScheduler`. Called once. */
+  /** Starts the servers and the election. Only `startScheduler` calls this. */
   async start(): Promise<void> {
     await this.#listen();
     await this.#listenAdmin();
     this.#watchConfig();
     const timer = setInterval(() => this.#tick(), TICK_MS);
     this.#stops.push(() => clearInterval(timer));
-    this.#leadership = this.#compete();
-    this.#stops.push(() => this.#following);
-    // First of all others are told that they can lead.
+    this.#leadership = this.#campaign();
+    this.#stops.push(() => this.#campaign_restart);
+    // Stops run in reverse order, so the scheduler resigns first and a successor can take over early.
     this.#stops.push(() => this.#leadership?.close());
   }
 
-  /** What it does, for people. */
+  /** A summary for the startup log line. */
   get description(): string {
     const { bind_ip, port } = this.#conf.server;
     return `serves weights on ${bind_ip}:${port} (topic ${this.#conf.topic})`;
@@ -103,19 +107,19 @@ export class Scheduler {
     return this.#admin?.port ?? null;
   }
 
-  /** Whether it certainly leads at this moment. */
+  /** True only while this scheduler is certain that it leads. */
   get leads(): boolean {
     return this.#leadership?.leads ?? false;
   }
 
-  /** Whether a leader can be elected, or is. */
+  /** The scheduler is ready if the leader is fixed or the lock servers answer. */
   ready(): Condition {
-    if (this.#leadership === null || this.#closing !== null) return { ok: false, reason: 'it does not run' };
-    const { obstacle } = this.#leadership;
-    return { ok: obstacle === null, reason: obstacle ?? '' };
+    if (this.#leadership === null || this.#closing !== null) return { ok: false, reason: 'the server is not running' };
+    const { not_ready_reason } = this.#leadership;
+    return { ok: not_ready_reason === null, reason: not_ready_reason ?? '' };
   }
 
-  /** Stops; gives the lead up first. */
+  /** Resigns leadership, then stops. */
   close(): Promise<void> {
     this.#closing ??= this.#close();
     return this.#closing;
@@ -167,46 +171,51 @@ export class Scheduler {
       status: () => ({
         leads: this.leads,
         leader: this.#rule.kind,
-        // Others hear nothing from the consumers.
+        // Only the leader receives load reports.
         ...(this.leads ? { topics: this.#balances.state(this.#now_ms()) } : {}),
         rpc: this.#rpc?.stats(),
       }),
     });
     this.#admin = server;
     this.#stops.push(() => server.close());
-    logger.info(`admin pages on http://${admin.ip}:${server.port}/`);
+    logger.info({ url: `http://${admin.ip}:${server.port}/` }, 'serving admin pages');
   }
 
   #watchConfig(): void {
     const { logger, registry } = this.#options;
     const watch = new ConfigWatch({
       config: this.#config,
-      accept: (config) => this.#use(config),
+      accept: (config) => this.#applyConfig(config),
       logger,
     });
     configMetrics(registry, () => watch.state);
     this.#stops.push(() => watch.close());
   }
 
-  /** Puts a changed configuration to work. Throws PhxError CONFIG, and nothing changes. */
-  #use(config: GlobalConfig): void {
+  /** Applies a changed configuration. If it is invalid, throws PhxError CONFIG and changes nothing. */
+  #applyConfig(config: GlobalConfig): void {
     const rule = this.#isListed(config) ? this.#ruleOf(config) : RETIRED;
     if (rule === RETIRED && this.#rule !== RETIRED) {
-      this.#options.logger.warn('the configuration lists this scheduler no more: it does not lead, and can be stopped');
+      this.#options.logger.warn(
+        'this scheduler was removed from the configuration; it does not lead and can be stopped',
+      );
     }
-    const again = !isDeepStrictEqual([rule, this.#locksOf(config)], [this.#rule, this.#locksOf(this.#config)]);
+    const election_changed = !isDeepStrictEqual(
+      [rule, this.#locksOf(config)],
+      [this.#rule, this.#locksOf(this.#config)],
+    );
     this.#config = config;
     this.#rule = rule;
     this.#balances.configure(config, this.#now_ms());
-    if (again) this.#following = this.#following.then(() => this.#competeAnew());
+    if (election_changed) this.#campaign_restart = this.#campaign_restart.then(() => this.#restartCampaign());
   }
 
-  async #competeAnew(): Promise<void> {
+  async #restartCampaign(): Promise<void> {
     await this.#leadership?.close();
-    if (this.#closing === null) this.#leadership = this.#compete();
+    if (this.#closing === null) this.#leadership = this.#campaign();
   }
 
-  #compete(): Leadership {
+  #campaign(): Leadership {
     const { logger } = this.#options;
     const { server, topic, global_config_path } = this.#conf;
     return new Leadership({
@@ -215,7 +224,7 @@ export class Scheduler {
         LockClient.open({
           global_config_path,
           topic,
-          // The address with its port: schedulers may share a machine.
+          // The id includes the port, because schedulers may share a machine.
           client_id: `${server.bind_ip}:${server.port}`,
           // The scheduler reads the same files and logs their warnings.
           onWarning: () => undefined,
@@ -226,12 +235,12 @@ export class Scheduler {
         scheduler_events.lead.publish({ leads: true });
         logger.info('this scheduler leads');
       },
-      onEnd: (why) => {
+      onEnd: (reason) => {
         scheduler_events.lead.publish({ leads: false });
-        logger.info(`this scheduler leads no more: ${why}`);
+        logger.info({ reason }, 'this scheduler stopped leading');
       },
-      log: (level, line) => logger[level](line),
-      onDefect: this.#options.onFatal,
+      logger,
+      onBug: this.#options.onFatal,
     });
   }
 
@@ -240,10 +249,13 @@ export class Scheduler {
     for (const { topic_name, round } of this.#balances.tick(this.#now_ms())) {
       this.#metrics.round(round);
       scheduler_events.round.publish({ topic_name, ...round });
-      const say = (what: string): void => this.#options.logger.info(`topic ${topic_name}: ${what}`);
-      for (const { ip, port } of round.died) say(`consumer ${ip}:${port} is silent, its queues go to others`);
-      for (const { ip, port } of round.revived) say(`consumer ${ip}:${port} is back`);
-      if (round.reweighed > 0) say(`${round.reweighed} consumers have another weight`);
+      const { logger } = this.#options;
+      const topic = topic_name;
+      for (const { ip, port } of round.died)
+        logger.info({ topic, consumer: `${ip}:${port}` }, 'consumer stopped reporting; reassigning its queues');
+      for (const { ip, port } of round.revived)
+        logger.info({ topic, consumer: `${ip}:${port}` }, 'consumer is reporting again');
+      if (round.reweighed > 0) logger.info({ topic, consumers: round.reweighed }, 'changed consumer weights');
     }
   }
 

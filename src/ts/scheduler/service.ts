@@ -1,5 +1,3 @@
-/** The method of the scheduler's RPC service: a consumer tells its load and hears what everybody weighs. */
-
 import type { LogFields, Logger } from '../common/logger.js';
 import { ThrottledLogger } from '../common/throttled_logger.js';
 import { PhxError } from '../errors.js';
@@ -8,20 +6,17 @@ import { RetCode, retCodeName, TransportResult } from '../protocol/ret_code.js';
 import type { RpcAnswer } from '../rpc/server/server.js';
 import type { Balance } from './balance.js';
 
-/** A consumer and a scheduler whose files differ. */
-const WORTH_A_LINE: ReadonlySet<number> = new Set([RetCode.RANGE_TOPIC, RetCode.RANGE_CONSUMER]);
-
-/** What requests are served with. */
+/** Options of `SchedulerService`. */
 export interface SchedulerServiceOptions {
   readonly leads: () => boolean;
   readonly find: (topic_id: number) => Pick<Balance, 'report' | 'ready' | 'scales'> | undefined;
   readonly now_ms: () => number;
   readonly logger: Logger;
-  /** A request was answered. */
+  /** Called after each request, for metrics. */
   readonly onAnswer: (method: string, result: number, elapsed_ms: number) => void;
 }
 
-/** See the head of this file. */
+/** Implements the RPC method GetAddrScale: a consumer reports its load and receives all consumers' weights. */
 export class SchedulerService {
   readonly methods = { GetAddrScale: (body: Uint8Array): Promise<RpcAnswer> => this.#answer(body) };
   readonly #options: SchedulerServiceOptions;
@@ -66,11 +61,10 @@ export class SchedulerService {
     return { result: RetCode.OK, body: [encode('GetAddrScaleResponse', { addr_scales })] };
   }
 
+  /** Logs the refusal, because it means that the consumer's configuration differs from the scheduler's. */
   #refuse(result: number, sender: LogFields): RpcAnswer {
-    if (WORTH_A_LINE.has(result)) {
-      const fields = { ret: retCodeName(result), ...sender };
-      this.#refusals.warn(`${result}`, fields, 'refused GetAddrScale from an unconfigured topic or consumer');
-    }
+    const fields = { ret: retCodeName(result), ...sender };
+    this.#refusals.warn(`${result}`, fields, 'refused GetAddrScale from an unconfigured topic or consumer');
     return { result, body: [] };
   }
 }

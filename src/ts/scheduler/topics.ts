@@ -1,14 +1,13 @@
-/** The balances of all topics of a configuration. */
 import type { GlobalConfig } from '../config/global_config.js';
 import { Balance, type Round } from './balance.js';
 
-/** A round of one topic. */
+/** The outcome of one topic's balancing round. */
 export interface TopicRound {
   readonly topic_name: string;
   readonly round: Round;
 }
 
-/** See the head of this file. Times are of a clock that never goes back, in milliseconds. */
+/** Holds one `Balance` per configured topic. All times are monotonic milliseconds. */
 export class TopicBalances {
   readonly #balances = new Map<number, { readonly name: string; readonly balance: Balance }>();
 
@@ -16,7 +15,7 @@ export class TopicBalances {
     this.configure(config, now_ms);
   }
 
-  /** Takes a changed configuration over; what is known of topics that stay is kept. */
+  /** Applies a changed configuration, keeping the state of the topics that remain. */
   configure(config: GlobalConfig, now_ms: number): void {
     for (const topic_id of this.#balances.keys()) {
       if (config.topicById(topic_id) === undefined) this.#balances.delete(topic_id);
@@ -29,7 +28,7 @@ export class TopicBalances {
     }
   }
 
-  /** This scheduler leads from now on. */
+  /** Resets all topics for a new term as leader. */
   begin(now_ms: number): void {
     for (const { balance } of this.#balances.values()) balance.begin(now_ms);
   }
@@ -38,7 +37,7 @@ export class TopicBalances {
     return this.#balances.get(topic_id)?.balance;
   }
 
-  /** The rounds that were due. */
+  /** Runs the balancing rounds that are due, and returns their outcomes. */
   tick(now_ms: number): TopicRound[] {
     return [...this.#balances.values()].flatMap(({ name, balance }) => {
       const round = balance.tick(now_ms);
@@ -55,7 +54,7 @@ export class TopicBalances {
     return { alive, all };
   }
 
-  /** For status pages. */
+  /** Returns the `topics` section of `/status`. */
   state(now_ms: number): Record<string, unknown> {
     const entries = [...this.#balances.values()].map(({ name, balance }): [string, unknown] => {
       const consumers = balance.state(now_ms).map(({ addr, ...state }) => ({

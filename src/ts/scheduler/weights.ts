@@ -1,10 +1,10 @@
-/** What consumers are to weigh, by what their machines have to do. A function of its arguments alone. */
+/** Computes consumer weights from their loads. All functions here are pure. */
 import type { Topic } from '../config/schema.js';
 
-/** Most that one change multiplies or divides a weight by: a single odd load must not move everything. */
+/** The largest factor by which one step changes a weight, so that one outlier cannot move all queues. */
 const STEP_MAX = 2;
 
-/** Settings of a topic that weights depend on. */
+/** The topic settings that the weights depend on. */
 export type WeightSettings = Pick<
   Topic,
   | 'scheduler_use_init_weight'
@@ -14,51 +14,54 @@ export type WeightSettings = Pick<
   | 'scheduler_weight_sticky'
 >;
 
-/** A living consumer. */
-export interface Weighed {
-  /** As configured. */
+/** The weights and load of one live consumer. */
+export interface ConsumerLoad {
+  /** The configured weight. */
   readonly initial: number;
-  /** As it is now; a fraction, so that small steps are not lost. */
+  /** The current weight. It is fractional, so that small steps are not lost to rounding. */
   readonly weight: number;
-  /** Its load under this weight; null: not known yet. */
+  /** The load measured under the current weight, or null if it is not yet known. */
   readonly load: number | null;
 }
 
 /**
- * The weights of living consumers, in their order. Configured ones with scheduler_use_init_weight. Else they stay as long as
- * nobody is overloaded: above scheduler_max_load and far above the mean. Then those that are far from the mean go towards the
- * weight that would give it to them, if load follows weight: all of the way with a `gain` of 1. Unless that is little change
- * for the queues that would move.
+ * Returns the new weights of live consumers, in input order. With `scheduler_use_init_weight` these are the configured
+ * weights.
+ *
+ * Otherwise weights change only if a consumer is overloaded: above `scheduler_max_load` and far above the mean. Each
+ * consumer far from the mean then moves towards the weight that would give it the mean load, assuming that load is
+ * proportional to weight. A `gain` of 1 takes the full step. A change that averages no more than
+ * `scheduler_weight_sticky` is skipped, because it is not worth moving queues for.
  */
-export function weigh(consumers: readonly Weighed[], settings: WeightSettings, gain = 1): number[] {
+export function weigh(consumers: readonly ConsumerLoad[], settings: WeightSettings, gain = 1): number[] {
   if (settings.scheduler_use_init_weight === 1) return consumers.map(({ initial }) => initial);
   const now = consumers.map(({ weight }) => weight);
   const loads = consumers.map(({ load }) => load).filter((load) => load !== null);
-  // A mean of some would be another one once all have reported.
+  // Wait for all loads, because a partial mean would be misleading.
   if (loads.length < consumers.length || loads.length === 0) return now;
   const mean = loads.reduce((sum, load) => sum + load, 0) / loads.length;
-  const far = Math.max(1, settings.scheduler_max_mean_load_percent / 100);
-  if (!loads.some((load) => load > settings.scheduler_max_load && load > mean * far)) return now;
-  const wanted = consumers.map((consumer) => towardsMean(consumer, mean, far, settings, gain));
+  const tolerance = Math.max(1, settings.scheduler_max_mean_load_percent / 100);
+  if (!loads.some((load) => load > settings.scheduler_max_load && load > mean * tolerance)) return now;
+  const wanted = consumers.map((consumer) => towardsMean(consumer, mean, tolerance, settings, gain));
   const changes = wanted.map((weight, i) => Math.abs(weight - (now[i] ?? 0))).filter((change) => change > 0);
   const change = changes.reduce((sum, one) => sum + one, 0);
   return change > changes.length * settings.scheduler_weight_sticky ? wanted : now;
 }
 
 /**
- * Starts from the weight under which the load was measured. (From the configured one, as in the C++ original, a balanced
- * consumer would go back to where it was overloaded.)
+ * Scales the weight under which the load was measured. The C++ original scales the configured weight, which returns a
+ * balanced consumer to the weight that overloaded it.
  */
 function towardsMean(
-  { initial, weight, load }: Weighed,
+  { initial, weight, load }: ConsumerLoad,
   mean: number,
-  far: number,
+  tolerance: number,
   { scheduler_max_init_weight_percent }: WeightSettings,
   gain: number,
 ): number {
   const ratio = load === null || load <= 0 ? STEP_MAX : mean / load;
-  // Who is near the mean keeps its queues.
-  if (ratio < far && ratio > 1 / far) return weight;
+  // A consumer near the mean keeps its queues.
+  if (ratio < tolerance && ratio > 1 / tolerance) return weight;
   const step = Math.min(STEP_MAX, Math.max(1 / STEP_MAX, ratio)) ** gain;
   const most = (initial * scheduler_max_init_weight_percent) / 100;
   const least = Math.min(1, initial);
