@@ -29,7 +29,7 @@ test.serial('a new cluster serves only after all its replicas have started', asy
   cluster.stores[1]?.start();
   cluster.consumers[0]?.start();
   for (const store of [0, 1]) {
-    t.true(await cluster.storeLogged(store, 'does not serve yet: waiting for replica 3'));
+    t.true(await cluster.storeLogged(store, 'does not serve yet reason="waiting for replica 3'));
     t.is(await getResult(cluster, store), RetCode.NO_MASTER);
     t.true(await waitForReadyz(cluster, store, /^waiting for replica 3 .* all 3 replicas are up at the same time/));
   }
@@ -76,7 +76,7 @@ fullTest('with two of three disks wiped, no replica serves and each logs the rea
   cluster.stores[1]?.start();
   cluster.stores[2]?.start();
   for (const store of [1, 2]) {
-    t.true(await cluster.storeLogged(store, 'does not serve yet: waiting for replica 1'));
+    t.true(await cluster.storeLogged(store, 'does not serve yet reason="waiting for replica 1'));
     // The log line may date from the first bootstrap, so check the current state too.
     t.true(await waitForReadyz(cluster, store, /^waiting for replica 1/));
     t.is(await getResult(cluster, store), RetCode.NO_MASTER);

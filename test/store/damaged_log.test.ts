@@ -43,7 +43,7 @@ async function assertRejoins(t: ExecutionContext, cluster: StoreCluster, replica
   const [folder] = await quarantinedLogs(cluster, replica);
   t.truthy(folder, part);
   await cluster.until(`replica ${replica} is ready after damage of ${part}`, () => store.ready().ok);
-  t.regex(cluster.lines.join('\n'), new RegExp(`${replica} ERROR THE LOG WAS DAMAGED .* set aside as ${folder}`));
+  t.regex(cluster.lines.join('\n'), new RegExp(`${replica} ERROR THE LOG WAS DAMAGED .* path=${folder}`));
   t.regex(await page(cluster, replica, '/metrics'), /^phxqueue_log_set_aside 1$/m);
   await rm(folder ?? '', { recursive: true });
   t.regex(await page(cluster, replica, '/metrics'), /^phxqueue_log_set_aside 0$/m);
@@ -158,7 +158,7 @@ fullTest(
         /existing cluster: after log damage, a replica never/.test(cluster.store(replica).ready().reason),
       );
       const [folder] = await quarantinedLogs(cluster, replica);
-      t.regex(await page(cluster, replica, '/readyz'), new RegExp(`a damaged log was set aside as ${folder}`));
+      t.regex(await page(cluster, replica, '/readyz'), new RegExp(`a damaged log was quarantined as ${folder}`));
     }
     await cluster.haltAll();
     // They keep waiting after a restart.
@@ -194,7 +194,8 @@ fullTest('a second damaged log is not quarantined while the first one still exis
   const before = await quarantinedLogs(cluster, 2);
   await t.throwsAsync(cluster.startOne(2), {
     code: 'LOG_CORRUPT',
-    message: /may have held a vote; it is not set aside, because .*log\.damaged-.* is still there.* delete that folder/,
+    message:
+      /may have held a vote; the log is not quarantined, because .*log\.damaged-.* is still there.* delete that folder/,
   });
   t.deepEqual(await quarantinedLogs(cluster, 2), before);
   await rm(before[0] ?? '', { recursive: true });

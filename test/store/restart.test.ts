@@ -123,7 +123,7 @@ test('recovery reads only the items that were unacknowledged at the checkpoint',
   await cluster.until('the log is truncated', async () => (await firstRetained(cluster, 0)) > 10);
   await cluster.haltAll();
   await cluster.startAll();
-  t.regex(cluster.lines.join('\n'), /read 1 items of 1 Paxos groups/);
+  t.regex(cluster.lines.join('\n'), /replayed the log items=1 groups=1 /);
   const after = await new Caller(t, cluster).getAll(0);
   t.deepEqual(after, { prev: last - 1n, items: [[last, 'kept']] });
 });

@@ -26,7 +26,7 @@ test('creates a missing data folder with its parents, and logs that', async (t) 
   await edit(cluster, 0, cluster.dataFolder(0), `${cluster.dataFolder(0)}/deeper/still`);
   await cluster.startAll();
   t.true(
-    cluster.lines.some((line) => line.startsWith('0 INFO made the data folder ') && line.endsWith('/deeper/still')),
+    cluster.lines.some((line) => line.startsWith('0 INFO created the data folder ') && line.endsWith('/deeper/still')),
   );
   t.regex(cluster.store(0).description, /^serves store 1 of topic test on 127\.0\.0\.1:\d+ \(replica 1 of 1\)$/);
 });
@@ -43,7 +43,7 @@ test('a start-up error is a CONFIG error, and leaves nothing running', async (t)
 
   await mkdir(`${cluster.folder}/data`);
   await writeFile(cluster.dataFolder(0), 'a file');
-  await t.throwsAsync(cluster.startOne(0), { code: 'CONFIG', message: /Store\.DataDirPath: .* cannot be made/ });
+  await t.throwsAsync(cluster.startOne(0), { code: 'CONFIG', message: /Store\.DataDirPath: .* cannot be created/ });
   await rm(cluster.dataFolder(0));
 
   const taken = createServer().listen(second?.port, '127.0.0.1');
@@ -132,7 +132,7 @@ test('a new replica names the peers that it waits for, and logs no error', async
   const [, second, third] = cluster.addresses.map(({ paxos_port }, i) => `replica ${i + 1} (127.0.0.1:${paxos_port})`);
   const sentence = `waiting for ${second}, ${third}: a new cluster bootstraps only when all 3 replicas are up at the same time`;
   t.deepEqual(await page(admin_port, '/readyz'), { status: 503, text: `${sentence}\n` });
-  const line = `0 INFO this replica is new and does not serve yet: ${sentence}; until then `;
+  const line = `0 INFO this replica is new and does not serve yet reason="${sentence}"`;
   await cluster.until('the reason is logged', () => cluster.lines.some((logged) => logged.startsWith(line)));
   t.deepEqual(
     cluster.lines.filter((logged) => logged.startsWith('0 ERROR')),
@@ -160,7 +160,9 @@ test('after a failed write, a replica logs the error, stops answering and calls 
   t.like(cluster.fatal, [{ code: 'LOG_POISONED' }]);
   t.is(cluster.fatal.length, 1);
   t.deepEqual(store.health(), { ok: false, reason: 'LOG_POISONED: the disk is gone' });
-  t.true(cluster.lines.includes('0 ERROR LOG_POISONED: the disk is gone; this replica stops'));
+  t.true(
+    cluster.lines.includes('0 ERROR this replica stops after a fatal error error="LOG_POISONED: the disk is gone"'),
+  );
   await t.throwsAsync(RawConnection.open(cluster.addresses[0]?.port ?? 0));
 });
 

@@ -38,13 +38,13 @@ test('a reload warns about settings that need a restart, and applies the others'
   const cluster = await StoreCluster.start(t, { replicas: 1 });
   const caller = new Caller(t, cluster);
   await cluster.changeTopic({ store_paxos_master_lease: 900, store_paxos_max_hold_threads: 7 }, '0-19');
-  await untilLogged(cluster, /0 WARN .*topic\.store_paxos_master_lease: 900 instead of 1000: needs a restart/);
-  await untilLogged(cluster, /0 WARN .*topic\.store_paxos_max_hold_threads: 7 instead of 200: needs a restart/);
+  await untilLogged(cluster, /0 WARN .*needs a restart .*store_paxos_master_lease configured=900 running=1000/);
+  await untilLogged(cluster, /0 WARN .*needs a restart .*store_paxos_max_hold_threads configured=7 running=200/);
   t.true((await caller.add(15, ['taken'])) > 0n);
 
   const other_store = { store_id: 2, addrs: [{ ip: '127.0.0.1', port: 9, paxos_port: 10 }], scale: 100, pub_ids: [1] };
   await writeFile(join(cluster.folder, 'store.conf'), JSON.stringify({ stores: [other_store] }));
-  await untilLogged(cluster, /0 WARN .*127\.0\.0\.1:\d+ is not at its place of store 1 any more.*: needs a restart/);
+  await untilLogged(cluster, /0 WARN .*needs a restart .*store_id=1 address=127\.0\.0\.1:\d+ .*moved or removed/);
   t.true((await caller.add(15, ['the store still serves'])) > 0n);
 });
 
@@ -55,7 +55,7 @@ test('a store keeps its id when the files assign its address to another store', 
   const other_addrs = [{ ip: '127.0.0.1', port: 9, paxos_port: 10 }];
   const own = { store_id: STORE_ID, addrs: other_addrs, scale: 100, pub_ids: [1] };
   await writeFile(join(cluster.folder, 'store.conf'), JSON.stringify({ stores: [own, other] }));
-  await untilLogged(cluster, /0 WARN .* is not at its place of store 1 any more.*: needs a restart/);
+  await untilLogged(cluster, /0 WARN .*needs a restart .*store_id=1 .*moved or removed/);
   t.true((await caller.add(5, ['store 1 still'])) > 0n);
 });
 

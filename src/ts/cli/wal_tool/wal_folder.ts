@@ -2,7 +2,7 @@ import { readdir, stat } from 'node:fs/promises';
 import { join } from 'node:path';
 import { UsageError } from '../../common/command_line.js';
 import { PhxError } from '../../errors.js';
-import { LOG_FOLDER } from '../../replica/wal/log_folder.js';
+import { LOG_FOLDER } from '../../replica/wal/log_directory.js';
 import { findHolder } from '../../wal/folder_lock.js';
 import {
   readSegmentHeader,

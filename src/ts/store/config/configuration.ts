@@ -17,7 +17,7 @@ import type { StoreView } from './store_view.js';
 
 const STORES: ListedSets<StoreConfig> = {
   noun: 'store',
-  of: (files) => files.stores,
+  setsOf: (files) => files.stores,
   idOf: ({ store_id }) => store_id,
   keyPathOf: ({ info }) => `${info.store_config_path}: stores`,
   put: (files, sets) => ({ ...files, stores: sets }),
