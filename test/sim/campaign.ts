@@ -1,22 +1,24 @@
-/** Many seeds on several processes. */
+/** Runs a campaign: a range of seeds, spread over several worker processes. */
 import { type ChildProcess, fork } from 'node:child_process';
 import { fileURLToPath } from 'node:url';
 import type { Job, Report } from './worker.js';
 
-/** Every seed that is a multiple is simulated twice, on any of the processes: both runs must leave the same trace. */
-const REPLAY_EVERY = 50;
+/** Seeds that are multiples of this number run twice, on any worker. Both runs must produce the same trace. */
+export const REPLAY_EVERY = 50;
 
+/** The seeds to run, and callbacks for their results. */
 export interface CampaignOptions {
   readonly from: number;
   readonly count: number;
   readonly faults_ms: number;
   readonly processes: number;
-  /** Ends with the first failure. */
+  /** Stops after the first failure. */
   readonly bail: boolean;
-  readonly onFailure: (seed: number, what: string) => void;
+  readonly onFailure: (seed: number, message: string) => void;
   readonly onProgress: (done: number, failed: number) => void;
 }
 
+/** Totals over the seeds of a campaign. */
 export interface CampaignResult {
   readonly seeds: number;
   readonly failed: number;
@@ -24,11 +26,12 @@ export interface CampaignResult {
   readonly events: number;
   readonly acknowledged: number;
   readonly simulated_ms: number;
-  /** Of the traces, by seed. */
+  /** Trace hashes by seed. */
   readonly hashes: ReadonlyMap<number, string>;
   readonly reached: ReadonlyMap<string, number>;
 }
 
+/** Runs the seeds. A failing seed is reported through `onFailure` and does not reject the promise. */
 export function runCampaign(options: CampaignOptions): Promise<CampaignResult> {
   return new Campaign(options).run();
 }
@@ -73,8 +76,8 @@ class Campaign {
     const child = fork(fileURLToPath(new URL('worker.js', import.meta.url)));
     try {
       for (let job = this.#jobs.shift(); job !== undefined; job = this.#jobs.shift()) {
-        const report = await reportOf(child, job);
-        this.#take(report);
+        const report = await runJob(child, job);
+        this.#recordReport(report);
         if (report.failure !== null && (this.#options.bail || child.exitCode !== null)) this.#jobs.length = 0;
       }
     } finally {
@@ -82,7 +85,7 @@ class Campaign {
     }
   }
 
-  #take(report: Report): void {
+  #recordReport(report: Report): void {
     const { seed } = report;
     if (report.failure !== null) {
       this.#fail(seed, report.failure);
@@ -93,7 +96,7 @@ class Campaign {
     const known = this.#hashes.get(seed);
     if (known !== undefined) {
       this.#replayed += 1;
-      if (known !== result.trace_hash) this.#fail(seed, 'two runs of the seed left different traces');
+      if (known !== result.trace_hash) this.#fail(seed, 'two runs of the seed produced different traces');
       return;
     }
     this.#hashes.set(seed, result.trace_hash);
@@ -105,16 +108,16 @@ class Campaign {
     this.#options.onProgress(this.#seeds, this.#failed);
   }
 
-  #fail(seed: number, what: string): void {
+  #fail(seed: number, message: string): void {
     this.#failed += 1;
-    this.#options.onFailure(seed, what);
+    this.#options.onFailure(seed, message);
   }
 }
 
-function reportOf(child: ChildProcess, job: Job): Promise<Report> {
+function runJob(child: ChildProcess, job: Job): Promise<Report> {
   return new Promise((resolve) => {
     const onExit = (code: number | null, signal: string | null): void => {
-      resolve({ seed: job.seed, failure: `the process ended with ${code ?? signal}` });
+      resolve({ seed: job.seed, failure: `the worker process exited with ${code ?? signal}` });
     };
     child.once('exit', onExit);
     child.once('message', (report: Report) => {

@@ -1,11 +1,12 @@
-/** What must hold in every run. A violation throws with the simulated time; the runner adds the seed. */
+/** Safety invariants of the replicated log. A violation includes the simulated time; the runner adds the seed. */
 import { NO_BALLOT } from '../../src/ts/paxos/core/ballot.js';
 import { commandsOf, originOf } from '../../src/ts/paxos/core/value.js';
 import { CommandKind, decodeCommand } from '../../src/ts/store/state/command.js';
 
+/** Thrown when an invariant is broken. */
 export class Violation extends Error {
-  constructor(now_ms: number, what: string) {
-    super(`at ${now_ms.toFixed(3)} ms: ${what}`);
+  constructor(now_ms: number, message: string) {
+    super(`at ${now_ms.toFixed(3)} ms: ${message}`);
     this.name = 'Violation';
   }
 }
@@ -16,6 +17,7 @@ interface Acknowledged {
   readonly after: number;
 }
 
+/** Checks agreement, ordering and durability for one Paxos group, across all replicas. */
 export class Checker {
   readonly #now: () => number;
   readonly #origins = new Map<number, number>();
@@ -30,7 +32,7 @@ export class Checker {
     this.#now = now;
   }
 
-  /** Whether this is what was applied at the instance, if anything was. */
+  /** True if `value` matches the value applied at `instance`, or if no replica has applied that instance yet. */
   isChosen(instance: number, value: Uint8Array): boolean {
     const origin = this.#origins.get(instance);
     const isNoop = this.#commands.get(instance)?.length === 0 && origin === NO_BALLOT;
@@ -41,7 +43,7 @@ export class Checker {
     return this.#acknowledged.size;
   }
 
-  /** One value per instance, instances without gaps. */
+  /** Checks that replicas apply instances without gaps, and all apply the same value at each instance. */
   applied(replica: number, instance: number, previous: number, value: Uint8Array): void {
     this.#require(instance === previous + 1, `replica ${replica} applied ${instance} after ${previous}`);
     const origin = originOf(value);
@@ -59,11 +61,14 @@ export class Checker {
     this.#began.set(id, this.#highest);
   }
 
-  /** Real-time order: what was proposed after an acknowledgement comes after it. */
+  /** Checks real-time order: a proposal that began after another was acknowledged must get a higher instance. */
   acknowledge(id: number, instance: number): void {
     const after = this.#began.get(id) ?? 0;
     this.#require(!this.#acknowledged.has(id), `proposal ${id} was acknowledged twice`);
-    this.#require(instance > after, `proposal ${id} at ${instance} was overtaken by one acknowledged at ${after}`);
+    this.#require(
+      instance > after,
+      `proposal ${id} got instance ${instance}, but began after instance ${after} was acknowledged`,
+    );
     this.#require(this.#commands.get(instance)?.includes(id) === true, `proposal ${id} is not in instance ${instance}`);
     this.#acknowledged.set(id, { instance, after });
     this.#highest = Math.max(this.#highest, instance);
@@ -74,14 +79,14 @@ export class Checker {
     if (masters.length > 1) this.#fail(`replicas ${masters.join(' and ')} both serve as master`);
   }
 
-  /** Linearizable: a master has applied whatever was acknowledged before. */
+  /** Checks that a read is linearizable: the master must have applied every acknowledged proposal. */
   read(replica: number, applied_through: number): void {
     this.reads += 1;
     if (applied_through >= this.#highest) return;
     this.#fail(`master ${replica} has applied ${applied_through}, but ${this.#highest} was acknowledged`);
   }
 
-  /** After healing: nothing acknowledged is missing. */
+  /** Checks, after healing, that no acknowledged proposal was lost and no proposal was chosen twice. */
   finish(applied_through: number): void {
     for (const [id, { instance }] of this.#acknowledged) {
       this.#require(instance <= applied_through, `acknowledged proposal ${id} at ${instance} was lost`);
@@ -90,17 +95,17 @@ export class Checker {
     this.#require(new Set(all).size === all.length, 'a proposal was chosen twice');
   }
 
-  #require(holds: boolean, what: string): void {
-    if (!holds) this.#fail(what);
+  #require(holds: boolean, message: string): void {
+    if (!holds) this.#fail(message);
   }
 
-  #fail(what: string): never {
-    throw new Violation(this.#now(), what);
+  #fail(message: string): never {
+    throw new Violation(this.#now(), message);
   }
 }
 
-/** Ids of the proposals in a value: the time in an ADD command is the id; other commands have none. */
-export function idsIn(value: Uint8Array): number[] {
+/** Returns the proposal ids in a value. The workload stores each id in the timestamp of an ADD command. */
+function idsIn(value: Uint8Array): number[] {
   const ids: number[] = [];
   for (const { offset, length } of commandsOf(value)) {
     const command = decodeCommand(value.subarray(offset, offset + length));

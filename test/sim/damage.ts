@@ -1,4 +1,4 @@
-/** Damage to the durable part of a simulated log, where the log promises to notice it. */
+/** Corrupts the durable part of a simulated log, where the log guarantees to detect corruption. */
 import { RecordKind } from '../../src/ts/wal/engine.js';
 import { recordBytes, SEGMENT_HEADER_BYTES, segmentName, segmentSeed } from '../../src/ts/wal/format/format.js';
 import { MARKS_NAME, readMarks } from '../../src/ts/wal/format/marks.js';
@@ -6,11 +6,14 @@ import { type ScannedRecord, scanSegment } from '../../src/ts/wal/format/segment
 import { type Inode, SECTOR_BYTES, type SimDisk } from '../wal/sim_disk.js';
 import type { Random } from './random.js';
 
-/** Only the marks tell damage of the last batch from an unfinished write. */
-const AT_END = 0.7;
+/**
+ * Probability of corrupting the last END_BYTES of the log. There, only the marks file distinguishes corruption from a
+ * torn write.
+ */
+const AT_END_CHANCE = 0.7;
 const END_BYTES = 300;
 
-/** A segment, and the offset up to which the durable marks call it durable. Damage behind that looks like an unfinished write. */
+/** A segment and its durable end according to the marks file. Corruption after `end` looks like a torn write. */
 interface DurableSegment {
   readonly segment: number;
   readonly inode: Inode;
@@ -24,19 +27,22 @@ export interface Target extends ScannedRecord {
   readonly is_latest: boolean;
 }
 
-/** Flips two bits of a byte, which no checksum corrects. Returns what was done, or null if there is nothing to damage. */
+/**
+ * Flips two bits of one byte, which checksum correction cannot undo. Returns a description, or null if the log has no
+ * durable segment.
+ */
 export function damage(disk: SimDisk, identity: Uint8Array, random: Random): string | null {
   const segments = durableSegments(disk, identity);
   const newest = segments.at(-1);
   if (newest === undefined) return null;
-  const at_end = random.chance(AT_END);
+  const at_end = random.chance(AT_END_CHANCE);
   const { segment, inode, end } = at_end ? newest : random.pick(segments);
   const at = random.integer(at_end ? Math.max(0, end - END_BYTES) : 0, end - 1);
   xor(inode, at, 0b11 << random.integer(0, 6));
   return `two bits at byte ${at} of segment ${segment}`;
 }
 
-/** The intact records of a log, oldest first. A record whose repair is not durable yet is not among them. */
+/** Lists the intact records of a log, oldest first. Skips records whose repair is not durable yet. */
 export function targetsOf(disk: SimDisk, identity: Uint8Array): Target[] {
   const found: Omit<Target, 'is_latest'>[] = [];
   for (const each of durableSegments(disk, identity)) {
@@ -53,12 +59,12 @@ export function targetsOf(disk: SimDisk, identity: Uint8Array): Target[] {
   return found.map((record) => ({ is_latest: latest.get(keyOf(record)) === record, ...record }));
 }
 
-/** Kind, group and instance of a record. */
+/** Returns a record's kind, group and instance as text. */
 export function keyOf({ kind, group, instance }: ScannedRecord): string {
   return `${kind === RecordKind.entry ? 'entry' : 'state'} ${instance} of group ${group}`;
 }
 
-/** Flips one bit among the first `bytes` of a record, and returns what was done. */
+/** Flips one bit among the first `bytes` of a record, and returns a description for the trace. */
 export function flipBit(target: Target, bytes: number, random: Random): string {
   const at = random.integer(0, bytes - 1);
   xor(target.in.inode, target.offset + at, 1 << random.integer(0, 7));

@@ -1,21 +1,23 @@
 /**
- * Two replicas that do not hear each other compete for the votes of the rest. Who has said something to the one restarts, and hears only
- * the other one at first: what it forgot of what it said would do the most harm now.
+ * Provokes dueling leaders: two replicas that cannot reach each other compete for the votes of the rest. A voter that
+ * has answered one of them restarts, and at first reaches only the other. A forgotten promise or lease grant does the
+ * most harm at that moment.
  */
 import type { Machine } from './machine.js';
 import type { World } from './world.js';
 
-/** In leases: what a duel takes, and when those restart that granted the leader its lease. */
+/** In lease periods: the length of a duel, and the range of the delay before the lease grantors restart. */
 const DURATION = 3;
 const RESTART_MIN = 1;
 const RESTART_MAX = 2;
 
 interface Duel {
   readonly leader: Machine;
-  /** Nobody hears the leader until somebody has voted for another one. */
-  readonly unheard: boolean;
+  /** True if the leader is cut off from all replicas until one of them has voted for a rival. */
+  readonly is_isolated: boolean;
 }
 
+/** Runs at most one duel at a time. */
 export class Duels {
   readonly #world: World;
   #duel: Duel | null = null;
@@ -24,22 +26,22 @@ export class Duels {
     this.#world = world;
   }
 
-  /** The rival is a replica that does not hear the leader, or whoever stands once nobody hears it. One duel at a time. */
+  /** Starts a duel, by cutting the leader off either from one chosen rival or from all replicas. */
   begin(leader: Machine): void {
     if (this.#duel !== null) return;
     const { network, random, timeline, plan, machines } = this.#world;
     const { lease_ms } = plan.core;
     const others = machines.filter((machine) => machine !== leader);
-    const unheard = random.chance(0.5);
-    this.#duel = { leader, unheard };
-    if (unheard) {
-      for (const other of others) this.#divide(leader, other);
+    const is_isolated = random.chance(0.5);
+    this.#duel = { leader, is_isolated };
+    if (is_isolated) {
+      for (const other of others) this.#disconnect(leader, other);
     } else {
       const rival = random.pick(others);
-      this.#divide(leader, rival);
+      this.#disconnect(leader, rival);
       timeline.after(lease_ms * random.between(RESTART_MIN, RESTART_MAX), () => {
         if (this.#world.healing) return;
-        this.#world.sometimes('those restart who granted a lease');
+        this.#world.sometimes('the grantors of a lease restart');
         for (const other of others) if (other !== rival) this.#restart(other, leader, rival);
       });
     }
@@ -49,33 +51,36 @@ export class Duels {
     });
   }
 
-  /** A replica has just promised something to a rival of the leader. */
-  promised(voter: Machine): void {
+  /** Called when `voter` has sent a promise. Restarts it if an isolated leader still considers itself leader. */
+  onPromise(voter: Machine): void {
     const { machines, healing } = this.#world;
-    if (healing || this.#duel?.unheard !== true) return;
+    if (healing || this.#duel?.is_isolated !== true) return;
     const { leader } = this.#duel;
-    const rival = machines.find((machine) => machine !== voter && machine.process?.stands(0) === true);
+    const rival = machines.find((machine) => machine !== voter && machine.process?.isCandidate(0) === true);
     if (leader.process?.leads(0) !== true || leader === voter || rival === undefined) return;
-    this.#world.sometimes('a vote is given while another replica leads');
+    this.#world.sometimes('a vote is granted while another replica leads');
     this.#restart(voter, rival, leader);
   }
 
-  /** A replica that has said something to `one` hears only `other` for a while; `one` learns as late that it restarted. */
+  /**
+   * Restarts `voter` and connects it to `other`. Messages between `voter` and `one` are delayed, so `one` learns of the
+   * restart late.
+   */
   #restart(voter: Machine, one: Machine, other: Machine): void {
     const { network, random, plan } = this.#world;
     const duration_ms = plan.core.lease_ms * random.between(0.2, 0.6);
     network.clog(one.id, voter.id, duration_ms);
     network.clog(voter.id, one.id, duration_ms);
-    this.#unite(other, voter);
+    this.#reconnect(other, voter);
     voter.crash(true);
   }
 
-  #divide(one: Machine, other: Machine): void {
+  #disconnect(one: Machine, other: Machine): void {
     this.#world.network.block(one.id, other.id);
     this.#world.network.block(other.id, one.id);
   }
 
-  #unite(one: Machine, other: Machine): void {
+  #reconnect(one: Machine, other: Machine): void {
     this.#world.network.unblock(one.id, other.id);
     this.#world.network.unblock(other.id, one.id);
   }

@@ -1,4 +1,7 @@
-/** What can go wrong in one run, and how often: all drawn from the seed. A kind of fault is absent from about half of the runs. */
+/**
+ * Draws the configuration and the fault rates of a run from its seed. Most fault kinds are off in about half of the
+ * runs.
+ */
 
 import type { CheckpointOptions } from '../../src/ts/paxos/checkpoint/checkpointer.js';
 import { type CoreOptions, DEFAULT_CORE_OPTIONS } from '../../src/ts/paxos/core/types.js';
@@ -6,70 +9,80 @@ import type { NodeLimits } from '../../src/ts/paxos/node_options.js';
 import type { ScrubOptions } from '../../src/ts/wal/repair/scrubber.js';
 import type { Random } from './random.js';
 
-/** Times are means in milliseconds; infinite for what never happens. The others are probabilities. */
+/**
+ * Fault rates. A `_mean_ms` field is a mean time, and infinite if the fault is off. Numbers without a unit are
+ * probabilities unless noted.
+ */
 export interface Faults {
   readonly drop: number;
   readonly duplicate: number;
   readonly delay: number;
   readonly delay_mean_ms: number;
-  /** Mean time from one replica to another, in milliseconds. */
+  /** Mean one-way latency between two replicas, in milliseconds. */
   readonly latencyBetween: (from: number, to: number) => number;
   readonly partition_mean_ms: number;
   /** Another replica competes with the leader for the votes of the rest (duels.ts). */
   readonly duel_mean_ms: number;
   readonly clog_mean_ms: number;
   readonly crash_mean_ms: number;
-  /** A machine that crashed stays away for at most about so long. */
+  /** Mean downtime of the longer outages after a crash. */
   readonly down_max_ms: number;
-  /** A crash is a power cut of the machine; else only the process dies, and what it wrote is still to be read. */
+  /** Probability that a crash is a power cut. Otherwise only the process dies, and its unsynced writes survive. */
   readonly power_cut: number;
   readonly clean_restart_mean_ms: number;
-  /** Crashes of the sender right after such a message has left, and of all after an acknowledgement. */
+  /**
+   * Probabilities that the sender crashes right after sending such a message, and that all machines lose power right
+   * after an acknowledgement.
+   */
   readonly crash_after_promise: number;
   readonly crash_after_accepted: number;
   readonly crash_after_grant: number;
   readonly power_cut_after_acknowledgement: number;
-  /** Crashes at a creation, renaming, removal or sync of names, and between a write and its sync. */
+  /** Probabilities of a crash at a folder operation (create, rename, unlink, sync), and just before a file sync. */
   readonly crash_at_name: number;
   readonly crash_at_sync: number;
   readonly pause_mean_ms: number;
   readonly sleep_mean_ms: number;
   readonly clock_set_mean_ms: number;
-  /** Monotonic clocks run so much too fast or slow at most. */
+  /** Maximum relative rate error of the monotonic clocks. */
   readonly drift: number;
   readonly sync_mean_ms: number;
-  /** A sync that takes a hundred times as long. */
+  /** Probability that a sync takes a hundred times as long. */
   readonly stall: number;
   readonly slow_disk_mean_ms: number;
   readonly write_error: number;
   readonly sync_error: number;
   readonly full_disk_mean_ms: number;
-  /** Damage of durable data, found at the start after a crash. */
+  /** Probability that durable data is corrupted while a machine has no power. */
   readonly damage: number;
   /** One bit flips in each of two logs or of all, whether their replicas run or not (rot.ts). */
   readonly bit_flip_mean_ms: number;
   /** A sector of a running replica's log is erased. */
   readonly erased_sector_mean_ms: number;
-  /** Of a minority of the replicas at a time: the folder is lost, or one of before an earlier start is put in its place. */
+  /**
+   * Probabilities, at a boot, that the data folder is lost, and that a copy is taken to be restored later. Only a
+   * minority of the replicas loses data at a time.
+   */
   readonly wipe: number;
   readonly old_copy: number;
-  /** An operator takes a place away from the groups, and gives it back. */
+  /** An operator removes a replica from all Paxos groups and later adds it back. */
   readonly members_mean_ms: number;
 }
 
+/** The client workload and background activity of a run. */
 export interface Load {
   readonly propose_mean_ms: number;
-  /** The same once everything heals. */
+  /** Replaces `propose_mean_ms` during the healing phase. */
   readonly healed_propose_mean_ms: number;
   readonly item_bytes_max: number;
   readonly read_mean_ms: number;
-  /** Of the consumers that acknowledge: those that have kept up in all queues. */
+  /** Probability that an acknowledgement covers all items, in all queues and consumer groups of a Paxos group. */
   readonly keeps_up: number;
-  readonly ballast_mean_ms: number;
+  readonly synthetic_mean_ms: number;
   readonly checkpoint_mean_ms: number;
 }
 
-/** Everything that is drawn before a run begins. */
+/** All parameters of a run. They are drawn before it begins. */
 export interface Plan {
   readonly replicas: number;
   readonly groups: number;
@@ -84,6 +97,7 @@ export interface Plan {
 
 const NEVER = Number.POSITIVE_INFINITY;
 
+/** Draws the parameters of a run. Changing the order of the draws changes the meaning of every seed. */
 export function drawPlan(random: Random): Plan {
   const lease_ms = random.pick([300, 300, 1_000]);
   const faults = drawFaults(random);
@@ -104,7 +118,7 @@ export function drawPlan(random: Random): Plan {
     },
     limits: {
       value_cache_bytes_max: random.pick([1_000, 20_000]),
-      // A round trip brings several times what is proposed meanwhile, or nobody ever catches up.
+      // One round trip must fetch several times the bytes proposed meanwhile, or a lagging replica never catches up.
       learn_bytes_max: random.pick([16_384, 32_768]),
       part_bytes_max: random.pick([40, 4_096]),
       batch_bytes_max: random.pick([2_048, 8_192]),
@@ -137,7 +151,7 @@ function drawLoad(random: Random): Load {
     item_bytes_max: random.pick([60, 300, 2_000]),
     read_mean_ms: random.pick([50, 200]),
     keeps_up: random.pick([0, 0.5, 1]),
-    ballast_mean_ms: random.pick([100, 300]),
+    synthetic_mean_ms: random.pick([100, 300]),
     checkpoint_mean_ms: random.pick([200, 1_000, 5_000]),
   };
 }
@@ -183,11 +197,12 @@ function drawFaults(random: Random): Faults {
     old_copy: random.chance(0.25) ? 0.5 : 0,
     members_mean_ms: NEVER,
   };
-  // Only a minority may be away or lose its disk: an operator would leave hardly a disk to be lost. He brings new ones himself.
+  // Only a minority may be removed or lose its disk, so an operator would crowd out disk wipes. Runs have one or the
+  // other; the operator also replaces disks.
   return faults.wipe > 0 ? faults : { ...faults, members_mean_ms: mean(2_000, 20_000) };
 }
 
-/** Nothing goes wrong; messages take their time, and so do disks. */
+/** Returns settings without any fault, with the given network and sync latencies. */
 export function faultless(latencyBetween: Faults['latencyBetween'], sync_mean_ms: number): Faults {
   return {
     drop: 0,

@@ -1,31 +1,34 @@
-/** The files of a simulated disk as one process sees them: each call takes simulated time, fails at times, or never returns. */
+/** One process's view of a simulated disk. Each file operation takes simulated time, and may fail or never return. */
 import { basename } from 'node:path';
 import type { FolderLock, LogFile, LogFiles } from '../../src/ts/wal/files.js';
 import type { RepairFiles } from '../../src/ts/wal/repair/repair_files.js';
 import type { Inode, SimDisk } from '../wal/sim_disk.js';
 import type { Timeline } from './timeline.js';
 
-export type Call = 'list' | 'open' | 'read' | 'create' | 'write' | 'sync' | 'rename' | 'unlink' | 'syncFolder';
+/** A kind of file operation. */
+export type FileOperation = 'list' | 'open' | 'read' | 'create' | 'write' | 'sync' | 'rename' | 'unlink' | 'syncFolder';
+/** The I/O errors that the simulator injects. */
 export type FailureCode = 'EIO' | 'ENOSPC';
 
-/** The machine below the files. */
+/** Decides the timing and the failures of file operations. */
 export interface FilesHost {
   readonly timeline: Timeline;
-  /** How long a call takes. */
-  duration_ms(call: Call): number;
-  /** Whether a call fails; `grows` if it needs space on the disk. */
-  failureOf(call: Call, grows: boolean): FailureCode | null;
-  /** The call had its effect, which is not durable yet; a sync is about to begin. The process may be dead afterwards. */
-  called(call: Call, from: string, to: string): void;
-  /** The process hears that a call failed. */
+  /** Returns the duration of an operation. */
+  duration_ms(operation: FileOperation): number;
+  /** Returns the error to inject, or null. `grows` is true if the operation needs more disk space. */
+  failureOf(operation: FileOperation, grows: boolean): FailureCode | null;
+  /** Called after an operation took effect but before it is durable, and just before a sync. May crash the process. */
+  onOperation(operation: FileOperation, from: string, to: string): void;
+  /** Called when the process receives an error. */
   failed(code: FailureCode): void;
-  /** Runs what the process does next, once it can. */
+  /** Runs a callback in the process, as soon as the process is not paused. */
   deliver(run: () => void): void;
 }
 
-/** Reads and writes less than asked before an error. */
+/** A write that fails with EIO still writes up to this many bytes. */
 const BYTES_BEFORE_ERROR = 700;
 
+/** Implements the log's file interfaces on a simulated disk. */
 export class TimedFiles implements LogFiles, RepairFiles {
   readonly #disk: SimDisk;
   readonly #host: FilesHost;
@@ -36,7 +39,7 @@ export class TimedFiles implements LogFiles, RepairFiles {
     this.#host = host;
   }
 
-  /** The process is dead: no call returns any more, and none has an effect. */
+  /** Simulates the death of the process: from here on, no operation returns or takes effect. */
   kill(): void {
     this.#killed = true;
   }
@@ -48,30 +51,35 @@ export class TimedFiles implements LogFiles, RepairFiles {
   }
 
   list(): Promise<string[]> {
-    return this.#call('list', () => this.#disk.list());
+    return this.#operation('list', () => this.#disk.list());
   }
 
   open(path: string): Promise<LogFile> {
-    return this.#call('open', () => this.#fileOf(this.#inodeOf(path, 'open')));
+    return this.#operation('open', () => this.#fileOf(this.#inodeOf(path, 'open')));
   }
 
   create(path: string): Promise<LogFile> {
     const name = basename(path);
-    return this.#call('create', () => this.#fileOf(this.#disk.create(name)));
+    return this.#operation('create', () => this.#fileOf(this.#disk.create(name)));
   }
 
   rename(from: string, to: string): Promise<void> {
-    return this.#call('rename', () => this.#disk.rename(basename(from), basename(to)), basename(from), basename(to));
+    return this.#operation(
+      'rename',
+      () => this.#disk.rename(basename(from), basename(to)),
+      basename(from),
+      basename(to),
+    );
   }
 
   unlink(path: string): Promise<void> {
-    return this.#call('unlink', () => this.#disk.unlink(basename(path)));
+    return this.#operation('unlink', () => this.#disk.unlink(basename(path)));
   }
 
   syncFolder(): Promise<void> {
     if (this.#killed) return never();
     const succeed = this.#disk.beginSyncFolder();
-    return this.#call('syncFolder', succeed);
+    return this.#operation('syncFolder', succeed);
   }
 
   async size(path: string): Promise<number> {
@@ -79,29 +87,32 @@ export class TimedFiles implements LogFiles, RepairFiles {
   }
 
   read(path: string, target: Uint8Array, position: number): Promise<number> {
-    return this.#call('read', () => this.#inodeOf(path, 'read').read(target, position));
+    return this.#operation('read', () => this.#inodeOf(path, 'read').read(target, position));
   }
 
-  /** Its sync never fails. Linux would report that failure to the engine's descriptor too, and the disk model cannot. */
+  /**
+   * Writes and syncs. This sync never fails, because Linux would report the failure on the engine's descriptor too, and
+   * the disk model cannot do that.
+   */
   async overwrite(path: string, bytes: Uint8Array, position: number): Promise<void> {
     if (this.#killed) return never();
     const inode = this.#inodeOf(path, 'write');
     await this.#write(inode, Buffer.from(bytes), position);
-    this.#host.called('sync', '', '');
+    this.#host.onOperation('sync', '', '');
     if (this.#killed) return never();
-    await this.#returns('sync', null, this.#disk.beginSync(inode).succeed);
+    await this.#complete('sync', null, this.#disk.beginSync(inode).succeed);
   }
 
-  #inodeOf(path: string, call: Call): Inode {
+  #inodeOf(path: string, operation: FileOperation): Inode {
     const inode = this.#disk.find(basename(path));
-    if (inode === null) throw failed('ENOENT', call);
+    if (inode === null) throw failed('ENOENT', operation);
     return inode;
   }
 
   #fileOf(inode: Inode): LogFile {
     return {
       size: async () => inode.size,
-      read: (target, position) => this.#call('read', () => inode.read(target, position)),
+      read: (target, position) => this.#operation('read', () => inode.read(target, position)),
       write: (buffers, position) => this.#write(inode, Buffer.concat(buffers), position),
       sync: () => this.#sync(inode),
       close: async () => undefined,
@@ -112,42 +123,42 @@ export class TimedFiles implements LogFiles, RepairFiles {
     if (this.#killed) return never();
     const code = this.#host.failureOf('write', position + bytes.length > inode.size);
     const written = code === null ? bytes : bytes.subarray(0, code === 'EIO' ? BYTES_BEFORE_ERROR : 0);
-    // A crash before it returns may leave any of its sectors.
+    // If the machine loses power before the next sync, any subset of these sectors may survive.
     if (written.length > 0) this.#disk.write(inode, written, position);
-    return this.#returns('write', code, () => undefined);
+    return this.#complete('write', code, () => undefined);
   }
 
   #sync(inode: Inode): Promise<void> {
     if (this.#killed) return never();
-    this.#host.called('sync', '', '');
+    this.#host.onOperation('sync', '', '');
     if (this.#killed) return never();
     const { succeed, fail } = this.#disk.beginSync(inode);
     const code = this.#host.failureOf('sync', false);
     if (code !== null) fail();
-    return this.#returns('sync', code, succeed);
+    return this.#complete('sync', code, succeed);
   }
 
-  #call<T>(call: Call, act: () => T, from = '', to = ''): Promise<T> {
+  #operation<T>(operation: FileOperation, act: () => T, from = '', to = ''): Promise<T> {
     if (this.#killed) return never();
-    return this.#returns(call, this.#host.failureOf(call, call === 'create'), act, from, to);
+    return this.#complete(operation, this.#host.failureOf(operation, operation === 'create'), act, from, to);
   }
 
-  /** Acts after the time that the call takes, then lets the process go on. */
-  #returns<T>(call: Call, code: FailureCode | null, act: () => T, from = '', to = ''): Promise<T> {
+  /** Runs `act` after the operation's duration, then passes the result to the process. */
+  #complete<T>(operation: FileOperation, code: FailureCode | null, act: () => T, from = '', to = ''): Promise<T> {
     const host = this.#host;
     return new Promise<T>((resolve, reject) => {
-      host.timeline.after(host.duration_ms(call), () => {
+      host.timeline.after(host.duration_ms(operation), () => {
         if (this.#killed) return;
         if (code === null) {
-          // What the process may not do, it is told when it comes to look.
+          // An invalid operation throws here. The process gets the error when it next runs.
           const result = attempt(act);
-          if (call !== 'sync') host.called(call, from, to);
+          if (operation !== 'sync') host.onOperation(operation, from, to);
           host.deliver(() => ('error' in result ? reject(result.error) : resolve(result.value)));
           return;
         }
         host.deliver(() => {
           host.failed(code);
-          reject(failed(code, call));
+          reject(failed(code, operation));
         });
       });
     });
@@ -162,11 +173,11 @@ function attempt<T>(act: () => T): { readonly value: T } | { readonly error: unk
   }
 }
 
-/** A promise of its own for each: a shared one would hold on to all that ever waited for it. */
+/** Returns a new promise that never settles. A shared one would keep all its waiters in memory. */
 function never(): Promise<never> {
   return new Promise(() => undefined);
 }
 
-function failed(code: string, call: Call): Error {
-  return Object.assign(new Error(`${code}: ${call}`), { code });
+function failed(code: string, operation: FileOperation): Error {
+  return Object.assign(new Error(`${code}: ${operation}`), { code });
 }

@@ -1,78 +1,81 @@
-/** A machine: clocks, a disk, and at most one process of its replica, which may be paused, asleep or dead. */
+/** A simulated machine, and the faults that affect its clocks, disk and process. */
 import { type Identity, logIdentity } from '../../src/ts/paxos/bootstrap/identity.js';
 import type { NodeReport } from '../../src/ts/paxos/bootstrap/node_report.js';
 import type { Replica as Address } from '../../src/ts/paxos/replicated_log.js';
 import { SimDisk } from '../wal/sim_disk.js';
-import { BallastLedger } from './ballast.js';
 import { damage } from './damage.js';
-import type { Call } from './files.js';
+import type { FileOperation } from './files.js';
 import { afterPowerCut } from './power_cut.js';
 import { Replica } from './replica.js';
+import { SyntheticLedger } from './synthetic_records.js';
 import type { World } from './world.js';
 
 const CALL_MEAN_MS = 0.05;
 const SLOW_DISK_FACTOR = 30;
-/** How long a machine is away that starts again at once. */
-const BRIEFLY_MEAN_MS = 5;
-/** Of the starts while another replica fetches entries, in runs in which disks are lost. */
-const AIMED_WIPE = 0.5;
-/** Of the starts at which there is an older copy of the folder. */
-const PUT_BACK = 0.5;
+/** Mean downtime of a quick restart. */
+const QUICK_RESTART_MEAN_MS = 5;
+/** Probability of a disk wipe at a boot while another replica fetches entries. Applies only to runs with wipes. */
+const TARGETED_WIPE_CHANCE = 0.5;
+/** Probability that a boot restores an older copy of the data folder, if there is one. */
+const RESTORE_COPY_CHANCE = 0.5;
 
-/** A folder as it was once. */
+/** An older copy of the data folder. */
 interface Copy {
   readonly disk: SimDisk;
-  readonly ballast: BallastLedger;
+  readonly synthetic: SyntheticLedger;
   readonly damaged: boolean;
-  /** What it said then, once it is known: no more is in it. */
-  told: NodeReport | null;
+  /** A report that is at least as recent as the copy. Null until a peer has accepted one. */
+  sent_report: NodeReport | null;
 }
 
+/** Holds the clocks, the disk and at most one replica process, which may be paused, asleep or dead. */
 export class Machine {
   readonly id: number;
   readonly identity: Identity;
   readonly replicas: readonly Address[];
   disk = new SimDisk();
-  ballast = new BallastLedger();
+  synthetic = new SyntheticLedger();
   process: Replica | null = null;
   slow = false;
   full = false;
-  /** A damaged log was set aside: the one in its place begins so. */
-  set_aside = false;
-  /** Bytes of its log were damaged. */
+  /** True if a damaged log was quarantined. The new log must then start with records that note the damage. */
+  is_quarantined = false;
+  /** True if the log has corruption that checksums cannot correct. */
   damaged = false;
-  /** A bit has flipped in one of its logs. A read may fail for that, but a start may not. */
+  /** True once a bit has flipped in the log. That may fail a read, but must not fail a start. */
   has_flipped = false;
-  /** How its replica forgot what it had said; null if it did not, or is a member worth as much as any again. */
-  impaired: string | null = null;
-  /** An operator takes its place away, or has not given it back yet. */
-  dismissed = false;
-  /** What was damaged was fetched from others since. */
+  /** How the replica lost its data. Null if it did not, or if it is a full member again. */
+  data_loss: string | null = null;
+  /** True from the operator's removal request until the replica is a ready voter again. */
+  is_removed = false;
+  /** False while damaged entries have not been fetched from peers. */
   #repaired = true;
-  /** The scrubber of its process has seen all damage once it has completed so many passes. Null: it has, and left none. */
+  /** The number of scrub passes after which the scrubber has seen all damage. Null if no damage is left. */
   #passes_due: number | null = null;
-  /** Its replica has voted. */
+  /** True once the replica has been a voter. */
   voted = false;
   #votes = false;
-  /** What its replica last said of itself, as whom it has voted, and as whom it must not vote any more. */
-  #told: NodeReport | null = null;
+  /** The replica's latest report that a peer accepted. */
+  #sent_report: NodeReport | null = null;
+  /** The identities (see `voterOf`) under which the replica has voted. */
   readonly #voters = new Set<string>();
+  /** The identities whose data was lost. They must never vote again. */
   readonly #forgotten = new Set<string>();
-  /** What peers remember of the folder since it was last started. */
+  /** By peer: the latest report that the peer has accepted since this machine's last start. */
   readonly #remembered = new Map<number, NodeReport>();
-  /** The folder as it was before an earlier start, or before it was lost. */
+  /** A copy of the data folder, taken before a start or before a wipe. */
   #copy: Copy | null = null;
   readonly #world: World;
   readonly #rate: number;
   #monotonic_offset_ms: number;
   #wall_offset_ms: number;
   #paused_until_ms = 0;
-  /** Since when it sleeps: its monotonic clock stands still. */
+  /** When the machine fell asleep, or null. The monotonic clock stops during sleep. */
   #asleep_since_ms: number | null = null;
   #backlog: (() => void)[] = [];
-  #at_rest = true;
-  /** Its process has run since the last look at it. */
-  #acted = false;
+  #was_powered_off = true;
+  /** True if the process has run since the last call of `watch`. */
+  #has_run = false;
 
   constructor(world: World, id: number, replicas: readonly Address[]) {
     const { random, plan } = world;
@@ -94,15 +97,19 @@ export class Machine {
     return this.#world.timeline.now_ms + this.#wall_offset_ms;
   }
 
-  remembered(by: number, told: NodeReport): void {
-    this.#told = told;
-    this.#remembered.set(by, told);
-    if (this.#copy !== null) this.#copy.told ??= told;
+  /** Records that peer `by` has durably stored this report of the replica. */
+  onReportStored(by: number, sent_report: NodeReport): void {
+    this.#sent_report = sent_report;
+    this.#remembered.set(by, sent_report);
+    if (this.#copy !== null) this.#copy.sent_report ??= sent_report;
   }
 
-  /** Whether a peer remembers that the folder was further than its older copy, or that another one votes in its place. */
+  /**
+   * True if a peer would detect the older copy: it knows of later durable progress, or of another incarnation that is a
+   * member.
+   */
   isCopyKnown(to: number): boolean {
-    const copied = this.#copy?.told ?? null;
+    const copied = this.#copy?.sent_report ?? null;
     const last = this.#remembered.get(to);
     if (copied === null || last === undefined) return false;
     return last.incarnation === copied.incarnation
@@ -110,7 +117,7 @@ export class Machine {
       : last.member_id !== null;
   }
 
-  /** Whether there are entries that may be whole on the disks of others only. */
+  /** True if some entries may be intact only on other replicas. */
   get lacksEntries(): boolean {
     return this.damaged && !this.#repaired;
   }
@@ -120,20 +127,20 @@ export class Machine {
     return this.#passes_due === null;
   }
 
-  /** A bit of its log has flipped. */
+  /** Called after a bit was flipped in the log. */
   onFlipped(): void {
     this.has_flipped = true;
     this.#awaitScrub();
   }
 
-  /** A sector of its log was erased. */
+  /** Called after a sector of the log was erased. */
   onErased(): void {
     this.damaged = true;
     this.#repaired = false;
     this.#awaitScrub();
   }
 
-  /** The current pass may have left the damage behind. */
+  /** Waits for two more passes, because the current one may already be past the damage. */
   #awaitScrub(): void {
     this.#passes_due = (this.process?.scrubbed?.passes ?? 0) + 2;
   }
@@ -150,21 +157,21 @@ export class Machine {
     process.checkVotes().catch((error: unknown) => this.#world.report(error));
   }
 
-  /** A peer lost its memory. */
+  /** Called when peer `id` loses its data, including the reports that it stored. */
   forgottenBy(id: number): void {
     this.#remembered.delete(id);
   }
 
-  /** Notes what became of its replica, if that did something since the last look: nothing changes by time alone. */
+  /** Checks the replica's roles, scrubber and vote. Skips an idle process, because these change only when it runs. */
   watch(): void {
-    if (!this.#acted) return;
-    this.#acted = false;
+    if (!this.#has_run) return;
+    this.#has_run = false;
     this.process?.watchRoles();
     this.#watchScrub();
     this.#watchVote();
   }
 
-  /** Notes whether its replica votes now, and that it does not as a member that forgot something. */
+  /** Checks that the replica never votes under an identity whose data was lost, and notes when it has recovered. */
   #watchVote(): void {
     const world = this.#world;
     const votes = this.process?.votes === true;
@@ -175,32 +182,32 @@ export class Machine {
         const voter = voterOf(report);
         this.#voters.add(voter);
         if (this.#forgotten.has(voter)) {
-          world.violation(`replica ${this.id} votes, though its folder forgot what it had said`);
+          world.violation(`replica ${this.id} votes under an identity whose data was lost`);
         }
       }
     }
     this.#votes = votes;
     if (this.process?.ready !== true || (this.damaged && !this.is_scrubbed)) return;
     this.#repaired = true;
-    if (this.impaired === null) return;
-    world.trace(`${this.id} is whole again`);
-    world.sometimes(`whole again after: ${this.impaired}`);
-    this.impaired = null;
+    if (this.data_loss === null) return;
+    world.trace(`${this.id} has recovered`);
+    world.sometimes(`recovered after: ${this.data_loss}`);
+    this.data_loss = null;
     this.damaged = false;
   }
 
   setWallClock(by_ms: number): void {
     this.#wall_offset_ms += by_ms;
-    this.#world.trace(`${this.id} sets its clock by ${by_ms.toFixed(0)} ms`);
+    this.#world.trace(`${this.id} shifts its wall clock by ${by_ms.toFixed(0)} ms`);
   }
 
   get paused(): boolean {
     return this.#world.timeline.now_ms < this.#paused_until_ms;
   }
 
-  duration_ms(call: Call): number {
+  duration_ms(operation: FileOperation): number {
     const { random, plan, healing } = this.#world;
-    if (call !== 'sync' && call !== 'syncFolder') return random.wait(CALL_MEAN_MS);
+    if (operation !== 'sync' && operation !== 'syncFolder') return random.wait(CALL_MEAN_MS);
     const { sync_mean_ms, stall } = plan.faults;
     const stalled = !healing && random.chance(stall);
     return random.wait(sync_mean_ms) * (stalled ? 100 : 1) * (this.slow ? SLOW_DISK_FACTOR : 1);
@@ -209,8 +216,8 @@ export class Machine {
   /** Starts the replica's process. */
   start(): void {
     if (this.process !== null) return;
-    if (this.#at_rest) this.#ageDisk();
-    this.#at_rest = false;
+    if (this.#was_powered_off) this.#injectOfflineFaults();
+    this.#was_powered_off = false;
     this.#remembered.clear();
     if (this.damaged || this.has_flipped) this.#passes_due = 1;
     const replica = new Replica(this.#world, this);
@@ -220,7 +227,7 @@ export class Machine {
     void replica.start();
   }
 
-  /** The process dies, or the machine loses its power, and starts again after a while, or at once. */
+  /** Kills the process or cuts the power, then restarts. `briefly` forces a quick restart. */
   crash(briefly = false): void {
     this.end(this.#world.random.chance(this.#world.plan.faults.power_cut), briefly);
   }
@@ -230,7 +237,7 @@ export class Machine {
     if (process === null) return;
     const world = this.#world;
     if (world.checkers.some((_, group) => process.leads(group))) world.sometimes('a leader crashes');
-    world.trace(`${this.id} ${power_cut ? 'loses its power' : 'dies'}`);
+    world.trace(`${this.id} ${power_cut ? 'loses power' : 'dies'}`);
     process.kill();
     this.process = null;
     this.#wake();
@@ -238,48 +245,49 @@ export class Machine {
     this.#backlog = [];
     if (power_cut) {
       this.disk = afterPowerCut(this.disk, world.random);
-      this.#at_rest = true;
+      this.#was_powered_off = true;
     } else {
       world.network.died(this.id);
     }
     const { down_max_ms } = world.plan.faults;
-    const down_mean_ms = briefly || world.healing ? BRIEFLY_MEAN_MS : world.random.pick([BRIEFLY_MEAN_MS, down_max_ms]);
+    const down_mean_ms =
+      briefly || world.healing ? QUICK_RESTART_MEAN_MS : world.random.pick([QUICK_RESTART_MEAN_MS, down_max_ms]);
     world.timeline.after(world.random.wait(down_mean_ms), () => this.start());
   }
 
-  /** The log is set aside; the replica starts on another one that says so. */
-  setLogAside(): void {
-    this.#beginAnew('a damaged log is set aside');
-    this.set_aside = true;
+  /** Quarantines the damaged log. The replica restarts on a new log that records the damage. */
+  quarantineLog(): void {
+    this.#restartOnEmptyDisk('a damaged log is quarantined');
+    this.is_quarantined = true;
   }
 
-  /** Another machine takes its place. */
-  renew(): void {
-    this.#beginAnew('a machine is replaced');
+  /** Replaces the machine by one with an empty disk. */
+  replace(): void {
+    this.#restartOnEmptyDisk('a machine is replaced');
   }
 
-  #beginAnew(why: string): void {
+  #restartOnEmptyDisk(cause: string): void {
     this.process?.kill();
     this.process = null;
-    this.#replaceDisk(new SimDisk(), new BallastLedger(), why);
+    this.#replaceDisk(new SimDisk(), new SyntheticLedger(), cause);
     this.#world.timeline.after(this.#world.random.wait(1_000), () => this.start());
   }
 
-  /** Stops process and machine as an operator does, and starts them again. */
+  /** Shuts the process down gracefully, then power-cycles the machine. */
   async restartCleanly(): Promise<void> {
     const { process } = this;
     if (process?.node === null || process === null) return;
     this.#world.trace(`${this.id} is stopped`);
     await process.stop();
     if (!process.alive) return;
-    this.#world.sometimes('a clean restart');
+    this.#world.sometimes('a graceful restart');
     this.end(true);
   }
 
-  /** Runs what a process does next, once the machine lets it. */
+  /** Runs a callback of the process at once, or after the current pause. */
   deliver(process: Replica, run: () => void): void {
     if (!this.paused) {
-      this.#acted = true;
+      this.#has_run = true;
       run();
     } else {
       this.#backlog.push(() => {
@@ -288,7 +296,7 @@ export class Machine {
     }
   }
 
-  /** The process stands still; its clocks go on. */
+  /** Stalls the process while its clocks keep running. */
   pause(duration_ms: number): void {
     const { timeline } = this.#world;
     this.#paused_until_ms = Math.max(this.#paused_until_ms, timeline.now_ms + duration_ms);
@@ -296,13 +304,13 @@ export class Machine {
     timeline.after(duration_ms, () => this.#resume());
   }
 
-  /** The whole machine stands still, and its monotonic clock with it. */
+  /** Suspends the whole machine, including its monotonic clock. */
   sleep(duration_ms: number): void {
     this.#asleep_since_ms ??= this.#world.timeline.now_ms;
     this.pause(duration_ms);
   }
 
-  /** Everything works again. */
+  /** Ends all faults of this machine, and starts the process if it is down. */
   heal(): void {
     this.slow = false;
     this.full = false;
@@ -325,15 +333,18 @@ export class Machine {
     this.#asleep_since_ms = null;
   }
 
-  /** What happened to the disk while the machine was without power. */
-  #ageDisk(): void {
+  /** Injects the disk faults that happen while the machine has no power. */
+  #injectOfflineFaults(): void {
     const { plan } = this.#world;
     const { wipe, old_copy } = plan.faults;
-    if (this.#world.strikes(wipe > 0 && this.#othersFetch ? AIMED_WIPE : wipe) && this.#world.mayLoseDisk(this)) {
-      if (this.#told !== null) this.#copy ??= this.#copyOf(this.#told);
-      this.#replaceDisk(new SimDisk(), new BallastLedger(), 'a disk is wiped');
-    } else if (this.#copy !== null && this.#world.strikes(PUT_BACK) && this.#world.mayRestoreCopy(this)) {
-      this.#putBack(this.#copy);
+    if (
+      this.#world.strikes(wipe > 0 && this.#othersFetch ? TARGETED_WIPE_CHANCE : wipe) &&
+      this.#world.mayLoseDisk(this)
+    ) {
+      if (this.#sent_report !== null) this.#copy ??= this.#copyOf(this.#sent_report);
+      this.#replaceDisk(new SimDisk(), new SyntheticLedger(), 'a disk is wiped');
+    } else if (this.#copy !== null && this.#world.strikes(RESTORE_COPY_CHANCE) && this.#world.mayRestoreCopy(this)) {
+      this.#restoreCopy(this.#copy);
     } else if (this.#world.strikes(plan.faults.damage) && this.#world.mayLoseDisk(this)) {
       const what = damage(this.disk, logIdentity(this.identity), this.#world.random);
       if (what === null) return;
@@ -350,39 +361,48 @@ export class Machine {
     return this.#world.machines.some((other) => other !== this && other.process?.fetches === true);
   }
 
-  /** The folder as it is; `told` is what it said last, if it says nothing more. */
-  #copyOf(told: NodeReport | null): Copy {
-    return { disk: new SimDisk(this.disk.visible()), ballast: this.ballast.copy(), damaged: this.damaged, told };
+  /** Copies the data folder. Pass the latest report only if the folder will not be written again. */
+  #copyOf(sent_report: NodeReport | null): Copy {
+    return {
+      disk: new SimDisk(this.disk.visible()),
+      synthetic: this.synthetic.copy(),
+      damaged: this.damaged,
+      sent_report,
+    };
   }
 
-  #putBack({ disk, ballast, damaged, told }: Copy): void {
+  #restoreCopy({ disk, synthetic, damaged, sent_report }: Copy): void {
     this.#copy = null;
-    const replaced = told !== null && told.incarnation !== this.#told?.incarnation;
-    this.#replaceDisk(disk, ballast, replaced ? 'a replaced disk is put back' : 'a disk is put back');
+    const replaced = sent_report !== null && sent_report.incarnation !== this.#sent_report?.incarnation;
+    this.#replaceDisk(
+      disk,
+      synthetic,
+      replaced ? 'a replaced disk is restored' : 'an older copy of a disk is restored',
+    );
     this.damaged = damaged;
-    this.#forget(told);
+    this.#forget(sent_report);
   }
 
-  /** A birth has said nothing that counts but as the members as which it voted: it may join again, as another one. */
-  #forget(told: NodeReport | null): void {
-    if (told === null) return;
-    for (const voter of this.#voters) if (voter.startsWith(told.incarnation)) this.#forgotten.add(voter);
+  /** Bans the identities under which the report's incarnation has voted. It may still rejoin under a new member id. */
+  #forget(sent_report: NodeReport | null): void {
+    if (sent_report === null) return;
+    for (const voter of this.#voters) if (voter.startsWith(sent_report.incarnation)) this.#forgotten.add(voter);
   }
 
-  #replaceDisk(disk: SimDisk, ballast: BallastLedger, how: string): void {
+  #replaceDisk(disk: SimDisk, synthetic: SyntheticLedger, cause: string): void {
     if (this.#othersFetch) this.#world.sometimes('a disk is lost while another replica fetches for a checkpoint');
     this.disk = disk;
-    this.ballast = ballast;
-    this.set_aside = false;
-    this.impaired = how;
-    this.#forget(this.#told);
+    this.synthetic = synthetic;
+    this.is_quarantined = false;
+    this.data_loss = cause;
+    this.#forget(this.#sent_report);
     for (const machine of this.#world.machines) machine.forgottenBy(this.id);
-    this.#world.trace(`${this.id}: ${how}`);
-    this.#world.sometimes(how);
+    this.#world.trace(`${this.id}: ${cause}`);
+    this.#world.sometimes(cause);
   }
 }
 
-/** Names a birth as the member as which it votes. */
+/** Returns a voter's identity: its incarnation and its member id. */
 function voterOf({ incarnation, member_id }: NodeReport): string {
   return `${incarnation} as ${member_id}`;
 }

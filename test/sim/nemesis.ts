@@ -1,17 +1,18 @@
-/** Brings about the faults of the plan: at random times, and aimed at leaders. */
+/** Fault injection for the simulator. */
 import type { Machine } from './machine.js';
 import { eraseSectorOfOne, flipBits } from './rot.js';
 import type { World } from './world.js';
 
-const POWER_CUT_OF_ALL = 0.1;
+const POWER_CUT_ALL_CHANCE = 0.1;
 const PAUSE_MEAN_MS = 500;
 const CLOG_MEAN_MS = 500;
-/** Clogs that are aimed at a leader. */
-const HOLD_BACK = 0.5;
+/** Probability that a clog (a temporary delay of all messages on a link) targets the leader. */
+const DELAY_LEADER_CHANCE = 0.5;
 const SLOW_DISK_MEAN_MS = 1_000;
 const FULL_DISK_MEAN_MS = 2_000;
 const CLOCK_SET_MS = 10_000;
 
+/** Injects the faults of the plan at random times. Some of them target the leader of Paxos group 0. */
 export class Nemesis {
   readonly #world: World;
 
@@ -22,7 +23,7 @@ export class Nemesis {
   start(): void {
     const { faults } = this.#world.plan;
     this.#repeat(faults.crash_mean_ms, () => this.#crash());
-    this.#repeat(faults.clean_restart_mean_ms, () => void this.#any().restartCleanly());
+    this.#repeat(faults.clean_restart_mean_ms, () => void this.#randomMachine().restartCleanly());
     this.#repeat(faults.partition_mean_ms, () => this.#partition());
     this.#repeat(faults.duel_mean_ms, () => {
       const leader = this.#leader();
@@ -32,7 +33,7 @@ export class Nemesis {
     this.#repeat(faults.pause_mean_ms, () => this.#pause());
     this.#repeat(faults.sleep_mean_ms, () => this.#sleep());
     this.#repeat(faults.clock_set_mean_ms, () => {
-      this.#any().setWallClock(this.#world.random.between(-CLOCK_SET_MS, CLOCK_SET_MS));
+      this.#randomMachine().setWallClock(this.#world.random.between(-CLOCK_SET_MS, CLOCK_SET_MS));
     });
     this.#repeat(faults.slow_disk_mean_ms, () => this.#slowDisk());
     this.#repeat(faults.full_disk_mean_ms, () => this.#fullDisk());
@@ -40,10 +41,10 @@ export class Nemesis {
     this.#repeat(faults.erased_sector_mean_ms, () => eraseSectorOfOne(this.#world));
   }
 
-  /** An acknowledgement has just been given: the worst moment for all to crash. */
+  /** Called right after an acknowledgement, which is the worst moment for all machines to lose power. */
   acknowledged(): void {
     if (!this.#world.strikes(this.#world.plan.faults.power_cut_after_acknowledgement)) return;
-    this.#world.sometimes('all crash after an acknowledgement');
+    this.#world.sometimes('all machines lose power after an acknowledgement');
     for (const machine of this.#world.machines) machine.end(true);
   }
 
@@ -56,7 +57,7 @@ export class Nemesis {
     });
   }
 
-  #any(): Machine {
+  #randomMachine(): Machine {
     return this.#world.random.pick(this.#world.machines);
   }
 
@@ -65,11 +66,11 @@ export class Nemesis {
   }
 
   #crash(): void {
-    if (!this.#world.random.chance(POWER_CUT_OF_ALL)) {
-      this.#any().crash();
+    if (!this.#world.random.chance(POWER_CUT_ALL_CHANCE)) {
+      this.#randomMachine().crash();
       return;
     }
-    this.#world.sometimes('all crash at once');
+    this.#world.sometimes('all machines lose power at once');
     for (const machine of this.#world.machines) machine.end(true);
   }
 
@@ -81,14 +82,14 @@ export class Nemesis {
     const kind = leader === undefined ? 'any' : random.pick(['silence', 'divide', 'any', 'any'] as const);
     this.#world.trace(`partition: ${kind}`);
     if (leader !== undefined && kind === 'silence') this.#silence(leader);
-    if (leader !== undefined && kind === 'divide') this.#divide(leader);
+    if (leader !== undefined && kind === 'divide') this.#partitionFromPeer(leader);
     if (kind !== 'any') return;
     for (const from of machines) {
       for (const to of machines) if (from !== to && random.chance(0.4)) network.block(from.id, to.id);
     }
   }
 
-  /** Nobody hears the leader any more, and it hears one of the others: its lease ends, and it does not know why. */
+  /** Blocks all messages from the leader, and all messages to it except those of one peer. Its lease then expires. */
   #silence(leader: Machine): void {
     const { network, random } = this.#world;
     const others = this.#world.machines.filter((machine) => machine !== leader);
@@ -97,54 +98,54 @@ export class Nemesis {
       network.block(leader.id, other.id);
       if (other !== heard) network.block(other.id, leader.id);
     }
-    this.#world.sometimes('a leader is silenced');
+    this.#world.sometimes('messages from a leader are blocked');
   }
 
-  /** One of the others and the leader do not hear each other; both hear the rest. */
-  #divide(leader: Machine): void {
+  /** Cuts the link between the leader and one peer. Both can still reach the other replicas. */
+  #partitionFromPeer(leader: Machine): void {
     const { network, random } = this.#world;
     const other = random.pick(this.#world.machines.filter((machine) => machine !== leader));
     network.block(leader.id, other.id);
     network.block(other.id, leader.id);
-    this.#world.sometimes('a leader is divided from another replica');
+    this.#world.sometimes('a leader is partitioned from one peer');
   }
 
   #clog(): void {
     const { network, random } = this.#world;
     const leader = this.#leader();
-    if (leader !== undefined && random.chance(HOLD_BACK)) {
-      this.#holdBack(leader);
+    if (leader !== undefined && random.chance(DELAY_LEADER_CHANCE)) {
+      this.#delayLeader(leader);
       return;
     }
-    const [from, to] = [this.#any(), this.#any()];
+    const [from, to] = [this.#randomMachine(), this.#randomMachine()];
     if (from === to) return;
     network.clog(from.id, to.id, random.wait(CLOG_MEAN_MS));
     this.#world.sometimes('a link is clogged');
   }
 
-  /** What a leader says arrives when the others have elected another one. */
-  #holdBack(leader: Machine): void {
+  /** Delays the leader's messages long enough for the others to elect a new leader. */
+  #delayLeader(leader: Machine): void {
     const { network, random, plan } = this.#world;
     const duration_ms = plan.core.lease_ms * random.between(1, 2.5);
     for (const { id } of this.#world.machines) if (id !== leader.id) network.clog(leader.id, id, duration_ms);
-    this.#world.sometimes('a leader is held back');
+    this.#world.sometimes('messages from a leader are delayed');
   }
 
   #pause(): void {
-    const machine = this.#any();
+    const machine = this.#randomMachine();
     if (machine.process?.isMaster(0) === true) this.#world.sometimes('a master is paused');
     machine.pause(this.#world.random.wait(PAUSE_MEAN_MS));
   }
 
   #sleep(): void {
-    const machine = this.#any();
+    const machine = this.#randomMachine();
     if (machine.process === null) return;
     if (machine.process.isMaster(0)) this.#world.sometimes('the machine of a master sleeps');
     machine.sleep(this.#world.random.wait(PAUSE_MEAN_MS));
   }
 
   #slowDisk(): void {
-    const machine = this.#any();
+    const machine = this.#randomMachine();
     machine.slow = true;
     this.#world.sometimes('a disk is slow');
     this.#world.timeline.after(this.#world.random.wait(SLOW_DISK_MEAN_MS), () => {
@@ -153,7 +154,7 @@ export class Nemesis {
   }
 
   #fullDisk(): void {
-    const machine = this.#any();
+    const machine = this.#randomMachine();
     machine.full = true;
     this.#world.sometimes('a disk is full');
     this.#world.timeline.after(this.#world.random.wait(FULL_DISK_MEAN_MS), () => {

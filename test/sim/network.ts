@@ -1,61 +1,63 @@
 /**
- * The simulated network between nodes: messages travel in the bytes of the codec, may be lost, doubled, late and out of order,
- * and links may be blocked in one direction or clogged for a while. The words by which connections come about and are kept
- * (introductions.ts) stay in order, and a lost one is repeated and late, as over TCP.
+ * The simulated network. Paxos messages are encoded with the production codec, and may be dropped, duplicated, delayed
+ * or reordered. A link may be blocked in one direction, or clogged: its messages are held for a while. Control messages
+ * (connections.ts) stay in order as over TCP, so a dropped one only arrives late.
  */
 
 import type { NodeReport } from '../../src/ts/paxos/bootstrap/node_report.js';
 import { decodeMessages, type PeerMessage } from '../../src/ts/paxos/transport/codec.js';
 import type { Connections, TransportOptions } from '../../src/ts/paxos/transport/transport.js';
+import { type Connection, SimTransport } from './connections.js';
 import type { Faults } from './faults.js';
-import { type Call, Party } from './introductions.js';
 import type { Random } from './random.js';
 import type { Timeline } from './timeline.js';
 
-/** A process that takes part. */
+/** A process, as the network sees it. */
 export interface Endpoint {
   readonly id: number;
   readonly alive: boolean;
-  /** Runs what the process does next, once it can. */
+  /** Runs a callback in the process, as soon as the process is not paused. */
   deliver(run: () => void): void;
-  /** Messages of these types left for the network. */
+  /** Called after the process has sent messages of these types. */
   sent(types: readonly PeerMessage['type'][]): void;
-  /** A peer let it in, and remembers durably what it had said of itself. */
-  welcomed(by: number, told: NodeReport): void;
-  /** A connection was lost. */
-  lost(to: number): void;
+  /** Called when peer `by` has accepted the process's hello and durably stored its report. */
+  onHelloAccepted(by: number, sent_report: NodeReport): void;
+  /** Called when the connection to peer `to` is lost. */
+  onConnectionLost(to: number): void;
 }
 
-export interface Parcel {
+/** An encoded peer message. */
+export interface EncodedMessage {
   readonly type: PeerMessage['type'];
   readonly bytes: Uint8Array;
 }
 
-/** One direction of a connection: what is said in it arrives in order. */
+/** One direction of a connection. A control message arrives no earlier than the previous one, at `free_at_ms`. */
 export interface Direction {
   free_at_ms: number;
 }
 
-interface Sent extends Parcel {
-  readonly call: Call;
+interface Sent extends EncodedMessage {
+  readonly connection: Connection;
 }
 
 interface Clog {
   readonly until_ms: number;
-  readonly parcels: Sent[];
+  readonly packets: Sent[];
 }
 
-/** A word that was lost is said again after so long. */
+/** Retransmission delay of a dropped control message. */
 const REPEAT_MS = 200;
 
+/** Carries messages between the simulated transports and injects network faults. */
 export class SimNetwork {
   readonly #timeline: Timeline;
   readonly #random: Random;
   readonly #faults: Faults;
   readonly #trace: (line: string) => void;
-  readonly #parties = new Map<number, Party>();
+  readonly #transports = new Map<number, SimTransport>();
   readonly #blocked = new Set<string>();
-  /** What waits in clogged links. */
+  /** The messages held in each clogged link. */
   readonly #clogs = new Map<string, Clog>();
   #healthy = false;
 
@@ -66,31 +68,37 @@ export class SimNetwork {
     this.#trace = trace;
   }
 
-  /** The connections of a process, which takes the place of an earlier one of the same replica. */
+  /** Creates the transport of a process, replacing any previous transport of the same replica. */
   connect(endpoint: Endpoint, options: TransportOptions): Connections {
-    const party = new Party(this, this.#timeline, endpoint, options);
-    this.#parties.set(endpoint.id, party);
-    party.dial();
-    return party;
+    const transport = new SimTransport(this, this.#timeline, endpoint, options);
+    this.#transports.set(endpoint.id, transport);
+    transport.dial();
+    return transport;
   }
 
-  /** As whom the process of a replica introduces itself. */
+  /** Returns the report that a replica would send in a hello, or null if it has no transport. */
   reportOf(id: number): NodeReport | null {
-    return this.#parties.get(id)?.options.handshake_handler.report() ?? null;
+    return this.#transports.get(id)?.options.handshake_handler.report() ?? null;
   }
 
-  /** The process of a replica died, its machine did not. */
+  /** Closes the connections of a process that died while its machine stayed up. */
   died(id: number): void {
-    this.#parties.get(id)?.abandon();
+    this.#transports.get(id)?.abandon();
   }
 
-  leave(party: Party): void {
-    const { id } = party.endpoint;
-    if (this.#parties.get(id) === party) this.#parties.delete(id);
+  leave(transport: SimTransport): void {
+    const { id } = transport.endpoint;
+    if (this.#transports.get(id) === transport) this.#transports.delete(id);
   }
 
-  /** Says something that connections are made of; `hear` is given the process there, or null if there is none. */
-  say(from: number, to: number, direction: Direction, what: string, hear: (party: Party | null) => void): void {
+  /** Sends a control message. `onArrival` gets the destination's transport, or null if no process listens there. */
+  sendControl(
+    from: number,
+    to: number,
+    direction: Direction,
+    label: string,
+    onArrival: (transport: SimTransport | null) => void,
+  ): void {
     const link = linkOf(from, to);
     if (this.#blocked.has(link)) return;
     const { drop, delay, delay_mean_ms } = this.#faults;
@@ -102,22 +110,22 @@ export class SimNetwork {
     }
     direction.free_at_ms = at_ms;
     this.#timeline.after(at_ms - this.#timeline.now_ms, () => {
-      const party = this.#parties.get(to) ?? null;
-      if (party === null) hear(null);
+      const transport = this.#transports.get(to) ?? null;
+      if (transport === null) onArrival(null);
       else {
-        party.deliver(() => {
-          this.#trace(`${from} to ${to} ${what}`);
-          hear(party);
+        transport.deliver(() => {
+          this.#trace(`${from} to ${to} ${label}`);
+          onArrival(transport);
         });
       }
     });
   }
 
-  /** Nobody listens at a machine: the caller hears that. */
-  refuse(from: number, call: Call): void {
-    const { caller } = call;
-    this.say(from, caller.endpoint.id, call.back, 'refuses', (party) => {
-      if (party === caller) caller.lineTo(from).hungUp(call);
+  /** Notifies the caller that no process listens at machine `from`. */
+  refuse(from: number, connection: Connection): void {
+    const { caller } = connection;
+    this.sendControl(from, caller.endpoint.id, connection.inbound, 'connection refused', (transport) => {
+      if (transport === caller) caller.linkTo(from).onClosed(connection);
     });
   }
 
@@ -133,51 +141,51 @@ export class SimNetwork {
     this.#blocked.clear();
   }
 
-  /** Holds back what is sent from now on; it arrives after `duration_ms`, in any order. */
+  /** Holds the messages sent on a link for `duration_ms`, then delivers them in random order. */
   clog(from: number, to: number, duration_ms: number): void {
     const link = linkOf(from, to);
     if (this.#clogs.has(link)) return;
-    this.#clogs.set(link, { until_ms: this.#timeline.now_ms + duration_ms, parcels: [] });
+    this.#clogs.set(link, { until_ms: this.#timeline.now_ms + duration_ms, packets: [] });
     this.#timeline.after(duration_ms, () => this.#unclog(from, to));
   }
 
-  /** Nothing is lost or late any more. */
+  /** Stops injecting faults and unblocks all links. */
   heal(): void {
     this.#healthy = true;
     this.unblockAll();
   }
 
   #unclog(from: number, to: number): void {
-    const parcels = this.#clogs.get(linkOf(from, to))?.parcels ?? [];
+    const packets = this.#clogs.get(linkOf(from, to))?.packets ?? [];
     this.#clogs.delete(linkOf(from, to));
-    while (parcels.length > 0) {
-      const [parcel] = parcels.splice(this.#random.integer(0, parcels.length - 1), 1);
-      if (parcel !== undefined) this.#deliver(from, to, [parcel], this.#latency_ms(from, to));
+    while (packets.length > 0) {
+      const [packet] = packets.splice(this.#random.integer(0, packets.length - 1), 1);
+      if (packet !== undefined) this.#deliver(from, to, [packet], this.#latency_ms(from, to));
     }
   }
 
-  /** Sends over a connection. */
-  send(from: number, to: number, call: Call, messages: readonly Parcel[]): void {
-    const parcels = messages.map(({ type, bytes }) => ({ type, bytes, call }));
+  /** Sends Paxos messages over a connection, subject to the network faults. */
+  send(from: number, to: number, connection: Connection, messages: readonly EncodedMessage[]): void {
+    const packets = messages.map(({ type, bytes }) => ({ type, bytes, connection }));
     const link = linkOf(from, to);
     if (this.#blocked.has(link)) return;
     const held = this.#clogs.get(link);
     if (held !== undefined) {
-      held.parcels.push(...parcels);
+      held.packets.push(...packets);
       return;
     }
     if (this.#healthy) {
-      this.#deliver(from, to, parcels, this.#latency_ms(from, to));
+      this.#deliver(from, to, packets, this.#latency_ms(from, to));
       return;
     }
     const random = this.#random;
     const { drop, duplicate, delay, delay_mean_ms } = this.#faults;
     const timely: Sent[] = [];
-    for (const parcel of parcels) {
+    for (const packet of packets) {
       if (random.chance(drop)) continue;
       const late = random.chance(delay);
-      if (!late) timely.push(parcel);
-      if (late || random.chance(duplicate)) this.#deliver(from, to, [parcel], random.wait(delay_mean_ms));
+      if (!late) timely.push(packet);
+      if (late || random.chance(duplicate)) this.#deliver(from, to, [packet], random.wait(delay_mean_ms));
     }
     if (timely.length > 0) this.#deliver(from, to, timely, this.#latency_ms(from, to));
   }
@@ -186,20 +194,20 @@ export class SimNetwork {
     return this.#faults.latencyBetween(from, to) * this.#random.between(0.5, 1.5);
   }
 
-  #deliver(from: number, to: number, parcels: readonly Sent[], delay_ms: number): void {
-    const [first] = parcels;
+  #deliver(from: number, to: number, packets: readonly Sent[], delay_ms: number): void {
+    const [first] = packets;
     if (first === undefined) return;
-    const { call } = first;
-    const frame = Buffer.concat(parcels.map(({ bytes }) => bytes));
+    const { connection } = first;
+    const frame = Buffer.concat(packets.map(({ bytes }) => bytes));
     this.#timeline.after(delay_ms, () => {
-      const party = this.#parties.get(to);
-      if (party === undefined) {
-        this.refuse(to, call);
+      const transport = this.#transports.get(to);
+      if (transport === undefined) {
+        this.refuse(to, connection);
         return;
       }
-      party.deliver(() => {
-        this.#trace(`${from} to ${to} ${parcels.map(({ type }) => type).join(' ')}`);
-        party.receive(call, [...decodeMessages(frame)]);
+      transport.deliver(() => {
+        this.#trace(`${from} to ${to} ${packets.map(({ type }) => type).join(' ')}`);
+        transport.receive(connection, [...decodeMessages(frame)]);
       });
     });
   }

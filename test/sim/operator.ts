@@ -1,19 +1,20 @@
-/**
- * An operator who takes a place away from the groups and gives it back later, as `store_tool_main members` does: each wish is told to
- * all replicas again and again, until every group is as wanted. It goes on while everything heals.
- */
+/** Membership changes for the simulator. */
 import { PhxError } from '../../src/ts/errors.js';
 import type { TargetRole } from '../../src/ts/paxos/membership/reconfigure.js';
 import type { Machine } from './machine.js';
 import type { World } from './world.js';
 
-const ASK_EVERY_MS = 200;
-/** Between one wish and the next. */
+const RETRY_MS = 200;
+/** Mean pause between two membership changes. */
 const PAUSE_MEAN_MS = 1_000;
-/** Of the places that are given back: on a new disk; as a learner first. */
-const NEW_DISK = 0.3;
-const LEARNER_FIRST = 0.5;
+/** Probabilities that a removed replica returns with an empty disk, and that it returns as a learner first. */
+const NEW_DISK_CHANCE = 0.3;
+const LEARNER_FIRST_CHANCE = 0.5;
 
+/**
+ * Removes a replica from all Paxos groups and later adds it back, as `store_tool_main members` does. Each request is
+ * repeated on all replicas until every group has applied it. A change in progress continues while the cluster heals.
+ */
 export class Operator {
   readonly #world: World;
 
@@ -33,7 +34,7 @@ export class Operator {
       await this.#pause(random.wait(mean_ms));
       if (this.#world.healing) return;
       const machine = random.pick(machines);
-      // What it said counts no more, as if its disk were lost: of a minority, too.
+      // Removing a replica discards its votes, as losing its disk does, so the same minority limit applies.
       if (this.#world.mayLoseDisk(machine)) await this.#removeAndAdd(machine);
     }
   }
@@ -41,27 +42,27 @@ export class Operator {
   async #removeAndAdd(machine: Machine): Promise<void> {
     const world = this.#world;
     const { random } = world;
-    machine.dismissed = true;
-    if (machine.process?.leads(0) === true) world.sometimes('the place of a leader is removed');
-    await this.#bring(machine, 'none');
+    machine.is_removed = true;
+    if (machine.process?.leads(0) === true) world.sometimes('a leader is removed from the membership');
+    await this.#changeRole(machine, 'none');
     await this.#pause(random.wait(PAUSE_MEAN_MS));
-    if (random.chance(NEW_DISK)) machine.renew();
-    if (random.chance(LEARNER_FIRST)) {
-      await this.#bring(machine, 'learner');
+    if (random.chance(NEW_DISK_CHANCE)) machine.replace();
+    if (random.chance(LEARNER_FIRST_CHANCE)) {
+      await this.#changeRole(machine, 'learner');
       await this.#pause(random.wait(PAUSE_MEAN_MS));
     }
-    await this.#bring(machine, 'voter');
-    machine.dismissed = false;
+    await this.#changeRole(machine, 'voter');
+    machine.is_removed = false;
   }
 
-  async #bring(machine: Machine, wanted: TargetRole): Promise<void> {
+  async #changeRole(machine: Machine, role: TargetRole): Promise<void> {
     const world = this.#world;
     const done = new Set<number>();
-    world.trace(`the operator wants at place ${machine.id}: ${wanted}`);
-    while (done.size < world.plan.groups || (wanted === 'voter' && machine.process?.ready !== true)) {
+    world.trace(`the operator requests role ${role} for replica ${machine.id}`);
+    while (done.size < world.plan.groups || (role === 'voter' && machine.process?.ready !== true)) {
       for (const { process } of world.machines) {
         process?.deliver(() => {
-          process.node?.membership.reconfigure(machine.id, wanted).then(
+          process.node?.membership.reconfigure(machine.id, role).then(
             (outcomes) => {
               for (const [group, { type }] of outcomes) if (type === 'done') done.add(group);
             },
@@ -71,10 +72,10 @@ export class Operator {
           );
         });
       }
-      await this.#pause(ASK_EVERY_MS);
+      await this.#pause(RETRY_MS);
     }
-    world.trace(`at place ${machine.id} is as wanted: ${wanted}`);
-    world.sometimes(`a place gets as wanted: ${wanted}`);
+    world.trace(`replica ${machine.id} has role ${role}`);
+    world.sometimes(`a replica reaches the requested role: ${role}`);
   }
 
   #pause(duration_ms: number): Promise<void> {

@@ -1,11 +1,12 @@
-/** What a power cut leaves of a simulated disk, drawn at random within its fault model (test/wal/sim_disk.ts). */
+/** Draws which unsynced changes survive a power cut, within the fault model of test/wal/sim_disk.ts. */
 import { applyNames, type FileState, type Inode, type PendingWrite, SECTOR_BYTES, SimDisk } from '../wal/sim_disk.js';
 import type { Random } from './random.js';
 
+/** Which of a list of pending changes survive: all, none, a prefix or a random subset. */
 type Fate = 'kept' | 'lost' | 'first' | 'some';
 const FATES: readonly Fate[] = ['kept', 'lost', 'first', 'some', 'some'];
 
-/** The disk after a power cut. */
+/** Returns a new disk with the contents that survive a power cut. */
 export function afterPowerCut(disk: SimDisk, random: Random): SimDisk {
   const { names, pending_names, files } = disk.state();
   const fate = random.pick(FATES);
@@ -41,13 +42,13 @@ function contentAfter({ durable, pending }: FileState, fate: Fate, random: Rando
   return content.subarray(0, size);
 }
 
-/** Puts all, the first or any sectors of a write into `target`; returns the end of the last one. */
+/** Copies the surviving sectors of a write into `target`. Returns the file size that they imply. */
 function putSectors(target: Buffer, { position, bytes }: PendingWrite, random: Random): number {
   const fate = random.pick(FATES);
   const end = position + bytes.length;
   const starts: number[] = [];
   for (let at = position; at < end; at = (Math.floor(at / SECTOR_BYTES) + 1) * SECTOR_BYTES) starts.push(at);
-  // A file may have become longer without its bytes.
+  // The new file size may be durable even if none of the data is.
   let size = fate === 'lost' ? end : 0;
   for (const at of kept(starts, fate, random)) {
     const next = Math.min((Math.floor(at / SECTOR_BYTES) + 1) * SECTOR_BYTES, end);

@@ -1,4 +1,4 @@
-/** The one source of chance of a simulation: everything follows from its seed (mulberry32). */
+/** A seeded pseudo-random generator (mulberry32). It is a simulation's only source of randomness. */
 export class Random {
   #state: number;
 
@@ -6,7 +6,7 @@ export class Random {
     this.#state = seed >>> 0;
   }
 
-  /** In [0, 1). */
+  /** Returns a number in [0, 1). */
   next(): number {
     this.#state = (this.#state + 0x6d2b79f5) >>> 0;
     let mixed = this.#state;
@@ -15,12 +15,12 @@ export class Random {
     return ((mixed ^ (mixed >>> 14)) >>> 0) / 2 ** 32;
   }
 
-  /** In [low, high). */
+  /** Returns a number in [low, high). */
   between(low: number, high: number): number {
     return low + this.next() * (high - low);
   }
 
-  /** A whole number in [low, high]. */
+  /** Returns an integer in [low, high]. */
   integer(low: number, high: number): number {
     return Math.floor(this.between(low, high + 1));
   }
@@ -29,14 +29,14 @@ export class Random {
     return this.next() < probability;
   }
 
-  /** A waiting time with the given mean, exponentially distributed. */
+  /** Returns an exponentially distributed waiting time with the given mean. */
   wait(mean: number): number {
     return -Math.log(1 - this.next()) * mean;
   }
 
   pick<T>(items: readonly T[]): T {
     const item = items[this.integer(0, items.length - 1)];
-    if (item === undefined) throw new RangeError('nothing to pick from');
+    if (item === undefined) throw new RangeError('cannot pick from an empty list');
     return item;
   }
 }

@@ -1,4 +1,4 @@
-/** One process of a replica: the production log, node and state machine on the machine's clock, disk and network. */
+/** Runs the production log, Paxos node and state machine on a simulated machine. */
 import { lineLogger } from '../../src/ts/common/logger.js';
 import { PhxError } from '../../src/ts/errors.js';
 import { logIdentity } from '../../src/ts/paxos/bootstrap/identity.js';
@@ -19,31 +19,35 @@ import { openPortable } from '../../src/ts/wal/portable.js';
 import { LogRepair } from '../../src/ts/wal/repair/log_repair.js';
 import type { ScrubStats } from '../../src/ts/wal/repair/scrubber.js';
 import { trimAll } from '../store/trim_all.js';
-import { Ballast } from './ballast.js';
 import { Violation } from './checker.js';
-import { type Call, type FailureCode, type FilesHost, TimedFiles } from './files.js';
+import { type FailureCode, type FileOperation, type FilesHost, TimedFiles } from './files.js';
 import type { Machine } from './machine.js';
 import type { Endpoint } from './network.js';
+import { SyntheticWriter } from './synthetic_records.js';
 import type { Timeline } from './timeline.js';
 import { CONSUMER_GROUPS } from './workload.js';
 import type { World } from './world.js';
 
 const PROPOSE_TIMEOUT_MS = 1_500;
-/** A process whose node failed lives on for so long. */
-const LAST_WORDS_MEAN_MS = 20;
-/** Of the fetches for a checkpoint in runs in which disks are lost, those at which another replica crashes. */
-const CRASH_WHILE_FETCHING = 0.8;
-/** Of the clean stops, those that hand the leadership over first. */
-const HANDS_OVER = 0.7;
-/** Rare paths, by the line that a repair logs. */
+/** Mean time from the failure of a node to the exit of its process. */
+const EXIT_DELAY_MEAN_MS = 20;
+/**
+ * Probability that another replica crashes when this one starts fetching entries for a checkpoint. Applies only to runs
+ * with disk wipes.
+ */
+const CRASH_WHILE_FETCHING_CHANCE = 0.8;
+/** Probability that a graceful shutdown transfers leadership first. */
+const TRANSFER_CHANCE = 0.7;
+/** Maps the log lines of repairs to rare-path labels. */
 const REPAIRS: readonly (readonly [RegExp, string])[] = [
-  [/corrected the header/, 'a header is corrected'],
-  [/corrected the record/, 'a body is corrected'],
+  [/corrected the header/, 'a record header is corrected'],
+  [/corrected the record/, 'a record body is corrected'],
   [/with a peer's copy/, 'a running replica fetches a damaged entry'],
   [/replaced the damaged checkpoint/, 'a damaged checkpoint is replaced'],
-  [/covered unreadable bytes/, 'a hole is covered'],
+  [/covered unreadable bytes/, 'an unreadable range of the log is covered'],
 ];
 
+/** One replica process, from its start to its death. It also wraps the state machine, to check every applied value. */
 export class Replica implements Endpoint, FilesHost, StateMachine {
   readonly id: number;
   readonly timeline: Timeline;
@@ -56,12 +60,12 @@ export class Replica implements Endpoint, FilesHost, StateMachine {
   readonly #files: TimedFiles;
   readonly #applied: number[];
   readonly #roles: string[];
-  /** A call of its failed: that it stops is no wonder. */
-  #excused = false;
-  /** It heard that a write or sync failed: from then on nothing may be reported durable. */
+  /** True once an I/O error was injected, so the process is allowed to fail. */
+  #has_injected_error = false;
+  /** True once the process has received EIO. From then on, the log must not report any append as durable. */
   #disk_failed = false;
   #stopping = false;
-  #ballast: Ballast | null = null;
+  #synthetic: SyntheticWriter | null = null;
   #rewritten_bytes = 0;
   /** Applied votes whose records were erased. */
   #erased_votes: { readonly group: number; readonly vote: StoredEntry }[] = [];
@@ -81,38 +85,41 @@ export class Replica implements Endpoint, FilesHost, StateMachine {
     return this.#applied[group] ?? 0;
   }
 
-  /** Whether it can answer anybody now. */
+  /** True if the process can serve requests: it has started, and is neither stopping nor paused. */
   get awake(): boolean {
     return this.alive && this.node !== null && !this.#stopping && !this.#machine.paused;
   }
 
-  /** Whether it takes part in votes now. */
+  /** True if the replica is a voter. */
   get votes(): boolean {
     return this.alive && this.node?.votes === true;
   }
 
-  /** Whether entries are fetched for a checkpoint that it was brought. */
+  /** True while the replica fetches the entries that a received checkpoint refers to. */
   get fetches(): boolean {
     return this.alive && this.#applied.some((_, group) => this.node?.status(group).fetches === true);
   }
 
-  /** Whether it says that another replica may lose its disk. */
+  /** True if the replica votes and reports itself ready, so the cluster can afford to lose another disk. */
   get ready(): boolean {
     return this.votes && this.node?.not_ready_reason === '';
   }
 
-  /** What its scrubber has done, null until it runs. */
+  /** The scrubber's stats, or null until it runs. */
   get scrubbed(): ScrubStats | null {
     return this.node?.background_repair?.stats ?? null;
   }
 
-  /** Whether damage to its log explains the error of a read. */
-  mayMeet(error: unknown): boolean {
+  /** True if injected corruption explains this read error. */
+  isExplainedByDamage(error: unknown): boolean {
     const { damaged, has_flipped } = this.#machine;
     return (damaged || has_flipped) && error instanceof PhxError && error.code === 'LOG_CORRUPT';
   }
 
-  /** The record of this entry was erased. If it was a vote, the repaired log has to hold a vote that is as good. */
+  /**
+   * Called when an entry's record is erased. If it held an applied vote, the repair must restore a vote with at least
+   * that ballot.
+   */
   expectVote(group: number, vote: StoredEntry): void {
     const is_vote = vote.chosen_through < vote.instance + MARK_LEARNED;
     if (is_vote && vote.instance <= this.appliedThrough(group)) this.#erased_votes.push({ group, vote });
@@ -142,8 +149,8 @@ export class Replica implements Endpoint, FilesHost, StateMachine {
     return this.alive && this.node?.status(group).role === 'leader';
   }
 
-  /** Whether it stands for election. */
-  stands(group: number): boolean {
+  /** True if the replica is a candidate in an election. */
+  isCandidate(group: number): boolean {
     return this.alive && this.node?.status(group).role === 'candidate';
   }
 
@@ -151,7 +158,7 @@ export class Replica implements Endpoint, FilesHost, StateMachine {
     const { plan } = this.#world;
     const { identity } = this.#machine;
     try {
-      const logger = lineLogger((_level, line) => this.#repaired(line));
+      const logger = lineLogger((_level, line) => this.#onRepairLine(line));
       const repair = new LogRepair({ folder: 'log', identity: logIdentity(identity), logger, files: this.#files });
       const openEngine = (): Promise<LogEngine> =>
         openPortable(
@@ -164,10 +171,10 @@ export class Replica implements Endpoint, FilesHost, StateMachine {
         );
       const log = await repair.open(openEngine, startupCorrectionPolicy(plan.groups));
       this.log = log;
-      if (this.#machine.set_aside && log.groups().length === 0) await this.#beginAfterDamage(log);
-      const ballast = new Ballast(this.#world, this.#machine.ballast, log, (error) => this.#fail(error));
-      this.#ballast = ballast;
-      await ballast.check();
+      if (this.#machine.is_quarantined && log.groups().length === 0) await this.#beginAfterDamage(log);
+      const synthetic = new SyntheticWriter(this.#world, this.#machine.synthetic, log, (error) => this.#fail(error));
+      this.#synthetic = synthetic;
+      await synthetic.check();
       const node = await PaxosNode.start({
         identity,
         replicas: this.#machine.replicas,
@@ -180,7 +187,7 @@ export class Replica implements Endpoint, FilesHost, StateMachine {
         checkpoints: plan.checkpoints,
         propose_timeout_ms: PROPOSE_TIMEOUT_MS,
         logger: lineLogger((level, line) =>
-          level === 'info' ? this.#informed(line) : this.#world.trace(`${this.id} warns: ${line}`),
+          level === 'info' ? this.#onInfoLine(line) : this.#world.trace(`${this.id} warns: ${line}`),
         ),
         limits: plan.limits,
         runtime: this.#runtime(),
@@ -189,7 +196,7 @@ export class Replica implements Endpoint, FilesHost, StateMachine {
       if (!this.alive) return;
       this.node = node;
       this.#started(log);
-      this.#growBallast(ballast, log);
+      this.#appendSynthetic(synthetic, log);
       this.#makeCheckpoints(node);
     } catch (error) {
       this.#startFailed(error);
@@ -197,34 +204,34 @@ export class Replica implements Endpoint, FilesHost, StateMachine {
   }
 
   #beginAfterDamage(log: LogEngine): Promise<void> {
-    const birth = this.#world.random
+    const incarnation = this.#world.random
       .integer(0, 2 ** 48 - 1)
       .toString(16)
       .padStart(16, '0');
-    return appendDurably(log, recordsAfterDamage(birth));
+    return appendDurably(log, recordsAfterDamage(incarnation));
   }
 
-  /** Ends the process at once. */
+  /** Kills the process at once. */
   kill(): void {
     this.alive = false;
     this.#files.kill();
   }
 
-  /** Ends it as an operator does; resolves when it is over. */
+  /** Shuts the process down gracefully. */
   async stop(): Promise<void> {
-    if (this.#world.random.chance(HANDS_OVER)) await this.#handOver();
+    if (this.#world.random.chance(TRANSFER_CHANCE)) await this.#transferLeadership();
     if (!this.alive) return;
     this.#stopping = true;
-    this.#ballast?.stop();
+    this.#synthetic?.stop();
     try {
       await this.node?.close();
       await this.log?.close();
     } catch (error) {
-      if (!this.#excused) this.#world.report(error);
+      if (!this.#has_injected_error) this.#world.report(error);
     }
   }
 
-  /** Runs what the process does next, once it can. */
+  /** Runs a callback in the process, as soon as the process is not paused. */
   deliver(run: () => void): void {
     if (this.alive) this.#machine.deliver(this, run);
   }
@@ -232,8 +239,8 @@ export class Replica implements Endpoint, FilesHost, StateMachine {
   sent(types: readonly PeerMessage['type'][]): void {
     const { faults } = this.#world.plan;
     for (const type of types) {
-      if (type === 'fetch') this.#world.sometimes('a gap is fetched');
-      if (type === 'promise' && this.alive) this.#world.duels.promised(this.#machine);
+      if (type === 'fetch') this.#world.sometimes('missing entries are fetched');
+      if (type === 'promise' && this.alive) this.#world.duels.onPromise(this.#machine);
       const probability =
         type === 'promise'
           ? faults.crash_after_promise
@@ -248,28 +255,28 @@ export class Replica implements Endpoint, FilesHost, StateMachine {
     }
   }
 
-  welcomed(by: number, told: NodeReport): void {
-    this.#machine.remembered(by, told);
+  onHelloAccepted(by: number, sent_report: NodeReport): void {
+    this.#machine.onReportStored(by, sent_report);
   }
 
-  lost(): void {
+  onConnectionLost(): void {
     this.#world.sometimes('a connection is lost');
   }
 
-  duration_ms(call: Call): number {
-    return this.#machine.duration_ms(call);
+  duration_ms(operation: FileOperation): number {
+    return this.#machine.duration_ms(operation);
   }
 
-  failureOf(call: Call, grows: boolean): FailureCode | null {
+  failureOf(operation: FileOperation, grows: boolean): FailureCode | null {
     const { faults } = this.#world.plan;
     if (grows && this.#machine.full) {
-      this.#excused = true;
+      this.#has_injected_error = true;
       return 'ENOSPC';
     }
-    const probability = call === 'write' ? faults.write_error : call === 'sync' ? faults.sync_error : 0;
+    const probability = operation === 'write' ? faults.write_error : operation === 'sync' ? faults.sync_error : 0;
     if (!this.#world.strikes(probability)) return null;
-    this.#excused = true;
-    this.#world.sometimes(`a ${call} fails`);
+    this.#has_injected_error = true;
+    this.#world.sometimes(`a ${operation} fails`);
     return 'EIO';
   }
 
@@ -277,36 +284,37 @@ export class Replica implements Endpoint, FilesHost, StateMachine {
     if (code === 'EIO') this.#disk_failed = true;
   }
 
-  called(call: Call, from: string, to: string): void {
+  onOperation(operation: FileOperation, from: string, to: string): void {
     const { faults } = this.#world.plan;
-    if (call === 'rename') {
-      if (to.endsWith('.seg')) this.#world.sometimes('the log goes on in another segment');
+    if (operation === 'rename') {
+      if (to.endsWith('.seg')) this.#world.sometimes('the log rolls over to a new segment');
       if (to.endsWith('.old')) this.#world.sometimes('a dead segment is retired');
       if (from.endsWith('.old')) this.#world.sometimes('a retired segment becomes the spare');
     }
-    const names = call === 'create' || call === 'rename' || call === 'unlink' || call === 'syncFolder';
-    const probability = names ? faults.crash_at_name : call === 'sync' ? faults.crash_at_sync : 0;
+    const names =
+      operation === 'create' || operation === 'rename' || operation === 'unlink' || operation === 'syncFolder';
+    const probability = names ? faults.crash_at_name : operation === 'sync' ? faults.crash_at_sync : 0;
     if (!this.alive || !this.#world.strikes(probability)) return;
-    this.#world.sometimes(names ? 'a crash at a change of names' : 'a crash before a sync');
+    this.#world.sometimes(names ? 'a crash at a folder operation' : 'a crash before a sync');
     this.#machine.crash();
   }
 
-  /** The state machine, watched. */
+  /** Checks the value against the other replicas, then applies it to the store's state machine. */
   apply(group: number, instance: number, commands: readonly Command[]): readonly unknown[] {
     if (!this.alive) return commands.map(() => null);
-    const value = valueBehind(commands);
+    const value = enclosingValue(commands);
     this.#world.checker(group).applied(this.id, instance, this.appliedThrough(group), value);
     this.#applied[group] = instance;
     const results = this.store.apply(group, instance, commands);
     const { role, ballot } = this.node?.status(group) ?? { role: '', ballot: 0 };
     if (role === 'leader' && commands.length > 0 && originOf(value) !== ballot) {
-      this.#world.sometimes('a leader applies a value of another leadership');
+      this.#world.sometimes('a leader applies a value from another ballot');
     }
     return results;
   }
 
   snapshot(group: number): Uint8Array[] {
-    this.#world.sometimes('a checkpoint is made');
+    this.#world.sometimes('a checkpoint is created');
     return this.store.snapshot(group);
   }
 
@@ -324,26 +332,27 @@ export class Replica implements Endpoint, FilesHost, StateMachine {
 
   reindex(group: number, instance: number, commands: readonly Command[]): void {
     if (!this.alive) return;
-    this.#world.sometimes('an instance is indexed again');
+    this.#world.sometimes('an instance is reindexed');
     this.store.reindex(group, instance, commands);
   }
 
   restored(group: number): void {
     if (!this.alive || this.log === null) return;
     const before = this.#applied[group] ?? 0;
-    this.#world.sometimes(this.node === null ? 'a restart from a checkpoint' : 'a snapshot is installed');
+    this.#world.sometimes(this.node === null ? 'a restart from a checkpoint' : 'a received checkpoint is installed');
     const { instance = 0 } = new CheckpointStore(this.log).record(group) ?? {};
-    if (instance <= before) this.#world.violation(`replica ${this.id} goes back from ${before} to ${instance}`);
+    if (instance <= before)
+      this.#world.violation(`replica ${this.id} restored checkpoint ${instance} after applying instance ${before}`);
     this.#applied[group] = instance;
     this.store.restored(group);
   }
 
-  /** Lets go of the items that all consumers acknowledged. */
+  /** Drops the items that all consumer groups have acknowledged. */
   trim(): void {
     trimAll(this.store, () => CONSUMER_GROUPS);
   }
 
-  /** Notes what became of its roles. */
+  /** Traces the role changes since the last call. */
   watchRoles(): void {
     this.#roles.forEach((before, group) => {
       const status = this.node?.status(group);
@@ -404,37 +413,40 @@ export class Replica implements Endpoint, FilesHost, StateMachine {
     world.trace(`${this.id} started: applied ${this.#applied.join(', ')}, ${log.recovery.torn_bytes} bytes torn`);
     if (log.recovery.torn_bytes > 0) world.sometimes('a torn tail is wiped');
     const unsure = this.#applied.some((applied, group) => (log.bounds(group)?.last ?? 0) > applied);
-    if (unsure) world.sometimes('restart with values not known to be chosen');
+    if (unsure) world.sometimes('a restart with values not known to be chosen');
   }
 
-  async #handOver(): Promise<void> {
+  async #transferLeadership(): Promise<void> {
     const groups = (await this.node?.leader_transfers.transferAll()) ?? 0;
-    if (groups > 0) this.#world.sometimes('the leadership is handed over');
+    if (groups > 0) this.#world.sometimes('leadership is transferred');
   }
 
-  #repaired(line: string): void {
-    this.#world.trace(`${this.id} says: ${line}`);
+  #onRepairLine(line: string): void {
+    this.#world.trace(`${this.id} logs: ${line}`);
     for (const [pattern, path] of REPAIRS) if (pattern.test(line)) this.#world.sometimes(path);
   }
 
-  #informed(line: string): void {
-    this.#world.trace(`${this.id} says: ${line}`);
+  #onInfoLine(line: string): void {
+    this.#world.trace(`${this.id} logs: ${line}`);
     if (/^fetching damaged entries/.test(line)) {
       this.#world.sometimes('damaged entries are fetched');
     } else if (/^fetching entries for a checkpoint/.test(line)) {
-      this.#world.sometimes('a gap below a snapshot');
-      this.#endAnother();
+      this.#world.sometimes('entries are fetched for a received checkpoint');
+      this.#crashAnother();
     } else if (/^receiving checkpoint .* received_bytes=[1-9]/.test(line)) {
-      this.#world.sometimes('a snapshot goes on from another replica');
+      this.#world.sometimes('a checkpoint transfer resumes');
     } else if (/^receiving checkpoint .* received_bytes=0 /.test(line)) {
-      this.#world.sometimes('a snapshot is begun');
+      this.#world.sometimes('a checkpoint transfer starts');
     }
   }
 
-  /** While entries are fetched for a checkpoint, it is worst if another replica loses its disk: that happens when it starts again. */
-  #endAnother(): void {
+  /**
+   * Crashes another replica, whose disk may then be wiped. Losing a disk is most dangerous while this replica fetches
+   * entries for a checkpoint.
+   */
+  #crashAnother(): void {
     const { random, machines, plan } = this.#world;
-    if (!this.#world.strikes(plan.faults.wipe > 0 ? CRASH_WHILE_FETCHING : 0)) return;
+    if (!this.#world.strikes(plan.faults.wipe > 0 ? CRASH_WHILE_FETCHING_CHANCE : 0)) return;
     random.pick(machines.filter((machine) => machine !== this.#machine)).crash(true);
   }
 
@@ -448,14 +460,14 @@ export class Replica implements Endpoint, FilesHost, StateMachine {
     });
   }
 
-  #growBallast(ballast: Ballast, log: LogEngine): void {
+  #appendSynthetic(synthetic: SyntheticWriter, log: LogEngine): void {
     const { random, plan } = this.#world;
-    this.#later(random.wait(plan.load.ballast_mean_ms), () => {
+    this.#later(random.wait(plan.load.synthetic_mean_ms), () => {
       if (this.#stopping) return;
       if (log.low_on_space) this.#world.sometimes('a log is low on space');
       this.#noteRewriting(log);
       try {
-        ballast.grow(() => !this.#disk_failed);
+        synthetic.append(() => !this.#disk_failed);
       } catch (error) {
         if (!(error instanceof PhxError) || error.code !== 'LOG_FULL') {
           this.#world.report(error);
@@ -463,7 +475,7 @@ export class Replica implements Endpoint, FilesHost, StateMachine {
         }
         this.#world.sometimes('a log is full');
       }
-      this.#growBallast(ballast, log);
+      this.#appendSynthetic(synthetic, log);
     });
   }
 
@@ -475,37 +487,43 @@ export class Replica implements Endpoint, FilesHost, StateMachine {
 
   #startFailed(error: unknown): void {
     if (!this.alive) return;
-    this.#world.trace(`${this.id} does not start: ${String(error)}`);
+    this.#world.trace(`${this.id} failed to start: ${String(error)}`);
     const code = error instanceof PhxError ? error.code : '';
     if (this.#machine.damaged && code === 'LOG_CORRUPT') {
-      this.#world.sometimes('a damaged log is noticed');
-      this.#machine.setLogAside();
-    } else if (this.#excused && code.startsWith('LOG_') && code !== 'LOG_CORRUPT') {
+      this.#world.sometimes('a damaged log is detected at startup');
+      this.#machine.quarantineLog();
+    } else if (this.#has_injected_error && code.startsWith('LOG_') && code !== 'LOG_CORRUPT') {
       this.#world.sometimes('a start fails');
       this.#machine.end(false);
     } else {
-      this.#world.violation(`replica ${this.id} does not start: ${String(error)}`);
+      this.#world.violation(`replica ${this.id} failed to start: ${String(error)}`);
     }
   }
 
-  /** The node says that it cannot go on. */
+  /** Handles a fatal error of the node or the log. It fails the run unless an injected fault explains it. */
   #fail(error: Error): void {
     if (!this.alive || this.#stopping) return;
-    if (error instanceof Violation || !(this.#excused || this.mayMeet(error)) || !(error instanceof PhxError)) {
-      this.#world.report(error instanceof Violation ? error : new Error(`replica ${this.id} fails`, { cause: error }));
+    if (
+      error instanceof Violation ||
+      !(this.#has_injected_error || this.isExplainedByDamage(error)) ||
+      !(error instanceof PhxError)
+    ) {
+      this.#world.report(
+        error instanceof Violation ? error : new Error(`replica ${this.id} failed unexpectedly`, { cause: error }),
+      );
       return;
     }
     this.#stopping = true;
     this.#world.sometimes('a replica stops after its disk failed');
     this.#world.trace(`${this.id} stops: ${error.message}`);
-    this.timeline.after(this.#world.random.wait(LAST_WORDS_MEAN_MS), () => {
+    this.timeline.after(this.#world.random.wait(EXIT_DELAY_MEAN_MS), () => {
       if (this.alive) this.#machine.end(false);
     });
   }
 }
 
-/** The head of the value from which the commands come; no-operations of any ballot look alike. */
-function valueBehind(commands: readonly Command[]): Uint8Array {
+/** Recovers the value that contains `commands`, up to the end of the last one. All no-ops map to the same value. */
+function enclosingValue(commands: readonly Command[]): Uint8Array {
   const [first] = commands;
   const last = commands.at(-1);
   if (first === undefined || last === undefined) return noopValue(NO_BALLOT);

@@ -1,10 +1,12 @@
 /**
- * `npm run sim -- --seeds 500 [--from FIRST]` runs many seeds on all cores, until the first failure with `--bail`;
- * `--seed N [--trace]` runs one. Exit 0 only without failures.
+ * The simulator's command line. `npm run sim -- --seeds 500 [--from FIRST]` runs a campaign on all cores, and `--bail`
+ * stops it at the first failure. `--seed N [--trace]` runs a single seed. The exit status is 1 if a seed fails, or if a
+ * large campaign misses a rare path.
  */
 import { execFileSync } from 'node:child_process';
 import { availableParallelism } from 'node:os';
 import { parseArgs } from 'node:util';
+import { errorMessage } from '../../src/ts/errors.js';
 import { runCampaign } from './campaign.js';
 import { neverReached, SEEDS_TO_REACH_ALL } from './rare_paths.js';
 import { Simulation } from './simulation.js';
@@ -25,16 +27,16 @@ const { values } = parseArgs({
     help: { type: 'boolean', default: false },
   },
 });
-const faults_ms = whole(values.seconds) * 1000;
+const faults_ms = parseCount(values.seconds) * 1000;
 
 if (values.help) {
   console.log(USAGE);
 } else {
-  const sound = values.seed === undefined ? await many() : await one(whole(values.seed));
-  process.exitCode = sound ? 0 : 1;
+  const passed = values.seed === undefined ? await runMany() : await runSingle(parseCount(values.seed));
+  process.exitCode = passed ? 0 : 1;
 }
 
-async function one(seed: number): Promise<boolean> {
+async function runSingle(seed: number): Promise<boolean> {
   const trace = values.trace ? { trace: (line: string) => console.log(line) } : {};
   const began = performance.now();
   try {
@@ -47,22 +49,22 @@ async function one(seed: number): Promise<boolean> {
     return true;
   } catch (error) {
     console.log(error);
-    sayFailure(seed, error instanceof Error ? error.message : String(error));
+    printFailure(seed, errorMessage(error));
     return false;
   }
 }
 
-async function many(): Promise<boolean> {
-  const [from, count] = [whole(values.from), whole(values.seeds)];
+async function runMany(): Promise<boolean> {
+  const [from, count] = [parseCount(values.from), parseCount(values.seeds)];
   const began = performance.now();
   const { bail } = values;
   const result = await runCampaign({
     from,
     count,
     faults_ms,
-    processes: whole(values.processes),
+    processes: parseCount(values.processes),
     bail,
-    onFailure: sayFailure,
+    onFailure: printFailure,
     onProgress: (done, failed) => {
       if (done % PROGRESS_EVERY === 0) console.log(`${done} of ${count} seeds, ${failed} failed`);
     },
@@ -79,8 +81,8 @@ async function many(): Promise<boolean> {
   return result.failed === 0 && missing.length === 0;
 }
 
-function sayFailure(seed: number, what: string): void {
-  console.log(`seed ${seed} FAILED: ${what}`);
+function printFailure(seed: number, message: string): void {
+  console.log(`seed ${seed} FAILED: ${message}`);
   console.log(`  commit ${commit()}; replay: npm run sim -- --seed ${seed} --seconds ${faults_ms / 1000} --trace`);
 }
 
@@ -97,10 +99,10 @@ function commit(): string {
   }
 }
 
-function whole(text: string): number {
+function parseCount(text: string): number {
   const number = Number(text);
   if (!Number.isSafeInteger(number) || number < 0) {
-    console.error(`not a whole number: ${text}\n${USAGE}`);
+    console.error(`expected a non-negative integer, got ${text}\n${USAGE}`);
     process.exit(1);
   }
   return number;

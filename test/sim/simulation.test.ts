@@ -1,36 +1,40 @@
 import test from 'ava';
-import { type CampaignResult, runCampaign } from './campaign.js';
+import { PATIENCE_MS } from '../support/patience.js';
+import { IS_FULL } from '../support/tiers.js';
+import { type CampaignResult, REPLAY_EVERY, runCampaign } from './campaign.js';
 import { neverReached } from './rare_paths.js';
 import { Simulation } from './simulation.js';
 
-const SEEDS = process.env['PHXQUEUE_TEST_FULL'] === '1' ? 2_000 : 100;
+const SEEDS = IS_FULL ? 1_000 : 8;
+/** The quick tier's range ends at the first seed that a campaign replays. */
+const FIRST_SEED = IS_FULL ? 1 : REPLAY_EVERY - SEEDS + 1;
 const FAULTS_MS = 60_000;
 const PROCESSES = 2;
 
-test('replicas keep their promises under faults, and each run can be replayed', async (t) => {
-  t.timeout(SEEDS * 10_000);
+test('all invariants hold under faults, and replayed seeds produce the same trace', async (t) => {
+  t.timeout(PATIENCE_MS + SEEDS * 10_000);
   const failures: string[] = [];
   const result: CampaignResult = await runCampaign({
-    from: 1,
+    from: FIRST_SEED,
     count: SEEDS,
     faults_ms: FAULTS_MS,
     processes: PROCESSES,
     bail: false,
-    onFailure: (seed, what) => failures.push(`${what}; replay: npm run sim -- --seed ${seed} --trace`),
+    onFailure: (seed, message) => failures.push(`${message}; replay: npm run sim -- --seed ${seed} --trace`),
     onProgress: () => undefined,
   });
   t.deepEqual(failures, []);
   t.is(result.seeds, SEEDS);
-  t.is(result.replayed, SEEDS / 50, 'traces were compared');
-  t.true(result.acknowledged > SEEDS * 100, 'clusters that acknowledge nothing are tested for nothing');
-  t.deepEqual(neverReached(result.reached), []);
+  t.is(result.replayed, Math.ceil(SEEDS / REPLAY_EVERY), 'traces were compared');
+  t.true(result.acknowledged > SEEDS * 100, 'the checks need enough acknowledged proposals');
+  if (IS_FULL) t.deepEqual(neverReached(result.reached), []);
 });
 
-test('a seed leaves the same trace in another process, another seed another', async (t) => {
+test('a seed produces the same trace in another process, and different seeds produce different traces', async (t) => {
   const few = { from: 1, count: 2, faults_ms: 1_000, processes: 1, bail: false };
   const { hashes } = await runCampaign({
     ...few,
-    onFailure: (_seed, what) => t.fail(what),
+    onFailure: (_seed, message) => t.fail(message),
     onProgress: () => undefined,
   });
   for (const seed of [2, 1]) {

@@ -1,7 +1,7 @@
 /**
- * A cluster of production replicas (protocol, shell, portable log, state machine) on simulated clocks, network and disks. Two
- * phases: first faults whose rates are drawn from the seed, then everything heals and must converge. Nothing depends on
- * anything but the seed.
+ * This folder holds a deterministic simulator of a whole store. Production replicas (Paxos node, portable log engine,
+ * state machine) run on simulated clocks, network and disks. A run first injects faults at rates drawn from the seed.
+ * Then all faults heal, and the replicas must converge. The seed alone determines the run.
  */
 import { entryOf } from '../../src/ts/paxos/storage/records.js';
 import { Violation } from './checker.js';
@@ -14,15 +14,17 @@ import { stateHash } from './state_check.js';
 import { Workload } from './workload.js';
 import { World } from './world.js';
 
+/** Parameters of one run. */
 export interface SimulationOptions {
   readonly seed: number;
   /** Length of the phase with faults. */
   readonly faults_ms: number;
   readonly trace?: (line: string) => void;
-  /** Makes something else of the plan that the seed draws. */
-  readonly planned?: (drawn: Plan) => Plan;
+  /** Adjusts the plan drawn from the seed. */
+  readonly adjustPlan?: (drawn: Plan) => Plan;
 }
 
+/** Stats of a run that passed. `reached` counts how often each rare path was taken. */
 export interface SimulationResult {
   readonly seed: number;
   readonly trace_hash: string;
@@ -37,14 +39,15 @@ export interface SimulationResult {
 const CONVERGE_MS = 60_000;
 const LOG_READ_BYTES = 1024 * 1024;
 
+/** One run of the simulator. */
 export class Simulation {
   readonly #world: World;
   readonly #nemesis: Nemesis;
   readonly #workload: Workload;
   readonly #faults_ms: number;
 
-  constructor({ seed, faults_ms, trace, planned }: SimulationOptions) {
-    const world = new World(seed, trace ?? null, planned);
+  constructor({ seed, faults_ms, trace, adjustPlan }: SimulationOptions) {
+    const world = new World(seed, trace ?? null, adjustPlan);
     this.#world = world;
     this.#faults_ms = faults_ms;
     const ids = Array.from({ length: world.plan.replicas }, (_, index) => index + 1);
@@ -54,7 +57,7 @@ export class Simulation {
     this.#workload = new Workload(world, this.#nemesis);
   }
 
-  /** Runs both phases. Rejects with a Violation when something that must hold does not. */
+  /** Runs the fault phase and the healing phase. Rejects with a Violation if an invariant is broken. */
   async run(): Promise<SimulationResult> {
     const onRejection = (error: unknown): void => this.#world.report(error);
     process.on('unhandledRejection', onRejection);
@@ -88,7 +91,7 @@ export class Simulation {
     };
   }
 
-  /** Lets time pass, and looks after each event whether all still holds. */
+  /** Advances simulated time, and checks the invariants after each event. */
   async #advance(duration_ms: number, done: () => boolean = () => false): Promise<void> {
     const world = this.#world;
     await world.timeline.run(world.timeline.now_ms + duration_ms, () => {
@@ -115,7 +118,10 @@ export class Simulation {
     return this.#world.machines.map(({ process: replica }) => replica).filter((replica) => replica !== null);
   }
 
-  /** Everybody must vote and apply the same, and new proposals must go through. */
+  /**
+   * Heals all faults. Every replica must then become ready and apply the same instances, and new proposals must
+   * succeed.
+   */
   async #converge(): Promise<void> {
     const world = this.#world;
     world.trace('healing');
@@ -142,7 +148,7 @@ export class Simulation {
     await this.#compare();
   }
 
-  /** Equal states, and equal logs that hold what was chosen. */
+  /** Checks that all replicas have equal states, and equal logs that contain the chosen values. */
   async #compare(): Promise<void> {
     const world = this.#world;
     const replicas = this.#replicas();
@@ -163,7 +169,7 @@ export class Simulation {
         });
     }
     await this.#advance(CONVERGE_MS, () => left === 0);
-    if (left > 0) throw new Violation(world.timeline.now_ms, 'the logs cannot be read in time');
+    if (left > 0) throw new Violation(world.timeline.now_ms, 'timed out reading the logs');
   }
 
   async #compareLog(replica: Replica, through: readonly number[], values: Map<number, Uint8Array>[]): Promise<void> {
@@ -177,14 +183,14 @@ export class Simulation {
           const { value } = entryOf(instance, body);
           const other = known.get(instance);
           if (other === undefined) known.set(instance, value);
-          const sound = instance === next && world.checker(group).isChosen(instance, value);
+          const is_chosen = instance === next && world.checker(group).isChosen(instance, value);
           const equal = other === undefined || Buffer.compare(other, value) === 0;
-          if (!sound || !equal)
-            world.violation(`the log of ${replica.id} differs at instance ${next} of group ${group}`);
+          if (!is_chosen || !equal)
+            world.violation(`the log of replica ${replica.id} differs at instance ${next} of group ${group}`);
           next += 1;
         }
         if (entries.length === 0) {
-          world.violation(`the log of ${replica.id} lacks instance ${next} of group ${group}`);
+          world.violation(`the log of replica ${replica.id} lacks instance ${next} of group ${group}`);
           return;
         }
       }

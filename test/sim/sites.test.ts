@@ -1,10 +1,11 @@
 /**
- * Goal: a store whose replicas are far apart takes as many items as one in a single place: batches, and instances under way at the
- * same time, make up for the round trips. Method: the whole simulated store without faults, on links of given round trips; many
- * clients that each wait for nobody. That the way matters shows where one instance with one command is under way at a time.
+ * Checks that a store with distant replicas keeps up with the same load as a local one, because batching and pipelining
+ * hide the round trips. The tests run the simulator without faults, with fixed link latencies and open-loop clients. A
+ * control case turns batching and pipelining off, to show that the latency would otherwise matter.
  */
 import test, { type ExecutionContext } from 'ava';
 import { optionsFor } from '../../src/ts/replica/core_options.js';
+import { fullTest } from '../support/tiers.js';
 import { faultless, type Plan } from './faults.js';
 import { Simulation } from './simulation.js';
 
@@ -14,18 +15,18 @@ const SYNC_MS = 1;
 /** Mean time between two Adds; one in 33 is a burst of 30. */
 const ADD_MEAN_MS = 2;
 const OFFERED_PER_S = (1_000 / ADD_MEAN_MS) * (0.97 + 0.03 * 30);
-/** Clients that ask whoever leads; the others ask anybody, and are refused by two of three. */
+/** Share of the requests that go to the master. The rest go to a random replica, so two in three are rejected. */
 const KNOW_MASTER = 0.8;
-const TAKEN_PER_S = OFFERED_PER_S * (KNOW_MASTER + (1 - KNOW_MASTER) / 3);
+const EXPECTED_PER_S = OFFERED_PER_S * (KNOW_MASTER + (1 - KNOW_MASTER) / 3);
 
-/** Acknowledged Adds per simulated second of load, with the lease that docs/operations.md recommends: ten round trips. */
+/** Returns acknowledged Adds per simulated second, with a lease of ten round trips (docs/operations/deployment.md). */
 async function throughput(
   round_trip_ms: (from: number, to: number) => number,
   longest_ms: number,
   change: Partial<Plan['core']> = {},
 ): Promise<number> {
   const core = { ...optionsFor(Math.max(300, 10 * longest_ms), 1), ...change };
-  const planned = (drawn: Plan): Plan => ({
+  const adjustPlan = (drawn: Plan): Plan => ({
     ...drawn,
     replicas: 3,
     groups: 1,
@@ -41,28 +42,32 @@ async function throughput(
       checkpoint_mean_ms: 5_000,
     },
   });
-  const { acknowledged } = await new Simulation({ seed: SEED, faults_ms: RUN_MS, planned }).run();
+  const { acknowledged } = await new Simulation({ seed: SEED, faults_ms: RUN_MS, adjustPlan }).run();
   return (acknowledged * 1_000) / RUN_MS;
 }
 
-function holds(t: ExecutionContext, what: string, per_s: number): void {
-  t.log(`${what}: ${Math.round(per_s)} Adds/s of ${Math.round(TAKEN_PER_S)}`);
-  t.true(per_s > 0.8 * TAKEN_PER_S);
+function assertKeepsUp(t: ExecutionContext, label: string, per_s: number): void {
+  t.log(`${label}: ${Math.round(per_s)} Adds/s of ${Math.round(EXPECTED_PER_S)}`);
+  t.true(per_s > 0.8 * EXPECTED_PER_S);
 }
 
 for (const round_trip_ms of [2, 30, 150]) {
-  test(`replicas ${round_trip_ms} ms apart keep up`, async (t) => {
-    holds(t, `${round_trip_ms} ms between all`, await throughput(() => round_trip_ms, round_trip_ms));
+  const tierTest = round_trip_ms === 150 ? test.serial : fullTest;
+  tierTest(`replicas ${round_trip_ms} ms apart keep up with the load`, async (t) => {
+    assertKeepsUp(t, `${round_trip_ms} ms between all`, await throughput(() => round_trip_ms, round_trip_ms));
   });
 }
 
-test('two replicas 2 ms apart and a third one 150 ms away keep up', async (t) => {
+fullTest('two replicas 2 ms apart and a third one 150 ms away keep up with the load', async (t) => {
   const far = (from: number, to: number): number => (from === 3 || to === 3 ? 150 : 2);
-  holds(t, '2 ms and 150 ms', await throughput(far, 150));
+  assertKeepsUp(t, '2 ms and 150 ms', await throughput(far, 150));
 });
 
-test('one command at a time does not', async (t) => {
-  const per_s = await throughput(() => 150, 150, { window_max: 1, batch_bytes_max: 1 });
-  t.log(`${Math.round(per_s)} Adds/s`);
-  t.true(per_s < 10);
-});
+fullTest(
+  'without batching and pipelining, replicas 150 ms apart acknowledge fewer than 10 Adds per second',
+  async (t) => {
+    const per_s = await throughput(() => 150, 150, { window_max: 1, batch_bytes_max: 1 });
+    t.log(`${Math.round(per_s)} Adds/s`);
+    t.true(per_s < 10);
+  },
+);

@@ -1,10 +1,10 @@
-/** What must hold of the state machines: cursors that are never given twice, and equal states of all replicas. */
+/** Invariants of the store's state machine: cursors are unique, and all replicas reach the same state. */
 import { createHash } from 'node:crypto';
 import type { AddResult, StoreStateMachine } from '../../src/ts/store/state/state_machine.js';
 import { entriesAfter } from '../store/index_entries.js';
 import { Violation } from './checker.js';
 
-/** The cursors of one group, as its clients see them. */
+/** Checks the cursors that clients receive from one Paxos group. */
 export class CursorCheck {
   readonly #now: () => number;
   readonly #given = new Set<number>();
@@ -20,23 +20,26 @@ export class CursorCheck {
     this.#began.set(id, this.highest);
   }
 
-  /** Unique, and above all that were acknowledged before the proposal began. */
+  /** Checks that the new cursors are unique, and higher than all cursors acknowledged before the proposal began. */
   acknowledge(id: number, { first_cursor, items }: AddResult): void {
     const before = this.#began.get(id) ?? 0;
-    this.#require(first_cursor > before, `proposal ${id} got cursor ${first_cursor}, after ${before}`);
+    this.#require(
+      first_cursor > before,
+      `proposal ${id} got cursor ${first_cursor}, but began after cursor ${before} was acknowledged`,
+    );
     for (let cursor = first_cursor; cursor < first_cursor + items; cursor += 1) {
-      this.#require(!this.#given.has(cursor), `cursor ${cursor} was given twice`);
+      this.#require(!this.#given.has(cursor), `cursor ${cursor} was assigned twice`);
       this.#given.add(cursor);
     }
     this.highest = Math.max(this.highest, first_cursor + items - 1);
   }
 
-  #require(holds: boolean, what: string): void {
-    if (!holds) throw new Violation(this.#now(), what);
+  #require(holds: boolean, message: string): void {
+    if (!holds) throw new Violation(this.#now(), message);
   }
 }
 
-/** Hash of all that is replicated. */
+/** Hashes the queue indexes, counters and cursors of a state machine, to compare replicas. */
 export function stateHash(machine: StoreStateMachine, groups: number): string {
   const hash = createHash('sha256');
   for (let group = 0; group < groups; group += 1) hash.update(`group ${group} ${machine.lastCursor(group)}\n`);

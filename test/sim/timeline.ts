@@ -1,13 +1,14 @@
-/** Simulated time: events in the order of their time, those of one moment in the order in which they were made. */
+/** A scheduled callback. `sequence` orders events that are due at the same time. */
 interface Event {
   readonly at_ms: number;
   readonly sequence: number;
   readonly run: () => void;
 }
 
-/** Node tells of rejections that nobody handles between its macrotasks only: there has to be one now and then. */
+/** Node reports unhandled rejections only between macrotasks, so the loop has to yield regularly. */
 const EVENTS_PER_MACROTASK = 100;
 
+/** Simulated time. Runs events in time order, and simultaneous events in the order in which they were scheduled. */
 export class Timeline {
   now_ms = 0;
   events = 0;
@@ -29,9 +30,9 @@ export class Timeline {
     heap[child] = event;
   }
 
-  /** Runs all events up to `until_ms`, or until `done` says so; what an event set off in promises is over before the next. */
+  /** Runs events until `until_ms`, or until `done` returns true. Drains the microtask queue after each event. */
   async run(until_ms: number, done: () => boolean = () => false): Promise<void> {
-    // From here on it runs in microtasks, whoever called: `promisesSettled` depends on that.
+    // `promisesSettled` must be called from a microtask. This await ensures that for every caller.
     await macrotask();
     while (!done()) {
       const first = this.#heap[0];
@@ -70,8 +71,8 @@ export class Timeline {
 }
 
 /**
- * Resolves when no promise has anything to do any more: Node runs what `nextTick` queued within a microtask when the queue of
- * microtasks is empty. That costs less than half of a macrotask.
+ * Resolves once the microtask queue is empty: a `nextTick` callback queued from a microtask runs only then. This costs
+ * less than half as much as a macrotask.
  */
 function promisesSettled(): Promise<void> {
   return new Promise((resolve) => process.nextTick(resolve));

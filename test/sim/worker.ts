@@ -1,14 +1,16 @@
-/** A child process of a campaign: simulates the seeds that it is sent, one after the other. */
+/** A worker process of a campaign. It simulates the seeds that it receives, one at a time. */
 import { Simulation, type SimulationResult } from './simulation.js';
 
-// Refusals are errors, there are thousands, and nobody reads their stacks: a report has the message.
+// A run creates thousands of errors for rejected proposals. Reports use only messages, so skip the stack traces.
 Error.stackTraceLimit = 0;
 
+/** A request to simulate one seed. */
 export interface Job {
   readonly seed: number;
   readonly faults_ms: number;
 }
 
+/** A worker's reply to a job. */
 export type Report =
   | { readonly seed: number; readonly failure: string }
   | {

@@ -1,4 +1,4 @@
-/** Clients of the simulated store: they add items, acknowledge what they know of, and read values. */
+/** The client load of the simulator. */
 import { PhxError } from '../../src/ts/errors.js';
 import { encodeAdd, encodeCursors } from '../../src/ts/store/state/command.js';
 import type { AddResult } from '../../src/ts/store/state/state_machine.js';
@@ -7,13 +7,15 @@ import type { Replica } from './replica.js';
 import type { World } from './world.js';
 
 const QUEUES_PER_GROUP = 3;
+/** Ids of the consumer groups that acknowledge items. */
 export const CONSUMER_GROUPS: readonly number[] = [1, 2];
 const BURST = 30;
 const BURST_CHANCE = 0.03;
-/** Clients that ask the master; the others ask anybody. */
+/** Share of the requests that go to the master. The rest go to a random replica. */
 const KNOW_MASTER = 0.8;
 const CURSORS_MEAN_MS = 300;
 
+/** Adds items, acknowledges them and reads values at random times, and passes the results to the checkers. */
 export class Workload {
   readonly #world: World;
   readonly #nemesis: Nemesis;
@@ -74,7 +76,7 @@ export class Workload {
     replica.deliver(() => {
       replica.node?.propose(group, encodeAdd(id, body)).then(
         ({ instance, result }) => {
-          // What a dead process would have answered nobody hears.
+          // A client never receives the reply of a dead process.
           if (replica.alive) this.#acknowledge(group, id, instance, result);
         },
         (error: unknown) => this.#refused(error),
@@ -85,7 +87,8 @@ export class Workload {
   #items(): Uint8Array[] {
     const { random, plan } = this.#world;
     return Array.from({ length: random.pick([1, 1, 3]) }, () => {
-      // A large entry with a sector of 0x00 or 0xff is not corrected by its checksum: the sector might have been erased.
+      // Avoid 0x00 and 0xff. The log does not correct a large entry with a sector full of either, because that sector
+      // may have been erased.
       return Buffer.alloc(random.integer(1, plan.load.item_bytes_max / 3), random.integer(1, 254));
     });
   }
@@ -101,7 +104,7 @@ export class Workload {
   }
 
   #refused(error: unknown): void {
-    if (error instanceof PhxError) this.#world.sometimes(`refused: ${error.code}`);
+    if (error instanceof PhxError) this.#world.sometimes(`proposal rejected: ${error.code}`);
     else this.#world.report(error);
   }
 
@@ -125,7 +128,10 @@ export class Workload {
     });
   }
 
-  /** Whatever was applied and is retained can be read, from memory or from the log, and is what was chosen. */
+  /**
+   * Checks that a random applied and retained instance can be read, from memory or from the log, and has the chosen
+   * value.
+   */
   #readValue(): void {
     const world = this.#world;
     const { process } = world.random.pick(world.machines);
@@ -148,11 +154,11 @@ export class Workload {
       const value = await found;
       if (value === undefined || !replica.alive) return;
       const chosen = world.checker(group).isChosen(instance, value);
-      if (!chosen) world.violation(`replica ${replica.id} reads another value at ${instance} than was chosen`);
+      if (!chosen) world.violation(`replica ${replica.id} read a value at instance ${instance} that was not chosen`);
     } catch (error) {
       if (!replica.alive || (error instanceof PhxError && error.code === 'LOG_CLOSED')) return;
       const truncated = instance < (replica.node?.status(group).first_retained ?? 0);
-      if (!replica.mayMeet(error) && !truncated) world.report(error);
+      if (!replica.isExplainedByDamage(error) && !truncated) world.report(error);
     }
   }
 }
@@ -161,7 +167,7 @@ function isAddResult(result: unknown): result is AddResult {
   return typeof result === 'object' && result !== null && 'first_cursor' in result;
 }
 
-/** The protobuf bytes of an AddRequest: topic 1, store 1, the queue, the items. */
+/** Encodes an AddRequest for topic 1 and store 1. */
 function addRequest(queue_id: number, items: readonly Uint8Array[]): Uint8Array {
   const parts: Uint8Array[] = [Buffer.from([8, 1, 16, 1, 24, queue_id])];
   for (const item of items) {

@@ -1,4 +1,4 @@
-/** What all parts of a simulation share: time, chance, the network, and those who watch. */
+/** The shared state of a simulation. */
 import { createHash, type Hash } from 'node:crypto';
 import { Checker, Violation } from './checker.js';
 import { Duels } from './duels.js';
@@ -9,9 +9,10 @@ import { Random } from './random.js';
 import { CursorCheck } from './state_check.js';
 import { Timeline } from './timeline.js';
 
-/** Characters of the trace that are hashed at once: each call costs more than the line. */
+/** Trace text is hashed in chunks of this many characters, because one hash call per line would be slow. */
 const UNHASHED_MAX = 10_000;
 
+/** Holds the time, random generator, network, machines, checkers and trace of one run. */
 export class World {
   readonly seed: number;
   readonly timeline = new Timeline();
@@ -19,29 +20,29 @@ export class World {
   readonly plan: Plan;
   readonly network: SimNetwork;
   readonly duels = new Duels(this);
-  /** One for each group. */
+  /** One checker per Paxos group. */
   readonly checkers: readonly Checker[];
   readonly cursors: readonly CursorCheck[];
   readonly reached = new Map<string, number>();
-  /** The first thing that went wrong. */
+  /** The first failure of the run. */
   failure: Error | null = null;
   machines: readonly Machine[] = [];
-  /** The second phase: nothing goes wrong any more. */
+  /** True in the second phase, when no new faults are injected. */
   healing = false;
   readonly #hash: Hash = createHash('sha256');
   #unhashed = '';
   readonly #onTrace: ((line: string) => void) | null;
 
-  /** `planned` makes something else of the plan that the seed draws. */
+  /** `adjustPlan` may change the plan drawn from the seed. */
   constructor(
     seed: number,
     onTrace: ((line: string) => void) | null,
-    planned: (drawn: Plan) => Plan = (drawn) => drawn,
+    adjustPlan: (drawn: Plan) => Plan = (drawn) => drawn,
   ) {
     this.seed = seed;
     this.#onTrace = onTrace;
     this.random = new Random(seed);
-    this.plan = planned(drawPlan(this.random));
+    this.plan = adjustPlan(drawPlan(this.random));
     this.network = new SimNetwork(this.timeline, this.random, this.plan.faults, (line) => this.trace(line));
     const groups = Array.from({ length: this.plan.groups }, (_, group) => group);
     const now = (): number => this.timeline.now_ms;
@@ -61,28 +62,34 @@ export class World {
     return check;
   }
 
-  /** A fault of this probability happens now. */
+  /** Draws whether a fault with this probability happens. Always false while healing. */
   strikes(probability: number): boolean {
     return !this.healing && probability > 0 && this.random.chance(probability);
   }
 
   /**
-   * Only a minority may lose what it said, or be removed, and not before the cluster has formed: that would never end. One that
-   * merely lags, and is brought a checkpoint and entries, lost nothing: its vote counts meanwhile.
+   * True if `machine` may lose its data or be removed. Only a minority may be in that state, and only after bootstrap,
+   * or the cluster could never recover. A replica that merely catches up from a checkpoint has lost nothing, and its
+   * vote still counts.
    */
   mayLoseDisk(machine: Machine): boolean {
     const others = this.machines.filter((other) => other !== machine);
-    const impaired = others.filter((other) => other.lacksEntries || other.impaired !== null || other.dismissed).length;
-    return this.machines.every(({ voted }) => voted) && 2 * (impaired + 1) < this.machines.length;
+    const unavailable = others.filter(
+      (other) => other.lacksEntries || other.data_loss !== null || other.is_removed,
+    ).length;
+    return this.machines.every(({ voted }) => voted) && 2 * (unavailable + 1) < this.machines.length;
   }
 
-  /** An older copy is found out only by those who remember more: here all others that vote do (docs/internals/forming.md). */
+  /**
+   * True if `machine` may be restored from its older copy. Only peers that know of later progress can detect such a
+   * copy, so every peer that has not lost its own data must know (docs/internals/bootstrap.md).
+   */
   mayRestoreCopy(machine: Machine): boolean {
-    const remembers = (other: Machine): boolean => other.impaired !== null || machine.isCopyKnown(other.id);
+    const remembers = (other: Machine): boolean => other.data_loss !== null || machine.isCopyKnown(other.id);
     return this.mayLoseDisk(machine) && this.machines.every((other) => other === machine || remembers(other));
   }
 
-  /** A path was taken that a campaign must have taken. */
+  /** Counts that the run reached a rare path (see rare_paths.ts). */
   sometimes(name: string): void {
     this.reached.set(name, (this.reached.get(name) ?? 0) + 1);
   }
@@ -108,11 +115,11 @@ export class World {
     this.failure ??= error instanceof Error ? error : new Error(String(error));
   }
 
-  violation(what: string): void {
-    this.report(new Violation(this.timeline.now_ms, what));
+  violation(message: string): void {
+    this.report(new Violation(this.timeline.now_ms, message));
   }
 
-  /** Runs what may find a violation. */
+  /** Runs a check, and records any error that it throws as the run's failure. */
   guard(check: () => void): void {
     try {
       check();

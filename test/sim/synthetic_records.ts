@@ -1,6 +1,6 @@
 /**
- * Entries and state records of a group of its own in a replica's log, appended and truncated as checkpoints are: they make
- * segments sparse and dead, and whatever was reported durable must be there after every start.
+ * Writes synthetic entries and state records to a separate group of a replica's log, and truncates them as checkpoints do.
+ * This produces sparse and dead segments. Every record that the log reported as durable must survive each restart.
  */
 import { PhxError } from '../../src/ts/errors.js';
 import { STATE_SLOTS } from '../../src/ts/paxos/storage/records.js';
@@ -8,27 +8,27 @@ import { type LogEngine, type LogRecord, RecordKind } from '../../src/ts/wal/eng
 import type { World } from './world.js';
 
 const GROUP = 2 ** 30;
-/** State records that are written over now and then: some of them live in old segments. */
+/** Number of state slots. Each append overwrites only a few, so some live state records stay in old segments. */
 const SLOTS = STATE_SLOTS;
 const SLOTS_PER_APPEND = 3;
 const ENTRY_BYTES_MAX = 8_000;
-/** Entries that are kept at least, and at most before the rest is truncated. */
+/** Truncation becomes possible above KEPT_MAX entries, and keeps at least KEPT_MIN. */
 const KEPT_MIN = 2;
 const KEPT_MAX = 24;
 
-/** What a machine's disk must hold. */
-export class BallastLedger {
-  /** Bytes of the entries that are durable. */
+/** The synthetic records that a machine's disk must contain. The ledger survives process restarts. */
+export class SyntheticLedger {
+  /** Size in bytes of each durable entry, by entry number. */
   readonly durable = new Map<number, number>();
-  /** By slot, the number in the state record that is durable. */
+  /** The entry number stored in each slot's durable state record. */
   readonly states = new Map<number, number>();
-  /** Entries below may be gone. */
+  /** Entries with a lower number may have been deleted. */
   truncated_before = 1;
-  /** Highest number that was ever used. */
+  /** Highest entry number used so far. */
   highest = 0;
 
-  copy(): BallastLedger {
-    const copy = new BallastLedger();
+  copy(): SyntheticLedger {
+    const copy = new SyntheticLedger();
     for (const [number, bytes] of this.durable) copy.durable.set(number, bytes);
     copy.truncated_before = this.truncated_before;
     copy.highest = this.highest;
@@ -36,43 +36,44 @@ export class BallastLedger {
   }
 }
 
-export class Ballast {
+/** Appends, truncates and verifies the synthetic records of one open log. */
+export class SyntheticWriter {
   readonly #world: World;
-  readonly #ledger: BallastLedger;
+  readonly #ledger: SyntheticLedger;
   readonly #log: LogEngine;
   readonly #onFailure: (error: Error) => void;
   #stopped = false;
 
-  constructor(world: World, ledger: BallastLedger, log: LogEngine, onFailure: (error: Error) => void) {
+  constructor(world: World, ledger: SyntheticLedger, log: LogEngine, onFailure: (error: Error) => void) {
     this.#world = world;
     this.#ledger = ledger;
     this.#log = log;
     this.#onFailure = onFailure;
   }
 
-  /** Looks whether all is there. Rejects with LOG_CORRUPT if some of it is damaged. */
+  /** Verifies that the log has every record in the ledger. Rejects with LOG_CORRUPT if one may be damaged. */
   async check(): Promise<void> {
     const { durable, truncated_before } = this.#ledger;
     const damaged = this.#log.recovery.corrupt.some(({ group }) => group === null);
-    if (damaged) throw new PhxError('LOG_CORRUPT', 'what the log reports as damaged may have been ballast');
+    if (damaged) throw new PhxError('LOG_CORRUPT', 'a damaged range of the log may have held synthetic records');
     for (const slot of this.#ledger.states.keys()) this.#checkState(slot);
     for (const [number, bytes] of durable) {
       if (number < truncated_before) continue;
       const body = await this.#log.read(GROUP, number);
-      this.#require(body !== null, `entry ${number} of the ballast is gone`);
+      this.#require(body !== null, `synthetic entry ${number} is missing`);
       if (body === null) continue;
-      const sound = Buffer.alloc(bytes, number % 256).equals(body);
-      this.#require(sound, `entry ${number} of the ballast is not what was written`);
+      const is_valid = Buffer.alloc(bytes, number % 256).equals(body);
+      this.#require(is_valid, `synthetic entry ${number} differs from the bytes written`);
     }
   }
 
-  /** The log is about to be closed. */
+  /** Stops truncating, because the log is about to be closed. */
   stop(): void {
     this.#stopped = true;
   }
 
-  /** Appends an entry, and truncates when there are enough. */
-  grow(stillDurable: () => boolean): void {
+  /** Appends an entry and a few state records, then possibly truncates old entries. */
+  append(isDiskHealthy: () => boolean): void {
     const { random } = this.#world;
     const ledger = this.#ledger;
     ledger.highest += 1;
@@ -84,13 +85,13 @@ export class Ballast {
       return { kind: RecordKind.state, group: GROUP, instance: slot, body: [bytesOf(number)] };
     });
     const records = [{ kind: RecordKind.entry, group: GROUP, instance: number, body: [entry] }, ...states];
-    const wasSound = stillDurable();
+    const was_healthy = isDiskHealthy();
     this.#log.append(records, (error) => {
       if (error !== null) {
         this.#onFailure(error);
         return;
       }
-      this.#require(wasSound, 'the log took an append after a write or sync had failed');
+      this.#require(was_healthy, 'the log confirmed an append after a write or sync had failed');
       ledger.durable.set(number, entry.length);
       for (const slot of slots) ledger.states.set(slot, number);
       this.#truncate();
@@ -112,12 +113,12 @@ export class Ballast {
     const durable = this.#ledger.states.get(slot);
     if (durable === undefined) return;
     const state = this.#log.state(GROUP, slot);
-    const sound = state !== null && numberIn(state) >= durable;
-    this.#require(sound, `state record ${slot} of the ballast is not ${durable} any more`);
+    const is_valid = state !== null && numberIn(state) >= durable;
+    this.#require(is_valid, `synthetic state record ${slot} is missing or older than ${durable}`);
   }
 
-  #require(holds: boolean, what: string): void {
-    if (!holds) this.#world.violation(what);
+  #require(holds: boolean, message: string): void {
+    if (!holds) this.#world.violation(message);
   }
 }
 
