@@ -1,11 +1,11 @@
-/** Counts work by the callback of the event loop in which it is done, with the promise reactions that follow that callback. */
+/** Measures how much work each event loop callback does, including the microtasks that follow it. */
 export class CallbackWork {
-  /** The most that one callback did. */
+  /** The largest amount of work done by one callback. */
   most = 0;
   #current = 0;
 
   add(work: number): void {
-    // A tick that a promise reaction asks for comes when no reaction is left.
+    // A `nextTick` callback queued from a microtask runs only once the microtask queue is empty.
     if (this.#current === 0) queueMicrotask(() => process.nextTick(() => this.#end()));
     this.#current += work;
     this.most = Math.max(this.most, this.#current);

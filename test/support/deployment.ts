@@ -4,11 +4,14 @@ import { join } from 'node:path';
 import type { ExecutionContext } from 'ava';
 import { FakeStore } from './fake_store.js';
 
+/** Id of the deployment's only topic. */
 export const TOPIC_ID = 1000;
+/** Default port of the consumer in the configuration. */
 export const CONSUMER_PORT = 8001;
 
+/** Overrides for the generated configuration files. */
 export interface DeploymentOptions {
-  /** How many stores of three replicas each. */
+  /** Number of stores. Each has three replicas. */
   readonly stores?: number;
   /** Fields of the topic, in addition to its id. */
   readonly topic?: Readonly<Record<string, unknown>>;
@@ -23,23 +26,23 @@ export interface DeploymentOptions {
   readonly lock_addrs?: readonly Readonly<Record<string, unknown>>[];
 }
 
-/** Stores in memory and the configuration files that name them, in a folder of their own. */
+/** Fake in-memory stores, and a temporary folder with configuration files that point to them. */
 export interface Deployment {
   readonly folder: string;
   readonly global_config_path: string;
   readonly stores: readonly FakeStore[];
   readonly store: FakeStore;
-  /** Writes the files anew, with other options; the stores stay as they are. */
+  /** Rewrites the configuration files with other options. The stores keep running. */
   readonly configure: (options: DeploymentOptions & { readonly consumer_ports?: readonly number[] }) => void;
 }
 
-/** A queue_info whose consumers do not rest between Gets for long. */
+/** Returns a queue_info whose consumers sleep only briefly between Gets. */
 export function quickQueue(queue_info_id: number, range: string, more: Readonly<Record<string, unknown>> = {}) {
   const sleeps = { sleep_us_on_get_no_item: 5_000, sleep_us_on_get_fail: 5_000, sleep_us_on_get_size_too_small: 0 };
   return { queue_info_id, ranges: [range], ...sleeps, ...more };
 }
 
-/** Starts the stores and writes the files; all of it is gone when the test ends. */
+/** Starts the stores and writes the configuration files. Both are removed when the test ends. */
 export async function deploy(t: ExecutionContext, options: DeploymentOptions = {}): Promise<Deployment> {
   const folder = mkdtempSync(join(tmpdir(), 'phxqueue-clients-'));
   t.teardown(() => rmSync(folder, { recursive: true, force: true }));
@@ -50,7 +53,7 @@ export async function deploy(t: ExecutionContext, options: DeploymentOptions = {
     t.teardown(() => store.stop());
   }
   const [store] = stores;
-  if (store === undefined) throw new Error('a deployment has a store');
+  if (store === undefined) throw new Error('a deployment needs at least one store');
   mkdirSync(join(folder, 'etc'));
   const configure: Deployment['configure'] = (wanted) => writeConfiguration(folder, stores, wanted);
   configure(options);

@@ -2,7 +2,7 @@ import { WIRE_CURSOR_NONE } from '../../src/ts/protocol/limits.js';
 import type { QItem } from '../../src/ts/protocol/messages.js';
 import { TOPIC_ID } from './deployment.js';
 
-/** An item of pub 1 for handler 1, enqueued now. */
+/** Builds an item of pub 1 for handler 1, with the current time as its enqueue time. */
 export function queueItem(text: string, uin = 0n, more: Partial<QItem> = {}): QItem {
   const now_s = BigInt(Math.floor(Date.now() / 1000));
   const same = { consumer_group_ids: WIRE_CURSOR_NONE, pub_id: 1, atime: now_s, atime_ms: 0 };

@@ -2,15 +2,15 @@ import { setTimeout as delay } from 'node:timers/promises';
 import { assert } from '../../src/ts/errors.js';
 
 /**
- * How long tests wait for what has to happen, in milliseconds. Only a failure takes that long: on a machine that has ten times as
- * much to do as it can, all else does happen within it.
+ * Timeout for events that a test expects. Only a failing test waits this long; the value allows for a machine that is
+ * overloaded tenfold.
  */
 export const PATIENCE_MS = 120_000;
 
-/** The same for producers: more than a failover takes there, and than a store needs to accept a connection. */
+/** Producer timeouts that outlast a failover or a slow connect on an overloaded machine. */
 export const PATIENT_PRODUCER = { timeout_ms: 60_000, failover_wait_ms: 50_000, connect_timeout_ms: 10_000 };
 
-/** Asks at once and then every `poll_ms` whether something holds; after `PATIENCE_MS` it throws, saying `what` was awaited. */
+/** Polls `holds` at once and then every `poll_ms` until it is true. Throws after `PATIENCE_MS`, quoting `what`. */
 export async function until(what: string, holds: () => boolean | Promise<boolean>, poll_ms = 20): Promise<void> {
   const deadline_ms = performance.now() + PATIENCE_MS;
   while (!(await holds())) {
@@ -19,10 +19,10 @@ export async function until(what: string, holds: () => boolean | Promise<boolean
   }
 }
 
-/** Between questions about a state that soon passes, or that drive the work themselves. */
+/** Poll interval for short-lived states, and for conditions whose polling drives the work. */
 export const SHORT_POLL_MS = 10;
 
-/** As `until`, for something that is looked for: resolves to the first result that is not undefined. */
+/** Like `until`, but resolves to the first result of `find` that is not undefined. */
 export async function untilFound<T>(what: string, find: () => T | undefined): Promise<T> {
   let found: T | undefined;
   const isFound = (): boolean => {

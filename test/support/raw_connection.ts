@@ -8,7 +8,7 @@ export interface RawReply {
   readonly body: Buffer;
 }
 
-/** A connection that sends what it is told, byte for byte, and reads replies that have a Content-Length. */
+/** A TCP client that sends exact bytes, and parses HTTP replies that have a Content-Length. */
 export class RawConnection {
   readonly socket: Socket;
   #received: Buffer = Buffer.alloc(0);
@@ -21,7 +21,7 @@ export class RawConnection {
       this.#received = Buffer.concat([this.#received, piece]);
       this.#wake();
     });
-    // A reset is an end, too.
+    // Ignore errors: a reset also emits 'close'.
     socket.on('error', () => undefined);
     socket.on('close', () => {
       this.#ended = true;
@@ -40,7 +40,7 @@ export class RawConnection {
     for (const piece of pieces) this.socket.write(piece);
   }
 
-  /** The next reply; throws if the connection ends before it is complete, or if it has no Content-Length. */
+  /** Reads the next reply. Throws if the connection ends first, or if the reply has no Content-Length. */
   async reply(): Promise<RawReply> {
     for (;;) {
       const reply = parseReply(this.#received);
@@ -64,7 +64,7 @@ export class RawConnection {
     this.socket.destroy();
   }
 
-  /** Resolves once the server has ended the connection; to what it sent and nobody has read. */
+  /** Waits for the server to close the connection, and resolves to the unread bytes as text. */
   async end(): Promise<string> {
     while (!this.#ended) await this.#change();
     return this.#received.toString('latin1');
@@ -77,7 +77,9 @@ export class RawConnection {
   }
 }
 
-/** Reads a reply from the beginning of `bytes`, null if it is not complete. `bytes` of the result is its length. */
+/**
+ * Parses the reply at the start of `bytes`, or returns null if it is incomplete. The result's `bytes` is its length.
+ */
 export function parseReply(bytes: Buffer): (RawReply & { readonly bytes: number }) | null {
   const head_end = bytes.indexOf('\r\n\r\n');
   if (head_end < 0) return null;
@@ -97,7 +99,7 @@ function splitHeader(line: string): [string, string] {
   return [line.slice(0, colon).toLowerCase(), line.slice(colon + 1).trim()];
 }
 
-/** A request as the original's clients write it. */
+/** Builds an HTTP request in the format of the C++ original's clients. */
 export function request(
   path: string,
   body: Uint8Array | string,

@@ -1,16 +1,16 @@
-/** A clock that stands still while anything is to be done, and then jumps to the next timer. */
+/** A fake clock that lets pending microtasks finish and then jumps to the next timer. */
 export class VirtualTime {
   now_ms = 0;
   #timers: { readonly at_ms: number; readonly resolve: () => void }[] = [];
 
-  /** Resolves when the clock has gone on by `wait_ms`. */
+  /** Resolves when the clock has advanced by `wait_ms`. */
   pause(wait_ms: number): Promise<void> {
     return new Promise((resolve) => {
       this.#timers.push({ at_ms: this.now_ms + Math.max(0, wait_ms), resolve });
     });
   }
 
-  /** Lets everything happen that happens until then. */
+  /** Fires all timers that are due up to `end_ms`, in order, and advances the clock to that time. */
   async runUntil(end_ms: number): Promise<void> {
     for (;;) {
       await new Promise((resolve) => setImmediate(resolve));
