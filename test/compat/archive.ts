@@ -1,4 +1,6 @@
-/** Stores data folders as gzipped JSON. Log segments are preallocated, so only blocks that are not all zeros are kept. */
+/**
+ * Stores data folders as gzipped JSON. Log segments are preallocated, so only blocks that are not all zeros are kept.
+ */
 import { mkdir, open, readdir, readFile, stat, writeFile } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import { gunzipSync, gzipSync } from 'node:zlib';

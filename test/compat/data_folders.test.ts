@@ -1,7 +1,8 @@
-/** Data folders written by release 0.1.0 open whole, with both log engines. */
+/** Both log engines open the data folders that release 0.1.0 wrote, without losing anything. */
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import test from 'ava';
+import { fullTest } from '../support/tiers.js';
 import { CURRENT, Deployment, startAll, untilAll } from './deployment.js';
 import {
   FENCES,
@@ -21,14 +22,16 @@ import { callMaster, succeed } from './wire.js';
 
 const ACQUIRE_LOCK_FAIL = 10302;
 const HAS_NATIVE_ENGINE = existsSync(join(CURRENT, 'native', 'index.js'));
+const QUICK_TIER_ENGINE = HAS_NATIVE_ENGINE ? 'native' : 'portable';
 
 const store = fixture<StoreContents>('store_contents.json');
 const lock = fixture<LockContents>('lock_contents.json');
 
 for (const engine of ['native', 'portable'] as const) {
-  const serial = engine === 'native' && !HAS_NATIVE_ENGINE ? test.serial.skip : test.serial;
+  const tierTest = engine === QUICK_TIER_ENGINE ? test.serial : fullTest;
+  const serial = engine === 'native' && !HAS_NATIVE_ENGINE ? test.serial.skip : tierTest;
 
-  serial(`a store written by release 0.1.0 opens whole (${engine} engine)`, async (t) => {
+  serial(`a store written by release 0.1.0 opens with all its data (${engine} engine)`, async (t) => {
     const deployment = await Deployment.forTest(t, { ...LAYOUT, engine });
     const { stores } = deployment;
     await restore(deployment, 'store');
@@ -55,11 +58,11 @@ for (const engine of ['native', 'portable'] as const) {
       items.map(({ buffer }) => Buffer.from(buffer, 'base64').toString()),
       [1, 2, 3, 4, 5, 6].map((sequence) => `sequence ${sequence}`).concat('new'),
     );
-    // A replica that set its log aside would have fetched the same contents from the others.
+    // Rule out quarantine: a replica that discarded its log would have fetched the same contents from its peers.
     for (const server of stores) t.regex((await server.page('/metrics')).text, /^phxqueue_log_set_aside 0$/m);
   });
 
-  serial(`lock servers written by release 0.1.0 open whole (${engine} engine)`, async (t) => {
+  serial(`lock servers written by release 0.1.0 open with all their data (${engine} engine)`, async (t) => {
     const deployment = await Deployment.forTest(t, { ...LAYOUT, engine });
     const { locks } = deployment;
     await restore(deployment, 'lock');

@@ -1,6 +1,7 @@
 /**
  * A deployment on loopback in which each server can run from a different build. It uses only what operators use (bin/,
- * configuration files in the syntax of release 0.1.0, and the admin port), so it drives that release and this checkout alike.
+ * configuration files in the syntax of release 0.1.0, and the admin port), so it drives that release and this checkout
+ * alike.
  */
 import { type ChildProcess, spawn } from 'node:child_process';
 import { once } from 'node:events';
@@ -23,6 +24,7 @@ export const TOPIC_ID = 1000;
 const POLL_MS = 50;
 const LOG_LINES_PRINTED = 25;
 
+/** The kinds of server in a deployment. */
 export type Kind = 'store' | 'lock' | 'scheduler' | 'consumer';
 export type Engine = 'auto' | 'native' | 'portable';
 
@@ -106,7 +108,7 @@ export class Server {
   readonly kind: Kind;
   /** Such as `store.0`; also the name of its data folder and its log folder. */
   readonly name: string;
-  /** Its position in the configuration, counted from 1. */
+  /** The server's position in the configuration, counted from 1. */
   readonly replica: number;
   readonly port: number;
   readonly paxos_port: number;

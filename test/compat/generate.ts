@@ -3,7 +3,7 @@
  *
  *   node dist/test/compat/generate.js RELEASE_FOLDER [data] [contents] [peers] [names]
  *
- * Without a part it writes all. The other parts run on the folders that `data` wrote.
+ * With no part named, it writes all parts. The other parts run on the folders that `data` wrote.
  */
 import { mkdir, writeFile } from 'node:fs/promises';
 import { join, resolve } from 'node:path';
@@ -31,7 +31,7 @@ async function data(release: string): Promise<void> {
   await generateLocks(release);
 }
 
-/** The expected contents are those that the release itself finds in the archived folders. */
+/** Records the expected contents by reading the archived folders with the release's own servers. */
 async function contents(release: string): Promise<void> {
   const deployment = await Deployment.prepare(LAYOUT);
   try {

@@ -1,4 +1,4 @@
-/** Has the servers of a release write the data folders of the fixtures. */
+/** Runs the servers of a release to produce the data folders of the fixtures. */
 import assert from 'node:assert/strict';
 import { rm } from 'node:fs/promises';
 import { join } from 'node:path';
@@ -9,7 +9,7 @@ import { Deployment, FIXTURES, preload, type Server, startAll, untilAll } from '
 import { FENCES, fixture, item, LAYOUT, lead, type PHASES, sequencedAdd, topicConfig } from './released_data.js';
 import { callJson, succeed } from './wire.js';
 
-/** A Paxos group gets a checkpoint after 8 MiB of log. Zeros take no room in the archive. */
+/** A Paxos group gets a checkpoint after 8 MiB of log. Zeros take no space in the archive. */
 const FILLER = Buffer.alloc(1024 * 1024);
 const FILLERS_PER_GROUP = 9;
 /** One key of each Paxos group of the lock servers. */
@@ -22,8 +22,8 @@ const FOREVER = NO_CURSOR;
 type Phase = (typeof PHASES)[number];
 
 /**
- * Environment of a server whose wall clock starts in another year. An item can be delayed by a year at most, so this is the
- * only way to get one that is overdue, and one that is pending, on whatever day the tests run.
+ * Environment of a server whose wall clock starts in another year. An item can be delayed by a year at most, so this is
+ * the only way to get one that is overdue, and one that is pending, on whatever day the tests run.
  */
 function inYear(year: number): object {
   return preload(`const now = Date.now; Date.now = () => now() + ${Date.UTC(year, 0) - Date.now()};`);
@@ -65,7 +65,7 @@ async function writeStorePhase(stores: readonly Server[], phase: Phase): Promise
   const [master] = stores;
   assert(master !== undefined);
   await lead(stores, master);
-  // Each second Add repeats a sequence, so the log holds items that were left out as duplicates.
+  // Every second Add repeats a sequence, so the log holds items that were deduplicated.
   await succeed(stores, 'Add', first ? sequencedAdd(1, 2) : sequencedAdd(3, 4));
   await succeed(stores, 'Add', first ? sequencedAdd(2, 3) : sequencedAdd(4, 5));
   for (const queue_id of [1, 2]) {
@@ -160,7 +160,7 @@ async function writeLockPhase(locks: readonly Server[], phase: Phase): Promise<v
   };
   for (const name of ['plain', 'overwritten', 'deleted', 'größe']) await set(name, Buffer.from(`${phase} ${name}`));
   await set('binary', Buffer.from([0, 255, 128, 10]));
-  // Leases run on replicated time, which stands still while the servers are down.
+  // Leases run on replicated time, which does not advance while the servers are down.
   await set('leased', Buffer.from('for a day'), DAY_MS);
   await set('overwritten', Buffer.from('second value'));
   await succeed(locks, 'DeleteString', { string_key_info: { key: `${phase}/deleted`, version: ANY_VERSION } });

@@ -3,7 +3,9 @@ import { join } from 'node:path';
 import { pathToFileURL } from 'node:url';
 import { type Handshake, shakeHands } from './handshake.js';
 
-/** A Paxos or snapshot message as the release decodes it, and the frame that carries it. Bytes are arrays of numbers. */
+/**
+ * A Paxos or snapshot message as the release decodes it, and the frame that carries it. Bytes are arrays of numbers.
+ */
 export interface RecordedMessage {
   readonly envelope: { readonly message: { readonly type: string } };
   readonly frame: string;
@@ -60,7 +62,7 @@ export function plain<T>(value: unknown): T {
 
 /** Records the handshake from running replicas, and one message of each kind from the release's encoder. */
 export async function generatePeerBytes(release: string): Promise<object> {
-  // Each round draws out the parts that the next one needs as input.
+  // Each handshake records the parts that the next one needs as input.
   let handshake = await shakeHands(release, 1, {});
   for (const replica of [2, 1, 2, 1] as const) handshake = await shakeHands(release, replica, handshake);
   const answers = await shakeHands(release, 2, handshake);

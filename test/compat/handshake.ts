@@ -1,13 +1,13 @@
-/** Plays one store replica towards another, with recorded bytes, and records what the real replica sends. */
+/** Impersonates a store replica by replaying recorded bytes, and records the bytes that a real replica sends back. */
 import { once } from 'node:events';
 import { connect, createServer, type Socket } from 'node:net';
 import { until } from '../support/patience.js';
 import { Deployment, HOST } from './deployment.js';
 import { LAYOUT, restore } from './released_data.js';
 
-/** The magic and a u32 length. */
+/** Size of a hello's header: the magic and a u32 length. */
 export const HELLO_HEAD_BYTES = 12;
-/** A u32 length and a u32 checksum. */
+/** Size of a frame's header: a u32 length and a u32 checksum. */
 export const FRAME_HEAD_BYTES = 8;
 const STATUS_GROUP = 0xffff_ffff;
 
@@ -38,39 +38,41 @@ class Reader {
 
   async take(length: number): Promise<Buffer> {
     await until('the replica sends', () => this.#bytes.length >= length || this.#socket.destroyed);
-    if (this.#bytes.length < length) throw new Error(`the replica hung up after ${JSON.stringify(`${this.#bytes}`)}`);
+    if (this.#bytes.length < length)
+      throw new Error(`the replica closed the connection after ${JSON.stringify(`${this.#bytes}`)}`);
     const taken = this.#bytes.subarray(0, length);
     this.#bytes = this.#bytes.subarray(length);
     return taken;
   }
 
-  /** A head with a u32 length at `length_at`, and that many bytes after it. */
+  /** Reads a header that has a u32 length at `length_at`, and then that many bytes. */
   async sized(head_bytes: number, length_at: number): Promise<Buffer> {
     const head = await this.take(head_bytes);
     return Buffer.concat([head, await this.take(head.readUInt32LE(length_at))]);
   }
 
   async rest(): Promise<Buffer> {
-    await until('the replica hangs up', () => this.#socket.destroyed);
+    await until('the replica closes the connection', () => this.#socket.destroyed);
     return this.#bytes;
   }
 }
 
 /**
- * Starts replica 1 or 2 of a build on the released data, and plays the other one with the bytes of `peer`. Resolves to the parts
- * that these bytes draw out of the replica: a hello always, a welcome and a refusal for a hello, a status for a welcome.
+ * Starts replica 1 or 2 of a build on the released data, and impersonates the other one with the bytes of `peer`.
+ * Resolves to the parts that the replica sends: always a hello, a hello reply (`welcome`) and a refusal if `peer` has a
+ * hello, and a status if `peer` has a hello reply.
  */
 export async function shakeHands(build: string, replica: 1 | 2, peer: Partial<Handshake>): Promise<Handshake> {
   const deployment = await Deployment.prepare(LAYOUT);
-  const [server, played] = [deployment.stores[replica - 1], deployment.stores[2 - replica]];
+  const [server, impersonated] = [deployment.stores[replica - 1], deployment.stores[2 - replica]];
   const listener = createServer();
   const sockets: Socket[] = [];
   const callers: Socket[] = [];
   listener.on('connection', (socket) => callers.push(socket.on('error', () => socket.destroy())));
   try {
-    if (server === undefined || played === undefined) throw new Error('a store has three replicas');
+    if (server === undefined || impersonated === undefined) throw new Error('a store has three replicas');
     await restore(deployment, 'store');
-    await once(listener.listen(played.paxos_port, HOST), 'listening');
+    await once(listener.listen(impersonated.paxos_port, HOST), 'listening');
     server.start(build);
     await until('the replica dials its peer', () => callers.length > 0 || !server.running);
     const [caller] = callers;

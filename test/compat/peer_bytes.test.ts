@@ -13,13 +13,13 @@ import { withoutAdditions } from './shape.js';
 
 const { handshake, answers: expected, old_folder_refusal, messages } = fixture<PeerBytes>('peer_bytes.json');
 
-/** Where the JSON object of each part begins, and the bytes before it that never change. */
+/** For each handshake part: the offset of its JSON object, and the range of header bytes that must not change. */
 const PARTS = {
   hello: { json_at: HELLO_HEAD_BYTES, fixed: [0, 8] },
   welcome: { json_at: 1 + FRAME_HEAD_BYTES, fixed: [0, 1] },
   status: { json_at: FRAME_HEAD_BYTES + 8, fixed: [FRAME_HEAD_BYTES + 4, FRAME_HEAD_BYTES + 8] },
 } as const;
-/** The release refuses a longer hello, welcome or status. */
+/** Release 0.1.0 rejects a longer hello, hello reply (`welcome` in the fixture) or status. */
 const PART_BYTES_MAX = 8192;
 
 function bytes(hex = ''): Buffer {
@@ -45,7 +45,7 @@ function refusalIn(hex: string): unknown {
   return reader.refusal();
 }
 
-test('the hello, welcome and status of release 0.1.0 are read', (t) => {
+test('decodes the hello, hello reply and status of release 0.1.0', (t) => {
   const {
     version: _,
     credentials: __,
@@ -63,7 +63,7 @@ test('the hello, welcome and status of release 0.1.0 are read', (t) => {
   t.like(wireFields(decodeStatus(payloadOf(handshake.status))), fieldsOf('status', handshake.status));
 });
 
-test('the refusals of release 0.1.0 are read', (t) => {
+test('decodes the handshake refusals of release 0.1.0', (t) => {
   t.like(refusalIn(handshake.refusal), { type: 'refused', reason: bytes(handshake.refusal).toString('utf8', 1) });
   t.like(refusalIn(old_folder_refusal), { type: 'stale', reason: 'an older copy' });
 });
@@ -74,7 +74,7 @@ test('a running replica accepts a peer of release 0.1.0, and sends every field t
     const [actual, released] = [fieldsOf(part, sent[part]), fieldsOf(part, expected[part])];
     t.deepEqual(bytes(sent[part]).subarray(...PARTS[part].fixed), bytes(expected[part]).subarray(...PARTS[part].fixed));
     t.true(bytes(sent[part]).length <= PART_BYTES_MAX);
-    // `run` is random, and `position` grows with whatever the replica writes at its start.
+    // The boot id (`run`) is random, and the durable progress (`position`) depends on the writes at startup.
     t.regex(String(actual['run']), /^[0-9a-f]{16}$/, part);
     t.true(Number.isSafeInteger(actual['position']), part);
     t.deepEqual(

@@ -15,7 +15,9 @@ async function run(cwd: string, command: string, ...args: string[]): Promise<voi
   await promisify(execFile)(command, args, { cwd, maxBuffer: OUTPUT_BYTES_MAX });
 }
 
-/** The folder of a built release 0.1.0. The first call builds it under node_modules/.cache, and later calls reuse it. */
+/**
+ * The folder of a built release 0.1.0. The first call builds it under node_modules/.cache, and later calls reuse it.
+ */
 export async function releaseBuild(): Promise<string> {
   const given = process.env[BUILD_VARIABLE];
   if (given) {

@@ -1,4 +1,4 @@
-/** The layout of the data folders that release 0.1.0 wrote, and how their contents are read through the servers. */
+/** Describes the data folders that release 0.1.0 wrote, and reads their contents through running servers. */
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { until } from '../support/patience.js';
@@ -54,6 +54,7 @@ export function topicConfig(overrides: object = {}): object {
   };
 }
 
+/** The layout of the deployment that wrote the released data folders. */
 export const LAYOUT: Layout = {
   store_groups: 2,
   lock_groups: 3,

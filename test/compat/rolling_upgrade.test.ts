@@ -1,14 +1,16 @@
-/** Servers and clients of release 0.1.0 and of this checkout in one cluster. These tests run only in `npm run test:full`. */
+/**
+ * Servers and clients of release 0.1.0 and of this checkout in one cluster. These tests run only in `npm run
+ * test:full`.
+ */
 import { rename, rm } from 'node:fs/promises';
 import test, { type ExecutionContext } from 'ava';
+import { UINT64_MAX } from '../../src/ts/protocol/limits.js';
 import { until } from '../support/patience.js';
+import { fullTest, IS_FULL } from '../support/tiers.js';
 import { CURRENT, Deployment, type Layout, type Server, startAll, TOPIC_ID, untilAll } from './deployment.js';
 import { releaseBuild } from './release_build.js';
 import { Traffic } from './traffic.js';
 import { succeed } from './wire.js';
-
-const IS_FULL = process.env['PHXQUEUE_TEST_FULL'] === '1';
-const full = IS_FULL ? test.serial : test.serial.skip;
 
 const TEST_TIMEOUT_MS = 30 * 60_000;
 const STORE_GROUPS = 2;
@@ -17,7 +19,7 @@ const FILLER = Buffer.alloc(1024 * 1024);
 const FILLERS_PER_GROUP = 9;
 /** A skip rule keeps the filler away from the consumers. */
 const FILLER_UIN = 999_999;
-const ANY_VERSION = '18446744073709551615';
+const ANY_VERSION = String(UINT64_MAX);
 
 const LAYOUT: Layout = {
   store_groups: STORE_GROUPS,
@@ -68,14 +70,15 @@ async function addFiller(replicas: readonly Server[]): Promise<void> {
   }
 }
 
-/** Makes the replicas write checkpoints and drop all of their present log. Resolves to its end, by Paxos group. */
+/** Makes the replicas write checkpoints and drop their current log. Resolves to its last instance, by Paxos group. */
 async function truncateLogs(replicas: readonly Server[]): Promise<number[]> {
   const statuses = await Promise.all(replicas.map((server) => server.status()));
   const applied = (group: number): number[] => statuses.map(({ groups }) => groups[group]?.applied_instance ?? 0);
   const ends = (statuses[0]?.groups ?? []).map((_, group) => Math.max(...applied(group)));
   const isTruncated = async (server: Server): Promise<boolean> =>
     (await server.status()).groups.every((state, group) => state.first_retained_instance > (ends[group] ?? 0) + 1);
-  // A checkpoint that comes before the consumers have caught up truncates too little, and the next one needs more filler.
+  // A checkpoint that comes before the consumers have caught up truncates too little, and the next one needs more
+  // filler.
   await until(
     'the logs are truncated',
     async () => {
@@ -95,8 +98,9 @@ async function restart(server: Server, build: string, traffic: Traffic): Promise
 }
 
 /**
- * Moves replicas to another build, one at a time. The first one stays away until it needs a checkpoint from the others, which
- * still run the previous build. The others then open checkpoints that the previous build wrote to their own disks.
+ * Moves replicas to another build, one at a time. The first one stays away until it needs a checkpoint from the others,
+ * which still run the previous build. The others then open checkpoints that the previous build wrote to their own
+ * disks.
  */
 async function rollReplicas([first, ...others]: readonly Server[], build: string, traffic: Traffic): Promise<void> {
   if (first === undefined) throw new Error('there are no replicas');
@@ -130,8 +134,8 @@ async function levelsOf(replicas: readonly Server[]): Promise<(number | undefine
 }
 
 /**
- * Runs the old release on a replica of an upgraded cluster until it is shut out. It exits if it meets the level record while it
- * replays its log. If that record is not yet known to be chosen, it keeps running and its peers refuse it.
+ * Runs the old release on a replica of an upgraded cluster until it is shut out. It exits if it meets the level record
+ * while it replays its log. If that record is not yet known to be chosen, it keeps running and its peers refuse it.
  */
 async function runShutOut(server: Server): Promise<'exited' | 'refused'> {
   const earlier = (await server.log()).length;
@@ -144,19 +148,22 @@ async function runShutOut(server: Server): Promise<'exited' | 'refused'> {
   return outcome;
 }
 
-full('a rolling upgrade from release 0.1.0 and a rollback under load fail no enqueue and lose nothing', async (t) => {
-  t.timeout(TEST_TIMEOUT_MS);
-  const deployment = await Deployment.forTest(t, LAYOUT);
-  const replicas = [...deployment.stores, ...deployment.locks];
-  await startAll(replicas, release);
-  const traffic = await startTraffic(t, deployment);
-  await roll(deployment, CURRENT, traffic);
-  t.deepEqual(await levelsOf(replicas), [0, 0, 0, 0, 0, 0], 'only an operator raises the level');
-  await roll(deployment, release, traffic);
-  await traffic.finish();
-});
+fullTest(
+  'a rolling upgrade from release 0.1.0 and a rollback under load fail no enqueue and lose nothing',
+  async (t) => {
+    t.timeout(TEST_TIMEOUT_MS);
+    const deployment = await Deployment.forTest(t, LAYOUT);
+    const replicas = [...deployment.stores, ...deployment.locks];
+    await startAll(replicas, release);
+    const traffic = await startTraffic(t, deployment);
+    await roll(deployment, CURRENT, traffic);
+    t.deepEqual(await levelsOf(replicas), [0, 0, 0, 0, 0, 0], 'only an operator raises the level');
+    await roll(deployment, release, traffic);
+    await traffic.finish();
+  },
+);
 
-full('the feature level rises only when no member runs release 0.1.0, which is then shut out', async (t) => {
+fullTest('the feature level rises only when no member runs release 0.1.0, which is then shut out', async (t) => {
   t.timeout(TEST_TIMEOUT_MS);
   const deployment = await Deployment.forTest(t, { ...LAYOUT, schedulers: 0, consumers: 1 });
   const { stores, locks } = deployment;

@@ -1,5 +1,6 @@
 /** Comparison of JSON documents in which later releases may add keys. */
 
+/** True for a JSON object, and false for arrays and null. */
 export function isRecord(value: unknown): value is Record<string, unknown> {
   return typeof value === 'object' && value !== null && !Array.isArray(value);
 }
@@ -14,7 +15,9 @@ export function withoutAdditions(actual: unknown, released: unknown): unknown {
   return Object.fromEntries(kept.map((key) => [key, withoutAdditions(actual[key], released[key])]));
 }
 
-/** The path of every key in a JSON document, such as `groups[].members[].place`. Numeric keys count as array indexes. */
+/**
+ * The path of every key in a JSON document, such as `groups[].members[].place`. Numeric keys count as array indexes.
+ */
 export function keyPaths(value: unknown, prefix = ''): string[] {
   if (Array.isArray(value)) return value.flatMap((element) => keyPaths(element, `${prefix}[]`));
   if (!isRecord(value)) return [];

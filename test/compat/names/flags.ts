@@ -2,12 +2,18 @@
 import { readdirSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { preload, runProgram } from '../deployment.js';
+import { PassThrough } from 'node:stream';
+import { text } from 'node:stream/consumers';
+import { storeTool } from '../../../src/ts/cli/store_tool.js';
+import { walTool } from '../../../src/ts/cli/wal_tool.js';
+import { CURRENT, type Outcome, preload, runProgram } from '../deployment.js';
 
 /** No program knows this flag. Parsing fails on it, so a probe never starts a server or changes anything. */
 const UNKNOWN_FLAG = '--no-such-flag';
 
-/** Makes a program print the options that it passes to `parseArgs`, which include those that its usage text leaves out. */
+/**
+ * Makes a program print the options that it passes to `parseArgs`, which include those that its usage text leaves out.
+ */
 const PRINT_OPTIONS = `
 import util from 'node:util';
 import { syncBuiltinESMExports } from 'node:module';
@@ -27,7 +33,7 @@ export async function extractFlags(release: string): Promise<Flags> {
     const commands = has_commands
       ? [...stdout.matchAll(/^ {2}([a-z][a-z-]*) {2,}\S/gm)].map(([, name = '']) => [name])
       : [[]];
-    // The form of the C++ original, which has flags of its own.
+    // The C++ original's command syntax, which has its own flags.
     if (program === 'store_tool_main') commands.push(['-c', '1']);
     for (const command of commands) {
       const { stderr } = await runProgram(
@@ -48,11 +54,26 @@ export async function extractFlags(release: string): Promise<Flags> {
   return flags;
 }
 
-/** Null if a build accepts a command with all these flags. Otherwise, the program's complaint. */
-export async function flagComplaint(build: string, line: string, flags: readonly string[]): Promise<string | null> {
+/** Runs a program of this checkout. The two tools with many commands run in this process, which is much faster. */
+async function runCurrent(program: string, args: readonly string[]): Promise<Outcome> {
+  if (program !== 'store_tool_main' && program !== 'wal_tool') return runProgram(CURRENT, program, args, tmpdir());
+  const stream = new PassThrough();
+  const stdout = text(stream);
+  const errors: string[] = [];
+  const print = (line: string): void => void stream.write(`${line}\n`);
+  const printError = (line: string): void => void errors.push(line);
+  const code = await (program === 'wal_tool'
+    ? walTool(args, stream, printError)
+    : storeTool(args, { print, printError }));
+  stream.end();
+  return { code, stdout: await stdout, stderr: errors.join('\n') };
+}
+
+/** Resolves to null if this checkout accepts a command with all these flags, and otherwise to the error message. */
+export async function flagError(line: string, flags: readonly string[]): Promise<string | null> {
   const [program = '', ...command] = line.split(' ');
   const run = (given: readonly string[]) =>
-    runProgram(build, program, [...command, ...given.flatMap((flag) => flag.split(' '))], tmpdir());
+    runCurrent(program, [...command, ...given.flatMap((flag) => flag.split(' '))]);
   const isHelp = (flag: string): boolean => flag === '--help' || flag === '-h';
   // The parser reports the first flag that it does not know, and the unknown flag comes last.
   const probe = await run([...flags.filter((flag) => !isHelp(flag)), UNKNOWN_FLAG]);

@@ -1,4 +1,7 @@
-/** The public names of a build's package: exports with their members, event channels, return codes and protobuf definitions. */
+/**
+ * The public names of a build's package: exports with their members, event channels, return codes and protobuf
+ * definitions.
+ */
 import { mkdtempSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
 import { createRequire } from 'node:module';
 import { tmpdir } from 'node:os';
@@ -85,8 +88,9 @@ class TypeWalk {
 }
 
 /**
- * The names in a build's type declarations, such as `phxqueue: type LockClient.watch(1).interval_ms`, where `(1)` is the second
- * parameter and `()` a result. `released` is the list of the release, whose types are listed the same way in every later build.
+ * The names in a build's type declarations, such as `phxqueue: type LockClient.watch(1).interval_ms`, where `(1)` is
+ * the second parameter and `()` a result. `released` is the list of the release, whose types are listed the same way in
+ * every later build.
  */
 export async function declaredNames(build: string, released?: readonly string[]): Promise<string[]> {
   const values = new Set(await runtimeNames(build));

@@ -1,4 +1,6 @@
-/** The names that only running servers show: routes, `/status` keys, metrics, and the keys that the tools print as JSON. */
+/**
+ * The names that only running servers show: routes, `/status` keys, metrics, and the keys that the tools print as JSON.
+ */
 import { open } from 'node:fs/promises';
 import { join } from 'node:path';
 import { Registry } from 'prom-client';
@@ -42,6 +44,7 @@ const LOCK_TOOL_CALLS = [
 ];
 const WAL_TOOL_CALLS = ['inspect --json', 'verify --json', 'dump --decode --bodies hex --through 40'];
 
+/** The names collected from running servers, by fixture category. */
 export type ServerNames = Record<'routes' | 'status_keys' | 'metrics' | 'tool_output', string[]>;
 
 /** Makes a server print the labels of each metric, because `/metrics` shows none until the metric has a sample. */
@@ -59,7 +62,7 @@ prototype.registerMetric = function (metric) {
 async function serverMetrics(server: Server): Promise<string[]> {
   const served = [...(await server.page('/metrics')).text.matchAll(/^# TYPE (\w+)/gm)];
   const labels = [...server.stderr.matchAll(/^label (\S+)$/gm)];
-  // Those of the process depend on the platform, and belong to prom-client.
+  // Most process metrics come from prom-client and depend on the platform, so only a few are checked.
   const own = [...served, ...labels].filter(([, name]) => name?.startsWith('phxqueue_'));
   const others = served.filter(([, name = '']) => /^(?:nodejs_eventloop|process_(?:cpu|resident))/.test(name));
   return [...own, ...others].map(([, name]) => `${server.kind}: ${name}`);
@@ -111,13 +114,23 @@ async function toolOutput(deployment: Deployment, build: string): Promise<string
     const { code, stdout } = await deployment.run(build, program, ...call.split(' '), ...more);
     names.push(...[`exit status ${code}`, ...outputKeys(stdout)].map((key) => `${program} ${label}: ${key}`));
   };
-  for (const call of STORE_TOOL_CALLS) await run('store_tool_main', call, ['--json']);
   const target = ['-c', 'etc/lock_client.conf', '-t', String(TOPIC_ID), '-l', '1'];
-  for (const call of LOCK_TOOL_CALLS) await run('lock_tool_main', `-f ${call}`, target);
   const copy = join(deployment.folder, 'copy');
   await restore(deployment, 'store', copy);
   const folder = join(copy, 'store.0');
-  for (const call of WAL_TOOL_CALLS) await run('wal_tool', call, [folder]);
+  const runAll = async (program: string, calls: readonly string[], more: readonly string[]): Promise<void> => {
+    for (const call of calls) await run(program, call, more);
+  };
+  // The calls of one tool depend on each other, but the three tools work on separate data.
+  await Promise.all([
+    runAll('store_tool_main', STORE_TOOL_CALLS, ['--json']),
+    runAll(
+      'lock_tool_main',
+      LOCK_TOOL_CALLS.map((call) => `-f ${call}`),
+      target,
+    ),
+    runAll('wal_tool', WAL_TOOL_CALLS, [folder]),
+  ]);
   const segment = await open(join(folder, 'log', '0000000001.seg'), 'r+');
   await segment.write('damage', 20_000).finally(() => segment.close());
   await run('wal_tool', 'verify --json', [folder], 'verify --json (damaged log)');
@@ -125,8 +138,8 @@ async function toolOutput(deployment: Deployment, build: string): Promise<string
 }
 
 /**
- * Runs all four kinds of server from a build and collects their names. Some `/status` keys appear only after a while, so the
- * pages are read until `isComplete` accepts the keys, or until patience runs out.
+ * Runs all four kinds of server from a build and collects their names. Some `/status` keys appear only after a while,
+ * so the pages are polled until `isComplete` accepts the keys or the wait times out.
  */
 export async function serverNames(
   deployment: Deployment,
@@ -148,7 +161,7 @@ export async function serverNames(
     }
     return isComplete(status_keys);
   };
-  // The caller reports the keys that are missing, which says more than a timeout.
+  // Ignore a timeout: the caller's list of missing keys is more useful.
   await until('all status keys appear', sample, 200).catch(() => undefined);
   return {
     tool_output,
