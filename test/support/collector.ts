@@ -14,7 +14,7 @@ export const collect: (options?: { readonly type: 'minor' }) => void = runInNewC
  * Collects garbage until at most `few` of the objects survive, or TURNS_MAX is reached. Returns the number of
  * survivors.
  */
-export async function leftOf(objects: readonly WeakRef<object>[], few: number): Promise<number> {
+export async function countSurvivors(objects: readonly WeakRef<object>[], few: number): Promise<number> {
   const left = (): number => objects.filter((object) => object.deref() !== undefined).length;
   for (let turn = 0; turn < TURNS_MAX && left() > few; turn += 1) {
     // `deref` keeps its target alive until the end of the current event loop turn.

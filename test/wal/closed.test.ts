@@ -3,7 +3,7 @@ import { join } from 'node:path';
 import test from 'ava';
 import type { LogEngine } from '../../src/ts/wal/engine.js';
 import { openLog } from '../../src/ts/wal/open.js';
-import { leftOf } from '../support/collector.js';
+import { countSurvivors } from '../support/collector.js';
 import { IS_FULL } from '../support/tiers.js';
 import { append, engines, entry, folderInMemory, identity } from './fixture.js';
 
@@ -20,7 +20,7 @@ for (const engine of engines) {
       closed.push(new WeakRef(log));
     };
     for (let instance = 1; instance <= LOGS; instance += 1) await openAndClose(instance);
-    const left = await leftOf(closed, 1);
+    const left = await countSurvivors(closed, 1);
     t.true(left <= 1, `${left} of ${LOGS} were not collected`);
   });
 }

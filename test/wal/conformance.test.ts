@@ -38,7 +38,7 @@ for (const engine of engines) {
     const mostReadsAtOnce = async (instance: number): Promise<number> => {
       const work = new CallbackWork();
       for (let reads = 0; reads < 600; reads += 1) if ((await log.read(1, instance)) !== null) work.add(1);
-      return work.most;
+      return work.max_per_callback;
     };
     const [large, empty] = [await mostReadsAtOnce(1), await mostReadsAtOnce(2)];
     t.true(large >= 1 && large <= 8, `${large} large entries`);

@@ -5,7 +5,7 @@ import { loadGlobalConfig } from '../../../src/ts/config/global_config.js';
 import { Delivery } from '../../../src/ts/consumer/dispatch/delivery.js';
 import { Isolation } from '../../../src/ts/consumer/dispatch/isolation.js';
 import { type LaneKey, Lanes } from '../../../src/ts/consumer/dispatch/lanes.js';
-import { leftOf } from '../../support/collector.js';
+import { countSurvivors } from '../../support/collector.js';
 import { gate } from '../../support/consumers.js';
 import { deploy } from '../../support/deployment.js';
 import { queueItem } from '../../support/items.js';
@@ -181,7 +181,7 @@ test('lets finished tasks be garbage-collected while other tasks keep waiting', 
     await done;
     done = next;
   }
-  const left = await leftOf(items, 100);
+  const left = await countSurvivors(items, 100);
   t.true(left <= 100, `${left} of ${items.length} are still reachable`);
   await done;
 });

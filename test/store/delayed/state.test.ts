@@ -6,7 +6,7 @@ import { DueHeap } from '../../../src/ts/store/delayed/due_heap.js';
 import { GroupDelayed } from '../../../src/ts/store/delayed/state.js';
 import { CommandKind, decodeCommand, encodeRelease } from '../../../src/ts/store/state/command.js';
 import { StoreStateMachine } from '../../../src/ts/store/state/state_machine.js';
-import { leftOf } from '../../support/collector.js';
+import { countSurvivors } from '../../support/collector.js';
 import { addBody, testItem } from '../requests.js';
 
 function qitem(text: string): Uint8Array {
@@ -122,5 +122,5 @@ test('frees released items even on a follower, which never asks for due items', 
   const items = [...group.all()].map((item) => new WeakRef(item));
   // The first item stays at the top of the heap, so the heap entries of the released items remain.
   for (let number = 2; number <= 20; number += 1) group.take(number);
-  t.is(await leftOf(items, 1), 1);
+  t.is(await countSurvivors(items, 1), 1);
 });
