@@ -1,53 +1,53 @@
-/** The demonstration: a whole deployment on loopback, a killed master, and the account of every item. */
+/** `npm run demo`: starts a cluster on loopback, kills its master under load, and checks that no item is lost. */
 import { mkdir, readdir, rm, writeFile } from 'node:fs/promises';
 import { join, relative } from 'node:path';
 import { parseArgs } from 'node:util';
-import { type Balance, DeliveryLedger } from '../harness/delivery_ledger.js';
+import { DeliveryLedger, type DeliveryTotals } from '../harness/delivery_ledger.js';
 import { KeyedLoad, type LoadReport } from '../harness/keyed_load.js';
 import { LocalCluster } from '../harness/local_cluster.js';
 import { PhxError } from '../src/ts/errors.js';
 import { Producer } from '../src/ts/producer/producer.js';
 import { nativeAvailable } from '../src/ts/wal/open.js';
-import { demonstrateAll } from './demo_full.js';
-import { type Check, interruption, printChecks, seconds, unlessInterrupted } from './demo_story.js';
+import { runFullDemo } from './demo_full.js';
+import { type Check, interruption, printChecks, seconds, unlessInterrupted } from './scenario.js';
 
 const USAGE = `usage: npm run demo [-- --keep] [-- --full] [-- --folder FOLDER]
 
-Starts 3 stores and 3 consumers on this machine, enqueues items of 20 keys, kills the store that leads,
+Starts 3 stores and 3 consumers on this machine, enqueues items with 20 keys, kills the leading store,
 and checks that every acknowledged item was consumed, in order per key.
 
-  --full           with lock servers and schedulers in place of that: a loaded consumer sheds queues, those of a
-                   killed one go to others, and no item is handled by two (about two minutes)
-  --keep           leave the servers running until Ctrl-C, and say what to try
-  --folder FOLDER  where configuration, data and logs go (default data/demo; emptied first)
-  --help           this text`;
+  --full           run the scenario with lock servers and schedulers instead: queues move away from an overloaded
+                   consumer and from a killed one, and never have two owners at once (about two minutes)
+  --keep           leave the servers running until Ctrl-C, and print commands to try
+  --folder FOLDER  folder for configuration, data and logs (default data/demo; emptied first)
+  --help           print this help`;
 
-/** Where nothing else is. */
-const OWN_FOLDER = 'data/demo';
-/** In each folder that it made. */
-const MARK = 'demonstration';
+/** Only the demo uses this folder, so it may be emptied even without a marker file. */
+const DEFAULT_FOLDER = 'data/demo';
+/** Marks a folder as created by the demo. */
+const MARKER_FILE = 'demonstration';
 const KEYS = 20;
 const ITEMS_BEFORE = 1_000;
 const ITEMS_AFTER = 2_000;
 const PAUSE_MS = 20;
 /** Only a failure takes this long, even on a slow machine. */
 const SETTLE_WITHIN_MS = 120_000;
-/** What shells give a program that SIGINT ended. */
+/** The shell convention for a program that SIGINT ended. */
 const INTERRUPTED_EXIT_CODE = 130;
 
-/** What the demonstration saw; the table is made of it. */
-interface Story {
+/** The results that the demo prints. */
+interface Results {
   readonly engine: string;
   readonly killed: number;
   readonly leads_now: number;
   readonly before: LoadReport;
   readonly after: LoadReport;
-  readonly balance: Balance;
+  readonly balance: DeliveryTotals;
   readonly checks: readonly Check[];
   readonly seconds: number;
 }
 
-/** Runs the demonstration with command-line arguments; sets the exit code. */
+/** Runs the demo with command-line arguments, and sets the exit code. */
 export async function main(argv: readonly string[]): Promise<void> {
   try {
     await run(argv);
@@ -66,7 +66,7 @@ async function run(argv: readonly string[]): Promise<void> {
     options: {
       keep: { type: 'boolean', default: false },
       full: { type: 'boolean', default: false },
-      folder: { type: 'string', default: OWN_FOLDER },
+      folder: { type: 'string', default: DEFAULT_FOLDER },
       help: { type: 'boolean', default: false },
     },
   });
@@ -80,7 +80,7 @@ async function run(argv: readonly string[]): Promise<void> {
   const { signal } = interrupted;
   const { folder } = values;
   await empty(folder);
-  const running = values.full ? demonstrateFully(folder, signal) : demonstrate(folder, values.keep, signal);
+  const running = values.full ? demonstrateFull(folder, signal) : demonstrate(folder, values.keep, signal);
   const finished = await running.catch((error: unknown) => {
     if (!(error instanceof PhxError)) throw error;
     const advice =
@@ -88,20 +88,20 @@ async function run(argv: readonly string[]): Promise<void> {
       'If the machine is very busy, run the demo again when it is less so.';
     throw new PhxError(error.code, `${error.message}\n${advice}`, { cause: error });
   });
-  say(`All servers are stopped. Logs and data remain in ${folder}.`);
-  // What was under way when Ctrl-C came still tries to reach them.
+  console.log(`All servers are stopped. Logs and data remain in ${folder}.`);
+  // Calls that were in flight at Ctrl-C would keep retrying.
   if (!finished) process.exit(INTERRUPTED_EXIT_CODE);
 }
 
-/** Resolves to whether nothing interrupted it. */
+/** Runs the failover scenario. Resolves to false if it was interrupted. */
 async function demonstrate(folder: string, keeps: boolean, signal: AbortSignal): Promise<boolean> {
   const ledger = new DeliveryLedger();
   const cluster = await LocalCluster.prepare({ folder, onConsumerLine: (line) => ledger.consumeLine(line) });
   try {
-    const story = await unlessInterrupted(tell(cluster, ledger, signal), signal);
-    if (story === null) return false;
-    print(story);
-    conclude(story.checks);
+    const results = await unlessInterrupted(runScenario(cluster, ledger, signal), signal);
+    if (results === null) return false;
+    print(results);
+    conclude(results.checks);
     if (keeps) await keep(cluster, signal);
     return true;
   } finally {
@@ -109,49 +109,49 @@ async function demonstrate(folder: string, keeps: boolean, signal: AbortSignal):
   }
 }
 
-/** The same with lock servers and schedulers. */
-async function demonstrateFully(folder: string, signal: AbortSignal): Promise<boolean> {
-  const checks = await demonstrateAll(folder, say, signal);
+/** Runs the `--full` scenario. Resolves to false if it was interrupted. */
+async function demonstrateFull(folder: string, signal: AbortSignal): Promise<boolean> {
+  const checks = await runFullDemo(folder, signal);
   if (checks !== null) conclude(checks);
   return checks !== null;
 }
 
-/** Prints what held; the exit code is 1 if something did not. */
+/** Prints the checks, and sets exit code 1 if any failed. */
 function conclude(checks: readonly Check[]): void {
   printChecks(checks);
-  if (!checks.every(({ held }) => held)) process.exitCode = 1;
+  if (!checks.every(({ passed }) => passed)) process.exitCode = 1;
 }
 
 async function empty(folder: string): Promise<void> {
   await refuseForeignFolder(folder);
   await rm(folder, { recursive: true, force: true });
   await mkdir(folder, { recursive: true });
-  await writeFile(join(folder, MARK), 'The demonstration made this folder, and empties it.\n');
+  await writeFile(join(folder, MARKER_FILE), 'The demonstration made this folder, and empties it.\n');
 }
 
-/** The folder is emptied, so it has to be one that the demonstration made. */
+/** Protects the user's files: the demo empties only a folder that it created. */
 async function refuseForeignFolder(folder: string): Promise<void> {
   const names = await readdir(folder).catch((): string[] => []);
-  if (names.length === 0 || names.includes(MARK) || folder === OWN_FOLDER) return;
-  throw new PhxError('CONFIG', `${folder} is not empty and not of a demonstration; name another with --folder`);
+  if (names.length === 0 || names.includes(MARKER_FILE) || folder === DEFAULT_FOLDER) return;
+  throw new PhxError('CONFIG', `${folder} is not empty and was not created by the demo; choose another with --folder`);
 }
 
-async function tell(cluster: LocalCluster, ledger: DeliveryLedger, signal: AbortSignal): Promise<Story> {
+async function runScenario(cluster: LocalCluster, ledger: DeliveryLedger, signal: AbortSignal): Promise<Results> {
   const began_ms = performance.now();
-  say(`Starting 3 stores and 3 consumers on 127.0.0.1 (storage engine: ${engineLine()}) ...`);
+  console.log(`Starting 3 stores and 3 consumers on 127.0.0.1 (storage engine: ${engineLine()}) ...`);
   await cluster.start();
   const first_leader = await cluster.master();
-  say(`Ready after ${seconds(began_ms)} s; store ${first_leader} leads.`);
+  console.log(`Ready after ${seconds(began_ms)} s; store ${first_leader} leads.`);
   const producer = await Producer.open({ global_config_path: cluster.global_config_path });
   try {
     const before = new KeyedLoad({ producer, ledger, keys: KEYS, pause_ms: 0 });
-    say(`Enqueuing ${ITEMS_BEFORE} items of ${KEYS} keys ...`);
+    console.log(`Enqueuing ${ITEMS_BEFORE} items of ${KEYS} keys ...`);
     await before.run(ITEMS_BEFORE, signal);
     const first_settled = await ledger.settled(SETTLE_WITHIN_MS);
-    say(`  ${ledger.balance().consumed} consumed.`);
+    console.log(`  ${ledger.balance().consumed} consumed.`);
 
     const after = new KeyedLoad({ producer, ledger, keys: KEYS, pause_ms: PAUSE_MS });
-    say(`Enqueuing ${ITEMS_AFTER} more; in the middle of it the leader is killed (kill -9) ...`);
+    console.log(`Enqueuing ${ITEMS_AFTER} more; meanwhile the leader is killed (kill -9) ...`);
     const running = after.run(ITEMS_AFTER, signal);
     // The load is awaited below. Until then its failure must not count as an unhandled rejection.
     running.catch(() => undefined);
@@ -160,13 +160,13 @@ async function tell(cluster: LocalCluster, ledger: DeliveryLedger, signal: Abort
     const killed = await cluster.master();
     await cluster.stores[killed]?.kill();
     const leads_now = await cluster.master();
-    say(`  store ${killed} was killed; store ${leads_now} leads now.`);
+    console.log(`  store ${killed} was killed; store ${leads_now} leads now.`);
     await running;
     const settled = await ledger.settled(SETTLE_WITHIN_MS);
-    say(`Starting store ${killed} again ...`);
+    console.log(`Starting store ${killed} again ...`);
     cluster.stores[killed]?.start();
     await cluster.storeReady(killed);
-    say('  it is back.');
+    console.log('  it is ready.');
 
     const balance = ledger.balance();
     return {
@@ -178,12 +178,12 @@ async function tell(cluster: LocalCluster, ledger: DeliveryLedger, signal: Abort
       balance,
       seconds: Number(seconds(began_ms)),
       checks: [
-        { what: 'everything enqueued with all stores up was consumed', held: first_settled },
-        { what: 'another store took over from the killed one', held: leads_now !== killed },
-        { what: 'enqueuing went on', held: after.report().acknowledged === ITEMS_AFTER },
-        { what: 'nothing acknowledged is missing', held: settled && balance.missing === 0 },
-        { what: 'every key came in order', held: balance.out_of_order === 0 },
-        { what: 'the killed store came back', held: cluster.stores[killed]?.running === true },
+        { description: 'everything enqueued with all stores up was consumed', passed: first_settled },
+        { description: 'another store took over from the killed one', passed: leads_now !== killed },
+        { description: 'enqueuing continued', passed: after.report().acknowledged === ITEMS_AFTER },
+        { description: 'nothing acknowledged is missing', passed: settled && balance.missing === 0 },
+        { description: 'the items of every key arrived in order', passed: balance.out_of_order === 0 },
+        { description: 'the killed store restarted', passed: cluster.stores[killed]?.running === true },
       ],
     };
   } finally {
@@ -191,7 +191,7 @@ async function tell(cluster: LocalCluster, ledger: DeliveryLedger, signal: Abort
   }
 }
 
-function print({ engine, killed, leads_now, before, after, balance, seconds: took_s }: Story): void {
+function print({ engine, killed, leads_now, before, after, balance, seconds: took_s }: Results): void {
   const rows: [string, string][] = [
     ['storage engine', engine],
     ['keys', String(balance.keys)],
@@ -199,12 +199,12 @@ function print({ engine, killed, leads_now, before, after, balance, seconds: too
     ['  with all stores up', String(before.acknowledged)],
     ['  while the leader was killed', String(after.acknowledged)],
     ['consumed (each counted once)', String(balance.consumed)],
-    ['delivered once more', String(balance.repeated)],
+    ['redelivered', String(balance.repeated)],
     ['missing', String(balance.missing)],
     ['out of order within a key', String(balance.out_of_order)],
     ['leader before and after', `store ${killed}, store ${leads_now}`],
     ['longest time without an acknowledgement', `${Math.round(after.longest_gap_ms)} ms`],
-    ['tries that failed and were repeated', String(before.failed_tries + after.failed_tries)],
+    ['failed attempts that were retried', String(before.failed_tries + after.failed_tries)],
     ['time', `${took_s} s`],
   ];
   const width = Math.max(...rows.map(([name]) => name.length));
@@ -225,15 +225,11 @@ async function keep(cluster: LocalCluster, signal: AbortSignal): Promise<void> {
 
 Ctrl-C stops everything.
 `);
-  // The servers are children whose pipes keep this process alive until then.
+  // The pipes to the child processes keep this process alive while it waits.
   await interruption(signal);
 }
 
 function engineLine(): string {
   const { available, reason } = nativeAvailable();
   return available ? 'native' : `portable, since ${reason}`;
-}
-
-function say(line: string): void {
-  console.log(line);
 }

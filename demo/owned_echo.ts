@@ -1,9 +1,8 @@
-/** The echo handler, which also says under which lock it ran. For the demonstration. */
-
-import { underToken } from '../harness/lock_history.js';
+import { withTokenTrace } from '../harness/lock_history.js';
 import type { ConsumedItem, HandlerContext, HandlerResult } from '../src/ts/consumer/handler.js';
 import echo from '../src/ts/consumer/handlers/echo.js';
 
+/** The echo handler, which also prints the fencing token under which it ran. */
 export default function ownedEcho(item: ConsumedItem, context: HandlerContext): Promise<HandlerResult> {
-  return underToken(context, () => echo(item, context));
+  return withTokenTrace(context, () => echo(item, context));
 }

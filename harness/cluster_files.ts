@@ -1,96 +1,100 @@
-/** Configuration of a deployment on this machine, as files. */
+/** Writes the configuration files of a local cluster. */
 import { mkdir, writeFile } from 'node:fs/promises';
 import { join, resolve } from 'node:path';
 
+/** The address on which every server of a local cluster listens. */
 export const HOST = '127.0.0.1';
 const TOPIC = 'test';
 const TOPIC_ID = 1000;
-/** Queues, if an option does not say how many. */
+/** The default number of queues in the topic. */
 export const TOPIC_QUEUES = 10;
 const STORE_CONFIG = 'storeconfig.conf';
 const CONSUMER_CONFIG = 'consumerconfig.conf';
 const CONSUMER_SCALE = 1_000;
 
-/** One store of the topic. */
-export interface StoreShape {
+/** The configuration of one store, which is a set of replicas. */
+export interface StoreLayout {
   readonly replicas: number;
-  /** Its share of the items, relative to the other stores. */
+  /** The store's share of the items, relative to the other stores. */
   readonly scale: number;
   readonly pub_ids: readonly number[];
 }
 
+/** Describes a local cluster. */
 export interface LocalClusterOptions {
-  /** Gets etc/, data/ and log/; must exist. */
+  /** An existing folder that receives etc/, data/ and log/. */
   readonly folder: string;
+  /** The number of store processes (replicas). The default is 3. */
   readonly stores?: number;
-  /** Several stores: the first one has the first of the replicas, and so on. By default all are one store, of pub 1. */
-  readonly shapes?: readonly StoreShape[];
-  /** So many of the stores are in the configuration to begin with; all of them if not given. */
+  /** Splits the store processes, in order, into several stores. By default they form one store that serves pub 1. */
+  readonly shapes?: readonly StoreLayout[];
+  /** How many of the store processes the initial configuration lists. The default is all. */
   readonly configured_stores?: number;
   readonly consumers?: number;
-  /** Lock servers; none if not given. */
+  /** The number of lock servers. The default is 0. */
   readonly locks?: number;
   readonly schedulers?: number;
   readonly queues?: number;
-  /** Paxos groups. */
+  /** The number of Paxos groups. */
   readonly groups?: number;
-  /** Of the masters' leases; the default of the configuration if not given. */
+  /** The master lease of stores and lock servers. If omitted, the servers use their default. */
   readonly lease_ms?: number;
   readonly engine?: 'auto' | 'native' | 'portable';
-  /** Consumer groups; by default one. */
+  /** The ids of the consumer groups. The default is `[1]`. */
   readonly consumer_groups?: readonly number[];
   /** Whether consumers serve a queue only while they hold its lock; needs lock servers. */
   readonly queue_locks?: boolean;
-  /** Whether weights of consumers follow the scheduler; needs schedulers. */
+  /** Whether the scheduler sets the consumers' weights; needs schedulers. */
   readonly dynamic_weights?: boolean;
-  /** Handler modules of the consumers by handle_id; by default those of the samples. */
+  /** The consumers' handler modules, by handle_id. By default consumers use the sample handlers. */
   readonly handlers?: Readonly<Record<number, string>>;
-  /** The same for single consumers, by their numbers. */
+  /** Overrides `handlers` for individual consumers, by consumer index. */
   readonly handlers_of?: Readonly<Record<number, Readonly<Record<number, string>>>>;
   /** Rate limits of the topic. */
   readonly freq_infos?: readonly Readonly<Record<string, number>>[];
-  /** Further keys of the topic. */
+  /** Additional configuration keys of the topic. */
   readonly topic?: Readonly<Record<string, number | string | readonly number[]>>;
-  /** Further keys of the only queue info. */
+  /** Additional configuration keys of the topic's only queue info. */
   readonly queue_info?: Readonly<Record<string, number>>;
-  /** Where each store is. */
+  /** The site name of each store process. */
   readonly sites?: readonly string[];
-  /** Workers of each consumer. */
+  /** The number of workers of each consumer. */
   readonly nproc?: number;
-  /** Further options of Node.js for stores and lock servers. */
+  /** Additional Node.js options for stores and lock servers. */
   readonly node_args?: readonly string[];
   /** Receives each line that a consumer prints. */
   readonly onConsumerLine?: (line: string, consumer: number) => void;
 }
 
-/** Where a store or a lock server listens. */
-export interface StorePlace {
+/** The ports of a store or a lock server. */
+export interface ReplicaPorts {
   readonly port: number;
   readonly paxos_port: number;
   readonly admin_port: number;
 }
 
-export interface ConsumerPlace {
+/** The ports of a consumer or a scheduler. */
+export interface ServerPorts {
   readonly port: number;
   readonly admin_port: number;
 }
 
-/** Where everything listens. */
-export interface Places {
-  readonly stores: readonly StorePlace[];
-  readonly consumers: readonly ConsumerPlace[];
-  readonly locks: readonly StorePlace[];
-  readonly schedulers: readonly ConsumerPlace[];
+/** The ports of all servers of a cluster. */
+export interface ClusterPorts {
+  readonly stores: readonly ReplicaPorts[];
+  readonly consumers: readonly ServerPorts[];
+  readonly locks: readonly ReplicaPorts[];
+  readonly schedulers: readonly ServerPorts[];
 }
 
 /** Writes all files of a deployment into `etc/` of its folder. */
-export async function writeConfiguration(options: LocalClusterOptions, places: Places): Promise<void> {
+export async function writeConfiguration(options: LocalClusterOptions, ports: ClusterPorts): Promise<void> {
   const { folder } = options;
-  const { stores, consumers, locks, schedulers } = places;
+  const { stores, consumers, locks, schedulers } = ports;
   await Promise.all(['etc', 'data', 'log'].map((name) => mkdir(join(folder, name), { recursive: true })));
   const write = (name: string, text: string): Promise<void> => writeFile(join(folder, 'etc', name), text);
   const json = (name: string, value: unknown): Promise<void> => write(name, `${JSON.stringify(value, null, 2)}\n`);
-  // Absolute, so that programs with other working directories can read them too.
+  // The paths are absolute, so that programs with another working directory can use the files too.
   const files = ['topic', 'consumer', 'store', 'scheduler', 'lock'].map((name) => [
     `${name}_config_path`,
     join(resolve(folder), 'etc', `${name}config.conf`),
@@ -106,54 +110,58 @@ export async function writeConfiguration(options: LocalClusterOptions, places: P
       consumers.map(() => CONSUMER_SCALE),
     ),
     json('schedulerconfig.conf', schedulerConfig(schedulers)),
-    ...schedulers.map((place, index) => write(`scheduler_server.${index}.conf`, schedulerServerConf(place, index))),
+    ...schedulers.map((server, index) => write(`scheduler_server.${index}.conf`, schedulerServerConf(server, index))),
     json('lockconfig.conf', { locks: locks.length === 0 ? [] : [{ lock_id: 1, addrs: locks.map(addressOf) }] }),
-    ...locks.map((place, index) => write(`lock_server.${index}.conf`, lockServerConf(options, place, index))),
-    ...stores.map((place, index) => write(`store_server.${index}.conf`, storeServerConf(options, place, index))),
-    ...consumers.map((place, index) =>
-      json(`consumer_server.${index}.conf`, consumerServerConf(options, place, index)),
+    ...locks.map((server, index) => write(`lock_server.${index}.conf`, replicaConf(options, server, 'lock', index))),
+    ...stores.map((server, index) => write(`store_server.${index}.conf`, replicaConf(options, server, 'store', index))),
+    ...consumers.map((server, index) =>
+      json(`consumer_server.${index}.conf`, consumerServerConf(options, server, index)),
     ),
   ]);
 }
 
-/** Writes which stores there are, by the addresses of their replicas. */
-export function writeStores(options: LocalClusterOptions, places: readonly StorePlace[]): Promise<void> {
-  return writeFile(join(options.folder, 'etc', STORE_CONFIG), storeConfig(options, places));
+/** Writes the store configuration, which lists the replica addresses of each store. */
+export function writeStores(options: LocalClusterOptions, ports: readonly ReplicaPorts[]): Promise<void> {
+  return writeFile(join(options.folder, 'etc', STORE_CONFIG), storeConfig(options, ports));
 }
 
-/** Writes which consumers there are, and what they weigh. */
+/** Writes the consumer configuration, which lists the consumers and their weights. */
 export function writeConsumers(
   folder: string,
-  places: readonly ConsumerPlace[],
+  ports: readonly ServerPorts[],
   scales: readonly number[],
 ): Promise<void> {
-  return writeFile(join(folder, 'etc', CONSUMER_CONFIG), consumerConfig(places, scales));
+  return writeFile(join(folder, 'etc', CONSUMER_CONFIG), consumerConfig(ports, scales));
 }
 
-export function addressOf({ port, paxos_port }: StorePlace): { ip: string; port: number; paxos_port: number } {
+/** Returns the address of a replica in the format of the configuration files. */
+export function addressOf({ port, paxos_port }: ReplicaPorts): { ip: string; port: number; paxos_port: number } {
   return { ip: HOST, port, paxos_port };
 }
 
-function consumerConfig(places: readonly ConsumerPlace[], scales: readonly number[]): string {
-  const consumers = places.map(({ port }, index) => ({ addr: { ip: HOST, port }, scale: scales[index] ?? 0 }));
+function consumerConfig(ports: readonly ServerPorts[], scales: readonly number[]): string {
+  const consumers = ports.map(({ port }, index) => ({ addr: { ip: HOST, port }, scale: scales[index] ?? 0 }));
   return `${JSON.stringify({ consumers }, null, 2)}\n`;
 }
 
-type Shapes = Pick<LocalClusterOptions, 'sites' | 'shapes'>;
+type LayoutOptions = Pick<LocalClusterOptions, 'sites' | 'shapes'>;
 
-/** The stores of which there are any replicas, each with the number of its first one. */
-export function shapesOf({ shapes }: Shapes, replicas: number): (StoreShape & { readonly first: number })[] {
+/** Returns each store that has a replica among the first `replicas` processes, with the index of its first replica. */
+export function layoutsOf({ shapes }: LayoutOptions, replicas: number): (StoreLayout & { readonly first: number })[] {
   let first = 0;
-  const placed = (shapes ?? [{ replicas, scale: 100, pub_ids: [1] }]).map((shape) => {
+  const layouts = (shapes ?? [{ replicas, scale: 100, pub_ids: [1] }]).map((shape) => {
     first += shape.replicas;
     return { ...shape, first: first - shape.replicas };
   });
-  return placed.filter((shape) => shape.first < replicas);
+  return layouts.filter((shape) => shape.first < replicas);
 }
 
-function storeConfig(options: Shapes, places: readonly StorePlace[]): string {
-  const addrs = places.map((place, index) => ({ ...addressOf(place), site: options.sites?.[index] ?? '' }));
-  const stores = shapesOf(options, places.length).map(({ first, replicas, scale, pub_ids }, index) => {
+function storeConfig(options: LayoutOptions, ports: readonly ReplicaPorts[]): string {
+  const addrs = ports.map((server, index) => ({
+    ...addressOf(server),
+    site: options.sites?.[index] ?? '',
+  }));
+  const stores = layoutsOf(options, ports.length).map(({ first, replicas, scale, pub_ids }, index) => {
     return { store_id: index + 1, addrs: addrs.slice(first, first + replicas), scale, pub_ids };
   });
   return `${JSON.stringify({ stores }, null, 2)}\n`;
@@ -187,22 +195,15 @@ function topicConfig({
   };
 }
 
-function storeServerConf(options: LocalClusterOptions, place: StorePlace, index: number): string {
-  return replicaConf(options, place, { service: 'store', index, groups: 'NGroup' });
-}
-
-function lockServerConf(options: LocalClusterOptions, place: StorePlace, index: number): string {
-  return replicaConf(options, place, { service: 'lock', index, groups: 'NrGroup' });
-}
-
 function replicaConf(
   options: LocalClusterOptions,
-  place: StorePlace,
-  { service, index, groups }: { readonly service: 'store' | 'lock'; readonly index: number; readonly groups: string },
+  server: ReplicaPorts,
+  service: 'store' | 'lock',
+  index: number,
 ): string {
   return `[Server]
 BindIP = ${HOST}
-Port = ${place.port}
+Port = ${server.port}
 PackageName = phxqueue_phxrpc.${service}
 
 [ServerTimeout]
@@ -216,24 +217,24 @@ LogLevel = 0
 Topic = ${TOPIC}
 DataDirPath = data/${service}.${index}
 PhxQueueGlobalConfigPath = etc/globalconfig.conf
-PaxosPort = ${place.paxos_port}
-${groups} = ${options.groups ?? 1}
+PaxosPort = ${server.paxos_port}
+${service === 'store' ? 'NGroup' : 'NrGroup'} = ${options.groups ?? 1}
 Engine = ${options.engine ?? 'auto'}
 
 [Admin]
 IP = ${HOST}
-Port = ${place.admin_port}
+Port = ${server.admin_port}
 `;
 }
 
-function schedulerConfig(places: readonly ConsumerPlace[]): unknown {
-  return places.length === 0 ? {} : { scheduler: { addrs: places.map(({ port }) => ({ ip: HOST, port })) } };
+function schedulerConfig(ports: readonly ServerPorts[]): unknown {
+  return ports.length === 0 ? {} : { scheduler: { addrs: ports.map(({ port }) => ({ ip: HOST, port })) } };
 }
 
-function schedulerServerConf(place: ConsumerPlace, index: number): string {
+function schedulerServerConf(server: ServerPorts, index: number): string {
   return `[Server]
 BindIP = ${HOST}
-Port = ${place.port}
+Port = ${server.port}
 PackageName = phxqueue_phxrpc.scheduler
 
 [Log]
@@ -246,22 +247,22 @@ PhxQueueGlobalConfigPath = etc/globalconfig.conf
 
 [Admin]
 IP = ${HOST}
-Port = ${place.admin_port}
+Port = ${server.admin_port}
 `;
 }
 
-function consumerServerConf(options: LocalClusterOptions, place: ConsumerPlace, index: number): unknown {
+function consumerServerConf(options: LocalClusterOptions, server: ServerPorts, index: number): unknown {
   const handlers = Object.entries({ ...options.handlers, ...options.handlers_of?.[index] });
   return {
     consumer: {
       ip: HOST,
-      port: place.port,
+      port: server.port,
       topic: TOPIC,
       nproc: options.nproc ?? 2,
       handlers: handlers.map(([handle_id, module]) => ({ handle_id, module })),
       phxqueue_global_config_path: 'etc/globalconfig.conf',
     },
     log: { path: `log/consumer.${index}`, level: 0 },
-    admin: { ip: HOST, port: place.admin_port },
+    admin: { ip: HOST, port: server.admin_port },
   };
 }

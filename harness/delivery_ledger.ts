@@ -1,31 +1,32 @@
-/** What was acknowledged to producers against what consumers printed: the account that must balance. */
+/** Checks delivery by comparing the items acknowledged to producers with the items that consumers printed. */
 
 const ECHO_LINE = /^consume echo "(\d+)-(\d+)" succeeded!(?: consumer_group_id (\d+))?/;
 
 interface KeyAccount {
-  /** Items acknowledged to the producer: 1 to this number. */
+  /** Items 1 to this number were acknowledged to the producer. */
   acknowledged: number;
-  /** Items consumed in order by each consumer group: 1 to this number. */
+  /** By consumer group: items 1 to this number were consumed in order. */
   readonly consumed: Map<number, number>;
 }
 
-/** The balance of a ledger. */
-export interface Balance {
+/** The totals of a `DeliveryLedger`. */
+export interface DeliveryTotals {
   readonly keys: number;
   readonly acknowledged: number;
-  /** Different items that were consumed; each consumer group's count. */
+  /** Distinct items consumed, summed over the consumer groups. */
   readonly consumed: number;
-  /** Items that came once more, as at-least-once delivery allows. */
+  /** Redeliveries, which at-least-once delivery allows. */
   readonly repeated: number;
-  /** Acknowledged, not consumed so far. */
+  /** Items that were acknowledged but are not consumed yet. */
   readonly missing: number;
-  /** Items that came before an earlier one of their key. */
+  /** Items that arrived before an earlier item with the same key. */
   readonly out_of_order: number;
 }
 
 /**
- * Follows items through the queue. The n-th item of a key carries the text of `payload(key, n)` to the echo handler, and
- * is enqueued after the one before it was acknowledged; so the first deliveries of a key must count up from 1.
+ * Detects lost, repeated and reordered items. The n-th item of a key carries `payload(key, n)` to the echo handler, and
+ * is enqueued only after the previous item was acknowledged. The first deliveries of a key must therefore count up from
+ * 1.
  */
 export class DeliveryLedger {
   readonly #groups: readonly number[];
@@ -34,17 +35,17 @@ export class DeliveryLedger {
   #out_of_order = 0;
   #onChange: () => void = () => undefined;
 
-  /** `groups`: the consumer groups, each of which has to get everything. */
+  /** Each consumer group in `groups` must receive every item. */
   constructor(groups: readonly number[] = [1]) {
     this.#groups = groups;
   }
 
-  /** Text of the n-th item of a key. */
+  /** Returns the payload of the n-th item of a key. */
   static payload(key: number, sequence: number): string {
     return `${key}-${sequence}`;
   }
 
-  /** The producer got the acknowledgement of the key's next item. */
+  /** Records that the next item of the key was acknowledged to the producer. */
   acknowledge(key: number): void {
     this.#account(key).acknowledged += 1;
   }
@@ -54,7 +55,7 @@ export class DeliveryLedger {
     return this.#account(key).acknowledged;
   }
 
-  /** Takes a line that a consumer printed; lines of other kinds are ignored. */
+  /** Records a delivery from a line of consumer output. Ignores all lines but those of the echo handler. */
   consumeLine(line: string): void {
     const match = ECHO_LINE.exec(line);
     if (match === null) return;
@@ -68,7 +69,7 @@ export class DeliveryLedger {
     this.#onChange();
   }
 
-  balance(): Balance {
+  balance(): DeliveryTotals {
     const accounts = [...this.#keys.values()];
     const sum = (value: (account: KeyAccount) => number): number => accounts.reduce((all, one) => all + value(one), 0);
     const consumed = (account: KeyAccount, group: number): number => account.consumed.get(group) ?? 0;
@@ -84,12 +85,12 @@ export class DeliveryLedger {
     };
   }
 
-  /** Resolves to true once nothing acknowledged is missing, to false if that does not happen within `within_ms`. */
+  /** Resolves to true once every acknowledged item is consumed, or to false after `within_ms`. */
   settled(within_ms: number): Promise<boolean> {
     return this.#until(() => this.balance().missing === 0, within_ms);
   }
 
-  /** Resolves to true once `items` different items were consumed, to false if not within `within_ms`. */
+  /** Resolves to true once `items` distinct items are consumed, or to false after `within_ms`. */
   reached(items: number, within_ms: number): Promise<boolean> {
     return this.#until(() => this.balance().consumed >= items, within_ms);
   }

@@ -1,33 +1,33 @@
 /**
- * Ports for servers that run on one machine. Each process has blocks of ports of its own: it holds the first port of a block for
- * as long as it lives, so that what it found free is not given to servers of another process before its own listen.
+ * Allocates loopback ports for local servers. A process reserves a block of ports by listening on the block's first
+ * port until it exits. Concurrent test processes therefore never pick the same port, even before their servers listen.
  */
 import { once } from 'node:events';
 import { createServer, type Server } from 'node:net';
 import { PhxError } from '../src/ts/errors.js';
 
 const HOST = '127.0.0.1';
-/** Below the range from which operating systems take the ports of outgoing connections. */
+/** All blocks lie below the ephemeral port range, which the operating system uses for outgoing connections. */
 const PORT_FIRST = 10_000;
 const BLOCKS = 200;
 const BLOCK_PORTS = 100;
 
-/** Ports of the newest block that were not given out yet. */
+/** The ports of the current block that are not allocated yet. */
 let left: number[] = [];
 
-/** Ports of the loopback interface that are free now, each a new one. Throws PhxError CONFIG. */
+/** Returns free loopback ports, and never the same port twice. Throws PhxError CONFIG if all blocks are reserved. */
 export async function freePorts(count: number): Promise<number[]> {
   const ports: number[] = [];
   while (ports.length < count) {
     const port = left.shift();
-    if (port === undefined) left = await takeBlock();
+    if (port === undefined) left = await reserveBlock();
     else if (await isFree(port)) ports.push(port);
   }
   return ports;
 }
 
-/** The ports of a block that no other process has. */
-async function takeBlock(): Promise<number[]> {
+/** Reserves a block and returns its usable ports. */
+async function reserveBlock(): Promise<number[]> {
   const from = Math.floor(Math.random() * BLOCKS);
   for (let tries = 0; tries < BLOCKS; tries += 1) {
     const first = PORT_FIRST + ((from + tries) % BLOCKS) * BLOCK_PORTS;
@@ -46,7 +46,7 @@ async function isFree(port: number): Promise<boolean> {
   return true;
 }
 
-/** Null if the port is taken. */
+/** Resolves to null if the port is in use. */
 function listenOn(port: number): Promise<Server | null> {
   return new Promise((resolve) => {
     const server = createServer();

@@ -3,34 +3,35 @@ import type { Producer } from '../src/ts/producer/producer.js';
 import { EnqueueError } from '../src/ts/store_client/enqueue_error.js';
 import { DeliveryLedger } from './delivery_ledger.js';
 
-/** Wait before an item that failed is enqueued again, in milliseconds. */
+/** The delay before a failed enqueue is retried. */
 const RETRY_AFTER_MS = 50;
 
 const TOPIC_ID = 1000;
 const PUB_ID = 1;
 const ECHO_HANDLE_ID = 2;
 
+/** Options of a `KeyedLoad`. */
 export interface KeyedLoadOptions {
   readonly producer: Producer;
   readonly ledger: DeliveryLedger;
-  /** How many keys; each has one item on its way at a time. */
+  /** The number of keys. Each key has one item in flight at a time. */
   readonly keys: number;
-  /** Least wait between two items of one key, in milliseconds; 0 for as fast as it goes. */
+  /** The pause between two items of one key; 0 for none. */
   readonly pause_ms: number;
 }
 
-/** What a load has seen so far. */
+/** The counters of a `KeyedLoad`. */
 export interface LoadReport {
   readonly acknowledged: number;
-  /** Tries that failed; each item was tried until it was acknowledged. */
+  /** Failed attempts. Each item is retried until it is acknowledged. */
   readonly failed_tries: number;
-  /** What the last of them failed with; empty if none did. */
+  /** The error of the last failed attempt; empty if none failed. */
   readonly last_failure: string;
-  /** Longest time without any acknowledgement, in milliseconds. */
+  /** The longest time without any acknowledgement. */
   readonly longest_gap_ms: number;
 }
 
-/** Enqueues items of several keys at the same time, the items of one key strictly one after the other. */
+/** Enqueues items for several keys concurrently, and the items of each key strictly in sequence. */
 export class KeyedLoad {
   readonly #options: KeyedLoadOptions;
   #acknowledged = 0;
@@ -43,7 +44,7 @@ export class KeyedLoad {
     this.#options = options;
   }
 
-  /** Runs until `items` more were acknowledged, or `signal` fires and what is on its way is acknowledged. */
+  /** Enqueues `items` more items. If `signal` fires, resolves as soon as the items in flight are acknowledged. */
   async run(items: number, signal?: AbortSignal): Promise<void> {
     let left = items;
     const take = (): boolean => {
@@ -78,7 +79,7 @@ export class KeyedLoad {
     }
   }
 
-  /** At least once: an item whose fate is unknown is enqueued again. */
+  /** Enqueues at least once: also retries an item whose outcome is unknown. */
   async #enqueue(key: number, text: string): Promise<void> {
     const item = {
       topic_id: TOPIC_ID,

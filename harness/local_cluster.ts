@@ -1,6 +1,7 @@
 /**
- * A whole deployment on this machine: stores, consumers, lock servers and schedulers as processes of their own on loopback, with
- * configuration, data and logs in one folder. The demonstration, the benchmarks and the cluster tests stand on it.
+ * harness/ runs real servers on loopback and checks what they deliver. The demo, the benchmarks and the cluster tests
+ * share it. bench/starvation.ts also loads the `LocalCluster` of release 0.1.0, so the members that it calls must keep
+ * their names.
  */
 import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
@@ -9,38 +10,41 @@ import { fileURLToPath } from 'node:url';
 import { assert, PhxError } from '../src/ts/errors.js';
 import {
   addressOf,
-  type ConsumerPlace,
+  type ClusterPorts,
   HOST,
   type LocalClusterOptions,
-  type Places,
-  type StorePlace,
-  shapesOf,
+  layoutsOf,
+  type ReplicaPorts,
+  type ServerPorts,
   writeConfiguration,
   writeConsumers,
   writeStores,
 } from './cluster_files.js';
 import { freePorts } from './free_ports.js';
-import { ServerProcess } from './server_process.js';
+import { ServerProcess, type ServerProcessOptions } from './server_process.js';
 
-export { type LocalClusterOptions, type StoreShape, TOPIC_QUEUES } from './cluster_files.js';
+export { type LocalClusterOptions, TOPIC_QUEUES } from './cluster_files.js';
 
-/** How long a server may take until it serves, in milliseconds: machines can be slow, and one that exits is noticed at once. */
+/** How long a server may take to become ready. It is generous for slow machines; an exit is detected at once. */
 export const READY_WITHIN_MS = 120_000;
 
 const POLL_MS = 20;
 
 /**
- * Options of Node.js for servers that have any, the same as in the first lines of their launchers. Requests are short-lived: more room
- * for what is new would take memory for little speed (docs/optimisations.md, "Memory").
+ * The Node.js options of the servers. They must match those of the launchers in bin/. Requests are
+ * short-lived, so a larger young generation would cost memory and gain little speed (docs/optimisations.md).
  */
 export const NODE_ARGS = {
   lock: ['--max-semi-space-size=8'],
-  // The heap of a store is so small, and what passes through it so much, that V8 would mark it several times a second. Four threads
-  // that mark it, as by default, take the processors from the event loop and the log's writer.
+  // A store has a small heap and a high allocation rate, so by default V8 would mark the heap several times a second.
+  // V8's four default marking threads would also take the CPUs from the event loop and the log writer.
   store: ['--max-semi-space-size=4', '--heap-growing-percent=200', '--v8-pool-size=1'],
 } as const;
 
-/** See the head of this file. All servers are counted from 0, each kind for itself. */
+/**
+ * Runs stores, consumers, lock servers and schedulers as child processes on loopback, with their configuration, data
+ * and logs in one folder. The servers of each kind are indexed from 0.
+ */
 export class LocalCluster {
   readonly folder: string;
   readonly stores: readonly ServerProcess[];
@@ -48,63 +52,50 @@ export class LocalCluster {
   readonly locks: readonly ServerProcess[];
   readonly schedulers: readonly ServerProcess[];
   readonly #options: LocalClusterOptions;
-  readonly #places: Places;
+  readonly #ports: ClusterPorts;
 
-  private constructor(options: LocalClusterOptions, places: Places) {
-    const { folder, onConsumerLine, node_args: more = [] } = options;
-    const { stores, consumers, locks, schedulers } = places;
+  private constructor(options: LocalClusterOptions, ports: ClusterPorts) {
+    const { folder, onConsumerLine, node_args = [] } = options;
     this.folder = folder;
     this.#options = options;
-    this.#places = places;
-    this.schedulers = schedulers.map((_, index) => {
-      const conf = join('etc', `scheduler_server.${index}.conf`);
-      return new ServerProcess({ name: `scheduler ${index}`, launcher: launcher('scheduler_main'), conf, folder });
-    });
-    this.locks = locks.map((_, index) => {
-      const name = `lock ${index}`;
-      const node_args = [...NODE_ARGS.lock, ...more];
-      return new ServerProcess({ name, launcher: launcher('lock_main'), conf: lockConf(index), folder, node_args });
-    });
-    this.stores = stores.map((_, index) => {
-      const name = `store ${index}`;
-      const node_args = [...NODE_ARGS.store, ...more];
-      return new ServerProcess({ name, launcher: launcher('store_main'), conf: storeConf(index), folder, node_args });
-    });
-    this.consumers = consumers.map((_, index) => {
-      const onLine = (line: string): void => onConsumerLine?.(line, index);
-      const name = `consumer ${index}`;
-      return new ServerProcess({
-        name,
-        launcher: launcher('consumer_main'),
-        conf: consumerConf(index),
-        folder,
-        onLine,
-      });
-    });
+    this.#ports = ports;
+    const server = (kind: string, index: number, extra?: Partial<ServerProcessOptions>): ServerProcess => {
+      const launcher = fileURLToPath(new URL(`../../bin/${kind}_main`, import.meta.url));
+      const conf = join('etc', `${kind}_server.${index}.conf`);
+      return new ServerProcess({ name: `${kind} ${index}`, launcher, conf, folder, ...extra });
+    };
+    const replica = (kind: 'store' | 'lock', index: number): ServerProcess =>
+      server(kind, index, { node_args: [...NODE_ARGS[kind], ...node_args] });
+    this.schedulers = ports.schedulers.map((_, index) => server('scheduler', index));
+    this.locks = ports.locks.map((_, index) => replica('lock', index));
+    this.stores = ports.stores.map((_, index) => replica('store', index));
+    this.consumers = ports.consumers.map((_, index) =>
+      server('consumer', index, { onLine: (line) => onConsumerLine?.(line, index) }),
+    );
   }
 
-  /** Chooses free ports and writes the configuration; nothing runs yet. */
+  /** Allocates ports and writes the configuration, but starts no server. */
   static async prepare(options: LocalClusterOptions): Promise<LocalCluster> {
     const stores = options.stores ?? 3;
     const consumers = options.consumers ?? 3;
     const locks = options.locks ?? 0;
     const schedulers = options.schedulers ?? 0;
-    const ports = await freePorts(3 * (stores + locks) + 2 * (consumers + schedulers));
+    const free = await freePorts(3 * (stores + locks) + 2 * (consumers + schedulers));
     const next = (): number => {
-      const port = ports.pop();
-      assert(port !== undefined, 'there is a port for each purpose');
+      const port = free.pop();
+      assert(port !== undefined, 'enough ports were allocated');
       return port;
     };
-    const replicaPlace = (): StorePlace => ({ port: next(), paxos_port: next(), admin_port: next() });
-    const plainPlace = (): ConsumerPlace => ({ port: next(), admin_port: next() });
-    const places: Places = {
-      stores: Array.from({ length: stores }, replicaPlace),
-      locks: Array.from({ length: locks }, replicaPlace),
-      consumers: Array.from({ length: consumers }, plainPlace),
-      schedulers: Array.from({ length: schedulers }, plainPlace),
+    const replicaPorts = (): ReplicaPorts => ({ port: next(), paxos_port: next(), admin_port: next() });
+    const serverPorts = (): ServerPorts => ({ port: next(), admin_port: next() });
+    const ports: ClusterPorts = {
+      stores: Array.from({ length: stores }, replicaPorts),
+      locks: Array.from({ length: locks }, replicaPorts),
+      consumers: Array.from({ length: consumers }, serverPorts),
+      schedulers: Array.from({ length: schedulers }, serverPorts),
     };
-    await writeConfiguration(options, places);
-    return new LocalCluster(options, places);
+    await writeConfiguration(options, ports);
+    return new LocalCluster(options, ports);
   }
 
   /** Path of the global configuration, for producers. */
@@ -112,24 +103,21 @@ export class LocalCluster {
     return join(this.folder, 'etc', 'globalconfig.conf');
   }
 
-  /**
-   * From now on the configuration has the first `count` of the stores, of such shapes; programs that run look after it by
-   * themselves.
-   */
+  /** Rewrites the store configuration to list the first `count` store processes. Running programs reload it. */
   async configureStores(count: number, shapes = this.#options.shapes): Promise<void> {
     const options = shapes === undefined ? this.#options : { ...this.#options, shapes };
-    await writeStores(options, this.#places.stores.slice(0, count));
+    await writeStores(options, this.#ports.stores.slice(0, count));
   }
 
-  /** From now on the consumers have these weights; programs that run look after it by themselves. */
+  /** Rewrites the consumers' weights in the configuration. Running programs reload it. */
   async weighConsumers(scales: readonly number[]): Promise<void> {
-    await writeConsumers(this.folder, this.#places.consumers, scales);
+    await writeConsumers(this.folder, this.#ports.consumers, scales);
   }
 
-  /** Which of the stores are replicas of each other. */
+  /** For each store, the indexes of the processes that are its replicas. */
   get replica_sets(): readonly (readonly number[])[] {
     const all = this.stores.map((_, store) => store);
-    return shapesOf(this.#options, all.length).map(({ first, replicas }) => all.slice(first, first + replicas));
+    return layoutsOf(this.#options, all.length).map(({ first, replicas }) => all.slice(first, first + replicas));
   }
 
   /** Starts all servers; resolves when all are ready. Throws PhxError CLOSED if one of them exits. */
@@ -138,60 +126,59 @@ export class LocalCluster {
     await this.ready();
   }
 
-  /** Resolves when all servers that run are ready. */
+  /** Resolves when all running servers are ready. */
   async ready(): Promise<void> {
     await Promise.all([
       ...this.stores.map((server, index) => (server.running ? this.storeReady(index) : null)),
       ...this.consumers.map((server, index) => (server.running ? this.consumerReady(index) : null)),
       ...this.locks.map((server, index) => (server.running ? this.lockReady(index) : null)),
       ...this.schedulers.map((server, index) => {
-        return server.running ? this.#answers(server, this.schedulerUrl(index, '/healthz')) : null;
+        return server.running ? this.#waitUntilReady(server, this.schedulerUrl(index, '/healthz')) : null;
       }),
     ]);
   }
 
-  /** Resolves when a store serves: it takes part in Paxos, and each group has a master. */
+  /** Resolves when a store is ready: it takes part in Paxos, and each Paxos group has a master. */
   storeReady(store: number): Promise<void> {
-    return this.#answers(at(this.stores, store), this.storeUrl(store, '/readyz'));
+    return this.#waitUntilReady(at(this.stores, store), this.storeUrl(store, '/readyz'));
   }
 
   consumerReady(consumer: number): Promise<void> {
-    return this.#answers(at(this.consumers, consumer), this.consumerUrl(consumer, '/readyz'));
+    return this.#waitUntilReady(at(this.consumers, consumer), this.consumerUrl(consumer, '/readyz'));
   }
 
-  /** Resolves when a lock server serves. */
   lockReady(lock: number): Promise<void> {
-    return this.#answers(at(this.locks, lock), this.lockUrl(lock, '/readyz'));
+    return this.#waitUntilReady(at(this.locks, lock), this.lockUrl(lock, '/readyz'));
   }
 
-  /** Address of a scheduler's admin page. */
+  /** Returns the URL of `path` on a scheduler's admin port. */
   schedulerUrl(scheduler: number, path: string): string {
-    return `http://${HOST}:${at(this.#places.schedulers, scheduler).admin_port}${path}`;
+    return `http://${HOST}:${at(this.#ports.schedulers, scheduler).admin_port}${path}`;
   }
 
   lockUrl(lock: number, path: string): string {
-    return `http://${HOST}:${at(this.#places.locks, lock).admin_port}${path}`;
+    return `http://${HOST}:${at(this.#ports.locks, lock).admin_port}${path}`;
   }
 
-  /** Address where a lock server takes requests. */
+  /** Returns the RPC address of a lock server. */
   lockAddress(lock: number): { ip: string; port: number; paxos_port: number } {
-    return addressOf(at(this.#places.locks, lock));
+    return addressOf(at(this.#ports.locks, lock));
   }
 
-  /** Which lock server leads a Paxos group now; waits until one does. */
+  /** Waits until a Paxos group of the lock servers has a master, and returns its index. */
   lockMaster(group = 0): Promise<number> {
     const metric = `phxqueue_lock_master{group="${group}"}`;
     return this.#master(this.locks, async (lock) => (await this.lockMetric(lock, metric)) === 1);
   }
 
-  /** Value of a metric of a lock server, as `metric`. */
+  /** Like `metric`, for a lock server. */
   lockMetric(lock: number, name: string): Promise<number | null> {
     return metricOf(this.lockUrl(lock, '/metrics'), name);
   }
 
-  /** Address of a store's admin page. */
+  /** Returns the URL of `path` on a store's admin port. */
   storeUrl(store: number, path: string): string {
-    return `http://${HOST}:${at(this.#places.stores, store).admin_port}${path}`;
+    return `http://${HOST}:${at(this.#ports.stores, store).admin_port}${path}`;
   }
 
   /** Process ids of a consumer's workers. */
@@ -202,7 +189,7 @@ export class LocalCluster {
   }
 
   consumerUrl(consumer: number, path: string): string {
-    return `http://${HOST}:${at(this.#places.consumers, consumer).admin_port}${path}`;
+    return `http://${HOST}:${at(this.#ports.consumers, consumer).admin_port}${path}`;
   }
 
   /** Data folder of a store. */
@@ -210,33 +197,38 @@ export class LocalCluster {
     return join(this.folder, 'data', `store.${store}`);
   }
 
-  /** Address where a store takes requests. */
+  /** Returns the RPC address of a store. */
   storeAddress(store: number): { ip: string; port: number; paxos_port: number } {
-    return addressOf(at(this.#places.stores, store));
+    return addressOf(at(this.#ports.stores, store));
   }
 
-  /** Who a consumer is in the configuration, for one that runs in another process. */
+  /**
+   * Returns the address that identifies a consumer in the configuration, so that a caller can run that consumer itself.
+   */
   consumerIdentity(consumer: number): { ip: string; port: number } {
-    return { ip: HOST, port: at(this.#places.consumers, consumer).port };
+    return { ip: HOST, port: at(this.#ports.consumers, consumer).port };
   }
 
-  /** Which store leads a Paxos group now; waits until one does. */
+  /** Waits until a Paxos group of the stores has a master, and returns its index. */
   master(group = 0): Promise<number> {
     const metric = `phxqueue_store_master{group="${group}"}`;
     return this.#master(this.stores, async (store) => (await this.metric(store, metric)) === 1);
   }
 
-  /** Value of a metric of a store, with labels as they are printed; null if the store does not have it. */
+  /**
+   * Reads a metric of a store. `name` includes the labels as printed. Returns null if the metric or the store is
+   * absent.
+   */
   metric(store: number, name: string): Promise<number | null> {
     return metricOf(this.storeUrl(store, '/metrics'), name);
   }
 
-  /** What a store has logged; empty if nothing. */
+  /** Returns the log file of a store; empty if there is none. */
   storeLog(store: number): Promise<string> {
     return readFile(join(this.folder, 'log', `store.${store}`, 'store_main.INFO'), 'utf8').catch(() => '');
   }
 
-  /** Waits until a store's log has a line with the text; false if it has none after `READY_WITHIN_MS`. */
+  /** Waits until a store's log contains `text`. Resolves to false after `READY_WITHIN_MS`. */
   async storeLogged(store: number, text: string): Promise<boolean> {
     const deadline_ms = performance.now() + READY_WITHIN_MS;
     while (performance.now() < deadline_ms) {
@@ -246,7 +238,7 @@ export class LocalCluster {
     return false;
   }
 
-  /** Stops what runs, consumers first, and what is started meanwhile; waits until all are gone. */
+  /** Stops all servers, consumers first, including any that are started meanwhile. Resolves when all have exited. */
   async stop(): Promise<void> {
     const replicas = [...this.stores, ...this.locks];
     while ([...this.consumers, ...this.schedulers, ...replicas].some(({ running }) => running)) {
@@ -267,11 +259,11 @@ export class LocalCluster {
     throw new PhxError('NO_MASTER', `no server leads the group after ${READY_WITHIN_MS} ms`);
   }
 
-  async #answers(server: ServerProcess, url: string): Promise<void> {
+  async #waitUntilReady(server: ServerProcess, url: string): Promise<void> {
     const deadline_ms = performance.now() + READY_WITHIN_MS;
     let last = 'no answer';
     while (performance.now() < deadline_ms) {
-      if (!server.running) throw new PhxError('CLOSED', `${server.name} exited: ${await server.lastWords()}`);
+      if (!server.running) throw new PhxError('CLOSED', `${server.name} exited: ${await server.describeExit()}`);
       const response = await fetch(url).catch(() => null);
       const text = (await response?.text()) ?? last;
       if (response?.ok === true) return;
@@ -288,22 +280,6 @@ function at<T>(list: readonly T[], index: number): T {
   return element;
 }
 
-function launcher(program: string): string {
-  return fileURLToPath(new URL(`../../bin/${program}`, import.meta.url));
-}
-
-function storeConf(index: number): string {
-  return join('etc', `store_server.${index}.conf`);
-}
-
-function consumerConf(index: number): string {
-  return join('etc', `consumer_server.${index}.conf`);
-}
-
-function lockConf(index: number): string {
-  return join('etc', `lock_server.${index}.conf`);
-}
-
 async function metricOf(url: string, name: string): Promise<number | null> {
   const text = await fetchText(url);
   const line = text?.split('\n').find((candidate) => candidate.startsWith(`${name} `));
@@ -314,7 +290,7 @@ async function fetchText(url: string): Promise<string | null> {
   try {
     return await (await fetch(url)).text();
   } catch {
-    // Nobody listens: the server is about to start or has just gone.
+    // The server is not listening: it is starting, or has just exited.
     return null;
   }
 }

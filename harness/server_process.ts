@@ -5,18 +5,19 @@ import { PhxError } from '../src/ts/errors.js';
 
 /** How long a server may take to stop gracefully before it is killed, in milliseconds. */
 const STOP_WITHIN_MS = 15_000;
-/** How much of what a server writes to its standard error is kept, in characters; the newest. */
+/** How many of the last characters of a server's standard error are kept. */
 const ERROR_TEXT_MAX = 4_000;
 
+/** Options of a `ServerProcess`. */
 export interface ServerProcessOptions {
   readonly name: string;
   /** Path of the launcher in bin/. */
   readonly launcher: string;
-  /** Path of its configuration, relative to `folder`. */
+  /** Path of the server's configuration file, relative to `folder`. */
   readonly conf: string;
   /** Working directory. */
   readonly folder: string;
-  /** Options of Node.js itself. */
+  /** Options for Node.js. */
   readonly node_args?: readonly string[];
   /** Receives each line that the server prints. */
   readonly onLine?: (line: string) => void;
@@ -45,11 +46,11 @@ export class ServerProcess {
   }
 
   /**
-   * Starts the process, with further arguments if any; it needs some time until it serves. Throws PhxError CONFIG if it
-   * runs already.
+   * Spawns the process with the extra `args`, and does not wait until it is ready. Throws PhxError CONFIG if it is
+   * running.
    */
   start(args: readonly string[] = []): void {
-    if (this.#child !== null) throw new PhxError('CONFIG', `${this.name} runs already`);
+    if (this.#child !== null) throw new PhxError('CONFIG', `${this.name} is already running`);
     const { launcher, conf, folder, node_args = [], onLine } = this.#options;
     const child = spawn(process.execPath, [...node_args, launcher, '-c', conf, ...args], {
       cwd: folder,
@@ -73,7 +74,7 @@ export class ServerProcess {
     this.#child?.kill(signal);
   }
 
-  /** Kills the process as a power cut would, without a chance to finish anything, and waits until it is gone. */
+  /** Kills the process with SIGKILL, and waits until it has exited. */
   async kill(): Promise<void> {
     this.signal('SIGKILL');
     await this.#closed;
@@ -83,7 +84,7 @@ export class ServerProcess {
   async stop(): Promise<void> {
     const child = this.#child;
     if (child === null) return;
-    // A paused process hears nothing but this.
+    // A process that was paused with SIGSTOP handles SIGTERM only after SIGCONT.
     child.kill('SIGCONT');
     child.kill('SIGTERM');
     const timer = setTimeout(() => child.kill('SIGKILL'), STOP_WITHIN_MS);
@@ -91,8 +92,8 @@ export class ServerProcess {
     clearTimeout(timer);
   }
 
-  /** How the process ended, with the end of what it wrote to standard error. */
-  async lastWords(): Promise<string> {
+  /** Waits for the exit, and returns the exit code or signal with the end of the standard error. */
+  async describeExit(): Promise<string> {
     await this.#closed;
     return [this.#exit, this.#error_text.trim()].filter((text) => text !== '').join(': ');
   }

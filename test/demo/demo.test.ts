@@ -1,4 +1,4 @@
-/** The demonstration as a person runs it, and ends it. */
+/** Runs the demo as a user does, including interruptions and mistakes. */
 import { spawn, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
@@ -9,7 +9,7 @@ import { PATIENCE_MS, until } from '../support/patience.js';
 
 const MAIN = new URL('../../demo/demo.js', import.meta.url);
 
-function lives(group: number): boolean {
+function isAlive(group: number): boolean {
   try {
     return process.kill(group, 0);
   } catch {
@@ -17,12 +17,12 @@ function lives(group: number): boolean {
   }
 }
 
-test('Ctrl-C, which stops the servers too, ends the demonstration soon, and leaves nothing running', async (t) => {
+test('Ctrl-C ends the demo promptly and leaves no process running', async (t) => {
   const folder = mkdtempSync(join(tmpdir(), 'phxqueue-demo-'));
   t.teardown(() => rmSync(folder, { recursive: true, force: true }));
   const program = `const { main } = await import(${JSON.stringify(MAIN.href)}); await main(process.argv.slice(1));`;
   const args = ['--input-type=module', '-e', program, '--', '--folder', join(folder, 'demo')];
-  // A group of its own, as in a terminal.
+  // The demo gets its own process group, as in a terminal.
   const child = spawn(process.execPath, args, { detached: true, stdio: ['ignore', 'pipe', 'inherit'] });
   const group = -(child.pid ?? 0);
   t.teardown(() => child.exitCode ?? process.kill(group, 'SIGKILL'));
@@ -34,9 +34,9 @@ test('Ctrl-C, which stops the servers too, ends the demonstration soon, and leav
   process.kill(group, 'SIGINT');
   const [code] = await once(child, 'exit', { signal: AbortSignal.timeout(PATIENCE_MS) });
   t.is(code, 130, output);
-  // Workers of consumers go right behind them.
-  await until('all processes are gone', () => !lives(group));
-  t.false(lives(group));
+  // The consumers' workers exit shortly after the consumers.
+  await until('all processes are gone', () => !isAlive(group));
+  t.false(isAlive(group));
 });
 
 /** Runs the demo to its end, after `setup` has run in the same process. */
@@ -45,7 +45,7 @@ function runDemo(args: readonly string[], setup = ''): { status: number | null; 
   return spawnSync(process.execPath, ['--input-type=module', '-e', program, '--', ...args], { encoding: 'utf8' });
 }
 
-test('a wrong option or a folder with other files is one line, not a stack trace', (t) => {
+test('reports an unknown option or a folder with other files in one line, without a stack trace', (t) => {
   const folder = mkdtempSync(join(tmpdir(), 'phxqueue-demo-'));
   t.teardown(() => rmSync(folder, { recursive: true, force: true }));
   writeFileSync(join(folder, 'precious'), '');
@@ -56,7 +56,7 @@ test('a wrong option or a folder with other files is one line, not a stack trace
   }
 });
 
-test('on a machine that is too slow the demo says what it waited for and where the logs are', (t) => {
+test('after a startup timeout, the demo names the server and the log folder', (t) => {
   const folder = mkdtempSync(join(tmpdir(), 'phxqueue-demo-'));
   t.teardown(() => rmSync(folder, { recursive: true, force: true }));
   const racing_clock = 'let now_ms = 0; performance.now = () => (now_ms += 1e6)';
