@@ -1,6 +1,7 @@
 /**
- * `npm run bench -- bare`: what the machine gives three processes that only pass bytes on and sync them, as a limit for all who do more.
- * There is no Paxos, no queue, no check and no HTTP: a request is answered once it is on two of the three disks.
+ * `npm run bench -- bare`: the throughput ceiling of this machine for replicated, synced writes. Three processes only
+ * forward bytes and sync them, without Paxos, queues, validation or HTTP parsing. A request is answered once two of the
+ * three have synced it.
  */
 import { fork } from 'node:child_process';
 import { once } from 'node:events';
@@ -8,32 +9,28 @@ import { connect } from 'node:net';
 import { fileURLToPath } from 'node:url';
 import { requestOf } from './bare/messages.js';
 import { BareCaller } from './common/bare_callers.js';
-import { type CallFigures, closedCalls, openCalls } from './common/calls.js';
+import { type CallStats, measureClosedLoop, measureOpenLoop } from './common/calls.js';
 import { withCleanup, withFolder } from './common/cleanup.js';
 import type { Options } from './common/options.js';
+import { progress } from './common/output.js';
 import { runSubject } from './common/report.js';
 import type { Row } from './common/row.js';
 import type { WatchedServer } from './common/usage.js';
-import { progress } from './storage/report.js';
 
 const SERVER = fileURLToPath(new URL('./bare/server.js', import.meta.url));
 const FOLLOWERS = 2;
-/**
- * At a rate, items go in so many requests a second, as they gather in a producer whose requests are answered after 2 ms, one after the
- * other.
- */
+/** With `--rate`, items are batched into this many requests per second, like a producer whose requests take 2 ms. */
 const REQUESTS_PER_S = 500;
-/** They have so many connections in turn: so many may wait, as long as the disk stands still. */
+/** With `--rate`, requests rotate over this many connections, so this many can be in flight while the disk stalls. */
 const CONNECTIONS = 100;
-/** Nobody counts what they write. */
+/** The bare servers do not count the bytes that they write. */
 const UNCOUNTED = { written_per_payload_byte: null };
-const TAKEN = Promise.resolve(true);
+const SUCCESS = Promise.resolve(true);
 
 await runSubject(
   {
     subject: 'bare',
-    about:
-      'What three processes reach that only pass bytes on and sync them: the limit of this machine for replicated items.',
+    about: 'Measures the ceiling of this machine with three processes that only forward bytes and sync them.',
     options: { size: '100', concurrency: '1,10,100', window: '100,1000,10000', rate: '', grow: '', seconds: '4' },
   },
   measure,
@@ -41,10 +38,10 @@ await runSubject(
 
 interface Load {
   readonly name: string;
-  /** 0: it is an open one. */
+  /** 0 for an open loop. */
   readonly concurrency: number;
   readonly payload_bytes: number;
-  /** Of a request. */
+  /** Items per request. */
   readonly items: number;
   readonly connections: number;
 }
@@ -57,7 +54,7 @@ async function measure(options: Options): Promise<Row[]> {
       const name = options.flag('grow') ? `${load.name}, growing` : load.name;
       progress(`bare: ${payload_bytes} B, ${name}${concurrency === 0 ? '' : ` ${concurrency}`}`);
       const row = { subject: 'bare', engine: 'portable', case: name, payload_bytes, concurrency } as const;
-      rows.push({ ...row, ...(await figuresOf(options, load)), ...UNCOUNTED });
+      rows.push({ ...row, ...(await measureLoad(options, load)), ...UNCOUNTED });
     }
   }
   return rows;
@@ -68,7 +65,7 @@ function loadsOf(options: Options, payload_bytes: number): Load[] {
     ...options.numbers('concurrency').map((callers) => {
       return { name: 'single', concurrency: callers, payload_bytes, items: 1, connections: callers };
     }),
-    // All that is under way in one request, and the next one when that is answered.
+    // One request carries the whole window, and the next request waits for its reply.
     ...options.numbers('window').map((items) => {
       return { name: 'window', concurrency: items, payload_bytes, items, connections: 1 };
     }),
@@ -79,29 +76,29 @@ function loadsOf(options: Options, payload_bytes: number): Load[] {
   ].filter(({ items, connections }) => items * connections > 0);
 }
 
-function figuresOf(options: Options, { concurrency, payload_bytes, items, connections }: Load): Promise<CallFigures> {
+function measureLoad(options: Options, { concurrency, payload_bytes, items, connections }: Load): Promise<CallStats> {
   const request = requestOf(items, payload_bytes);
   return withServers(request.length, options.flag('grow'), async (port, servers) => {
     const clients = Array.from({ length: connections }, () => {
-      return { caller: new BareCaller(connect({ port, host: '127.0.0.1', noDelay: true }), request), last: TAKEN };
+      return { caller: new BareCaller(connect({ port, host: '127.0.0.1', noDelay: true }), request), last: SUCCESS };
     });
     const call = (number: number): Promise<boolean> => {
       const client = clients[number % connections];
       if (client === undefined) return Promise.resolve(false);
-      // One after the other on a connection.
+      // Each connection has one request in flight at a time.
       client.last = client.last.then(() => client.caller.add());
       return client.last;
     };
     const calls = { seconds: options.number('seconds'), items, payload_bytes, servers, call };
-    const figures = await (concurrency === 0
-      ? openCalls({ ...calls, calls_per_s: options.number('rate') / items })
-      : closedCalls({ ...calls, callers: connections }));
+    const metrics = await (concurrency === 0
+      ? measureOpenLoop({ ...calls, calls_per_s: options.number('rate') / items })
+      : measureClosedLoop({ ...calls, callers: connections }));
     for (const { caller } of clients) caller.close();
-    return figures;
+    return metrics;
   });
 }
 
-/** Calls `use` with the port of the one that leads. */
+/** Starts the three servers, and calls `use` with the port of the leader. */
 function withServers<T>(
   request_bytes: number,
   grows: boolean,

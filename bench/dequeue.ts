@@ -1,27 +1,27 @@
 /**
- * `npm run bench -- dequeue`: 3 stores as processes with a backlog, which this process takes out again. `get`: bare Gets, one after
- * the other for each queue, each of which acknowledges what the one before it brought. `handler`: through a whole consumer server,
- * which is a process for each processor, into a handler that does nothing; to be profiled, all of it runs in this process.
+ * `npm run bench -- dequeue`: how fast a backlog is drained from three replicas. Case `get` sends raw Gets, one at a
+ * time per queue. Case `handler` runs a full consumer with a no-op handler and one worker process per CPU; with
+ * `--profile` the handler runs in this process instead.
  */
 import { mkdir, readdir, readFile } from 'node:fs/promises';
 import { availableParallelism } from 'node:os';
 import { join } from 'node:path';
 import type { LocalCluster } from '../harness/local_cluster.js';
-import { Consumer, type ConsumerOptions } from '../src/ts/consumer/consumer.js';
+import { WIRE_CURSOR_NONE } from '../src/ts/protocol/limits.js';
 import { COUNTS_FOLDER, type HandlerCounts } from './common/counting_handler.js';
 import { latenciesOf } from './common/latencies.js';
 import type { Engine, Options } from './common/options.js';
+import { progress } from './common/output.js';
 import { type ItemCount, withProfiledCluster } from './common/profile.js';
-import { NO_CURSOR, NOWHERE, Queues } from './common/queues.js';
+import { Queues, START_POSITION } from './common/queues.js';
 import { runSubject } from './common/report.js';
 import { NO_LATENCIES, type Row } from './common/row.js';
-import { watchedStores } from './common/servers.js';
+import { consumerOf, watchedStores } from './common/servers.js';
 import { until } from './common/until.js';
 import { UsageWatch } from './common/usage.js';
-import { progress } from './storage/report.js';
 
 const ITEMS_PER_ADD_MAX = 1_000;
-/** Consumer groups of the same backlog: the first for the consumer, the other one for bare Gets. */
+/** Two consumer groups read the same backlog: the first through the consumer, the second with raw Gets. */
 const CONSUMED = 1;
 const FETCHED = 2;
 
@@ -36,7 +36,7 @@ interface Work {
 await runSubject(
   {
     subject: 'dequeue',
-    about: 'Takes a backlog out of its queues, each item acknowledged: by bare Gets, and through the whole consumer.',
+    about: 'Drains and acknowledges a backlog, first with raw Gets and then through a consumer.',
     options: {
       engine: 'both',
       items: '1000000',
@@ -73,7 +73,7 @@ async function measure(options: Options): Promise<Row[]> {
           const work = { cluster, queues, count, engine, payload_bytes };
           progress(`dequeue: ${engine}, ${payload_bytes} B, warm-up`);
           await warmUp(work, options.number('batch'), options.number('warm-up'));
-          progress(`dequeue: ${engine}, ${payload_bytes} B, bare Gets`);
+          progress(`dequeue: ${engine}, ${payload_bytes} B, raw Gets`);
           rows.push(await fetchAll(work, options.number('batch')));
           progress(`dequeue: ${engine}, ${payload_bytes} B, through the consumer`);
           rows.push(options.flag('profile') ? await consumeHere(work) : await consumeInWorkers(work));
@@ -86,28 +86,28 @@ async function measure(options: Options): Promise<Row[]> {
   return rows;
 }
 
-/** Reads the backlog again and again and acknowledges nothing, so that a Get from nowhere finds all of it. */
+/** Reads the backlog repeatedly without acknowledging it, so that the measurement still finds all of it. */
 async function warmUp({ queues, count }: Work, limit: number, seconds: number): Promise<void> {
   const until_ms = performance.now() + seconds * 1_000;
   const read = async (queue: number): Promise<void> => {
-    let at = NOWHERE;
+    let at = START_POSITION;
     while (performance.now() < until_ms) {
       const response = await queues.get(queue, FETCHED, limit, at);
       if (response === null) continue;
       count.items += response.items.length;
-      at = response.items.length === 0 ? NOWHERE : { prev: NO_CURSOR, next: response.next_cursor_id };
+      at = response.items.length === 0 ? START_POSITION : { prev: WIRE_CURSOR_NONE, next: response.next_cursor_id };
     }
   };
   await Promise.all(Array.from({ length: queues.count }, (_, queue) => read(queue)));
 }
 
-/** One reader for each queue; the times are those of a Get. */
+/** Drains the backlog with one reader per queue. The latencies are those of a Get. */
 async function fetchAll({ cluster, queues, count, engine, payload_bytes }: Work, limit: number): Promise<Row> {
   const times_ms: number[] = [];
   let fetched = 0;
   let failed = 0;
   const read = async (queue: number): Promise<void> => {
-    let at = NOWHERE;
+    let at = START_POSITION;
     for (let got = 0; ; ) {
       const began_ms = performance.now();
       const response = await queues.get(queue, FETCHED, limit, at);
@@ -119,7 +119,7 @@ async function fetchAll({ cluster, queues, count, engine, payload_bytes }: Work,
       got += response.items.length;
       fetched += response.items.length;
       count.items += response.items.length;
-      // The last Get brings nothing and acknowledges the rest.
+      // The last Get returns no items, and acknowledges the remaining ones.
       if (response.items.length === 0 && got >= queues.addedTo(queue)) return;
       at = { prev: response.next_cursor_id, next: response.next_cursor_id };
     }
@@ -137,14 +137,13 @@ async function consumeInWorkers({ cluster, queues, engine, payload_bytes }: Work
   const folder = join(cluster.folder, 'counts');
   await mkdir(folder);
   process.env[COUNTS_FOLDER] = folder;
-  const consumer = new Consumer({
-    ...consumerOptions(cluster),
+  const consumer = consumerOf(cluster, {
     handler_modules: { 1: new URL('./common/counting_handler.js', import.meta.url) },
     nproc: availableParallelism(),
   });
   const watch = await UsageWatch.start(watchedStores(cluster));
   consumer.start();
-  await until(async () => (consumer.figures.counts.handled >= queues.added ? true : null));
+  await until(async () => (consumer.stats.counts.handled >= queues.added ? true : null));
   await consumer.stop();
   const cost = await watch.cost(queues.added, payload_bytes);
   const counts = await handlerCounts(folder);
@@ -172,8 +171,7 @@ async function consumeHere({ cluster, queues, count, engine, payload_bytes }: Wo
   const handled_all = new Promise<void>((resolve) => {
     onAll = resolve;
   });
-  const consumer = new Consumer({
-    ...consumerOptions(cluster),
+  const consumer = consumerOf(cluster, {
     handlers: {
       1: async () => {
         handled += 1;
@@ -187,20 +185,11 @@ async function consumeHere({ cluster, queues, count, engine, payload_bytes }: Wo
   const began_ms = performance.now();
   consumer.start();
   await handled_all;
-  // Acknowledges what is left.
+  // Stopping acknowledges the remaining items.
   await consumer.stop();
   const elapsed_s = (performance.now() - began_ms) / 1_000;
   const cost = await watch.cost(all, payload_bytes);
   return { ...handlerRow(engine, payload_bytes, queues), ...cost, items_per_s: all / elapsed_s };
-}
-
-function consumerOptions(cluster: LocalCluster): ConsumerOptions {
-  return {
-    global_config_path: cluster.global_config_path,
-    ...cluster.consumerIdentity(0),
-    dead_letter_path: join(cluster.folder, 'data', 'dead_letters.jsonl'),
-    log: () => undefined,
-  };
 }
 
 function handlerRow(engine: Engine, payload_bytes: number, queues: Queues) {

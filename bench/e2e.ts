@@ -1,28 +1,28 @@
 /**
- * `npm run bench -- e2e`: items from the producer until their handlers are called. 3 stores as processes, producer and consumer in
- * this one. `window`: so many calls are between the two. `500/s`: items come at this rate, whatever became of earlier ones.
- * `load 0.5`: the same at this share of what the windows reached.
+ * `npm run bench -- e2e`: the latency from enqueue to handler. Three replicas run as processes; producer and consumer
+ * run in this process. Case `window` is a closed loop, `500/s` an open loop at that rate, and `load 0.5` an open loop
+ * at that share of the best window's rate.
  */
 import type { LocalCluster } from '../harness/local_cluster.js';
-import { type CallFigures, closedCalls, type MeasuredCalls, openCalls } from './common/calls.js';
+import { type CallStats, type MeasuredCalls, measureClosedLoop, measureOpenLoop } from './common/calls.js';
 import { LatencyHistogram } from './common/latencies.js';
 import type { Options } from './common/options.js';
-import { PIPELINE_SHAPE, Pipeline } from './common/pipeline.js';
+import { progress } from './common/output.js';
+import { PIPELINE_SPEC, Pipeline } from './common/pipeline.js';
 import { type ItemCount, withProfiledCluster } from './common/profile.js';
 import { runSubject } from './common/report.js';
 import type { Row } from './common/row.js';
 import { watchedStores } from './common/servers.js';
-import { progress } from './storage/report.js';
 
-/** How many calls new servers pass on at a time before anything counts. */
+/** The number of calls in flight during the warm-up. */
 const WARM_UP_CALLERS = 100;
 
-type Load = (calls: MeasuredCalls) => Promise<CallFigures>;
+type Load = (calls: MeasuredCalls) => Promise<CallStats>;
 
 await runSubject(
   {
     subject: 'e2e',
-    about: 'Follows items from the producer until their handlers are called.',
+    about: 'Measures the latency from enqueue to handler.',
     options: {
       engine: 'both',
       size: '100',
@@ -45,7 +45,7 @@ async function measure(options: Options): Promise<Row[]> {
   const rows: Row[] = [];
   for (const engine of options.engines) {
     const [queues, groups] = [options.number('queues'), options.number('groups')];
-    const shape = { ...PIPELINE_SHAPE, engine, queues, groups, watched: options.flag('turns') };
+    const shape = { ...PIPELINE_SPEC, engine, queues, groups, watched: options.flag('turns') };
     await withProfiledCluster(options.flag('profile'), shape, async (cluster, count) => {
       for (const payload_bytes of options.numbers('size')) {
         const about = { subject: 'e2e', engine, payload_bytes };
@@ -67,7 +67,7 @@ async function measureSize(
   const passAt = async (name: string, concurrency: number, load: Load) => {
     progress(`e2e: ${engine}, ${payload_bytes} B, ${name}`);
     let acknowledged = new LatencyHistogram();
-    const figures = await load({
+    const metrics = await load({
       seconds: options.number('seconds'),
       items,
       payload_bytes,
@@ -84,14 +84,14 @@ async function measureSize(
     });
     const { p50_ms, p99_ms } = acknowledged.quantiles();
     const details = { acknowledged_p50_ms: p50_ms ?? 0, acknowledged_p99_ms: p99_ms ?? 0 };
-    return { case: name, concurrency, ...figures, details };
+    return { case: name, concurrency, ...metrics, details };
   };
   try {
     const seconds = options.number('warm-up');
-    await passAt('warm-up', 0, (calls) => closedCalls({ ...calls, callers: WARM_UP_CALLERS, seconds }));
+    await passAt('warm-up', 0, (calls) => measureClosedLoop({ ...calls, callers: WARM_UP_CALLERS, seconds }));
     const rows = [];
     for (const callers of options.numbers('window').filter((window) => window > 0)) {
-      rows.push(await passAt('window', callers, (calls) => closedCalls({ ...calls, callers })));
+      rows.push(await passAt('window', callers, (calls) => measureClosedLoop({ ...calls, callers })));
     }
     const most_per_s = Math.max(0, ...rows.map(({ items_per_s }) => items_per_s));
     const load = options.number('load');
@@ -100,7 +100,7 @@ async function measureSize(
       { name: `load ${load}`, items_per_s: load * most_per_s },
     ];
     for (const { name, items_per_s } of rates.filter((rate) => rate.items_per_s > 0)) {
-      rows.push(await passAt(name, 0, (calls) => openCalls({ ...calls, calls_per_s: items_per_s / items })));
+      rows.push(await passAt(name, 0, (calls) => measureOpenLoop({ ...calls, calls_per_s: items_per_s / items })));
     }
     return rows;
   } finally {

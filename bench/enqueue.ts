@@ -1,26 +1,26 @@
 /**
- * `npm run bench -- enqueue`: items that are on the disks of a majority before they count. 3 stores as processes and the producer in
- * this one. `single`: each caller has one plain Add under way on a connection of its own, as clients without batches do. `window`: so many
- * calls are under way in one producer. `load 0.5`: it gets them at this share of the highest rate before, whatever became of earlier ones.
+ * `npm run bench -- enqueue`: the throughput and latency of durable enqueues. Three replicas run as processes; the
+ * clients run in this process. In case `single`, each caller sends plain Adds on its own connection. In `window`, the
+ * callers share one producer. `load 0.5` is an open loop at that share of the best rate measured.
  */
 import type { LocalCluster } from '../harness/local_cluster.js';
 import { Producer } from '../src/ts/producer/producer.js';
 import type { SendResult } from '../src/ts/producer/send/pending.js';
 import { EnqueueError } from '../src/ts/store_client/enqueue_error.js';
 import { BareCallers } from './common/bare_callers.js';
-import { type CallFigures, closedCalls, type MeasuredCalls, openCalls } from './common/calls.js';
+import { type CallStats, type MeasuredCalls, measureClosedLoop, measureOpenLoop } from './common/calls.js';
 import type { Engine, Options } from './common/options.js';
+import { progress } from './common/output.js';
 import { type ItemCount, withProfiledCluster } from './common/profile.js';
 import { TOPIC_ID } from './common/queues.js';
 import { runSubject } from './common/report.js';
 import type { Row } from './common/row.js';
 import { watchedStores } from './common/servers.js';
-import { progress } from './storage/report.js';
 
-/** What servers serve before anything counts. */
+/** The load during the warm-up. */
 const WARM_UP = { callers: 100, payload_bytes: 100 };
 
-/** What a window may have under way does not fit the producer's default in bytes at the largest sizes. */
+/** With large items, a full window exceeds the producer's default limit. */
 const PENDING_BYTES_MAX = 1024 * 1024 * 1024;
 
 interface Work {
@@ -33,7 +33,7 @@ interface Work {
 await runSubject(
   {
     subject: 'enqueue',
-    about: 'Enqueues items that are on the disks of a majority before they count.',
+    about: 'Measures enqueues, each acknowledged after a majority of the replicas has synced it.',
     options: {
       engine: 'both',
       size: '100',
@@ -68,14 +68,14 @@ async function measure(options: Options): Promise<Row[]> {
   return rows;
 }
 
-/** New processes take several times as long for an item as those that have served 100,000: with few callers rows would tell of that. */
+/** A new process is several times slower until it has served about 100,000 items, which would distort the results. */
 async function warmUp(options: Options, work: Work): Promise<void> {
   const { callers } = WARM_UP;
   const ways = [false, true];
   const seconds = options.number('warm-up') / ways.length;
   progress(`enqueue: ${work.engine}, warm-up`);
   for (const in_window of ways) {
-    await enqueueAt(options, work, in_window, (calls) => closedCalls({ ...calls, callers, seconds }));
+    await enqueueAt(options, work, in_window, (calls) => measureClosedLoop({ ...calls, callers, seconds }));
   }
 }
 
@@ -88,19 +88,21 @@ async function measureSize(options: Options, work: Work): Promise<Row[]> {
   ].filter(({ callers }) => callers > 0);
   for (const { name, callers } of cases) {
     progress(`enqueue: ${engine}, ${payload_bytes} B, ${name} ${callers}`);
-    const figures = await enqueueAt(options, work, name === 'window', (calls) => closedCalls({ ...calls, callers }));
+    const metrics = await enqueueAt(options, work, name === 'window', (calls) =>
+      measureClosedLoop({ ...calls, callers }),
+    );
     const keyed = options.flag('keyed') && name === 'window' ? ', keyed' : '';
     const watched = options.flag('turns') ? ', watched' : '';
     const row = { subject: 'enqueue', engine, case: name + keyed + watched, payload_bytes, concurrency: callers };
-    rows.push({ ...row, ...figures });
+    rows.push({ ...row, ...metrics });
   }
   const load = options.number('load');
   const items_per_s = load * Math.max(0, ...rows.map((row) => row.items_per_s ?? 0));
   if (items_per_s > 0) {
     progress(`enqueue: ${engine}, ${payload_bytes} B, ${items_per_s.toFixed(0)} items/s`);
     const calls_per_s = items_per_s / options.number('batch');
-    const figures = await enqueueAt(options, work, true, (calls) => openCalls({ ...calls, calls_per_s }));
-    rows.push({ subject: 'enqueue', engine, case: `load ${load}`, payload_bytes, concurrency: 0, ...figures });
+    const metrics = await enqueueAt(options, work, true, (calls) => measureOpenLoop({ ...calls, calls_per_s }));
+    rows.push({ subject: 'enqueue', engine, case: `load ${load}`, payload_bytes, concurrency: 0, ...metrics });
   }
   return rows;
 }
@@ -109,8 +111,8 @@ async function enqueueAt(
   options: Options,
   work: Work,
   in_window: boolean,
-  measureCalls: (calls: MeasuredCalls) => Promise<CallFigures>,
-): Promise<CallFigures> {
+  measureCalls: (calls: MeasuredCalls) => Promise<CallStats>,
+): Promise<CallStats> {
   const { cluster, payload_bytes } = work;
   const items = options.number('batch');
   const client = in_window ? await producerOf(options, work, items) : adderOf(options, work, items);
@@ -127,7 +129,7 @@ async function enqueueAt(
   }
 }
 
-/** Adds items for a caller; resolves to whether that worked. */
+/** `enqueue` adds the items of one call, and resolves to whether that succeeded. */
 interface Client {
   readonly enqueue: (caller: number) => Promise<boolean>;
   readonly close: () => Promise<void>;
@@ -137,9 +139,9 @@ function adderOf(options: Options, { cluster, count, payload_bytes }: Work, item
   const queues = options.number('queues');
   const callers = new BareCallers(cluster, (caller) => ({ queue_id: caller % queues, items, payload_bytes }));
   const enqueue = async (caller: number): Promise<boolean> => {
-    const taken = await callers.enqueue(caller);
-    if (taken) count.items += items;
-    return taken;
+    const accepted = await callers.enqueue(caller);
+    if (accepted) count.items += items;
+    return accepted;
   };
   return { enqueue, close: async () => callers.close() };
 }
@@ -150,14 +152,14 @@ async function producerOf(options: Options, { cluster, count, payload_bytes }: W
   const buffer = Buffer.alloc(payload_bytes, 'a');
   const uinOf = (caller: number): number => (options.flag('keyed') ? caller + 1 : 0);
   const itemOf = (caller: number) => ({ topic_id: TOPIC_ID, pub_id: 1, handle_id: 1, uin: uinOf(caller), buffer });
-  const taken = (): true => {
+  const accepted = (): true => {
     count.items += items;
     return true;
   };
-  const one = (caller: number): Promise<boolean> => producer.enqueue(itemOf(caller)).then(taken, isRefused);
+  const one = (caller: number): Promise<boolean> => producer.enqueue(itemOf(caller)).then(accepted, isRefused);
   const many = async (caller: number): Promise<boolean> => {
     const results = await resultsOf(producer.enqueueAll(Array.from({ length: items }, () => itemOf(caller))));
-    return results.length > 0 && results.every(({ error }) => error === undefined) && taken();
+    return results.length > 0 && results.every(({ error }) => error === undefined) && accepted();
   };
   return { enqueue: items === 1 ? one : many, close: () => producer.close() };
 }
@@ -167,7 +169,7 @@ function isRefused(error: unknown): false {
   throw error;
 }
 
-/** None if the call was refused as a whole. */
+/** Resolves to an empty array if the whole call was rejected. */
 async function resultsOf(call: Promise<SendResult[]>): Promise<SendResult[]> {
   try {
     return await call;

@@ -1,40 +1,40 @@
 /**
- * `npm run bench -- footprint`: memory of a store after many items, and bytes written for a byte of payload. 3 stores as processes;
- * items are added and taken out by turns, without the rest of the client. `memory`: of 100-byte items, some of which are unread.
- * `written`: once the log uses its segments again.
+ * `npm run bench -- footprint`: the memory use and write amplification of a store. Raw Adds alternate with raw Gets.
+ * Case `memory` adds 100-byte items and leaves some unread. Case `written` measures once the log is reusing its
+ * segments.
  */
 import { setTimeout } from 'node:timers/promises';
 import type { LocalCluster } from '../harness/local_cluster.js';
 import type { Engine, Options } from './common/options.js';
+import { progress, whole } from './common/output.js';
 import { Queues } from './common/queues.js';
 import { Reader } from './common/reader.js';
 import { runSubject } from './common/report.js';
 import { NO_LATENCIES, type Row } from './common/row.js';
 import { watchedStores, withCluster } from './common/servers.js';
 import { UsageWatch, usageOf } from './common/usage.js';
-import { progress, whole } from './storage/report.js';
 
 const CONSUMER_GROUP = 1;
 const ITEMS_PER_GET = 1_000;
-/** An Add has so many bytes of payload, and so many items at most. */
+/** The most payload bytes and items of one Add. */
 const ADD_BYTES = 100 * 1024;
 const ITEMS_PER_ADD_MAX = 1_000;
 const TURNS = 20;
-/** Stores give memory back every ten seconds. */
+/** Memory counts as settled after this long without a drop. Stores release free memory every ten seconds. */
 const SETTLED_AFTER_S = 12;
 const SETTLES_S_MAX = 60;
 const MIB = 1024 * 1024;
-/** Of the items whose index is measured: their bytes are in the log alone. */
+/** The item size of the `memory` case. Payloads stay in the log, so only their index entries take memory. */
 const MEMORY_PAYLOAD_BYTES = 100;
-/** Written before, and while bytes are counted: several times what the log keeps, with the topic's settings below. */
+/** Written once as a warm-up and once measured. It is several times what the log retains with `SHORT_HISTORY`. */
 const WRITTEN_BYTES = 256 * 1024 * 1024;
-/** No acknowledged item stays for replays, and the log is cut each second: segments are used again soon. */
+/** Retains no acknowledged items and checkpoints every second, so that the log soon reuses its segments. */
 const SHORT_HISTORY = { store_paxos_hold_log_count: 0, store_make_cp_interval_s: 1 };
 
 await runSubject(
   {
     subject: 'footprint',
-    about: 'Memory of a store after many items, and bytes written for a byte of payload once segments are used again.',
+    about: 'Measures the memory of a store after many items, and its write amplification in the steady state.',
     options: {
       engine: 'both',
       items: '10000000',
@@ -62,12 +62,11 @@ async function measure(options: Options): Promise<Row[]> {
 
 interface Amounts {
   readonly payload_bytes: number;
-  /** Before anything is counted. */
   readonly warm_up_items: number;
   readonly items: number;
   readonly unread: number;
   readonly topic: Readonly<Record<string, number>>;
-  /** Whether it also tells what memory the stores keep afterwards. */
+  /** Whether to also report the stores' memory after the load has ended. */
   readonly settles: boolean;
 }
 
@@ -113,7 +112,9 @@ async function measureAmounts(
     const turns = async (added: number, left: number): Promise<void> => {
       for (let turn = 0; turn < TURNS; turn += 1) {
         await queues.add(added / TURNS, itemsPerAdd(payload_bytes));
-        await Promise.all(readers.map((reader, queue) => takeOut(reader, queues.addedTo(queue) - left / queues_count)));
+        await Promise.all(
+          readers.map((reader, queue) => readUntil(reader, queues.addedTo(queue) - left / queues_count)),
+        );
       }
     };
     try {
@@ -134,7 +135,7 @@ async function measureAmounts(
   });
 }
 
-/** Resident memory of the store with the most, once it has become less for the last time. */
+/** Waits until the resident memory of the largest store stops falling, and returns it. */
 async function settledRssMib(cluster: LocalCluster): Promise<number> {
   let least_mib = Number.POSITIVE_INFINITY;
   for (let [elapsed_s, since_s] = [0, 0]; elapsed_s < SETTLES_S_MAX && since_s < SETTLED_AFTER_S; elapsed_s += 1) {
@@ -151,7 +152,7 @@ function itemsPerAdd(payload_bytes: number): number {
   return Math.max(1, Math.min(ITEMS_PER_ADD_MAX, Math.floor(ADD_BYTES / payload_bytes)));
 }
 
-/** Reads until so many items of the queue were taken out; the last ones are acknowledged by the next Get. */
-async function takeOut(reader: Reader, through: number): Promise<void> {
+/** Reads until `through` items have been read. The next Get acknowledges the last of them. */
+async function readUntil(reader: Reader, through: number): Promise<void> {
   while (reader.taken < through) await reader.next();
 }

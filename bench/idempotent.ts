@@ -1,18 +1,18 @@
 /**
- * `npm run bench -- idempotent`: what it costs that stores take each item once. Producers with and without sequences enqueue by turns
- * to the same 3 stores, so that whatever else the machine does meets both; told is the median of the rounds.
+ * `npm run bench -- idempotent`: the cost of deduplication. Producers with and without sequence numbers alternate on
+ * the same three replicas, so that machine noise affects both. The result is the median of the rounds.
  */
 import { parseArgs } from 'node:util';
 import type { LocalCluster } from '../harness/local_cluster.js';
 import { Producer } from '../src/ts/producer/producer.js';
-import { type CallFigures, closedCalls } from './common/calls.js';
+import { type CallStats, measureClosedLoop } from './common/calls.js';
+import { fixed, printTable, progress, whole } from './common/output.js';
 import { watchedStores, withCluster } from './common/servers.js';
-import { fixed, printTable, progress, whole } from './storage/report.js';
 
 const USAGE = `usage: npm run bench -- idempotent [--rounds N] [--seconds S]
 
-  --rounds N    of each kind (6)
-  --seconds S   how long one is measured (1.2)`;
+  --rounds N    rounds with and without sequence numbers (6)
+  --seconds S   duration of a round (1.2)`;
 
 const { values } = parseArgs({
   options: {
@@ -23,17 +23,17 @@ const { values } = parseArgs({
 });
 
 const CASES = [
-  { name: '100 items under way', callers: 100 },
-  { name: '1,000 items under way', callers: 1_000 },
+  { name: '100 items in flight', callers: 100 },
+  { name: '1,000 items in flight', callers: 1_000 },
 ];
 const PAYLOAD = Buffer.alloc(100, 'a');
 
 type Case = (typeof CASES)[number];
 
-async function enqueue(cluster: LocalCluster, { callers }: Case, idempotent: boolean): Promise<CallFigures> {
+async function enqueue(cluster: LocalCluster, { callers }: Case, idempotent: boolean): Promise<CallStats> {
   const producer = await Producer.open({ global_config_path: cluster.global_config_path, idempotent });
   try {
-    return await closedCalls({
+    return await measureClosedLoop({
       callers,
       seconds: Number(values.seconds),
       items: 1,
@@ -49,27 +49,27 @@ async function enqueue(cluster: LocalCluster, { callers }: Case, idempotent: boo
   }
 }
 
-function median(figures: readonly CallFigures[], of: (one: CallFigures) => number): number {
-  return figures.map(of).sort((a, b) => a - b)[Math.floor(figures.length / 2)] ?? Number.NaN;
+function median(metrics: readonly CallStats[], of: (one: CallStats) => number): number {
+  return metrics.map(of).sort((a, b) => a - b)[Math.floor(metrics.length / 2)] ?? Number.NaN;
 }
 
-/** Items a second, and microseconds of processor time for each, of the stores and of the producer. */
-function summary(figures: readonly CallFigures[]): readonly number[] {
+/** Returns items per second, and the CPU microseconds per item of the stores and of the producer. */
+function summary(metrics: readonly CallStats[]): readonly number[] {
   return [
-    median(figures, ({ items_per_s }) => items_per_s),
-    median(figures, ({ store_cpu_s_per_million }) => store_cpu_s_per_million ?? Number.NaN),
-    median(figures, ({ client_cpu_s_per_million }) => client_cpu_s_per_million ?? Number.NaN),
+    median(metrics, ({ items_per_s }) => items_per_s),
+    median(metrics, ({ store_cpu_s_per_million }) => store_cpu_s_per_million ?? Number.NaN),
+    median(metrics, ({ client_cpu_s_per_million }) => client_cpu_s_per_million ?? Number.NaN),
   ];
 }
 
 async function main(): Promise<void> {
   const rows = await withCluster({}, async (cluster) => {
-    const told: string[][] = [];
+    const result: string[][] = [];
     for (const each of CASES) {
-      const [without, numbered]: [CallFigures[], CallFigures[]] = [[], []];
+      const [without, numbered]: [CallStats[], CallStats[]] = [[], []];
       for (let round = 0; round < Number(values.rounds); round += 1) {
         progress(`${each.name}: round ${round + 1}`);
-        // Who comes second may find other conditions.
+        // Alternate the order, because the second run of a round may meet different conditions.
         const order = round % 2 === 0 ? [false, true] : [true, false];
         for (const idempotent of order) {
           (idempotent ? numbered : without).push(await enqueue(cluster, each, idempotent));
@@ -77,10 +77,10 @@ async function main(): Promise<void> {
       }
       const [before, after] = [summary(without), summary(numbered)];
       const percent = after.map((value, i) => `${fixed(100 * (value / (before[i] ?? Number.NaN) - 1), 1)} %`);
-      told.push([`${each.name}: without`, ...before.map(whole)], ['  with sequences', ...after.map(whole)]);
-      told.push(['  difference', ...percent]);
+      result.push([`${each.name}: without`, ...before.map(whole)], ['  with sequences', ...after.map(whole)]);
+      result.push(['  difference', ...percent]);
     }
-    return told;
+    return result;
   });
   printTable(['', 'items/s', 'CPU of the stores, µs an item', 'CPU of the producer'], rows);
 }

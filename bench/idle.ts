@@ -1,26 +1,24 @@
 /**
- * `npm run bench -- idle`: processor time and memory of stores with many Paxos groups and no traffic. A row for each of the 3 stores, as
- * the groups that it leads make a difference; with --consumer one more for this process, which then serves all queues.
+ * `npm run bench -- idle`: the CPU and memory use of idle stores with many Paxos groups. Each replica gets a row,
+ * because its cost depends on how many groups it leads. `--consumer` adds a row for a consumer in this process.
  */
-import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import type { LocalCluster } from '../harness/local_cluster.js';
-import { Consumer } from '../src/ts/consumer/consumer.js';
 import type { Engine, Options } from './common/options.js';
+import { progress } from './common/output.js';
 import { runSubject } from './common/report.js';
 import { NO_COST, NO_LATENCIES, type Row } from './common/row.js';
-import { withCluster } from './common/servers.js';
+import { consumerOf, withCluster } from './common/servers.js';
 import { usageOf } from './common/usage.js';
-import { progress } from './storage/report.js';
 
-/** By then all groups are led from home, and the consumer knows that its queues are silent. */
+/** After this time, every Paxos group is at its preferred leader, and the consumer treats its queues as idle. */
 const SETTLE_MS = 120_000;
 const MIB = 1024 * 1024;
 
 await runSubject(
   {
     subject: 'idle',
-    about: 'Watches stores without traffic: how much of a core each takes.',
+    about: 'Measures the CPU and memory use of stores without traffic.',
     options: { engine: 'native', seconds: '30', groups: '100', consumer: '' },
   },
   measure,
@@ -37,7 +35,7 @@ function measureEngine(options: Options, engine: Engine): Promise<Row[]> {
   progress(`idle: ${engine}, ${groups} groups`);
   const consumers = options.flag('consumer') ? 1 : 0;
   return withCluster({ engine, queues: groups, groups, consumers }, async (cluster) => {
-    const consumer = consumers > 0 ? consumerOf(cluster) : null;
+    const consumer = consumers > 0 ? consumerOf(cluster, { handlers: { 1: async () => 'OK' } }) : null;
     consumer?.start();
     await delay(SETTLE_MS);
     const pids = [...cluster.stores.map(({ pid }) => pid), ...(consumer === null ? [] : [process.pid])];
@@ -64,14 +62,4 @@ function measureEngine(options: Options, engine: Engine): Promise<Row[]> {
 async function groupsLed(cluster: LocalCluster, store: number): Promise<number> {
   const metrics = await (await fetch(cluster.storeUrl(store, '/metrics'))).text();
   return metrics.match(/^phxqueue_store_master\{group="\d+"\} 1$/gm)?.length ?? 0;
-}
-
-function consumerOf(cluster: LocalCluster): Consumer {
-  return new Consumer({
-    global_config_path: cluster.global_config_path,
-    ...cluster.consumerIdentity(0),
-    dead_letter_path: join(cluster.folder, 'data', 'dead_letters.jsonl'),
-    handlers: { 1: async () => 'OK' },
-    log: () => undefined,
-  });
 }

@@ -1,26 +1,26 @@
 /**
- * `npm run bench -- lock`: locks that are acquired, renewed and read. 3 lock servers as processes and the clients in this one, each
- * of which has one call under way. `--keys N` fills the servers with keys instead, and measures their memory, a restart, and how
- * long it takes to forget the keys once their leases are over.
+ * `npm run bench -- lock`: the throughput of acquiring, renewing and reading locks. Three lock servers run as
+ * processes; each client in this process has one call in flight. `--keys N` instead fills the servers with keys, and
+ * measures their memory and either a restart or the expiry of the keys.
  */
 import { LockCalls } from '../src/ts/lock_client/lock_calls.js';
 import { LockError } from '../src/ts/lock_client/lock_error.js';
 import { RetCode } from '../src/ts/protocol/ret_code.js';
 import { RpcClient } from '../src/ts/rpc/client/client.js';
 import { MasterClient } from '../src/ts/rpc/client/master_client.js';
-import { closedCalls } from './common/calls.js';
+import { measureClosedLoop } from './common/calls.js';
 import type { Engine, Options } from './common/options.js';
+import { progress } from './common/output.js';
 import { TOPIC_ID } from './common/queues.js';
 import { runSubject } from './common/report.js';
 import type { Row } from './common/row.js';
 import { watchedLocks, withCluster } from './common/servers.js';
 import type { WatchedServer } from './common/usage.js';
 import { FILLERS, fillWithKeys } from './lock/keys.js';
-import { progress } from './storage/report.js';
 
 const LEASE_MS = 60_000n;
 const TIMEOUT_MS = 30_000;
-const limits = { timeout_ms: TIMEOUT_MS };
+const LIMITS = { timeout_ms: TIMEOUT_MS };
 const CASES = ['acquire', 'renew', 'read'] as const;
 
 await runSubject(
@@ -71,7 +71,7 @@ async function measure(options: Options): Promise<Row[]> {
 }
 
 interface Load {
-  /** Part of its keys: those of earlier loads are still held. */
+  /** Makes the lock keys unique, because the locks of previous loads are still held. */
   readonly label: string;
   readonly clients: number;
   readonly seconds: number;
@@ -85,7 +85,7 @@ async function measureClients(engine: Engine, calls: LockCalls, load: Load): Pro
   /** Resolves to the new version, 0 if it was refused. */
   const put = async (lock_key: string, version: bigint): Promise<bigint> => {
     const lock = { lock_key, client_id: 'bench', version, lease_time_ms: LEASE_MS };
-    const written = await calls.acquireLock(lock, limits);
+    const written = await calls.acquireLock(lock, LIMITS);
     return written.ret === RetCode.OK ? written.version : 0n;
   };
   for (let client = 0; client < clients; client += 1) versions.set(client, await put(held(client), 0n));
@@ -97,14 +97,14 @@ async function measureClients(engine: Engine, calls: LockCalls, load: Load): Pro
       versions.set(client, version);
       return version > 0n;
     },
-    read: async (client) => (await calls.getLockInfo(held(client), limits)) !== null,
+    read: async (client) => (await calls.getLockInfo(held(client), LIMITS)) !== null,
   };
   const rows: Row[] = [];
   for (const name of CASES) {
     progress(`lock: ${engine}, ${label}, ${name}`);
     const call = (client: number): Promise<boolean> => works[name](client).catch(refused);
-    const figures = await closedCalls({ callers: clients, seconds, items: 1, payload_bytes: 0, servers, call });
-    rows.push({ subject: 'lock', engine, case: name, payload_bytes: 0, concurrency: clients, ...figures });
+    const metrics = await measureClosedLoop({ callers: clients, seconds, items: 1, payload_bytes: 0, servers, call });
+    rows.push({ subject: 'lock', engine, case: name, payload_bytes: 0, concurrency: clients, ...metrics });
   }
   return rows;
 }

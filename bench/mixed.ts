@@ -1,15 +1,15 @@
 /**
- * `npm run bench -- mixed`: producers and consumers at once, with all queues in one Paxos group and in several. 3 stores as processes,
- * producer and consumer in this one; so many calls are between them all the time.
+ * `npm run bench -- mixed`: enqueue-to-handler throughput with one Paxos group and with several. Three replicas run as
+ * processes; producer and consumer run a closed loop in this process.
  */
-import { closedCalls } from './common/calls.js';
+import { measureClosedLoop } from './common/calls.js';
 import type { Engine, Options } from './common/options.js';
-import { PIPELINE_SHAPE, Pipeline } from './common/pipeline.js';
+import { progress } from './common/output.js';
+import { PIPELINE_SPEC, Pipeline } from './common/pipeline.js';
 import { withProfiledCluster } from './common/profile.js';
 import { runSubject } from './common/report.js';
 import type { Row } from './common/row.js';
 import { watchedStores } from './common/servers.js';
-import { progress } from './storage/report.js';
 
 await runSubject(
   {
@@ -57,8 +57,8 @@ async function passAll(options: Options, { engine, payload_bytes, callers, group
   const name = groups === 1 ? '1 group' : `${groups} groups`;
   progress(`mixed: ${engine}, ${payload_bytes} B, ${name}`);
   const [items, queues] = [options.number('batch'), options.number('queues')];
-  const shape = { ...PIPELINE_SHAPE, engine, queues, groups, watched: options.flag('turns') };
-  const figures = await withProfiledCluster(options.flag('profile'), shape, async (cluster, count) => {
+  const shape = { ...PIPELINE_SPEC, engine, queues, groups, watched: options.flag('turns') };
+  const metrics = await withProfiledCluster(options.flag('profile'), shape, async (cluster, count) => {
     const pipeline = await Pipeline.open(cluster, payload_bytes);
     const onAcknowledged = (): void => {
       count.items += items;
@@ -66,11 +66,11 @@ async function passAll(options: Options, { engine, payload_bytes, callers, group
     try {
       const call = (): Promise<boolean> => pipeline.passBatch(items, onAcknowledged);
       const calls = { callers, items, payload_bytes, servers: watchedStores(cluster), call };
-      await closedCalls({ ...calls, seconds: options.number('warm-up') });
-      return await closedCalls({ ...calls, seconds: options.number('seconds') });
+      await measureClosedLoop({ ...calls, seconds: options.number('warm-up') });
+      return await measureClosedLoop({ ...calls, seconds: options.number('seconds') });
     } finally {
       await pipeline.close();
     }
   });
-  return { subject: 'mixed', engine, case: name, payload_bytes, concurrency: callers, ...figures };
+  return { subject: 'mixed', engine, case: name, payload_bytes, concurrency: callers, ...metrics };
 }

@@ -1,25 +1,25 @@
 /**
- * `npm run bench -- rate_limit`: how exactly a rate limit is kept by several consumers. 3 stores and 3 consumers of 2 workers as
- * processes, 20 queues, and three times as many items as are let through: spread evenly; nine of ten in one queue; and evenly, with a
- * consumer that is killed in the middle.
+ * `npm run bench -- rate_limit`: how accurately several consumers keep a shared rate limit. Three consumers with two
+ * workers each serve 20 queues, which hold three times as many items as the limit allows. The cases are an even load,
+ * nine of ten items in one queue, and an even load with a consumer killed halfway.
  */
 import { setTimeout as delay } from 'node:timers/promises';
 import { Producer } from '../src/ts/producer/producer.js';
 import type { Engine, Options } from './common/options.js';
+import { progress } from './common/output.js';
 import { runSubject } from './common/report.js';
 import { NO_COST, NO_LATENCIES, type Row } from './common/row.js';
 import { withCluster } from './common/servers.js';
-import { progress } from './storage/report.js';
 
 const WARM_UP_MS = 8_000;
 const ECHO_HANDLE_ID = 2;
-/** Items for each that is let through. */
+/** Items enqueued for each item that the limit allows. */
 const SURPLUS = 3;
 
 await runSubject(
   {
     subject: 'rate_limit',
-    about: 'Counts the items that a rate limit lets through, and the fewest and most of a second.',
+    about: 'Counts the items that a rate limit lets through, in total and per second.',
     options: { engine: 'native', limit: '1200', seconds: '60' },
   },
   measure,
@@ -45,7 +45,7 @@ async function measure(options: Options): Promise<Row[]> {
   return rows;
 }
 
-/** On a cluster of its own. */
+/** Measures one case on a new cluster. */
 async function measureCase(options: Options, engine: Engine, { name, key, kill }: Case): Promise<Row> {
   progress(`rate_limit: ${engine}, ${name}`);
   const [limit, seconds] = [options.number('limit'), options.number('seconds')];

@@ -1,7 +1,6 @@
 /**
- * `npm run bench -- recovery`: stores that were away, are started again with a large log, or killed while they lead. `absence`: one
- * was away while items were added, and catches up; then it is killed and started again with all that it has. `failover`: the
- * leading store is killed, or asked to stop, again and again.
+ * `npm run bench -- recovery`: catch-up, restart and failover times. In part `absence`, a replica misses items, catches
+ * up, and is then killed and restarted. In part `failover`, the leader is repeatedly killed or stopped gracefully.
  */
 import type { Options } from './common/options.js';
 import { runSubject } from './common/report.js';

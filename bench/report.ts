@@ -1,6 +1,6 @@
 /**
- * `npm run bench -- report`: all that the goals are about, written into docs/performance.md with a chart. Runs the subjects one after
- * the other, in about a quarter of an hour, and needs a machine that does nothing else.
+ * `npm run bench -- report`: regenerates the tables and the chart of docs/performance.md. It runs the benchmarks in
+ * sequence, takes about 15 minutes, and needs an otherwise idle machine.
  */
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
@@ -39,7 +39,7 @@ const DOCS = new URL('../../docs/', import.meta.url);
 
 const options = readOptions({
   subject: 'report',
-  about: 'Measures all that the goals are about, and writes it into docs/performance.md, with a chart.',
+  about: 'Runs the benchmarks, and regenerates the tables and the chart of docs/performance.md.',
   options: { only: SUBJECTS.join(','), from: '' },
   parts: SUBJECTS,
 });
@@ -55,7 +55,7 @@ if (options !== null) {
   console.log(`\nwritten: ${fileURLToPath(page)} and its chart`);
 }
 
-/** Each in a process of its own; one that fails is told, and leaves no rows. */
+/** Runs each benchmark in its own process. A failed run is reported and contributes no rows. */
 function runAll(runs: readonly Run[]): Promise<Row[]> {
   return withFolder(async (folder) => {
     const rows: Row[] = [];

@@ -1,6 +1,6 @@
 /**
- * `npm run bench -- requests`: what a request costs the RPC server alone. It runs as a process whose method answers at once; the
- * clients here are as cheap as can be: they write bytes that were made before, and count those that come back.
+ * `npm run bench -- requests`: the cost of a request in the RPC server alone. The server runs in a child process, with
+ * a method that replies at once. The clients only write prebuilt requests and count the bytes of the replies.
  */
 import { fork } from 'node:child_process';
 import { once } from 'node:events';
@@ -8,7 +8,7 @@ import { connect, type Socket } from 'node:net';
 import { fileURLToPath } from 'node:url';
 import { parseArgs } from 'node:util';
 import { RpcServer } from '../src/ts/rpc/server/server.js';
-import { fixed, printTable } from './storage/report.js';
+import { fixed, printTable } from './common/output.js';
 
 const USAGE = `usage: npm run bench -- requests [--connections N,...] [--pipelined N,...] [--seconds S]
 
@@ -16,10 +16,10 @@ const USAGE = `usage: npm run bench -- requests [--connections N,...] [--pipelin
   --pipelined N,...    requests that each client sends before it reads the replies (1,16)
   --seconds S          how long each row is measured, after a warm-up (3)`;
 
-/** First argument of the process that serves. */
+/** The argument that makes this program run as the server. */
 const SERVE = 'serve';
 const WARM_UP_MS = 1_000;
-/** As long as an Add of one item of 100 bytes, and the reply to it. */
+/** The sizes of an Add with one 100-byte item, and of its reply. */
 const REQUEST_BODY = Buffer.alloc(170, 'x');
 const REPLY_BODY = Buffer.alloc(5, 'x');
 
@@ -37,13 +37,13 @@ async function serve(): Promise<void> {
   process.send?.(server.port);
 }
 
-/** Sends so many requests, awaits as many replies, and begins anew. */
+/** Repeatedly sends `pipelined` requests and waits for all their replies. */
 class Client {
   replies = 0;
   readonly #socket: Socket;
   readonly #requests: Buffer;
   readonly #pipelined: number;
-  /** Of one reply; 0 until the first has come. */
+  /** The size of one reply; 0 until the first reply arrives. */
   #reply_bytes = 0;
   #received_bytes = 0;
 
@@ -79,16 +79,16 @@ async function measure(connections: number, pipelined: number, seconds: number):
   const server = fork(fileURLToPath(import.meta.url), [SERVE]);
   const [port] = await once(server, 'message');
   const clients = Array.from({ length: connections }, () => new Client(port, pipelined));
-  const look = async (): Promise<{ readonly cpu_us: number; readonly replies: number; readonly at_ms: number }> => {
+  const sample = async (): Promise<{ readonly cpu_us: number; readonly replies: number; readonly at_ms: number }> => {
     server.send('usage');
     const [{ user, system }] = await once(server, 'message');
     const replies = clients.reduce((sum, client) => sum + client.replies, 0);
     return { cpu_us: user + system, replies, at_ms: performance.now() };
   };
   await new Promise((resolve) => setTimeout(resolve, WARM_UP_MS));
-  const before = await look();
+  const before = await sample();
   await new Promise((resolve) => setTimeout(resolve, seconds * 1_000));
-  const after = await look();
+  const after = await sample();
   for (const client of clients) client.close();
   server.disconnect();
   await once(server, 'exit');

@@ -1,7 +1,7 @@
 /**
- * `npm run bench -- sites`: the replicas of a store in different places. 3 stores as processes on this machine, all traffic between
- * them through relays that hold it back by half a round trip in each direction; acknowledged items per second with many enqueues
- * under way, and the latency of a single one, for several round trips.
+ * `npm run bench -- sites`: the effect of network latency between replicas. Relays delay the traffic between three
+ * local replicas by half a round trip in each direction. For each round-trip time, it measures the throughput with many
+ * enqueues in flight and the latency of a single enqueue.
  */
 import { writeFile } from 'node:fs/promises';
 import type { Socket } from 'node:net';
@@ -14,10 +14,10 @@ import { relayPeers } from './common/relays.js';
 
 const USAGE = `usage: npm run bench -- sites [--round-trips MS,MS,...] [--seconds S] [--window N] [--json FILE]
 
-  --round-trips MS,...   between any two replicas (0,2,30,150)
-  --seconds S            of each measurement (5)
-  --window N             enqueues under way at a time (2000)
-  --json FILE            writes the figures`;
+  --round-trips MS,...   round-trip times between the replicas (0,2,30,150)
+  --seconds S            duration of each measurement (5)
+  --window N             enqueues in flight (2000)
+  --json FILE            write the results as JSON`;
 
 const TOPIC_ID = 1000;
 const LEASE_MS = 3_000;
@@ -34,20 +34,20 @@ const { values } = parseArgs({
   },
 });
 
-interface Figures {
+interface Metrics {
   readonly round_trip_ms: number;
   readonly items_per_s: number;
   readonly single_p50_ms: number;
 }
 
-/** Passes on what comes in, later. */
+/** Forwards the bytes and the close of `from` to `to`, after `delay_ms`. */
 function pipe(from: Socket, to: Socket, delay_ms: number): void {
   from.on('data', (bytes) => setTimeout(() => to.write(bytes), delay_ms));
   from.on('error', () => from.destroy());
   from.on('close', () => setTimeout(() => to.destroy(), delay_ms));
 }
 
-function measure(round_trip_ms: number, seconds: number, window: number): Promise<Figures> {
+function measure(round_trip_ms: number, seconds: number, window: number): Promise<Metrics> {
   return withFolder(async (folder) => {
     const cluster = await LocalCluster.prepare({ folder, consumers: 0, lease_ms: LEASE_MS });
     const relays = await relayPeers(cluster, 'store', (caller, callee) => {
@@ -65,7 +65,7 @@ function measure(round_trip_ms: number, seconds: number, window: number): Promis
 async function measureCluster(
   cluster: LocalCluster,
   { round_trip_ms, seconds, window }: Readonly<Record<'round_trip_ms' | 'seconds' | 'window', number>>,
-): Promise<Figures> {
+): Promise<Metrics> {
   await cluster.start();
   const producer = await Producer.open({ global_config_path: cluster.global_config_path });
   let next = 0;
@@ -101,12 +101,12 @@ async function measureCluster(
 }
 
 async function main(): Promise<void> {
-  const all: Figures[] = [];
+  const all: Metrics[] = [];
   console.log('round trip   items/s   one at a time, p50');
   for (const round_trip of values['round-trips'].split(',')) {
-    const figures = await measure(Number(round_trip), Number(values.seconds), Number(values.window));
-    all.push(figures);
-    const { round_trip_ms, items_per_s, single_p50_ms } = figures;
+    const metrics = await measure(Number(round_trip), Number(values.seconds), Number(values.window));
+    all.push(metrics);
+    const { round_trip_ms, items_per_s, single_p50_ms } = metrics;
     console.log(
       `${`${round_trip_ms} ms`.padEnd(10)} ${String(items_per_s).padStart(9)}   ${single_p50_ms.toFixed(1)} ms`,
     );

@@ -1,36 +1,35 @@
 /**
- * `npm run bench -- soak`: a long time at a share of what is possible, in which nothing may grow. 3 stores as processes, producer and
- * consumer in this one; each minute tells the rate, and what the stores took.
+ * `npm run bench -- soak`: checks that memory, open files and disk use stay flat under a long, steady load. Three
+ * replicas run as processes; producer and consumer run in this process. It prints one line per minute.
  */
 import { readdir, stat } from 'node:fs/promises';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import type { LocalCluster } from '../harness/local_cluster.js';
-import { closedCalls, paced } from './common/calls.js';
+import { measureClosedLoop, paced } from './common/calls.js';
 import type { Options } from './common/options.js';
-import { PIPELINE_SHAPE, Pipeline } from './common/pipeline.js';
+import { fixed, progress, whole } from './common/output.js';
+import { PIPELINE_SPEC, Pipeline } from './common/pipeline.js';
 import { runSubject } from './common/report.js';
 import { NO_LATENCIES, type Row } from './common/row.js';
 import { watchedStores, withCluster } from './common/servers.js';
 import { UsageWatch, usageOf } from './common/usage.js';
 import { driftOf, type Minute } from './soak/minutes.js';
 import { timeYardstick } from './soak/yardstick.js';
-import { median } from './storage/figures.js';
-import { fixed, progress, whole } from './storage/report.js';
+import { median } from './storage/medians.js';
 
 const MIB = 1024 * 1024;
-/** Of a soak that is shorter than that many minutes, a minute is a shorter time. */
+/** A run has at least this many intervals. In a shorter run, each "minute" is shortened to fit. */
 const MINUTES_MIN = 30;
 const MINUTE_MS = 60_000;
-const LOOKS_A_MINUTE = 60;
-/** For so many minutes is measured what is possible: a machine with neighbours does not keep the rate of its best seconds. */
-const MOST_MINUTES = 3;
+const SAMPLES_PER_MINUTE = 60;
+/** The peak rate is averaged over this many intervals, because a shared machine cannot sustain its best seconds. */
+const PEAK_MINUTES = 3;
 
 await runSubject(
   {
     subject: 'soak',
-    about:
-      'Enqueues and consumes for a long time at a share of what is possible: rate, memory, files and disk stay as they are.',
+    about: 'Runs at a share of the peak rate, and checks that throughput, memory, open files and disk use stay flat.',
     options: {
       engine: 'native',
       minutes: '30',
@@ -48,8 +47,8 @@ async function measure(options: Options): Promise<Row[]> {
   const rows: Row[] = [];
   for (const engine of options.engines) {
     for (const payload_bytes of options.numbers('size')) {
-      const shape = { ...PIPELINE_SHAPE, engine, queues: options.number('queues'), groups: options.number('groups') };
-      const figures = await withCluster(shape, async (cluster) => {
+      const shape = { ...PIPELINE_SPEC, engine, queues: options.number('queues'), groups: options.number('groups') };
+      const metrics = await withCluster(shape, async (cluster) => {
         const pipeline = await Pipeline.open(cluster, payload_bytes);
         try {
           return await soak(options, cluster, pipeline, { engine, payload_bytes });
@@ -57,13 +56,13 @@ async function measure(options: Options): Promise<Row[]> {
           await pipeline.close();
         }
       });
-      rows.push({ subject: 'soak', engine, case: 'soak', payload_bytes, concurrency: 0, ...NO_LATENCIES, ...figures });
+      rows.push({ subject: 'soak', engine, case: 'soak', payload_bytes, concurrency: 0, ...NO_LATENCIES, ...metrics });
     }
   }
   return rows;
 }
 
-type SoakFigures = Omit<
+type SoakMetrics = Omit<
   Row,
   'subject' | 'engine' | 'case' | 'payload_bytes' | 'concurrency' | keyof typeof NO_LATENCIES
 >;
@@ -73,17 +72,15 @@ async function soak(
   cluster: LocalCluster,
   pipeline: Pipeline,
   { engine, payload_bytes }: Pick<Row, 'engine' | 'payload_bytes'>,
-): Promise<SoakFigures> {
+): Promise<SoakMetrics> {
   const minutes_ms = options.number('minutes') * MINUTE_MS;
   const minute_ms = Math.min(MINUTE_MS, minutes_ms / MINUTES_MIN);
-  const seconds = (MOST_MINUTES * minute_ms) / 1_000;
+  const seconds = (PEAK_MINUTES * minute_ms) / 1_000;
   const calls = { seconds, items: 1, payload_bytes, servers: watchedStores(cluster), call: () => pipeline.pass() };
-  progress(`soak: ${engine}, what is possible, for ${whole(seconds)} s after a warm-up`);
-  const most = await closedCalls({ ...calls, callers: options.number('window') });
-  const rate = most.items_per_s * options.number('load');
-  progress(
-    `soak: ${whole(rate)} items/s of ${whole(most.items_per_s)} that are possible, for ${options.number('minutes')} min`,
-  );
+  progress(`soak: ${engine}, measuring the peak rate for ${whole(seconds)} s after a warm-up`);
+  const peak = await measureClosedLoop({ ...calls, callers: options.number('window') });
+  const rate = peak.items_per_s * options.number('load');
+  progress(`soak: ${whole(rate)} items/s (peak ${whole(peak.items_per_s)}), for ${options.number('minutes')} min`);
   let handled = 0;
   let failed = 0;
   let not_begun = 0;
@@ -99,12 +96,12 @@ async function soak(
   while (minutes.length < Math.round(minutes_ms / minute_ms)) {
     const before = handled;
     const began_ms = performance.now();
-    const taken = await takenUntil(cluster, from_ms + (minutes.length + 1) * minute_ms);
+    const usage_range = await sampleUntil(cluster, from_ms + (minutes.length + 1) * minute_ms);
     const at_ms = performance.now();
     const items_per_s = ((handled - before) * 1_000) / (at_ms - began_ms);
-    const minute = { items_per_s, ...taken };
+    const minute = { items_per_s, ...usage_range };
     minutes.push(minute);
-    tell((at_ms - from_ms) / MINUTE_MS, minute);
+    printMinute((at_ms - from_ms) / MINUTE_MS, minute);
   }
   const done = handled;
   const elapsed_s = (performance.now() - from_ms) / 1_000;
@@ -120,13 +117,13 @@ async function soak(
 }
 
 /**
- * What each store took until then: the least of memory and open files, where garbage, a tenth of the memory, and connections of clients
- * come and go; the most of the disk, where the log gives whole segments back at once.
+ * Samples each store until `until_ms`. It keeps the minimum of memory and open files, because garbage and client
+ * connections fluctuate. It keeps the maximum of disk use, because the log frees whole segments at once.
  */
-async function takenUntil(cluster: LocalCluster, until_ms: number): Promise<Omit<Minute, 'items_per_s'>> {
-  const pause_ms = (until_ms - performance.now()) / LOOKS_A_MINUTE;
+async function sampleUntil(cluster: LocalCluster, until_ms: number): Promise<Omit<Minute, 'items_per_s'>> {
+  const pause_ms = (until_ms - performance.now()) / SAMPLES_PER_MINUTE;
   const all = (value: number): number[] => cluster.stores.map(() => value);
-  const taken = { rss_mib: all(Infinity), fds: all(Infinity), disk_mib: all(0) };
+  const usage_range = { rss_mib: all(Infinity), fds: all(Infinity), disk_mib: all(0) };
   const yardsticks_us: number[] = [];
   do {
     await delay(pause_ms);
@@ -137,22 +134,22 @@ async function takenUntil(cluster: LocalCluster, until_ms: number): Promise<Omit
         readdir(`/proc/${pid}/fd`).catch(() => []),
         folderBytes(cluster.storeFolder(store)),
       ]);
-      taken.rss_mib[store] = Math.min(taken.rss_mib[store] ?? 0, (usage?.rss_bytes ?? 0) / MIB);
-      taken.fds[store] = Math.min(taken.fds[store] ?? 0, files.length);
-      taken.disk_mib[store] = Math.max(taken.disk_mib[store] ?? 0, disk_bytes / MIB);
+      usage_range.rss_mib[store] = Math.min(usage_range.rss_mib[store] ?? 0, (usage?.rss_bytes ?? 0) / MIB);
+      usage_range.fds[store] = Math.min(usage_range.fds[store] ?? 0, files.length);
+      usage_range.disk_mib[store] = Math.max(usage_range.disk_mib[store] ?? 0, disk_bytes / MIB);
     }
   } while (performance.now() < until_ms);
-  return { ...taken, yardstick_us: median(yardsticks_us) };
+  return { ...usage_range, yardstick_us: median(yardsticks_us) };
 }
 
-/** Of all files below; some may vanish meanwhile. */
+/** Sums the file sizes below a folder, ignoring files that are deleted meanwhile. */
 async function folderBytes(folder: string): Promise<number> {
   const names = await readdir(folder, { recursive: true }).catch(() => []);
   const sizes = await Promise.all(names.map((name) => stat(join(folder, name)).catch(() => null)));
   return sizes.reduce((sum, found) => sum + (found?.isFile() === true ? found.size : 0), 0);
 }
 
-function tell(minutes: number, { items_per_s, rss_mib, fds, disk_mib, yardstick_us }: Minute): void {
+function printMinute(minutes: number, { items_per_s, rss_mib, fds, disk_mib, yardstick_us }: Minute): void {
   const list = (values: readonly number[], digits = 0): string => values.map((value) => fixed(value, digits)).join(' ');
   const memory = `RSS ${list(rss_mib, 1)} MiB, ${list(fds)} files, disk ${list(disk_mib)} MiB`;
   console.log(

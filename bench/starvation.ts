@@ -10,12 +10,12 @@ import type { LocalCluster } from '../harness/local_cluster.js';
 import { withCleanup, withFolder } from './common/cleanup.js';
 import { latenciesOf } from './common/latencies.js';
 import type { Engine, Options } from './common/options.js';
+import { progress } from './common/output.js';
 import { runSubject } from './common/report.js';
 import { NO_COST, type Row } from './common/row.js';
 import { withBusyProcesses } from './starvation/busy_processes.js';
 import { KeyedLoad, PAYLOAD_BYTES, type Sdk } from './starvation/keyed_load.js';
 import { MasterCounter } from './starvation/master_counter.js';
-import { progress } from './storage/report.js';
 
 const THIS_CHECKOUT = fileURLToPath(new URL('../..', import.meta.url));
 
@@ -56,8 +56,8 @@ async function measure(options: Options): Promise<Row[]> {
     for (let round = 1; round <= options.number('rounds'); round += 1) {
       for (const checkout of checkouts) {
         progress(`starvation: ${engine}, ${checkout.name} checkout, round ${round}`);
-        const figures = await withServers(checkout, engine, options, (cluster) => run(checkout, cluster, options));
-        rows.push({ subject: 'starvation', engine, case: `${checkout.name} checkout, round ${round}`, ...figures });
+        const metrics = await withServers(checkout, engine, options, (cluster) => run(checkout, cluster, options));
+        rows.push({ subject: 'starvation', engine, case: `${checkout.name} checkout, round ${round}`, ...metrics });
       }
     }
   }
@@ -117,7 +117,7 @@ async function run(
         concurrency,
         items_per_s: load.enqueue_ms.length / seconds,
         failed: [...load.failures.values()].reduce((sum, count) => sum + count, 0),
-        details: { lost_items, ...(await masters.figures()), ...Object.fromEntries(load.failures) },
+        details: { lost_items, ...(await masters.metrics()), ...Object.fromEntries(load.failures) },
         ...latenciesOf(load.enqueue_ms),
         ...NO_COST,
       };

@@ -1,24 +1,24 @@
 /**
- * `npm run bench -- storage`: the two log engines side by side on this machine's disk, without network and Paxos. What the disk
- * itself can do is measured in the same run. docs/benchmarks.md says what the figures mean.
+ * `npm run bench -- storage`: compares the two log engines, without network and Paxos. The same run measures the raw
+ * disk. docs/internals/benchmarks.md explains the results.
  */
 import { mkdir, writeFile } from 'node:fs/promises';
 import { cpus, tmpdir } from 'node:os';
 import { withFolder } from './common/cleanup.js';
 import type { Options } from './common/options.js';
+import { endProgress } from './common/output.js';
 import { readOptions } from './common/report.js';
 import { runAdd } from './storage/add.js';
 import { runAppends } from './storage/appends.js';
 import { runFilledLog } from './storage/filled_log.js';
 import { runMemory } from './storage/memory.js';
-import { endProgress } from './storage/report.js';
 
 const SCHEMA_VERSION = 1;
 const SECTIONS = ['appends', 'add', 'reads', 'recovery', 'memory'];
 
 const asked = readOptions({
   subject: 'storage',
-  about: 'Measures both log engines by turns, without network and Paxos. Size and concurrency are those of appends.',
+  about: 'Measures both log engines in alternation, without network and Paxos. Size and concurrency apply to appends.',
   options: {
     engine: 'both',
     size: '128,1024,16384',

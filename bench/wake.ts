@@ -1,22 +1,22 @@
 /**
- * `npm run bench -- wake`: how soon the handler of an item is called whose queue was idle, at default settings. 3 stores as processes,
- * producer and consumer in this one; one item at a time, 100 to 200 ms after the one before it, into one of the queues.
+ * `npm run bench -- wake`: the latency from enqueue to handler on an idle queue, with default settings. Three replicas
+ * run as processes; producer and consumer run in this process. Single items are sent 100 to 200 ms apart.
  */
 import { type FileHandle, open } from 'node:fs/promises';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { latenciesOf } from './common/latencies.js';
 import type { Engine, Options } from './common/options.js';
+import { progress } from './common/output.js';
 import { Pipeline } from './common/pipeline.js';
 import { runSubject } from './common/report.js';
 import { NO_COST, type Row } from './common/row.js';
 import { withCluster } from './common/servers.js';
-import { progress } from './storage/report.js';
 
 const PAUSE_MS = 100;
-/** By then the consumer knows that its queues are silent, and asks for many of them at once. */
-const SILENT_MS = 6_000;
-/** Before any item counts, so many callers enqueue so many each: servers have long been at work where queues are idle. */
+/** After this time, the consumer treats its queues as idle, and polls many of them in one request. */
+const IDLE_AFTER_MS = 6_000;
+/** The callers of the warm-up, and the items of each. In production, even idle queues are on warm servers. */
 const WARM_UP = { callers: 100, items: 200 };
 const BLOCK = Buffer.alloc(4096, 'w');
 
@@ -80,10 +80,10 @@ async function warmUp(pipeline: Pipeline): Promise<void> {
     for (let item = 0; item < WARM_UP.items; item += 1) await pipeline.pass();
   });
   await Promise.all(callers);
-  await delay(SILENT_MS);
+  await delay(IDLE_AFTER_MS);
 }
 
-/** What the disk alone takes, once for each item: it stands still now and then. */
+/** Times a raw write and sync. One is taken before each item, to reveal disk stalls. */
 async function sync(disk: FileHandle): Promise<number> {
   const began_ms = performance.now();
   await disk.write(BLOCK, 0, BLOCK.length, 0);

@@ -1,4 +1,4 @@
-// `npm run bench -- NAME [options]`: builds and runs bench/NAME.ts; without a name lists what there is.
+// `npm run bench -- NAME [options]`: builds and runs bench/NAME.ts. Without a name, it lists the benchmarks.
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { readdirSync, readFileSync } from 'node:fs';
@@ -14,7 +14,7 @@ const subjects = readdirSync(folder)
   .map((file) => file.slice(0, -'.ts'.length))
   .sort();
 
-/** The first sentence of what a subject's file says about it. */
+/** Returns the first sentence of a benchmark's header comment. */
 function about(subject) {
   const text = readFileSync(new URL(`${subject}.ts`, folder), 'utf8').replace(/\n \* ?/g, ' ');
   return /`npm run bench -- \w+`: (.+?)[.;] /.exec(text)?.[1] ?? '';
@@ -22,18 +22,18 @@ function about(subject) {
 
 const [name, ...args] = process.argv.slice(2);
 if (name === undefined || name === '--help') {
-  console.log('usage: npm run bench -- SUBJECT [options]; --help after it tells its options\n');
+  console.log('usage: npm run bench -- SUBJECT [options]; SUBJECT --help lists the options\n');
   for (const subject of subjects) console.log(`  ${subject.padEnd(12)} ${about(subject)}`);
 } else if (!subjects.includes(name)) {
-  console.error(`no such subject: ${name}; there are ${subjects.join(', ')}`);
+  console.error(`unknown benchmark ${name}; use one of ${subjects.join(', ')}`);
   process.exitCode = EXIT_USAGE;
 } else {
   install(root);
   await build();
-  // Room for the calls that are under way, as the guide advises.
+  // A large young generation holds the calls in flight, as recommended for producers in docs/guide/producing.md.
   const node_args = ['--max-semi-space-size=64', '--heap-growing-percent=300', `dist/bench/${name}.js`];
   const child = spawn(process.execPath, [...node_args, ...args], { cwd: root, stdio: 'inherit' });
-  // It cleans up before it ends. A terminal tells it too, which does no harm.
+  // Forward signals, so that the benchmark cleans up. It tolerates a duplicate signal from the terminal.
   for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP']) process.on(signal, () => child.kill(signal));
   const [status] = await once(child, 'exit');
   process.exitCode = status ?? 1;

@@ -3,13 +3,13 @@ import { join } from 'node:path';
 import { assert } from '../../src/ts/errors.js';
 import { openFilled } from '../storage/disk_limit.js';
 
-/** What is written over again and again. */
+/** The size of the preallocated file, which is overwritten in a cycle. */
 const FILLED_BYTES = 16 * 1024 * 1024;
-/** What a file that grows takes of the disk at most: then it begins anew. */
+/** A growing file wraps around at this size. */
 const GROWN_BYTES_MAX = 4 * 1024 * 1024 * 1024;
 const BLOCK_BYTES = 4096;
 
-/** Writes whatever has come with one write and one sync; then whatever came meanwhile. */
+/** Writes all pending data with one write and one sync, and then repeats with the data that arrived meanwhile. */
 export class GroupCommit {
   readonly #descriptor: number;
   readonly #file_bytes: number;
@@ -19,8 +19,8 @@ export class GroupCommit {
   #position = 0;
 
   /**
-   * `grows`: what was written stays, else the same blocks are used again.
-   * `onDurable` hears of the bytes of each write, once they are on the disk.
+   * If `grows`, it appends to a new file; otherwise it overwrites preallocated blocks. `onDurable` receives the byte
+   * count of each write after its sync.
    */
   constructor(folder: string, grows: boolean, onDurable: (bytes: number) => void) {
     this.#descriptor = openFilled(join(folder, `bare.${process.pid}`), grows ? 0 : FILLED_BYTES);
@@ -40,9 +40,9 @@ export class GroupCommit {
     this.#busy = true;
     if (this.#position + bytes > this.#file_bytes) this.#position = 0;
     writev(this.#descriptor, batch, this.#position, (failed, written) => {
-      assert(failed === null && written === bytes, 'the disk takes what is written');
+      assert(failed === null && written === bytes, 'the write succeeds in full');
       fdatasync(this.#descriptor, (not_synced) => {
-        assert(not_synced === null, 'the disk syncs');
+        assert(not_synced === null, 'the sync succeeds');
         this.#onDurable(bytes);
         if (this.#waiting.length > 0) this.#write();
         else this.#busy = false;

@@ -1,6 +1,6 @@
 /**
- * One of the three processes of `npm run bench -- bare`. Its arguments: a folder for its file, how long each request is, whether the
- * file grows, and the ports of the two that follow it, if it leads. It tells its own port.
+ * A server process of `npm run bench -- bare`. Its arguments are a data folder, the request size, whether its file
+ * grows and, for the leader, the ports of the two followers. It sends its own port to the parent process.
  */
 import { connect, createServer, type Socket } from 'node:net';
 import { assert } from '../../src/ts/errors.js';
@@ -11,27 +11,27 @@ const [folder = '', request_length = '', grow = '', ...followers] = process.argv
 const request_bytes = Number(request_length);
 const grows = grow === 'true';
 
-/** Syncs what comes, and sends back how many requests of the connection are on the disk. */
+/** Syncs the leader's bytes, and replies with the number of requests that are durable. */
 function follow(leader: Socket): void {
   let durable_bytes = 0;
   const disk = new GroupCommit(folder, grows, (bytes) => {
     durable_bytes += bytes;
-    const told = Buffer.allocUnsafe(4);
-    told.writeUInt32LE(Math.floor(durable_bytes / request_bytes));
-    leader.write(told);
+    const ack = Buffer.allocUnsafe(4);
+    ack.writeUInt32LE(Math.floor(durable_bytes / request_bytes));
+    leader.write(ack);
   });
   leader.on('data', (piece) => disk.add(piece));
 }
 
-/** Requests that are on the disks of two of the three are answered. */
+/** Forwards requests to the followers, and answers each once two of the three processes have synced it. */
 class Leader {
-  /** By disk, how many are there; the own one is the first. */
+  /** The number of durable requests on each process. Index 0 is the leader. */
   readonly #durable = [0, 0, 0];
   readonly #disk: GroupCommit;
   readonly #followers: readonly Socket[];
   #pieces: Buffer[] = [];
   #durable_bytes = 0;
-  /** Who waits for an answer, in the order of the requests. */
+  /** The clients that wait for a reply, in request order. */
   #clients: Socket[] = [];
   #answered = 0;
 
@@ -42,14 +42,14 @@ class Leader {
     });
     this.#followers = ports.map((port, index) => {
       const follower = connect({ port, host: '127.0.0.1', noDelay: true });
-      return follower.on('data', (told) => this.#stored(index + 1, told.readUInt32LE(told.length - 4)));
+      return follower.on('data', (ack) => this.#stored(index + 1, ack.readUInt32LE(ack.length - 4)));
     });
   }
 
   serve(client: Socket): void {
     let received_bytes = 0;
     client.on('data', (piece) => {
-      if (this.#pieces.length === 0) setImmediate(() => this.#passOn());
+      if (this.#pieces.length === 0) setImmediate(() => this.#forward());
       this.#pieces.push(piece);
       received_bytes += piece.length;
       if (received_bytes % request_bytes === 0) this.#clients.push(client);
@@ -57,8 +57,8 @@ class Leader {
     client.on('error', () => client.destroy());
   }
 
-  /** What came in one turn goes together. */
-  #passOn(): void {
+  /** Forwards and writes, as one batch, the bytes received in this event-loop turn. */
+  #forward(): void {
     const together = Buffer.concat(this.#pieces);
     this.#pieces = [];
     for (const follower of this.#followers) follower.write(together);
@@ -79,7 +79,7 @@ const leader = followers.length > 0 ? new Leader(followers.map(Number)) : null;
 const server = createServer({ noDelay: true }, (socket) => (leader === null ? follow(socket) : leader.serve(socket)));
 server.listen(0, '127.0.0.1', () => {
   const address = server.address();
-  assert(address !== null && typeof address === 'object', 'it listens at a port');
+  assert(address !== null && typeof address === 'object', 'the server has a TCP port');
   process.send?.(address.port);
 });
 process.once('disconnect', () => process.exit());

@@ -1,38 +1,39 @@
 /**
- * Callers of plain Adds that cost next to nothing, as programs in C++ do: each has a connection of its own and writes the same bytes
- * again and again, so that the figures are those of the stores.
+ * Minimal clients for Add requests. Each has its own connection and resends one prebuilt request, so the benchmark
+ * measures the stores and not the SDK.
  */
 import { once } from 'node:events';
 import { connect, type Socket } from 'node:net';
 import type { LocalCluster } from '../../harness/local_cluster.js';
-import { encode } from '../../src/ts/protocol/messages.js';
 import { RESULT_HEADER_WRITTEN, rpcPath } from '../../src/ts/rpc/envelope.js';
 import { addBody, bytesOf } from '../../src/ts/store_client/add_body.js';
-import { NO_CURSOR, TOPIC_ID } from './queues.js';
+import { encodeItem, TOPIC_ID } from './queues.js';
 
 const HEAD_END = '\r\n\r\n';
-const TAKEN = `\r\n${RESULT_HEADER_WRITTEN}: 0\r\n`;
+const SUCCESS = `\r\n${RESULT_HEADER_WRITTEN}: 0\r\n`;
 
-export interface BareAdd {
+/** The content of the Add request that one caller sends. */
+interface BareAdd {
   readonly queue_id: number;
   readonly items: number;
   readonly payload_bytes: number;
 }
 
+/** A pool of `BareCaller`s that connect to the current master on demand. */
 export class BareCallers {
   readonly #cluster: LocalCluster;
   readonly #addOf: (caller: number) => BareAdd;
   readonly #callers = new Map<number, BareCaller>();
-  /** The store that leads, for all who look for it at the same time. */
+  /** The pending lookup of the master, which concurrent callers share. */
   #master: Promise<number> | null = null;
 
-  /** `addOf` says what each caller adds. */
+  /** `addOf` returns the request content of each caller. */
   constructor(cluster: LocalCluster, addOf: (caller: number) => BareAdd) {
     this.#cluster = cluster;
     this.#addOf = addOf;
   }
 
-  /** One Add of a caller; false if no store took it: the next one goes to whoever is the master then. */
+  /** Sends one Add. Resolves to false if it failed; the caller's next Add then reconnects to the current master. */
   async enqueue(caller: number): Promise<boolean> {
     const open = this.#callers.get(caller) ?? (await this.#open(caller));
     if (await open?.add()) return true;
@@ -45,19 +46,14 @@ export class BareCallers {
     for (const caller of this.#callers.values()) caller.close();
   }
 
-  /** Null if nobody answers there. */
+  /** Resolves to null if the connection fails. */
   async #open(caller: number): Promise<BareCaller | null> {
     this.#master ??= this.#cluster.master().finally(() => {
       this.#master = null;
     });
     const master = this.#cluster.storeAddress(await this.#master);
     const { queue_id, items, payload_bytes } = this.#addOf(caller);
-    const item = encode('QItem', {
-      buffer: Buffer.alloc(payload_bytes, 'x'),
-      consumer_group_ids: NO_CURSOR,
-      pub_id: 1,
-      meta: { topic_id: TOPIC_ID, handle_id: 1, pub_id: 1, uin: BigInt(caller + 1) },
-    });
+    const item = encodeItem(Buffer.alloc(payload_bytes, 'x'), BigInt(caller + 1));
     const route = { topic_id: TOPIC_ID, store_id: 1, queue_id };
     const all = Array.from({ length: items }, () => item);
     const body = bytesOf(addBody(route, all, master));
@@ -74,12 +70,12 @@ export class BareCallers {
   }
 }
 
-/** One of them, on a socket that connects or is connected. */
+/** Sends one prebuilt request repeatedly on a socket, which may still be connecting. */
 export class BareCaller {
   readonly #socket: Socket;
   readonly #request: Uint8Array;
   #reply = '';
-  #settle: (taken: boolean) => void = () => undefined;
+  #settle: (succeeded: boolean) => void = () => undefined;
 
   constructor(socket: Socket, request: Uint8Array) {
     this.#socket = socket;
@@ -90,7 +86,7 @@ export class BareCaller {
     socket.on('close', () => this.#settle(false));
   }
 
-  /** Sends the request; resolves to whether it was taken. */
+  /** Sends the request, and resolves to whether it succeeded. */
   add(): Promise<boolean> {
     return new Promise((resolve) => {
       this.#settle = resolve;
@@ -110,6 +106,6 @@ export class BareCaller {
     const [, body_bytes = 0] = /\r\nContent-Length: (\d+)/.exec(head) ?? [];
     if (end < 0 || this.#reply.length < head.length + Number(body_bytes)) return;
     this.#reply = '';
-    this.#settle(head.includes(TAKEN));
+    this.#settle(head.includes(SUCCESS));
   }
 }

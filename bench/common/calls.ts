@@ -1,55 +1,57 @@
 /**
- * Calls under load, measured for a bounded time after a warm-up. A closed load has callers that each wait for their answer before
- * the next call; an open one begins calls at a rate, whether earlier ones were answered or not. A call costs one promise besides its own:
- * with 10,000 under way in this process all others would be part of the figures.
+ * Generates load and measures it after a warm-up. In a closed loop, each caller waits for its reply before it calls
+ * again. In an open loop, calls start at a fixed rate. The generator adds only one promise to each call: with 10,000
+ * calls in flight, more would distort the results.
  */
 import { setTimeout as delay } from 'node:timers/promises';
 import { LatencyHistogram } from './latencies.js';
 import type { Cost, Latencies } from './row.js';
 import { UsageWatch, type WatchedServer } from './usage.js';
 
-/** The first part of what is measured comes on top, unmeasured: this share of it, at least `WARM_UP_MIN_MS`. */
+/** An unmeasured warm-up precedes each measurement. It lasts this share of it, and at least `WARM_UP_MIN_MS`. */
 const WARM_UP_SHARE = 0.2;
 const WARM_UP_MIN_MS = 300;
-/** What a timer is late by itself, which is no wait that the load would have made anybody suffer. */
+/** The normal lateness of a timer, which does not count as latency. */
 const TIMER_MS = 2;
 
+/** Describes the calls to measure. */
 export interface MeasuredCalls {
   readonly seconds: number;
-  /** Of one call. */
+  /** Items per call. */
   readonly items: number;
   readonly payload_bytes: number;
-  /** Whose cost is watched, besides this process. */
+  /** The servers whose resource usage is measured, in addition to this process. */
   readonly servers: readonly WatchedServer[];
-  /** False: it failed. */
+  /** Makes one call, and resolves to false if it failed. */
   readonly call: (caller: number) => Promise<boolean>;
-  /** The warm-up is over. */
+  /** Called when the warm-up ends. */
   readonly onStart?: () => void;
 }
 
-export interface CallFigures extends Latencies, Cost {
+/** The results of one measurement. */
+export interface CallStats extends Latencies, Cost {
   readonly items_per_s: number;
   readonly failed: number;
 }
 
-/** So many callers, one call of each at a time. */
-export function closedCalls(options: MeasuredCalls & { readonly callers: number }): Promise<CallFigures> {
+/** Measures a closed loop of `callers` callers, each with one call in flight. */
+export function measureClosedLoop(options: MeasuredCalls & { readonly callers: number }): Promise<CallStats> {
   return measured(options, (call, signal) => {
     const run = (caller: number): Promise<void> =>
       new Promise((resolve) => {
-        const goOn = (): void => (signal.aborted ? resolve() : call(caller, performance.now(), goOn));
-        goOn();
+        const callAgain = (): void => (signal.aborted ? resolve() : call(caller, performance.now(), callAgain));
+        callAgain();
       });
     return Promise.all(Array.from({ length: options.callers }, (_, caller) => run(caller)));
   });
 }
 
-/** Calls at a rate. The time of a call runs from when it was due, not from when this busy process came to it. */
-export function openCalls(options: MeasuredCalls & { readonly calls_per_s: number }): Promise<CallFigures> {
+/** Measures an open loop. Latency counts from when a call was due, even if this process started it late. */
+export function measureOpenLoop(options: MeasuredCalls & { readonly calls_per_s: number }): Promise<CallStats> {
   return measured(options, (call, signal) => begin(options.calls_per_s, signal, call));
 }
 
-/** Begins calls at a rate until `signal` fires or one rejects; resolves when all have ended, or rejects then. */
+/** Starts calls at a rate until `signal` fires or a call rejects. Settles when all started calls have ended. */
 export async function paced(
   calls_per_s: number,
   signal: AbortSignal,
@@ -65,8 +67,8 @@ export async function paced(
 }
 
 /**
- * The same with calls that say when they end. They are counted only: of thousands in a Set V8 finds out late which of them have ended, and
- * copies those that have not.
+ * Like `paced`, for calls that report their end through a callback. It only counts the calls in flight: a Set of
+ * thousands would keep ended calls alive, and V8's minor collections would have to copy them.
  */
 async function begin(calls_per_s: number, signal: AbortSignal, call: Call): Promise<void> {
   const from_ms = performance.now();
@@ -91,13 +93,13 @@ async function begin(calls_per_s: number, signal: AbortSignal, call: Call): Prom
   });
 }
 
-/** Makes a call that began then, and calls `onEnd` when it has its answer. */
+/** Makes a call whose latency counts from `began_ms`, and calls `onEnd` when it completes. */
 type Call = (caller: number, began_ms: number, onEnd: () => void) => void;
 
 async function measured(
   { seconds, items, payload_bytes, servers, call, onStart }: MeasuredCalls,
   load: (call: Call, signal: AbortSignal) => Promise<unknown>,
-): Promise<CallFigures> {
+): Promise<CallStats> {
   const times = new LatencyHistogram();
   let failed = 0;
   let counts = false;
@@ -110,7 +112,7 @@ async function measured(
         onEnd();
       } else {
         failed += 1;
-        // What is refused at once must not keep the timers from their turn.
+        // Without this delay, calls that fail at once would starve the timers.
         setTimeout(onEnd, 1);
       }
     };

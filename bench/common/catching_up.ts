@@ -1,8 +1,8 @@
-/** How far a replica is behind the master. */
+/** Observes the replication progress of a store. */
 import type { LocalCluster } from '../../harness/local_cluster.js';
 import { until } from './until.js';
 
-/** Waits until the store has applied, in one group after the other, what the master had a moment before. */
+/** Waits until the store has caught up with the master in each Paxos group, checking the groups in sequence. */
 export async function caughtUp(cluster: LocalCluster, store: number, groups: number): Promise<void> {
   for (let group = 0; group < groups; group += 1) {
     const master = await cluster.master(group);

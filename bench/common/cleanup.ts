@@ -1,18 +1,18 @@
-/** A benchmark leaves nothing behind: no process, no file, also when somebody ends it. */
+/** Removes a benchmark's processes and files when it ends, even if a signal ends it. */
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 
 const SIGNALS = ['SIGINT', 'SIGTERM', 'SIGHUP'] as const;
-/** What shells give a program that SIGINT ended; here for all of them. */
+/** The shell convention for SIGINT, used here for all of `SIGNALS`. */
 const INTERRUPTED_EXIT_CODE = 130;
 
-/** What is to be undone, the newest last. */
+/** The pending cleanups, oldest first. */
 const undos: (() => Promise<unknown>)[] = [];
-/** Once a signal came nobody comes back from `withCleanup`: who waits for this does so until the process ends. */
+/** Set by a signal to a promise that never settles, so that `withCleanup` does not return before the process exits. */
 let interrupted: Promise<never> | null = null;
 
-/** Calls `use`, then `undo`; the latter also if a signal ends this process meanwhile. */
+/** Calls `use`, then `undo`. It also calls `undo` if a signal interrupts the process. */
 export async function withCleanup<T>(undo: () => Promise<unknown>, use: () => Promise<T>): Promise<T> {
   if (undos.length === 0) for (const signal of SIGNALS) process.on(signal, interrupt);
   undos.push(undo);
@@ -30,10 +30,10 @@ export async function withCleanup<T>(undo: () => Promise<unknown>, use: () => Pr
   }
 }
 
-/** Calls `use` with a new folder for temporary files. */
+/** Calls `use` with a new temporary folder, and removes the folder afterwards. */
 export async function withFolder<T>(use: (folder: string) => Promise<T>, parent = tmpdir()): Promise<T> {
   const folder = await mkdtemp(join(parent, 'phxqueue-bench-'));
-  // A log that is still open may make files meanwhile.
+  // Retry, because a log that is still open may create files during the removal.
   const remove = (): Promise<void> => rm(folder, { recursive: true, force: true, maxRetries: 5 });
   return withCleanup(remove, () => use(folder));
 }
@@ -41,11 +41,11 @@ export async function withFolder<T>(use: (folder: string) => Promise<T>, parent 
 async function interrupt(): Promise<void> {
   if (interrupted !== null) return;
   interrupted = new Promise(() => undefined);
-  // What is under way fails now, which tells nobody anything.
+  // Calls in flight will fail as the servers stop. Those errors are noise.
   process.on('uncaughtException', () => undefined);
-  console.error('\ninterrupted: stops its servers and removes its files');
+  console.error('\ninterrupted: stopping the servers and removing temporary files');
   const newest_first = undos.toReversed();
-  // Twice: what is under way may have started a server meanwhile.
+  // Clean up twice, because the interrupted code may start a server during the first pass.
   for (const undo of [...newest_first, ...newest_first]) await undo().catch((error: unknown) => console.error(error));
   process.exit(INTERRUPTED_EXIT_CODE);
 }

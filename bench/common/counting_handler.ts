@@ -1,18 +1,18 @@
-/** A handler that does nothing but count. Its process leaves a file with that when it ends. */
+/** A handler that only counts items. Its worker process writes the counts to a file on exit. */
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { HandlerResult } from '../../src/ts/consumer/handler.js';
 
-/** Variable of the environment that names the folder for the files. */
+/** The environment variable that names the folder for the count files. */
 export const COUNTS_FOLDER = 'BENCH_COUNTS_FOLDER';
 
-/** Of one process. */
+/** The counts of one worker process. */
 export interface HandlerCounts {
   readonly handled: number;
-  /** When the first and the last item came, in milliseconds since 1970. */
+  /** When the first and the last item arrived, in Unix milliseconds. */
   readonly first_at_ms: number;
   readonly last_at_ms: number;
-  /** Since the first item. */
+  /** CPU time since the first item. */
   readonly cpu_s: number;
   readonly rss_mib: number;
 }
@@ -24,6 +24,7 @@ let first_at_ms = 0;
 let last_at_ms = 0;
 let cpu_before: NodeJS.CpuUsage | undefined;
 
+/** Counts one item. */
 export default async function count(): Promise<HandlerResult> {
   last_at_ms = Date.now();
   if (handled === 0) {

@@ -2,8 +2,8 @@ import { createHistogram } from 'node:perf_hooks';
 import type { Latencies } from './row.js';
 
 /**
- * Times of calls, to a microsecond or four digits, in memory of a fixed size. An array of millions stops the process whenever it grows,
- * and the calls that wait meanwhile would be the p99.
+ * Records latencies in fixed memory, with a precision of one microsecond or four significant digits. An array of
+ * millions of samples would pause the process whenever it grew, and those pauses would determine the p99.
  */
 export class LatencyHistogram {
   readonly #times_us = createHistogram({ figures: 4 });
@@ -16,13 +16,13 @@ export class LatencyHistogram {
     this.#times_us.record(Math.max(1, Math.round(time_ms * 1_000)));
   }
 
-  /** The quantiles that the storage benchmark tells; NaN without any time. */
+  /** Returns the quantiles for the storage benchmark; NaN without samples. */
   microseconds(): { readonly p50_us: number; readonly p99_us: number } {
     const at = (percent: number): number => (this.count === 0 ? Number.NaN : this.#times_us.percentile(percent));
     return { p50_us: at(50), p99_us: at(99) };
   }
 
-  /** The quantiles that a row tells; null without any time. */
+  /** Returns the quantiles for a `Row`; null without samples. */
   quantiles(): Latencies {
     const at = (percent: number): number | null =>
       this.count === 0 ? null : this.#times_us.percentile(percent) / 1_000;

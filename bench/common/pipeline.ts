@@ -1,32 +1,32 @@
-/** Producer and consumer in this process: each item is followed until its handler is called. */
-import { join } from 'node:path';
 import type { LocalCluster } from '../../harness/local_cluster.js';
-import { Consumer } from '../../src/ts/consumer/consumer.js';
+import type { Consumer } from '../../src/ts/consumer/consumer.js';
 import { Producer } from '../../src/ts/producer/producer.js';
 import { EnqueueError } from '../../src/ts/store_client/enqueue_error.js';
 import { TOPIC_ID } from './queues.js';
-import type { Shape } from './servers.js';
+import { type ClusterSpec, consumerOf } from './servers.js';
 
-/** What a deployment needs for a pipeline. A consumer does not rest after Gets that found few items: each item counts. */
-export const PIPELINE_SHAPE: Shape = { consumers: 1, queue_info: { sleep_us_on_get_size_too_small: 0 } };
+/**
+ * The cluster settings for a `Pipeline`. The consumer does not pause after a small Get, because latency matters here.
+ */
+export const PIPELINE_SPEC: ClusterSpec = { consumers: 1, queue_info: { sleep_us_on_get_size_too_small: 0 } };
 
-/** Items between producer and handlers; more are refused. */
+/** The most items between producer and handler. The pipeline rejects further items. */
 const UNHANDLED_MAX = 100_000;
 
+/** Runs a producer and a consumer in this process, and tracks each item from `enqueue` to its handler. */
 export class Pipeline {
   readonly #producer: Producer;
   readonly #consumer: Consumer;
   readonly #buffer: Buffer;
-  /** By the keys of the items that were not handled yet. */
+  /** The callbacks of the items that are not handled yet, by uin. */
   readonly #waiting = new Map<bigint, () => void>();
   #last = 0n;
 
-  /** Resolves when a first item was handled. */
+  /** Resolves once a first item has been handled, which proves that the consumer is running. */
   static async open(cluster: LocalCluster, payload_bytes: number): Promise<Pipeline> {
     const { global_config_path } = cluster;
     const producer = await Producer.open({ global_config_path });
     const pipeline = new Pipeline(cluster, producer, payload_bytes);
-    // From then on the consumer is at work.
     await pipeline.pass();
     return pipeline;
   }
@@ -34,27 +34,26 @@ export class Pipeline {
   private constructor(cluster: LocalCluster, producer: Producer, payload_bytes: number) {
     this.#producer = producer;
     this.#buffer = Buffer.alloc(payload_bytes, 'p');
-    this.#consumer = new Consumer({
-      global_config_path: cluster.global_config_path,
-      ...cluster.consumerIdentity(0),
-      dead_letter_path: join(cluster.folder, 'data', 'dead_letters.jsonl'),
+    this.#consumer = consumerOf(cluster, {
       handlers: {
         1: async ({ uin }) => {
           this.#waiting.get(uin)?.();
           return 'OK';
         },
       },
-      log: () => undefined,
     });
     this.#consumer.start();
   }
 
-  /** Whether so many items are on their way that `pass` refuses more, without asking a store. */
+  /** Whether `pass` rejects new items because too many are in flight. */
   get is_full(): boolean {
     return this.#waiting.size >= UNHANDLED_MAX;
   }
 
-  /** Enqueues an item; resolves when it was handled, to false if it was refused. `onAcknowledged` comes before, or after. */
+  /**
+   * Enqueues an item. Resolves to true once it is handled, or to false if it was rejected. `onAcknowledged` may be
+   * called before or after the handler.
+   */
   async pass(onAcknowledged?: () => void): Promise<boolean> {
     if (this.is_full) return false;
     this.#last += 1n;
@@ -73,7 +72,7 @@ export class Pipeline {
     }
   }
 
-  /** The same for so many items in one call: resolves when all were handled, to false if any was refused. */
+  /** Like `pass`, for `items` items in one call. Resolves to false if any item was rejected. */
   passBatch(items: number, onAcknowledged?: () => void): Promise<boolean> {
     return items === 1 ? this.pass(onAcknowledged) : this.#passSeveral(items, onAcknowledged);
   }

@@ -1,19 +1,19 @@
 /**
- * Where the processor time of an item goes: CPU profiles of the leading store and of this process, summed up by module and by
- * function. What a profile holds is the whole life of its process, starting and warming up too.
+ * Implements `--profile`: takes CPU profiles of the leading store and of this process, and sums them by module and by
+ * function. The profiles include the warm-up, and the store's also includes its startup.
  */
 import { readdir, readFile } from 'node:fs/promises';
 import { Session } from 'node:inspector/promises';
 import { join } from 'node:path';
 import type { LocalCluster } from '../../harness/local_cluster.js';
-import { fixed, printHeading, printTable } from '../storage/report.js';
 import { withFolder } from './cleanup.js';
-import { type Shape, withCluster } from './servers.js';
+import { fixed, printHeading, printTable } from './output.js';
+import { type ClusterSpec, withCluster } from './servers.js';
 
 const LINES = 12;
 const OWN_URL = /\/(?:dist\/src\/ts|src\/ts|dist)\/(.+)\.js$/;
 const PACKAGE_URL = /\/node_modules\/((?:@[^/]+\/)?[^/]+)\//;
-/** Time in which the process had nothing to do. */
+/** V8's name for idle time. */
 const IDLE = '(idle)';
 
 interface CallFrame {
@@ -21,7 +21,7 @@ interface CallFrame {
   readonly url: string;
 }
 
-/** The part of a `.cpuprofile` that is looked at. */
+/** The fields of a `.cpuprofile` that are used here. */
 export interface CpuProfile {
   readonly nodes: readonly { readonly id: number; readonly callFrame: CallFrame }[];
   readonly samples?: readonly number[] | undefined;
@@ -29,21 +29,21 @@ export interface CpuProfile {
   readonly timeDeltas?: readonly number[] | undefined;
 }
 
-/** A module or function, and its own time. */
-export interface Spent {
+/** The self time of a module or function. */
+export interface SelfTime {
   readonly name: string;
   readonly us: number;
 }
 
-/** Counts the items that a profile is about. */
+/** Counts the items processed during a profile. */
 export class ItemCount {
   items = 0;
 }
 
-/** As `withCluster`; with a profile if it is asked for, which is printed when the cluster has stopped. */
+/** Like `withCluster`. If `wanted`, it also profiles the run, and prints the profiles after the cluster has stopped. */
 export async function withProfiledCluster<T>(
   wanted: boolean,
-  shape: Shape,
+  shape: ClusterSpec,
   use: (cluster: LocalCluster, count: ItemCount) => Promise<T>,
 ): Promise<T> {
   const count = new ItemCount();
@@ -61,8 +61,8 @@ export async function withProfiledCluster<T>(
     });
     const { profile } = await session.post('Profiler.stop');
     session.disconnect();
-    await tell('the leading store', await profileOf(folder, leader), count.items);
-    await tell('this process', profile, count.items);
+    await printProfile('the leading store', await profileOf(folder, leader), count.items);
+    await printProfile('this process', profile, count.items);
     return result;
   });
 }
@@ -74,13 +74,13 @@ async function profileOf(folder: string, pid: number | null): Promise<CpuProfile
   return JSON.parse(await readFile(join(folder, name), 'utf8'));
 }
 
-async function tell(whose: string, profile: CpuProfile, items: number): Promise<void> {
-  printHeading(`where the time of an item goes: ${whose}, ${items} items`);
+async function printProfile(process_name: string, profile: CpuProfile, items: number): Promise<void> {
+  printHeading(`CPU time per item: ${process_name}, ${items} items`);
   for (const [title, nameOf] of [
     ['module', moduleOf],
     ['function', functionOf],
   ] as const) {
-    const spent = spentBy(profile, nameOf);
+    const spent = selfTimes(profile, nameOf);
     const total_us = spent.reduce((sum, { us }) => sum + us, 0);
     const lines = [...spent.slice(0, LINES), { name: 'all', us: total_us }].map(({ name, us }) => [
       name,
@@ -92,21 +92,21 @@ async function tell(whose: string, profile: CpuProfile, items: number): Promise<
   }
 }
 
-/** Own times summed up by name, the longest first; without idle time. */
-export function spentBy(profile: CpuProfile, nameOf: (frame: CallFrame) => string): Spent[] {
+/** Sums self time by name, longest first, without idle time. */
+export function selfTimes(profile: CpuProfile, nameOf: (frame: CallFrame) => string): SelfTime[] {
   const names = new Map(profile.nodes.map(({ id, callFrame }) => [id, nameOf(callFrame)]));
   const times_us = new Map<string, number>();
   const { samples = [], timeDeltas = [] } = profile;
   for (const [index, id] of samples.entries()) {
     const name = names.get(id) ?? '(unknown)';
-    // Node.js counts what it waits for the kernel as idle.
+    // Node.js counts time spent waiting for the kernel as idle.
     if (name === IDLE) continue;
     times_us.set(name, (times_us.get(name) ?? 0) + (timeDeltas[index] ?? 0));
   }
   return [...times_us].map(([name, us]) => ({ name, us })).sort((a, b) => b.us - a.us);
 }
 
-/** A module of ours, a package, a part of Node.js, or what V8 says that it does. */
+/** Returns the project module, package, Node.js module or V8 activity that a frame belongs to. */
 export function moduleOf({ functionName, url }: CallFrame): string {
   if (url === '') return functionName.startsWith('(') ? functionName : '(native code)';
   return PACKAGE_URL.exec(url)?.[1] ?? OWN_URL.exec(url)?.[1] ?? url;

@@ -1,8 +1,8 @@
-/** What this machine gives without us, measured in the run that it is told with: a sync to the disk, and a way over loopback. */
+/** Measures the hardware baselines that each report includes: a synced disk write and a loopback round trip. */
 import { once } from 'node:events';
 import { connect, createServer } from 'node:net';
 import { DiskLimit } from '../storage/disk_limit.js';
-import { median } from '../storage/figures.js';
+import { median } from '../storage/medians.js';
 import { withFolder } from './cleanup.js';
 
 const SEGMENT_BYTES = 1024 * 1024;
@@ -12,15 +12,17 @@ const MESSAGE_BYTES = 128;
 const ROUND_TRIPS = 2_000;
 const WARM_UP_ROUND_TRIPS = 200;
 
+/** The hardware baselines of a run. */
 export interface RawLimits {
-  /** One write of 4 KiB and fdatasync after the other. */
+  /** Sequential writes of 4 KiB, each followed by fdatasync. */
   readonly syncs_per_s: number;
   readonly sync_p50_ms: number;
-  /** 128 bytes there and back between two sockets of this process. */
+  /** Round trips of 128 bytes between two sockets of this process. */
   readonly round_trips_per_s: number;
   readonly round_trip_p50_ms: number;
 }
 
+/** Measures the baselines, in about a second. */
 export function rawLimits(): Promise<RawLimits> {
   return withFolder(async (folder) => {
     const disk = new DiskLimit(folder, SEGMENT_BYTES);
@@ -34,7 +36,7 @@ async function loopback(): Promise<Pick<RawLimits, 'round_trips_per_s' | 'round_
   const server = createServer({ noDelay: true }, (socket) => socket.pipe(socket)).listen(0, '127.0.0.1');
   await once(server, 'listening');
   const address = server.address();
-  if (address === null || typeof address === 'string') throw new Error('the server listens at a port');
+  if (address === null || typeof address === 'string') throw new Error('the echo server has no TCP port');
   const socket = connect({ host: '127.0.0.1', port: address.port, noDelay: true });
   await once(socket, 'connect');
   const message = Buffer.alloc(MESSAGE_BYTES, 'r');

@@ -1,12 +1,12 @@
-import { NOWHERE, type Position, type Queues } from './queues.js';
+import { type Position, type Queues, START_POSITION } from './queues.js';
 
-/** Takes items out of one queue by bare Gets, each of which acknowledges what the one before it brought. */
+/** Reads one queue with raw Gets. Each Get acknowledges the items of the previous one. */
 export class Reader {
   readonly #queues: Queues;
   readonly #queue: number;
   readonly #consumer_group_id: number;
   readonly #limit: number;
-  #at: Position = NOWHERE;
+  #at: Position = START_POSITION;
   #taken = 0;
 
   constructor(queues: Queues, queue: number, consumer_group_id: number, limit: number) {
@@ -16,7 +16,7 @@ export class Reader {
     this.#limit = limit;
   }
 
-  /** How many items it got so far. */
+  /** The number of items read so far. */
   get taken(): number {
     return this.#taken;
   }
@@ -26,7 +26,7 @@ export class Reader {
     return this.#at.next;
   }
 
-  /** One Get; resolves to how many items it brought, null if there was no answer that counts. */
+  /** Sends one Get. Resolves to the number of items, or to null if the Get failed. */
   async next(): Promise<number | null> {
     const response = await this.#queues.get(this.#queue, this.#consumer_group_id, this.#limit, this.#at);
     if (response === null) return null;

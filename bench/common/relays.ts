@@ -1,21 +1,21 @@
 /**
- * Replicas whose traffic passes through relays in this process, so that it can be held back or cut: the others know each of them by
- * an address where a relay listens. Loopback addresses beyond 127.0.0.1 are needed, which Linux has.
+ * Routes the traffic between replicas through relays in this process, which can delay or cut it. A replica's configured
+ * address is that of its relay. This needs loopback addresses other than 127.0.0.1, which Linux provides.
  */
 import { readFile, writeFile } from 'node:fs/promises';
 import { connect, createServer, type Server, type Socket } from 'node:net';
 import { join } from 'node:path';
 import type { LocalCluster } from '../../harness/local_cluster.js';
 
-/** Passes on what the two say to each other; `replica` is the one that is called, counted from 0. */
+/** Forwards the traffic of one connection. `replica` is the index of the replica that is being called. */
 export type Relay = (caller: Socket, callee: Socket, replica: number) => void;
 
 const identityOf = (replica: number): string => `127.0.1.${replica + 1}`;
 const listenerOf = (replica: number): string => `127.0.2.${replica + 1}`;
 
 /**
- * Gives the stores or lock servers of a prepared cluster new addresses, and lets what they say to each other pass through `relay`;
- * requests pass unhindered. Resolves to what is to be closed.
+ * Rewrites the addresses of the stores or lock servers of a prepared cluster, so that their Paxos traffic passes
+ * through `relay`. RPC traffic is forwarded unchanged. Resolves to the relay servers, which the caller must close.
  */
 export async function relayPeers(cluster: LocalCluster, service: 'store' | 'lock', relay: Relay): Promise<Server[]> {
   const relays: Server[] = [];
@@ -26,7 +26,7 @@ export async function relayPeers(cluster: LocalCluster, service: 'store' | 'lock
     const addresses = `BindIP = ${identityOf(replica)}\nListenIP = ${listenerOf(replica)}`;
     await edit(join(etc, `${service}_server.${replica}.conf`), `BindIP = ${ip}`, addresses);
     await edit(join(etc, `${service}config.conf`), `"ip": "${ip}"`, `"ip": "${identityOf(replica)}"`);
-    relays.push(await listen(replica, port, passOn), await listen(replica, paxos_port, relay));
+    relays.push(await listen(replica, port, forward), await listen(replica, paxos_port, relay));
   }
   return relays;
 }
@@ -38,7 +38,7 @@ function listen(replica: number, port: number, relay: Relay): Promise<Server> {
   return new Promise((resolve) => server.listen(port, identityOf(replica), () => resolve(server)));
 }
 
-function passOn(caller: Socket, callee: Socket): void {
+function forward(caller: Socket, callee: Socket): void {
   for (const [from, to] of [
     [caller, callee],
     [callee, caller],
@@ -49,7 +49,7 @@ function passOn(caller: Socket, callee: Socket): void {
   }
 }
 
-/** Replaces a text that must be there. */
+/** Replaces the first occurrence of `before` in a file, and throws if there is none. */
 async function edit(path: string, before: string, after: string): Promise<void> {
   const text = await readFile(path, 'utf8');
   if (!text.includes(before)) throw new Error(`${path} has no ${before}`);

@@ -1,39 +1,42 @@
-/** What a subject tells at its end: a table, the project's goals beside the machine's raw limits, and the JSON file. */
+/**
+ * bench/common/ holds the code that the benchmarks share. This file runs a benchmark and reports its results: a table,
+ * the hardware baselines, the goals and the JSON file.
+ */
 import { writeFile } from 'node:fs/promises';
 import { cpus } from 'node:os';
-import { endProgress, fixed, printTable, progress, whole } from '../storage/report.js';
-import { Options, type SubjectUsage, UsageError, usageText } from './options.js';
+import { UsageError } from '../../src/ts/common/command_line.js';
+import { Options, type SubjectUsage, usageText } from './options.js';
+import { endProgress, fixed, printTable, progress, whole } from './output.js';
 import { type RawLimits, rawLimits } from './raw_limits.js';
 import type { Row } from './row.js';
-import { type Reached, reachedBy } from './targets.js';
+import { type GoalResult, goalResults } from './targets.js';
 
-/** Rises when a key changes its meaning. */
-export const SCHEMA_VERSION = 2;
-/** Exit code of a wrong command line. */
+/** Increment this when a JSON key changes its meaning. */
+const SCHEMA_VERSION = 2;
 const EXIT_USAGE = 2;
 
-/** What `--json FILE` writes. */
+/** The content of the `--json` file. */
 export interface Report {
   readonly version: number;
   readonly subject: string;
   readonly machine: { readonly node: string; readonly processors: number; readonly processor: string };
   readonly options: Readonly<Record<string, string>>;
-  /** Why there is no native engine, or empty. */
+  /** Why the native engine was skipped; empty if it is available. */
   readonly skipped: string;
   readonly raw: RawLimits;
   readonly rows: readonly Row[];
-  readonly targets: readonly Reached[];
+  readonly targets: readonly GoalResult[];
 }
 
-/** Runs a subject: reads the command line, measures and tells. A wrong command line is exit code 2. */
+/** Runs a benchmark: parses the command line, measures and reports. Invalid arguments set exit code 2. */
 export async function runSubject(usage: SubjectUsage, measure: Measure): Promise<void> {
   const options = readOptions(usage);
   if (options !== null) await report(options, measure);
 }
 
-export type Measure = (options: Options) => Promise<readonly Row[]>;
+type Measure = (options: Options) => Promise<readonly Row[]>;
 
-/** The command line of a subject; null if there is nothing to measure: it asks for help, or is wrong. Both are told. */
+/** Parses the command line. Returns null after printing the help or a usage error. */
 export function readOptions(usage: SubjectUsage): Options | null {
   try {
     const options = new Options(usage, process.argv.slice(2));
@@ -47,23 +50,32 @@ export function readOptions(usage: SubjectUsage): Options | null {
   return null;
 }
 
-/** Measures, and tells the figures on the terminal and in the file that the options name. */
+/** Measures, prints the results, and writes the `--json` file if requested. */
 export async function report(options: Options, measure: Measure): Promise<Report> {
   const machine = { node: process.version, processors: cpus().length, processor: cpus()[0]?.model ?? 'unknown' };
   console.log(`node ${machine.node}, ${machine.processors} × ${machine.processor}`);
   if (options.skipped !== '') console.log(`native skipped: ${options.skipped}`);
-  progress('raw limits of this machine');
+  progress('measuring the hardware baselines');
   const raw = await rawLimits();
   const rows = await measure(options);
   endProgress();
   printRows(rows);
-  const targets = reachedBy(rows);
+  const targets = goalResults(rows);
   printTargets(targets, raw);
   const { all, skipped, usage } = options;
-  const told = { version: SCHEMA_VERSION, subject: usage.subject, machine, options: all, skipped, raw, rows, targets };
+  const result = {
+    version: SCHEMA_VERSION,
+    subject: usage.subject,
+    machine,
+    options: all,
+    skipped,
+    raw,
+    rows,
+    targets,
+  };
   const path = options.text('json');
-  if (path !== null) await writeFile(path, `${JSON.stringify(told, null, 2)}\n`);
-  return told;
+  if (path !== null) await writeFile(path, `${JSON.stringify(result, null, 2)}\n`);
+  return result;
 }
 
 function printRows(rows: readonly Row[]): void {
@@ -71,7 +83,7 @@ function printRows(rows: readonly Row[]): void {
     'case',
     'engine',
     'bytes',
-    'at a time',
+    'in flight',
     'items/s',
     'p50 ms',
     'p99 ms',
@@ -116,10 +128,10 @@ function printRows(rows: readonly Row[]): void {
   }
 }
 
-function printTargets(targets: readonly Reached[], raw: RawLimits): void {
+function printTargets(targets: readonly GoalResult[], raw: RawLimits): void {
   console.log(
-    `\nraw, in this run: write and sync ${whole(raw.syncs_per_s)}/s, p50 ${fixed(raw.sync_p50_ms, 2)} ms; ` +
-      `loopback there and back ${whole(raw.round_trips_per_s)}/s, p50 ${fixed(raw.round_trip_p50_ms, 3)} ms`,
+    `\nhardware baseline: write and sync ${whole(raw.syncs_per_s)}/s, p50 ${fixed(raw.sync_p50_ms, 2)} ms; ` +
+      `loopback round trip ${whole(raw.round_trips_per_s)}/s, p50 ${fixed(raw.round_trip_p50_ms, 3)} ms`,
   );
   for (const { name, engine, key, goal, value, ratio, met } of targets) {
     const [is, wanted] = key === 'items_per_s' ? [whole(value), whole(goal)] : [fixed(value, 2), fixed(goal, 2)];

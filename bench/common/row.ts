@@ -1,13 +1,14 @@
-/** A line of a report: one schema for all subjects. docs/benchmarks.md says what each key means. */
+/** The schema of a result row, shared by the benchmarks. docs/internals/benchmarks.md describes each key. */
 import type { Engine } from './options.js';
 
+/** The latency quantiles of a call; null without samples. */
 export interface Latencies {
   readonly p50_ms: number | null;
   readonly p99_ms: number | null;
   readonly p999_ms: number | null;
 }
 
-/** What a row cost the servers and this process; null where it cannot be told. */
+/** The resource usage of the servers and of this process; null where it was not measured. */
 export interface Cost {
   readonly store_cpu_s_per_million: number | null;
   readonly client_cpu_s_per_million: number | null;
@@ -19,22 +20,23 @@ export interface Cost {
   readonly stolen_percent: number | null;
 }
 
+/** The results of one case of a benchmark. */
 export interface Row extends Latencies, Cost {
   readonly subject: string;
   readonly engine: Engine;
-  /** What was done: a subject has one or several cases. */
+  /** The name of the workload within the benchmark. */
   readonly case: string;
   readonly payload_bytes: number;
-  /** 0: an open load. */
+  /** Calls in flight; 0 for an open loop. */
   readonly concurrency: number;
   readonly items_per_s: number | null;
   readonly failed: number;
-  /** What only this case tells, by names with units. */
+  /** Results that only this case has. The names include units. */
   readonly details?: Readonly<Record<string, number>>;
 }
 
 /** The keys of a row that are numbers or null. */
-export const FIGURES = [
+export const METRIC_KEYS = [
   'items_per_s',
   'p50_ms',
   'p99_ms',
@@ -62,8 +64,8 @@ export const NO_COST: Cost = {
   stolen_percent: null,
 };
 
-/** A figure or a detail of a row; null if it has none of this name. */
-export function figureOf(row: Row, name: string): number | null {
-  const key = FIGURES.find((figure) => figure === name);
+/** Returns the metric or detail of a row that has this name, or null. */
+export function metricOf(row: Row, name: string): number | null {
+  const key = METRIC_KEYS.find((figure) => figure === name);
   return key === undefined ? (row.details?.[name] ?? null) : row[key];
 }

@@ -1,16 +1,16 @@
-/** The time in which the host of a virtual machine did not let its processors run, from /proc/stat (proc(5), "steal"). */
+/** Reads steal time from /proc/stat: the time in which the host of a virtual machine did not run the machine's CPUs. */
 import { readFileSync } from 'node:fs';
 
-/** Of all processors together, since the machine started. */
+/** Clock ticks since boot, summed over all CPUs. */
 export interface ProcessorTicks {
   readonly all: number;
   readonly stolen: number;
 }
 
-/** Stolen time is the last of them; those behind it are parts of the first two. */
-const KINDS_OF_TIME = 8;
+/** Steal time is the last of these columns. The guest columns after it are already included in the first two. */
+const TIME_COLUMNS = 8;
 
-/** Null where there is no /proc. */
+/** Reads the current ticks. Returns null without /proc. */
 export function processorTicks(): ProcessorTicks | null {
   try {
     return ticksIn(readFileSync('/proc/stat', 'utf8'));
@@ -19,13 +19,13 @@ export function processorTicks(): ProcessorTicks | null {
   }
 }
 
-/** Of the text of /proc/stat. */
+/** Parses the text of /proc/stat. */
 export function ticksIn(stat: string): ProcessorTicks {
-  const [, ...ticks] = stat.split(/\s+/, 1 + KINDS_OF_TIME).map(Number);
+  const [, ...ticks] = stat.split(/\s+/, 1 + TIME_COLUMNS).map(Number);
   return { all: ticks.reduce((sum, each) => sum + each, 0), stolen: ticks.at(-1) ?? 0 };
 }
 
-/** Of the time between two looks; null if one of them is missing, or no tick has passed. */
+/** Returns the share of steal time between two samples; null if a sample is missing or no tick has passed. */
 export function stolenPercent(before: ProcessorTicks | null, after: ProcessorTicks | null): number | null {
   if (before === null || after === null || after.all === before.all) return null;
   return (100 * (after.stolen - before.stolen)) / (after.all - before.all);

@@ -1,48 +1,52 @@
-/** The project's goals for three stores with a sync before each acknowledgement and clients on the same two cores. */
-import { figureOf, type Row } from './row.js';
+/**
+ * The project's performance goals. They assume three replicas that sync before each acknowledgement, and share two
+ * cores with the clients.
+ */
+import { metricOf, type Row } from './row.js';
 
 type Limits = Readonly<Record<string, number>>;
 
+/** The limits that one workload should meet. */
 export interface Goal {
   readonly name: string;
   readonly subject: string;
   readonly case: string;
-  /** Of the bare processes, where that one has another name. */
+  /** The matching case of the `bare` benchmark, if its name differs. */
   readonly bare_case?: string;
-  /** 100 unless it says otherwise. */
+  /** The default is 100. */
   readonly payload_bytes?: number;
-  /** Of any if it does not say. */
+  /** If omitted, the goal applies at any concurrency. */
   readonly concurrency?: number;
-  /** By names of figures or details. */
+  /** Limits by the name of a metric or detail of the row. */
   readonly at_least?: Limits;
   readonly at_most?: Limits;
-  /** The best durable queue of others on such a machine, with three replicas. */
+  /** The fastest other durable queue, measured with three replicas on the same kind of machine. */
   readonly peer?: Peer;
 }
 
-export interface Peer {
+interface Peer {
   readonly name: string;
   readonly items_per_s: number;
 }
 
-/** A goal and how near a row came to it. */
-export interface Reached {
+/** A measured value, compared with its goal. */
+export interface GoalResult {
   readonly name: string;
   readonly engine: string;
   readonly key: string;
   readonly goal: number;
   readonly value: number;
-  /** From 1 on it is met; null where nothing was to be little, and is. */
+  /** At least 1 if the goal is met; null if the goal is an upper limit and the value is 0 or less. */
   readonly ratio: number | null;
   readonly met: boolean;
 }
 
-/** No callback of a store may keep its event loop for longer, in milliseconds of processor time. */
+/** The most CPU time for which one callback may block the event loop of a store. */
 const CALLBACK_MS = 10;
 
 export const GOALS: readonly Goal[] = [
   {
-    name: '1 producer, one at a time',
+    name: '1 connection, one item per Add',
     subject: 'enqueue',
     case: 'single',
     concurrency: 1,
@@ -51,7 +55,7 @@ export const GOALS: readonly Goal[] = [
     peer: { name: 'NATS', items_per_s: 653 },
   },
   {
-    name: '10 producers, one at a time each',
+    name: '10 connections, one item per Add',
     subject: 'enqueue',
     case: 'single',
     concurrency: 10,
@@ -60,7 +64,7 @@ export const GOALS: readonly Goal[] = [
     peer: { name: 'NATS', items_per_s: 2_702 },
   },
   {
-    name: '100 enqueues under way in one process',
+    name: '100 enqueues in flight',
     subject: 'enqueue',
     case: 'window',
     concurrency: 100,
@@ -69,7 +73,7 @@ export const GOALS: readonly Goal[] = [
     peer: { name: 'Kafka', items_per_s: 12_346 },
   },
   {
-    name: '1,000 under way',
+    name: '1,000 enqueues in flight',
     subject: 'enqueue',
     case: 'window',
     concurrency: 1_000,
@@ -78,7 +82,7 @@ export const GOALS: readonly Goal[] = [
     peer: { name: 'PhxQueue in C++', items_per_s: 23_629 },
   },
   {
-    name: '10,000 under way',
+    name: '10,000 enqueues in flight',
     subject: 'enqueue',
     case: 'window',
     concurrency: 10_000,
@@ -86,14 +90,14 @@ export const GOALS: readonly Goal[] = [
     peer: { name: 'Kafka', items_per_s: 97_456 },
   },
   {
-    name: 'event loop of a store, 10,000 under way',
+    name: 'longest callback, 10,000 in flight',
     subject: 'enqueue',
     case: 'window, watched',
     concurrency: 10_000,
     at_most: { store_callback_ms: CALLBACK_MS },
   },
   {
-    name: '10,000 under way, 1 KiB',
+    name: '10,000 enqueues in flight, 1 KiB',
     subject: 'enqueue',
     case: 'window',
     bare_case: 'window, growing',
@@ -103,7 +107,7 @@ export const GOALS: readonly Goal[] = [
     peer: { name: 'NATS', items_per_s: 24_366 },
   },
   {
-    name: 'one item an Add, 100 connections',
+    name: '100 connections, one item per Add',
     subject: 'enqueue',
     case: 'single',
     concurrency: 100,
@@ -111,7 +115,7 @@ export const GOALS: readonly Goal[] = [
     peer: { name: 'NATS', items_per_s: 8_773 },
   },
   {
-    name: 'enqueue at half of the maximum',
+    name: 'enqueue at half of the peak rate',
     subject: 'enqueue',
     case: 'load 0.5',
     bare_case: '100000/s, growing',
@@ -124,20 +128,20 @@ export const GOALS: readonly Goal[] = [
     at_most: { p50_ms: 1.6, p99_ms: 6 },
   },
   {
-    name: 'enqueue to handler, of an idle queue',
+    name: 'enqueue to handler on an idle queue',
     subject: 'wake',
     case: 'idle',
     at_most: { p50_ms: 5, p99_ms: 25 },
   },
   {
-    name: 'backlog by bare Gets, acknowledged',
+    name: 'backlog read and acknowledged with raw Gets',
     subject: 'dequeue',
     case: 'get',
     at_least: { items_per_s: 300_000 },
     peer: { name: 'Kafka', items_per_s: 259_000 },
   },
   {
-    name: 'backlog into a handler that does nothing',
+    name: 'backlog consumed by a no-op handler',
     subject: 'dequeue',
     case: 'handler',
     at_least: { items_per_s: 100_000 },
@@ -150,20 +154,20 @@ export const GOALS: readonly Goal[] = [
     at_most: { settled_rss_mib: 200 },
   },
   {
-    name: 'the same, while the last of them come',
+    name: 'memory while the last of those items arrive',
     subject: 'footprint',
     case: 'memory',
     at_most: { store_rss_mib: 200 },
   },
   {
-    name: 'written in the steady state, 1 KiB',
+    name: 'write amplification in the steady state, 1 KiB',
     subject: 'footprint',
     case: 'written',
     payload_bytes: 1_024,
     at_most: { written_per_payload_byte: 1.15 },
   },
   {
-    name: '30 queues in 30 Paxos groups against 1',
+    name: 'throughput of 30 Paxos groups relative to 1',
     subject: 'mixed',
     case: '30 groups',
     at_least: { of_one_group: 0.7 },
@@ -182,33 +186,33 @@ export const GOALS: readonly Goal[] = [
   },
 ];
 
-/** How near the rows came to all goals that they are about. */
-export function reachedBy(rows: readonly Row[]): Reached[] {
+/** Compares each row with the goals that apply to it. */
+export function goalResults(rows: readonly Row[]): GoalResult[] {
   return rows.flatMap((row) =>
-    GOALS.filter((each) => concerns(each, row)).flatMap(({ name, at_least = {}, at_most = {} }) => [
-      ...Object.entries(at_least).flatMap(([key, goal]) => judged(row, name, key, goal, (value) => value / goal)),
+    GOALS.filter((each) => appliesTo(each, row)).flatMap(({ name, at_least = {}, at_most = {} }) => [
+      ...Object.entries(at_least).flatMap(([key, goal]) => compare(row, name, key, goal, (value) => value / goal)),
       ...Object.entries(at_most).flatMap(([key, goal]) =>
-        judged(row, name, key, goal, (value) => (value > 0 ? goal / value : null)),
+        compare(row, name, key, goal, (value) => (value > 0 ? goal / value : null)),
       ),
     ]),
   );
 }
 
-/** Whether a goal is about a row. */
-export function concerns(goal: Goal, row: Row): boolean {
+/** Whether a goal applies to a row. */
+export function appliesTo(goal: Goal, row: Row): boolean {
   if (goal.subject !== row.subject || goal.case !== row.case) return false;
   if ((goal.payload_bytes ?? 100) !== row.payload_bytes) return false;
   return goal.concurrency === undefined || goal.concurrency === row.concurrency;
 }
 
-function judged(
+function compare(
   row: Row,
   name: string,
   key: string,
   goal: number,
   ratioOf: (value: number) => number | null,
-): Reached[] {
-  const value = figureOf(row, key);
+): GoalResult[] {
+  const value = metricOf(row, key);
   if (value === null) return [];
   const ratio = ratioOf(value);
   return [{ name, engine: row.engine, key, goal, value, ratio, met: ratio === null || ratio >= 1 }];

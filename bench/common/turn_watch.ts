@@ -1,6 +1,6 @@
 /**
- * Runs inside the servers that are measured (`node --import`), and appends to a file the most processor time that the thread of the event
- * loop spent in one callback, and in one turn: without coming back to its timers. The latter is up to `SAMPLE_MS` too much.
+ * Runs inside a measured server (`node --import`). It appends to a file the most CPU time that the main thread spent in
+ * one callback and in one event-loop turn. A turn's time can be overstated by up to `SAMPLE_MS`.
  */
 import { AsyncResource, createHook, executionAsyncResource } from 'node:async_hooks';
 import { appendFile } from 'node:fs';
@@ -9,26 +9,26 @@ import { turnLine, turnsFile } from './turns.js';
 
 const SAMPLE_MS = 2;
 const WRITTEN_EVERY_MS = 250;
-/** Shorter stretches count with the next one: to ask for the processor time takes two system calls. */
-const STRETCH_MIN_MS = 0.5;
+/** A shorter interval is merged into the next one, because reading the CPU time takes two system calls. */
+const INTERVAL_MIN_MS = 0.5;
 
-/** Cuts the time of this thread into stretches, and knows the processor time of the longest. */
-class Stretches {
+/** Divides this thread's time into intervals, and tracks the CPU time of the longest. */
+class Intervals {
   #longest_ms = 0;
   #cpu_ns = threadCpuNs();
   #cut_ms = performance.now();
 
   cut(): void {
     const now_ms = performance.now();
-    if (now_ms - this.#cut_ms < STRETCH_MIN_MS) return;
-    // Has the kernel bring the thread's time up to date, which it does by itself only at its ticks.
+    if (now_ms - this.#cut_ms < INTERVAL_MIN_MS) return;
+    // Makes the kernel update the thread's CPU time, which it otherwise does only on its ticks.
     process.cpuUsage();
     const cpu_ns = threadCpuNs();
     this.#longest_ms = Math.max(this.#longest_ms, Math.min((cpu_ns - this.#cpu_ns) / 1e6, now_ms - this.#cut_ms));
     [this.#cpu_ns, this.#cut_ms] = [cpu_ns, now_ms];
   }
 
-  /** In milliseconds, since the last call. */
+  /** Returns the longest interval since the previous call, in milliseconds. */
   takeLongest(): number {
     const longest_ms = this.#longest_ms;
     this.#longest_ms = 0;
@@ -37,7 +37,7 @@ class Stretches {
 }
 
 const path = turnsFile(process.cwd(), process.pid);
-const [turns, callbacks] = [new Stretches(), new Stretches()];
+const [turns, callbacks] = [new Intervals(), new Intervals()];
 
 createHook({
   before: () => {
@@ -50,7 +50,10 @@ setInterval(() => {
   appendFile(path, turnLine(longest), () => undefined);
 }, WRITTEN_EVERY_MS).unref();
 
-/** Promise reactions, microtasks and ticks count with the callback that they follow: the event loop does not come in between. */
+/**
+ * Promise reactions, microtasks and ticks count as part of the preceding callback: the event loop does not run between
+ * them.
+ */
 function followsCallback(resource: object): boolean {
   return resource instanceof Promise || resource instanceof AsyncResource || 'args' in resource;
 }

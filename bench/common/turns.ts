@@ -1,31 +1,32 @@
-/** How long the event loops of servers were busy without a break, as `turn_watch.ts` writes it down in them. */
+/** Reads the event-loop turn times that turn_watch.ts records in the servers. */
 import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import type { Cost } from './row.js';
 
-/** Has a server write down its turns: options of Node.js for it. */
+/** The Node.js options that make a server record its turns. */
 export const WATCH_TURNS: readonly string[] = ['--import', new URL('./turn_watch.js', import.meta.url).href];
 
-/** The longest turn and the longest callback of a short time that ended then. */
+/** The longest turn and the longest callback in the period that ended at `at_ms`. */
 export interface Turn {
   readonly at_ms: number;
   readonly turn_ms: number;
   readonly callback_ms: number;
 }
 
-/** `folder`: the working directory of the server, which has a folder for logs. */
+/** Returns the path of a server's turn file. `folder` is the server's working directory. */
 export function turnsFile(folder: string, pid: number): string {
   return join(folder, 'log', `turns.${pid}`);
 }
 
+/** Formats one line of a turn file. */
 export function turnLine({ at_ms, turn_ms, callback_ms }: Turn): string {
   return `${at_ms} ${turn_ms} ${callback_ms}\n`;
 }
 
-/** Processor time in milliseconds; null if nothing was written down. */
+/** CPU time in milliseconds; null if nothing was recorded. */
 export type LongestTurns = Pick<Cost, 'store_turn_ms' | 'store_callback_ms'>;
 
-/** The longest turn and the longest callback of these servers since then. */
+/** Returns the longest turn and the longest callback of these servers since `since_ms`, a Unix time. */
 export async function longestTurns(pids: readonly (number | null)[], since_ms: number): Promise<LongestTurns> {
   const turns = (await Promise.all(pids.map(turnsOf))).flat().filter(({ at_ms }) => at_ms >= since_ms);
   const longest = (key: keyof Turn): number | null =>

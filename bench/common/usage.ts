@@ -1,32 +1,32 @@
-/** What servers and this process took of the machine, from /proc; null where there is none. */
+/** Measures the CPU time, memory and disk writes of the servers and of this process, mostly from /proc. */
 import { readFile } from 'node:fs/promises';
 import type { Cost } from './row.js';
 import { processorTicks, stolenPercent } from './stolen_time.js';
 import { longestTurns } from './turns.js';
 
-/** Of the times in /proc, on all platforms that Node.js runs on. */
+/** The unit of the times in /proc (USER_HZ). */
 const TICKS_PER_S = 100;
 const PAGE_BYTES = 4096;
 const MIB = 1024 * 1024;
 const MILLION = 1e6;
 
-export interface Usage {
+interface Usage {
   readonly cpu_s: number;
   readonly rss_bytes: number;
 }
 
-/** A server whose cost is watched. */
+/** A server whose resource usage is measured. */
 export interface WatchedServer {
   readonly pid: number | null;
   /** Bytes that its log has written to the disk, since it started. */
   readonly writtenBytes: () => Promise<number | null>;
 }
 
-/** Of one process, of its workers not. Null if it is gone, or there is no /proc. */
+/** Returns the usage of one process, without its children. Returns null if it has exited or there is no /proc. */
 export async function usageOf(pid: number | null): Promise<Usage | null> {
   try {
     const stat = await readFile(`/proc/${pid}/stat`, 'utf8');
-    // The first field behind the name of the command is the third.
+    // `fields[0]` is the third field of the file, which follows the command name.
     const fields = stat
       .slice(stat.lastIndexOf(')') + 2)
       .split(' ')
@@ -41,8 +41,8 @@ export async function usageOf(pid: number | null): Promise<Usage | null> {
   }
 }
 
-/** What a server had taken at some moment; null where nobody can tell. */
-interface Taken {
+/** A sample of a server's cumulative usage. */
+interface UsageSample {
   readonly cpu_s: number;
   readonly written_bytes: number;
 }
@@ -50,32 +50,32 @@ interface Taken {
 /** Watches servers and this process from `start` until `cost`. */
 export class UsageWatch {
   readonly #servers: readonly WatchedServer[];
-  readonly #before: readonly (Taken | null)[];
+  readonly #before: readonly (UsageSample | null)[];
   readonly #own_before = process.cpuUsage();
   readonly #ticks_before = processorTicks();
   readonly #since_ms = Date.now();
 
   static async start(servers: readonly WatchedServer[]): Promise<UsageWatch> {
-    return new UsageWatch(servers, await Promise.all(servers.map(takenBy)));
+    return new UsageWatch(servers, await Promise.all(servers.map(sampleUsage)));
   }
 
-  private constructor(servers: readonly WatchedServer[], before: readonly (Taken | null)[]) {
+  private constructor(servers: readonly WatchedServer[], before: readonly (UsageSample | null)[]) {
     this.#servers = servers;
     this.#before = before;
   }
 
-  /** Since the start, for so many items of so many bytes; bytes written are those of one replica on average. */
+  /** Returns the usage since `start`, relative to `items` items. Bytes written are the average of the replicas. */
   async cost(items: number, payload_bytes: number): Promise<Cost> {
     const { user, system } = process.cpuUsage(this.#own_before);
-    const after = await Promise.all(this.#servers.map(takenBy));
-    const told = after.flatMap((taken, index) => {
+    const after = await Promise.all(this.#servers.map(sampleUsage));
+    const deltas = after.flatMap((sample, index) => {
       const before = this.#before[index];
-      if (taken === null || before === null || before === undefined) return [];
-      return [{ cpu_s: taken.cpu_s - before.cpu_s, written_bytes: taken.written_bytes - before.written_bytes }];
+      if (sample === null || before === null || before === undefined) return [];
+      return [{ cpu_s: sample.cpu_s - before.cpu_s, written_bytes: sample.written_bytes - before.written_bytes }];
     });
     const payload = items * payload_bytes;
-    const complete = items > 0 && told.length > 0 && told.length === this.#servers.length;
-    const sum = (key: keyof Taken): number => told.reduce((total, each) => total + each[key], 0);
+    const complete = items > 0 && deltas.length > 0 && deltas.length === this.#servers.length;
+    const sum = (key: keyof UsageSample): number => deltas.reduce((total, each) => total + each[key], 0);
     const usages = await Promise.all(this.#servers.map(({ pid }) => usageOf(pid)));
     const pids = this.#servers.map(({ pid }) => pid);
     return {
@@ -84,13 +84,13 @@ export class UsageWatch {
       store_rss_mib: complete ? Math.max(...usages.map((usage) => usage?.rss_bytes ?? 0)) / MIB : null,
       client_rss_mib: process.memoryUsage.rss() / MIB,
       ...(await longestTurns(pids, this.#since_ms)),
-      written_per_payload_byte: complete && payload > 0 ? sum('written_bytes') / told.length / payload : null,
+      written_per_payload_byte: complete && payload > 0 ? sum('written_bytes') / deltas.length / payload : null,
       stolen_percent: stolenPercent(this.#ticks_before, processorTicks()),
     };
   }
 }
 
-async function takenBy({ pid, writtenBytes }: WatchedServer): Promise<Taken | null> {
+async function sampleUsage({ pid, writtenBytes }: WatchedServer): Promise<UsageSample | null> {
   const [usage, written_bytes] = await Promise.all([usageOf(pid), writtenBytes()]);
   return usage === null || written_bytes === null ? null : { cpu_s: usage.cpu_s, written_bytes };
 }

@@ -1,16 +1,17 @@
-/** Lock servers that are filled with keys: what these take, and how they go. */
+/** Implements `npm run bench -- lock --keys N`. */
 import { readFile } from 'node:fs/promises';
 import { setTimeout as delay } from 'node:timers/promises';
 import type { LocalCluster } from '../../harness/local_cluster.js';
 import type { LockCalls } from '../../src/ts/lock_client/lock_calls.js';
 import { LockError } from '../../src/ts/lock_client/lock_error.js';
+import { UINT64_MAX } from '../../src/ts/protocol/limits.js';
+import { progress } from '../common/output.js';
 import { NO_COST, NO_LATENCIES, type Row } from '../common/row.js';
-import { progress } from '../storage/report.js';
 
-/** Calls under way while keys are set. */
+/** The number of calls in flight while the keys are set. */
 export const FILLERS = 256;
-const FOREVER = 2n ** 64n - 1n;
-const ANY_VERSION = 2n ** 64n - 1n;
+const FOREVER = UINT64_MAX;
+const ANY_VERSION = UINT64_MAX;
 const TIMEOUT_MS = 30_000;
 const POLL_MS = 20;
 const KIB_PER_MIB = 1024;
@@ -20,10 +21,11 @@ interface Keys {
   readonly calls: LockCalls;
   readonly keys: number;
   readonly groups: number;
-  /** 0: for ever. */
+  /** 0 means that the keys never expire. */
   readonly lease_s: number;
 }
 
+/** Fills the lock servers with keys. Measures their memory, and then a restart or the expiry of the keys. */
 export async function fillWithKeys({
   cluster,
   calls,
@@ -49,12 +51,12 @@ export async function fillWithKeys({
   const gone =
     lease_s === 0
       ? { restart_ms: await restart(cluster), peak_rss_after_mib: await peakMib(cluster) }
-      : { forgotten_s: await forgotten(cluster, groups, began_ms + (filled_s + lease_s) * 1_000) };
+      : { forgotten_s: await expiryDelay(cluster, groups, began_ms + (filled_s + lease_s) * 1_000) };
   const about = { case: 'keys', payload_bytes: 0, concurrency: FILLERS, items_per_s: keys / filled_s, failed: 0 };
   return { ...about, ...NO_LATENCIES, ...NO_COST, details: { peak_rss_mib, ...gone } };
 }
 
-/** Sets a key again while servers are too busy: once more does no harm here. */
+/** Retries `set` after retryable errors. Setting a key twice is harmless here. */
 async function untilSet(set: () => Promise<unknown>): Promise<void> {
   for (;;) {
     try {
@@ -66,7 +68,7 @@ async function untilSet(set: () => Promise<unknown>): Promise<void> {
   }
 }
 
-/** The most resident memory that one of the servers ever had. */
+/** Returns the highest peak resident memory of any lock server. */
 async function peakMib(cluster: LocalCluster): Promise<number> {
   const peaks = cluster.locks.map(async ({ pid }) => {
     const status = await readFile(`/proc/${pid}/status`, 'utf8');
@@ -75,8 +77,8 @@ async function peakMib(cluster: LocalCluster): Promise<number> {
   return Math.max(...(await Promise.all(peaks)));
 }
 
-/** How long after the last lease is over the servers have no record any more, in seconds. */
-async function forgotten(cluster: LocalCluster, groups: number, over_ms: number): Promise<number> {
+/** Waits until the servers have deleted all keys. Returns the seconds since `over_ms`, when the last lease expired. */
+async function expiryDelay(cluster: LocalCluster, groups: number, over_ms: number): Promise<number> {
   const keysOf = async (lock: number): Promise<number> => {
     const names = Array.from({ length: groups }, (_, group) => `phxqueue_lock_keys{group="${group}"}`);
     const keys = await Promise.all(names.map((name) => cluster.lockMetric(lock, name)));
@@ -86,7 +88,7 @@ async function forgotten(cluster: LocalCluster, groups: number, over_ms: number)
   return (performance.now() - over_ms) / 1_000;
 }
 
-/** How long a server that was killed takes until it is ready again, in milliseconds. */
+/** Kills and restarts the master. Returns the milliseconds until it is ready. */
 async function restart(cluster: LocalCluster): Promise<number> {
   const lock = await cluster.lockMaster();
   await cluster.locks[lock]?.kill();

@@ -1,24 +1,27 @@
-/** A replica that is away while items are added, comes back under a modest load, and is started again with all that it has. */
+/** Measures how a replica that missed items catches up under a light load, and how it then restarts after a kill. */
 import { setTimeout as delay } from 'node:timers/promises';
 import type { LocalCluster } from '../../harness/local_cluster.js';
+import { WIRE_CURSOR_NONE } from '../../src/ts/protocol/limits.js';
 import { groupOfQueue } from '../../src/ts/store/queue/paxos_group.js';
 import { paced } from '../common/calls.js';
 import { applied, caughtUp } from '../common/catching_up.js';
 import { latenciesOf } from '../common/latencies.js';
 import type { Engine, Options } from '../common/options.js';
-import { NO_CURSOR, Queues } from '../common/queues.js';
+import { progress } from '../common/output.js';
+import { Queues } from '../common/queues.js';
 import { Reader } from '../common/reader.js';
 import { NO_COST, NO_LATENCIES, type Row } from '../common/row.js';
 import { withCluster } from '../common/servers.js';
 import { type LongestTurns, longestTurns } from '../common/turns.js';
 import { until } from '../common/until.js';
-import { progress } from '../storage/report.js';
 
 const CONSUMER_GROUP = 1;
 const ITEMS_PER_GET = 2_000;
-/** The newest items of a group make a checkpoint worth its writing after the acknowledgements of the others. */
+/** Added to each Paxos group after the acknowledgements. A store writes a checkpoint only after enough new data. */
 const NEWEST_BYTES = 9 * 2 ** 20;
-/** Nothing is held for others, so that what is acknowledged can only be had as a checkpoint; these are made each second. */
+/**
+ * Retains no log for lagging replicas and checkpoints every second, so acknowledged items arrive only as a checkpoint.
+ */
 const SHORT_HISTORY = { store_paxos_hold_log_count: 0, store_make_cp_interval_s: 1 };
 const SETTLED_MS = 3_000;
 const MB = 1e6;
@@ -30,10 +33,10 @@ const ACKNOWLEDGED = [
   { name: 'all read', share: 1 },
 ] as const;
 
-/** What such a row tells: none of the usual figures but a rate and a turn. */
+/** The results of a catch-up or a restart. */
 type Recovered = Pick<Row, 'items_per_s' | 'details'> & Partial<LongestTurns>;
 
-/** Two rows for each size and share: catching up, and starting with everything that there is. */
+/** Returns a catch-up row and a restart row for each item size and acknowledged share. */
 export async function measureAbsence(options: Options, engine: Engine): Promise<Row[]> {
   const rows: Row[] = [];
   const [items, batch] = [options.number('items'), options.number('batch')];
@@ -43,7 +46,7 @@ export async function measureAbsence(options: Options, engine: Engine): Promise<
   for (const payload_bytes of options.numbers('size')) {
     const newest = Math.min(items, Math.ceil(NEWEST_BYTES / smallest_group_share / payload_bytes));
     const enough = items >= 2 * newest;
-    // Of fewer no checkpoint is made.
+    // Fewer items would not trigger a checkpoint.
     for (const { name, share } of enough ? ACKNOWLEDGED : ACKNOWLEDGED.slice(0, 1)) {
       progress(`recovery: ${engine}, ${payload_bytes} B, a replica is away, ${name}`);
       const add = (what: string, recovered: Recovered): void => {
@@ -68,14 +71,14 @@ export async function measureAbsence(options: Options, engine: Engine): Promise<
 
 interface Missed {
   readonly items: number;
-  /** How many of them come after the acknowledgements. */
+  /** How many of the items are added after the acknowledgements. */
   readonly newest: number;
   readonly batch: number;
   readonly groups: number;
   readonly share: number;
 }
 
-/** Stops a store and adds items, of which this share is acknowledged. */
+/** Stops the store `away`, adds items, and acknowledges `share` of the older ones. */
 async function miss(
   cluster: LocalCluster,
   queues: Queues,
@@ -87,7 +90,7 @@ async function miss(
   await queues.add(items - newest, batch);
   const all = Array.from({ length: queues.count }, (_, queue) => queue);
   const acknowledgeShare = (queue: number): Promise<void> => {
-    // A Paxos group numbers the items of all its queues.
+    // The queues of a Paxos group share one sequence of cursors.
     const of_group = all.filter((other) => groupOfQueue(other, groups) === groupOfQueue(queue, groups));
     const added = of_group.reduce((sum, other) => sum + queues.addedTo(other), 0);
     return acknowledge(new Reader(queues, queue, CONSUMER_GROUP, ITEMS_PER_GET), BigInt(Math.floor(added * share)));
@@ -100,12 +103,12 @@ async function miss(
 async function acknowledge(reader: Reader, through: bigint): Promise<void> {
   for (;;) {
     const reached = reader.cursor;
-    // Each Get acknowledges what came before it.
-    if ((await reader.next()) === 0 || (reached !== NO_CURSOR && reached >= through)) return;
+    // Each Get acknowledges the items of the previous Get.
+    if ((await reader.next()) === 0 || (reached !== WIRE_CURSOR_NONE && reached >= through)) return;
   }
 }
 
-/** Starts the store; the times are since then, rates those of the time since it listens. */
+/** Starts the store and waits until it has caught up. Times count from its start; the rate from when it listens. */
 async function catchUp(cluster: LocalCluster, queues: Queues, away: number, options: Options): Promise<Recovered> {
   const end = new AbortController();
   let times_ms: number[] = [];
@@ -136,7 +139,7 @@ async function catchUp(cluster: LocalCluster, queues: Queues, away: number, opti
   return { items_per_s, ...turns, details };
 }
 
-/** Kills the store and starts it again: how long until it serves. */
+/** Kills and restarts the store, and measures the time until it is ready. */
 async function restart(cluster: LocalCluster, queues: Queues, store: number, options: Options): Promise<Recovered> {
   await cluster.stores[store]?.kill();
   const [began_ms, since_ms] = [performance.now(), Date.now()];
@@ -149,14 +152,14 @@ async function restart(cluster: LocalCluster, queues: Queues, store: number, opt
   return { items_per_s: queues.added / ready_s, ...turns, details: { ready_s, disk_mb } };
 }
 
-/** The longest turn of these servers since then; waits until they have written down those up to now. */
+/** Like `longestTurns`, but first waits until the servers have recorded their turns up to now. */
 async function turnsUntilNow(pids: readonly (number | null)[], since_ms: number): Promise<LongestTurns> {
   const now_ms = Date.now();
   for (const pid of pids) await until(async () => (await longestTurns([pid], now_ms)).store_turn_ms);
   return longestTurns(pids, since_ms);
 }
 
-/** Waits until the stores that run have deleted what log they can; the first group stands for all. */
+/** Waits until the running stores stop truncating their logs. It checks only the first Paxos group. */
 async function truncated(cluster: LocalCluster): Promise<void> {
   const began_ms = performance.now();
   const first = (): Promise<(number | null)[]> => {

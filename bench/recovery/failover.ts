@@ -1,8 +1,8 @@
-/** The leading store is killed, or asked to stop, again and again, under a load of Adds. */
+/** Measures the outage when the leader is killed or stopped gracefully, under a load of Adds. */
 import { setTimeout as delay } from 'node:timers/promises';
 import type { LocalCluster } from '../../harness/local_cluster.js';
 import { Producer } from '../../src/ts/producer/producer.js';
-import { encode } from '../../src/ts/protocol/messages.js';
+import { WIRE_CURSOR_NONE } from '../../src/ts/protocol/limits.js';
 import { RetCode } from '../../src/ts/protocol/ret_code.js';
 import { RpcClient } from '../../src/ts/rpc/client/client.js';
 import { MasterClient } from '../../src/ts/rpc/client/master_client.js';
@@ -10,24 +10,19 @@ import { EnqueueError } from '../../src/ts/store_client/enqueue_error.js';
 import { type Route, StoreClient } from '../../src/ts/store_client/store_client.js';
 import { latenciesOf } from '../common/latencies.js';
 import type { Engine, Options } from '../common/options.js';
-import { NO_CURSOR, TOPIC_ID } from '../common/queues.js';
+import { progress } from '../common/output.js';
+import { encodeItem, TOPIC_ID } from '../common/queues.js';
 import { NO_COST, type Row } from '../common/row.js';
 import { withCluster } from '../common/servers.js';
-import { progress } from '../storage/report.js';
 
-/** A prober that got no answer tries again after this. */
+/** The pause between two probes, and after a failed enqueue. */
 const PROBE_PAUSE_MS = 2;
 /** Time with all stores up between two kills. */
 const CALM_MS = 500;
 
-const probeItem = encode('QItem', {
-  buffer: Buffer.from('probe'),
-  consumer_group_ids: NO_CURSOR,
-  pub_id: 1,
-  meta: { topic_id: TOPIC_ID, handle_id: 1, pub_id: 1 },
-});
+const PROBE_ITEM = encodeItem(Buffer.from('probe'), 0n);
 
-/** Calls again and again; remembers when the newest call that succeeded had begun, and when it ended. */
+/** Repeats a call in a loop, to detect when the cluster answers. */
 class Prober {
   readonly #call: (signal: AbortSignal) => Promise<boolean>;
   readonly #stop = new AbortController();
@@ -41,7 +36,7 @@ class Prober {
     this.#running = this.#run();
   }
 
-  /** When the first call ended that began from now on and succeeded. */
+  /** Resolves to the end time of the first successful call that starts after now. */
   next(): Promise<number> {
     const since_ms = performance.now();
     return new Promise((resolve) => {
@@ -49,7 +44,7 @@ class Prober {
     });
   }
 
-  /** Forgets how long answers took so far. */
+  /** Resets `longest_ms`. */
   watch(): void {
     this.#longest_ms = 0;
   }
@@ -89,8 +84,8 @@ interface Gap {
 }
 
 /**
- * `kill`: how long after it until an Add is acknowledged that began then, and a Get answered. `stop`: the longest times that
- * passed between two answers until the store was gone.
+ * Case `kill` measures from the kill until a newly started Add or Get succeeds. Case `stop` measures the longest gap
+ * between two replies during a graceful shutdown.
  */
 export async function measureFailover(options: Options, engine: Engine): Promise<Row[]> {
   const rows: Row[] = [];
@@ -100,7 +95,7 @@ export async function measureFailover(options: Options, engine: Engine): Promise
       ['kill', gapOfKill],
       ['stop', gapOfStop],
     ] as const) {
-      progress(`recovery: ${engine}, the leading store gets a ${name}`);
+      progress(`recovery: ${engine}, ${name} the leader`);
       const gaps = await withCluster({ engine, queues: groups, groups }, (cluster) =>
         measure(cluster, gapOf, { kills: options.number('kills'), concurrency, payload_bytes }),
       );
@@ -170,7 +165,7 @@ async function gapOfStop(cluster: LocalCluster, leader: number, adds: Prober, ge
   return { add_ms: adds.longest_ms, get_ms: gets.longest_ms };
 }
 
-/** Each producer enqueues one item after the other and outlives the failovers. */
+/** Starts `producers` loops that each enqueue one item at a time and ignore enqueue errors. */
 function startLoad(producer: Producer, producers: number, buffer: Buffer): { stop(): Promise<void> } {
   const stop = new AbortController();
   const run = async (uin: bigint): Promise<void> => {
@@ -194,7 +189,7 @@ function startLoad(producer: Producer, producers: number, buffer: Buffer): { sto
 
 async function addOnce(client: StoreClient, route: Route, signal: AbortSignal): Promise<boolean> {
   try {
-    await client.add(route, [probeItem], { signal });
+    await client.add(route, [PROBE_ITEM], { signal });
     return true;
   } catch (error) {
     if (error instanceof EnqueueError) return false;
@@ -204,7 +199,7 @@ async function addOnce(client: StoreClient, route: Route, signal: AbortSignal): 
 
 async function getOnce(client: StoreClient, route: Route, signal: AbortSignal): Promise<boolean> {
   const { topic_id, store_id, queue_id } = route;
-  const cursors = { prev_cursor_id: NO_CURSOR, next_cursor_id: NO_CURSOR };
+  const cursors = { prev_cursor_id: WIRE_CURSOR_NONE, next_cursor_id: WIRE_CURSOR_NONE };
   const request = { topic_id, store_id, queue_id, consumer_group_id: 1, limit: 1, ...cursors };
   return (await client.get(route, request, signal)).ret === RetCode.OK;
 }

@@ -1,16 +1,17 @@
-/** Rates against the project's goals, as bars. */
-import { figureOf, type Row } from '../common/row.js';
-import { concerns, GOALS } from '../common/targets.js';
-import { whole } from '../storage/report.js';
+/** Draws the bar chart of docs/performance.md. */
 
-const TITLE = 'Items a second, each work on the scale of its goal';
+import { whole } from '../common/output.js';
+import { metricOf, type Row } from '../common/row.js';
+import { appliesTo, GOALS } from '../common/targets.js';
+
+const TITLE = 'Items per second, with each workload scaled to its goal';
 const WIDTH = 860;
 const LABELS_WIDTH = 300;
-const FIGURES_WIDTH = 150;
+const VALUES_WIDTH = 150;
 const BAR_HEIGHT = 13;
 const WORK_GAP = 12;
 const TOP = 42;
-/** Bars end here, in multiples of the goal; the figure beside them tells the rest. */
+/** Bars are cut off at this multiple of the goal. The label still shows the full value. */
 const RATIO_MAX = 2;
 const COLOURS = { native: '#2f6f9f', portable: '#8ab6d6', peer: '#b9b9b9' } as const;
 
@@ -20,22 +21,22 @@ interface Bar {
   readonly items_per_s: number;
 }
 
-/** An SVG picture: for each goal that is a rate the bars of both engines and of the best durable queue of others. */
+/** Returns an SVG chart with, for each throughput goal, a bar for each engine and one for the fastest other queue. */
 export function chartOf(rows: readonly Row[]): string {
-  const scale = (WIDTH - LABELS_WIDTH - FIGURES_WIDTH) / RATIO_MAX;
+  const scale = (WIDTH - LABELS_WIDTH - VALUES_WIDTH) / RATIO_MAX;
   const parts: string[] = [];
   let y = TOP;
   for (const goal of GOALS) {
     const wanted = goal.at_least?.['items_per_s'];
-    const bars = rows.filter((row) => concerns(goal, row)).map(barOf);
+    const bars = rows.filter((row) => appliesTo(goal, row)).map(barOf);
     if (wanted === undefined || bars.length === 0) continue;
     const { peer } = goal;
     const all: Bar[] = [...bars, ...(peer === undefined ? [] : [{ kind: 'peer' as const, ...peer }])];
     parts.push(text(LABELS_WIDTH - 10, y + (all.length * BAR_HEIGHT) / 2 + 4, goal.name, 'end'));
     for (const { kind, name, items_per_s } of all) {
       const width = Math.min(RATIO_MAX, items_per_s / wanted) * scale;
-      const place = `x="${LABELS_WIDTH}" y="${y}" width="${width.toFixed(1)}" height="${BAR_HEIGHT - 2}"`;
-      parts.push(`<rect ${place} fill="${COLOURS[kind]}"/>`);
+      const geometry = `x="${LABELS_WIDTH}" y="${y}" width="${width.toFixed(1)}" height="${BAR_HEIGHT - 2}"`;
+      parts.push(`<rect ${geometry} fill="${COLOURS[kind]}"/>`);
       parts.push(text(LABELS_WIDTH + width + 5, y + BAR_HEIGHT - 4, `${whole(items_per_s)}/s ${name}`, 'start'));
       y += BAR_HEIGHT;
     }
@@ -56,7 +57,7 @@ export function chartOf(rows: readonly Row[]): string {
 }
 
 function barOf(row: Row): Bar {
-  return { kind: row.engine, name: row.engine, items_per_s: figureOf(row, 'items_per_s') ?? 0 };
+  return { kind: row.engine, name: row.engine, items_per_s: metricOf(row, 'items_per_s') ?? 0 };
 }
 
 function text(x: number, y: number, words: string, anchor: 'start' | 'middle' | 'end'): string {

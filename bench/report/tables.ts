@@ -1,56 +1,49 @@
-/** The part of docs/performance.md that a report writes. */
+/** Generates the tables of docs/performance.md. */
 import { assert } from '../../src/ts/errors.js';
+import { fixed, whole } from '../common/output.js';
 import type { Report } from '../common/report.js';
-import { figureOf, type Row } from '../common/row.js';
-import { concerns, GOALS, type Goal, type Reached } from '../common/targets.js';
-import { fixed, whole } from '../storage/report.js';
+import { metricOf, type Row } from '../common/row.js';
+import { appliesTo, GOALS, type Goal, type GoalResult, goalResults } from '../common/targets.js';
 
 const BEGIN = '<!-- written by npm run bench -- report: -->';
 const END = '<!-- end of what it writes -->';
+/** The benchmarks that have no goals, and get a table of their own. */
+const OTHER_SUBJECTS = ['recovery', 'lock'];
 
-/** The page with the tables of this report in place of those that it had. */
+/** Returns `page` with the text between the markers replaced by the tables of `report`. */
 export function withTables(page: string, report: Report): string {
   const [from, to] = [page.indexOf(BEGIN), page.indexOf(END)];
-  assert(from !== -1 && from < to, 'the page has a place for the tables');
-  const { machine, raw, rows, targets } = report;
+  assert(from !== -1 && from < to, 'the page contains both markers');
+  const { machine, raw, rows } = report;
+  // Recomputed, because a report that `--from` loads may name its goals differently.
+  const targets = goalResults(rows);
   const about = [
-    `Measured on ${machine.processors} × ${machine.processor}, Node ${machine.node}. Raw, in the same run: ${whole(raw.syncs_per_s)}`,
-    `writes with a sync a second (${fixed(raw.sync_p50_ms, 2)} ms), ${whole(raw.round_trips_per_s)} round trips over loopback`,
-    `(${fixed(raw.round_trip_p50_ms, 3)} ms).`,
+    `Measured on ${machine.processors} × ${machine.processor}, Node ${machine.node}. Hardware baselines of the same run:`,
+    `${whole(raw.syncs_per_s)} synced writes per second (${fixed(raw.sync_p50_ms, 2)} ms each) and ` +
+      `${whole(raw.round_trips_per_s)} loopback round trips per second (${fixed(raw.round_trip_p50_ms, 3)} ms each).`,
   ].join('\n');
   const goals = table(
-    ['Work', 'Best durable peer', 'Goal', 'Bare processes', 'native', 'portable'],
+    ['Workload', 'Fastest other queue', 'Goal', 'Bare processes', 'native', 'portable'],
     GOALS.filter(({ name }) => targets.some((each) => each.name === name)).flatMap((goal) =>
       goalRows(goal, targets, bareFor(goal, rows)),
     ),
   );
-  const all = table(
-    [
-      'Subject and case',
-      'Engine',
-      'Bytes',
-      'At a time',
-      'Items/s',
-      'p50 ms',
-      'p99 ms',
-      'CPU-s a million: stores',
-      'clients',
-      'Stolen %',
-    ],
-    rows.map(rowCells),
+  const others = table(
+    ['Benchmark and case', 'Engine', 'Clients', 'Items or calls/s', 'p50 ms', 'p99 ms'],
+    rows.filter(({ subject }) => OTHER_SUBJECTS.includes(subject)).map(rowCells),
   );
-  const parts = [BEGIN, about, goals, 'All that was measured in this run:', all, ''];
+  const parts = [BEGIN, about, goals, 'Recovery and locks, in the same run:', others, ''];
   return page.slice(0, from) + parts.join('\n\n') + page.slice(to);
 }
 
-/** What three processes reached that do nothing but to pass the same bytes on and to sync them. */
+/** Finds the row of the `bare` benchmark that has the same workload as a goal. */
 function bareFor(goal: Goal, rows: readonly Row[]): Row | undefined {
-  return rows.find((row) => concerns({ ...goal, subject: 'bare', case: goal.bare_case ?? goal.case }, row));
+  return rows.find((row) => appliesTo({ ...goal, subject: 'bare', case: goal.bare_case ?? goal.case }, row));
 }
 
 function goalRows(
   { name, at_least = {}, at_most = {}, peer }: Goal,
-  targets: readonly Reached[],
+  targets: readonly GoalResult[],
   bare: Row | undefined,
 ): string[][] {
   const limits = [
@@ -64,13 +57,13 @@ function goalRows(
     };
     const first = index === 0;
     const best = first && peer !== undefined ? `${peer.name} ${whole(peer.items_per_s)}/s` : '';
-    const limit = bare === undefined ? null : figureOf(bare, key);
+    const limit = bare === undefined ? null : metricOf(bare, key);
     const bare_cell = limit === null ? '' : figure(key, limit);
     return [first ? name : '', best, `${sign} ${figure(key, goal)}`, bare_cell, reached('native'), reached('portable')];
   });
 }
 
-/** With the unit that its name ends in. */
+/** Formats a value with the unit that its key ends in. */
 function figure(key: string, value: number): string {
   if (key === 'items_per_s') return `${whole(value)}/s`;
   if (key.endsWith('_percent')) return `${fixed(value, 1)} % ${words(key, '_percent')}`;
@@ -88,14 +81,10 @@ function rowCells(row: Row): string[] {
   return [
     `${row.subject}: ${row.case}`,
     row.engine,
-    String(row.payload_bytes),
     row.concurrency === 0 ? '' : String(row.concurrency),
     row.items_per_s === null ? '' : whole(row.items_per_s),
     cell(row.p50_ms, 2),
     cell(row.p99_ms, 2),
-    cell(row.store_cpu_s_per_million, 1),
-    cell(row.client_cpu_s_per_million, 1),
-    cell(row.stolen_percent, 1),
   ];
 }
 

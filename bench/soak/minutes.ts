@@ -1,25 +1,26 @@
-/** What a soak saw in each of its minutes, and whether that stayed as it was. */
+/** Computes how the samples of a soak drift over time. */
 
-/** One minute; of shorter soaks a thirtieth. */
+/** The samples of one interval: a minute, or a thirtieth of a run that is shorter than 30 minutes. */
 export interface Minute {
   readonly items_per_s: number;
-  /** The least of each of the stores. */
+  /** The minimum of each store, as is `fds`. */
   readonly rss_mib: readonly number[];
   readonly fds: readonly number[];
-  /** The most of their data folders. */
+  /** The maximum size of each store's data folder. */
   readonly disk_mib: readonly number[];
   /** The median time of a fixed piece of work. */
   readonly yardstick_us: number;
 }
 
-/** The first part is where memory and disk grow to what they need at this load. */
+/** This first share of a run is ignored, because memory and disk use are still growing to their steady state. */
 const SETTLED_SHARE = 1 / 3;
 
-/** What has settled after the first third: 0 is flat. */
+/** The drift in the last two thirds of a soak. 0 means flat. */
 export type Drift = Readonly<
   Record<'rate_spread_percent' | 'rss_slope_percent' | 'fds_growth_percent' | 'disk_growth_percent', number>
 >;
 
+/** Computes the drift. Each growth value is that of the store that grew most. */
 export function driftOf(minutes: readonly Minute[]): Drift {
   const settled = minutes.slice(Math.floor(minutes.length * SETTLED_SHARE));
   const rates = settled.map(({ items_per_s }) => items_per_s);
@@ -36,7 +37,7 @@ export function driftOf(minutes: readonly Minute[]): Drift {
   };
 }
 
-/** How much the line through the values rises from the first to the last one, in percent of their mean. */
+/** Returns the rise of the regression line from the first value to the last, in percent of the mean. */
 export function growthPercent(values: readonly number[]): number {
   const mean = meanOf(values);
   const middle = (values.length - 1) / 2;

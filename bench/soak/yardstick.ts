@@ -1,8 +1,8 @@
-/** A fixed piece of work. Its time tells a machine that got slower, as those with neighbours do, from a store that did. */
+/** A fixed CPU workload. Its duration shows whether a slowdown comes from the machine or from the store. */
 
 const TEXT = JSON.stringify(Array.from({ length: 1_000 }, (_, number) => ({ number, name: `item ${number}` })));
 
-/** Does the work once; returns the microseconds that it took, some hundreds. */
+/** Runs the workload once, and returns its duration in microseconds (a few hundred). */
 export function timeYardstick(): number {
   const began_ms = performance.now();
   JSON.parse(TEXT);

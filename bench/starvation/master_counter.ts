@@ -40,7 +40,7 @@ export class MasterCounter {
   }
 
   /** The counts so far. Sampling can miss a short-lived master, but not its election round. */
-  async figures(): Promise<Record<string, number>> {
+  async metrics(): Promise<Record<string, number>> {
     const logs = await Promise.all(this.#cluster.stores.map((_, index) => this.#cluster.storeLog(index)));
     return {
       store_master_changes: this.#changes.store,

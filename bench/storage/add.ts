@@ -1,20 +1,20 @@
-/** Section `add`: the way of the body of an Add request into the log, and what it costs the event loop. */
+/** Section `add`: the event-loop cost of validating an Add body and appending it to the log. */
 
 import type { Options } from '../common/options.js';
-import { APPEND_KEYS, type AppendKey, type EngineName, type Figures, PARSE_KEYS } from './command.js';
-import { medianRatio, medians } from './figures.js';
 import {
   atLeast,
   atMost,
   fixed,
-  type Placed,
+  type LabelledValue,
   printHeading,
   printTable,
   printTarget,
   progress,
   type Target,
   whole,
-} from './report.js';
+} from '../common/output.js';
+import { APPEND_KEYS, type AppendKey, type EngineName, type Metrics, PARSE_KEYS } from './command.js';
+import { medianRatio, medians } from './medians.js';
 import { column, inRounds, Processes, type Rounds } from './rounds.js';
 
 const SHAPES = [
@@ -26,31 +26,32 @@ const SHAPES = [
 type AddKey = AppendKey | 'parse_item_ns';
 const ADD_KEYS: readonly AddKey[] = [...APPEND_KEYS, 'parse_item_ns'];
 
-export interface AddRow {
+interface AddRow {
   readonly engine: EngineName;
   readonly items: number;
   readonly bytes: number;
   readonly items_per_s: number;
   readonly loop_ns_per_item: number;
-  /** Of these, the scan of the body: measured apart, in a plain loop. */
+  /** The part of `loop_ns_per_item` that scans the body, measured separately in a plain loop. */
   readonly parse_ns_per_item: number;
   readonly thread_cpu_ns_per_item: number;
   readonly process_cpu_ns_per_item: number;
 }
 
-/** How many times less event-loop time the native engine takes; null without both engines. */
-export interface AddCell {
+/** The ratio of the engines' event-loop times for one body size; null unless both engines ran. */
+interface AddCell {
   readonly items: number;
   readonly bytes: number;
   readonly portable_over_native: number | null;
 }
 
-export interface AddReport {
+interface AddReport {
   readonly rows: readonly AddRow[];
   readonly cells: readonly AddCell[];
   readonly targets: readonly Target[];
 }
 
+/** Runs the section in `folder`, and prints its results. */
 export async function runAdd(options: Options, folder: string): Promise<AddReport> {
   const { engines } = options;
   const [seconds, rounds] = [options.number('seconds'), options.number('rounds')];
@@ -76,16 +77,16 @@ export async function runAdd(options: Options, folder: string): Promise<AddRepor
   });
 }
 
-function rowOf(engine: EngineName, shape: (typeof SHAPES)[number], figures: Figures<AddKey>): AddRow {
+function rowOf(engine: EngineName, shape: (typeof SHAPES)[number], metrics: Metrics<AddKey>): AddRow {
   const { items } = shape;
   return {
     engine,
     ...shape,
-    items_per_s: figures.per_s * items,
-    loop_ns_per_item: figures.loop_ns / items,
-    parse_ns_per_item: figures.parse_item_ns,
-    thread_cpu_ns_per_item: figures.thread_cpu_ns / items,
-    process_cpu_ns_per_item: figures.process_cpu_ns / items,
+    items_per_s: metrics.per_s * items,
+    loop_ns_per_item: metrics.loop_ns / items,
+    parse_ns_per_item: metrics.parse_item_ns,
+    thread_cpu_ns_per_item: metrics.thread_cpu_ns / items,
+    process_cpu_ns_per_item: metrics.process_cpu_ns / items,
   };
 }
 
@@ -95,7 +96,7 @@ function savingOf(engines: readonly EngineName[], measured: Rounds<AddKey>): num
 }
 
 function targetsOf(rows: readonly AddRow[], cells: readonly AddCell[]): Target[] {
-  const savings = (items: number): Placed[] =>
+  const savings = (items: number): LabelledValue[] =>
     cells.flatMap(({ portable_over_native, ...cell }) =>
       portable_over_native !== null && cell.items === items && cell.bytes === 100
         ? [{ where: shapeOf(cell), value: portable_over_native }]
@@ -116,9 +117,9 @@ function shapeOf({ items, bytes }: { readonly items: number; readonly bytes: num
 }
 
 function print({ rows, cells, targets }: AddReport): void {
-  printHeading('Whole way of an Add body into the log: scan, framing, checksum, append, index; per item.');
+  printHeading('Cost per item of writing an Add body to the log: scan, framing, checksum, append and index.');
   printTable(
-    ['engine', 'items x bytes', 'items/s', 'loop ns', 'of it scan ns', 'thread CPU ns', 'all threads ns'],
+    ['engine', 'items x bytes', 'items/s', 'loop ns', 'scan ns', 'thread CPU ns', 'all threads ns'],
     rows.map((row) => [
       row.engine,
       shapeOf(row),

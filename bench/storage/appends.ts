@@ -1,33 +1,33 @@
-/** Section `appends`: how many entries become durable in a second, how long each takes, and what it costs the event loop. */
+/** Section `appends`: the throughput, latency and event-loop cost of durable appends. */
 
 import type { Options } from '../common/options.js';
-import { APPEND_KEYS, type AppendKey, type Figures, LIMIT_KEYS, type LimitKey, type Subject } from './command.js';
-import { median, medianRatio, medians } from './figures.js';
 import {
   atLeast,
   atMost,
   fixed,
-  type Placed,
+  type LabelledValue,
   printHeading,
   printTable,
   printTarget,
   progress,
   type Target,
   whole,
-} from './report.js';
+} from '../common/output.js';
+import { APPEND_KEYS, type AppendKey, LIMIT_KEYS, type LimitKey, type Metrics, type Subject } from './command.js';
+import { median, medianRatio, medians } from './medians.js';
 import { column, inRounds, mediansOf, Processes, type Rounds } from './rounds.js';
 
-export interface AppendRow extends Figures<AppendKey> {
+interface AppendRow extends Metrics<AppendKey> {
   readonly subject: Subject;
   readonly bytes: number;
   readonly outstanding: number;
 }
 
-/** One size and number outstanding. The ratios are medians over the rounds; null without both of their sides. */
-export interface AppendCell {
+/** The ratios for one entry size and concurrency. Each is a median over the rounds, or null if a side did not run. */
+interface AppendCell {
   readonly bytes: number;
   readonly outstanding: number;
-  /** Whose batches the limit wrote: the native engine's, where it is measured. */
+  /** The subject whose batch size the raw disk loop copied: the native engine, if it ran. */
   readonly limit_of: Subject;
   readonly limit_appends_per_s: number;
   readonly limit_p50_us: number;
@@ -38,21 +38,22 @@ export interface AppendCell {
   readonly p50_over_limit: number;
 }
 
-export interface AppendsReport {
+interface AppendsReport {
   readonly rows: readonly AppendRow[];
   readonly cells: readonly AppendCell[];
   readonly targets: readonly Target[];
 }
 
-/** All that was measured of one cell. */
+/** The raw measurements of one entry size and concurrency. */
 interface Measured {
   readonly bytes: number;
   readonly outstanding: number;
   readonly lead: Subject;
   readonly rounds: Rounds<AppendKey>;
-  readonly limit: readonly Figures<LimitKey>[];
+  readonly limit: readonly Metrics<LimitKey>[];
 }
 
+/** Runs the section in `folder`, and prints its results. */
 export async function runAppends(options: Options, folder: string): Promise<AppendsReport> {
   const subjects: Subject[] = [...options.engines, 'growing'];
   return Processes.with(folder, [...subjects, 'limit'], options.text('profile-folder'), async (processes) => {
@@ -84,20 +85,20 @@ async function measureCell(
 ): Promise<Measured> {
   const seconds = options.number('seconds');
   const lead: Subject = subjects[0] ?? 'growing';
-  const limit: Figures<LimitKey>[] = [];
+  const limit: Metrics<LimitKey>[] = [];
   const rounds = await inRounds(options.number('rounds'), subjects, async (subject) => {
-    const figures = await processes.of(subject).ask({ task: 'appends', bytes, outstanding, seconds }, APPEND_KEYS);
+    const metrics = await processes.of(subject).ask({ task: 'appends', bytes, outstanding, seconds }, APPEND_KEYS);
     if (subject === lead) {
-      const { batch_bytes } = figures;
+      const { batch_bytes } = metrics;
       limit.push(await processes.of('limit').ask({ task: 'limit', batch_bytes, seconds }, LIMIT_KEYS));
     }
-    return figures;
+    return metrics;
   });
   return { bytes, outstanding, lead, rounds, limit };
 }
 
 function rowsOf({ bytes, outstanding, rounds }: Measured): AppendRow[] {
-  return [...rounds].map(([subject, figures]) => ({ subject, bytes, outstanding, ...medians(figures, APPEND_KEYS) }));
+  return [...rounds].map(([subject, metrics]) => ({ subject, bytes, outstanding, ...medians(metrics, APPEND_KEYS) }));
 }
 
 function cellOf({ bytes, outstanding, lead, rounds, limit }: Measured): AppendCell {
@@ -123,8 +124,8 @@ function cellOf({ bytes, outstanding, lead, rounds, limit }: Measured): AppendCe
 }
 
 function targetsOf(cells: readonly AppendCell[]): Target[] {
-  const places = (value: (cell: AppendCell) => number | null, only: (cell: AppendCell) => boolean = () => true) =>
-    cells.filter(only).flatMap((cell): Placed[] => {
+  const valuesOf = (value: (cell: AppendCell) => number | null, only: (cell: AppendCell) => boolean = () => true) =>
+    cells.filter(only).flatMap((cell): LabelledValue[] => {
       const found = value(cell);
       return found === null ? [] : [{ where: whereOf(cell), value: found }];
     });
@@ -133,22 +134,22 @@ function targetsOf(cells: readonly AppendCell[]): Target[] {
     atLeast(
       'native >= 1.5x the growing file',
       1.5,
-      places((cell) => cell.native_over_growing),
+      valuesOf((cell) => cell.native_over_growing),
     ),
     atLeast(
       'native >= 1.0x the same layout',
       1,
-      places((cell) => cell.native_over_portable),
+      valuesOf((cell) => cell.native_over_portable),
     ),
     atMost(
       'native < 1.0x the event-loop time of the same layout',
       0.999,
-      places((cell) => cell.native_loop_over_portable),
+      valuesOf((cell) => cell.native_loop_over_portable),
     ),
     atLeast(
       "native >= 0.7x the machine's limit at 2,048 outstanding",
       0.7,
-      places(
+      valuesOf(
         (cell) => cell.rate_over_limit,
         (cell) => isNative(cell) && cell.outstanding === 2048,
       ),
@@ -156,7 +157,7 @@ function targetsOf(cells: readonly AppendCell[]): Target[] {
     atMost(
       'native p50 at 1 outstanding <= 1.15x one raw write and sync',
       1.15,
-      places(
+      valuesOf(
         (cell) => cell.p50_over_limit,
         (cell) => isNative(cell) && cell.outstanding === 1,
       ),

@@ -1,9 +1,9 @@
-/** What the benchmark asks of the processes that it measures in, and the figures that they answer with. */
+/** The commands that the storage benchmark sends to its worker processes, and the metrics that they return. */
 import type { LogEngine } from '../../src/ts/wal/engine.js';
 
 export type EngineName = LogEngine['engine'];
 
-/** `growing` is the portable engine with files that grow, `limit` no engine but a plain loop of writes and syncs. */
+/** The thing measured. `growing` is the portable engine on growing files; `limit` is a raw loop of writes and syncs. */
 export type Subject = EngineName | 'growing' | 'limit';
 
 export interface OpenOptions {
@@ -13,6 +13,7 @@ export interface OpenOptions {
   readonly sync: boolean;
 }
 
+/** A request to a worker process. */
 export type Command =
   | ({ readonly task: 'open' } & OpenOptions)
   | { readonly task: 'prime' }
@@ -25,19 +26,17 @@ export type Command =
   | { readonly task: 'memory' }
   | { readonly task: 'close' };
 
-export type Task = Command['task'];
-
 /** Named numbers. */
-export type Figures<K extends string = string> = Readonly<Record<K, number>>;
+export type Metrics<K extends string = string> = Readonly<Record<K, number>>;
 
 /** Whether the value is an object with a number under each of the keys. */
-export function hasFigures<K extends string>(value: unknown, keys: readonly K[]): value is Figures<K> {
+export function hasMetrics<K extends string>(value: unknown, keys: readonly K[]): value is Metrics<K> {
   if (typeof value !== 'object' || value === null) return false;
   const found = new Map<string, unknown>(Object.entries(value));
   return keys.every((key) => typeof found.get(key) === 'number');
 }
 
-/** Both ends are one program: the task tells the rest. */
+/** Checks only for `task`, because sender and receiver are the same program. */
 export function isCommand(value: unknown): value is Command {
   return typeof value === 'object' && value !== null && 'task' in value;
 }

@@ -2,26 +2,35 @@
 import { closeSync, fdatasyncSync, openSync, readdirSync } from 'node:fs';
 import { join } from 'node:path';
 import type { Options } from '../common/options.js';
+import {
+  atLeast,
+  fixed,
+  printHeading,
+  printTable,
+  printTarget,
+  progress,
+  type Target,
+  whole,
+} from '../common/output.js';
 import { type EngineName, OPEN_KEYS, type OpenKey, READ_KEYS, type ReadKey } from './command.js';
-import { medianRatio, medians } from './figures.js';
+import { medianRatio, medians } from './medians.js';
 import { MeasuredProcess } from './process.js';
-import { atLeast, fixed, printHeading, printTable, printTarget, progress, type Target, whole } from './report.js';
 import { column, inRounds, type Rounds } from './rounds.js';
 
 const RECORD_BYTES = 1024;
 const RANGE_ENTRIES = 50;
 
-export interface RecoveryRow {
+interface RecoveryRow {
   readonly engine: EngineName;
   readonly records: number;
   readonly bytes: number;
-  /** From the call to the open log, and what the engine itself reports. */
+  /** `open_ms` is the duration of the call, and `elapsed_ms` the duration that the engine reports. */
   readonly open_ms: number;
   readonly elapsed_ms: number;
   readonly gb_per_s: number;
 }
 
-export interface ReadRow {
+interface ReadRow {
   readonly engine: EngineName;
   readonly range_us: number;
   readonly range_loop_us: number;
@@ -29,7 +38,7 @@ export interface ReadRow {
   readonly single_loop_us: number;
 }
 
-export interface FilledLogReport {
+interface FilledLogReport {
   readonly recovery: { readonly rows: readonly RecoveryRow[]; readonly targets: readonly Target[] } | null;
   readonly reads: { readonly rows: readonly ReadRow[]; readonly targets: readonly Target[] } | null;
 }
@@ -38,6 +47,7 @@ type SingleKey = 'single_wall_us' | 'single_loop_us';
 type FilledKey = OpenKey | ReadKey | SingleKey;
 const FILLED_KEYS: readonly FilledKey[] = [...OPEN_KEYS, ...READ_KEYS, 'single_wall_us', 'single_loop_us'];
 
+/** Runs both sections in `folder`, and prints their results. */
 export async function runFilledLog(options: Options, folder: string): Promise<FilledLogReport> {
   const { engines } = options;
   const [seconds, rounds] = [options.number('seconds'), options.number('rounds')];
@@ -49,7 +59,7 @@ export async function runFilledLog(options: Options, folder: string): Promise<Fi
   const wantsReads = options.runs('reads');
   const measured = await inRounds<EngineName, FilledKey>(rounds, engines, async (engine, round) => {
     progress(`recovery, reads: ${engine}, round ${round + 1}`);
-    // A new process each time: what a former opening left in memory must not speed up this one.
+    // Use a new process each time, so that state from a previous open cannot speed up this one.
     return withProcess(options, async (one) => {
       const opened = await one.ask(
         { task: 'open', subject: engine, folder: log, segment_bytes, sync: true },
@@ -70,7 +80,7 @@ export async function runFilledLog(options: Options, folder: string): Promise<Fi
   return report;
 }
 
-/** Fills the log without syncs, and then has the whole of it written, so that no writing back disturbs the reads. */
+/** Fills the log without syncs, and then syncs all of it, so that write-back does not disturb the reads. */
 async function fill(options: Options, folder: string, records: number): Promise<void> {
   const subject = options.engines[0] ?? 'portable';
   await withProcess(options, async (one) => {
@@ -114,7 +124,7 @@ function readsOf(engines: readonly EngineName[], measured: Rounds<FilledKey>): F
   return { rows, targets: [atLeast('range reads >= 4x portable', 4, engines.length < 2 ? [] : [speedUp])] };
 }
 
-/** How many times longer the portable engine takes. */
+/** Returns the ratio of the portable engine's time to the native engine's. */
 function ratioOf(measured: Rounds<FilledKey>, key: FilledKey): number {
   return medianRatio(column(measured, 'portable', key), column(measured, 'native', key));
 }
@@ -136,7 +146,7 @@ function print({ recovery, reads }: FilledLogReport): void {
   }
   if (reads !== null) {
     const range = `range of ${RANGE_ENTRIES} x 1 KiB, µs`;
-    printHeading('Reads at random places from the page cache, checksums verified, one at a time.');
+    printHeading('Reads at random positions from the page cache, checksums verified, one at a time.');
     printTable(
       ['engine', range, 'loop µs', 'single of 1 KiB, µs', 'loop µs'],
       reads.rows.map((row) => [

@@ -1,28 +1,30 @@
-/**
- * What a stretch of work cost the main thread. `loop` is the event loop's own measure (eventLoopUtilization): the time that
- * it did not sit in the kernel waiting for events, so it includes what other threads and processes took from it.
- * `thread_cpu` is the processor time of the main thread (NaN where there is no /proc), `process_cpu` that of all threads.
- */
+/** Measures the time that the main thread spends on a piece of work. */
 import { openSync, readSync } from 'node:fs';
 import { type EventLoopUtilization, performance } from 'node:perf_hooks';
 
+/**
+ * `loop_ns` is the time in which the event loop was not waiting for events, so it includes time lost to other threads
+ * and processes. `thread_cpu_ns` is the main thread's CPU time (NaN without /proc), and `process_cpu_ns` that of all
+ * threads.
+ */
 export interface LoopTime {
   readonly loop_ns: number;
   readonly thread_cpu_ns: number;
   readonly process_cpu_ns: number;
 }
 
+/** A stopwatch for `LoopTime`. */
 export class LoopClock {
-  private readonly loop: EventLoopUtilization = performance.eventLoopUtilization();
-  private readonly thread_ns = threadCpuNs();
-  private readonly process_us = process.cpuUsage();
+  readonly #loop: EventLoopUtilization = performance.eventLoopUtilization();
+  readonly #thread_ns = threadCpuNs();
+  readonly #process_us = process.cpuUsage();
 
-  /** Since the clock was made. */
+  /** Returns the time since construction. */
   read(): LoopTime {
-    const { user, system } = process.cpuUsage(this.process_us);
+    const { user, system } = process.cpuUsage(this.#process_us);
     return {
-      loop_ns: performance.eventLoopUtilization(this.loop).active * 1e6,
-      thread_cpu_ns: threadCpuNs() - this.thread_ns,
+      loop_ns: performance.eventLoopUtilization(this.#loop).active * 1e6,
+      thread_cpu_ns: threadCpuNs() - this.#thread_ns,
       process_cpu_ns: (user + system) * 1000,
     };
   }
@@ -36,7 +38,7 @@ export function threadCpuNs(): number {
 }
 
 const schedule = Buffer.alloc(128);
-/** Stays open: it is read every other millisecond inside of servers that are measured. */
+/** Stays open, because turn_watch.ts reads it every 2 ms. */
 const schedule_file = openedSchedule();
 
 function openedSchedule(): number | null {

@@ -1,30 +1,31 @@
 /** Section `memory`: what a million entries cost in memory. */
 import { join } from 'node:path';
 import type { Options } from '../common/options.js';
-import { type EngineName, type Figures, MEMORY_KEYS, type MemoryKey } from './command.js';
+import { atMost, fixed, printHeading, printTable, printTarget, progress, type Target } from '../common/output.js';
+import { type EngineName, MEMORY_KEYS, type MemoryKey, type Metrics } from './command.js';
 import { MeasuredProcess } from './process.js';
-import { atMost, fixed, printHeading, printTable, printTarget, progress, type Target } from './report.js';
 
 const ENTRY_BYTES = 8;
-/** The first part of the entries is not counted: with it comes what every log needs once. */
+/** This first share of the entries is not measured, because it includes the log's one-time allocations. */
 const FIRST_SHARE = 0.2;
 
-export interface MemoryRow {
+interface MemoryRow {
   readonly engine: EngineName;
   readonly entries: number;
-  /** As `stats()` says, of all entries. */
+  /** As reported by the engine's `stats()`. */
   readonly index_bytes_per_entry: number;
-  /** Growth of the process from a fifth of the entries to all of them, after a collection of garbage. */
+  /** The growth of the process from a fifth of the entries to all of them, each measured after a garbage collection. */
   readonly rss_mib_per_million: number;
   readonly heap_mib_per_million: number;
   readonly external_mib_per_million: number;
 }
 
-export interface MemoryReport {
+interface MemoryReport {
   readonly rows: readonly MemoryRow[];
   readonly targets: readonly Target[];
 }
 
+/** Runs the section in `folder`, and prints its results. */
 export async function runMemory(options: Options, folder: string): Promise<MemoryReport> {
   const rows: MemoryRow[] = [];
   for (const engine of options.engines) {
@@ -64,8 +65,8 @@ function rowOf(
   engine: EngineName,
   entries: number,
   added: number,
-  before: Figures<MemoryKey>,
-  after: Figures<MemoryKey>,
+  before: Metrics<MemoryKey>,
+  after: Metrics<MemoryKey>,
 ): MemoryRow {
   const growth = (key: MemoryKey): number => ((after[key] - before[key]) / 2 ** 20 / added) * 1e6;
   return {

@@ -1,47 +1,47 @@
-/** Processes that are measured, each with one log: what one engine leaves in memory does not burden the other. */
 import { type ChildProcess, fork } from 'node:child_process';
 import { once } from 'node:events';
 import { fileURLToPath } from 'node:url';
 import { assert } from '../../src/ts/errors.js';
-import { type Command, type Figures, hasFigures } from './command.js';
+import { type Command, hasMetrics, type Metrics } from './command.js';
 
 const WORKER = fileURLToPath(new URL('./worker.js', import.meta.url));
 
+/** A worker process with one log. Separate processes keep one engine's garbage from affecting the other. */
 export class MeasuredProcess {
-  private readonly child: ChildProcess;
+  readonly #child: ChildProcess;
 
   constructor(profile: string | null) {
     const profiling = profile === null ? [] : ['--cpu-prof', `--cpu-prof-dir=${profile}`];
-    this.child = fork(WORKER, [], { execArgv: ['--expose-gc', ...profiling], serialization: 'advanced' });
+    this.#child = fork(WORKER, [], { execArgv: ['--expose-gc', ...profiling], serialization: 'advanced' });
   }
 
-  /** @throws Error if the command fails or the process ends */
-  async ask<K extends string>(command: Command, keys: readonly K[] = []): Promise<Figures<K>> {
+  /** Sends a command, and resolves to the metrics named in `keys`. Rejects if the command fails or the worker exits. */
+  async ask<K extends string>(command: Command, keys: readonly K[] = []): Promise<Metrics<K>> {
     const ended = new AbortController();
-    const onExit = (): void => ended.abort(new Error(`the process ended at ${command.task}`));
-    this.child.once('exit', onExit);
+    const onExit = (): void => ended.abort(new Error(`the worker exited during ${command.task}`));
+    this.#child.once('exit', onExit);
     try {
-      const answer = once(this.child, 'message', { signal: ended.signal });
-      this.child.send(command);
+      const answer = once(this.#child, 'message', { signal: ended.signal });
+      this.#child.send(command);
       const [message] = await answer;
-      return figuresIn(message, command, keys);
+      return metricsIn(message, command, keys);
     } finally {
-      this.child.off('exit', onExit);
+      this.#child.off('exit', onExit);
     }
   }
 
   async end(): Promise<void> {
-    if (this.child.exitCode !== null || this.child.signalCode !== null) return;
-    const exited = once(this.child, 'exit');
-    this.child.disconnect();
+    if (this.#child.exitCode !== null || this.#child.signalCode !== null) return;
+    const exited = once(this.#child, 'exit');
+    this.#child.disconnect();
     await exited;
   }
 }
 
-function figuresIn<K extends string>(message: unknown, command: Command, keys: readonly K[]): Figures<K> {
-  assert(typeof message === 'object' && message !== null, 'the process answers with an object');
+function metricsIn<K extends string>(message: unknown, command: Command, keys: readonly K[]): Metrics<K> {
+  assert(typeof message === 'object' && message !== null, 'the worker replies with an object');
   if ('failure' in message) throw new Error(`${command.task} failed: ${String(message.failure)}`);
-  const figures = 'figures' in message ? message.figures : null;
-  assert(hasFigures(figures, keys), `${command.task} answers with its figures`);
-  return figures;
+  const metrics = 'metrics' in message ? message.metrics : null;
+  assert(hasMetrics(metrics, keys), `${command.task} returns the expected metrics`);
+  return metrics;
 }

@@ -1,6 +1,6 @@
-/** A process that is measured: does what its parent asks, one command after the other. */
+/** The worker process of the storage benchmark. It executes its parent's commands one at a time. */
 import { assert } from '../../src/ts/errors.js';
-import { type Command, type Figures, isCommand } from './command.js';
+import { type Command, isCommand, type Metrics } from './command.js';
 import { DiskLimit } from './disk_limit.js';
 import { LogUnderTest } from './subject.js';
 
@@ -10,12 +10,12 @@ let limit: DiskLimit | null = null;
 process.on('message', (message) => {
   assert(isCommand(message), 'the parent sends commands');
   perform(message).then(
-    (figures) => process.send?.({ figures }),
+    (metrics) => process.send?.({ metrics }),
     (error: unknown) => process.send?.({ failure: error instanceof Error ? error.stack : String(error) }),
   );
 });
 
-async function perform(command: Command): Promise<Figures> {
+async function perform(command: Command): Promise<Metrics> {
   switch (command.task) {
     case 'open': {
       const { task, subject, ...options } = command;
@@ -23,9 +23,9 @@ async function perform(command: Command): Promise<Figures> {
         limit = new DiskLimit(options.folder, options.segment_bytes);
         return {};
       }
-      const [opened, figures] = await LogUnderTest.open({ ...options, subject });
+      const [opened, metrics] = await LogUnderTest.open({ ...options, subject });
       log = opened;
-      return figures;
+      return metrics;
     }
     case 'prime':
       await theLog().prime();

@@ -1,4 +1,4 @@
-/** Keeps the way of an item to the rule of CONTRIBUTING.md: `{ added, ...rest }`, not `{ ...rest, added }`. */
+/** Enforces a hot-path rule of CONTRIBUTING.md: write `{ added, ...rest }`, not `{ ...rest, added }`. */
 import { execFile } from 'node:child_process';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
@@ -8,7 +8,7 @@ import { temporaryFolder } from '../wal/fixture.js';
 
 const PROGRAM = fileURLToPath(new URL('hidden_classes_program.js', import.meta.url));
 
-test('stores, producer and consumer make no hidden class for each item', async (t) => {
+test('stores, producer and consumer create less than one V8 hidden class per item', async (t) => {
   const cwd = temporaryFolder(t);
   const logged = ['--log-maps', '--no-log-maps-details', `--logfile=${join(cwd, 'v8.log')}`];
   const { stdout } = await promisify(execFile)(process.execPath, [...logged, PROGRAM], { cwd });

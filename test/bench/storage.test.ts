@@ -1,22 +1,22 @@
-// Goal: the storage benchmark measures what it says. Method: a run with the smallest settings, whose JSON is looked into; its
-// parts that decide what is compared, each for itself.
+// Tests the storage benchmark: checks the JSON of a minimal run, and tests its helpers separately.
 import { execFileSync } from 'node:child_process';
 import { readdirSync, readFileSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import test from 'ava';
+import { atLeast, atMost } from '../../bench/common/output.js';
 import { makeAddBodies, TOPIC_ID } from '../../bench/storage/add_bodies.js';
 import { checkerOf } from '../../bench/storage/checker.js';
-import { median, medianRatio, medians } from '../../bench/storage/figures.js';
 import { GrowingFiles } from '../../bench/storage/growing_files.js';
-import { atLeast, atMost } from '../../bench/storage/report.js';
+import { median, medianRatio, medians } from '../../bench/storage/medians.js';
 import { openPortable } from '../../src/ts/wal/portable.js';
+import { fullTest } from '../support/tiers.js';
 import { append, engines, entry, identity, temporaryFolder } from '../wal/fixture.js';
 
 const SEGMENT_BYTES = 64 * 1024;
 const SECONDS = ['--seconds', '0.02', '--rounds', '1'];
 const SIZES = ['--fill_mib', '4', '--entries_million', '0.05', '--segment_mib', '1', '--size', '128'];
 
-test('a run measures each engine in each section, and reports it', (t) => {
+fullTest('a run measures and reports each engine in each section', (t) => {
   const folder = temporaryFolder(t);
   const json = join(folder, 'report.json');
   const args = ['dist/bench/storage.js', '--folder', folder, '--json', json, '--concurrency', '1,64'];
@@ -30,7 +30,7 @@ test('a run measures each engine in each section, and reports it', (t) => {
   );
   for (const { outstanding, per_s, loop_ns, batch_bytes } of appends) {
     t.true(per_s > 0 && loop_ns > 0);
-    // A record of 128 bytes takes 168; with one outstanding no two share a sync.
+    // An entry of 128 bytes makes a record of 168. With one append outstanding, records never share a sync.
     if (outstanding === 1) t.is(Math.round(batch_bytes), 168);
     else t.true(batch_bytes > 168);
   }
@@ -44,7 +44,7 @@ test('a run measures each engine in each section, and reports it', (t) => {
   t.deepEqual(readdirSync(folder), ['report.json'], 'the logs are gone');
 });
 
-test('the growing file has the size of what was written, and its log the same records', async (t) => {
+test('a growing segment file is only as large as its records, which can be read back', async (t) => {
   const folder = temporaryFolder(t);
   const options = { folder, identity, segment_bytes: SEGMENT_BYTES };
   const log = await openPortable(options, { files: new GrowingFiles() });
@@ -58,7 +58,7 @@ test('the growing file has the size of what was written, and its log the same re
   await append(log, entry(1, 1, body));
   await log.settled();
   t.deepEqual(sizes(), [4096 + 8 * 1024, 4096]);
-  // The files of segments that are truncated become spares: they shrink before they grow again.
+  // A truncated segment becomes the spare file, and is emptied before it is reused.
   for (let instance = 2; instance <= 40; instance++) {
     await append(log, entry(1, instance, body));
     log.truncate(1, instance);
@@ -68,7 +68,7 @@ test('the growing file has the size of what was written, and its log the same re
   t.deepEqual(await log.read(1, 40), new Uint8Array(body));
 });
 
-test('Add bodies hold their items, and every engine finds them', (t) => {
+test('every engine finds the items of a generated Add body', (t) => {
   for (const engine of engines) {
     const [body, other] = makeAddBodies(2, 50, 100);
     const scanned = checkerOf(engine)(body ?? new Uint8Array(), TOPIC_ID);
@@ -79,16 +79,16 @@ test('Add bodies hold their items, and every engine finds them', (t) => {
   }
 });
 
-test('medians and ratios', (t) => {
+test('computes medians and median ratios', (t) => {
   t.is(median([3, 1, 2]), 2);
   t.is(median([4, 1, 2, 3]), 2.5);
   t.is(median([]), Number.NaN);
   t.deepEqual(medians([{ rate: 1 }, { rate: 5 }, { rate: 2 }], ['rate']), { rate: 2 });
-  // The machine was twice as fast in the second round: the ratio is the same.
+  // The machine was twice as fast in the second round, which leaves the ratio unchanged.
   t.is(medianRatio([10, 20, 30], [5, 10, 10]), 2);
 });
 
-test('a target is met by all values or not met', (t) => {
+test('a target is met only if all values meet it', (t) => {
   const values = [
     { where: 'a', value: 2 },
     { where: 'b', value: 1 },

@@ -1,34 +1,34 @@
-// Goal: the subjects that start a cluster measure something, and write what docs/benchmarks.md says; a wrong command line is refused.
-// Method: short runs, whose JSON is looked into; the parts that decide what is told, each for itself.
+// Tests the cluster benchmarks: checks the JSON of short runs against docs/internals/benchmarks.md, and tests the
+// command line and the helpers separately. The quick tier runs only `enqueue`, as a smoke test.
 import { spawn, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
 import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import test, { type ExecutionContext } from 'ava';
 import { latenciesOf } from '../../bench/common/latencies.js';
-import { Options, UsageError } from '../../bench/common/options.js';
-import { moduleOf, spentBy } from '../../bench/common/profile.js';
+import { Options } from '../../bench/common/options.js';
+import { moduleOf, selfTimes } from '../../bench/common/profile.js';
 import type { Report } from '../../bench/common/report.js';
-import { FIGURES, NO_COST, NO_LATENCIES, type Row } from '../../bench/common/row.js';
+import { METRIC_KEYS, NO_COST, NO_LATENCIES, type Row } from '../../bench/common/row.js';
 import { stolenPercent, ticksIn } from '../../bench/common/stolen_time.js';
-import { reachedBy } from '../../bench/common/targets.js';
+import { goalResults } from '../../bench/common/targets.js';
 import { until } from '../../bench/common/until.js';
 import { chartOf } from '../../bench/report/chart.js';
 import { withTables } from '../../bench/report/tables.js';
 import { driftOf, growthPercent, type Minute } from '../../bench/soak/minutes.js';
+import { UsageError } from '../../src/ts/common/command_line.js';
+import { fullTest } from '../support/tiers.js';
 import { temporaryFolder } from '../wal/fixture.js';
 
 const ENGINE = ['--engine', 'portable'];
 const BRIEFLY = ['--window', '50', '--seconds', '1', '--warm-up', '0.5', '--queues', '4'];
-/** Each takes ten seconds of both processors: subjects that share their parts with those that always run. */
-const long = process.env['PHXQUEUE_TEST_FULL'] === '1' ? test.serial : test.serial.skip;
 
 function run(t: ExecutionContext, subject: string, args: readonly string[]): { report: Report; stdout: string } {
   const json = join(temporaryFolder(t), 'report.json');
   const command = [`dist/bench/${subject}.js`, ...ENGINE, ...args, '--json', json];
   const { status, stdout, stderr } = spawnSync(process.execPath, command, { encoding: 'utf8' });
   t.is(status, 0, stderr);
-  t.true(stderr.includes(`${subject}: portable`), 'it says how far it is');
+  t.true(stderr.includes(`${subject}: portable`), 'the benchmark reports its progress');
   return { report: JSON.parse(readFileSync(json, 'utf8')), stdout };
 }
 
@@ -49,18 +49,18 @@ function checkSchema(t: ExecutionContext, report: Report, subject: string): void
   const named = ['case', 'concurrency', 'engine', 'failed', 'payload_bytes', 'subject'];
   for (const { details, ...row } of report.rows) {
     for (const detail of Object.values(details ?? {})) t.true(Number.isFinite(detail));
-    t.deepEqual(Object.keys(row).sort(), [...named, ...FIGURES].sort());
+    t.deepEqual(Object.keys(row).sort(), [...named, ...METRIC_KEYS].sort());
     t.is(row.subject, subject);
     t.is(row.engine, 'portable');
-    // A Get that comes while a busy machine changes its master is made again.
+    // On a busy machine a Get can fail during a master change, and is retried.
     t.true(row.failed === 0 || subject === 'dequeue', `${row.failed} calls failed`);
     t.true((row.items_per_s ?? 0) > 0);
-    for (const key of FIGURES) t.true(row[key] === null || Number.isFinite(row[key]), key);
+    for (const key of METRIC_KEYS) t.true(row[key] === null || Number.isFinite(row[key]), key);
   }
   for (const { goal, ratio, met } of report.targets) t.is(met, ratio === null || ratio >= 1, `${goal}`);
 }
 
-test.serial('enqueue: a row for each number of callers and each window, beside the goals; profiled', (t) => {
+test.serial('enqueue reports a row for each load, the goals and the profiles', (t) => {
   const rows = ['--concurrency', '1', '--window', '100', '--seconds', '0.5', '--warm-up', '0.5'];
   const { report, stdout } = run(t, 'enqueue', [...rows, '--profile']);
   checkSchema(t, report, 'enqueue');
@@ -72,13 +72,13 @@ test.serial('enqueue: a row for each number of callers and each window, beside t
     t.true((p50_ms ?? 0) > 0 && (p99_ms ?? 0) >= (p50_ms ?? 0) && (p999_ms ?? 0) >= (p99_ms ?? 0));
   }
   t.true(report.targets.length >= 4);
-  t.regex(stdout, /raw, in this run: write and sync/);
-  t.regex(stdout, /where the time of an item goes: the leading store, [1-9]\d* items/);
-  t.regex(stdout, /where the time of an item goes: this process, [1-9]\d* items/);
+  t.regex(stdout, /hardware baseline: write and sync/);
+  t.regex(stdout, /CPU time per item: the leading store, [1-9]\d* items/);
+  t.regex(stdout, /CPU time per item: this process, [1-9]\d* items/);
   t.is(stdout.match(/^all +[1-9]\d* +100\.0$/gm)?.length, 4);
 });
 
-test.serial('dequeue: all items come out, by bare Gets and through the consumer', (t) => {
+fullTest('dequeue drains the backlog with raw Gets and through the consumer', (t) => {
   const { report } = run(t, 'dequeue', ['--items', '4000', '--batch', '500', '--queues', '4', '--warm-up', '0.1']);
   checkSchema(t, report, 'dequeue');
   t.deepEqual(
@@ -87,7 +87,7 @@ test.serial('dequeue: all items come out, by bare Gets and through the consumer'
   );
 });
 
-test.serial('e2e: items are followed to their handlers, at a window, a rate and a share of the most', (t) => {
+fullTest('e2e measures latency to the handler at a window, a fixed rate and a share of the peak rate', (t) => {
   const { report } = run(t, 'e2e', [...BRIEFLY, '--rate', '100', '--batch', '2']);
   checkSchema(t, report, 'e2e');
   t.deepEqual(
@@ -98,14 +98,14 @@ test.serial('e2e: items are followed to their handlers, at a window, a rate and 
     t.true((p50_ms ?? 0) > 0 && (details?.['acknowledged_p50_ms'] ?? 0) > 0);
 });
 
-long('wake: an item at a time, beside what the disk takes', (t) => {
+fullTest('wake reports the latency of single items and of a raw sync', (t) => {
   const { report } = run(t, 'wake', ['--items', '100', '--queues', '4']);
   checkSchema(t, report, 'wake');
   t.is(report.targets.length, 2);
   t.true((report.rows[0]?.details?.['raw_sync_p50_ms'] ?? 0) > 0);
 });
 
-long('mixed: several groups beside one', (t) => {
+fullTest('mixed compares several Paxos groups with one', (t) => {
   const { report, stdout } = run(t, 'mixed', [...BRIEFLY, '--groups', '4', '--batch', '2', '--turns', '--profile']);
   checkSchema(t, report, 'mixed');
   t.deepEqual(
@@ -116,7 +116,7 @@ long('mixed: several groups beside one', (t) => {
   t.is(stdout.match(/the leading store, [1-9]\d* items/g)?.length, 2);
 });
 
-long('footprint: memory with unread items', (t) => {
+fullTest('footprint reports memory with unread items', (t) => {
   const { report } = run(t, 'footprint', ['--items', '20000', '--unread', '4000', '--only', 'memory']);
   checkSchema(t, report, 'footprint');
   t.true((report.rows[0]?.store_rss_mib ?? 0) > 10);
@@ -124,7 +124,7 @@ long('footprint: memory with unread items', (t) => {
   t.true((report.rows[0]?.written_per_payload_byte ?? 0) > 1);
 });
 
-long('recovery: a replica that was away catches up, and starts again', (t) => {
+fullTest('recovery measures the catch-up and the restart of a replica', (t) => {
   const filling = ['--items', '20000', '--batch', '200', '--queues', '2', '--groups', '2'];
   const { report } = run(t, 'recovery', [...filling, '--turns', '--only', 'absence']);
   t.deepEqual(
@@ -135,7 +135,7 @@ long('recovery: a replica that was away catches up, and starts again', (t) => {
     t.false([store_turn_ms, store_callback_ms].includes(null));
 });
 
-long('lock: locks are acquired, renewed and read', (t) => {
+fullTest('lock measures acquisitions, renewals and reads', (t) => {
   const { report } = run(t, 'lock', ['--concurrency', '2', '--seconds', '0.2', '--warm-up', '0.1']);
   checkSchema(t, report, 'lock');
   t.deepEqual(
@@ -144,7 +144,7 @@ long('lock: locks are acquired, renewed and read', (t) => {
   );
 });
 
-long('soak: tells each of its minutes, and how far they drift apart', (t) => {
+fullTest('soak prints each interval and reports the drift', (t) => {
   const { report, stdout } = run(t, 'soak', ['--minutes', '0.1', '--window', '20', '--queues', '2']);
   checkSchema(t, report, 'soak');
   t.true((stdout.match(/items\/s, RSS (\d+\.\d ){3}MiB, \d+ \d+ \d+ files, disk/g)?.length ?? 0) > 3);
@@ -153,7 +153,7 @@ long('soak: tells each of its minutes, and how far they drift apart', (t) => {
   t.is(report.targets.length, 5);
 });
 
-test.serial('who ends a benchmark finds neither its servers nor its files afterwards', async (t) => {
+fullTest('an interrupted benchmark stops its servers and removes its files', async (t) => {
   const folder = temporaryFolder(t);
   const child = spawn(process.execPath, ['dist/bench/idle.js', ...ENGINE, '--groups', '2'], {
     env: { ...process.env, TMPDIR: folder },
@@ -165,7 +165,7 @@ test.serial('who ends a benchmark finds neither its servers nor its files afterw
     readdirSync(folder, { recursive: true, encoding: 'utf8' }).filter((name) => name.endsWith('store_main.pid'));
   await until(async () => (findServers().length === 3 ? true : null));
   const servers = findServers().map((name) => Number(readFileSync(join(folder, name), 'utf8')));
-  // As a terminal does, to which a launcher adds its own.
+  // Two signals arrive on Ctrl-C: one from the terminal and one from the launcher.
   child.kill('SIGINT');
   child.kill('SIGTERM');
   t.deepEqual(await exited, [130, null]);
@@ -173,7 +173,7 @@ test.serial('who ends a benchmark finds neither its servers nor its files afterw
   for (const pid of servers) t.throws(() => process.kill(pid, 0), { code: 'ESRCH' });
 });
 
-test('three bare processes answer what two of them have on their disks', (t) => {
+fullTest('bare reports a row without failures for each load', (t) => {
   const json = join(temporaryFolder(t), 'report.json');
   const load = ['--concurrency', '1,3', '--window', '2000', '--rate', '5000', '--grow'];
   const args = [...load, '--seconds', '0.3', '--json', json];
@@ -192,27 +192,27 @@ test('three bare processes answer what two of them have on their disks', (t) => 
   for (const { items_per_s } of rows) t.true((items_per_s ?? 0) > 0);
 });
 
-test('a wrong command line is exit code 2, and says what is wrong', (t) => {
+test('an invalid command line exits with code 2 and names the problem', (t) => {
   const wrong = (args: readonly string[]): string => {
     const { status, stderr } = spawnSync(process.execPath, ['dist/bench/enqueue.js', ...args], { encoding: 'utf8' });
     t.is(status, 2);
     return stderr;
   };
-  t.regex(wrong(['--engine', 'fast']), /^--engine is native, portable or both, not fast\n/);
+  t.regex(wrong(['--engine', 'fast']), /^--engine must be native, portable or both, not fast\n/);
   t.regex(wrong(['--nothing']), /--nothing/);
   const { status, stdout } = spawnSync(process.execPath, ['dist/bench/dequeue.js', '--help'], { encoding: 'utf8' });
   t.is(status, 0);
   t.regex(stdout, /^usage: npm run bench -- dequeue/);
 });
 
-test('options are checked', (t) => {
+test('validates option values', (t) => {
   const usage = { subject: 'x', about: '', options: { size: '100', seconds: '4', window: '', profile: '' } } as const;
   const message = (...args: string[]): string =>
     t.throws(() => new Options(usage, args), { instanceOf: UsageError }).message;
-  t.is(message('--size', '1.5'), '--size is a whole number from 1 to 1048576, not 1.5');
-  t.is(message('--size', '1,'), '--size is a whole number from 1 to 1048576, not nothing');
-  t.is(message('--seconds', '1,2'), '--seconds is one number, not 1,2');
-  t.is(message('--seconds', '0'), '--seconds is a number from 0.01 to 3600, not 0');
+  t.is(message('--size', '1.5'), '--size must be an integer from 1 to 1048576, not 1.5');
+  t.is(message('--size', '1,'), '--size must be an integer from 1 to 1048576, not nothing');
+  t.is(message('--seconds', '1,2'), '--seconds must be one number, not 1,2');
+  t.is(message('--seconds', '0'), '--seconds must be a number from 0.01 to 3600, not 0');
   t.regex(message('--batch', '3'), /batch/, 'an option of another subject');
   const options = new Options(usage, ['--size', '1,2', '--profile']);
   t.deepEqual(options.numbers('size'), [1, 2]);
@@ -221,7 +221,7 @@ test('options are checked', (t) => {
   t.true(options.flag('profile'));
 });
 
-test('goals are compared with the rows that they are about', (t) => {
+test('compares each goal only with the rows of its workload', (t) => {
   const row: Row = {
     ...NO_COST,
     ...NO_LATENCIES,
@@ -234,7 +234,7 @@ test('goals are compared with the rows that they are about', (t) => {
     p50_ms: 2.1,
     failed: 0,
   };
-  const reached = reachedBy([row, { ...row, payload_bytes: 99 }, { ...row, case: 'window' }]);
+  const reached = goalResults([row, { ...row, payload_bytes: 99 }, { ...row, case: 'window' }]);
   t.deepEqual(
     reached.map(({ key, ratio }) => [key, ratio]),
     [
@@ -244,7 +244,7 @@ test('goals are compared with the rows that they are about', (t) => {
   );
 });
 
-test('own times are summed up by module, without idle time', (t) => {
+test('sums the self time of a profile by module, without idle time', (t) => {
   const frame = (functionName: string, url: string) => ({ functionName, url });
   const nodes = [
     { id: 1, callFrame: frame('a', 'file:///x/dist/src/ts/store/get/get.js') },
@@ -254,21 +254,21 @@ test('own times are summed up by module, without idle time', (t) => {
     { id: 5, callFrame: frame('c', 'file:///x/node_modules/undici/lib/pool.js') },
   ];
   const profile = { nodes, samples: [1, 2, 3, 4, 5, 1], timeDeltas: [10, 20, 1_000, 5, 4, 1] };
-  t.deepEqual(spentBy(profile, moduleOf), [
+  t.deepEqual(selfTimes(profile, moduleOf), [
     { name: 'store/get', us: 31 },
     { name: '(native code)', us: 5 },
     { name: 'undici', us: 4 },
   ]);
 });
 
-test('quantiles of no calls are null', (t) => {
+test('computes quantiles, which are null without samples', (t) => {
   t.deepEqual(latenciesOf([]), { p50_ms: null, p99_ms: null, p999_ms: null });
   t.deepEqual(latenciesOf([3, 1, 2]), { p50_ms: 2, p99_ms: 3, p999_ms: 3 });
   const from_zero_ms = Array.from({ length: 1_000 }, (_, number) => number / 1_000);
   t.deepEqual(latenciesOf(from_zero_ms), { p50_ms: 0.499, p99_ms: 0.989, p999_ms: 0.998 });
 });
 
-test('growth is that of the line through the values; the first third does not count', (t) => {
+test('computes growth by linear regression, ignoring the first third of a soak', (t) => {
   t.is(growthPercent([5, 5, 5]), 0);
   t.is(growthPercent([9, 10, 11]), 20);
   t.is(growthPercent([7]), 0);
@@ -279,7 +279,7 @@ test('growth is that of the line through the values; the first third does not co
   t.deepEqual(drift, { rate_spread_percent: 0, rss_slope_percent: 2, fds_growth_percent: 0, disk_growth_percent: 0 });
 });
 
-test('a report replaces its tables in the page, and draws rates beside their goals', (t) => {
+test('a report replaces its tables in the page, and charts the rates', (t) => {
   const row: Row = {
     ...NO_COST,
     ...NO_LATENCIES,
@@ -296,18 +296,18 @@ test('a report replaces its tables in the page, and draws rates beside their goa
   const raw = { syncs_per_s: 1, sync_p50_ms: 1, round_trips_per_s: 1, round_trip_p50_ms: 1 };
   const rest = { version: 2, subject: 'report', options: {}, skipped: '' };
   const bare: Row = { ...row, subject: 'bare', engine: 'portable', items_per_s: 2_500 };
-  const report: Report = { ...rest, machine, raw, rows: [row, bare], targets: reachedBy([row]) };
+  const report: Report = { ...rest, machine, raw, rows: [row, bare], targets: goalResults([row]) };
   const page = readFileSync('docs/performance.md', 'utf8');
   const written = withTables(page, report);
-  t.regex(written, /\| 1 producer, one at a time \| NATS 653\/s \| ≥ 950\/s \| 2,500\/s \| \*\*1,900\/s\*\* \|/);
+  t.regex(written, /\| 1 connection, one item per Add \| NATS 653\/s \| ≥ 950\/s \| 2,500\/s \| \*\*1,900\/s\*\* \|/);
   const tables = written.slice(written.indexOf('<!-- written by'), written.indexOf('<!-- end of'));
-  t.false(tables.includes('| 1,000 under way |'), 'of what was not measured the tables say nothing');
+  t.false(tables.includes('| 1,000 enqueues in flight |'), 'the tables omit workloads that were not measured');
   t.is(withTables(written, report), written);
   const chart = chartOf(report.rows);
   t.regex(chart, /^<svg .+1,900\/s native.+653\/s NATS.+<\/svg>\n$/s);
 });
 
-test('stolen time is a share of all time between two looks, in which that of guests counts once', (t) => {
+test('computes the steal time between two samples, counting guest time once', (t) => {
   const before = ticksIn('cpu  100 0 50 800 10 0 5 35 40 0\ncpu0 50 0 25 400 5 0 2 20 20 0\n');
   const after = ticksIn('cpu  200 0 100 830 10 0 15 45 90 0\ncpu0 99 0 50 415 5 0 7 25 45 0\n');
   t.is(stolenPercent(before, after), 5);

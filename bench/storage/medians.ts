@@ -1,8 +1,8 @@
 /** Medians and ratios of rounds. */
 import { assert } from '../../src/ts/errors.js';
-import { type Figures, hasFigures } from './command.js';
+import { hasMetrics, type Metrics } from './command.js';
 
-/** The median; of an even number the mean of the middle two, NaN of none. */
+/** Returns the median, or NaN for an empty list. */
 export function median(values: readonly number[]): number {
   const sorted = [...values].sort((a, b) => a - b);
   const half = (sorted.length - 1) / 2;
@@ -12,13 +12,13 @@ export function median(values: readonly number[]): number {
 }
 
 /** The median of each figure over the rounds. */
-export function medians<K extends string>(rounds: readonly Figures<K>[], keys: readonly K[]): Figures<K> {
-  const found: Figures = Object.fromEntries(keys.map((key) => [key, median(rounds.map((round) => round[key]))]));
-  assert(hasFigures(found, keys), 'each figure has its median');
+export function medians<K extends string>(rounds: readonly Metrics<K>[], keys: readonly K[]): Metrics<K> {
+  const found: Metrics = Object.fromEntries(keys.map((key) => [key, median(rounds.map((round) => round[key]))]));
+  assert(hasMetrics(found, keys), 'each figure has its median');
   return found;
 }
 
-/** The median over the rounds of over[i] / under[i]: what drifts from round to round cancels out. */
+/** Returns the median of `over[i] / under[i]`. Pairing the rounds cancels out drift in the machine's speed. */
 export function medianRatio(over: readonly number[], under: readonly number[]): number {
   return median(over.map((value, round) => value / (under[round] ?? Number.NaN)));
 }

@@ -1,6 +1,6 @@
-/** What goes to the terminal: tables, targets, and on stderr how far the run is. */
+/** Terminal output of the benchmarks: tables and targets on stdout, progress on stderr. */
 
-/** One goal of the project, and whether this run reached it. */
+/** A target of the storage benchmark, and whether this run met it. */
 export interface Target {
   readonly name: string;
   /** Null where it could not be measured. */
@@ -10,25 +10,25 @@ export interface Target {
   readonly detail: string;
 }
 
-/** A value and the measurement that it stands for, such as `128 B x 16`. */
-export interface Placed {
+/** A value with the label of its measurement, such as `128 B x 16`. */
+export interface LabelledValue {
   readonly where: string;
   readonly value: number;
 }
 
 /** Met if all values are at least `bound`. */
-export function atLeast(name: string, bound: number, values: readonly Placed[], digits = 2): Target {
-  return judge(name, values, (value) => value >= bound, -1, digits);
+export function atLeast(name: string, bound: number, values: readonly LabelledValue[], digits = 2): Target {
+  return evaluate(name, values, (value) => value >= bound, -1, digits);
 }
 
 /** Met if no value is above `bound`. */
-export function atMost(name: string, bound: number, values: readonly Placed[], digits = 2): Target {
-  return judge(name, values, (value) => value <= bound, 1, digits);
+export function atMost(name: string, bound: number, values: readonly LabelledValue[], digits = 2): Target {
+  return evaluate(name, values, (value) => value <= bound, 1, digits);
 }
 
-function judge(
+function evaluate(
   name: string,
-  values: readonly Placed[],
+  values: readonly LabelledValue[],
   isMet: (value: number) => boolean,
   direction: 1 | -1,
   digits: number,
@@ -42,17 +42,19 @@ function judge(
   return { name, met: reached === values.length, worst: worst.value, detail };
 }
 
+/** Prints a section heading. */
 export function printHeading(text: string): void {
   endProgress();
   console.log(`\n${text}\n`);
 }
 
+/** Prints a target and its verdict. */
 export function printTarget({ name, met, detail }: Target): void {
   const verdict = met === null ? 'unknown' : met ? 'met' : 'not met';
   console.log(`target ${name}: ${verdict} (${detail})`);
 }
 
-/** Prints columns of texts, the first to the left and the others to the right. */
+/** Prints a table with the first column aligned left and the others aligned right. */
 export function printTable(head: readonly string[], rows: readonly (readonly string[])[]): void {
   const widths = head.map((title, column) => Math.max(title.length, ...rows.map((row) => row[column]?.length ?? 0)));
   for (const row of [head, ...rows]) {
@@ -63,21 +65,23 @@ export function printTable(head: readonly string[], rows: readonly (readonly str
   }
 }
 
+/** Reports progress on stderr. On a terminal, the text replaces the previous progress line. */
 export function progress(text: string): void {
   if (process.stderr.isTTY) process.stderr.write(`\r\x1b[K${text}`);
   else process.stderr.write(`${text}\n`);
 }
 
+/** Clears the progress line of a terminal. */
 export function endProgress(): void {
   if (process.stderr.isTTY) process.stderr.write('\r\x1b[K');
 }
 
-/** 1234567.8 as 1,234,568. */
+/** Formats 1234567.8 as 1,234,568. */
 export function whole(value: number): string {
   return Number.isNaN(value) ? '-' : Math.round(value).toLocaleString('en-US');
 }
 
-/** With so many digits behind the point; a dash for what was not measured. */
+/** Formats a value with `digits` decimals, or as a dash if it was not measured. */
 export function fixed(value: number | undefined, digits: number): string {
   return value === undefined || Number.isNaN(value) ? '-' : value.toFixed(digits);
 }
