@@ -30,7 +30,7 @@ const KEYS = 20;
 const ITEMS_BEFORE = 1_000;
 const ITEMS_AFTER = 2_000;
 const PAUSE_MS = 20;
-/** Only a failure takes this long, even on a slow machine. */
+/** A generous timeout: even on a slow machine, only a real failure reaches it. */
 const SETTLE_WITHIN_MS = 120_000;
 /** The shell convention for a program that SIGINT ended. */
 const INTERRUPTED_EXIT_CODE = 130;

@@ -8,7 +8,7 @@ export interface Minute {
   readonly fds: readonly number[];
   /** The maximum size of each store's data folder. */
   readonly disk_mib: readonly number[];
-  /** The median time of a fixed piece of work. */
+  /** The median result of `timeYardstick`. */
   readonly yardstick_us: number;
 }
 

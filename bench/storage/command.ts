@@ -1,11 +1,13 @@
 /** The commands that the storage benchmark sends to its worker processes, and the metrics that they return. */
 import type { LogEngine } from '../../src/ts/wal/engine.js';
 
+/** The name of a log engine. */
 export type EngineName = LogEngine['engine'];
 
 /** The thing measured. `growing` is the portable engine on growing files; `limit` is a raw loop of writes and syncs. */
 export type Subject = EngineName | 'growing' | 'limit';
 
+/** The arguments of the `open` command. */
 export interface OpenOptions {
   readonly subject: Subject;
   readonly folder: string;
@@ -41,16 +43,23 @@ export function isCommand(value: unknown): value is Command {
   return typeof value === 'object' && value !== null && 'task' in value;
 }
 
+/** The metrics of a closed loop. Times are per operation. */
 export const LOOP_KEYS = ['per_s', 'p50_us', 'p99_us', 'loop_ns', 'thread_cpu_ns', 'process_cpu_ns'] as const;
 export type LoopKey = (typeof LOOP_KEYS)[number];
+/** The metrics of the `appends` and `add` commands. The batch sizes are per sync. */
 export const APPEND_KEYS = [...LOOP_KEYS, 'batch_records', 'batch_bytes', 'rewritten_bytes'] as const;
 export type AppendKey = (typeof APPEND_KEYS)[number];
+/** The metrics of the `limit` command. */
 export const LIMIT_KEYS = ['batches_per_s', 'p50_us', 'p99_us'] as const;
 export type LimitKey = (typeof LIMIT_KEYS)[number];
+/** The metric of the `parse` command. */
 export const PARSE_KEYS = ['item_ns'] as const;
+/** The metrics of the `ranges` command, per read. */
 export const READ_KEYS = ['wall_us', 'loop_us'] as const;
 export type ReadKey = (typeof READ_KEYS)[number];
+/** The metrics of the `open` command. */
 export const OPEN_KEYS = ['wall_ms', 'elapsed_ms', 'records', 'bytes'] as const;
 export type OpenKey = (typeof OPEN_KEYS)[number];
+/** The metrics of the `memory` command. */
 export const MEMORY_KEYS = ['index_bytes', 'rss_bytes', 'heap_bytes', 'external_bytes'] as const;
 export type MemoryKey = (typeof MEMORY_KEYS)[number];

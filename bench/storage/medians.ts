@@ -11,10 +11,10 @@ export function median(values: readonly number[]): number {
   return (lower + upper) / 2;
 }
 
-/** The median of each figure over the rounds. */
+/** The median of each metric over the rounds. */
 export function medians<K extends string>(rounds: readonly Metrics<K>[], keys: readonly K[]): Metrics<K> {
   const found: Metrics = Object.fromEntries(keys.map((key) => [key, median(rounds.map((round) => round[key]))]));
-  assert(hasMetrics(found, keys), 'each figure has its median');
+  assert(hasMetrics(found, keys), 'each metric has its median');
   return found;
 }
 

@@ -6,7 +6,7 @@ import type { Metrics, Subject } from './command.js';
 import { medians } from './medians.js';
 import { MeasuredProcess } from './process.js';
 
-/** The figures of each round, by subject. */
+/** The metrics of each round, by subject. */
 export type Rounds<K extends string> = ReadonlyMap<Subject, readonly Metrics<K>[]>;
 
 /** Measures each subject once per round, rotating the subject that goes first. */
