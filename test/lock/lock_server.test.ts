@@ -81,7 +81,8 @@ test.serial('publishes write and purge events', async (t) => {
   t.deepEqual(await purged, { keys: 1 });
 });
 
-test('a lease survives the crash of the master, and expires on the next master', async (t) => {
+// Serial, because the election must finish within the lease, and concurrent clusters would slow it down.
+test.serial('a lease survives the crash of the master, and expires on the next master', async (t) => {
   const cluster = await LockCluster.start(t, { replicas: 3 });
   const caller = new Caller(t, cluster);
   await caller.acquire('k', 'a', 5_000n);

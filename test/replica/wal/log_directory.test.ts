@@ -118,9 +118,9 @@ for (const where of ['in a folder operation', 'while opening a log'] as const) {
         t.is(directory.quarantined, null);
         // The second quarantine must succeed despite any leftovers of the first.
         const other = await directory.quarantine(DAMAGE);
-        t.like(readNodeRecords(other).own, { origin: 'damage', start: 0, formed: null, member: null });
+        t.like(readNodeRecords(other).own, { origin: 'damage', boot_count: 0, initial_members: null, member_id: null });
       } else {
-        t.like(own, { origin: 'damage', start: 0, agreed: null, formed: null, member: null });
+        t.like(own, { origin: 'damage', boot_count: 0, agreed_members: null, initial_members: null, member_id: null });
       }
       await directory.close();
       const [quarantined = ''] = await quarantinedIn(data_dir);
