@@ -108,10 +108,10 @@ test('does not deliver acknowledged items, even if next is lower than prev', asy
 
 test('loads at most 16 values at a time', async (t) => {
   const { index, value } = queueOf(new Array<number>(40).fill(1));
-  let [in_flight, max_per_callback] = [0, 0];
+  let [in_flight, max_in_flight] = [0, 0];
   const slow = async (instance: number): Promise<Uint8Array> => {
     in_flight += 1;
-    max_per_callback = Math.max(max_per_callback, in_flight);
+    max_in_flight = Math.max(max_in_flight, in_flight);
     await nextTurn();
     in_flight -= 1;
     return value(instance);
@@ -121,7 +121,7 @@ test('loads at most 16 values at a time', async (t) => {
     cursorsIn(read),
     Array.from({ length: 40 }, (_, i) => i + 1),
   );
-  t.is(max_per_callback, 16);
+  t.is(max_in_flight, 16);
 });
 
 test('concurrent reads do not interfere with each other', async (t) => {
