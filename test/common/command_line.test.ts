@@ -122,5 +122,6 @@ test('parseInteger accepts exponents and hexadecimal numbers, and does not round
   const max = 2n ** 64n - 1n;
   const parse = (text: string): bigint => parseInteger('--count', text, 0, max);
   t.deepEqual(['1e3', '0x10', String(max)].map(parse), [1000n, 16n, max]);
-  for (const text of ['', ' ', '-1', '1.5', '1e30', 'ten']) t.throws(() => parse(text), { instanceOf: UsageError });
+  for (const text of ['', ' ', '-1', '1.5', '1e30', '0x123456789abcdef1', 'ten'])
+    t.throws(() => parse(text), { instanceOf: UsageError });
 });

@@ -56,7 +56,7 @@ test('a master with a full disk transfers leadership, Adds continue, and leaders
   t.is(await new Caller(t, cluster).add(0, ['accepted by another master']), 1n);
   t.false(await leads(cluster, 0));
   await cluster.until('the log names the cause', () =>
-    cluster.lines.some((line) => /^0 INFO transferred leadership groups=0 .* reason=disk_full/.test(line)),
+    cluster.lines.some((line) => /^0 INFO rebalanced leadership groups=0 .* reason=disk_full/.test(line)),
   );
   preferred_leader_log.is_full = false;
   await cluster.until('the preferred leader leads again', () => leads(cluster, 0));

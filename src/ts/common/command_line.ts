@@ -148,8 +148,8 @@ export function parseInteger(
   min: number | bigint = 0,
   max: number | bigint = Number.MAX_SAFE_INTEGER,
 ): bigint {
-  // Spellings such as 1e3 and 0x10 are accepted too. Plain digits bypass Number, which would round large values.
-  const digits = /^\d*$/.test(text.trim()) ? text.trim() : String(Number(text));
+  // Spellings such as 1e3 and 0x10 are accepted too. Plain digits bypass Number, which rounds large values.
+  const digits = /^\d*$/.test(text.trim()) || !Number.isSafeInteger(Number(text)) ? text.trim() : String(Number(text));
   if (/^\d+$/.test(digits) && BigInt(digits) >= min && BigInt(digits) <= max) return BigInt(digits);
   throw new UsageError(`${name} must be an integer from ${min} to ${max}, not ${JSON.stringify(text)}`);
 }

@@ -532,7 +532,9 @@ export class Consumer {
   }
 
   #logAssignment(cause: 'start' | 'reload' | 'scheduler' | 'takeover'): void {
-    if (this.#queues.length === 0) this.#logger.warn({ cause }, 'no queue is assigned to this consumer');
+    // A scheduler or a takeover may leave a consumer idle. From the files alone, that is probably a mistake.
+    const level = cause === 'start' || cause === 'reload' ? 'warn' : 'info';
+    if (this.#queues.length === 0) this.#logger[level]({ cause }, 'no queue is assigned to this consumer');
     else this.#logger.info({ cause, queues: this.#queues.map(queueKey) }, 'serving queues (group/store/queue)');
   }
 }

@@ -166,7 +166,7 @@ export class LockCalls {
       return { ret: RetCode.OK, version: record.version };
     // Another client changed the record, so the lock is already lost.
     if (method === 'AcquireLock') return { ret: RetCode.VERSION_NOT_EQUAL, version: 0n };
-    const message = `${done} is unknown: the key has changed may_retry, and C++ lock servers do not return versions`;
+    const message = `${done} is unknown: the key has changed again, and C++ lock servers do not return versions`;
     throw new LockError(RetCode.NO_IMPL, message, { code: 'UNSUPPORTED', outcome_unknown: true });
   }
 

@@ -5,6 +5,7 @@ import {
   defineCommand,
   type Options,
   parseCommand,
+  parseInteger,
   printHelp,
   reportFailure,
   UsageError,
@@ -87,10 +88,9 @@ export function serverCommand({ name, summary, example_conf, switches = {} }: Se
         description: 'Run in the background. The command returns once the server has started or failed.',
       },
       level: {
-        type: 'integer',
+        type: 'string',
         short: 'l',
         placeholder: 'LEVEL',
-        max: 3,
         description: 'Override the configured log level: 0 info, 1 warning, 2 error, 3 fatal.',
       },
       ...switches,
@@ -122,7 +122,9 @@ export function parseServerArguments(server: ServerDescription, argv: readonly s
     // The table cannot mark -c as required, because -v works without it.
     if (conf === null) throw new UsageError('-c/--conf is required');
     const given = Object.entries(switches).flatMap(([name, value]) => (value === true ? [name] : []));
-    return { conf, daemon, level, switches: new Set(given) };
+    // An empty level, as an unset shell variable gives, means 0.
+    const number = level === null ? null : Number(parseInteger('-l/--level', level.trim() || '0', 0, 3));
+    return { conf, daemon, level: number, switches: new Set(given) };
   } catch (error) {
     process.exitCode = reportFailure(command, error, CONSOLE_OUTPUT);
     return null;

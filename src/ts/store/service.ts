@@ -96,7 +96,7 @@ type TimedAnswer = RpcAnswer & { readonly waited_ms?: number };
 
 /**
  * Decodes each request, calls its handler, encodes the reply, and records metrics, events and refusals. Until `serve`
- * is called, every method replies NO_MASTER.
+ * is called, valid requests are refused with NO_MASTER.
  */
 export class StoreService {
   /** The configuration that requests are validated against. A reload replaces it. */

@@ -95,7 +95,10 @@ export class AutoReplacer {
     const key = `${group} ${replica}`;
     if (this.#exhausted.has(key)) return;
     this.#exhausted.add(key);
-    this.#options.logger.warn({ group, replica }, 'replica cannot rejoin: the Paxos group has run out of member ids');
+    this.#options.logger.warn(
+      { group, replica },
+      'replica cannot rejoin: it has run out of member ids in this Paxos group',
+    );
   }
 }
 

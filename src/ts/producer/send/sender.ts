@@ -487,7 +487,7 @@ function isPinned({ pinned }: PendingItem): boolean {
 
 /** Wraps an unexpected exception, so that a bug fails only the affected items. */
 function unexpectedError(cause: unknown): EnqueueError {
-  const message = `unexpectedError: ${errorMessage(cause)}`;
+  const message = `unexpected: ${errorMessage(cause)}`;
   return new EnqueueError(RetCode.UNEXPECTED, message, { outcome_unknown: true, cause });
 }
 

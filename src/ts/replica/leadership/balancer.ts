@@ -147,10 +147,7 @@ export class LeaderBalancer {
 
   #report(done: ReadonlyMap<number, readonly number[]>, reason: 'balance' | 'disk_full'): void {
     for (const [replica, groups] of done) {
-      this.#options.logger.info(
-        { groups: groups.toSorted((a, b) => a - b), replica, reason },
-        'transferred leadership',
-      );
+      this.#options.logger.info({ groups: groups.toSorted((a, b) => a - b), replica, reason }, 'rebalanced leadership');
     }
   }
 

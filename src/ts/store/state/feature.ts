@@ -33,7 +33,7 @@ export interface Feature<State, Command = never> {
   readonly commands: readonly (Command extends unknown ? CommandHandler<Command> : never)[];
   /**
    * The encoder of each snapshot section, by section name. An empty section is not written. A section must stay empty
-   * until a command of the feature has been applied, because older releases refuse sections that they do not know.
+   * until the feature has been used, because older releases refuse sections that they do not know.
    */
   readonly sections: Readonly<Record<string, (group: GroupState) => Uint8Array>>;
   /** Builds the state from a snapshot. Returns the initial state if its sections are absent. Throws LOG_CORRUPT. */
