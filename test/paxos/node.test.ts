@@ -1,3 +1,4 @@
+/** Tests whole Paxos nodes, in one process, with real sockets and files. A master is a leader with a valid lease. */
 import { once } from 'node:events';
 import { connect } from 'node:net';
 import test from 'ava';
@@ -106,14 +107,15 @@ test("a replica that needs truncated entries installs a peer's checkpoint and re
   await until('five are applied', () => recorder.applied.length === 5);
 });
 
-test('a disconnected replica is not an eligible successor, even while its lease grant lasts', async (t) => {
+test('a disconnected replica is not eligible as the next leader, even while its lease grant lasts', async (t) => {
   const three = await cluster(t);
   three.core = { ...DEFAULT_CORE_OPTIONS, lease_ms: 60_000, lease_margin_ms: 3_000 };
   await three.start(...all);
   await three.propose('a');
   const master = await three.master();
   const { leader_transfers } = three.at(master).node;
-  // Only one successor is certain: in a contested election, the third replica may have granted its lease to the loser.
+  // Only one follower is sure to be eligible as the next leader. After a contested election, the other follower may
+  // have granted a lease to the losing candidate.
   const stopped = await untilFound(
     'a successor is eligible',
     () => leader_transfers.successors(0).find(({ is_eligible }) => is_eligible)?.replica,
@@ -129,7 +131,7 @@ test('a disconnected replica is not an eligible successor, even while its lease 
   t.false(await leader_transfers.transfer(0, 99), 'no replica has that number');
 });
 
-test('a master knows when the disks of a majority are full', async (t) => {
+test('a master reports no space if its own disk is full, or if no majority has free space', async (t) => {
   const three = await cluster(t);
   three.core = STABLE_CORE;
   const full = new Set<number>();
@@ -232,7 +234,7 @@ test('one event loop turn can write more than a log segment holds', async (t) =>
   const proposals = leaders.flatMap((id, group) =>
     Array.from({ length: 24 }, () => three.at(id ?? 0).node.propose(group, [large])),
   );
-  // On a busy machine this load may cost a lease and fail proposals, but must not stop a node or lose data.
+  // On a busy machine, a master may lose its lease under this load and fail proposals. No node may stop or lose data.
   for (const outcome of await Promise.allSettled(proposals)) {
     if (outcome.status === 'rejected') t.true(outcome.reason instanceof PhxError && outcome.reason.retryable);
   }

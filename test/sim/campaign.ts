@@ -28,6 +28,7 @@ export interface CampaignResult {
   readonly simulated_ms: number;
   /** Trace hashes by seed. */
   readonly hashes: ReadonlyMap<number, string>;
+  /** How often each rare code path was taken, by its label in rare_paths.ts. */
   readonly reached: ReadonlyMap<string, number>;
 }
 

@@ -20,6 +20,7 @@ interface Acknowledged {
 /** Checks agreement, ordering and durability for one Paxos group, across all replicas. */
 export class Checker {
   readonly #now: () => number;
+  /** By instance: the ballot at which the applied value was first proposed, which identifies that value. */
   readonly #origins = new Map<number, number>();
   readonly #commands = new Map<number, readonly number[]>();
   readonly #began = new Map<number, number>();
@@ -86,7 +87,7 @@ export class Checker {
     this.#fail(`master ${replica} has applied ${applied_through}, but ${this.#highest} was acknowledged`);
   }
 
-  /** Checks, after healing, that no acknowledged proposal was lost and no proposal was chosen twice. */
+  /** Checks, once all faults have ended, that no acknowledged proposal was lost and no proposal was chosen twice. */
   finish(applied_through: number): void {
     for (const [id, { instance }] of this.#acknowledged) {
       this.#require(instance <= applied_through, `acknowledged proposal ${id} at ${instance} was lost`);

@@ -7,8 +7,8 @@ import { type Inode, SECTOR_BYTES, type SimDisk } from '../wal/sim_disk.js';
 import type { Random } from './random.js';
 
 /**
- * Probability of corrupting the last END_BYTES of the log. There, only the marks file distinguishes corruption from a
- * torn write.
+ * Probability of corrupting the last END_BYTES of the log. Corruption there looks like a torn write, and the log can
+ * tell the two apart only through its marks file, which records how far the log is durable.
  */
 const AT_END_CHANCE = 0.7;
 const END_BYTES = 300;
@@ -23,13 +23,13 @@ interface DurableSegment {
 /** An intact, durable record. */
 export interface Target extends ScannedRecord {
   readonly in: DurableSegment;
-  /** No later intact record has its key. */
+  /** True if no later intact record has the same kind, group and instance. */
   readonly is_latest: boolean;
 }
 
 /**
- * Flips two bits of one byte, which checksum correction cannot undo. Returns a description, or null if the log has no
- * durable segment.
+ * Flips two bits of one byte, because the log can correct a single flipped bit from its checksum. Returns a
+ * description, or null if the log has no durable segment.
  */
 export function damage(disk: SimDisk, identity: Uint8Array, random: Random): string | null {
   const segments = durableSegments(disk, identity);

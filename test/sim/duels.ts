@@ -1,12 +1,15 @@
 /**
- * Provokes dueling leaders: two replicas that cannot reach each other compete for the votes of the rest. A voter that
- * has answered one of them restarts, and at first reaches only the other. A forgotten promise or lease grant does the
- * most harm at that moment.
+ * Provokes duels: a leader and a rival that cannot reach each other compete for the votes of the other replicas. A
+ * voter that has answered one of the two is restarted, and at first reaches only the other. If the voter lost its
+ * promise or lease grant in the restart, both competitors could then win a majority.
  */
 import type { Machine } from './machine.js';
 import type { World } from './world.js';
 
-/** In lease periods: the length of a duel, and the range of the delay before the lease grantors restart. */
+/**
+ * In multiples of the lease length: the duration of a duel, and the range of the delay before the replicas that granted
+ * the lease restart.
+ */
 const DURATION = 3;
 const RESTART_MIN = 1;
 const RESTART_MAX = 2;
@@ -63,8 +66,8 @@ export class Duels {
   }
 
   /**
-   * Restarts `voter` and connects it to `other`. Messages between `voter` and `one` are delayed, so `one` learns of the
-   * restart late.
+   * Restarts `voter` and connects it to `other`, the competitor that it has not voted for. Messages between `voter` and
+   * `one`, the competitor that it has voted for, are delayed, so `one` learns of the restart late.
    */
   #restart(voter: Machine, one: Machine, other: Machine): void {
     const { network, random, plan } = this.#world;

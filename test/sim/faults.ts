@@ -23,6 +23,7 @@ export interface Faults {
   readonly partition_mean_ms: number;
   /** Another replica competes with the leader for the votes of the rest (duels.ts). */
   readonly duel_mean_ms: number;
+  /** The messages on a link are held back for a while. */
   readonly clog_mean_ms: number;
   readonly crash_mean_ms: number;
   /** Mean downtime of the longer outages after a crash. */
@@ -31,12 +32,13 @@ export interface Faults {
   readonly power_cut: number;
   readonly clean_restart_mean_ms: number;
   /**
-   * Probabilities that the sender crashes right after sending such a message, and that all machines lose power right
-   * after an acknowledgement.
+   * This and the next two: probability that a replica crashes right after it sends a promise, an acceptance or a lease
+   * grant.
    */
   readonly crash_after_promise: number;
   readonly crash_after_accepted: number;
   readonly crash_after_grant: number;
+  /** Probability that all machines lose power right after a proposal is acknowledged. */
   readonly power_cut_after_acknowledgement: number;
   /** Probabilities of a crash at a folder operation (create, rename, unlink, sync), and just before a file sync. */
   readonly crash_at_name: number;
@@ -55,13 +57,13 @@ export interface Faults {
   readonly full_disk_mean_ms: number;
   /** Probability that durable data is corrupted while a machine has no power. */
   readonly damage: number;
-  /** One bit flips in each of two logs or of all, whether their replicas run or not (rot.ts). */
+  /** One bit flips in the logs of two replicas, or of all replicas, whether they are running or not (rot.ts). */
   readonly bit_flip_mean_ms: number;
   /** A sector of a running replica's log is erased. */
   readonly erased_sector_mean_ms: number;
   /**
-   * Probabilities, at a boot, that the data folder is lost, and that a copy is taken to be restored later. Only a
-   * minority of the replicas loses data at a time.
+   * Probabilities, when a machine boots, that its data folder is lost (`wipe`), and that the folder is copied so that a
+   * later boot can restore the stale copy (`old_copy`). Only a minority of the replicas loses data at a time.
    */
   readonly wipe: number;
   readonly old_copy: number;
@@ -72,12 +74,13 @@ export interface Faults {
 /** The client workload and background activity of a run. */
 export interface Load {
   readonly propose_mean_ms: number;
-  /** Replaces `propose_mean_ms` during the healing phase. */
+  /** Replaces `propose_mean_ms` in the final phase of a run, when all faults have ended. */
   readonly healed_propose_mean_ms: number;
   readonly item_bytes_max: number;
   readonly read_mean_ms: number;
   /** Probability that an acknowledgement covers all items, in all queues and consumer groups of a Paxos group. */
   readonly keeps_up: number;
+  /** Mean time between appends of test records that bypass Paxos (synthetic_records.ts). */
   readonly synthetic_mean_ms: number;
   readonly checkpoint_mean_ms: number;
 }
@@ -136,7 +139,10 @@ export function drawPlan(random: Random): Plan {
   };
 }
 
-/** Scrubbing takes much of a run's time, so it is off where no log is damaged. */
+/**
+ * The scrubber rereads the log in search of damage. That takes much of a run's time, so it is off in runs that damage
+ * no log.
+ */
 function drawScrub(random: Random, { damage, bit_flip_mean_ms, erased_sector_mean_ms }: Faults): ScrubOptions {
   const is_needed = damage > 0 || Math.min(bit_flip_mean_ms, erased_sector_mean_ms) < NEVER;
   const bytes_per_s = is_needed ? random.pick([1, 8]) * 1024 * 1024 : 0;
@@ -197,8 +203,9 @@ function drawFaults(random: Random): Faults {
     old_copy: random.chance(0.25) ? 0.5 : 0,
     members_mean_ms: NEVER,
   };
-  // Only a minority may be removed or lose its disk, so an operator would crowd out disk wipes. Runs have one or the
-  // other; the operator also replaces disks.
+  // Only a minority of the replicas may be removed or without its data at a time, so removals by the operator would
+  // leave few chances for disk wipes. A run therefore has either wipes or an operator. The operator sometimes replaces
+  // a disk too.
   return faults.wipe > 0 ? faults : { ...faults, members_mean_ms: mean(2_000, 20_000) };
 }
 

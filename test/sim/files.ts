@@ -91,8 +91,8 @@ export class TimedFiles implements LogFiles, RepairFiles {
   }
 
   /**
-   * Writes and syncs. This sync never fails, because Linux would report the failure on the engine's descriptor too, and
-   * the disk model cannot do that.
+   * Writes and syncs, for log repair. No failure is injected into this sync: Linux would also report it on the log
+   * engine's own descriptor of the file, and the simulated disk cannot model that.
    */
   async overwrite(path: string, bytes: Uint8Array, position: number): Promise<void> {
     if (this.#killed) return never();

@@ -1,4 +1,9 @@
-/** A simulated machine, and the faults that affect its clocks, disk and process. */
+/**
+ * A simulated machine, and the faults that affect its clocks, disk and process. A report (`NodeReport`) is the
+ * description of itself that a replica sends to its peers. It includes the replica's incarnation (a random id of its
+ * data) and a counter of its durable progress. Peers store it, to detect a replica that returns with lost or stale
+ * data.
+ */
 import { type Identity, logIdentity } from '../../src/ts/paxos/bootstrap/identity.js';
 import type { NodeReport } from '../../src/ts/paxos/bootstrap/node_report.js';
 import type { Replica as Address } from '../../src/ts/paxos/replicated_log.js';
@@ -19,7 +24,7 @@ const TARGETED_WIPE_CHANCE = 0.5;
 /** Probability that a boot restores an older copy of the data folder, if there is one. */
 const RESTORE_COPY_CHANCE = 0.5;
 
-/** An older copy of the data folder. */
+/** A backup of the data folder. Restoring it later simulates a replica that starts with stale data. */
 interface Copy {
   readonly disk: SimDisk;
   readonly synthetic: SyntheticLedger;
@@ -34,6 +39,7 @@ export class Machine {
   readonly identity: Identity;
   readonly replicas: readonly Address[];
   disk = new SimDisk();
+  /** The test records that this disk must contain (synthetic_records.ts). */
   synthetic = new SyntheticLedger();
   process: Replica | null = null;
   slow = false;
@@ -42,7 +48,7 @@ export class Machine {
   is_quarantined = false;
   /** True if the log has corruption that checksums cannot correct. */
   damaged = false;
-  /** True once a bit has flipped in the log. That may fail a read, but must not fail a start. */
+  /** True once a bit has flipped in the log. A read may then fail, but the replica must still be able to start. */
   has_flipped = false;
   /** How the replica lost its data. Null if it did not, or if it is a full member again. */
   data_loss: string | null = null;
@@ -50,7 +56,10 @@ export class Machine {
   is_removed = false;
   /** False while damaged entries have not been fetched from peers. */
   #repaired = true;
-  /** The number of scrub passes after which the scrubber has seen all damage. Null if no damage is left. */
+  /**
+   * The scrubber rereads the log in passes and repairs damage. This is the pass count at which it will have seen all
+   * injected damage, or null if no damage is left.
+   */
   #passes_due: number | null = null;
   /** True once the replica has been a voter. */
   voted = false;
@@ -105,8 +114,8 @@ export class Machine {
   }
 
   /**
-   * True if a peer would detect the older copy: it knows of later durable progress, or of another incarnation that is a
-   * member.
+   * True if peer `to` would detect a restore of the backup as stale. It would if it has stored a report with more
+   * durable progress than the backup, or a report of another incarnation that has a member id.
    */
   isCopyKnown(to: number): boolean {
     const copied = this.#copy?.sent_report ?? null;
@@ -140,7 +149,7 @@ export class Machine {
     this.#awaitScrub();
   }
 
-  /** Waits for two more passes, because the current one may already be past the damage. */
+  /** Requires two more scrubber passes, because the current pass may already be past the damage. */
   #awaitScrub(): void {
     this.#passes_due = (this.process?.scrubbed?.passes ?? 0) + 2;
   }
@@ -151,7 +160,7 @@ export class Machine {
     if (process === null || scrubbed === null || this.#passes_due === null) return;
     if (scrubbed.passes < this.#passes_due || scrubbed.unrepaired > 0) return;
     this.#passes_due = null;
-    // From now on a start must not find damage.
+    // All damage is repaired, so from now on LOG_CORRUPT at startup is a bug.
     this.damaged = false;
     this.#world.trace(`${this.id} is scrubbed`);
     process.checkVotes().catch((error: unknown) => this.#world.report(error));
@@ -361,7 +370,10 @@ export class Machine {
     return this.#world.machines.some((other) => other !== this && other.process?.fetches === true);
   }
 
-  /** Copies the data folder. Pass the latest report only if the folder will not be written again. */
+  /**
+   * Copies the data folder. The copy's report must be at least as recent as the copy, so pass the latest report only if
+   * the folder will not be written again. With null, the next report that a peer stores is used.
+   */
   #copyOf(sent_report: NodeReport | null): Copy {
     return {
       disk: new SimDisk(this.disk.visible()),
@@ -383,7 +395,10 @@ export class Machine {
     this.#forget(sent_report);
   }
 
-  /** Bans the identities under which the report's incarnation has voted. It may still rejoin under a new member id. */
+  /**
+   * Records that the report's incarnation must never again vote under the member ids that it has used. The replica may
+   * still rejoin under a new member id.
+   */
   #forget(sent_report: NodeReport | null): void {
     if (sent_report === null) return;
     for (const voter of this.#voters) if (voter.startsWith(sent_report.incarnation)) this.#forgotten.add(voter);

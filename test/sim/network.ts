@@ -20,7 +20,7 @@ export interface Endpoint {
   deliver(run: () => void): void;
   /** Called after the process has sent messages of these types. */
   sent(types: readonly PeerMessage['type'][]): void;
-  /** Called when peer `by` has accepted the process's hello and durably stored its report. */
+  /** Called when peer `by` has accepted the process's hello and durably stored the `NodeReport` in that hello. */
   onHelloAccepted(by: number, sent_report: NodeReport): void;
   /** Called when the connection to peer `to` is lost. */
   onConnectionLost(to: number): void;
@@ -32,7 +32,10 @@ export interface EncodedMessage {
   readonly bytes: Uint8Array;
 }
 
-/** One direction of a connection. A control message arrives no earlier than the previous one, at `free_at_ms`. */
+/**
+ * One direction of a connection. `free_at_ms` is the arrival time of its latest control message; the next one must not
+ * arrive earlier.
+ */
 export interface Direction {
   free_at_ms: number;
 }

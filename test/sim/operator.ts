@@ -13,7 +13,8 @@ const LEARNER_FIRST_CHANCE = 0.5;
 
 /**
  * Removes a replica from all Paxos groups and later adds it back, as `store_tool_main members` does. Each request is
- * repeated on all replicas until every group has applied it. A change in progress continues while the cluster heals.
+ * repeated on all replicas until every group has applied it. A change in progress continues after fault injection has
+ * ended.
  */
 export class Operator {
   readonly #world: World;

@@ -1,4 +1,7 @@
-/** Labels of rare code paths and faults, as passed to `World.sometimes`. A large campaign must reach every one. */
+/**
+ * Labels of rare code paths and faults, as passed to `World.sometimes`. A large campaign (a run of many seeds) must
+ * reach every one.
+ */
 const RARE_PATHS: readonly string[] = [
   'a bit flips in: a checkpoint chunk',
   'a bit flips in: a node record',

@@ -67,7 +67,7 @@ export class Replica implements Endpoint, FilesHost, StateMachine {
   #stopping = false;
   #synthetic: SyntheticWriter | null = null;
   #rewritten_bytes = 0;
-  /** Applied votes whose records were erased. */
+  /** The entries that this replica accepted and applied, and whose log records were then erased. */
   #erased_votes: { readonly group: number; readonly vote: StoredEntry }[] = [];
 
   constructor(world: World, machine: Machine) {
@@ -117,15 +117,16 @@ export class Replica implements Endpoint, FilesHost, StateMachine {
   }
 
   /**
-   * Called when an entry's record is erased. If it held an applied vote, the repair must restore a vote with at least
-   * that ballot.
+   * Called when an entry's record is erased. If the replica had accepted that value (rather than only learned it from a
+   * peer) and applied it, the repaired record must still count as a vote, with at least the same ballot.
    */
   expectVote(group: number, vote: StoredEntry): void {
+    // An entry that was only learned is marked by a `chosen_through` of its own instance plus MARK_LEARNED.
     const is_vote = vote.chosen_through < vote.instance + MARK_LEARNED;
     if (is_vote && vote.instance <= this.appliedThrough(group)) this.#erased_votes.push({ group, vote });
   }
 
-  /** Checks the votes of `expectVote`, except those that a checkpoint covers. */
+  /** Checks that the votes noted by `expectVote` were restored, except those that a checkpoint covers. */
   async checkVotes(): Promise<void> {
     for (const { group, vote } of this.#erased_votes.splice(0)) {
       const { instance } = vote;

@@ -1,4 +1,7 @@
-/** Faults that replicas must repair by themselves: flipped bits in any number of logs, and erased sectors in a running minority. */
+/**
+ * Injects disk corruption that replicas must repair by themselves: flipped bits in any number of logs, and erased
+ * sectors in the logs of a minority of the replicas while they run.
+ */
 
 import { logIdentity } from '../../src/ts/paxos/bootstrap/identity.js';
 import { NODE_GROUP } from '../../src/ts/paxos/bootstrap/node_records.js';
@@ -28,7 +31,8 @@ type RecordType = (typeof RECORD_TYPES)[number];
 /** Flips one bit in a record of each of two logs, or of all. This must not cause any log to be quarantined. */
 export function flipBits(world: World): void {
   const { random } = world;
-  // A bit that flips between the correction and the engine's own reading of the log is not corrected.
+  // Skip replicas that are starting. At startup, flipped bits are corrected first and the engine then reads the log, so
+  // a bit that flips between those two steps would not be corrected.
   const machines = world.machines.filter(({ process }) => process === null || process.node !== null);
   const count = random.chance(IN_ALL_LOGS) ? machines.length : Math.min(2, machines.length);
   const type = random.pick(RECORD_TYPES);
@@ -51,7 +55,10 @@ export function flipBits(world: World): void {
   }
 }
 
-/** Erases a sector under a running replica. Its scrubber has to repair that, unless the process ends first. */
+/**
+ * Erases a sector in the log of a running replica. The replica's scrubber, which rereads the log in the background, has
+ * to repair the damage unless the process ends first.
+ */
 export function eraseSectorOfOne(world: World): void {
   const { random, plan } = world;
   const machine = random.pick(world.machines);

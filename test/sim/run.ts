@@ -1,7 +1,7 @@
 /**
- * The simulator's command line. `npm run sim -- --seeds 500 [--from FIRST]` runs a campaign on all cores, and `--bail`
- * stops it at the first failure. `--seed N [--trace]` runs a single seed. The exit status is 1 if a seed fails, or if a
- * large campaign misses a rare path.
+ * The simulator's command line. `npm run sim -- --seeds 500 [--from FIRST]` runs a campaign (a range of seeds) on all
+ * cores, and `--bail` stops it at the first failure. `--seed N [--trace]` runs a single seed. The exit status is 1 if a
+ * seed fails, or if a large campaign never reaches one of the code paths in rare_paths.ts.
  */
 import { execFileSync } from 'node:child_process';
 import { availableParallelism } from 'node:os';

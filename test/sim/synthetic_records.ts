@@ -1,6 +1,7 @@
 /**
- * Writes synthetic entries and state records to a separate group of a replica's log, and truncates them as checkpoints do.
- * This produces sparse and dead segments. Every record that the log reported as durable must survive each restart.
+ * Writes synthetic entries and state records to a separate group of a replica's log, and truncates them as checkpoints
+ * do. This leaves log segments with few or no live records, which the log must rewrite or delete. Every record that the
+ * log reported as durable must survive each restart.
  */
 import { PhxError } from '../../src/ts/errors.js';
 import { STATE_SLOTS } from '../../src/ts/paxos/storage/records.js';
@@ -12,11 +13,14 @@ const GROUP = 2 ** 30;
 const SLOTS = STATE_SLOTS;
 const SLOTS_PER_APPEND = 3;
 const ENTRY_BYTES_MAX = 8_000;
-/** Truncation becomes possible above KEPT_MAX entries, and keeps at least KEPT_MIN. */
+/** The entries may be truncated once there are more than KEPT_MAX of them. At least KEPT_MIN are kept. */
 const KEPT_MIN = 2;
 const KEPT_MAX = 24;
 
-/** The synthetic records that a machine's disk must contain. The ledger survives process restarts. */
+/**
+ * Lists the synthetic records that a machine's disk must contain. The simulator keeps this list outside the simulated
+ * process, so it survives restarts.
+ */
 export class SyntheticLedger {
   /** Size in bytes of each durable entry, by entry number. */
   readonly durable = new Map<number, number>();

@@ -108,7 +108,7 @@ export class Workload {
     else this.#world.report(error);
   }
 
-  /** A consumer acknowledges items that were acknowledged to their producer. */
+  /** Simulates a consumer that acknowledges items, up to at most the highest cursor that a producer has received. */
   #raiseCursors(): void {
     const world = this.#world;
     const group = this.#anyGroup();

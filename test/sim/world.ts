@@ -19,10 +19,12 @@ export class World {
   readonly random: Random;
   readonly plan: Plan;
   readonly network: SimNetwork;
+  /** Provokes elections in which two replicas that cannot reach each other compete for the same voters. */
   readonly duels = new Duels(this);
   /** One checker per Paxos group. */
   readonly checkers: readonly Checker[];
   readonly cursors: readonly CursorCheck[];
+  /** How often the run took each rare code path, by its label in rare_paths.ts. */
   readonly reached = new Map<string, number>();
   /** The first failure of the run. */
   failure: Error | null = null;
@@ -68,9 +70,10 @@ export class World {
   }
 
   /**
-   * True if `machine` may lose its data or be removed. Only a minority may be in that state, and only after bootstrap,
-   * or the cluster could never recover. A replica that merely catches up from a checkpoint has lost nothing, and its
-   * vote still counts.
+   * True if the simulator may destroy the data of `machine`, or remove it from the membership. The cluster can recover
+   * only if every replica has been a voter, and the replicas that have lost data or are removed stay a minority. A
+   * replica that merely catches up from a checkpoint is not counted among them, because it has lost nothing and still
+   * votes.
    */
   mayLoseDisk(machine: Machine): boolean {
     const others = this.machines.filter((other) => other !== machine);
@@ -81,12 +84,14 @@ export class World {
   }
 
   /**
-   * True if `machine` may be restored from its older copy. Only peers that know of later progress can detect such a
-   * copy, so every peer that has not lost its own data must know (docs/internals/bootstrap.md).
+   * True if the simulator may replace the data folder of `machine` with the backup that it took earlier. A replica
+   * cannot tell that its own folder is stale; only a peer that has seen its later progress can
+   * (docs/internals/bootstrap.md). The restore is therefore allowed only if every peer would detect it, apart from
+   * peers that have lost their own data.
    */
   mayRestoreCopy(machine: Machine): boolean {
-    const remembers = (other: Machine): boolean => other.data_loss !== null || machine.isCopyKnown(other.id);
-    return this.mayLoseDisk(machine) && this.machines.every((other) => other === machine || remembers(other));
+    const detectsOrLostData = (other: Machine): boolean => other.data_loss !== null || machine.isCopyKnown(other.id);
+    return this.mayLoseDisk(machine) && this.machines.every((other) => other === machine || detectsOrLostData(other));
   }
 
   /** Counts that the run reached a rare path (see rare_paths.ts). */

@@ -18,6 +18,7 @@ interface Acknowledged {
 /** Checks the safety invariants of a run, and throws a `Violation` when one is broken. */
 export class Checker {
   readonly #now: () => number;
+  /** By instance: the ballot at which the applied value was first proposed, which identifies that value. */
   readonly #origins = new Map<number, number>();
   readonly #commands = new Map<number, readonly number[]>();
   readonly #began = new Map<number, number>();
@@ -83,7 +84,7 @@ export class Checker {
     this.#require(applied_through >= this.#highest, message);
   }
 
-  /** Checks, after healing, that no acknowledged proposal is lost and none was chosen twice. */
+  /** Checks, once all faults have ended, that no acknowledged proposal is lost and none was chosen twice. */
   finish(applied_through: number): void {
     for (const [id, { instance }] of this.#acknowledged) {
       this.#require(instance <= applied_through, `acknowledged proposal ${id} at ${instance} was lost`);

@@ -49,7 +49,10 @@ export class ClusterView {
     );
   }
 
-  /** The ids of the leader and of the members that are leaving or joining, as far as the given replica knows. */
+  /**
+   * Returns one side of a network partition during a membership change: the ids of the leader and of the members that
+   * are leaving or joining, according to the given replica's configurations.
+   */
   sideOf({ group }: Replica, side: 'leaving' | 'joining'): ReadonlySet<number> {
     const old = group?.configurations.at(0)?.members.map(({ id }) => id) ?? [];
     const now = group?.configurations.at(-1)?.members.map(({ id }) => id) ?? [];

@@ -48,7 +48,10 @@ export class SimDisk {
     return this.#base;
   }
 
-  /** The shortest lease length that a restart could find, whichever pending writes survive the crash. */
+  /**
+   * A restarted replica waits for the lease length that is stored on its disk before it votes. This is the shortest
+   * length that it could read there, whichever pending writes survive a crash.
+   */
   get assured_grant_ms(): number {
     let shortest_ms = this.#longest_grant_ms;
     for (const { writes } of this.#pending) {

@@ -23,11 +23,14 @@ export interface Faults {
   readonly checkpoint_mean_ms: number;
   /** If this is infinite, no disk is lost and the cluster may shrink to two voters. */
   readonly wipe_mean_ms: number;
-  /** Probability that a restart reads a corrupt value. */
+  /** Probability that a restarting replica reads a corrupt value. */
   readonly corruption: number;
   /** Probability of a partition when a membership change is requested or applied. */
   readonly partition_after_change: number;
-  /** This and the next two: probability that a replica crashes right after it sends such a message. */
+  /**
+   * This and the next two: probability that a replica crashes right after it sends a promise, an acceptance or a lease
+   * grant.
+   */
   readonly crash_after_promise: number;
   readonly crash_after_accepted: number;
   readonly crash_after_grant: number;
@@ -103,7 +106,8 @@ export function deliveryDelays(faults: Faults, random: Random, type: Message['ty
   if (healing) return [latency_ms * random.between(0.5, 1.5)];
   if (random.chance(drop)) return [];
   const copies = random.chance(duplicate) ? 2 : 1;
-  // Deliver late copies of `take_over`: a replica that acted on one under a later ballot would break a lease.
+  // `take_over` tells the target of a leadership transfer to start an election at once. Deliver extra copies late, to
+  // check that replicas ignore them: obeying one after another leader was elected would break that leader's lease.
   const stale = type === 'take_over' ? 2 : 0;
   return Array.from({ length: copies + stale }, (_, copy) => {
     const late = copy >= copies || random.chance(delay) ? random.wait(delay_mean_ms) : 0;

@@ -1,6 +1,9 @@
 /**
- * Checks the two conditions that keep two masters from serving at once while the lease changes its length. A violation
- * produces two masters only if a crash or a partition follows at the right moment, so it is reported at once.
+ * Checks two conditions that keep two masters from serving at once while the lease length changes. A grant is a
+ * replica's promise, sent in reply to a heartbeat, not to vote for another leader until the lease ends. First, a
+ * replica that restarts must wait until its grant has expired. Second, a master's lease must not outlast the grants of
+ * a majority. A violation produces two masters only if a crash or a partition follows at the right moment, so the
+ * conditions are checked directly.
  */
 import type { CoreOptions, Effect } from '../../src/ts/paxos/core/types.js';
 import type { Replica } from './replica.js';
@@ -23,7 +26,8 @@ export function unbackedLease(master: Replica, replicas: readonly Replica[], clo
   const lease_ms = (master.group?.leaseLeft(clock(master)) ?? 0) / master.rate;
   const isBound = (id: number): boolean => {
     const replica = replicas.find((each) => each.id === id);
-    // A replica that is down waits after its restart, and one that lost its disk never votes again.
+    // Neither of these can vote for a rival during the lease: a replica that is down waits for its grant to expire
+    // after it restarts, and a replica that lost its disk never votes again.
     if (replica === undefined || replica.group === null || replica.wiped) return true;
     return replica.group.grantLeft(clock(replica)) / replica.rate >= lease_ms;
   };

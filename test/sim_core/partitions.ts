@@ -23,8 +23,8 @@ export class Partitions {
   }
 
   /**
-   * Ends the current partition and draws another one, or none. Reports each kind except the random one to
-   * `markReached`.
+   * Ends the current partition and draws another one, or none. Passes the name of the drawn kind of partition to
+   * `markReached`, unless that kind only blocks random links.
    */
   draw(active: readonly Replica[], leader: Replica | undefined, markReached: (name: string) => void): void {
     this.#blocked.clear();

@@ -121,7 +121,8 @@ export class Simulation {
   }
 
   /**
-   * Makes a restart read a corrupt value. Only one replica is impaired at a time, so that the others have good copies.
+   * Sometimes makes a restarting replica read a corrupt value. Only one replica at a time is corrupt or without its
+   * disk, so that the others have good copies.
    */
   #maybeCorrupt(replica: Replica): void {
     if (this.#healing || replica.epoch === 0 || !this.#cluster.canLoseDisk) return;
@@ -239,7 +240,8 @@ export class Simulation {
         this.#markReached('a leader that cannot apply chosen values steps down');
         break;
       case 'chain_mismatch':
-        // A message that a replica sent before its repair may arrive after it.
+        // A wrong checksum that a corrupt replica sent may arrive after that replica was repaired, so a mismatch is
+        // expected of any replica that was ever corrupt.
         if (!this.#ever_corrupted.has(replica.id) && !this.#ever_corrupted.has(effect.peer))
           throw new Error(`replica ${effect.peer} and replica ${replica.id} applied different values`);
         this.#markReached('checksum chains differ and neither has a majority');

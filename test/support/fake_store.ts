@@ -16,7 +16,10 @@ import { PATIENCE_MS } from './patience.js';
 
 const HOST = '127.0.0.1';
 
-/** A fault for one Add: a return code or no reply ("silence"). With "taken", the items are stored anyway. */
+/**
+ * A fault for one Add: an error code, or no reply ("silence"). With `taken` or "taken in silence", the store keeps the
+ * items despite the fault.
+ */
 export type AddFault = { readonly result: number; readonly taken?: boolean } | 'silence' | 'taken in silence';
 
 /** An Add that arrived. */
@@ -25,6 +28,7 @@ export interface SeenAdd {
   readonly request: AddRequest;
 }
 
+/** A consumer group's offsets in a queue: `prev` is the last acknowledged item, and `next` the last delivered item. */
 interface Cursors {
   prev: bigint;
   next: bigint;
@@ -33,7 +37,7 @@ interface Cursors {
 /** Several replicas of one store, one of which leads. */
 export class FakeStore {
   readonly store_id: number;
-  /** Which replica leads; null: none. */
+  /** Index of the replica that is master, or null if there is no master. */
   master: number | null = 0;
   /** Chooses the fault for an Add at the master, or null for success. */
   addFault: (request: AddRequest) => AddFault | null = () => null;
@@ -41,9 +45,9 @@ export class FakeStore {
   add_reply_gate: Promise<unknown> = Promise.resolve();
   /** Code that Gets at the master fail with. */
   get_result: number = RetCode.OK;
-  /** Returns the number of tokens to grant. If null, the store does not support TakeTokens. */
+  /** Returns the number of rate-limit tokens to grant. If null, the store does not support TakeTokens. */
   tokens: ((wanted: number) => number) | null = null;
-  /** Answers the methods of operators: DeadLetters, DropDeadLetter, Replay and ResetFences. */
+  /** Answers the RPC methods of the operator tools: DeadLetters, DropDeadLetter, Replay and ResetFences. */
   operatorAnswer: (replica: number, body: Uint8Array) => RpcAnswer = () => ({ result: RetCode.NO_MASTER, body: [] });
   /** All TakeTokens at the master, in order of arrival. */
   readonly tokens_asked: TakeTokensRequest[] = [];
@@ -103,7 +107,7 @@ export class FakeStore {
     return store;
   }
 
-  /** Ends connections and server of one replica. */
+  /** Closes one replica's server and its connections. */
   async stopReplica(replica: number): Promise<void> {
     await this.#servers[replica]?.close(0);
   }
@@ -122,7 +126,7 @@ export class FakeStore {
     return this.items(queue_id).map(({ buffer }) => Buffer.from(buffer).toString());
   }
 
-  /** How many items of a queue a group has acknowledged. */
+  /** How many items of a queue a consumer group has acknowledged. */
   acknowledged(queue_id: number, consumer_group_id = 1): number {
     const prev = this.#cursors.get(`${consumer_group_id}/${queue_id}`)?.prev ?? 0n;
     return this.items(queue_id).filter(({ cursor_id }) => cursor_id <= prev).length;
@@ -195,7 +199,7 @@ export class FakeStore {
     return answer(fault.result, encode('AddResponse', response));
   }
 
-  /** Puts the items of a request into its queue; resolves to their cursors. */
+  /** Puts the items of a request into its queue, and returns their cursors. */
   #put({ queue_id, items, producer_id, sequence_runs }: AddRequest): bigint[] {
     const sequences = sequence_runs.flatMap((run) =>
       Array.from({ length: run.items }, (_, i) => run.first + BigInt(i)),

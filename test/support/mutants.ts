@@ -24,7 +24,7 @@ export type SimulatorName = 'sim' | 'sim_core';
 export interface Mutant {
   readonly name: string;
   readonly changes: readonly Change[];
-  /** For each simulator, a seed that is known to catch the bug. It is tried first, to save the search. */
+  /** For each simulator, a seed that is known to catch the bug. Other seeds are tried only if this seed misses it. */
   readonly seeds?: Partial<Record<SimulatorName, number>>;
   /** The compiled test file that must fail instead, for a bug that random faults trigger too rarely. */
   readonly test_file?: string;

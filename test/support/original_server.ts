@@ -11,7 +11,7 @@ import type { RpcReply } from '../../src/ts/rpc/client/call.js';
 
 const ANY_VERSION = UINT64_MAX;
 
-/** Answers a call; null: the server is frozen and never answers. */
+/** Returns the reply to a call, or null to simulate a frozen server that never replies. */
 export type Answer = (method: string, body: Uint8Array) => RpcReply | null;
 
 /** Listens on loopback until the test ends. */
@@ -29,13 +29,17 @@ export async function originalServer(t: ExecutionContext, answer: Answer): Promi
   return { ip: '127.0.0.1', port, paxos_port: port - 20_000 };
 }
 
-/** The original's lock table: no reply has a version, and a missing key matches any expected version. Leases never end. */
+/**
+ * Imitates the C++ original's lock table. The reply to a write has no version, and a write to a missing key succeeds
+ * whatever version it expects. Leases never expire in this imitation.
+ */
 export class OriginalLocks {
   readonly records = new Map<string, StringInfo>();
   #instance = 100n;
 
   readonly answer = (method: string, body: Uint8Array): RpcReply => {
-    // LockInfo and StringKeyInfo have the layout of StringInfo, so the string messages serve all methods.
+    // The protocol calls a key-value entry a "string". LockInfo and StringKeyInfo have the wire layout of StringInfo,
+    // so the GetString and SetString messages can decode the requests of all methods.
     if (method.startsWith('Get')) {
       const string_info = this.records.get(decode('GetStringRequest', body).key);
       const result = string_info === undefined ? RetCode.KEY_NOT_EXIST : RetCode.OK;

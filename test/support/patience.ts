@@ -19,7 +19,7 @@ export async function until(what: string, holds: () => boolean | Promise<boolean
   }
 }
 
-/** Poll interval for short-lived states, and for conditions whose polling drives the work. */
+/** Poll interval for conditions that hold only briefly, and for conditions whose check also advances the test. */
 export const SHORT_POLL_MS = 10;
 
 /** Like `until`, but resolves to the first result of `find` that is not undefined. */

@@ -1,3 +1,8 @@
+/**
+ * Tests when the checkpointer writes a checkpoint, and how much of the log it truncates. `first_needed` is the oldest
+ * entry that the state machine still needs. `first_retained` is the oldest entry that stays in the log, and may be
+ * lower for the sake of lagging replicas.
+ */
 import test, { type ExecutionContext } from 'ava';
 import { PhxError } from '../../../src/ts/errors.js';
 import { Checkpointer, type CheckpointOptions } from '../../../src/ts/paxos/checkpoint/checkpointer.js';
@@ -82,7 +87,7 @@ class Rig {
   }
 }
 
-test('writes a checkpoint once enough instances are applied and fewer entries are needed', async (t) => {
+test('writes a checkpoint once enough instances are applied and first_needed has advanced', async (t) => {
   const rig = await Rig.start(t);
   await rig.apply(0, 9);
   rig.at(0).first_needed = 5;
@@ -167,7 +172,7 @@ test('rejects when the log has failed', async (t) => {
   await t.throwsAsync(rig.checkpointer.run(), { code: 'LOG_POISONED' });
 });
 
-test('checkpoints all due groups in one run, which concurrent calls share', async (t) => {
+test('one run checkpoints all groups that are due, and concurrent calls share that run', async (t) => {
   const rig = await Rig.start(t);
   for (const group of [0, 1]) {
     await rig.apply(group, 20);

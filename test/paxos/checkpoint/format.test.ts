@@ -1,3 +1,7 @@
+/**
+ * Tests the on-disk format of a checkpoint: a record with its metadata, and a payload that is split into chunks. The
+ * chunks of a Paxos group are log entries of a separate log group, called its shadow group.
+ */
 import test from 'ava';
 import fc from 'fast-check';
 import {

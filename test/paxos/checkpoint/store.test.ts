@@ -1,3 +1,7 @@
+/**
+ * Tests how checkpoints are stored in the log. A checkpoint consists of a metadata record and of payload chunks, which
+ * are entries of a separate log group (the shadow group). Pinning a checkpoint keeps its chunks from being truncated.
+ */
 import test from 'ava';
 import { PhxError } from '../../../src/ts/errors.js';
 import {
@@ -207,10 +211,14 @@ async function appendValues(log: LogEngine, through: number): Promise<void> {
 const FOLDER = 'log';
 /** State sizes by checkpoint instance: the first fits one chunk, and the second exceeds a segment. */
 const STATE_BYTES: Readonly<Record<number, number>> = { 5: 17, 10: SEGMENT_BYTES + 17 };
-const MARKS_NEVER = () => () => undefined;
+/** A timer that never fires, so that the log makes no delayed writes to its marks file. */
+const TIMER_THAT_NEVER_FIRES = () => () => undefined;
 
 function openOn(files: LogFiles): Promise<LogEngine> {
-  return openPortable({ folder: FOLDER, identity, segment_bytes: SEGMENT_BYTES }, { files, later: MARKS_NEVER });
+  return openPortable(
+    { folder: FOLDER, identity, segment_bytes: SEGMENT_BYTES },
+    { files, later: TIMER_THAT_NEVER_FIRES },
+  );
 }
 
 /** Returns a disk that lost power `power_for` file operations into writing a group's second checkpoint. */
@@ -234,8 +242,8 @@ async function crashedDisk(power_for: number): Promise<{ disk: VolatileFiles; fi
 }
 
 /**
- * Restores from a disk, and checks that its checkpoint is complete and that another can be written. Returns the
- * checkpoint's instance and the replay's calls.
+ * Restores the group from a disk, and checks that its checkpoint is complete and that another checkpoint can be
+ * written. Returns the checkpoint's instance, and the state machine calls that replayed the log.
  */
 async function checkpointOn(disk: VolatileFiles): Promise<{ instance: number; replayed: string[] }> {
   const log = await openOn(disk);
@@ -285,7 +293,7 @@ for (const [loss, kept] of [
     t.deepEqual(
       found,
       found.toSorted((a, b) => a - b),
-      'a later crash never brings the old checkpoint back',
+      'once the new checkpoint survives a crash, it survives at all later crash points',
     );
   });
 }

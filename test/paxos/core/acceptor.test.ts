@@ -1,3 +1,7 @@
+/**
+ * Tests the acceptor role of the Paxos core, ballots, the encoding of values, and the refusal of proposals. A grant is
+ * a replica's promise, sent in reply to a heartbeat, not to vote for another leader until the lease ends.
+ */
 import test from 'ava';
 import { type Ballot, NO_BALLOT, nextBallot, replicaOf } from '../../../src/ts/paxos/core/ballot.js';
 import { Group } from '../../../src/ts/paxos/core/group.js';
@@ -5,7 +9,10 @@ import type { CoreOptions, Effect, Message, Proposal } from '../../../src/ts/pax
 import { batchValue, commandsOf, noopValue, originOf } from '../../../src/ts/paxos/core/value.js';
 import { configOf, EMPTY, emptyOf, replyTo } from './probe.js';
 
-/** Late enough that the replica's initial grant has expired. */
+/**
+ * A replica that has just started does not vote for a short time, in case it granted a lease before a restart. By this
+ * time it votes.
+ */
 const START_MS = 100;
 
 const low = nextBallot(NO_BALLOT, 2);
@@ -35,7 +42,7 @@ test('ballots order by round, then replica, and never repeat', (t) => {
   t.not(nextBallot(low, 1), nextBallot(low, 2));
 });
 
-test('a value encodes its commands and its origin', (t) => {
+test('a value encodes its commands and the ballot at which it was first proposed', (t) => {
   const batch = batchValue(high, [[Buffer.from('ab'), Buffer.from('c')], [Buffer.from('')], [Buffer.from('d')]]);
   const texts = commandsOf(batch).map(({ offset, length }) => Buffer.from(batch.subarray(offset, offset + length)));
   t.deepEqual(texts.map(String), ['abc', '', 'd']);

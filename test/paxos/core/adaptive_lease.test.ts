@@ -1,3 +1,9 @@
+/**
+ * Tests the adaptive lease: a leader requests a longer lease after repeated delays, and returns to the short lease
+ * after `lease_calm_ms` without delays. A grant is a replica's promise, sent in reply to a heartbeat, not to vote for
+ * another leader until the lease ends. A replica writes the length of its longest grant to disk ("the length on disk"),
+ * so that it knows how long to wait after a restart.
+ */
 import test from 'ava';
 import { ballotFrom } from '../../../src/ts/paxos/core/ballot.js';
 import { RequestedLengths } from '../../../src/ts/paxos/core/lease_length.js';
@@ -20,7 +26,7 @@ function stall(probe: Probe, duration_ms: number): void {
 }
 
 /** Advances the clock while the disk and member 2 respond at once. */
-function runCalmly(probe: Probe, duration_ms: number): void {
+function runWithoutDelays(probe: Probe, duration_ms: number): void {
   for (let passed_ms = 0; passed_ms < duration_ms; passed_ms += 20) {
     for (const heartbeat of probe.take('heartbeat')) probe.receive(2, replyTo(heartbeat));
     probe.sync();
@@ -30,7 +36,7 @@ function runCalmly(probe: Probe, duration_ms: number): void {
 
 function stallTwice(probe: Probe, duration_ms: number): void {
   stall(probe, duration_ms);
-  runCalmly(probe, 500);
+  runWithoutDelays(probe, 500);
   stall(probe, duration_ms);
 }
 
@@ -47,19 +53,19 @@ function follower(length_ms: number): Probe {
   return probe;
 }
 
-test('repeated stalls lengthen the lease, so that the master outlasts the next one', (t) => {
+test('repeated stalls lengthen the lease, so that the master outlasts the next stall', (t) => {
   const probe = master();
   stallTwice(probe, 400);
-  runCalmly(probe, 500);
+  runWithoutDelays(probe, 500);
   t.is(probe.group.lease_ms, lease_max_ms);
   stall(probe, 2_000);
   t.true(probe.master);
 });
 
-test('the lease and its length on disk shrink back after a calm period', (t) => {
+test('the lease and its length on disk shrink back after a period without delays', (t) => {
   const probe = master();
   stallTwice(probe, 400);
-  runCalmly(probe, lease_calm_ms + lease_max_ms + 1_000);
+  runWithoutDelays(probe, lease_calm_ms + lease_max_ms + 1_000);
   t.true(probe.master);
   t.true(probe.group.leaseLeft(probe.now_ms) < lease_ms);
   const lengths = probe.written.flatMap((write) => (write.type === 'longest_grant' ? [write.lease_ms] : []));
@@ -70,12 +76,12 @@ test('a single pause, short stalls and rare stalls do not lengthen the lease', (
   const probe = master();
   for (const duration_ms of [5_000, 40, 40, 40]) {
     stall(probe, duration_ms);
-    runCalmly(probe, 500);
+    runWithoutDelays(probe, 500);
   }
   t.is(probe.group.lease_ms, lease_ms);
-  runCalmly(probe, lease_calm_ms);
+  runWithoutDelays(probe, lease_calm_ms);
   stall(probe, 400);
-  runCalmly(probe, 500);
+  runWithoutDelays(probe, 500);
   t.is(probe.group.lease_ms, lease_ms);
   t.true(probe.master);
 });
@@ -90,7 +96,7 @@ test('late renewals lengthen the lease of a master that never stalls itself', (t
   const probe = master();
   for (let times = 0; times < 2; times += 1) {
     probe.pass(4 * heartbeat_ms);
-    runCalmly(probe, 500);
+    runWithoutDelays(probe, 500);
   }
   t.true(probe.group.lease_ms > lease_ms);
 });
@@ -123,7 +129,7 @@ test('a grant counts only for the length that was both requested and granted', (
   t.is(leftAfter(reply), 2_400 - 15 - 210, 'minus the margin, and minus a tenth of the growth for clock drift');
 });
 
-test('heartbeats with the same timestamp request the same length, and forgotten ones count as shortest', (t) => {
+test('heartbeats with the same timestamp request the same length, and old heartbeats count as the shortest', (t) => {
   const lengths = new RequestedLengths(300);
   t.deepEqual([lengths.request(1, 300), lengths.request(1, 1_200), lengths.request(2, 1_200)], [300, 300, 1_200]);
   for (let now_ms = 3; now_ms < 30; now_ms += 1) lengths.request(now_ms, 1_200 + now_ms);
@@ -155,7 +161,7 @@ test('a follower lowers the length on disk only when its longer grant is nearly 
   t.deepEqual(probe.written.at(-1), { type: 'longest_grant', lease_ms: 300 });
 });
 
-test('a follower that stalled waits for a heartbeat before it campaigns, but only once', (t) => {
+test('a follower that stalled waits for a heartbeat, and campaigns only after a second stall', (t) => {
   const probe = follower(300);
   stall(probe, 1_000);
   t.deepEqual(probe.take('pre_vote'), []);
@@ -163,7 +169,7 @@ test('a follower that stalled waits for a heartbeat before it campaigns, but onl
   t.is(probe.take('pre_vote').length, 2);
 });
 
-test('a leader that stalled asks for its lease before it steps down, but only once', (t) => {
+test('a leader that stalled stays leader to renew its lease, and steps down only after a second stall', (t) => {
   const probe = master({ lease_max_ms: lease_ms });
   stall(probe, 1_000);
   t.false(probe.master);
@@ -176,9 +182,9 @@ test('proposals get more time while the lease is long', (t) => {
   const probe = master();
   stallTwice(probe, 400);
   probe.propose(1, 'a', probe.now_ms + 100);
-  runCalmly(probe, 1_000);
+  runWithoutDelays(probe, 1_000);
   t.deepEqual(probe.refused, []);
-  runCalmly(probe, 1_000);
+  runWithoutDelays(probe, 1_000);
   t.deepEqual(probe.refused, ['1 PROPOSE_TIMEOUT']);
 });
 

@@ -1,3 +1,8 @@
+/**
+ * Tests how replicas detect that they have applied different values. Each replica keeps a checksum chain: the link at
+ * an instance is a checksum of all values up to that instance. Followers send a link in each heartbeat reply, and the
+ * leader compares it with its own.
+ */
 import { crc32 } from 'node:zlib';
 import test from 'ava';
 import { ballotFrom } from '../../../src/ts/paxos/core/ballot.js';
@@ -38,7 +43,7 @@ test('each link depends on all earlier values, and old links are dropped', (t) =
   t.is(chain.at(1_101), null);
 });
 
-test('a chain continues from the end of another one, without gaps', (t) => {
+test('a checksum chain can continue from the last link of another chain, and rejects gaps', (t) => {
   const whole = new ValueChain(crc32, { instance: 0, chain: 0 });
   whole.add(1, Buffer.from('a'));
   const part = new ValueChain(crc32, { instance: 0, chain: 0 });
@@ -79,10 +84,10 @@ test('the leader notifies a peer that differs from the majority', (t) => {
   t.deepEqual(probe.take('diverged'), [{ type: 'diverged', instance: 1, chain: probe.group.chain }]);
   reportLink(3, probe.group.chain);
   reportLink(2, probe.group.chain + 1);
-  t.is(probe.take('diverged').length, 1, 'a repaired peer counts again');
+  t.is(probe.take('diverged').length, 1, 'once repaired, peer 3 forms a majority with the leader against peer 2');
 });
 
-test('a notified peer does not count against the leader until it reports again', (t) => {
+test('a peer that was notified of its divergence does not count against the leader until it sends a new link', (t) => {
   const { probe, ballot, reportLink } = leader([1, 2, 3]);
   reportLink(2, probe.group.chain);
   reportLink(3, probe.group.chain + 1);

@@ -1,3 +1,8 @@
+/**
+ * Tests leader election: the pre-vote, Paxos phase 1, and how a new leader recovers earlier values. A `Probe` runs the
+ * Paxos core of member 1, and the test plays its peers, disk and clock. A grant is a replica's promise, sent in reply
+ * to a heartbeat, not to vote for another leader until the lease ends.
+ */
 import test from 'ava';
 import { ballotFrom, NO_BALLOT } from '../../../src/ts/paxos/core/ballot.js';
 import type { Message } from '../../../src/ts/paxos/core/types.js';
@@ -113,7 +118,7 @@ test('duplicate promises and promises for another ballot do not count', (t) => {
   t.is(probe.group.role, 'leader');
 });
 
-test('refuses a pre-vote while another member holds the grant, and to a candidate that lags far behind', (t) => {
+test('refuses a pre-vote while another member holds the lease grant, and to a candidate that lags far behind', (t) => {
   const probe = new Probe({ candidate_lag_max: 10 }, { ...EMPTY, chosen_through: 100 });
   const ask = (from: number, chosen_through: number): boolean | undefined => {
     probe.receive(from, { type: 'pre_vote', round: 1, chosen_through });

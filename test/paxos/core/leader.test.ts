@@ -1,3 +1,8 @@
+/**
+ * Tests the leader role: its lease, its proposals and when it steps down. A master is a leader that holds a valid
+ * lease. A grant is a replica's promise, sent in reply to a heartbeat, not to vote for another leader until the lease
+ * ends. A `Probe` runs the Paxos core of member 1, and the test plays its peers, disk and clock.
+ */
 import test from 'ava';
 import { ballotFrom, NO_BALLOT } from '../../../src/ts/paxos/core/ballot.js';
 import { DEFAULT_CORE_OPTIONS } from '../../../src/ts/paxos/core/types.js';
@@ -69,7 +74,7 @@ test('a leader without a majority steps down and refuses its queued proposals', 
   t.deepEqual(probe.refused, ['2 NOT_MASTER', '1 PROPOSE_TIMEOUT'], 'a proposal in flight may still be chosen');
 });
 
-test('a deposed leader does not disturb the next one', (t) => {
+test('a deposed leader does not start an election against the next leader', (t) => {
   const probe = new Probe();
   const ballot = ballotFrom(probe.lead());
   probe.grant();
@@ -80,7 +85,7 @@ test('a deposed leader does not disturb the next one', (t) => {
   t.deepEqual(probe.take('prepare'), []);
 });
 
-test('a leader with its lease takes a higher ballot when a stray candidate got a promise', (t) => {
+test('a leader with its lease prepares a higher ballot when a peer has promised another candidate', (t) => {
   const probe = new Probe();
   const ballot = ballotFrom(probe.lead());
   probe.grant();
@@ -140,7 +145,7 @@ test('a re-elected leader re-proposes its unapplied values and acknowledges thei
   probe.propose(2, 'b');
   probe.sync();
   probe.receive(2, { type: 'accepted', ballot: first, instances: [2] });
-  t.deepEqual(probe.answered, [], 'the second is chosen, the first is not');
+  t.deepEqual(probe.answered, [], 'instance 2 is chosen, but instance 1 is not');
   probe.receive(3, { type: 'reject', ballot: first, promised: ballotFrom(ballotOf(5, 2)) });
   probe.sync();
   const second = probe.take('prepare').at(-1)?.ballot ?? first;
@@ -174,7 +179,7 @@ test('refuses a proposal with NOT_MASTER if another value is chosen for its inst
   t.deepEqual(probe.answered, []);
 });
 
-test('an idle leader alternates between peers, but skips no silent peer and sends a new commit index to all', (t) => {
+test('idle heartbeats alternate between peers, but always go to a silent peer, and to all after a commit', (t) => {
   const probe = new Probe();
   const ballot = ballotFrom(probe.lead());
   /** Returns the recipients of the next heartbeat. Those in `answering` grant it. */
@@ -209,7 +214,7 @@ test('an idle leader alternates between peers, but skips no silent peer and send
   t.deepEqual(next([2, 3]), [2, 3]);
 });
 
-test('a leader never skips its only peer', (t) => {
+test('a leader sends every heartbeat to its only peer', (t) => {
   const probe = new Probe({}, emptyOf(1, 2));
   const ballot = ballotFrom(probe.lead());
   for (let round = 0; round < 4; round += 1) {
@@ -220,7 +225,7 @@ test('a leader never skips its only peer', (t) => {
   }
 });
 
-test('a learner that holds missing chosen values is not asked to lead', (t) => {
+test('a leader that lacks chosen values steps down, but does not ask a learner that has them to lead', (t) => {
   const [initial] = EMPTY.configurations;
   const members = initial?.members.map((member) =>
     member.id === 2 ? { ...member, role: 'learner' as const } : member,
@@ -273,7 +278,8 @@ test('a leader steps down when it learns that a value other than its proposal wa
   probe.propose(1, 'a');
   probe.receive(3, { type: 'learn', entries: [entryAt(2, ballotOf(9, 3), 'b')] });
   t.is(probe.group.role, 'leader');
-  // Otherwise its next heartbeat would announce instance 1 as chosen, and followers that accepted "a" would apply it.
+  // If the replica kept leading after this message, its next heartbeat would announce instance 1 as chosen, and
+  // followers that accepted "a" would apply "a" instead of "c".
   probe.receive(3, { type: 'learn', entries: [entryAt(1, ballotOf(9, 3), 'c')] });
   t.is(probe.group.role, 'follower');
   probe.sync();

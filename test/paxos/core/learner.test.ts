@@ -1,3 +1,7 @@
+/**
+ * Tests how a replica learns which values are chosen, fetches missing ones from its peers, and applies them. A `Probe`
+ * runs the Paxos core of member 1, and the test plays its peers, disk and clock.
+ */
 import test from 'ava';
 import { ballotFrom } from '../../../src/ts/paxos/core/ballot.js';
 import { acceptAt, ballotOf, entryAt, heartbeatAt, Probe } from './probe.js';
@@ -92,7 +96,7 @@ test('retries a fetch after a timeout, and after a delay if the reply is empty',
   probe.pass(200);
   t.is(probe.take('fetch').length, 1);
   probe.receive(2, { type: 'learn', entries: [] });
-  t.is(probe.take('fetch').length, 0, 'not at once: it would be a busy loop');
+  t.is(probe.take('fetch').length, 0, 'an immediate retry would be a busy loop');
   probe.pass(100);
   t.is(probe.take('fetch').length, 1);
 });

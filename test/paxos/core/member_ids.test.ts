@@ -1,3 +1,8 @@
+/**
+ * Tests member ids, and the check of a message's sender. A replica number is a position in the configured address list.
+ * A replica that loses its data gets a new incarnation (a random id of its data), and rejoins under a new member id.
+ * That new member is the successor of the old one.
+ */
 import test from 'ava';
 import { MEMBER_ID_MAX, NO_BALLOT, nextBallot } from '../../../src/ts/paxos/core/ballot.js';
 import {
@@ -111,7 +116,7 @@ test('drops a message that is addressed to another member', (t) => {
   );
 });
 
-test('accepts only pre-votes and fetches that are addressed to the predecessor of a member', (t) => {
+test("of the messages addressed to a member's predecessor, accepts only pre-votes and fetches", (t) => {
   const initial_member = { replica: 1, incarnation: OTHER, is_initial_member: true };
   const ask = { type: 'pre_vote', round: 1, chosen_through: 0 } as const;
   t.is(resolve(REPLACED, initial_member, messageOf(1, 3, ask), NEW_ID), 1);

@@ -1,10 +1,14 @@
+/**
+ * Tests the membership of a Paxos group. A configuration lists the members, and takes effect MEMBERS_DELAY instances
+ * after the instance at which it was chosen.
+ */
 import test from 'ava';
 import fc from 'fast-check';
 import { NO_BALLOT } from '../../../src/ts/paxos/core/ballot.js';
 import { MEMBERS_DELAY, Members } from '../../../src/ts/paxos/core/members.js';
 import type { Member } from '../../../src/ts/paxos/core/members_codec.js';
 import { commandsOf, isAcceptable, membershipOf, membersValue } from '../../../src/ts/paxos/core/value.js';
-import { founded, memberOf, valueAt } from './probe.js';
+import { configurationOf, memberOf, valueAt } from './probe.js';
 
 const voters = (...ids: readonly number[]): Member[] => ids.map((id) => ({ ...memberOf(id), role: 'voter' }));
 const among =
@@ -14,7 +18,7 @@ const among =
 
 /** Initial members 1, 2 and 3, with a change to 1, 2 and 4 chosen at instance 10. */
 function replaced(): Members {
-  const members = new Members(1, [founded([1, 2, 3])]);
+  const members = new Members(1, [configurationOf([1, 2, 3])]);
   members.learn(10, { based_on: 0, next_id: 5, members: voters(1, 2, 4) });
   return members;
 }
@@ -70,7 +74,7 @@ test('a new configuration takes effect exactly MEMBERS_DELAY instances later', (
   t.true(members.isQuorum(from, among(1, 4)));
 });
 
-test('phase 1 and leases need a majority of both configurations until the new one takes effect', (t) => {
+test('phase 1 and leases need a majority of the old and of the new configuration during a change', (t) => {
   const members = replaced();
   t.false(members.isQuorumOfAll(20, among(1, 3)));
   t.false(members.isQuorumOfAll(20, among(1, 4)));
@@ -105,7 +109,7 @@ test('ignores a change that is not based on the current configuration', (t) => {
 });
 
 test('learners receive messages but do not count towards a quorum', (t) => {
-  const members = new Members(1, [founded([1, 2])]);
+  const members = new Members(1, [configurationOf([1, 2])]);
   members.learn(1, { based_on: 0, next_id: 4, members: [...voters(1, 2), { ...memberOf(3), role: 'learner' }] });
   t.false(members.isQuorum(100, among(1, 3)));
   t.false(members.isVoter(100, 3));

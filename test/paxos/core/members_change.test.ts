@@ -1,12 +1,14 @@
+/** Tests how a leader adds, promotes, replaces and removes members. */
 import test from 'ava';
 import { ballotFrom, NO_BALLOT } from '../../../src/ts/paxos/core/ballot.js';
 import { MEMBERS_DELAY } from '../../../src/ts/paxos/core/members.js';
 import type { Member } from '../../../src/ts/paxos/core/members_codec.js';
 import type { CoreOptions, MembersChange, Message } from '../../../src/ts/paxos/core/types.js';
 import { membershipOf } from '../../../src/ts/paxos/core/value.js';
-import { acceptAt, ballotOf, emptyOf, founded, heartbeatAt, memberOf, Probe } from './probe.js';
+import { acceptAt, ballotOf, configurationOf, emptyOf, heartbeatAt, memberOf, Probe } from './probe.js';
 
-const FROM = 1 + MEMBERS_DELAY;
+/** The instance at which a configuration that was chosen at instance 1 takes effect. */
+const EFFECTIVE_AT = 1 + MEMBERS_DELAY;
 
 /** A leader with simulated peers. */
 class LeaderWithPeers {
@@ -61,12 +63,16 @@ test('an idle leader proposes no-ops up to and including the first instance of a
   cluster.ask({ type: 'add_learner', member: memberOf(4) });
   cluster.run(2);
   const { probe } = cluster;
-  t.deepEqual(probe.members, [`1 2 3 (4) chosen at 1 from ${FROM}`]);
+  t.deepEqual(probe.members, [`1 2 3 (4) chosen at 1 from ${EFFECTIVE_AT}`]);
   t.deepEqual(probe.answered, [101]);
-  t.is(probe.group.applied_through, FROM);
+  t.is(probe.group.applied_through, EFFECTIVE_AT);
   probe.propose(1, 'a');
   const accepts = probe.take('accept').map(({ instance }) => instance);
-  t.deepEqual(accepts, [FROM + 1, FROM + 1, FROM + 1], 'the accept goes to all peers, including the learner');
+  t.deepEqual(
+    accepts,
+    [EFFECTIVE_AT + 1, EFFECTIVE_AT + 1, EFFECTIVE_AT + 1],
+    'the accept goes to all peers, including the learner',
+  );
 });
 
 test('refuses a second change until the first one is complete', (t) => {
@@ -80,7 +86,7 @@ test('refuses a second change until the first one is complete', (t) => {
   cluster.ask({ type: 'remove', id: 3 });
   cluster.run(2);
   t.deepEqual(cluster.probe.answered, [101, 104]);
-  t.is(cluster.probe.members.at(-1), `1 2 (4) chosen at ${FROM + 1} from ${FROM + 1 + MEMBERS_DELAY}`);
+  t.is(cluster.probe.members.at(-1), `1 2 (4) chosen at ${EFFECTIVE_AT + 1} from ${EFFECTIVE_AT + 1 + MEMBERS_DELAY}`);
 });
 
 test('refuses invalid changes', (t) => {
@@ -130,11 +136,11 @@ test('a promoted learner counts only for later instances, and the leader repeats
   cluster.run(2, 4);
   cluster.ask({ type: 'promote', id: 4 });
   cluster.probe.step({ type: 'flush' });
-  const at = FROM + 1;
+  const at = EFFECTIVE_AT + 1;
   cluster.probe.sync();
   const { ballot } = cluster.probe.group;
   cluster.probe.receive(4, { type: 'accepted', ballot, instances: [at] });
-  t.is(cluster.probe.group.chosen_through, FROM, 'a learner does not count');
+  t.is(cluster.probe.group.chosen_through, EFFECTIVE_AT, 'a learner does not count');
   cluster.probe.receive(2, { type: 'accepted', ballot, instances: [at] });
   cluster.probe.sync();
   t.is(cluster.probe.take('prepare').length, 3, '1 and 2 are not a majority of four');
@@ -146,7 +152,7 @@ test('a promoted learner counts only for later instances, and the leader repeats
   t.is(cluster.probe.group.role, 'leader');
 });
 
-test('the lease needs a majority of a new configuration before that takes effect', (t) => {
+test('the lease needs a majority of a new configuration even before that configuration takes effect', (t) => {
   const cluster = new LeaderWithPeers(1, 2, 3);
   cluster.run(2);
   t.true(cluster.probe.master);
@@ -155,7 +161,7 @@ test('the lease needs a majority of a new configuration before that takes effect
   cluster.probe.sync();
   const { ballot } = cluster.probe.group;
   cluster.probe.receive(2, { type: 'accepted', ballot, instances: [1] });
-  t.true(cluster.probe.master, '1 and 2 are a majority of both');
+  t.true(cluster.probe.master, '1 and 2 are a majority of both configurations');
   cluster.probe.pass(60);
   const sent_at_ms = cluster.probe.take('heartbeat').at(-1)?.sent_at_ms ?? 0;
   cluster.probe.pass(240);
@@ -170,7 +176,11 @@ test('a removed leader transfers the leadership when the new configuration takes
   cluster.ask({ type: 'remove', id: 1 });
   cluster.run(2, 3);
   t.deepEqual(cluster.probe.transfers, ['to 2']);
-  t.is(cluster.probe.group.applied_through, FROM - 1, 'it proposes nothing where it has no vote');
+  t.is(
+    cluster.probe.group.applied_through,
+    EFFECTIVE_AT - 1,
+    'it proposes nothing for the instances in which it is not a voter',
+  );
   t.is(cluster.probe.group.role, 'follower');
   cluster.probe.pass(3_000);
   t.is(cluster.probe.take('prepare').length, 0);
@@ -209,11 +219,11 @@ test('ignores the second of two chosen changes that are based on the same config
   follower.receive(3, heartbeatAt(ballotOf(9, 3), 2));
   follower.sync();
   t.is(follower.group.applied_through, 2);
-  t.deepEqual(follower.members, [`1 2 3 (4) chosen at 1 from ${FROM}`]);
+  t.deepEqual(follower.members, [`1 2 3 (4) chosen at 1 from ${EFFECTIVE_AT}`]);
 });
 
 test('a replica that is not a member yet neither campaigns nor considers itself removed', (t) => {
-  const probe = new Probe({}, { ...emptyOf(2, 3), configurations: [founded([2, 3])] });
+  const probe = new Probe({}, { ...emptyOf(2, 3), configurations: [configurationOf([2, 3])] });
   probe.pass(3_000);
   t.is(probe.group.role, 'follower');
   t.false(probe.group.removed);
@@ -221,7 +231,7 @@ test('a replica that is not a member yet neither campaigns nor considers itself 
 });
 
 test('a voting replica whose log lists it as a learner fetches chosen values instead of campaigning', (t) => {
-  const voters = founded([2, 3]);
+  const voters = configurationOf([2, 3]);
   const members: Member[] = [...voters.members, { ...memberOf(1), role: 'learner' }];
   const probe = new Probe({}, { ...emptyOf(2, 3), configurations: [{ ...voters, members }] });
   probe.pass(3_000);

@@ -23,7 +23,7 @@ export function memberOf(id: number): Omit<Member, 'role'> {
 }
 
 /** An initial configuration in which all of `ids` are voters. */
-export function founded(ids: readonly number[]): Configuration {
+export function configurationOf(ids: readonly number[]): Configuration {
   return initialConfiguration(ids.map((id) => ({ ...memberOf(id), role: 'voter' })));
 }
 
@@ -33,14 +33,14 @@ export const EMPTY: Restored = {
   longest_grant_ms: 0,
   chosen_through: 0,
   chain: 0,
-  configurations: [founded([1, 2, 3])],
+  configurations: [configurationOf([1, 2, 3])],
   entries: [],
   retained_from: 1,
 };
 
 /** Like `EMPTY`, with `ids` as the initial members. */
 export function emptyOf(...ids: readonly number[]): Restored {
-  return { ...EMPTY, configurations: [founded(ids)] };
+  return { ...EMPTY, configurations: [configurationOf(ids)] };
 }
 
 /** The settings of member 1 in group 0. */
@@ -54,8 +54,11 @@ export class Probe {
   readonly group: Group;
   readonly written: LogWrite[] = [];
   readonly applied: { readonly instance: number; readonly texts: readonly string[] }[] = [];
+  /** Ids of the proposals that were acknowledged. */
   readonly answered: number[] = [];
+  /** The refused proposals, as "ID REASON". */
   readonly refused: string[] = [];
+  /** The outcomes of leadership transfers, and the times that the leader stepped down, as text. */
   readonly transfers: string[] = [];
   /** The reported checksum chain mismatches, as "PEER at INSTANCE". */
   readonly differences: string[] = [];
@@ -65,7 +68,10 @@ export class Probe {
   readonly members: string[] = [];
   #sent: { readonly to: number; readonly message: Message }[] = [];
   #appended = 0;
-  /** Starts at 1 ms, when the initial grant has expired unless `restored` has a `longest_grant_ms`. */
+  /**
+   * Starts at 1 ms. The replica may vote by then, unless `restored.longest_grant_ms` makes it wait for a lease that it
+   * granted before the restart.
+   */
   now_ms = 1;
 
   constructor(options: Partial<CoreOptions> = {}, restored: Restored = EMPTY) {
@@ -144,7 +150,7 @@ export class Probe {
     return ballot;
   }
 
-  /** Delivers member 2's grant for the newest heartbeat. */
+  /** Delivers member 2's lease grant for the newest heartbeat. */
   grant(): void {
     const heartbeat = this.take('heartbeat').at(-1);
     if (heartbeat === undefined) throw new Error('no heartbeat was sent');

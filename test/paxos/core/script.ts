@@ -146,7 +146,9 @@ export class Script {
     this.#step(id, { type: 'clock_jump' });
   }
 
-  /** Makes the next start of `id` read a corrupt value without noticing. */
+  /**
+   * Simulates an undetected corrupt value on the disk of `id`: once restarted, the replica has a wrong checksum chain.
+   */
   corrupt(id: number): void {
     this.#node(id).corrupt = true;
   }
@@ -170,7 +172,7 @@ export class Script {
     this.#snapshots_lost = lost;
   }
 
-  /** Erases the disk of `id`, which then may not vote. */
+  /** Erases the disk of `id`. The replica may not vote afterwards, because its promises are lost. */
   wipe(id: number): void {
     this.#line(`the disk of ${id} is lost`);
     const empty = new ScriptNode(id);

@@ -5,7 +5,7 @@ import { Members } from '../../../src/ts/paxos/core/members.js';
 import type { Restored } from '../../../src/ts/paxos/core/state.js';
 import type { LogWrite, Snapshot } from '../../../src/ts/paxos/core/types.js';
 import { membershipOf } from '../../../src/ts/paxos/core/value.js';
-import { founded, textsOf } from './probe.js';
+import { configurationOf, textsOf } from './probe.js';
 
 /** One replica of a `Script`: its Paxos core and its in-memory disk. */
 export class ScriptNode {
@@ -14,21 +14,22 @@ export class ScriptNode {
   /** Appends that are not durable yet. */
   pending: { readonly append: number; readonly writes: readonly LogWrite[] }[] = [];
   readonly disk = new Map<string, LogWrite>();
-  /** The checkpoint at the start of the log, and the commands that it includes. */
+  /** The checkpoint that precedes the first log entry, and the commands that were applied up to that checkpoint. */
   base: { readonly snapshot: Snapshot; readonly applied: readonly string[] } = {
-    snapshot: { through: 0, chain: 0, configurations: [founded([1, 2, 3])], retained_from: 1 },
+    snapshot: { through: 0, chain: 0, configurations: [configurationOf([1, 2, 3])], retained_from: 1 },
     applied: [],
   };
   readonly applied: string[] = [];
   voting = true;
   paused = false;
-  /** Whether a start reads a corrupt value. */
+  /** If true, `restore` returns a wrong checksum of the applied values, as if it had read a corrupt value. */
   corrupt = false;
 
   constructor(id: number) {
     this.id = id;
   }
 
+  /** Makes all pending appends durable. */
   sync(): void {
     for (const { writes } of this.pending) {
       for (const write of writes) {

@@ -9,13 +9,18 @@ const MESSAGE_MS = 1;
 const TICK_MS = 20;
 const LIMIT_MS = 60_000;
 
+/** Replicas 1 and 2 of a group of three. Replica 3 is down. */
 class Pair {
   now_ms = 0;
   readonly #groups: ReadonlyMap<number, Group>;
   readonly #sync_ms: number;
   #scheduled: { readonly at_ms: number; readonly run: () => void }[] = [];
-  /** The newest append of each replica that no write in flight covers. */
+  /**
+   * By replica: the number of its latest append that is still waiting for a disk write to start. A disk runs one write
+   * at a time, and each write makes all appends that were waiting for it durable.
+   */
   readonly #waiting = new Map<number, number>();
+  /** The replicas whose disk is busy with a write. */
   readonly #writing = new Set<number>();
 
   constructor(sync_ms: number, seed: number) {

@@ -1,8 +1,12 @@
+/**
+ * Tests when the Paxos core sends a snapshot instead of log entries, and how it continues after installing one. A
+ * `Probe` runs the Paxos core of member 1, and the test plays its peers, disk and clock.
+ */
 import test from 'ava';
-import { acceptAt, ballotOf, EMPTY, founded, Probe } from './probe.js';
+import { acceptAt, ballotOf, configurationOf, EMPTY, Probe } from './probe.js';
 
 const next = ballotOf(1, 3);
-const snapshot = { through: 100, chain: 77, configurations: [founded([1, 2, 3])], retained_from: 101 };
+const snapshot = { through: 100, chain: 77, configurations: [configurationOf([1, 2, 3])], retained_from: 101 };
 
 test('answers a fetch of trimmed instances with a snapshot', (t) => {
   const probe = new Probe({}, { ...EMPTY, chosen_through: 20, retained_from: 11 });
@@ -50,14 +54,14 @@ test('a leader steps down and times out its proposals when a snapshot covers the
   probe.propose(1, 'a');
   probe.step({ type: 'snapshot_installed', snapshot });
   t.deepEqual(probe.refused, ['1 PROPOSE_TIMEOUT']);
-  // A higher ballot may have chosen other values. This leader's commit index would make followers apply its own
-  // instead.
+  // The snapshot may contain values that a higher ballot chose instead of this leader's proposals. If the replica kept
+  // leading, it would announce those instances as chosen, and its followers would apply its proposals by mistake.
   t.is(probe.group.role, 'follower');
 });
 
 test('a snapshot installs its configuration', (t) => {
   const probe = new Probe();
-  const configuration = { ...founded([2, 3, 4]), chosen_at: 30, from: 94 };
+  const configuration = { ...configurationOf([2, 3, 4]), chosen_at: 30, from: 94 };
   probe.step({ type: 'snapshot_installed', snapshot: { ...snapshot, configurations: [configuration] } });
   t.deepEqual(probe.group.configurations, [configuration]);
   probe.pass(3_000);

@@ -14,7 +14,7 @@ export function compare(t: ExecutionContext, name: string, script: Script): void
 }
 
 /** A script in which replica 1 has been elected. The others' pre-votes are dropped until then. */
-export function led(): Script {
+export function scriptWithLeader(): Script {
   const script = new Script();
   script.lose(({ from, message }) => from !== 1 && message.type === 'pre_vote');
   script.pass(120);

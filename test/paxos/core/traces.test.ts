@@ -4,10 +4,10 @@
  */
 import test from 'ava';
 import { Script } from './script.js';
-import { compare, led } from './trace.js';
+import { compare, scriptWithLeader } from './trace.js';
 
 test('elects a leader, which accepts a proposal that a follower refuses', (t) => {
-  const script = led();
+  const script = scriptWithLeader();
   t.true(script.isMaster(1));
   script.say('a proposal at the leader');
   script.propose(1, 'a');
@@ -19,7 +19,7 @@ test('elects a leader, which accepts a proposal that a follower refuses', (t) =>
   compare(t, 'election', script);
 });
 
-test('pipelines instances, and batches proposals while the window is full', (t) => {
+test('pipelines instances, and batches proposals while window_max instances are in flight', (t) => {
   const script = new Script({ window_max: 2 });
   script.lose(({ from, message }) => from !== 1 && message.type === 'pre_vote');
   script.pass(120);
@@ -32,7 +32,7 @@ test('pipelines instances, and batches proposals while the window is full', (t) 
 });
 
 test('neither counts nor applies a value before it is durable', (t) => {
-  const script = led();
+  const script = scriptWithLeader();
   script.say('the disks of 1 and 2 hang');
   script.holdDisk(1);
   script.holdDisk(2);
@@ -48,7 +48,7 @@ test('neither counts nor applies a value before it is durable', (t) => {
 });
 
 test('a value that one acceptor holds when the leader dies is chosen by the next leader', (t) => {
-  const script = led();
+  const script = scriptWithLeader();
   script.say('only 2 receives "a", and its acceptance is lost');
   script.lose(({ from, to, message }) => message.type === 'accept' && from === 1 && to === 3);
   script.holdDisk(1);
@@ -65,7 +65,7 @@ test('a value that one acceptor holds when the leader dies is chosen by the next
 });
 
 test('discards a value that only the old leader accepted, and reuses its instance', (t) => {
-  const script = led();
+  const script = scriptWithLeader();
   script.say('no peer receives "lost"');
   script.isolate(1);
   script.propose(1, 'lost');
@@ -84,7 +84,7 @@ test('discards a value that only the old leader accepted, and reuses its instanc
 });
 
 test('a replica that was cut off fetches the values that it missed', (t) => {
-  const script = led();
+  const script = scriptWithLeader();
   script.isolate(3);
   script.propose(1, 'a');
   script.propose(1, 'b');
@@ -97,7 +97,7 @@ test('a replica that was cut off fetches the values that it missed', (t) => {
 });
 
 test('a leader that is cut off stops serving before another one starts', (t) => {
-  const script = led();
+  const script = scriptWithLeader();
   script.isolate(1);
   let lapse_seen = false;
   for (let turn = 0; turn < 100; turn += 1) {
@@ -113,7 +113,7 @@ test('a leader that is cut off stops serving before another one starts', (t) => 
 });
 
 test('a restarted replica waits for the lease that it may have granted', (t) => {
-  const script = led();
+  const script = scriptWithLeader();
   script.say('1 and 2 crash; 2 is back at once, and must not elect 3 while its grant to 1 may be valid');
   script.crash(1);
   script.crash(2);
@@ -126,7 +126,7 @@ test('a restarted replica waits for the lease that it may have granted', (t) => 
 });
 
 test('acknowledged values survive a crash of all replicas', (t) => {
-  const script = led();
+  const script = scriptWithLeader();
   script.propose(1, 'a', 'b');
   script.settle();
   for (const id of [1, 2, 3]) script.crash(id);
@@ -137,7 +137,7 @@ test('acknowledged values survive a crash of all replicas', (t) => {
 });
 
 test('transfers the leadership of an idle group', (t) => {
-  const script = led();
+  const script = scriptWithLeader();
   script.say('1 transfers the leadership to 2');
   script.transfer(1, 2);
   script.settle();
@@ -147,7 +147,7 @@ test('transfers the leadership of an idle group', (t) => {
 });
 
 test('a leadership transfer finishes the instances in flight and refuses queued proposals', (t) => {
-  const script = led();
+  const script = scriptWithLeader();
   script.propose(1, 'a');
   script.transfer(1, null);
   script.propose(1, 'b');
@@ -161,7 +161,7 @@ test('a leadership transfer finishes the instances in flight and refuses queued 
 });
 
 test('the others elect a leader if the target of a transfer dies', (t) => {
-  const script = led();
+  const script = scriptWithLeader();
   script.lose(({ message }) => message.type === 'take_over');
   script.transfer(1, 2);
   script.settle();
@@ -174,7 +174,7 @@ test('the others elect a leader if the target of a transfer dies', (t) => {
 });
 
 test('the leader keeps leading if the target of a transfer lags', (t) => {
-  const script = led();
+  const script = scriptWithLeader();
   script.lose(({ to, message }) => to === 2 && message.type !== 'heartbeat');
   script.propose(1, 'a');
   script.settle();
@@ -186,8 +186,8 @@ test('the leader keeps leading if the target of a transfer lags', (t) => {
   compare(t, 'transfer_target_lags', script);
 });
 
-test('a heartbeat that arrives after the release never causes two masters', (t) => {
-  const script = led();
+test('a heartbeat that arrives after its lease was released never causes two masters', (t) => {
+  const script = scriptWithLeader();
   script.say('3 gets the last heartbeat of 1 once more, after the release');
   const heartbeat = script.lastHeartbeat(1);
   script.hold(({ from, to }) => from === 2 && to === 3);

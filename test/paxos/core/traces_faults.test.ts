@@ -4,10 +4,10 @@
 import test from 'ava';
 import { memberOf } from './probe.js';
 import { Script } from './script.js';
-import { compare, led } from './trace.js';
+import { compare, scriptWithLeader } from './trace.js';
 
 test('a follower that reads a corrupt value from its disk stops', (t) => {
-  const script = led();
+  const script = scriptWithLeader();
   script.propose(1, 'a');
   script.pass(100);
   script.propose(1, 'b');
@@ -23,7 +23,7 @@ test('a follower that reads a corrupt value from its disk stops', (t) => {
 });
 
 test('a leader that diverges from the majority stops, and the others elect a new one', (t) => {
-  const script = led();
+  const script = scriptWithLeader();
   script.propose(1, 'a');
   script.pass(100);
   script.propose(1, 'b');
@@ -42,7 +42,7 @@ test('a leader that diverges from the majority stops, and the others elect a new
 });
 
 test("a replica resumes from a peer's snapshot without a restart", (t) => {
-  const script = led();
+  const script = scriptWithLeader();
   script.isolate(3);
   for (const text of ['a', 'b', 'c']) script.propose(1, text);
   script.pass(100);
@@ -59,7 +59,7 @@ test("a replica resumes from a peer's snapshot without a restart", (t) => {
 });
 
 test('a replica restarts from a snapshot with an empty log', (t) => {
-  const script = led();
+  const script = scriptWithLeader();
   script.isolate(3);
   for (const text of ['a', 'b', 'c']) script.propose(1, text);
   script.pass(100);
@@ -78,7 +78,7 @@ test('a replica restarts from a snapshot with an empty log', (t) => {
 });
 
 test('an interrupted snapshot transfer is repeated after a restart', (t) => {
-  const script = led();
+  const script = scriptWithLeader();
   script.isolate(3);
   for (const text of ['a', 'b']) script.propose(1, text);
   script.pass(100);
@@ -96,7 +96,7 @@ test('an interrupted snapshot transfer is repeated after a restart', (t) => {
 });
 
 test('a non-voting replica follows the leader but does not count in an election', (t) => {
-  const script = led();
+  const script = scriptWithLeader();
   script.voting(3, false);
   script.propose(1, 'a');
   script.pass(200);
@@ -113,7 +113,7 @@ test('a non-voting replica follows the leader but does not count in an election'
 });
 
 test('a replica that lost its disk follows without a vote, then rejoins as a new member', (t) => {
-  const script = led();
+  const script = scriptWithLeader();
   script.hideNoops();
   script.propose(1, 'a');
   script.pass(100);
@@ -138,7 +138,7 @@ test('a replica that lost its disk follows without a vote, then rejoins as a new
 });
 
 test('a clock jump invalidates the lease until it is renewed', (t) => {
-  const script = led();
+  const script = scriptWithLeader();
   t.true(script.isMaster(1));
   script.jumpClock(1);
   t.false(script.isMaster(1));
@@ -147,8 +147,8 @@ test('a clock jump invalidates the lease until it is renewed', (t) => {
   compare(t, 'clock_jump', script);
 });
 
-test('a late grant does not shorten the lease', (t) => {
-  const script = led();
+test('a late lease grant does not shorten the lease', (t) => {
+  const script = scriptWithLeader();
   script.pass(200);
   const late = script.lastReply(2);
   script.pass(200);
@@ -162,7 +162,7 @@ test('a late grant does not shorten the lease', (t) => {
 });
 
 test('a paused master loses its lease', (t) => {
-  const script = led();
+  const script = scriptWithLeader();
   script.pause(1);
   script.pass(200);
   t.true(script.isMaster(1), 'its lease is still valid');
@@ -175,7 +175,7 @@ test('a paused master loses its lease', (t) => {
   compare(t, 'paused_master', script);
 });
 
-test('duelling candidates do not block each other for long', (t) => {
+test('competing candidates do not block each other for long', (t) => {
   const script = new Script();
   script.say('2 and 3 have their pre-votes, from 1 and from each other, before either prepares');
   script.hold(({ message }) => message.type === 'prepare');
@@ -187,7 +187,7 @@ test('duelling candidates do not block each other for long', (t) => {
 });
 
 test('a replica that was cut off does not depose the leader when it is back', (t) => {
-  const script = led();
+  const script = scriptWithLeader();
   script.isolate(3);
   script.pass(2_000);
   script.say('3 is back');

@@ -5,11 +5,11 @@
 import test from 'ava';
 import { memberOf } from './probe.js';
 import type { Script } from './script.js';
-import { compare, led } from './trace.js';
+import { compare, scriptWithLeader } from './trace.js';
 
 /** Replica 1 leads 2 and 3. Replica 4 runs with an empty disk and is not a member yet. */
 function withSpareReplica(): Script {
-  const script = led();
+  const script = scriptWithLeader();
   script.hideNoops();
   script.join(4);
   return script;
@@ -72,7 +72,7 @@ test('a replica is replaced under load', (t) => {
 });
 
 test('a removed leader completes the change, then transfers the leadership', (t) => {
-  const script = led();
+  const script = scriptWithLeader();
   script.hideNoops();
   script.say('1 removes itself');
   script.change(1, { type: 'remove', id: 1 });
@@ -89,7 +89,7 @@ test('a removed leader completes the change, then transfers the leadership', (t)
 });
 
 test('a follower is removed', (t) => {
-  const script = led();
+  const script = scriptWithLeader();
   script.hideNoops();
   script.change(1, { type: 'remove', id: 3 });
   script.pass(1_000);

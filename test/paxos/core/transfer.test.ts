@@ -1,3 +1,7 @@
+/**
+ * Tests leadership transfer. Once the target has caught up, the leader sends it `take_over`, which starts its election,
+ * and sends the other peers `release`, which ends the lease that they granted to the leader.
+ */
 import test from 'ava';
 import { ballotFrom, nextBallot } from '../../../src/ts/paxos/core/ballot.js';
 import { DEFAULT_CORE_OPTIONS, type Message } from '../../../src/ts/paxos/core/types.js';
@@ -31,7 +35,7 @@ test('transfers the leadership to a target that has caught up, and stops serving
   t.is(probe.group.role, 'follower');
   probe.receive(2, { type: 'prepare', chosen_through: 0, ballot: ballotFrom(ballotOf(2, 2)) });
   probe.sync();
-  t.is(probe.take('promise').length, 1, 'its grant to itself has ended too');
+  t.is(probe.take('promise').length, 1, 'the lease that it granted to itself has ended too');
 });
 
 test('polls a lagging target, queues proposals meanwhile, and then redirects them to the target', (t) => {
@@ -57,7 +61,7 @@ test('finishes the instances in flight before the transfer', (t) => {
   probe.sync();
   probe.receive(2, { type: 'accepted', ballot: ballotFrom(ballot), instances: [2] });
   t.deepEqual(probe.answered, [1, 2]);
-  t.deepEqual(probe.transfers, [], '2 has not applied the second one');
+  t.deepEqual(probe.transfers, [], '2 has not applied instance 2');
   applied(2, 2);
   t.deepEqual(probe.transfers, ['to 2']);
 });
@@ -140,7 +144,7 @@ test('ignores take_over and release messages from an older ballot', (t) => {
   t.deepEqual([...probe.take('prepare'), ...probe.take('promise')], []);
 });
 
-test('a release ends the grant of its ballot', (t) => {
+test('a release ends the lease grant for its ballot', (t) => {
   const probe = new Probe();
   const prepare: Message = { type: 'prepare', chosen_through: 0, ballot: ballotFrom(ballotOf(2, 2)) };
   probe.receive(3, heartbeatAt(ballotOf(1, 3), 0));

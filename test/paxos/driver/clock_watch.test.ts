@@ -1,3 +1,7 @@
+/**
+ * `ClockWatch` compares the wall clock with the monotonic clock. A jump between the two can mean that the machine was
+ * suspended, so that a lease has expired unnoticed.
+ */
 import test from 'ava';
 import { SILENT_LOGGER } from '../../../src/ts/common/logger.js';
 import { ClockWatch } from '../../../src/ts/paxos/driver/clock_watch.js';

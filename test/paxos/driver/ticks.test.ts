@@ -1,3 +1,7 @@
+/**
+ * `Ticks` uses one timer to give each Paxos group of a replica its clock ticks: often while the group is busy, and
+ * otherwise only at its next deadline.
+ */
 import test from 'ava';
 import { Ticks } from '../../../src/ts/paxos/driver/ticks.js';
 

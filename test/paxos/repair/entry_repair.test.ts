@@ -1,3 +1,8 @@
+/**
+ * Tests how a replica handles damaged log records at startup. A gap is a range of damaged entries that are known to be
+ * chosen, so peers can supply them; the Paxos group is suspended until they do. Damage to a record that may have held a
+ * vote (a promise, or an accepted value not known to be chosen) cannot be repaired that way.
+ */
 import test, { type ExecutionContext } from 'ava';
 import { PhxError } from '../../../src/ts/errors.js';
 import { encodeConfigurations } from '../../../src/ts/paxos/checkpoint/members_format.js';
@@ -150,7 +155,8 @@ test('fails on damage to a record that may have held a vote', async (t) => {
   await t.throwsAsync(gapIn(await damagedLog(t, 40, [40])), vote);
   await t.throwsAsync(gapIn(await damagedLog(t, 40, [20, 39, 40])), vote);
   t.deepEqual(await gapIn(await damagedLog(t, 40, [39])), { from: 39, through: 39 });
-  // A low number is a state record's slot if that record cannot be read, and an instance otherwise.
+  // The log reports damage by a number, which is an entry's instance or a state record's slot. A low number could be
+  // either, and is taken as a slot only if the state record in that slot is unreadable.
   await t.throwsAsync(gapIn(Object.create(await damagedLog(t, 40, [15]), { state: { value: damagedSlot(15) } })), vote);
   t.deepEqual(await gapIn(await damagedLog(t, 40, [15])), { from: 15, through: 15 });
   t.deepEqual(await gapIn(await damagedLog(t, 40, [16])), { from: 16, through: 16 });

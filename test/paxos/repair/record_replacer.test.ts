@@ -1,3 +1,7 @@
+/**
+ * `RecordReplacer` repairs damaged log records while the replica runs. It replaces an entry with a peer's copy, and
+ * rewrites the state records, such as the promised ballot, from memory.
+ */
 import test, { type ExecutionContext } from 'ava';
 import { lineLogger } from '../../../src/ts/common/logger.js';
 import { PhxError } from '../../../src/ts/errors.js';
@@ -19,7 +23,8 @@ const [OLD, PROMISED, NEWER] = [ballotFrom(257), ballotFrom(513), ballotFrom(769
 const VALUE = noopValue(OLD);
 
 /**
- * Instances 1 and 2 are applied, and 3 is only accepted. All three are unreadable; peers hold them under an old ballot.
+ * Creates a replacer for a log in which instances 1 and 2 are applied, and instance 3 is only accepted. All three
+ * entries are unreadable. The peers hold copies with an older ballot than this replica has promised.
  */
 async function replacerOf(
   t: ExecutionContext,
@@ -65,7 +70,7 @@ async function replacerOf(
 }
 
 for (const engine of engines) {
-  test(`${engine}: a peer's copy replaces only an applied entry, and stays a vote with the promised ballot`, async (t) => {
+  test(`${engine}: replaces only an applied entry, and stores the peer's copy under the promised ballot`, async (t) => {
     const { log, replacer } = await replacerOf(t, engine);
     t.is(await replacer.replaceEntry(0, 3), 'postponed');
     t.is(await replacer.replaceEntry(0, 2), 'replaced');
@@ -73,7 +78,7 @@ for (const engine of engines) {
     t.like(entryOf(2, (await log.read(0, 2)) ?? Buffer.alloc(0)), { ballot: PROMISED, chosen_through: 1 });
   });
 
-  test(`${engine}: rewriting the states does not undo a promise that is in flight`, async (t) => {
+  test(`${engine}: rewriting the state records does not overwrite a promise that is appended meanwhile`, async (t) => {
     const { log, replacer } = await replacerOf(t, engine);
     const rewritten = replacer.rewriteStates();
     await append(log, recordOf(0, { type: 'promise', ballot: NEWER }));
@@ -82,7 +87,7 @@ for (const engine of engines) {
     t.is(log.stats().appended_states, 3);
   });
 
-  test(`${engine}: rewriting the states waits for a promise that was appended just before`, async (t) => {
+  test(`${engine}: rewriting the state records keeps an earlier promise that is not durable yet`, async (t) => {
     const { log, replacer } = await replacerOf(t, engine);
     const promised = append(log, recordOf(0, { type: 'promise', ballot: NEWER }));
     t.true(await replacer.rewriteStates());
@@ -91,7 +96,7 @@ for (const engine of engines) {
   });
 }
 
-test('an entry that no peer supplies is unavailable only if all peers are connected', async (t) => {
+test('an entry that no peer sends is unavailable, or postponed while a peer is disconnected', async (t) => {
   const silent: Partial<RecordReplacerOptions> = {
     send: () => undefined,
     after: (_delay_ms, run) => PROCESS_RUNTIME.after(0, run),

@@ -1,3 +1,8 @@
+/**
+ * `Backfill` fetches from peers the log entries that a received checkpoint needs but the local log lacks (the gap). In
+ * a checkpoint, `own_through` is the last instance that the replica applied itself; its later entries may hold values
+ * that were never chosen.
+ */
 import test, { type ExecutionContext } from 'ava';
 import { PhxError } from '../../../src/ts/errors.js';
 import { encodeConfigurations } from '../../../src/ts/paxos/checkpoint/members_format.js';
@@ -23,7 +28,10 @@ function chosenFrom(from: number, count: number): AcceptedEntry[] {
   return Array.from({ length: count }, (_, i) => chosen(from + i));
 }
 
-/** A replica that applied instances 1 to 3, accepted losing values for 4 to 7, and received a checkpoint at 10. */
+/**
+ * A replica that applied instances 1 to 3, accepted values for 4 to 7 that were not chosen, and received a checkpoint
+ * at instance 10.
+ */
 class Replica {
   readonly requests: [number, number, boolean][] = [];
   readonly failures: unknown[] = [];
@@ -92,7 +100,7 @@ class Replica {
   }
 }
 
-test('fetches missing entries in batches, and a restart trusts them', async (t) => {
+test('fetches missing entries in batches, and does not need them again after a restart', async (t) => {
   const replica = await Replica.start(t);
   const backfill = await replica.backfill();
   t.is(backfill.remaining, 7, 'instances with an unconfirmed accepted value are missing too');

@@ -1,3 +1,7 @@
+/**
+ * Tests the encoding of the messages that transfer a checkpoint to a peer: the offer, the request for a part, and the
+ * part.
+ */
 import test from 'ava';
 import fc from 'fast-check';
 import { CHECKPOINT_BYTES_MAX } from '../../../src/ts/paxos/checkpoint/format.js';

@@ -1,4 +1,8 @@
-/** A group keeps accepting values while the entries for a checkpoint are fetched, and must not lose any vote. */
+/**
+ * Before a replica installs a checkpoint from a peer, `PendingInstall` fetches the log entries that the checkpoint
+ * needs. Meanwhile the replica's Paxos core keeps accepting values. These tests check that the fetched entries never
+ * erase such a vote (an accepted value and its ballot).
+ */
 import test, { type ExecutionContext } from 'ava';
 import { encodeConfigurations } from '../../../src/ts/paxos/checkpoint/members_format.js';
 import { CheckpointStore } from '../../../src/ts/paxos/checkpoint/store.js';
@@ -13,21 +17,25 @@ import { append, folderInMemory, open } from '../../wal/fixture.js';
 import { INITIAL_CONFIGURATION, INITIAL_GROUP_STATE } from '../bootstrap/initial_state.js';
 
 const GROUP = 0;
-const OLD = ballotFrom(257);
-const NEW = ballotFrom(514);
-const THROUGH = 12;
+const OLD_BALLOT = ballotFrom(257);
+const NEW_BALLOT = ballotFrom(514);
+/** The last instance that the received checkpoint covers. */
+const CHECKPOINT_INSTANCE = 12;
 
-function valueAt(instance: number, origin = NEW): Uint8Array {
+function valueAt(instance: number, origin = NEW_BALLOT): Uint8Array {
   return batchValue(origin, [[Buffer.from(`value ${instance} of ${origin}`)]]);
 }
 
 function chosen(from: number, through: number): AcceptedEntry[] {
   return Array.from({ length: through + 1 - from }, (_, i) => {
-    return { instance: from + i, ballot: NEW, value: valueAt(from + i) };
+    return { instance: from + i, ballot: NEW_BALLOT, value: valueAt(from + i) };
   });
 }
 
-/** A replica that has applied instances 1 to 4, and receives a checkpoint at 12 that needs the entries from 3 on. */
+/**
+ * A replica that has applied instances 1 to 4, and receives a checkpoint at instance 12 that needs the entries from 3
+ * on. It also stands in for the Paxos core.
+ */
 class Replica {
   applied_through = 4;
   get chosen_through(): number {
@@ -48,7 +56,7 @@ class Replica {
       group: GROUP,
       core: this,
       first_needed: 3,
-      instance: THROUGH,
+      instance: CHECKPOINT_INSTANCE,
       monotonic_ms: () => 0,
       fetch: (from, through) => this.requests.push([from, through]),
       onGap: (gap) => this.gaps.push(gap),
@@ -63,9 +71,9 @@ class Replica {
 
   static async start(t: ExecutionContext): Promise<Replica> {
     const replica = new Replica(await open(t, 'portable', folderInMemory(t)));
-    for (let instance = 1; instance <= 4; instance += 1) await replica.write(instance, instance - 1, NEW);
-    await replica.write(5, 4, NEW);
-    replica.accepted.set(5, { ballot: NEW, value: valueAt(5) });
+    for (let instance = 1; instance <= 4; instance += 1) await replica.write(instance, instance - 1, NEW_BALLOT);
+    await replica.write(5, 4, NEW_BALLOT);
+    replica.accepted.set(5, { ballot: NEW_BALLOT, value: valueAt(5) });
     return replica;
   }
 
@@ -78,12 +86,12 @@ class Replica {
   }
 
   /** Accepts a value durably. */
-  async accept(instance: number, ballot = OLD): Promise<void> {
+  async accept(instance: number, ballot = OLD_BALLOT): Promise<void> {
     await this.write(instance, this.applied_through, ballot);
     this.accepted.set(instance, { ballot, value: valueAt(instance, ballot) });
   }
 
-  write(instance: number, chosen_through: number, ballot: typeof OLD): Promise<void> {
+  write(instance: number, chosen_through: number, ballot: typeof OLD_BALLOT): Promise<void> {
     const value = valueAt(instance, ballot);
     return append(this.log, recordOf(GROUP, { type: 'entry', instance, ballot, chosen_through, value }));
   }
@@ -96,14 +104,16 @@ class Replica {
   }
 
   /**
-   * Returns the accepted entries and the gap after a restart. Writes the checkpoint first unless `own_through` is null.
+   * Simulates a restart. Returns the accepted entries that the replica recovers, and the range of entries that its
+   * checkpoint still lacks, if any. `own_through` is the last instance that the replica applied itself, which is stored
+   * with the received checkpoint. Pass null for a crash before that checkpoint is written.
    */
   async restart(own_through: number | null): Promise<{ entries: readonly AcceptedEntry[]; gap: Gap | null }> {
     const checkpoints = new CheckpointStore(this.log);
     if (own_through !== null) {
       await checkpoints.write(GROUP, {
-        instance: THROUGH,
-        chain: 0,
+        instance: CHECKPOINT_INSTANCE,
+        chain: 0, // The checksum of the applied values, which these tests do not compare.
         first_needed: 3,
         first_retained: 3,
         own_through,
@@ -122,16 +132,16 @@ test('keeps accepted values and their ballots until the chosen values are writte
   const replica = await Replica.start(t);
   await replica.accept(8);
   const complete = replica.install.fetchMissing();
-  await replica.answer(5, THROUGH);
+  await replica.answer(5, CHECKPOINT_INSTANCE);
   t.true(await complete);
-  t.deepEqual(replica.gaps, [{ from: 5, through: THROUGH }]);
+  t.deepEqual(replica.gaps, [{ from: 5, through: CHECKPOINT_INSTANCE }]);
   // After a crash here, the replica reports its own votes and none of the fetched entries.
   const votes = (await replica.restart(null)).entries;
   t.deepEqual(
     votes.map(({ instance, ballot }) => [instance, ballot]),
     [
-      [5, NEW],
-      [8, OLD],
+      [5, NEW_BALLOT],
+      [8, OLD_BALLOT],
     ],
   );
   t.true(replica.install.isStillComplete());
@@ -141,8 +151,8 @@ test('keeps accepted values and their ballots until the chosen values are writte
   t.deepEqual(
     after.map(({ instance, ballot, value }) => [instance, ballot, Buffer.from(value).toString()]),
     [
-      [5, NEW, Buffer.from(valueAt(5)).toString()],
-      [8, NEW, Buffer.from(valueAt(8)).toString()],
+      [5, NEW_BALLOT, Buffer.from(valueAt(5)).toString()],
+      [8, NEW_BALLOT, Buffer.from(valueAt(8)).toString()],
     ],
   );
   t.is((await replica.restart(replica.applied_through)).gap, null, 'no entry of the checkpoint is missing');
@@ -153,16 +163,16 @@ test('does not overwrite a vote that the core applied during the fetch', async (
   const complete = replica.install.fetchMissing();
   await untilFound('a fetch is sent', () => replica.requests[0]);
   // The core catches up by itself: its values for 5 to 7 are chosen and applied, so it drops them from memory.
-  for (const instance of [6, 7]) await replica.accept(instance, NEW);
+  for (const instance of [6, 7]) await replica.accept(instance, NEW_BALLOT);
   replica.applied_through = 7;
   replica.accepted.clear();
-  await replica.answer(5, THROUGH);
+  await replica.answer(5, CHECKPOINT_INSTANCE);
   t.true(await complete);
   const votes = (await replica.restart(null)).entries;
   t.deepEqual(
     votes.map(({ instance }) => instance),
     [5, 6, 7],
-    'promises must report these votes, which may belong to the deciding majority',
+    'promises must still report these votes, because the values may have been chosen with them',
   );
   t.is((await replica.restart(replica.applied_through)).gap, null);
 });
@@ -177,18 +187,18 @@ test('does not fetch entries again that were fetched before a restart', async (t
   );
   const complete = replica.install.fetchMissing();
   await replica.answer(5, 6);
-  await replica.answer(10, THROUGH);
+  await replica.answer(10, CHECKPOINT_INSTANCE);
   t.true(await complete);
   t.deepEqual(replica.requests, [
     [5, 6],
-    [10, THROUGH],
+    [10, CHECKPOINT_INSTANCE],
   ]);
 });
 
 test('fetches an instance again if the core accepts a value for it after the fetch', async (t) => {
   const replica = await Replica.start(t);
   const complete = replica.install.fetchMissing();
-  await replica.answer(5, THROUGH);
+  await replica.answer(5, CHECKPOINT_INSTANCE);
   t.true(await complete);
   await replica.accept(11);
   t.false(replica.install.isStillComplete());
@@ -198,14 +208,14 @@ test('fetches an instance again if the core accepts a value for it after the fet
   t.true(replica.install.isStillComplete());
 });
 
-test('trusts entries that an interrupted install marked as chosen', async (t) => {
+test('does not fetch entries that an interrupted install marked as chosen', async (t) => {
   const replica = await Replica.start(t);
-  const written = { instance: 8, ballot: NEW, value: valueAt(8) };
+  const written = { instance: 8, ballot: NEW_BALLOT, value: valueAt(8) };
   await append(replica.log, recordOf(GROUP, { type: 'entry', ...written, chosen_through: written.instance }));
   replica.accepted.set(written.instance, written);
   const complete = replica.install.fetchMissing();
   await replica.answer(5, 7);
-  await replica.answer(9, THROUGH);
+  await replica.answer(9, CHECKPOINT_INSTANCE);
   t.true(await complete);
   t.true(replica.install.isStillComplete());
   await replica.install.writeChosen();
@@ -219,10 +229,10 @@ test('intercepts late and duplicate replies, but not replies that the core needs
   const intercept = (entries: AcceptedEntry[]): boolean => replica.install.intercept({ type: 'learn', entries }, 0);
   t.true(intercept(chosen(7, 9)));
   t.false(intercept(chosen(5, 6)), "these entries extend the core's chosen prefix");
-  t.false(intercept(chosen(THROUGH + 1, THROUGH + 2)));
+  t.false(intercept(chosen(CHECKPOINT_INSTANCE + 1, CHECKPOINT_INSTANCE + 2)));
   t.false(intercept([]));
   t.is(replica.progress, 1);
-  await replica.answer(10, THROUGH);
+  await replica.answer(10, CHECKPOINT_INSTANCE);
   t.true(await complete);
 });
 
@@ -230,7 +240,7 @@ test('is cancelled when the group catches up by itself, and by close', async (t)
   const replica = await Replica.start(t);
   const complete = replica.install.fetchMissing();
   await untilFound('a fetch is sent', () => replica.requests[0]);
-  replica.applied_through = THROUGH;
+  replica.applied_through = CHECKPOINT_INSTANCE;
   replica.install.tick(0);
   t.false(await complete);
   const other = await Replica.start(t);

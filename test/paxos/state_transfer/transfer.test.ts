@@ -1,3 +1,7 @@
+/**
+ * Tests the transfer of a checkpoint between replicas. The sender offers it, and the receiver requests it part by part.
+ * While it serves those requests (a stream), the sender pins the checkpoint, so that its chunks stay in the log.
+ */
 import test, { type ExecutionContext } from 'ava';
 import { lineLogger } from '../../../src/ts/common/logger.js';
 import { PhxError } from '../../../src/ts/errors.js';
@@ -178,7 +182,8 @@ test('transfers a checkpoint in parts and stores it on the receiver', async (t) 
   const sent = await pair.store.read(GROUP);
   const got = await pair.receiver_store.read(GROUP);
   t.deepEqual(got?.payload, sent?.payload);
-  // The receiver sets the local fields: it retains only the needed entries, and records what it had applied.
+  // The receiver sets two fields itself: it retains only the needed entries (`first_retained`), and records the last
+  // instance that it had applied (`own_through`).
   t.like(got?.record, { instance: 100, chain: 7, first_needed: 95, first_retained: 95, own_through: 40 });
   t.deepEqual(pair.installed, [got?.record]);
   t.is(pair.receiver.progress(GROUP), null);

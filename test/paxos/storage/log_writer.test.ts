@@ -1,3 +1,8 @@
+/**
+ * `LogWriter` batches the writes of all Paxos groups into appends to the log. In these tests, a write is one call of
+ * `writer.add(group, number, records)`, and an append is one call of the log's `append`. `appends` lists the appends,
+ * and `durable` lists the writes that were reported as durable, as "GROUP:NUMBER".
+ */
 import test from 'ava';
 import { PhxError } from '../../../src/ts/errors.js';
 import { BATCH_BYTES_MAX, IN_FLIGHT_BYTES_MAX, LogWriter } from '../../../src/ts/paxos/storage/log_writer.js';
@@ -20,13 +25,13 @@ function createFixture(): Fixture {
   const failures: Error[] = [];
   const writer = new LogWriter(
     fake.log,
-    (group, append) => durable.push(`${group}:${append}`),
+    (group, write) => durable.push(`${group}:${write}`),
     (error) => failures.push(error),
   );
   return { ...fake, writer, durable, failures };
 }
 
-test("a flush makes one append, and reports each group's last append as durable", (t) => {
+test("a flush makes one append, and reports each group's last write as durable", (t) => {
   const { writer, appends, durable } = createFixture();
   writer.add(0, 1, [record(1, 10), record(2, 10)]);
   writer.add(1, 1, [record(1, 10)]);
@@ -42,7 +47,7 @@ test("a flush makes one append, and reports each group's last append as durable"
   t.deepEqual(durable, ['0:2', '1:1']);
 });
 
-test('splits an append that exceeds a batch, and reports it when its last record is durable', (t) => {
+test('splits a write that exceeds a batch, and reports the write when its last record is durable', (t) => {
   const { writer, appends, durable } = createFixture();
   const third = Math.ceil(BATCH_BYTES_MAX / 3);
   writer.add(
@@ -63,7 +68,7 @@ test('splits an append that exceeds a batch, and reports it when its last record
   t.deepEqual(durable, ['0:1']);
 });
 
-test("drained resolves after all of the group's appends are reported as durable", async (t) => {
+test("drained resolves after all of the group's writes are reported as durable", async (t) => {
   const { writer, appends, durable } = createFixture();
   await writer.drained(0);
   writer.add(0, 1, [record(1, BATCH_BYTES_MAX)]);
@@ -91,7 +96,7 @@ test('a record larger than a batch is appended alone', (t) => {
 test('limits the bytes in flight, and appends the rest as the disk catches up', (t) => {
   const { writer, appends, durable } = createFixture();
   const count = (2 * IN_FLIGHT_BYTES_MAX) / BATCH_BYTES_MAX;
-  for (let append = 1; append <= count; append += 1) writer.add(0, append, [record(append, BATCH_BYTES_MAX)]);
+  for (let write = 1; write <= count; write += 1) writer.add(0, write, [record(write, BATCH_BYTES_MAX)]);
   writer.flush();
   t.is(appends.length, count / 2);
   for (let index = 0; index < count; index += 1) appends[index]?.done(null);
@@ -123,10 +128,10 @@ test('reports a rejected append through onFailure instead of throwing', (t) => {
 });
 
 for (const [cause, refusal] of [
-  ['a full disk', 'LOG_FULL'],
-  ['an overloaded log', 'PROPOSE_FAST_REJECT'],
+  ['the disk is full', 'LOG_FULL'],
+  ['the log is overloaded', 'PROPOSE_FAST_REJECT'],
 ] as const)
-  test(`keeps batches queued in order until ${cause} accepts them`, (t) => {
+  test(`queues writes while ${cause}, and appends them in order afterwards`, (t) => {
     const { writer, appends, durable, failures, refuse } = createFixture();
     refuse(new PhxError(refusal, 'no capacity', { retryable: true }));
     writer.add(0, 1, [record(1, 10)]);
@@ -150,7 +155,7 @@ for (const [cause, refusal] of [
 test('counts record headers towards the batch size', (t) => {
   const { writer, appends } = createFixture();
   const count = BATCH_BYTES_MAX / 48 + 1;
-  for (let append = 1; append <= count; append += 1) writer.add(0, append, [record(append, 8)]);
+  for (let write = 1; write <= count; write += 1) writer.add(0, write, [record(write, 8)]);
   writer.flush();
   t.is(appends.length, 2);
 });

@@ -1,3 +1,8 @@
+/**
+ * Tests how a Paxos group is restored from its log and checkpoint. The state machine reindexes the entries that the
+ * checkpoint covers but still needs, and applies later chosen entries. In a checkpoint, `own_through` is the last
+ * instance that the replica applied itself. A gap is a range of needed entries that must be fetched from peers.
+ */
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -43,7 +48,7 @@ function entry(instance: number, chosen_through: number, ballot = 257): LogWrite
   };
 }
 
-/** Restores the group. Returns the replay's calls in order, the core's initial state and the gap. */
+/** Restores the group. Returns the state machine's calls in order, the core's initial state and the gap. */
 async function restored(engine: LogEngine): Promise<{ replayed: string[]; state: Restored; gap: Gap | null }> {
   const replayed: string[] = [];
   const { core, gap } = await restoreGroup(engine, new CheckpointStore(engine), GROUP, INITIAL_GROUP_STATE, {

@@ -54,7 +54,7 @@ function fill(valueAt: (instance: number) => Uint8Array): { kept: number; pinned
   return { kept: kept.length, pinned_bytes: buffers.reduce((sum, { byteLength }) => sum + byteLength, 0) };
 }
 
-test('small values do not keep their pool slabs alive', (t) => {
+test('small values do not keep the large buffers that they are views of alive', (t) => {
   const { kept, pinned_bytes } = fill(() => new Uint8Array(new ArrayBuffer(64 * 1024), 8, VALUE_BYTES));
   t.is(kept, Math.floor(CACHE_BYTES / CHARGED_BYTES));
   t.is(pinned_bytes, kept * VALUE_BYTES);
@@ -67,7 +67,7 @@ test('a copied value has the bytes of the original', (t) => {
   t.deepEqual(cache.get(0, 1), Uint8Array.of(5, 6, 7));
 });
 
-test('large values are not copied, and the frame that they share counts once', (t) => {
+test('large values are not copied, and the buffer that they share counts once', (t) => {
   let frame = new ArrayBuffer(0);
   const { kept, pinned_bytes } = fill((instance) => {
     if (instance % 2 === 0) frame = new ArrayBuffer(200_000);
