@@ -12,7 +12,10 @@ export interface PaxosEvents {
   readonly append_end: { readonly records: number; readonly bytes: number; readonly elapsed_ms: number };
   /** A group's leader has changed. Leaders are polled once a second. */
   readonly leader: { readonly group: number; readonly leader: Mastership };
-  /** A leadership transfer from this replica ended. `done` is true if another replica leads the group. */
+  /**
+   * A leadership transfer from this replica ended (release 0.1.0 published this event name). `done` is true if another
+   * replica leads the group.
+   */
   readonly hand_over: { readonly group: number; readonly done: boolean };
   /** A group's checkpoint became durable. It covers all instances up to `instance`. */
   readonly checkpoint: { readonly group: number; readonly instance: number };

@@ -39,7 +39,8 @@ const WATCH_MS = 500;
 
 /**
  * One replica of all Paxos groups of a cluster. It feeds messages, proposals, ticks and completed writes to each
- * group's protocol core, and executes the core's effects on the write-ahead log, the peers and the state machine.
+ * group's protocol core (the pure state machine in core/), and executes the core's effects on the write-ahead log, the
+ * peers and the state machine.
  *
  * An input passes through `#dispatchIfActive`, `#dispatch` and `#stepCore`, and each effect through `#executeEffect`.
  * `#endTurn` flushes the work of one event loop turn together: one log append, and usually one frame per peer.
@@ -320,8 +321,8 @@ export class PaxosNode implements ReplicatedLog {
   }
 
   /**
-   * Explains to operators why this replica does not vote or is not a full member yet. Empty when it is one; only then
-   * may another replica safely lose its disk.
+   * Explains to operators why this replica does not vote or is not a full member yet. Empty when it is a full member;
+   * only then may another replica safely lose its disk.
    */
   get not_ready_reason(): string {
     const reason = this.#bootstrap.not_ready_reason || this.#state_transfer.not_ready_reason;
@@ -412,7 +413,8 @@ export class PaxosNode implements ReplicatedLog {
       return;
     }
     this.#durable_progress.touch(group);
-    // Dispatch even while the node is inactive: the log reports each write once, and the core needs the report later.
+    // Dispatch even while the node is inactive: the log signals each completed write only once, and the core needs to
+    // know of it when the node becomes active again.
     this.#dispatch(group, { type: 'durable', append });
   }
 

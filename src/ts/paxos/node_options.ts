@@ -25,8 +25,8 @@ export interface NodeLimits {
 
 /** The limits that servers use. Tests and the simulator pass smaller ones. */
 export const DEFAULT_LIMITS: NodeLimits = {
-  // The cache is small so that, at full load, values are evicted within tens of milliseconds. A value that survives two
-  // of V8's minor collections is freed only by a major one.
+  // The cache is small so that, at full load, values are evicted within tens of milliseconds. Values that stayed longer
+  // would survive two of V8's minor garbage collections, and then occupy memory until a major collection.
   value_cache_bytes_max: 1024 * 1024,
   learn_bytes_max: 1024 * 1024,
   part_bytes_max: PART_BYTES,
@@ -39,7 +39,10 @@ export interface PaxosNodeOptions {
   readonly replicas: readonly Replica[];
   readonly listen_host: string;
   readonly log: LogEngine;
-  /** Access to the files of `log`. Without it the node neither scrubs nor repairs them. */
+  /**
+   * Access to the files of `log`. Without it the node neither checks them for damage in the background (scrubbing) nor
+   * repairs them.
+   */
   readonly repair?: LogRepair;
   readonly scrub?: ScrubOptions;
   readonly stateMachine: StateMachine;

@@ -18,8 +18,8 @@ export interface Command {
 export interface StateMachine {
   /**
    * Applies the commands of one chosen instance and returns one result per command. On the proposing replica, `propose`
-   * resolves to that result. A group's instances arrive in ascending order, once per process: a restart applies the
-   * instances after the checkpoint again. A no-op instance has no commands.
+   * resolves to that result. A group's instances arrive in ascending order, once per process: after a restart, the
+   * instances after the checkpoint are applied again. A no-op instance has no commands.
    */
   apply(group: number, instance: number, commands: readonly Command[]): readonly unknown[];
 
@@ -34,7 +34,8 @@ export interface StateMachine {
 
   /**
    * Serializes this replica's retention state for a group: where `reindex` starts, and which data it skips. It depends
-   * on local configuration, so replicas do not compare it. It belongs with the `snapshot` taken at the same time.
+   * on local configuration, so replicas do not compare it. It is valid only together with the `snapshot` taken at the
+   * same time.
    */
   retention(group: number): Uint8Array[];
 
@@ -101,7 +102,10 @@ export interface ReplicatedLog {
    */
   propose(group: number, command: readonly Uint8Array[], level?: number): Promise<Applied>;
 
-  /** The feature level of a group as of its last applied instance. It never falls. */
+  /**
+   * The feature level of a group as of its last applied instance. It determines which command formats the group may
+   * write, and never decreases.
+   */
   featureLevel(group: number): number;
 
   /** Reads the value of an applied, retained instance from the cache or the log. Rejects with LOG_CORRUPT. */

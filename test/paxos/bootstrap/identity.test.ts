@@ -1,3 +1,5 @@
+/** Tests the identity file, which ties a data folder to one replica of one cluster. */
+
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';

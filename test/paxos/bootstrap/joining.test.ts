@@ -17,7 +17,10 @@ import { fullTest } from '../../support/tiers.js';
 import { all, type Cluster, cluster, votes } from '../node_cluster.js';
 import { HOST } from '../transport/sockets.js';
 
-/** Creates a data folder that predates node records and holds one promise. */
+/**
+ * Creates a data folder that has no node records (the stored bootstrap state), as older servers left it, and that holds
+ * one promise.
+ */
 async function createLegacyFolder(three: Cluster, replica: number): Promise<void> {
   const identity = logIdentity(three.identity(replica));
   const log = await openLog({ engine: 'portable', folder: three.folderOf(replica), identity });
@@ -76,7 +79,7 @@ test.serial('a replica with a stale folder stops voting when a peer that knows i
   await votes(three, 3);
   await three.stop(1);
   await three.propose('two');
-  await until('it has caught up', () => node.appliedThrough(0) >= three.at(2).node.appliedThrough(0));
+  await until('replica 3 has caught up', () => node.appliedThrough(0) >= three.at(2).node.appliedThrough(0));
   t.deepEqual(three.at(3).recorder.applied, ['one', 'two']);
 });
 
@@ -126,7 +129,7 @@ async function joiningAt3(three: Cluster): Promise<string> {
   return predecessor;
 }
 
-fullTest('a replica resumes joining after a restart, and its restored predecessor is stale', async (t) => {
+fullTest('a replica resumes joining after a restart, and its restored old folder is found stale', async (t) => {
   const three = await cluster(t);
   const predecessor = await joiningAt3(three);
   t.is(three.at(3).node.votes, false);
@@ -206,7 +209,7 @@ fullTest('a write in flight when a replica loses its vote still counts after it 
   await three.propose('one');
   const master = await three.master();
   slow = (master % 3) + 1;
-  await until('the first is applied', () => three.at(slow).recorder.applied.length === 1);
+  await until('the first value is applied', () => three.at(slow).recorder.applied.length === 1);
   held = [];
   await three.propose('two');
   await until('a write is held back', () => held !== null && held.length > 0);

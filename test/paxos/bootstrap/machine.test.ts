@@ -1,4 +1,7 @@
-/** The scenarios of docs/internals/bootstrap.md, one test each. */
+/**
+ * The scenarios of docs/internals/bootstrap.md, one test each. Most run on `Model`, a simulated cluster whose `settle`
+ * delivers all messages and completes all writes. An incarnation is one lifetime of a replica's data.
+ */
 import test from 'ava';
 import { BootstrapMachine } from '../../../src/ts/paxos/bootstrap/machine.js';
 import { PeerMemory } from '../../../src/ts/paxos/bootstrap/peer_memory.js';
@@ -81,7 +84,7 @@ test('wiped replicas do not vote, even if they are a majority', (t) => {
   for (const replica of [2, 3]) model.apply({ type: 'wipe', replica });
   for (const replica of [2, 3]) model.start(replica);
   model.settle();
-  // Replica 1 was confirmed before the wipe, so it keeps its vote until it restarts. Alone, it is no majority.
+  // Replica 1 was confirmed before the wipe, so it keeps its vote until it restarts. It is not a majority on its own.
   t.deepEqual(model.voting(), [1]);
   t.regex(
     notReadyReason(model, 2),
@@ -107,7 +110,7 @@ test('a replica with a stale folder joins without a vote', (t) => {
   t.regex(notReadyReason(model, 3), /^this replica has no vote: its data folder is stale/);
 });
 
-test('a backup from before a replica joined does not vote under ids from replayed history', (t) => {
+test('a backup from before a replica joined does not vote under member ids from old log entries', (t) => {
   const model = modelOf(3, 1, 2, 3);
   const loseDisk = (replica: number): void => {
     model.apply({ type: 'wipe', replica });
@@ -220,10 +223,10 @@ test('with --form-with-majority, one lost disk can lead to a second cluster', (t
 });
 
 test('refuses a peer whose cluster has different initial members', (t) => {
-  const initial_count = [1, 2, 3].map((seed) => reportOf(seed).incarnation);
-  const machine = machineOf(ownOf(1, { agreed_members: initial_count, initial_members: initial_count, member_id: 1 }));
+  const initial = [1, 2, 3].map((seed) => reportOf(seed).incarnation);
+  const machine = machineOf(ownOf(1, { agreed_members: initial, initial_members: initial, member_id: 1 }));
   const report = reportOf(5, {
-    initial_members: [initial_count[0] ?? null, reportOf(5).incarnation, null],
+    initial_members: [initial[0] ?? null, reportOf(5).incarnation, null],
     member_id: 2,
   });
   const outputs = machine.step({ type: 'hello', hello_id: 1, replica: 2, report });
@@ -232,7 +235,7 @@ test('refuses a peer whose cluster has different initial members', (t) => {
   t.deepEqual(kinds(machine.step({ type: 'status', replica: 2, report })), ['disconnect']);
 });
 
-test('accepts a hello only after it is durably recorded, and a known one immediately', (t) => {
+test('accepts a new hello only after it is durably recorded, and a repeated hello immediately', (t) => {
   const machine = machineOf(ownOf(1));
   const first = machine.step({ type: 'hello', hello_id: 1, replica: 2, report: reportOf(2) });
   t.deepEqual(kinds(first), ['write']);
@@ -272,7 +275,7 @@ test('treats the first voting incarnation as the initial member where the list h
   t.false(machine.isVoter(2), 'a joining incarnation is accepted, but is not a voter');
 });
 
-test('remembers the incarnation with the highest member id longest', (t) => {
+test('evicts the incarnation with the highest member id last', (t) => {
   const memory = new PeerMemory([]);
   const remember = (seed: number, member_id: number | null, durable_progress = 1): void => {
     memory.remember(2, reportOf(seed, { member_id, durable_progress }), null);

@@ -1,4 +1,7 @@
-/** Property tests of the bootstrap protocol under random fault sequences. */
+/**
+ * Property tests of the bootstrap protocol under random fault sequences. model.ts defines the simulated cluster and its
+ * faults. An incarnation is one lifetime of a replica's data.
+ */
 import test from 'ava';
 import fc from 'fast-check';
 import { IS_FULL } from '../../support/tiers.js';
@@ -107,7 +110,7 @@ for (const replicas of [1, 3, 5]) {
   });
 }
 
-test('a cluster of three grows to five voters, whenever the configurations change', (t) => {
+test('a cluster of three grows to five voters, regardless of when each configuration changes', (t) => {
   check(
     fc.property(
       faults(3, [...BENIGN, 'grow']),
@@ -169,7 +172,7 @@ function votersAfterUnseenStart(meanwhile: readonly Fault[]): number {
   return model.voting().length;
 }
 
-test('a restored copy that overtakes the original boot count is detected only if it lost a reported vote', (t) => {
+test('a restored backup with a higher boot count is detected only if it lacks a vote that peers know of', (t) => {
   t.is(votersAfterUnseenStart([]), 3);
   t.is(votersAfterUnseenStart([{ type: 'vote', replica: 3 }]), 2);
 });

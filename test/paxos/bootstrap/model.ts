@@ -38,7 +38,8 @@ type Packet =
 
 /**
  * One step of a scenario. `pick` selects a packet, write, peer or group, modulo their number. `copy` and `restore` back
- * up and restore a disk, `sync` completes writes, and `grow` adds all replicas to a replica's configuration.
+ * up and restore a disk, `sync` completes writes, `settle` runs the cluster until it is idle, `replace` makes a joining
+ * replica a voter in one group, and `grow` adds all replicas to a replica's configuration.
  */
 export type Fault =
   | {
@@ -167,7 +168,8 @@ export class Model {
     const configured = this.#configured.get(replica) ?? this.replicas;
     // A replica that is missing from its own configuration cannot start.
     if (replica > configured) return;
-    // A restored copy that restarted unobserved may have overtaken the boot count by which peers would detect it.
+    // Peers detect a restored copy by its low boot count. A copy that restarted without contacting them may have raised
+    // its count far enough to pass.
     const has_restarted = disk !== undefined && !this.#restored.has(disk);
     if (has_restarted && !this.#isStaleToAll(replica, disk)) this.forbidden.delete(disk.own.incarnation);
     const own: OwnRecord =
@@ -230,7 +232,8 @@ export class Model {
         (copy.own.boot_count < known.boot_count || durable_progress < known.durable_progress)
       );
     });
-    // Then any witness detects the copy, unless that witness loses its own disk.
+    // If all peers know, then any peer that is asked to confirm the folder detects the copy, unless that peer loses its
+    // own disk.
     return knowing.length === this.replicas - 1;
   }
 

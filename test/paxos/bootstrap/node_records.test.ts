@@ -1,3 +1,8 @@
+/**
+ * Tests the disk format of the two node records: a replica's own bootstrap state, and the newest state that each peer
+ * has reported. The JSON keys are those of release 0.1.0, whose data folders must stay readable.
+ */
+
 import test from 'ava';
 import {
   encodeNodeRecords,

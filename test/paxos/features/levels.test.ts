@@ -1,3 +1,8 @@
+/**
+ * Tests feature levels. A Paxos group's level determines which formats it may write, and rises through a level record
+ * in its log once all members support the new level.
+ */
+
 import { rmSync } from 'node:fs';
 import test from 'ava';
 import { SILENT_LOGGER } from '../../../src/ts/common/logger.js';
@@ -79,7 +84,7 @@ test('a new cluster reaches its initial level although it was stopped right afte
   t.is(three.at(1).node.featureLevel(1), 1);
 });
 
-test('a new cluster waits with its initial level while an older replica is connected', async (t) => {
+test('a new cluster does not raise its level while an older replica is connected', async (t) => {
   const connected = new Map([[2, 0]]);
   const proposed: number[] = [];
   const upgrade = new FeatureUpgrade({
@@ -130,7 +135,7 @@ test('the level rises only on request, and only when every member is connected a
   t.deepEqual([...new Set(three.at(3).recorder.applied)], ['old', 'new']);
 });
 
-test('the level survives in checkpoints, reaches a replacement, and shuts out an older one', async (t) => {
+test('the level is restored from checkpoints, and a wiped replica rejoins only if it supports the level', async (t) => {
   const three = await cluster(t);
   three.level_max = 1;
   await three.start(...all);

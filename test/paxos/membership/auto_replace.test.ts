@@ -1,3 +1,8 @@
+/**
+ * Tests the automatic replacement of a member that lost its data. The replica returns as a joiner with a new
+ * incarnation (the random id of its data folder), and takes over from its predecessor, the member that it used to be.
+ */
+
 import test from 'ava';
 import { lineLogger } from '../../../src/ts/common/logger.js';
 import { PhxError } from '../../../src/ts/errors.js';

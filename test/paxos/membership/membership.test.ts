@@ -8,7 +8,10 @@ import { type Cluster, cluster, votes } from '../node_cluster.js';
 
 const GROUPS = 4;
 
-/** Sends one request to each running replica. Returns whether all groups are done, and the reasons of the others. */
+/**
+ * Sends one request to each running replica. Returns whether all groups are done, and the reasons why any groups are
+ * not.
+ */
 async function requestRole(
   store: Cluster,
   replica: number,
@@ -87,7 +90,7 @@ test.serial('a store grows from three to five replicas and shrinks again, only o
   const store = await threeOfFive(t);
   await store.start(4, 5);
   await until('the replica has no vote', () => store.at(4).node.not_ready_reason.includes('has no vote'));
-  await until('two are joining', () => store.at(1).node.membership.joining_replicas.length === 2);
+  await until('two replicas are joining', () => store.at(1).node.membership.joining_replicas.length === 2);
   t.regex(
     store.at(1).node.membership.config_drift,
     /replica 4 is in the configuration, but is not a member of any Paxos group; replica 5/,

@@ -1,3 +1,8 @@
+/**
+ * Tests an operator's requests to add, promote or remove a replica, against fake Paxos groups. A joiner is a connected
+ * replica that has no vote yet.
+ */
+
 import test from 'ava';
 import { SILENT_LOGGER } from '../../../src/ts/common/logger.js';
 import { PhxError } from '../../../src/ts/errors.js';

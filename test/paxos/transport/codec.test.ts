@@ -1,3 +1,5 @@
+/** Property tests of the binary encoding of the messages between replicas. */
+
 import test from 'ava';
 import fc from 'fast-check';
 import { PhxError } from '../../../src/ts/errors.js';

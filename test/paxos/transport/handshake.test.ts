@@ -1,3 +1,8 @@
+/**
+ * Tests the encoding of the hello, the first message on a peer connection. Its JSON keys are those of release 0.1.0,
+ * which must be able to connect during a rolling upgrade.
+ */
+
 import test from 'ava';
 import { encodeHello, encodeHelloReply, encodeStatus, HelloReader } from '../../../src/ts/paxos/transport/handshake.js';
 import { reportOf } from './sockets.js';

@@ -1,3 +1,5 @@
+/** Tests when the dialling side of a peer connection skips its reconnect backoff. */
+
 import { once } from 'node:events';
 import { createServer, type Socket } from 'node:net';
 import { mock } from 'node:test';

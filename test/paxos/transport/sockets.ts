@@ -1,4 +1,4 @@
-/** Fake peers and reports for tests over real sockets. */
+/** Fake peers and reports (a replica's description of itself in the handshake) for tests over real sockets. */
 import { once } from 'node:events';
 import { createServer, type Socket } from 'node:net';
 import type { NodeReport } from '../../../src/ts/paxos/bootstrap/node_report.js';

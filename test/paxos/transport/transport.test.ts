@@ -1,3 +1,8 @@
+/**
+ * Tests the TCP transport between replicas over real sockets. A connection opens with a hello message, and periodic
+ * status messages serve as pings. Both carry the sender's report, a description of its own state.
+ */
+
 import { once } from 'node:events';
 import { connect, createServer, Socket } from 'node:net';
 import { setTimeout as delay } from 'node:timers/promises';
@@ -260,7 +265,7 @@ fullTest('redials only the data connection if only that one is unresponsive', as
   );
   control?.on('data', () => control.write(STATUS_ACK));
   control?.resume();
-  await until('it connects again', () => deaf.sockets.length === 3);
+  await until('the data connection is redialled', () => deaf.sockets.length === 3);
   t.false(control?.destroyed);
   t.deepEqual(one.warnings, ['peer is not responding on the data connection; reconnecting replica=2']);
 });
@@ -272,7 +277,7 @@ test('keeps the connections to a peer that acknowledges statuses', async (t) => 
   await connected(one, 1);
   await connected(two, 1);
   const { received_bytes } = two.transport.stats();
-  await until('the bytes have come', () => two.transport.stats().received_bytes >= received_bytes + 5 * 8);
+  await until('a status has arrived', () => two.transport.stats().received_bytes >= received_bytes + 5 * 8);
   t.deepEqual([...one.warnings, ...two.warnings], []);
   t.is(one.transport.stats().connected_peers, 1);
   t.deepEqual(two.received, [], 'statuses are not delivered as messages');
@@ -291,7 +296,7 @@ test('disconnects from a peer whose hello reply is too long', async (t) => {
   t.teardown(() => new Promise<void>((resolve) => server.close(() => resolve())));
   const replicas = [own, port].map((paxos_port, index) => ({ id: index + 1, host: HOST, paxos_port }));
   const one = await start(t, replicas, 1);
-  await until('more than two are closed', () => closed.length > 2);
+  await until('the peer is redialled', () => closed.length > 2);
   await Promise.all(closed.slice(0, 2));
   t.is(one.transport.stats().connected_peers, 0);
 });
@@ -359,7 +364,7 @@ test("connects only after the handler accepts the hello, and passes each side th
       return null;
     },
   });
-  await until('two are waiting', () => waiting.length >= 2);
+  await until('two hellos are waiting', () => waiting.length >= 2);
   await connected(one, 1);
   t.is(two.transport.stats().connected_peers, 0);
   t.deepEqual(acceptances, []);
@@ -397,7 +402,7 @@ test('reports a stale folder once per incarnation, with the report that was sent
       seed += 1;
     },
   });
-  await until('three are found', () => found.length >= 3);
+  await until('three incarnations are found stale', () => found.length >= 3);
   t.deepEqual(
     found.slice(0, 3),
     [2, 3, 4].map((seed) => `1 ${reportOf(seed).incarnation}`),

@@ -29,11 +29,13 @@ interface BootstrapDriverOptions {
   /** The highest feature level that this replica supports. */
   readonly level_max: number;
   readonly logger: Logger;
-  /** Appends to the log. The node must call `durable(record)` when the append completes. */
+  /**
+   * Appends `records` to the log. `record` numbers the write: the node must call `durable(record)` when it completes.
+   */
   readonly write: (record: number, records: readonly LogRecord[]) => void;
   /** The incarnation or the member ids have changed, so every connection needs a new handshake. */
   readonly onIdentityChanged: () => void;
-  /** The report has changed and should be sent to the peers. */
+  /** This replica's `NodeReport` has changed and should be sent to the peers. */
   readonly onReportChanged: () => void;
   /** This replica has learned that the cluster exists. */
   readonly onBootstrapped: (initial_member_count: number) => void;
@@ -44,7 +46,8 @@ interface BootstrapDriverOptions {
 
 /**
  * Connects `BootstrapMachine` to the write-ahead log, the transport and the random source. The node asks it whether
- * this replica may vote, and which peers are connected or joining.
+ * this replica may vote, and which peers are connected or joining. A hello is the handshake message that opens a peer
+ * connection. An incarnation is a random id of one lifetime of a replica's data.
  */
 export class BootstrapDriver implements HandshakeHandler {
   readonly #options: BootstrapDriverOptions;
@@ -64,7 +67,10 @@ export class BootstrapDriver implements HandshakeHandler {
   #last_hello_id = 0;
   #stopMajorityTimer: () => void = () => undefined;
 
-  /** Reads the node records. Throws LOG_CORRUPT or LOG_FORMAT. */
+  /**
+   * Reads the node records, which hold the bootstrap state of this replica and its peers. Throws LOG_CORRUPT or
+   * LOG_FORMAT.
+   */
   constructor(options: BootstrapDriverOptions) {
     this.#options = options;
     const { replica, replicas, log, level_max } = options;

@@ -4,9 +4,11 @@ import { promisedIn } from '../storage/records.js';
 
 /**
  * Measures how much voting state a replica has made durable: the sum, over all Paxos groups, of the highest instance
- * and the promised round. The sum never decreases, so a data folder that reports less than before is stale.
+ * and the round of the promised ballot. The sum never decreases, so a data folder that reports less than before is
+ * stale.
  *
- * Node records are not counted. Otherwise two replicas that record each other's progress would never stop writing.
+ * The node records, in which a replica stores its peers' progress, are not counted. Otherwise two replicas that record
+ * each other's progress would never stop writing.
  */
 export class DurableProgress {
   readonly #log: Pick<LogEngine, 'bounds' | 'state'>;

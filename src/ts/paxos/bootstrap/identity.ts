@@ -27,7 +27,8 @@ export async function claimFolder(folder: string, identity: Identity): Promise<v
   const path = join(folder, FILE);
   const found = await readIdentity(path);
   if (found === null) {
-    // The identity file is written last, so a start that is interrupted here syncs the path again.
+    // The identity file is written last, so if the process dies here, the next one finds no file and syncs the folders
+    // again.
     await syncFolderAndAncestors(folder);
     await writeDurably(folder, path, encodeIdentity(identity));
     return;

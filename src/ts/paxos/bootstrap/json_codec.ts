@@ -5,7 +5,7 @@ import type { KnownPeer, OwnRecord } from './types.js';
 
 type Field = keyof NodeReport | keyof OwnRecord | keyof KnownPeer;
 
-/** The values are part of the disk format and of the peer protocol, so they must never change. */
+/** The JSON keys are part of the disk format and of the peer protocol, so they must never change. */
 const JSON_KEYS: Readonly<Record<Field, string>> = {
   replica: 'place',
   incarnation: 'birth',
@@ -53,7 +53,8 @@ export function isRandomId(value: unknown): value is string {
 }
 
 /**
- * Whether a value is null or a valid list. Its length may differ from the configuration, as a cluster can be resized.
+ * Whether a value is null or a valid list of initial members. The list's length may differ from the configuration, as a
+ * cluster can be resized.
  */
 export function isMemberListOrNull(value: unknown): value is InitialMembers | null {
   if (value === null) return true;

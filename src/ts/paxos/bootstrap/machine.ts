@@ -1,6 +1,10 @@
 /**
  * This folder decides how a new cluster bootstraps and when a replica may vote. Paxos is safe only while each voter
- * remembers its promises, so a replica whose data folder is empty, stale or damaged must rejoin as a new member.
+ * remembers its promises, so a replica whose data folder is empty, stale or damaged must rejoin as a new member. It
+ * then takes a new incarnation: a random id of one lifetime of its data. Each replica describes itself in a report
+ * (`NodeReport`), which it sends in the hello that opens a connection and in every later status message.
+ * `agreed_members` is the proposed list of initial members that it has agreed to, and `initial_members` is the list
+ * with which the cluster did bootstrap.
  *
  * docs/internals/bootstrap.md has the safety argument. It rests on these rules:
  *
@@ -8,9 +12,10 @@
  * - An incarnation that replaces a corrupt log agrees to no list.
  * - A cluster bootstraps when every incarnation on a list has agreed to it. A second cluster can therefore arise only
  *   after every replica has lost its disk. With `--form-with-majority` a majority of the list is enough, and a second
- *   cluster can arise once the replicas in both majorities have lost their disks.
+ *   cluster can arise once the replicas that the two majorities have in common have lost their disks.
  * - An incarnation votes only if it is an initial member, or if every Paxos group has made it a voter.
- * - After each start, a replica votes only when enough other voters have confirmed that its folder is not stale.
+ * - After each start, a replica votes only when enough other voters (its witnesses) have confirmed that its folder is
+ *   not stale.
  */
 import { assert } from '../../errors.js';
 import { type Incarnation, type InitialMembers, type NodeReport, sameMembers } from './node_report.js';
@@ -138,9 +143,11 @@ export class BootstrapMachine {
     assert(this.#durable !== null, 'a replica reports only after its first record is durable');
     const { incarnation, boot_count, agreed_members, initial_members, member_id } = this.#durable;
     const { boot_id } = this.#config;
-    // Entries that were learned without a vote do not count, because a stale copy could learn them all again.
+    // Entries that were learned without a vote do not count, because a stale copy of the folder could learn them all
+    // again.
     const as_voter = member_id === null ? 0 : 1 + this.#progress;
-    // Each bootstrap stage counts too, so that peers detect a copy from before that stage.
+    // Agreeing to a list and bootstrapping each add one, so that peers detect a copy of the folder from before that
+    // step.
     const durable_progress = as_voter + (agreed_members === null ? 0 : 1) + (initial_members === null ? 0 : 1);
     return { incarnation, boot_count, boot_id, durable_progress, agreed_members, initial_members, member_id };
   }
@@ -171,7 +178,10 @@ export class BootstrapMachine {
     return id;
   }
 
-  /** Whether an incarnation is the initial member of `replica`. Where the list has null, the peer's report decides. */
+  /**
+   * Whether an incarnation is the initial member of `replica`. If the list of initial members has null for that
+   * replica, the peer's own report decides.
+   */
   isInitialMember(replica: number, incarnation: Incarnation): boolean {
     const initial = this.#own.initial_members?.[replica - 1];
     if (initial !== null) return initial === incarnation;
@@ -199,7 +209,7 @@ export class BootstrapMachine {
 
   /**
    * Whether the log was corrupt and this replica has not found its cluster again. It must not bootstrap: if all logs
-   * were corrupt, an empty cluster would silently replace the one that held the data.
+   * were corrupt, an empty cluster would silently replace the cluster that held the data.
    */
   get #awaits_old_cluster(): boolean {
     return this.#own.initial_members === null && this.#own.origin === 'damage';
@@ -224,18 +234,23 @@ export class BootstrapMachine {
       return;
     }
     this.#remember(replica, report);
-    // An unchanged report waits too, because the write that recorded it may still be in flight.
+    // The reply waits until the peer's report is durable. It waits for an unchanged report too, because the write that
+    // recorded that report may still be in flight.
     this.#pending_replies.push({ record: this.#last_record + (this.#peers_changed ? 1 : 0), hello_id });
   }
 
   #onHelloAccepted(replica: number, sent: NodeReport, report: NodeReport): void {
     if (sent.incarnation !== this.#own.incarnation || !this.#onReport(replica, report)) return;
-    // After joining, a hello without the member id does not count: the peer could not check it for a successor.
+    // After joining, a hello without the member id does not count: without the id, the peer could not check whether a
+    // later incarnation has replaced this member.
     const counts = this.#own.member_ids === null || sent.member_id !== null;
     if (counts) this.#accepted_by.set(replica, report.incarnation);
   }
 
-  /** Forgets a peer that has not committed to a list. An agreement is durable, so it outlives the connection. */
+  /**
+   * Drops the report of a peer that has not agreed to any initial members. An agreement is durable, so a report that
+   * contains one stays valid without the connection.
+   */
   #onDisconnected(replica: number): void {
     const report = this.#reports.get(replica);
     if (report?.agreed_members === null && report.initial_members === null) this.#reports.delete(replica);
@@ -375,8 +390,8 @@ export class BootstrapMachine {
   }
 
   /**
-   * The highest feature level that all replicas on a list support. An absent one may run any release, so it counts as
-   * 0.
+   * The highest feature level that all replicas on a list support. An absent replica may run any release, so it counts
+   * as 0.
    */
   #commonLevelOf(list: InitialMembers): number {
     const levels = this.#peers.map((replica) => {
@@ -433,9 +448,10 @@ export class BootstrapMachine {
   }
 
   /**
-   * Adopts the member ids once every Paxos group lists this incarnation as a voter. Witnesses are needed twice. The
-   * first round rules out a copy of the folder from before this incarnation became a voter. The second round, under the
-   * new member id, rules out that the ids come from replayed history and that a successor has replaced them since.
+   * Adopts the member ids once every Paxos group lists this incarnation as a voter. Witnesses must accept this
+   * replica's hello twice. The first round, before the ids are adopted, detects a copy of the folder from before this
+   * incarnation became a voter. The second round carries the new member id. It detects ids that this replica read from
+   * old log entries, and whose member a later incarnation has replaced since.
    */
   #tryFinishJoining(): void {
     const member_ids = this.#join_progress.ids.filter((id) => id !== null);

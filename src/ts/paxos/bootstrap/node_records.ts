@@ -1,6 +1,6 @@
 /**
- * Reads and writes the two node records: one about this replica and one about its peers. Each is a versioned JSON
- * object in a state record of the write-ahead log. See docs/on-disk-format.md.
+ * Reads and writes the two node records: the bootstrap state of this replica, and the newest state that each peer has
+ * reported. Each is a versioned JSON object in a state record of the write-ahead log. See docs/on-disk-format.md.
  */
 import { PhxError } from '../../errors.js';
 import { type LogEngine, type LogRecord, RecordKind } from '../../wal/engine.js';
@@ -55,7 +55,8 @@ export function recordsAfterDamage(incarnation: Incarnation): LogRecord[] {
 
 /** Reads both node records. Throws LOG_CORRUPT if they are damaged, and LOG_FORMAT if a newer release wrote them. */
 export function readNodeRecords(log: Pick<LogEngine, 'state' | 'recovery'>): NodeRecords {
-  // The log falls back to the record before a damaged one. Using that would silently lose state.
+  // If the newest state record is damaged, the log returns the previous version. Using that version would silently lose
+  // state.
   if (log.recovery.corrupt.some(({ group }) => group === NODE_GROUP)) throw malformed('the record is damaged');
   const own = log.state(NODE_GROUP, SLOT_OWN);
   const peers = log.state(NODE_GROUP, SLOT_PEERS);
@@ -122,7 +123,8 @@ function decodePeer(json: unknown): KnownPeer {
   if (!isRandomId(incarnation) || !isRandomId(boot_id)) throw malformed('a peer has an invalid incarnation or boot id');
   if (!isCount(boot_count) || !isCount(durable_progress)) throw malformed('a peer has an invalid counter');
   let { member_id } = fields;
-  // Version 1 has a flag instead. Its voters are initial members, whose member id is their replica number.
+  // Version 1 has the flag `votes` instead of a member id. Its voters are initial members, whose member id is their
+  // replica number.
   if ('votes' in json && typeof json.votes === 'boolean') member_id = json.votes ? replica : null;
   if (member_id !== null && !isCount(member_id)) throw malformed('a peer has an invalid member id');
   return { replica, incarnation, boot_count, boot_id, durable_progress, member_id };

@@ -18,12 +18,15 @@ export interface NodeReport {
   readonly boot_id: string;
   /** Measures how much voting state is durable (see `DurableProgress`). Never decreases within an incarnation. */
   readonly durable_progress: number;
-  /** The initial members that this incarnation agreed to, or null. An incarnation agrees at most once. */
+  /**
+   * The list of initial members that this incarnation has agreed to, or null. An incarnation agrees at most once. The
+   * list is only a proposal until enough replicas have agreed to it; it then becomes `initial_members`.
+   */
   readonly agreed_members: InitialMembers | null;
   /** The initial members of the cluster, or null until this replica knows that the cluster has bootstrapped. */
   readonly initial_members: InitialMembers | null;
   /**
-   * The replica's lowest member id in any Paxos group, or null without a vote. An initial member's is its replica
+   * The replica's lowest member id in any Paxos group, or null if it has no vote. An initial member's id is its replica
    * number.
    */
   readonly member_id: number | null;

@@ -5,7 +5,8 @@ import type { KnownPeer } from './types.js';
 const INCARNATIONS_MAX = 4;
 
 /**
- * Remembers the highest boot count and durable progress of each peer incarnation. A peer that later reports less has a
+ * Remembers the highest boot count and durable progress of each peer incarnation (one lifetime of a peer's data).
+ * Durable progress is a counter that grows with the votes on the peer's disk. A peer that later reports less has a
  * stale data folder. This class does no I/O: `BootstrapMachine` persists `list()`.
  */
 export class PeerMemory {
@@ -33,7 +34,8 @@ export class PeerMemory {
   }
 
   /**
-   * Records a report that is not stale. `initial` is the replica's initial member. Returns whether anything changed.
+   * Records a report that is not stale. `initial` is the incarnation with which that replica bootstrapped the cluster,
+   * if known. Returns whether anything changed.
    */
   remember(replica: number, report: NodeReport, initial: Incarnation | null): boolean {
     const { incarnation, boot_count, boot_id } = report;

@@ -1,4 +1,7 @@
-/** The durable state, inputs and outputs of `BootstrapMachine`. */
+/**
+ * The durable state, inputs and outputs of `BootstrapMachine`. An incarnation is one lifetime of a replica's data. A
+ * report is a replica's description of itself, and a hello is the handshake message that first carries it.
+ */
 
 import type { Incarnation, InitialMembers, NodeReport } from './node_report.js';
 
@@ -16,7 +19,9 @@ export interface OwnRecord
   readonly origin: Origin;
   /** The member id in each Paxos group. Null for an initial member and for a replica without a vote. */
   readonly member_ids: readonly number[] | null;
-  /** The feature level that all initial members supported at bootstrap. Only they have it; omitted means 0. */
+  /**
+   * The feature level that all initial members supported at bootstrap. Only initial members store it; omitted means 0.
+   */
   readonly initial_level?: number;
 }
 
@@ -45,7 +50,10 @@ export interface JoinProgress {
   readonly ids: readonly (number | null)[];
   /** The number of groups in which it is a learner. */
   readonly learner_groups: number;
-  /** Whether any group has a voter with the same replica number. If so, the incarnation replaces it automatically. */
+  /**
+   * Whether any group has a voter with the same replica number. If so, the incarnation replaces that voter
+   * automatically.
+   */
   readonly has_predecessor: boolean;
 }
 
@@ -81,7 +89,7 @@ export type BootstrapInput =
   | { readonly type: 'configured'; readonly replicas: number }
   /** An operator allows a majority of the replicas to bootstrap the cluster. */
   | { readonly type: 'form_with_majority' }
-  /** All writes up to and including this one are durable. */
+  /** All writes up to and including number `record` are durable. */
   | { readonly type: 'durable'; readonly record: number };
 
 /** The decision about a peer's report. `stale` means that the peer's data folder is an outdated copy. */

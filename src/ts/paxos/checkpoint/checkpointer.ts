@@ -63,7 +63,7 @@ const SAMPLE_STEP_BYTES_MIN = 1024 * 1024;
 
 /**
  * Decides when each group needs a checkpoint and how much of its log to retain, and writes the checkpoints one group at
- * a time. It retains some entries that the state machine has released, so that lagging replicas can catch up.
+ * a time. It retains some entries that the state machine no longer needs, so that lagging replicas can catch up.
  */
 export class Checkpointer {
   readonly #deps: CheckpointerDependencies;
@@ -84,7 +84,7 @@ export class Checkpointer {
     this.#progressOf(group).add(instance, value_bytes);
   }
 
-  /** Makes a checkpoint of the group due, because the present one is damaged. */
+  /** Makes a checkpoint of the group due, because its current checkpoint is damaged. */
   force(group: number): void {
     this.#forced.add(group);
   }
@@ -127,7 +127,8 @@ export class Checkpointer {
     const { applied_through } = this.#deps.group(group);
     const last = store.record(group);
     const first_needed = Math.min(stateMachine.firstNeeded(group), applied_through + 1);
-    // A checkpoint helps only if it shortens the reindexing at startup or allows truncation.
+    // A checkpoint helps only if it lets the state machine reread fewer entries at startup (`obsolete`), or lets the
+    // log delete entries (`released`).
     const retained = last?.first_retained ?? 1;
     const obsolete = first_needed - (last?.first_needed ?? 1);
     const released = this.#firstRetained(group, first_needed) - retained;
@@ -135,7 +136,8 @@ export class Checkpointer {
     const has_grown = instances >= options.instances_min || this.#progressOf(group).bytes >= options.bytes_min;
     const gained = Math.max(obsolete, released);
     if (gained <= 0 || instances === 0) return false;
-    // A checkpoint that frees almost nothing would delay the next one, which frees more.
+    // A checkpoint that frees almost nothing would reset the growth counters, and so delay a later checkpoint that
+    // frees more.
     const frees_enough = gained >= (applied_through + 1 - retained) * GAIN_MIN;
     return log.low_on_space || (has_grown && frees_enough);
   }

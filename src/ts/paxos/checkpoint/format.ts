@@ -31,9 +31,12 @@ export interface CheckpointId {
 
 /** The metadata of a checkpoint that travels with its payload to other replicas. */
 export interface CheckpointHead extends CheckpointId {
-  /** The checksum chain of the values up to `instance`. */
+  /** The running checksum of all values up to `instance` (core/value_chain.ts). */
   readonly chain: number;
-  /** A restore reindexes the entries from here through `instance`. Equals `instance` + 1 if it needs none. */
+  /**
+   * To rebuild its indexes after a restore, the state machine rereads the log entries from this instance through
+   * `instance`. Equals `instance` + 1 if it needs no entries.
+   */
   readonly first_needed: number;
   /** Sizes of the payload's three sections, in order. */
   readonly configurations_bytes: number;
@@ -49,7 +52,8 @@ export interface CheckpointRecord extends CheckpointHead {
   readonly first_retained: number;
   /**
    * The last instance that this replica applied itself. If the checkpoint came from a peer, later local entries up to
-   * `instance` may hold values that were never chosen. They are trusted only if they are marked as chosen.
+   * `instance` may hold values that were never chosen. They are trusted only if their log record marks them as chosen
+   * (storage/records.ts).
    */
   readonly own_through: number;
   /** Inclusive range of chunk numbers. Chunk numbers increase over the life of the log and are never reused. */

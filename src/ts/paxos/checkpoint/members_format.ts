@@ -1,6 +1,6 @@
 /**
- * Encodes a group's configurations for its checkpoints. Each is a u32 member count, a u32 byte length, then the
- * membership in the format of core/members_codec.ts. Integers are little-endian.
+ * Encodes a Paxos group's configurations (member lists) for its checkpoints. Each is a u32 member count, a u32 byte
+ * length, then the membership in the format of core/members_codec.ts. Integers are little-endian.
  */
 import { PhxError } from '../../errors.js';
 import { UNKNOWN_INCARNATION } from '../core/member_ids.js';
@@ -9,7 +9,7 @@ import { decodeMembership, encodeMembership } from '../core/members_codec.js';
 import type { Replica } from '../replicated_log.js';
 
 const HEAD_BYTES = 8;
-/** The address of an initial member that the configuration does not list. */
+/** The address of an initial member that the configuration file does not list. */
 const UNKNOWN_ADDRESS = { host: '', paxos_port: 0 };
 
 /**

@@ -42,7 +42,8 @@ export interface CheckpointPin {
 }
 
 /**
- * Reads and writes the checkpoints of all groups in one log. Use a single store per log.
+ * Reads and writes the checkpoints of all groups in one log. Use a single store per log. A checkpoint consists of
+ * chunks, stored as log entries, and a record that points to them (format.ts).
  *
  * Crash safety rests on the order of writes: the chunks become durable, then the record that points to them, and only
  * then is older data truncated. After a crash, either the old or the new checkpoint is current and complete.
@@ -158,7 +159,10 @@ export class CheckpointStore {
     return record;
   }
 
-  /** Truncates the data that the current checkpoint replaces. Call it at startup too: a crash can undo truncation. */
+  /**
+   * Truncates the data that the current checkpoint replaces. Call it at startup too: truncation is not durable, so
+   * truncated entries can reappear after a crash.
+   */
   truncate(group: number): void {
     const record = this.record(group);
     if (record === null) return;
@@ -184,7 +188,10 @@ export class CheckpointStore {
     return pin;
   }
 
-  /** Protects the entries from `from` on against truncation while a peer's checkpoint is pending. Null ends that. */
+  /**
+   * Protects the entries from `from` on against truncation while a checkpoint received from a peer waits to be
+   * installed. Null removes the protection.
+   */
   keep(group: number, from: number | null): void {
     if (from === null) this.#kept.delete(group);
     else this.#kept.set(group, from);

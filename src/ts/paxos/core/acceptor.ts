@@ -1,6 +1,6 @@
 /**
  * The acceptor: promises, acceptances and lease grants. It sends none of them before the record that backs it is
- * durable.
+ * durable. A lease grant is this replica's promise to the leader to vote for no other candidate for a limited time.
  */
 import { assert } from '../../errors.js';
 import { type Ballot, replicaOf } from './ballot.js';
@@ -119,7 +119,8 @@ export function accept(
   const held = state.entries.get(instance);
   if (held?.chosen === true) return true;
   if (held !== undefined && held.ballot === ballot) return held.durable;
-  // Always accept the next instance, because applying it is what frees memory. A leader limits its own values.
+  // Two kinds of value are exempt from the memory limit: the next instance, because applying it is what frees memory,
+  // and a leader's own values, because the leader checks the limit before it proposes.
   const needed = instance === state.chosen_through + 1 || leader === state.config.self;
   if (!needed && state.entries_bytes + value.length > state.config.options.accepted_ahead_bytes_max) return false;
   state.putEntry(instance, { ballot, value, durable: false, chosen: false });
@@ -159,9 +160,9 @@ export function onHeartbeat(state: GroupState, leader: number, message: MessageO
 }
 
 /**
- * Grants a lease, but never a longer one than the length on disk: grants are not persisted, so a restarted replica
- * knows only how long to wait. While a longer length is being written, the old length is granted, so that a slow disk
- * does not cost the leader its lease.
+ * Grants a lease, but never for longer than the maximum in the durable `longest_grant` record. Individual grants are
+ * not persisted, so a restarted replica honours them by not voting for that maximum time. While a higher maximum is
+ * being written, the old maximum is granted, so that a slow disk does not make the leader's lease expire.
  */
 export function grantLease(state: GroupState, request: LeaseRequest): void {
   if (request.lease_ms > state.written_grant_ms) {
@@ -175,7 +176,8 @@ export function grantLease(state: GroupState, request: LeaseRequest): void {
   const until_ms = state.now_ms + granted_ms + state.config.options.lease_margin_ms;
   if (state.grant.until_ms <= until_ms) shortenRestartWait(state, granted_ms);
   const { ballot } = request;
-  // A late heartbeat must not let the release of its older ballot end the grants for a newer one.
+  // Keep the leader's newest ballot. If a late heartbeat lowered it, a `release` message for the old ballot would also
+  // end the grants made for the newer ballot.
   const newest = state.grant.to === request.leader && state.grant.ballot > ballot ? state.grant.ballot : ballot;
   state.grant = { to: request.leader, ballot: newest, until_ms: Math.max(until_ms, state.grant.until_ms) };
   state.election_at_ms = state.grant.until_ms + state.jitter();
@@ -190,10 +192,12 @@ export function grantLease(state: GroupState, request: LeaseRequest): void {
 }
 
 /**
- * Lowers the length on disk to `lease_ms`. The caller has checked that no running grant outlasts one of that length.
+ * Lowers the maximum in the `longest_grant` record to `lease_ms`, which shortens the wait after a restart. The caller
+ * has checked that no current grant ends later than a new grant of `lease_ms` would.
  */
 function shortenRestartWait(state: GroupState, lease_ms: number): void {
-  // The completion of a pending longer write would allow grants that the disk no longer covers.
+  // Do nothing while a write of a higher maximum is in flight. Its completion would raise the limit in memory again,
+  // although the disk would end up with the lower maximum.
   if (lease_ms >= state.longest_grant_ms || state.written_grant_ms > state.longest_grant_ms) return;
   // The write may reach the disk at any moment, so the lower limit applies immediately.
   state.longest_grant_ms = lease_ms;
@@ -224,7 +228,10 @@ export function endGrant(state: GroupState, ballot: Ballot): void {
   state.election_at_ms = state.now_ms + state.extended(state.config.options.election_timeout_ms) + state.jitter();
 }
 
-/** Whether the leader of `ballot` has released this replica's grant. Granting it again would block its successor. */
+/**
+ * Whether the leader of `ballot` has released this replica's grant. A new grant to that leader would block the election
+ * of its successor.
+ */
 export function wasReleased({ grant }: GroupState, ballot: Ballot): boolean {
   return grant.ballot === ballot && grant.until_ms === Number.NEGATIVE_INFINITY;
 }

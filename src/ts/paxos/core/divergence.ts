@@ -1,6 +1,7 @@
 /**
  * Detects replicas that have applied different values because of a disk fault, a memory fault or a bug. The leader
- * compares each peer's checksum chain with its own. A replica that differs from a majority stops with LOG_DIVERGED.
+ * compares each peer's checksum chain with its own. A link of that chain is the running checksum of all values up to
+ * one instance. A replica that differs from a majority stops with LOG_DIVERGED.
  */
 import { PhxError } from '../../errors.js';
 import type { GroupState, Leader } from './state.js';
@@ -32,8 +33,8 @@ export function compareChains(state: GroupState, leader: Leader, from: number, t
   const agrees = (id: number): boolean => id === self || (leader.comparisons.get(id)?.same_through ?? -1) >= differs_at;
   if (state.members.isQuorum(next, agrees)) {
     state.send(from, { type: 'diverged', instance: theirs.instance, chain: own });
-    // The peer will stop and may be repaired. Its old report must not count against this leader if another peer
-    // differs.
+    // The peer will stop and may be repaired. Drop its mismatch: together with a later mismatch of another peer, it
+    // would wrongly suggest that this leader is in the minority.
     leader.comparisons.delete(from);
   } else if (!state.members.isQuorum(next, (id) => (leader.comparisons.get(id)?.differs_at ?? null) === null)) {
     throw diverged(state, theirs.instance, 'no majority agrees with the values that this replica applied');

@@ -7,8 +7,8 @@ import { type GroupState, stepDown } from './state.js';
 import type { AcceptedEntry, MessageOf } from './types.js';
 
 /**
- * Starts an election once the election timer and this replica's grant have expired, and abandons an election that has
- * timed out.
+ * Starts an election once the election timer and the lease that this replica granted have expired, and abandons an
+ * election that has timed out.
  */
 export function tickElection(state: GroupState): void {
   const { role, now_ms } = state;
@@ -35,8 +35,9 @@ function electionDueAt({ election_at_ms, chosen_through, commit_index, config }:
 
 /**
  * Fetches chosen values from each peer in turn while no leader is known. A new member does not vote until it has
- * learned of its membership, and without its vote there may be no leader to learn it from. A restarted voter whose log
- * does not show its promotion yet needs this too: if it has since been removed, no leader contacts it.
+ * applied the change that made it a voter, but without its vote the group may be unable to elect a leader that would
+ * send it that change. A restarted voter whose log does not show its promotion yet needs this too: if it has since been
+ * removed, no leader contacts it.
  */
 function fetchWithoutLeader(state: GroupState): void {
   const { others } = state.members;
@@ -56,7 +57,7 @@ function askWhetherRemoved(state: GroupState): void {
   state.broadcast({ type: 'pre_vote', round: 0, chosen_through: state.chosen_through });
 }
 
-/** Asks whether a majority would promise. */
+/** Asks whether a majority would promise a new ballot to this replica. */
 function startPreVote(state: GroupState): void {
   const { self, options } = state.config;
   state.pre_vote_round += 1;
@@ -122,8 +123,9 @@ export function onReject(state: GroupState, ballot: Ballot, promised: Ballot): v
   const { role } = state;
   if (role.type === 'candidate' && role.ballot === ballot) stepDown(state);
   if (role.type === 'leader' && role.ballot === ballot) {
-    // If the leader holds its lease or was just elected, a stray candidate got one acceptor's promise: prepare again. A
-    // leader whose lease has expired was probably deposed, and must not disturb its successor.
+    // If the leader holds its lease or was just elected, the higher ballot probably belongs to a candidate that lost,
+    // so the leader repeats phase 1 above it. A leader whose lease has expired was probably deposed, and must not
+    // disturb its successor.
     const until_ms = leaseUntil(state);
     const expired = until_ms !== null && state.now_ms >= until_ms;
     if (expired || boundByLease(state, state.config.self)) stepDown(state);

@@ -139,7 +139,7 @@ export class Group {
     return this.#state.lease.lengthAt(this.#state.now_ms);
   }
 
-  /** By how much timeouts are extended because the lease is longer than usual. */
+  /** By how much timeouts are extended because recent delays have lengthened the lease (lease_length.ts). */
   get timeout_extension_ms(): number {
     return this.#state.extended(0);
   }
@@ -220,7 +220,7 @@ export class Group {
     return role.type === 'leader' && (id === config.self || isResponsive(this.#state, role, id));
   }
 
-  /** The link of the checksum chain at `applied_through`. */
+  /** The running checksum of all values up to `applied_through`. */
   get chain(): number {
     return this.#state.chain.end.chain;
   }

@@ -94,7 +94,8 @@ export function tickLeader(state: GroupState): void {
 /**
  * A leader that is missing chosen values cannot serve until it has fetched them. If that takes too long, it asks the
  * member that has them to lead. If that member is down or a learner, the next election finds the values elsewhere.
- * `state.leader` stays null until then, because a member that does not lead yet would redirect clients back here.
+ * `state.leader` stays null until that election ends, because a member that does not lead yet would redirect clients
+ * back here.
  */
 function stepDownIfLagging(state: GroupState, leader: Leader): void {
   const { commit_index, chosen_through, now_ms, config } = state;
@@ -124,8 +125,8 @@ function stepDownIfDiskHangs(state: GroupState): void {
 }
 
 /**
- * The other voter with the highest reported applied index. Voters that granted a recent heartbeat are preferred,
- * because the others may be down.
+ * The other voter with the highest reported applied index. Voters that granted the lease in reply to a recent heartbeat
+ * are preferred, because the others may be down.
  */
 export function bestSuccessor(state: GroupState, leader: Leader): number | null {
   const isBetter = (peer: number, other: number): boolean => {
@@ -159,8 +160,8 @@ export function onPropose(state: GroupState, proposal: Proposal): void {
 }
 
 /**
- * Proposes as many instances as possible: first the values recovered in phase 1, then the queued proposals while the
- * window is not full. Proposals that have to wait form larger batches later.
+ * Proposes as many instances as possible: first the values recovered in phase 1, then the queued proposals while fewer
+ * than `window_max` instances are in flight. Proposals that have to wait form larger batches later.
  */
 export function flushProposals(state: GroupState): void {
   const { role } = state;
@@ -217,8 +218,8 @@ function nextValue(state: GroupState, leader: Leader, instance: number): Uint8Ar
 
 /**
  * An idle leader proposes no-ops up to the instance at which a new configuration takes effect, so that the change
- * completes without traffic. Once all of those are chosen it proposes one more, whose log record stores that commit
- * index on the new members' disks.
+ * completes without traffic. Once all of those are chosen it proposes one more. Each entry record includes the current
+ * commit index, so this last no-op records on the new members' disks that the new configuration is in effect.
  */
 function needsNoop({ members, chosen_through }: GroupState, instance: number): boolean {
   const { from } = members.newest;
@@ -283,7 +284,7 @@ export function onAccepted(state: GroupState, from: number, ballot: Ballot, inst
 
 /** Times out the proposals whose deadline has passed. Those in flight may still be chosen. */
 export function expireProposals(state: GroupState): void {
-  // Deadlines are extended like the other timeouts while the lease is longer than usual.
+  // Deadlines are extended like the other timeouts while recent delays have lengthened the lease (lease_length.ts).
   const now_ms = state.now_ms - state.extended(0);
   const expired = state.waiting.findIndex((proposal) => proposal.deadline_ms > now_ms);
   const count = expired < 0 ? state.waiting.length : expired;
@@ -296,7 +297,7 @@ export function expireProposals(state: GroupState): void {
     state.change = null;
   }
   for (const pending of state.pending.values()) {
-    // Deadlines ascend, so none has passed if the first has not.
+    // The deadlines in a batch ascend, so only the first needs checking to rule out a timeout.
     const [first] = pending.proposals;
     if (first === undefined || first.deadline_ms > now_ms) continue;
     for (const proposal of pending.proposals) {

@@ -10,7 +10,7 @@ export function updateCommitIndex(state: GroupState, from: number, ballot: Ballo
   const old = state.commit_index;
   const newer = ballot > old.ballot || (ballot === old.ballot && through > old.through);
   // A new leader may announce a lower index than the old one did. Chosen values stay chosen, so ignore an index below
-  // the local one.
+  // the local commit index.
   if (newer && through >= state.chosen_through) state.commit_index = { from, ballot, through };
   // Advance even if the index is unchanged: a value may arrive after the index that covers it, on another connection.
   advanceChosen(state);
@@ -95,7 +95,7 @@ export function fetchGap(state: GroupState): void {
   if (sent_at_ms === null ? state.applied_through < state.chosen_through : isDiskBacklogged(state)) return;
   state.gap_since_ms ??= state.now_ms;
   if (sent_at_ms !== null && state.now_ms - sent_at_ms < options.fetch_timeout_ms) return;
-  // The peer may be unable to read values that other peers have, so try the next one.
+  // The fetch timed out. The peer may be unable to read values that other peers have, so try the next peer.
   if (sent_at_ms !== null) state.fetch_misses += 1;
   if (state.now_ms - state.gap_since_ms < options.fetch_delay_ms) return;
   sendFetch(state);
@@ -168,7 +168,7 @@ export function onLearn(state: GroupState, from: number, entries: readonly Accep
     state.fetch_misses = 0;
   } else {
     state.gap_since_ms = state.now_ms;
-    // A fallback peer may not have the values either, so try the next one.
+    // A peer other than the one that announced the commit index may lack the values too, so try the next peer.
     if (state.fetch_misses > 0) state.fetch_misses += 1;
   }
   continueFetch(state);

@@ -1,14 +1,20 @@
-/** The leader's side of the lease: sends heartbeats, collects the grants, and gives the lease up. */
+/**
+ * The leader's side of the lease: sends heartbeats, collects the grants, and gives the lease up. A grant is a voter's
+ * reply to a heartbeat, in which it promises to vote for no other candidate for a limited time.
+ */
 import { endGrant, grantLease } from './acceptor.js';
 import { compareChains } from './divergence.js';
 import { appliedAt, type GroupState, type Leader, recordGrant, stepDown } from './state.js';
 import type { MessageOf } from './types.js';
 
-/** Maximum age, in heartbeat intervals, of the last grant of a peer that may be skipped. Allows for tick rounding. */
+/**
+ * An idle leader may omit a heartbeat to a peer only if that peer's last grant is at most this many heartbeat intervals
+ * old. The half interval allows for late ticks.
+ */
 const SKIP_GRANT_AGE_MAX = 1.5;
 /**
- * A voter that has granted nothing for this many heartbeat intervals is assumed to be down. An idle leader skips a
- * voter every second time.
+ * A voter that has granted nothing for this many heartbeat intervals is assumed to be down. The value allows for an
+ * idle leader, which sends each voter only every second heartbeat.
  */
 const HEARTBEATS_MISSED = 3.5;
 
@@ -111,8 +117,8 @@ function grantedWithin(state: GroupState, leader: Leader, peer: number, interval
 
 /**
  * Steps down, releases all grants, and asks `to` (unless null) to take over. Stepping down comes first, so this replica
- * has stopped serving before any peer can act on a release. It never leads with this ballot again, so a late grant has
- * no effect.
+ * has stopped serving before any peer learns that its grant has ended. It never leads with this ballot again, so a late
+ * grant has no effect.
  */
 export function giveUpLease(state: GroupState, leader: Leader, to: number | null): void {
   const { ballot } = leader;

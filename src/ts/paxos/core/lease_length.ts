@@ -1,7 +1,13 @@
-/** The length of the lease: how it adapts to delays, and how long a leader may rely on a grant. */
+/**
+ * The length of the leader's lease. It starts at `lease_ms`, and grows up to `lease_max_ms` when the process stalls or
+ * renewals arrive late. It shrinks again once no such delay has occurred for `lease_calm_ms`. A grant is one voter's
+ * promise to elect no other leader for the requested length.
+ */
 import type { CoreOptions } from './types.js';
 
-/** The lease is at least this many times as long as recent delays: the worst stall is far longer than a typical one. */
+/**
+ * The lease is at least this many times as long as recent delays: the worst delay is far longer than a typical delay.
+ */
 const LEASE_PER_DELAY = 8;
 /** Maximum relative difference between the rates of two clocks. */
 const DRIFT_MAX = 0.1;
@@ -19,7 +25,10 @@ type LeaseOptions = Pick<CoreOptions, 'lease_ms' | 'lease_max_ms' | 'lease_calm_
  */
 export class AdaptiveLease {
   readonly #options: LeaseOptions;
-  /** Until when each longer length is needed. Lengths are `lease_ms` times a power of two, or `lease_max_ms`. */
+  /**
+   * Maps each lease length that a recent delay called for to the time until which that length stays in use. The lengths
+   * are `lease_ms` times a power of two, or `lease_max_ms`.
+   */
   readonly #needed_until_ms = new Map<number, number>();
   #last_delay_ended_ms = Number.NEGATIVE_INFINITY;
 
@@ -38,7 +47,8 @@ export class AdaptiveLease {
     if (lease_max_ms <= lease_ms || !this.isSignificant(delay_ms)) return;
     const gap_ms = now_ms - delay_ms - this.#last_delay_ended_ms;
     this.#last_delay_ended_ms = now_ms;
-    // A single pause must not slow failover down. Overlapping delays are one pause, observed twice.
+    // A longer lease slows failover down, so the lease first grows only on a second delay within `lease_calm_ms`.
+    // Overlapping delays (a negative gap) are one pause that was observed twice.
     const isRepeated = gap_ms >= 0 && gap_ms <= lease_calm_ms;
     if (!isRepeated && this.lengthAt(now_ms) === lease_ms) return;
     const doublings = Math.ceil(Math.log2((LEASE_PER_DELAY * delay_ms) / lease_ms));
@@ -92,8 +102,10 @@ export class RequestedLengths {
 }
 
 /**
- * How long a leader may rely on a grant of `granted_ms`. A follower adds only its fixed margin to a grant, so the
- * leader alone allows for clock drift during the part beyond `lease_ms`.
+ * How long a leader may rely on a grant of `granted_ms`. The leader must stop before the follower's grant ends, even if
+ * their clocks run at different rates. The fixed `lease_margin_ms`, which the leader subtracts and the follower adds,
+ * covers the drift during a lease of `lease_ms`. A longer lease can drift further, so the leader also subtracts
+ * DRIFT_MAX of the extra length.
  */
 export function usableMs({ lease_ms, lease_margin_ms }: LeaseOptions, granted_ms: number): number {
   return granted_ms - lease_margin_ms - DRIFT_MAX * Math.max(0, granted_ms - lease_ms);

@@ -16,7 +16,10 @@ export const REPLICAS_MAX = 16;
 /** The id of a replica that is not a member. */
 export const NO_ID = 0;
 
-/** The incarnation that a configuration lists for an initial member. The real one is in each replica's node records. */
+/**
+ * The placeholder that a Paxos group's member list has for the incarnation (the random id of the data folder) of an
+ * initial member. The real incarnation is in each replica's bootstrap state (bootstrap/node_records.ts).
+ */
 export const UNKNOWN_INCARNATION = '0'.repeat(16);
 
 /** The configurations of one Paxos group, beginning with the one in effect at the next instance to apply. */
@@ -65,7 +68,7 @@ export function joinProgressOf(
 
 /**
  * The not-ready reason of a new voter that has not yet applied the instances before its configuration took effect.
- * Empty once it has done so in all Paxos groups.
+ * Empty once it has applied them in all Paxos groups.
  */
 export function catchUpReason(groups: readonly (GroupConfigurations & { readonly self: number })[]): string {
   const lagging = groups.filter(({ self, configurations }) => {

@@ -1,7 +1,7 @@
 /**
- * The configurations of a Paxos group, by instance. A membership value chosen at instance i takes effect at instance i
- * + MEMBERS_DELAY (the α of "Paxos Made Simple", section 3). A leader proposes at most MEMBERS_DELAY instances above
- * its commit index, so it always knows whose acceptances count.
+ * The configurations (member lists) of a Paxos group, by instance. A membership value chosen at instance i takes effect
+ * at instance i + MEMBERS_DELAY (the α of "Paxos Made Simple", section 3). A leader proposes at most MEMBERS_DELAY
+ * instances above its commit index, so it always knows whose acceptances count.
  */
 import { assert } from '../../errors.js';
 import type { Member, MembershipValue } from './members_codec.js';
@@ -83,7 +83,7 @@ export class Members {
 
   /**
    * Adds the configuration chosen at `instance`. Returns false and ignores it if it is not based on the newest
-   * configuration, or if that one is not in effect yet.
+   * configuration, or if the newest configuration is not in effect yet.
    */
   learn(instance: number, membership: MembershipValue): boolean {
     const { chosen_at, from } = this.newest;
@@ -120,8 +120,9 @@ export class Members {
   }
 
   /**
-   * The highest value that a majority has reached in every configuration in effect above `through`, or null if there is
-   * none. `reachedBy` returns the value of one member, such as the end of its grant.
+   * The highest number that a majority of the voters has reached in each configuration in effect above `through`, or
+   * null if there is none. "All" in the name refers to the configurations, not to the voters. `reachedBy` returns one
+   * member's number, such as the time at which its lease grant ends.
    */
   reachedByAll(through: number, reachedBy: (id: number) => number | undefined): number | null {
     let lowest = Number.POSITIVE_INFINITY;
@@ -182,7 +183,7 @@ function isMajority({ voters }: VoterSet, has: (id: number) => boolean): boolean
   return 2 * count > voters.length;
 }
 
-/** The highest value that a majority of the voters reaches, -Infinity if there is none. */
+/** The highest number that a majority of the voters has reached, or -Infinity if there is none. */
 function reachedByMajority(set: VoterSet, reachedBy: (id: number) => number | undefined): number {
   let highest = Number.NEGATIVE_INFINITY;
   for (const id of set.voters) {

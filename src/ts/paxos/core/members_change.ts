@@ -78,9 +78,9 @@ function membersAfter({ members, next_id }: Configuration, change: MembersChange
 }
 
 /**
- * Runs after each step. A leader that is not a voter or may not lead starts a leadership transfer. A leader whose
- * promises are not a majority of a newly chosen configuration repeats phase 1, because it cannot know what the new
- * members have accepted from other leaders.
+ * Runs after each step. A leader that is not a voter or may not lead starts a leadership transfer. A leader that lacks
+ * promises from a majority of a newly chosen configuration repeats phase 1, because it cannot know what the new members
+ * have accepted from other leaders.
  */
 export function checkLeaderMembership(state: GroupState): void {
   const { role, members, chosen_through } = state;
@@ -96,7 +96,7 @@ export function checkLeaderMembership(state: GroupState): void {
   }
 }
 
-/** Whether `id` is a former member that no instance above the local commit index needs. */
+/** Whether `id` is a former member whose vote is not needed for any instance above the local commit index. */
 export function isRemoved({ members, chosen_through }: GroupState, id: number): boolean {
   return chosen_through >= members.newest.from && members.isExcluded(chosen_through, id);
 }

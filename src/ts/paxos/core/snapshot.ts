@@ -11,8 +11,8 @@ import type { Snapshot } from './types.js';
 export function onSnapshotInstalled(state: GroupState, snapshot: Snapshot): void {
   const { through, chain, configurations, retained_from } = snapshot;
   if (through <= state.applied_through) return;
-  // A higher ballot may have chosen values in the snapshot. If this leader announced a commit index that covers them,
-  // its followers would apply the values that it proposed, so it must step down.
+  // A higher ballot may have chosen values in the snapshot. If this leader went on to announce a commit index that
+  // covers those instances, its followers would apply the values that it proposed, so it must step down.
   if (proposedUpTo(state, through)) stepDown(state);
   for (const instance of [...state.entries.keys()]) {
     if (instance <= through) state.dropEntry(instance);

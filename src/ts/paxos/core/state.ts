@@ -80,7 +80,10 @@ export type Role =
     }
   | Leader;
 
-/** The lease grants from one acceptor. Times are on the leader's clock. */
+/**
+ * The lease grants from one acceptor: its promises to elect no other leader for a time. Times are on the leader's
+ * clock.
+ */
 export interface Grant {
   /** When the newest granted heartbeat was sent. */
   readonly sent_at_ms: number;
@@ -88,9 +91,9 @@ export interface Grant {
   readonly until_ms: number;
 }
 
-/** How a peer's checksum chain compares with the leader's. */
+/** How a peer's checksum chain (the running checksum of its applied values) compares with the leader's. */
 interface ChainComparison {
-  /** The chains are equal up to this instance; -1 if no link has matched yet. */
+  /** The chains are equal up to this instance; -1 if no checksum has matched yet. */
   same_through: number;
   /** The lowest instance at which the chains were found to differ, or null. */
   differs_at: number | null;
@@ -130,7 +133,10 @@ export interface Leader {
   clock_jumped_at_ms: number;
   /** When the next heartbeat is due. */
   heartbeat_at_ms: number;
-  /** The applied index and the time when the leader last made progress or had nothing to apply. Detects a hung disk. */
+  /**
+   * The applied index, and the time at which it last advanced or nothing was left to apply. The leader uses both to
+   * detect that its disk hangs.
+   */
   applied_through: number;
   applied_at_ms: number;
   /** The commit index in the last heartbeat. */
@@ -204,7 +210,7 @@ export interface Restored {
   readonly longest_grant_ms: number;
   /** All instances up to this one are chosen and have been replayed into the state machine. */
   readonly chosen_through: number;
-  /** The link of the checksum chain at `chosen_through`. */
+  /** The running checksum of all values up to `chosen_through`. */
   readonly chain: number;
   /** The configuration in effect at `chosen_through + 1`, followed by any that are chosen but take effect later. */
   readonly configurations: readonly Configuration[];
@@ -268,7 +274,10 @@ export class GroupState {
    * leader's newest heartbeat. After a restart the holder is unknown, so `to` is 0 and no member gets a vote.
    */
   grant: { to: number; ballot: Ballot; until_ms: number };
-  /** The longest lease that may be granted now: a restart would wait at least this long. */
+  /**
+   * The longest lease that may be granted now. The log stores at least this length, and a restarted replica waits that
+   * long before it votes.
+   */
   longest_grant_ms = 0;
   /** The length in the newest `longest_grant` write. Above `longest_grant_ms` until that write is durable. */
   written_grant_ms = 0;
@@ -366,8 +375,8 @@ export class GroupState {
   }
 
   /**
-   * Extends a timeout while the lease is longer than usual, because the delays that lengthened the lease would also
-   * trigger the timeout.
+   * Extends a timeout while the lease is longer than `lease_ms`, because the delays that lengthened the lease would
+   * also trigger the timeout.
    */
   extended(timeout_ms: number): number {
     return timeout_ms + this.#lease_growth_ms / 2;
@@ -377,7 +386,10 @@ export class GroupState {
     return this.lease.lengthAt(this.now_ms) - this.config.options.lease_ms;
   }
 
-  /** Random delay before the next election. It grows with each failed election, to separate duelling candidates. */
+  /**
+   * Random delay before the next election. It grows with each failed election, so that competing candidates stop
+   * interrupting each other.
+   */
   get election_backoff_ms(): number {
     return this.jitter() * this.#backoff_factor;
   }

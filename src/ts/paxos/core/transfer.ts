@@ -1,7 +1,8 @@
 /**
  * Leadership transfer. The leader stops proposing, waits until nothing is in flight and the target has applied
- * everything, gives up its lease, releases all grants and asks the target to take over. That takes a few round trips,
- * instead of the rest of a lease plus an election ("Consensus: Bridging Theory and Practice", section 3.10).
+ * everything, gives up its lease, releases the voters from their lease grants and asks the target to take over. That
+ * takes a few round trips, instead of the rest of a lease plus an election ("Consensus: Bridging Theory and Practice",
+ * section 3.10).
  */
 import { assert } from '../../errors.js';
 import { boundByLease, endGrant } from './acceptor.js';

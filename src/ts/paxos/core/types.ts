@@ -58,8 +58,8 @@ export type Message =
       readonly lease_ms: number;
     }
   /**
-   * Grants or denies the lease. `instance` and `chain` are a link of the sender's checksum chain, if possible at or
-   * below the leader's applied index.
+   * Grants or denies the lease. `instance` and `chain` let the leader detect divergence: `chain` is the running
+   * checksum of the sender's values up to `instance`, which is at or below the leader's applied index if possible.
    */
   | {
       readonly type: 'heartbeat_reply';
@@ -67,7 +67,8 @@ export type Message =
       readonly sent_at_ms: number;
       readonly granted: boolean;
       /**
-       * Set if the grant is shorter than requested, because the longer length is not durable yet. An integer above 1.
+       * Set if the grant is shorter than requested, because the sender has not yet stored the requested length as its
+       * maximum. An integer above 1.
        */
       readonly shortened_to_ms?: number;
       readonly instance: number;
@@ -79,7 +80,10 @@ export type Message =
   | { readonly type: 'take_over'; readonly ballot: Ballot }
   /** The receiver has been removed from the group, and no instance needs its vote. */
   | { readonly type: 'removed' }
-  /** A majority has this link and the receiver has a different one: it applied a value that was not chosen. */
+  /**
+   * A majority has the running checksum `chain` at `instance`, and the receiver does not: it applied a value that was
+   * not chosen.
+   */
   | { readonly type: 'diverged'; readonly instance: number; readonly chain: number }
   /** Requests the chosen values from `from` to `through`. */
   | { readonly type: 'fetch'; readonly from: number; readonly through: number }
@@ -105,7 +109,7 @@ export interface Proposal extends PendingProposal {
 export interface Snapshot {
   /** The last instance that the snapshot includes. */
   readonly through: number;
-  /** The link of the checksum chain at `through`. */
+  /** The running checksum of all values up to `through`. */
   readonly chain: number;
   /** The configuration in effect at `through + 1`, followed by any that are chosen but take effect later. */
   readonly configurations: readonly Configuration[];
@@ -145,8 +149,8 @@ export type Input =
    */
   | { readonly type: 'set_member_id'; readonly self: number }
   /**
-   * Sets whether this replica may lead. If not (clients do not know its address), it transfers its leadership and
-   * starts no elections.
+   * Sets whether this replica may lead. A replica that may not (because clients do not know its address) transfers its
+   * leadership and starts no elections.
    */
   | { readonly type: 'may_lead'; readonly allowed: boolean }
   /** A snapshot from a peer is complete and durable on this replica. */
@@ -272,7 +276,9 @@ export interface CoreOptions {
   readonly batch_bytes_max: number;
   /** Maximum size of one command. */
   readonly command_bytes_max: number;
-  /** Maximum number of proposals queued while the window is full. Further ones are refused at once. */
+  /**
+   * Maximum number of proposals queued while `window_max` instances are in flight. Further ones are refused at once.
+   */
   readonly waiting_max: number;
   /** Maximum total size of the queued proposals. */
   readonly waiting_bytes_max: number;

@@ -35,7 +35,8 @@ export class ClockWatch {
 
 /**
  * The wall clock minus the monotonic clock. A process that is descheduled between the two reads would see a jump, so an
- * interrupted reading is repeated. If all are interrupted the last one counts: a false jump only costs a renewal.
+ * interrupted reading is repeated. If all readings are interrupted, the last is used: a false alarm only makes the
+ * leaders renew their leases.
  */
 function readOffset(clocks: Clocks): number {
   for (let readings = 1; ; readings += 1) {

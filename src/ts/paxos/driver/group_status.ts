@@ -24,7 +24,7 @@ export interface GroupStatus {
   readonly lease_left_ms: number;
   /** Lease duration that this replica requests when it leads. */
   readonly lease_ms: number;
-  /** Extra time added to timeouts because the lease is longer than usual. */
+  /** Extra time added to timeouts because recent delays have lengthened the lease. */
   readonly timeout_extension_ms: number;
   /** Members of the newest configuration. */
   readonly members: readonly MemberStatus[];
@@ -33,7 +33,7 @@ export interface GroupStatus {
 /** One member of a group. `/status` prints this object as it is, so its keys must not change. */
 export interface MemberStatus {
   readonly id: number;
-  /** The member's replica number. */
+  /** The member's replica number. Release 0.1.0 published it under this key. */
   readonly place: number;
   readonly role: string;
   /** The member's last known applied instance. For other members it is null unless this replica leads. */

@@ -24,7 +24,7 @@ export interface Successor {
   readonly is_eligible: boolean;
 }
 
-/** The part of a group's core that leadership transfers read. */
+/** The part of a group's Paxos state machine (its core) that leadership transfers read. */
 export type GroupView = Pick<
   Group,
   | 'self'

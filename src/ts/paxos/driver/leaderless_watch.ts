@@ -1,4 +1,4 @@
-/** A group is reported after this long without a master. */
+/** A group is reported after this long without a master (a leader with a valid lease). */
 const NO_MASTER_AFTER_MS = 1_500;
 /** Minimum interval between reports. */
 const NO_MASTER_REPEAT_MS = 5_000;

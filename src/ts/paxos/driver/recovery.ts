@@ -48,8 +48,8 @@ const EMPTY_GROUP = {
 } as const;
 
 /**
- * The protocol cores and checkpoints of all groups on this replica. It rebuilds them and the state machine from the
- * log, at startup and again after a state transfer or a repair.
+ * The protocol cores (`Group` objects) and checkpoints of all Paxos groups on this replica. This class rebuilds them
+ * and the service's state machine from the log, at startup and again after a state transfer or a repair.
  */
 export class LocalGroups {
   readonly groups: Group[] = [];
@@ -92,7 +92,7 @@ export class LocalGroups {
     return restored;
   }
 
-  /** The end of each group's chosen prefix. */
+  /** The commit index of each group. */
   get chosen_through(): number[] {
     return this.groups.map(({ chosen_through }) => chosen_through);
   }

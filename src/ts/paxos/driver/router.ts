@@ -21,7 +21,10 @@ export interface PeerRouterOptions {
   readonly groups: readonly Group[];
   readonly bootstrap: BootstrapDriver;
   readonly logger: Logger;
-  /** Whether a group is suspended. The core of a suspended group may not know its own member id. */
+  /**
+   * Whether a group is suspended to install a checkpoint or to fetch damaged entries. The core of a suspended group may
+   * not know its own member id.
+   */
   readonly isSuspended: (group: number) => boolean;
   /** Whether the configuration lists this replica number. */
   readonly isConfigured: (replica: number) => boolean;
@@ -35,7 +38,8 @@ export interface PeerRouterOptions {
 
 /**
  * Routes messages between the local groups and their peers. Connections identify a peer by replica number and
- * incarnation, whereas groups use member ids. The router translates between the two and drops invalid messages.
+ * incarnation (the random id of its data folder), whereas groups use member ids. The router translates between the two
+ * and drops invalid messages.
  */
 export class PeerRouter {
   readonly #options: PeerRouterOptions;

@@ -1,7 +1,7 @@
 /**
- * Determines which member sent a message. The connection gives the peer's replica number and incarnation, and the
- * message gives the member ids of its sender and addressee. Both must agree with the group's membership, so that a
- * replica with a new disk is never mistaken for the member that it replaced.
+ * Determines which member sent a message. The connection gives the peer's replica number and incarnation (the random id
+ * of its data folder), and the message gives the member ids of its sender and addressee. Both must agree with the
+ * group's membership, so that a replica with a new disk is never mistaken for the member that it replaced.
  */
 
 import type { Incarnation } from '../bootstrap/node_report.js';
@@ -46,11 +46,14 @@ export function resolveSender(
     : null;
 }
 
-/** Whether the message is addressed to this member, or is safe to handle anyway because it binds no member. */
+/**
+ * Whether the message is addressed to this member, or is safe to handle anyway because handling it casts no vote in
+ * another member's name.
+ */
 function isAddressedToSelf(self: number, { to, message }: GroupMessage): boolean {
   const { type } = message;
-  // A peer with an outdated membership addresses this replica's predecessor. It still needs a reply, to learn of its
-  // own removal or to fetch chosen values.
+  // A peer with an outdated membership addresses the member that this replica has replaced. That peer still needs a
+  // reply, to learn of its own removal or to fetch chosen values.
   const is_request = type === 'pre_vote' || type === 'fetch' || type === 'snapshot_fetch';
   if (self !== NO_ID) return to === self || (is_request && replicaNumberOf(to) === replicaNumberOf(self));
   const chosen = type === 'learn' || type === 'snapshot_offer' || type === 'snapshot_part';

@@ -36,7 +36,7 @@ export class Ticks {
     this.#stopTimer();
   }
 
-  /** Records that a group needs no tick before `until_ms`, and moves the next tick forward if necessary. */
+  /** Records that a group needs no tick before `until_ms`, and schedules the next tick earlier if necessary. */
   update(group: number, until_ms: number, now_ms: number): void {
     this.#quiet_until_ms[group] = until_ms;
     const at_ms = tickAt(until_ms, now_ms);

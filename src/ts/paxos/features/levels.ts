@@ -1,6 +1,7 @@
 /**
  * Feature levels make rolling upgrades and rollbacks safe. Each Paxos group records a level in its own log, and writes
- * a newer command or checkpoint section only after that record. At level 0, release 0.1.0 can read every byte.
+ * a newer command or checkpoint section only after that record. At level 0 a group writes nothing that release 0.1.0
+ * cannot read, so a rollback to that release is still possible.
  *
  * This file keeps the replicated level. `peer_levels.ts` checks the peers, and `upgrade.ts` raises the level.
  */
@@ -13,7 +14,7 @@ export const FEATURE_LEVEL_MAX = 1;
 /**
  * A level record is this prefix and the level as a little-endian u16. It is both a command and the start of a
  * checkpoint's state. Release 0.1.0 reads its first two bytes as an unknown command kind or snapshot version, and stops
- * with a message.
+ * with an error instead of misreading the data.
  */
 const RECORD_PREFIX = Buffer.from('\xff\x01FEATURELEVEL', 'latin1');
 const RECORD_BYTES = RECORD_PREFIX.length + 2;

@@ -4,8 +4,9 @@ import type { HandshakeHandler } from '../transport/transport.js';
 import type { LeveledStateMachine } from './levels.js';
 
 /**
- * Wraps the handshake handler of a node. It advertises the highest level that this replica supports, remembers the
- * highest level of each connected peer, and refuses peers that are too old for a level that a group has reached.
+ * Wraps the handshake handler of a node. A feature level names the set of log and checkpoint formats that a Paxos group
+ * may write (levels.ts). This class advertises the highest level that this replica supports, remembers the highest
+ * level of each connected peer, and refuses peers that are too old for a level that a group has reached.
  */
 export class PeerLevels implements HandshakeHandler {
   readonly #inner: HandshakeHandler;

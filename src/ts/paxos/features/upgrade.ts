@@ -16,7 +16,10 @@ interface FeatureUpgradeOptions {
   readonly logger: Logger;
 }
 
-/** Reports a replica's feature levels, and raises them for an operator or for a new cluster. */
+/**
+ * Reports a replica's feature levels, and raises them for an operator or for a new cluster. A feature level names the
+ * set of log and checkpoint formats that a Paxos group may write (levels.ts).
+ */
 export class FeatureUpgrade {
   readonly #options: FeatureUpgradeOptions;
   #is_initializing = false;
@@ -60,7 +63,8 @@ export class FeatureUpgrade {
    * this periodically, so that the next master finishes the work after a crash.
    */
   async initialize(level: number): Promise<void> {
-    // An initial member may have been rolled back since the bootstrap.
+    // An initial member may have been rolled back to an older release since the bootstrap, so wait while any connected
+    // peer lacks support for the level.
     if (this.#is_initializing || Math.min(...this.#options.peers.connected.values()) < level) return;
     this.#is_initializing = true;
     try {

@@ -11,7 +11,10 @@ import type { Replica } from '../replicated_log.js';
 /** The minimum interval between two proposed changes in one Paxos group. */
 const RETRY_MS = 1_000;
 
-/** A connected peer that knows the cluster but has no vote in it yet. */
+/**
+ * A connected peer that knows the cluster but has no vote in it yet. Its incarnation is the random id of its current
+ * data folder.
+ */
 export interface Joiner {
   readonly replica: Replica;
   readonly incarnation: Incarnation;
@@ -52,7 +55,7 @@ export class AutoReplacer {
       this.#next_group = (group + 1) % groups.length;
       const { at_ms, count } = this.#attempts.get(group) ?? { at_ms: Number.NEGATIVE_INFINITY, count: 0 };
       if (now_ms - at_ms < RETRY_MS) continue;
-      // Rotate the joiners, so that one whose change is refused for lagging cannot starve the others.
+      // Rotate the joiners, so that a joiner whose promotion is refused because it lags cannot starve the others.
       const first = count % joiners.length;
       const change = this.#nextChange(group, [...joiners.slice(first), ...joiners.slice(0, first)]);
       if (change === null) continue;

@@ -92,7 +92,8 @@ export class Membership {
   watch(): void {
     this.#updateVoterCount();
     this.#was_unlisted ||= !this.is_listed;
-    // Repeat this on every call, because a group that is suspended for a snapshot install misses it.
+    // Send the permission again on every call, because a group drops that input while it is suspended to install a
+    // checkpoint.
     if (this.#was_unlisted) this.#options.setMayLead(this.is_listed);
   }
 
@@ -203,7 +204,9 @@ export class Membership {
 
 /**
  * Counts the replicas that are voters in every Paxos group, except for incarnations that still report being `joining`.
- * A joiner cannot confirm a peer's folder yet, and needs confirmations itself, so counting it could cause a deadlock.
+ * Before a replica votes, enough peers to make a majority of this count (with the replica itself) must confirm that its
+ * data folder is not stale. A joiner cannot give that confirmation yet and needs it too, so counting joiners could
+ * cause a deadlock.
  */
 export function countVoters(configurations: readonly Configuration[], joining: ReadonlySet<Incarnation>): number {
   const [first = new Set<number>(), ...others] = configurations.map(({ members }) => {

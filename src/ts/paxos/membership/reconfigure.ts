@@ -36,7 +36,7 @@ export interface ReconfigurerOptions {
   readonly transferLeadership: () => Promise<number>;
 }
 
-/** A request starts no further change after this time. */
+/** A request starts no further change once it has run for this long. */
 const REQUEST_BUDGET_MS = 2_000;
 
 /**
@@ -107,14 +107,16 @@ export class Reconfigurer {
     if (change.type === 'promote') {
       // A learner that has not applied the latest configuration would be useless as a voter.
       if (core.appliedAt(change.id) < newest.from) return wait(`replica ${replica} has not caught up`);
-      // A group of two needs both votes, and the new voter starts voting only after all groups have promoted it.
+      // A group of two needs both votes, and the new voter starts voting only after all groups have promoted it. This
+      // group is unavailable in between, so wait until all groups can promote the replica without delay.
       if (voters.length === 1 && (joiner === null || !this.#isCaughtUpEverywhere(joiner))) {
         return wait(`replica ${replica} has not caught up in all groups`);
       }
     }
     // Check the connection too: a voter that acknowledged a recent heartbeat may have stopped since.
     const reachable = new Set(voters.filter((id) => core.isResponsive(id) && this.#isUp(replicaNumberOf(id))));
-    // Always finish a promotion that another group has started, because the replica cannot vote until then.
+    // Always finish a promotion that another group has started, because the replica cannot vote until every group has
+    // promoted it.
     const must_finish = change.type === 'promote' && this.#isVoterAnywhere(replica);
     if (!must_finish && !keepsMajority(voters, reachable, change)) {
       return wait(`only ${reachable.size} of ${voters.length} voters are reachable: the group could lose its quorum`);
@@ -155,7 +157,7 @@ export class Reconfigurer {
 /**
  * Whether the other reachable voters are a majority both before and after a change. The affected voter cannot be
  * counted: a new one votes only after all groups have promoted it, and a removed one may stop voting before all groups
- * have removed it. A single voter is exempt, since it could otherwise never get a second one.
+ * have removed it. A single voter is exempt, since its group could otherwise never get a second voter.
  */
 export function keepsMajority(
   voters: readonly number[],

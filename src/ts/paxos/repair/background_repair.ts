@@ -1,6 +1,7 @@
 /**
  * This folder repairs damaged log records with copies from peers or from memory. entry_repair.ts handles damage found
- * at startup. This file connects the log's scrubber to record_replacer.ts, which repairs a running replica.
+ * at startup. This file connects the log's scrubber (its background check for damage) to record_replacer.ts, which
+ * repairs a running replica.
  */
 import { PhxError } from '../../errors.js';
 import { DEFAULT_SCRUB_OPTIONS, Scrubber, type ScrubOptions, type ScrubStats } from '../../wal/repair/scrubber.js';

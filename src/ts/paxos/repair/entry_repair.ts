@@ -1,8 +1,8 @@
 /**
  * Handles entries that the log reports as damaged when it opens. An entry that is known to be chosen is fetched from a
  * peer. Until then the group does not vote on this replica, but still serves its intact entries, because peers may have
- * damage too. An entry that no peer can replace is corrected by its checksum if one bit has flipped. Any other damage
- * is LOG_CORRUPT.
+ * damage too. An entry that no peer can replace is corrected locally if its checksum shows that exactly one bit has
+ * flipped. Any other damage is LOG_CORRUPT.
  */
 import { PhxError } from '../../errors.js';
 import type { CorruptRecord, LogEngine } from '../../wal/engine.js';
@@ -63,7 +63,10 @@ export class DamagedEntries {
     return commit_index;
   }
 
-  /** Ids of the newest members found in intact entries after the checkpoint, whose own members may all have left. */
+  /**
+   * The member ids in the newest intact membership entry after the checkpoint. They are needed to find a peer, because
+   * the members that the checkpoint lists may all have left.
+   */
   members(group: number): readonly number[] {
     return this.#members.get(group) ?? [];
   }
@@ -155,8 +158,10 @@ function lostVoteError(group: number, { segment, offset }: CorruptRecord): PhxEr
 }
 
 /**
- * Chooses which damaged record bodies are corrected before the log opens. In the `groups` Paxos groups, only small ones
- * are: large entries wait for a peer's copy. Other large records are checkpoint chunks, which have a second checksum.
+ * Chooses which damaged record bodies are corrected before the log opens. `groups` is the number of Paxos groups. In
+ * those groups only small records are corrected, and large entries wait for a peer's copy. Large records under higher
+ * group numbers are checkpoint chunks. They are corrected too, because the checkpoint's own checksum later verifies the
+ * result.
  */
 export function startupCorrectionPolicy(groups: number): (group: number) => CorrectionPolicy {
   return (group) => (group < groups ? 'small' : 'verified_later');

@@ -37,7 +37,7 @@ export interface RecordReplacerOptions {
   readonly after: (delay_ms: number, run: () => void) => () => void;
 }
 
-/** Gives the scrubber intact versions of damaged records. */
+/** Gives the scrubber (the log's background check for damage) intact versions of damaged records. */
 export class RecordReplacer implements RecordSource {
   readonly #options: RecordReplacerOptions;
   /** Both maps are keyed by `keyOf`. */
@@ -99,7 +99,8 @@ export class RecordReplacer implements RecordSource {
   async rewriteStates(): Promise<boolean> {
     const { log, repair } = this.#options;
     for (let attempt = 0; attempt < STATE_ATTEMPTS_MAX; attempt += 1) {
-      // The log returns durable states only. A copy must not follow a newer promise that is still in flight.
+      // The log returns only durable state records. Appending a copy of one would overwrite a newer promise that is
+      // still in flight, so first wait until no state record is in flight.
       const { appended_states } = log.stats();
       if (!(await this.#append([]))) return false;
       if (log.stats().appended_states !== appended_states) continue;
@@ -134,8 +135,10 @@ export class RecordReplacer implements RecordSource {
   }
 
   /**
-   * After a restart the replica may not know that the instance is chosen, and must then report its vote. So the new record is
-   * a vote for the chosen value, with a ballot that is at least that of the lost vote. Below a checkpoint no vote is reported.
+   * Builds the record that replaces a damaged entry. After a restart the replica may not know that the instance is
+   * chosen, and must then report its vote in phase 1. So the new record is a vote for the chosen value, with a ballot
+   * that is at least that of the lost vote. Instances that a checkpoint covers are never reported in phase 1, so their
+   * record is only marked as chosen.
    */
   #recordFor(group: number, { instance, ballot, value }: AcceptedEntry): LogRecord {
     const { log, restored } = this.#options;
@@ -147,7 +150,10 @@ export class RecordReplacer implements RecordSource {
     return recordOf(group, { type: 'entry', instance, ballot: highest, chosen_through: instance - 1, value });
   }
 
-  /** Asks the other members in turn, for PEER_WAIT_MS at most. A member that is not connected may still have a copy. */
+  /**
+   * Asks the other members in turn, for PEER_WAIT_MS at most. If a member was not connected, it may still have a copy,
+   * so the result is `postponed` rather than `unavailable`.
+   */
   async #fetch(group: number, instance: number): Promise<AcceptedEntry | 'postponed' | 'unavailable'> {
     const { restored, replica, isConnected, send, after } = this.#options;
     const key = keyOf(group, instance);

@@ -26,8 +26,8 @@ export interface BackfillOptions {
 
 /**
  * Fetches a range of chosen entries from peers and appends them to the local log. The entries are marked as chosen, so
- * that a restart trusts them and does not fetch them again. The next batch is fetched while the previous one is being
- * written. It sets no timers: the caller passes the time to `tick`.
+ * that after a restart the replica trusts them and does not fetch them again. The next batch is fetched while the
+ * previous one is being written. It sets no timers: the caller passes the time to `tick`.
  */
 export class Backfill {
   readonly #options: BackfillOptions;

@@ -57,7 +57,8 @@ interface Suspension {
   readonly keeps_core: boolean;
   backfill: Backfill | null;
   /**
-   * The gap that `backfill` fetches, and since when peers could have answered. Null after a local correction attempt.
+   * The gap that `backfill` fetches, and the time from which peers could have answered. Null once this replica has
+   * tried to correct the damaged entries itself.
    */
   awaited: { readonly gap: Gap; since_ms: number | null } | null;
   /** The member from which entries are fetched, or null if none has been picked. */
@@ -189,7 +190,10 @@ export class StateTransfer {
     for (const install of this.#installs.values()) install.tick(now_ms);
   }
 
-  /** Every copy of an entry may be damaged, so the wait for peers ends with an attempt to correct the local one. */
+  /**
+   * Every copy of an entry may be damaged, so if no peer supplies the entry in time, this tries to correct the local
+   * copy from its checksum.
+   */
   #correctIfOverdue(group: number, suspension: Suspension, now_ms: number): void {
     const { awaited, backfill } = suspension;
     if (awaited === null || backfill === null || !this.#options.isActive()) return;
@@ -247,14 +251,18 @@ export class StateTransfer {
     return plan;
   }
 
-  /** Switches a group that is already suspended and fetching to a newer checkpoint. It cannot vote either way. */
+  /**
+   * Switches a group that is already suspended and fetching to a newer checkpoint. The group does not vote while
+   * suspended, so the switch costs no availability.
+   */
   #supersede(group: number, suspension: Suspension, { first_needed }: CheckpointHead): InstallPlan | null {
     // A restore in progress needs the older checkpoint's data. The peer will repeat its offer.
     if (suspension.phase !== 'fetching') return null;
     suspension.backfill?.close();
     suspension.backfill = null;
     suspension.phase = 'installing';
-    // Local entries may already be truncated, so trust only marked entries in the range that the checkpoint needs.
+    // Local entries may already be truncated, so within the range that the checkpoint needs, trust only entries whose
+    // record marks them as chosen. `own_through` is the last instance that is trusted without such a mark.
     return { own_through: Math.min(this.#appliedThrough(group), first_needed - 1) };
   }
 

@@ -36,7 +36,8 @@ export interface PendingInstallOptions {
  * Fetches the log entries that a received checkpoint needs. The group keeps acting as an acceptor meanwhile, so that
  * the transfer does not hold up a quorum. Therefore no accepted value may be overwritten yet:
  *
- * - If this replica has accepted nothing for an instance, the fetched entry is written at once, marked as learned.
+ * - If this replica has accepted nothing for an instance, the fetched entry is written at once, with `MARK_LEARNED`
+ *   (chosen, but never accepted here).
  * - Otherwise the chosen value is held in memory. `writeChosen` writes it once the group is suspended, just before the
  *   checkpoint.
  */
@@ -91,8 +92,8 @@ export class PendingInstall {
   }
 
   /**
-   * Consumes a `learn` message unless the core needs it. Entries beyond a gap in the chosen prefix are useless to the
-   * core.
+   * Consumes a `learn` message (a reply to a fetch) unless the Paxos core needs it. The core applies entries in order,
+   * so it cannot use entries that start beyond the instance after its commit index.
    */
   intercept({ entries }: Message & { type: 'learn' }, now_ms: number): boolean {
     const [first] = entries;
@@ -161,7 +162,7 @@ export class PendingInstall {
       } else if (missing !== null) {
         return { from: missing, through: entry.instance - 1 };
       }
-      // An earlier install marked this entry, then was interrupted by a crash or a full disk.
+      // An earlier install marked this entry as chosen, then was interrupted by a crash or a full disk.
       if (isMarkedChosen(entry) && core.held(entry.instance) !== null) this.#chosen.set(entry.instance, entry);
       if (missing === null) this.#next = entry.instance + 1;
     }

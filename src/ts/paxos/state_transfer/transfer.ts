@@ -59,6 +59,7 @@ export class SnapshotSender {
   readonly #onUnreadable: (group: number, error: unknown) => void;
   readonly #options: SnapshotSenderOptions;
   readonly #streams = new Map<string, Stream>();
+  /** The time at which the parts sent so far have used up their share of the rate limit. */
   #free_at_ms = Number.NEGATIVE_INFINITY;
 
   /** `onUnreadable` is called when a local checkpoint cannot be read. */
@@ -337,8 +338,9 @@ export class SnapshotReceiver {
   }
 
   /**
-   * Whether an offered checkpoint is ahead of both the group and any complete download. An older one is useful too if
-   * the install has stalled, because no reachable peer may have the entries that the install needs.
+   * Whether an offered checkpoint is ahead of both the group and any complete download. A checkpoint older than the
+   * complete download is useful too if the install has stalled, because the entries that the install needs may be on no
+   * reachable peer.
    */
   #isUseful(group: number, head: CheckpointHead, now_ms: number): boolean {
     if (head.instance <= this.#deps.appliedThrough(group)) return false;

@@ -7,8 +7,9 @@ import { paxos_events } from '../events.js';
 export const BATCH_BYTES_MAX = 8 * 1024 * 1024;
 /**
  * Further batches are queued while this many appended bytes are not yet durable. This limit plus one batch is less than
- * a segment. So when the disk's last segment is opened, part of it remains for acknowledgements and checkpoints, unless
- * more batches are queued.
+ * a segment. So when the log opens the last segment that fits on the disk, the writes in flight cannot fill it. Unless
+ * more batches are queued, space remains for the writes that let the log shrink: consumer acknowledgements and
+ * checkpoints.
  */
 export const IN_FLIGHT_BYTES_MAX = 16 * 1024 * 1024;
 
@@ -18,7 +19,7 @@ const TRANSIENT_CODES: ReadonlySet<string> = new Set(['LOG_FULL', 'PROPOSE_FAST_
 interface Batch {
   readonly records: LogRecord[];
   bytes: number;
-  /** For each group, the number of its last append that ends in this batch. */
+  /** For each group, the sequence number of its last `add` call whose records end in this batch. */
   readonly appends: Map<number, number>;
 }
 
@@ -57,7 +58,7 @@ export class LogWriter {
     return this.#waiting_bytes;
   }
 
-  /** Queues the records of one append of a group until the next `flush`. */
+  /** Queues a group's records until the next `flush`. `append` is the group's sequence number for this write. */
   add(group: number, append: number, records: readonly LogRecord[]): void {
     for (const record of records) {
       const bytes = recordBytes(record.body.reduce((sum, part) => sum + part.length, 0));

@@ -2,7 +2,7 @@
  * This folder stores Paxos state in the write-ahead log and reads it back. This file defines the records and replays
  * them (docs/internals/paxos.md). All integers are little-endian.
  *
- * - A state record holds one u64.
+ * - A state record holds one u64: the promised ballot, or the longest lease that this replica may have granted.
  * - An entry record holds a u64 ballot, a u64 `chosen_through`, then the value.
  *
  * Normally `chosen_through` is the commit index at the time of writing, which is below the entry's instance. The values
@@ -23,7 +23,10 @@ import { type Checksum, ValueChain } from '../core/value_chain.js';
 
 const ENTRY_HEAD_BYTES = 16;
 
-/** Marks a chosen entry that this replica accepted under the record's ballot. Its promises must report the entry. */
+/**
+ * Marks a chosen entry that this replica accepted under the record's ballot. The replica must still report the entry in
+ * phase 1.
+ */
 export const MARK_ACCEPTED = 0;
 /** Marks a chosen entry that this replica never accepted. There may be too many of these to keep in memory. */
 export const MARK_LEARNED = 1;
@@ -96,7 +99,9 @@ export function commitIndexOf(entry: StoredEntry): number {
 
 /** Whether a stored entry holds the chosen value. The caller must know that its instance has been chosen. */
 export function isKnownChosen(checkpoint: CheckpointRecord | null, entry: StoredEntry): boolean {
-  // Below a peer's checkpoint, a locally accepted value may differ from the chosen one, so it needs a mark.
+  // `own_through` is the last instance that this replica applied itself before it installed a peer's checkpoint.
+  // Between there and the checkpoint, a locally accepted value may differ from the chosen value, so only an entry that
+  // is marked as chosen counts.
   if (checkpoint === null || entry.instance > checkpoint.instance) return true;
   return entry.instance <= checkpoint.own_through || isMarkedChosen(entry);
 }

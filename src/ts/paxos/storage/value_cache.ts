@@ -44,7 +44,8 @@ export class ValueCache {
     const { buffer } = value;
     const previous = this.#order.at(-1);
     if (previous?.value?.buffer === buffer) {
-      // Values of one frame share its buffer. The newest one is evicted last, so it carries the cost.
+      // Values that arrived in one network frame share a buffer. The buffer is freed only when the newest of them is
+      // evicted, so its size is counted against that value.
       previous.bytes -= buffer.byteLength;
       this.#bytes -= buffer.byteLength;
     }

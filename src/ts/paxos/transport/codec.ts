@@ -203,8 +203,9 @@ function decodeFields(reader: Reader, type_code: number, end: number): PeerMessa
 }
 
 /**
- * Encodes a lease grant: 0 means refused, 1 granted as requested, and a larger number granted for only that many
- * milliseconds. A replica that supports only fixed leases treats every value but 1 as a refusal, which is safe.
+ * Encodes a follower's answer to a lease request: 0 means refused, 1 granted as requested, and a larger number granted
+ * for only that many milliseconds. A replica that supports only fixed leases treats every value but 1 as a refusal,
+ * which is safe.
  */
 function grantField({ granted, shortened_to_ms }: Message & { type: 'heartbeat_reply' }): number {
   if (!granted) return 0;

@@ -7,7 +7,8 @@
  *     status  dialer to listener   a frame with u32 length, u32 0xffffffff and the dialer's report as JSON
  *     ack     listener to dialer   byte 2, once per status
  *
- * The listener processes nothing else from a dialer until it has accepted the hello.
+ * A report is a replica's description of itself (`NodeReport`), and a status is the message that repeats it on an open
+ * connection. The listener processes nothing else from a dialer until it has accepted the hello.
  */
 import { PhxError } from '../../errors.js';
 import { decodeReport, encodeFields } from '../bootstrap/json_codec.js';
@@ -15,7 +16,10 @@ import type { NodeReport } from '../bootstrap/node_report.js';
 import { FrameReader, frameHead } from './frames.js';
 
 const MAGIC = Buffer.from('PHXPAXOS', 'latin1');
-/** Release 0.1.0 refuses every other version, so this never changes: new features are negotiated with `level_max`. */
+/**
+ * Release 0.1.0 refuses every other version, and must be able to connect during a rolling upgrade. So this never
+ * changes: new features are negotiated with the report's `level_max`.
+ */
 const PROTOCOL_VERSION = 4;
 const HEAD_BYTES = MAGIC.length + 4;
 /** The size limit of a hello, a reply and a status. */

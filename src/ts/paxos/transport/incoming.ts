@@ -42,7 +42,11 @@ interface IncomingOptions {
   readonly logger: Logger;
 }
 
-/** The listener side of all peer connections: it performs the handshake, then decodes and delivers the frames. */
+/**
+ * The listener side of all peer connections: it performs the handshake, then decodes and delivers the frames. The
+ * dialer opens with a hello message, and then periodically sends status messages. Both carry its report, a description
+ * of its own state.
+ */
 export class Incoming {
   readonly #options: IncomingOptions;
   readonly #sockets = new Set<Socket>();

@@ -15,8 +15,9 @@ export const SEND_QUEUE_BYTES_MAX = 64 * 1024 * 1024;
 /** Frames up to this size are copied into one buffer, because the heartbeats of many groups are many tiny parts. */
 const COPIED_BYTES_MAX = 16 * 1024;
 /**
- * Queued messages are sent before the end of the event loop turn once they reach this size. That keeps frames
- * small: with several values per frame, the receiver needs fresh pages for each one (docs/optimisations.md).
+ * Queued messages are sent before the end of the event loop turn once they reach this size. That keeps frames small: a
+ * frame with several large values makes the receiver allocate a buffer so large that it needs fresh memory pages
+ * (docs/optimisations.md).
  */
 const FRAME_BYTES_TARGET = 64 * 1024;
 
@@ -38,7 +39,11 @@ interface OutgoingOptions {
   readonly onLost?: () => void;
 }
 
-/** The dialer side of one peer connection. It batches messages into frames, and redials with exponential backoff. */
+/**
+ * The dialer side of one peer connection. It batches messages into frames, and redials with exponential backoff. It
+ * opens each connection with a hello message. The hello and later status messages carry this replica's report, a
+ * description of its own state.
+ */
 export class Outgoing {
   readonly #peer: Replica;
   readonly #options: OutgoingOptions;
@@ -199,7 +204,8 @@ export class Outgoing {
   }
 
   #onRefused(refusal: HelloRefusal, sent: NodeReport): void {
-    // Each incarnation must learn that it is stale, even if the reason is the same.
+    // Repeated refusals are suppressed. But a replica with a stale data folder reacts by taking a new incarnation
+    // (identity), so a `stale` refusal of the new incarnation is not a repeat.
     const key = refusal.type === 'stale' ? `${sent.incarnation} ${refusal.reason}` : refusal.reason;
     if (key === this.#last_refusal) return;
     this.#last_refusal = key;

@@ -2,7 +2,9 @@
  * This folder carries messages between replicas over TCP. Each replica dials two connections to every peer, and sends
  * messages only on connections that it dialled. The data connection carries values and the control connection carries
  * elections and leases, so that a lease renewal never queues behind user traffic. A message that cannot be sent is
- * dropped and counted; Paxos recovers from the loss.
+ * dropped and counted; Paxos recovers from the loss. Besides Paxos messages, a replica sends its report (`NodeReport`),
+ * which describes its identity and bootstrap state. The report travels in the hello that opens a connection, in the
+ * reply to a hello, and in periodic status messages.
  */
 
 import { createServer, type Server } from 'node:net';
@@ -37,7 +39,7 @@ export interface HandshakeHandler {
   onHelloAccepted(replica: number, report: NodeReport, sent: NodeReport): string | null;
   /** A peer refused the hello that carried `sent`, because this replica's data folder is stale. */
   onStaleFolder(replica: number, sent: NodeReport): void;
-  /** A connected peer sent its current report. Returns a reason to disconnect, or null. */
+  /** A connected peer sent a status message with its current report. Returns a reason to disconnect, or null. */
   onStatus(replica: number, report: NodeReport): string | null;
   /** The outgoing control connection to a peer has closed. */
   onDisconnect(replica: number): void;
@@ -70,7 +72,7 @@ export interface Connections {
   send(replica: number, message: GroupMessage): void;
   /** Sends all queued messages, one frame per connection. */
   flush(): void;
-  /** Sends this replica's current report to all peers. */
+  /** Sends a status message with this replica's current report to all peers. */
   broadcastStatus(): void;
   /** Closes all connections in both directions, so that new handshakes carry this replica's changed identity. */
   reconnect(): void;
@@ -240,7 +242,8 @@ export class Transport implements Connections {
           }
           link.disconnect_reason = reason;
           if (reason !== null) return false;
-          // Bootstrap may have advanced during the handshake, when no status could be sent on this connection.
+          // During the handshake, this replica may have agreed to a proposed list of initial members (`agreed_members`)
+          // or learned the final list (`initial_members`). No status message could be sent then, so send one now.
           const now = handshake_handler.report();
           if (now.agreed_members !== sent.agreed_members || now.initial_members !== sent.initial_members) {
             link.control.sendStatus(now);
