@@ -17,7 +17,7 @@ test('the distance is symmetric and no longer than the longer text', (t) => {
   );
 });
 
-test('the nearest name is found, upper case or not, and nothing far away', (t) => {
+test('nearestName ignores letter case, and returns undefined if no name is similar', (t) => {
   const names = ['batch_limit', 'handle_ids', 'topic_id'];
   t.is(nearestName('batch_limits', names), 'batch_limit');
   t.is(nearestName('Topic_ID', names), 'topic_id');

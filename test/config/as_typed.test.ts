@@ -1,4 +1,10 @@
-/** Configuration files as people type them and editors save them: edited copies of the samples in etc/. */
+/**
+ * Configuration files as people type them and editors save them: edited copies of the samples in etc/.
+ *
+ * Release 0.1.0 skipped indented lines and names in another letter case, and ended a value at the first space. Many
+ * tests check that a file that worked with that release keeps working. "The check" is `checkConfig`, which is stricter
+ * than a server.
+ */
 import { cpSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import test, { type ExecutionContext } from 'ava';
@@ -45,6 +51,10 @@ function replaced(t: ExecutionContext, file: string, from: string, to: string, e
   );
 }
 
+/**
+ * Makes `folder` look like the data folder of replica 1 of the sample store. `identity` overrides fields of its
+ * identity.json.
+ */
 function putData(base: string, folder: string, identity: Readonly<Record<string, unknown>> = {}): void {
   const own = { format: 1, cluster: 'test/store/1', replica: 1, groups: 1 };
   writeFiles(base, { [join(folder, 'identity.json')]: { ...own, ...identity } });
@@ -127,7 +137,7 @@ for (const { written, old, intended, encoding = 'utf8' as const } of [
   { written: './café/store.0', old: './caf\uFFFD/store.0', intended: /Windows-1252/, encoding: 'latin1' as const },
   { written: '"./data/store.0', old: '"./data/store.0', intended: /stray quote/ },
 ]) {
-  test(`DataDirPath = ${written} is used or refused, unless the data is in ${old}`, (t) => {
+  test(`DataDirPath = ${written} is overridden only if ${old} already holds the data`, (t) => {
     const options = replaced(t, STORE, DATA_DIR, `DataDirPath = ${written}`, encoding);
     if (typeof intended === 'string') t.is(loadStoreConf(STORE, options).data_dir, intended);
     else t.throws(() => loadStoreConf(STORE, options), { code: 'CONFIG', message: intended });
@@ -148,7 +158,7 @@ test('ignores a folder at the truncated path if it belongs to another server', (
   }
 });
 
-test('if both folders hold data, the one that was in use stays in use', (t) => {
+test('keeps the data folder that release 0.1.0 used, even if the intended folder also holds data', (t) => {
   const options = replaced(t, STORE, DATA_DIR, 'DataDirPath = "data"');
   putData(options.base, 'data');
   putData(options.base, '"data"');
@@ -156,7 +166,7 @@ test('if both folders hold data, the one that was in use stays in use', (t) => {
   t.regex(options.warnings.join(), /move away the other data/);
 });
 
-test('the data folder decides whether an indented number of Paxos groups applies', (t) => {
+test('an indented number of Paxos groups applies only if the data folder records the same number', (t) => {
   for (const [file, key, service, load] of [
     [STORE, 'NGroup', 'store', loadStoreConf],
     ['etc/lock_server.0.conf', 'NrGroup', 'lock', loadLockConf],
@@ -272,6 +282,6 @@ test('a JSON file may have # comments, and a # within a string stays', (t) => {
   t.deepEqual(options.warnings, []);
 });
 
-test('the check says that an empty file is empty', (t) => {
+test('the check reports an empty file', (t) => {
   t.regex(checkConfig(STORE, edited(t, STORE, () => '').base).errors.join(), /: is empty;/);
 });

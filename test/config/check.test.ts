@@ -1,3 +1,7 @@
+/**
+ * Tests `checkConfig`, which collects all problems of a configuration, and the program config_check_main, which prints
+ * them.
+ */
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import test, { type ExecutionContext } from 'ava';
@@ -83,12 +87,12 @@ const mistakes: readonly [string, Readonly<Record<string, unknown>>, RegExp][] =
   ],
   ['a count of 0', { queue_infos: [{ ...queue_infos[0], count: 0 }, ...queue_infos.slice(1)] }, /\[0\]\.count: is 0/],
   [
-    'an endless queue_info before the last',
+    'a queue_info with unlimited attempts that is not last in its retry chain',
     { queue_infos: [{ ...queue_infos[0], count: -1 }, ...queue_infos.slice(1)] },
     /pubs\[0\]\.queue_info_ids\[0\]: has count -1, so no item reaches the rest of the chain/,
   ],
   [
-    'a lock renewed too late',
+    'a lock renewal interval that is not shorter than the lease',
     { topic: { topic_id: 7, consumer_lock_interval_s: 30 } },
     /consumer_lock_interval_s: 30 s is/,
   ],
@@ -98,7 +102,7 @@ const mistakes: readonly [string, Readonly<Record<string, unknown>>, RegExp][] =
     /skip_infos\[0\]\.handle_id: there is no handle_id 9/,
   ],
   [
-    'a rate limit of a group that does not consume',
+    'a rate limit for a consumer group that does not consume the pub',
     { freq_infos: [{ pub_id: 2, consumer_group_id: 1, queue_info_id: 2 }] },
     /freq_infos\[0\]\.consumer_group_id: group 1 does not consume pub 2/,
   ],
@@ -160,7 +164,7 @@ test('reports a pub that no store serves', (t) => {
     topicFiles({ 'store.conf': { stores: [{ store_id: 1, addrs: [addr(5100)], pub_ids: [1] }] } }),
   );
   t.deepEqual(errors, [
-    'topic.conf: pubs[1]: no store with a scale above 0 serves pub 2; add it to the pub_ids of one',
+    'topic.conf: pubs[1]: no store with a scale above 0 serves pub 2; add the pub to the pub_ids of a store',
   ]);
 });
 
@@ -277,7 +281,7 @@ test('reports a store or lock server that two topics share, but allows a shared 
   t.regex(errorsWith('store_b.conf', 'lock.conf').join(), /127\.0\.0\.1:7100, which is a lock server of topic "a"/);
 });
 
-test('warns when equal consumers get 0 and 4 of four queues', (t) => {
+test('warns when two consumers of equal weight get very different numbers of queues', (t) => {
   const folder = temporaryFolder(t);
   const runWith = (ranges: readonly string[]) => {
     writeFiles(folder, {
@@ -289,7 +293,7 @@ test('warns when equal consumers get 0 and 4 of four queues', (t) => {
     });
     return run('-f', join(folder, 'global.conf'));
   };
-  // The ring gives these four queues to the second consumer.
+  // The consistent hash ring assigns these four queues to the second consumer.
   const { status, err } = runWith(['1-2', '4', '6']);
   t.is(status, 0);
   t.regex(

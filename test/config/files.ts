@@ -46,7 +46,10 @@ export function topicFiles(changes: Readonly<Record<string, unknown>> = {}): Rec
   };
 }
 
-/** A topic's file: two pubs, a retry chain, two groups. `changes` replaces some of its lists. */
+/**
+ * The contents of a topic file with three queue_infos, two pubs and three consumer groups. `changes` replaces some of
+ * its lists.
+ */
 export function topicFile(changes: Readonly<Record<string, unknown>> = {}): Record<string, unknown> {
   return {
     topic: { topic_id: 7, handle_ids: [1, 2] },

@@ -26,7 +26,7 @@ function failure(t: ExecutionContext, files: Record<string, unknown>): string {
   return error?.message ?? '';
 }
 
-test('both samples load without a warning', (t) => {
+test('all three sample configurations load without a warning', (t) => {
   for (const [path, name, queues] of [
     ['etc/globalconfig.conf', 'test', [0]],
     ['etc/full/globalconfig.conf', 'test', Array.from({ length: 30 }, (_, queue) => queue)],
@@ -91,7 +91,7 @@ test('ignores settings that would disable syncing, with a warning', (t) => {
   t.regex(warnings[1] ?? '', /^topic\.conf: topic\.store_paxos_fsync_interval: 5 is ignored/);
 });
 
-test('the first of two equal ids counts, with a warning', (t) => {
+test('uses the first of two entries with the same id, and warns', (t) => {
   const { pubs } = topicFile();
   const twice = [...(Array.isArray(pubs) ? pubs : []), { pub_id: 1, queue_info_ids: [3], consumer_group_ids: [1] }];
   const { config, warnings } = load(t, topicFiles({ 'topic.conf': topicFile({ pubs: twice }) }));
@@ -119,7 +119,7 @@ test('resolves relative paths against the base folder, and accepts absolute ones
 const address = { ip: '127.0.0.1', port: 5100, paxos_port: 5101 };
 const failures: readonly [string, Record<string, unknown>, RegExp][] = [
   [
-    'a missing file, named by another',
+    'a path to a file that does not exist',
     topicFiles({ 'topic.conf': undefined }),
     /^global\.conf: topic_infos\[0\]\.topic_config_path: names "topic\.conf", but there is no such file; create \/.*topic\.conf/,
   ],
@@ -171,17 +171,17 @@ const failures: readonly [string, Record<string, unknown>, RegExp][] = [
     /^topic\.conf: topic\.topic_id: missing; add it$/,
   ],
   [
-    'a pub without its queue_info',
+    'a pub that names an unknown queue_info',
     topicFiles({ 'topic.conf': topicFile({ queue_infos: [] }) }),
     /^topic\.conf: pubs\[0\]\.queue_info_ids\[0\]: there is no queue_info 1; add it to queue_infos$/,
   ],
   [
-    'a pub without its group',
+    'a pub that names an unknown consumer group',
     topicFiles({ 'topic.conf': topicFile({ consumer_groups: [{ consumer_group_id: 1 }] }) }),
     /^topic\.conf: pubs\[0\]\.consumer_group_ids\[0\]: there is no consumer group 2; add it to consumer_groups$/,
   ],
   [
-    'a group above 64',
+    'a consumer group id above 64',
     topicFiles({ 'topic.conf': topicFile({ consumer_groups: [{ consumer_group_id: 65 }] }) }),
     /consumer_groups\[0\]\.consumer_group_id: 65 is out of range; give a number from 1 to 64/,
   ],
@@ -251,7 +251,7 @@ test('the error for an unknown topic suggests the closest name', (t) => {
   t.is(config.requireTopic('small', at).info.topic_id, 7);
 });
 
-test('a store finds itself by its address', (t) => {
+test('ownStore finds a replica by its address, and refuses an unlisted address or a wrong Paxos port', (t) => {
   const files = loadTopic(t, topicFiles());
   const { store, index } = ownStore(files, { ip: '127.0.0.1', port: 5200, paxos_port: 5201 }, 's.conf');
   t.deepEqual([store.store_id, index], [1, 1]);
@@ -266,7 +266,7 @@ test('a store finds itself by its address', (t) => {
   });
 });
 
-test('a consumer finds itself by its identity', (t) => {
+test('ownConsumer finds a consumer by its ip and port, and refuses an unlisted one', (t) => {
   const files = loadTopic(t, topicFiles());
   t.is(ownConsumer(files, { ip: '127.0.0.1', port: 8001 }, 'c.conf').scale, 100);
   t.throws(() => ownConsumer(files, { ip: '127.0.0.1', port: 8002 }, 'c.conf'), {

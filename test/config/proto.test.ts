@@ -1,3 +1,7 @@
+/**
+ * The .proto files in proto/config describe the configuration files, but the schemas in config/schema.ts parse them.
+ * These tests check that the two agree.
+ */
 import { readFileSync } from 'node:fs';
 import test from 'ava';
 import protobuf from 'protobufjs';

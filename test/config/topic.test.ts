@@ -20,7 +20,7 @@ test('the queues of a queue_info are its ranges in ascending order', (t) => {
   t.deepEqual(topic.queuesOfPub(99), []);
 });
 
-test('a queue belongs to one queue_info, to the last one if several list it', (t) => {
+test('a queue that several queue_infos list belongs to the last of them', (t) => {
   const topic = topicOf({
     queue_infos: [
       { queue_info_id: 1, ranges: ['0-9'] },
@@ -35,8 +35,8 @@ test('a queue belongs to one queue_info, to the last one if several list it', (t
 
 test('an item moves along the retry chain of its pub as deliveries fail', (t) => {
   const topic = topicOf();
-  const walked = [0, 1, 2, 3, 4, 5, 1000].map((count) => topic.queueInfoByCount(1, count)?.queue_info_id);
-  t.deepEqual(walked, [1, 2, 2, 2, 3, 3, 3]);
+  const queue_info_ids = [0, 1, 2, 3, 4, 5, 1000].map((count) => topic.queueInfoByCount(1, count)?.queue_info_id);
+  t.deepEqual(queue_info_ids, [1, 2, 2, 2, 3, 3, 3]);
   t.deepEqual(
     [0, 2, 3].map((count) => topic.queueInfoByCount(2, count)?.queue_info_id),
     [2, 2, undefined],
@@ -44,7 +44,7 @@ test('an item moves along the retry chain of its pub as deliveries fail', (t) =>
   t.is(topic.queueInfoByCount(99, 0), undefined);
 });
 
-test('a queue is valid for the pubs that use it and their groups', (t) => {
+test('a queue is valid for the pubs that use it and their consumer groups', (t) => {
   const topic = topicOf();
   t.true(topic.isValidQueue(20));
   t.true(topic.isValidQueue(20, 2));
@@ -62,7 +62,7 @@ test('a queue that no pub uses is not valid', (t) => {
   t.deepEqual(topic.groupsOfQueue(0), []);
 });
 
-test('the groups of a queue are those of its pubs, without the ignored ones', (t) => {
+test('the consumer groups of a queue are those of its pubs, without the ignored ones', (t) => {
   t.deepEqual(topicOf().groupsOfQueue(20), [1, 2, 3]);
   t.deepEqual(topicOf().groupsOfQueue(0), [1, 2]);
   t.deepEqual(topicOf().groupsOfQueue(5), []);

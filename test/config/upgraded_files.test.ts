@@ -1,4 +1,8 @@
-/** Server processes keep their data and their cluster when release 0.1.0 parsed their files differently. */
+/**
+ * Release 0.1.0 skipped indented lines and names in another letter case, and ended a value at the first space. These
+ * tests start real servers with such files, and check that an upgrade neither loses their data nor keeps them from
+ * joining their cluster.
+ */
 import { existsSync } from 'node:fs';
 import { readFile, rename, rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
@@ -36,7 +40,7 @@ for (const [service, key] of [
   ['stores', 'NGroup'],
   ['locks', 'NrGroup'],
 ] as const) {
-  fullTest(`an indented ${key} leaves a cluster at 100 groups, also on an empty folder`, async (t) => {
+  fullTest(`an indented ${key} is ignored in a cluster of 100 Paxos groups, even on an empty folder`, async (t) => {
     const deployment = await Deployment.forTest(t, { ...LAYOUT, store_groups: 100, lock_groups: 100 });
     const [, kept, replaced] = deployment[service];
     if (kept === undefined || replaced === undefined) throw new Error('a deployment has three replicas');
@@ -53,7 +57,7 @@ for (const [service, key] of [
   });
 }
 
-test.serial('a server starts without a lower-case [admin] section whose port is taken', async (t) => {
+test.serial('a server starts without an admin port if a lower-case [admin] section names a port in use', async (t) => {
   const deployment = await Deployment.forTest(t, LAYOUT);
   const [first, second] = deployment.stores;
   if (first === undefined || second === undefined) throw new Error('a deployment has three replicas');

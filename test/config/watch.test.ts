@@ -117,14 +117,14 @@ test('reloads consecutive changes together when they are valid only as a set', a
 
 test('keeps the previous configuration when files are invalid, and logs and counts the failure once', async (t) => {
   const fixture = watched(t, 20);
-  const heard: string[] = [];
-  t.teardown(config_events.reload_fail.subscribe(({ reason }) => heard.push(reason)));
+  const reasons: string[] = [];
+  t.teardown(config_events.reload_fail.subscribe(({ reason }) => reasons.push(reason)));
   writeFileSync(join(fixture.folder, 'topic.conf'), '{ "topic": { "topic_id": 7, }, "pubs": [');
   await fixture.until(() => fixture.state.reload_failures === 1);
   const { loaded_at_ms } = fixture.state;
   t.deepEqual(fixture.accepted, []);
   t.regex(fixture.lines.at(-1) ?? '', /^error: changed configuration refused.*topic\.conf: is not valid JSON/);
-  t.true(heard.some((reason) => reason.includes('topic.conf')));
+  t.true(reasons.some((reason) => reason.includes('topic.conf')));
   // A different error counts as a new failure.
   writeFiles(fixture.folder, { 'topic.conf': topicWithLimit(0) });
   await fixture.until(() => fixture.state.reload_failures === 2);

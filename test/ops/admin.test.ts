@@ -61,13 +61,13 @@ test('/status has the common and the server-specific fields', async (t) => {
   });
 });
 
-test('other pages and methods are refused', async (t) => {
+test('an unknown path returns 404', async (t) => {
   const get = await start(t, { healthy: true, ready: true });
   t.is((await get('/')).status, 404);
   t.is((await get('/healthz/x')).status, 404);
 });
 
-test('a port in use is a clear error', async (t) => {
+test('listen throws CONFIG with the address if the port is in use', async (t) => {
   const options = {
     host: '127.0.0.1',
     registry: processMetrics(),

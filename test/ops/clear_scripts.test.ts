@@ -1,4 +1,7 @@
-/** log/clear_log.sh and data/clear_data.sh, on a copy of the repository's folders. */
+/**
+ * Tests log/clear_log.sh and data/clear_data.sh, which delete the servers' logs and data unless a server is running.
+ * The scripts run in a temporary copy of the repository's folders.
+ */
 import { spawn, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
 import {
@@ -42,7 +45,7 @@ for (const folder of ['log', 'data']) {
     t.deepEqual(readdirSync(join(root, folder)), [`clear_${folder}.sh`]);
   });
 
-  test(`${script} ignores a shell that will start a server next`, (t) => {
+  test(`${script} does not mistake a shell for a server because its command line names one`, (t) => {
     const root = repository(t);
     const { status, stderr } = spawnSync('sh', ['-c', `${script} && echo bin/store_main`], {
       cwd: root,

@@ -76,7 +76,7 @@ test('invalid options print one line to standard error', async (t) => {
   }
 });
 
-test('a background start returns once the server listens, refuses a second instance, and stops on SIGTERM', async (t) => {
+test('-d returns once the server listens, a second instance is refused, and SIGTERM stops the server', async (t) => {
   const cwd = await folder(t);
   // The combined flag -dc also selects background mode, and the child process must not inherit the -d.
   const started = await run(cwd, '-dc', CONF[1] ?? '');
@@ -117,11 +117,12 @@ test('a new store reports that it is not ready until its peers have started', as
   await until('the store serves', () => log().includes('store_main serves store 1'));
 });
 
-test('a failed background start prints the reason', async (t) => {
+test('-d prints the reason if the server fails to start', async (t) => {
   const cwd = await folder(t);
   t.is((await run(cwd, ...CONF, '-d')).code, 0);
   const pid = pidOf(cwd);
-  // With the same address but another log folder, the port reveals the conflict instead of the pid file.
+  // The second server has another log folder and so another pid file. It fails only when it tries to listen on the same
+  // port.
   const conf = readFileSync(join(cwd, CONF[1] ?? ''), 'utf8');
   writeFileSync(join(cwd, 'etc/other.conf'), conf.replaceAll('store.0', 'other'));
   const { code, stderr } = await run(cwd, '-c', 'etc/other.conf', '-d');

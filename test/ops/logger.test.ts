@@ -60,7 +60,7 @@ test('files are rotated by size, and their number is bounded', async (t) => {
   t.true(files.length <= 3, files.join(' '));
 });
 
-test('a log that cannot be written is a clear error', async (t) => {
+test('throws CONFIG with a remedy if the log folder cannot be created', async (t) => {
   const settings = options(t);
   writeFileSync(join(settings.dir, 'file'), '');
   const error = await t.throwsAsync(openLogger({ ...settings, dir: join(settings.dir, 'file', 'below') }), {

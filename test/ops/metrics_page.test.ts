@@ -63,10 +63,10 @@ test('concurrent scrapes share a page that is no older than their request', asyn
 test('a failing metric fails the current page but not the next one', async (t) => {
   let fails = true;
   const registry = slowRegistry(1, () => {
-    if (fails) throw new Error('no figure');
+    if (fails) throw new Error('collection failed');
   });
   const page = new MetricsPage(registry);
-  await t.throwsAsync(page.text(), { message: 'no figure' });
+  await t.throwsAsync(page.text(), { message: 'collection failed' });
   fails = false;
   t.regex(await page.text(), /^metric_0 1$/m);
 });

@@ -25,7 +25,7 @@ test.serial('collects the heap of a busy store at every second poll', async (t) 
   t.deepEqual(await collectingPolls({}), [2, 4, 6]);
 });
 
-test.serial('minor collections do not replace a full one', async (t) => {
+test.serial('starts a full collection even if V8 has run minor ones', async (t) => {
   t.notDeepEqual(await collectingPolls({}, () => collect({ type: 'minor' })), []);
 });
 

@@ -41,7 +41,7 @@ async function lookalike(t: ExecutionContext, open_file: string): Promise<number
 }
 
 for (const name of ['p_main.pid', 'p_main.INFO']) {
-  test(`a running server that has ${name} open keeps the file`, async (t) => {
+  test(`refuses to replace the pid file of a running server that has ${name} open`, async (t) => {
     const file = path(t);
     const pid = await lookalike(t, join(dirname(file), name));
     writeFileSync(file, `${pid}\n`);
@@ -53,14 +53,14 @@ for (const name of ['p_main.pid', 'p_main.INFO']) {
   });
 }
 
-test('the same program with another configuration file does not block the start', async (t) => {
+test('the same program with another configuration file does not prevent a claim', async (t) => {
   const file = path(t);
   writeFileSync(file, `${await lookalike(t, file)}\n`);
   PidFile.claim(file, 'p_main', 'etc/p.0.conf');
   t.is(readFileSync(file, 'utf8'), `${process.pid}\n`);
 });
 
-test('a stale id that now belongs to a thread does not block the start', async (t) => {
+test('a stale id that now belongs to a thread does not prevent a claim', async (t) => {
   const file = path(t);
   const pid = await lookalike(t, file);
   const thread = readdirSync(`/proc/${pid}/task`).find((id) => Number(id) !== pid);
@@ -70,7 +70,7 @@ test('a stale id that now belongs to a thread does not block the start', async (
   t.is(readFileSync(file, 'utf8'), `${process.pid}\n`);
 });
 
-test('a stale id that now belongs to the same command in another folder does not block the start', async (t) => {
+test('a stale id that now belongs to the same command in another folder does not prevent a claim', async (t) => {
   const file = path(t);
   writeFileSync(file, `${await lookalike(t, path(t))}\n`);
   PidFile.claim(file, 'p_main', 'etc/p.1.conf');
@@ -88,7 +88,7 @@ test('replaces a file with a stale id, the id of an unrelated process, or garbag
   }
 });
 
-test('a file that another process took over stays', (t) => {
+test('release leaves a pid file that another process has overwritten', (t) => {
   const file = path(t);
   const claimed = PidFile.claim(file, 'p_main', 'etc/p.conf');
   writeFileSync(file, '1\n');

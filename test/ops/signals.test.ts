@@ -8,7 +8,8 @@ import test, { type ExecutionContext } from 'ava';
 const LIFECYCLE = new URL('../../src/ts/ops/lifecycle.js', import.meta.url);
 
 /**
- * Sends SIGINT to a server, and again `gap_ms` later by its fake clock during the shutdown. Resolves to its exit code.
+ * Sends SIGINT to a stub server. During the shutdown, advances the server's fake clock by `gap_ms` and sends a second
+ * SIGINT. Resolves to the exit code.
  */
 async function signalTwice(t: ExecutionContext, gap_ms: number): Promise<unknown> {
   const dir = mkdtempSync(join(tmpdir(), 'phxqueue-signals-'));
@@ -33,7 +34,7 @@ async function signalTwice(t: ExecutionContext, gap_ms: number): Promise<unknown
   return code;
 }
 
-test('a signal that is repeated at once counts as one', async (t) => {
+test('a second signal right after the first does not abort the graceful shutdown', async (t) => {
   t.is(await signalTwice(t, 5), 0);
 });
 

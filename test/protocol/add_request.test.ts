@@ -1,3 +1,7 @@
+/**
+ * Tests the scanners that read a few fields of an encoded Add request or item, mostly by comparing them with the
+ * generated protobuf decoder.
+ */
 import test from 'ava';
 import fc from 'fast-check';
 import { PhxError } from '../../src/ts/errors.js';

@@ -47,7 +47,7 @@ test('reads items, cursors and the redirect address, and merges repeated sub-mes
   t.deepEqual(response.redirect_addr, { ip: 'ä', port: 2, paxos_port: 0 });
 });
 
-test('the session of a reply is read', (t) => {
+test('decodes the session field, including its crashes', (t) => {
   const crashes = [
     { cursor_id: 9n, isolated: false },
     { cursor_id: 4n, isolated: true },

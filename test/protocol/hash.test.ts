@@ -17,7 +17,7 @@ test('MurmurHash64A matches the C++ original', (t) => {
   t.is(hashUint64(123n, 0n), 17212048185146527427n);
 });
 
-test('MurmurHash64A of a text gives the Paxos group of a lock key', (t) => {
+test('MurmurHash64A maps known lock keys to their expected Paxos groups', (t) => {
   const groupOf = (key: string): bigint => (murmurHash64A(Buffer.from(key), 0xc70f6907n) >> 32n) % 100n;
   t.is(groupOf('1000-1-1-0'), 34n);
   t.is(groupOf('__scheduler__.__master__'), 4n);

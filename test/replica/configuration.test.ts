@@ -44,7 +44,7 @@ test('refuses a reload with too many replicas, and keeps the old list', async (t
   t.is(configuration.replicas.length, 1);
 });
 
-test('a replica that is removed from the list reports that, and keeps its previous peers', async (t) => {
+test('a replica that is removed from the address list has is_listed false, and keeps its previous peers', async (t) => {
   let changes = 0;
   const { cluster, configuration, change } = await configure(t, 3, () => {
     changes += 1;

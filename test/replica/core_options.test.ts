@@ -8,7 +8,7 @@ for (const [key, optionsOf] of [
   ['store_paxos_master_lease', storeOptions],
   ['lock_paxos_master_lease', lockOptions],
 ] as const) {
-  test(`the lease adapts unless ${key} is set`, (t) => {
+  test(`the lease may vary from 300 to 3000 ms, unless ${key} fixes it`, (t) => {
     const rangeOf = (keys: Readonly<Record<string, number>>): number[] => {
       const context = { file: 'topic.conf', key: '', report: runtimeReporter(() => undefined) };
       const { topic } = TOPIC_CONFIG.read({ topic: { topic_id: 1, ...keys } }, context);

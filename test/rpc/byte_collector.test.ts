@@ -11,7 +11,7 @@ function pieceAt(bytes_before: number): Uint8Array {
 }
 
 test('keep does not copy a complete body unless it would retain a much larger buffer', (t) => {
-  for (const [bytes_before, stays] of [
+  for (const [bytes_before, is_uncopied] of [
     [200, true],
     [60_000, false],
   ] as const) {
@@ -20,7 +20,7 @@ test('keep does not copy a complete body unless it would retain a much larger bu
     collector.keep(piece, BODY.length);
     const body = collector.take();
     t.deepEqual(Buffer.from(body), BODY);
-    t.is(body.buffer === piece.buffer, stays);
+    t.is(body.buffer === piece.buffer, is_uncopied);
   }
 });
 

@@ -21,7 +21,7 @@ export class Backoff {
     this.#next_ms = limits.first_ms;
   }
 
-  /** Returns the next wait in milliseconds, and doubles the following one up to the limit. */
+  /** Returns the next wait in milliseconds, and doubles the wait after that, up to `longest_ms`. */
   next(): number {
     const base_ms = this.#next_ms;
     this.#next_ms = Math.min(base_ms * 2, this.#limits.longest_ms);

@@ -87,7 +87,10 @@ export const CONSOLE_OUTPUT: CommandOutput = {
 const HELP_OPTION: Option = { type: 'boolean', short: 'h', description: 'Print this help.' };
 const HELP_COLUMNS = 100;
 
-/** Checks a command table, and keeps the literal types of its options for `Parsed`. */
+/**
+ * Returns `command` unchanged. The call makes the compiler check the table and keep the literal types of its options
+ * for `Parsed`.
+ */
 export function defineCommand<const O extends Options>(command: Command<O>): Command<O> {
   return command;
 }

@@ -1,4 +1,4 @@
-/** File system helpers that the log, the servers and the consumer share. */
+/** File system helpers that the write-ahead log, the servers and the consumer share. */
 import { open, realpath, stat } from 'node:fs/promises';
 import { constants } from 'node:os';
 import { dirname } from 'node:path';
@@ -21,7 +21,8 @@ export function systemCode(error: unknown): unknown {
 
 /**
  * Syncs a folder and its ancestors on the same file system, so that its path and the names in it survive a power cut.
- * Every ancestor is synced, because another program or an interrupted start may have just created it.
+ * Every ancestor is synced, because another program, or an earlier run of this one that crashed, may have created it
+ * without syncing it.
  */
 export async function syncFolderAndAncestors(folder: string): Promise<void> {
   let path = await realpath(folder);

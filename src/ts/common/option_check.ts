@@ -28,7 +28,10 @@ export class NameCheck {
   readonly #known: ReadonlySet<string>;
   readonly #warn: Warn;
   readonly #reported = new Set<string>();
-  /** The name that was last checked at each position, so that objects of one shape cost one comparison per property. */
+  /**
+   * The property name that was last checked at each position. Callers usually pass objects with the same properties in
+   * the same order, so one comparison replaces the look-up in `#known`.
+   */
   readonly #recent: string[] = [];
 
   /** `kind` describes a name in the warning, for example "item field". */

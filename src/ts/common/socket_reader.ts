@@ -1,9 +1,10 @@
 /**
  * Reads accepted sockets into one shared buffer.
  *
- * By default Node.js allocates 64 KiB for every read, which costs a store more than processing a small request. The
- * `onread` option of `net.connect` avoids that, but accepted sockets have no such option. This file therefore sets the
- * internal fields that `onread` would set, and falls back to 'data' events if a Node.js release lacks them.
+ * By default Node.js allocates 64 KiB for every read, which takes a store more CPU time than processing a small
+ * request. The `onread` option of `net.connect` avoids that, but accepted sockets have no such option. This file
+ * therefore sets the internal fields that `onread` would set, and falls back to 'data' events if a Node.js release
+ * lacks them.
  */
 import type { Socket } from 'node:net';
 

@@ -11,7 +11,8 @@ export interface Tokens {
 
 /**
  * A token bucket that refills evenly at a rate per minute. Its capacity is one second's worth of tokens, and at least
- * one token. It starts empty, so that frequent restarts cannot exceed the rate.
+ * one token. It starts empty, because a process that restarts often would otherwise get a full bucket each time and
+ * exceed the rate.
  */
 export class TokenBucket {
   #limit_per_min: number;

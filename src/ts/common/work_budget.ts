@@ -4,12 +4,15 @@ import { setImmediate as nextTurn } from 'node:timers/promises';
  * Limits the work done in one event loop callback. Awaiting a promise that is already fulfilled lets no timer or socket
  * run, so a loop over in-memory data would block the event loop until it ends, and leases would expire.
  *
- * All waiting callers resume in the next turn, each in its own callback. A limit for the whole turn would starve them
- * when other work makes turns long.
+ * All waiting callers resume in the next turn of the event loop, each in its own callback with a new budget. The budget
+ * is not per turn, because the callers would then make little progress whenever other work makes the turns long.
  */
 export class WorkBudget {
   readonly #work_max: number;
-  /** The work since the last wait. It may span several callbacks, which only makes the next caller wait early. */
+  /**
+   * The work since the last wait. The sum may include work of earlier callbacks. That is harmless: a caller then waits
+   * sooner than necessary.
+   */
   #spent = 0;
   #waiting = 0;
 

@@ -27,7 +27,7 @@ export interface CheckResult {
   readonly errors: readonly string[];
   /** Settings that are legal but probably unintended. */
   readonly warnings: readonly string[];
-  /** Valid here, but refused or misread by the programs of the C++ original. */
+  /** Settings that this project accepts, but that the programs of the C++ original refuse or misread. */
   readonly cpp_problems: readonly string[];
   /** One summary line for each topic that was checked. */
   readonly checked: readonly string[];
@@ -149,7 +149,10 @@ function checkConsumer(path: string, options: CheckOptions): Findings {
   return consumer === undefined ? found : { consumer, ...found };
 }
 
-/** Checks the global configuration that a server's file names. `checkListed` may throw PhxError CONFIG. */
+/**
+ * Checks the global configuration that a server's file names. `checkListed` verifies that the topic lists this server,
+ * and may throw PhxError CONFIG.
+ */
 function checkServer(
   conf: { readonly file: string; readonly topic: string; readonly global_config_path: string },
   topic_key: string,

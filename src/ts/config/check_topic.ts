@@ -121,7 +121,7 @@ function checkPubs({ topic, stores }: TopicFiles, at: LocateKey, report: Reporte
     }
     if (!stores.some((store) => servesPub(store, pub.pub_id) && store.scale > 0)) {
       const problem = `no store with a scale above 0 serves pub ${pub.pub_id}`;
-      report.strictError(at(key), problem, 'add it to the pub_ids of one');
+      report.strictError(at(key), problem, 'add the pub to the pub_ids of a store');
     }
   }
 }
@@ -249,7 +249,8 @@ export function checkSharedEndpoints(topics: readonly TopicFiles[], report: Repo
   const taken = new Map<string, { readonly service: Listener['service']; readonly topic: string }>();
   for (const files of topics) {
     const topic = files.info.topic_name;
-    // One line per service is enough: a copied file repeats every address.
+    // Report only one address per service, because a server list that was copied from another topic conflicts in every
+    // address.
     const reported = new Set<string>();
     for (const { service, endpoint, location } of listenersOf(files)) {
       const other = taken.get(endpoint);

@@ -2,7 +2,8 @@
  * The building blocks of the schemas. A field converts a raw value from a configuration file to a typed value. It sends
  * every problem to the reporter and, unless the reporter throws, continues with the default.
  *
- * scripts/docs/configuration.mjs derives the documented types and ranges from the remedies in these error messages.
+ * scripts/docs/configuration.mjs derives the documented types and ranges from the `fix` texts of the errors in this
+ * file, so rewording one can change docs/reference/configuration.md.
  */
 import { isIPv4 } from 'node:net';
 import { nearestName } from '../common/nearest.js';
@@ -148,7 +149,8 @@ export function rawText(fallback = ''): Field<string> {
 }
 
 /**
- * A string. If it is not valid UTF-8, it is reported but kept as decoded, because data may be stored under that name.
+ * A string. If it is not valid UTF-8, it is reported but kept as decoded, because a server may already have stored data
+ * under the garbled name.
  */
 export function text(fallback = ''): Field<string> {
   const raw = rawText(fallback);
@@ -184,7 +186,10 @@ export function choice<const Word extends string>(words: readonly Word[], fallba
   };
 }
 
-/** A dotted IPv4 address: the hash rings of the clients are computed from its four bytes. */
+/**
+ * A dotted IPv4 address. A host name is not allowed, because clients compute their consistent hash rings from the
+ * address's four bytes.
+ */
 export function ipv4(fallback = ''): Field<string> {
   return {
     absent: () => fallback,

@@ -61,7 +61,7 @@ export function runtimeReporter(onWarning: (line: string) => void): Reporter {
   };
 }
 
-/** Ignores every problem. Used for trial parses. */
+/** Ignores every problem. Use it to read a file whose problems are reported elsewhere or do not matter. */
 export const SILENT_REPORTER: Reporter = { error: () => {}, strictError: () => {}, warning: () => {} };
 
 /** The reporter of `checkConfig`. It collects all problems and never throws. */

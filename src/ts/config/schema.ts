@@ -1,7 +1,7 @@
 /**
  * The schemas of the global file and the five topic files. docs/reference/configuration.md is generated from them;
  * describe a new key in scripts/docs/configuration.template. Defaults are those of the C++ original unless a comment
- * explains the difference.
+ * explains the difference. An extension is a key that the C++ original lacks.
  */
 import { WIRE_CURSOR_NONE } from '../protocol/limits.js';
 import {
@@ -24,7 +24,10 @@ import {
 } from './fields.js';
 import { QUEUE_RANGES } from './queue_ranges.js';
 
-/** The largest `items_byte_size_limit`. An Add must fit comfortably into a log segment. */
+/**
+ * The largest `items_byte_size_limit`. An Add request must fit comfortably into one segment file of the write-ahead
+ * log.
+ */
 export const ITEMS_BYTES_MAX = 16 * 1024 * 1024;
 /** The largest consumer group id. Each consumer group is one bit of a 64-bit mask. */
 export const CONSUMER_GROUP_ID_MAX = 64;
@@ -50,13 +53,15 @@ const TOPIC_INFO = message({
 /** Schema of the global file. */
 export const GLOBAL_CONFIG = message({ topic_infos: required(list(TOPIC_INFO)) });
 
-// The C++ default of 0 means that the store or consumer is never chosen, which is never the intent.
-const OWN_SCALE = int32(100);
+// `scale` is the weight of a store or consumer. It defaults to 100, because with the C++ default of 0 the store would
+// receive no items and the consumer no queues.
+const SCALE_NUMBER = int32(100);
+/** Reads `scale`, and reports a missing one as a problem for the programs of the C++ original. */
 const SCALE: Field<number> = {
-  read: OWN_SCALE.read,
+  read: SCALE_NUMBER.read,
   absent: (at) => {
     at.report.cppProblem?.(at, 'is missing, which the C++ original reads as 0', 'add it');
-    return OWN_SCALE.absent(at);
+    return SCALE_NUMBER.absent(at);
   },
 };
 const STORE_ADDR = message({
@@ -103,8 +108,9 @@ const TOPIC = message({
   store_get_loop_max_time_ms: duration('ms', 20),
   store_paxos_propose_timeout_ms: duration('ms', 1500, { min: 1 }),
   store_paxos_max_hold_threads: int32(200),
-  // The C++ default is 5000, which delays failover by as much. A short lease is cheap here, because leases are renewed
-  // outside the log. If the key is not set (null), the lease starts at 300 ms and adapts.
+  // The C++ default is 5000 ms, and a failover must wait for the lease to expire. A short lease is cheap here, because
+  // leases are renewed outside the log. If the key is not set (null), the lease starts at 300 ms and the master adjusts
+  // it at run time.
   store_paxos_master_lease: optional(duration('ms', 300, { min: 100, max: 600_000 })),
   store_paxos_propose_wait_time_threshold_ms: duration('ms', 800),
   store_paxos_log_sync: flag(1),
@@ -114,12 +120,14 @@ const TOPIC = message({
   store_paxos_oss_attr_id: int32(),
   store_paxos_oss_attr_id_usetime: int32(),
   store_paxos_hold_log_count: int32(100_000),
-  // Extensions: the retention of acknowledged items for replays, and of items that a consumer group never polled.
+  // Extensions. The first two keys limit how many acknowledged items are kept for replays. The third limits how long
+  // items are kept for a consumer group that has never polled.
   store_hold_s: duration('s', 0, { min: 0 }),
   store_hold_bytes: size('bytes', 268_435_456, { min: 0 }),
   store_unconsumed_hold_s: duration('s', 0, { min: 0 }),
-  // Extensions: a store's memory for dead letters and delayed items, over all Paxos groups. Both are written to
-  // checkpoints, which are limited to 256 MiB per Paxos group.
+  // Extensions: a store's memory for dead letters and for delayed items, over all Paxos groups. Checkpoints contain the
+  // dead letters and the delayed items, so the two maximums together must stay below the checkpoint limit of 256 MiB
+  // per Paxos group.
   store_dead_letter_bytes: size('bytes', 67_108_864, { min: 0, max: 100_000_000 }),
   store_delayed_bytes: size('bytes', 67_108_864, { min: 0, max: 100_000_000 }),
 
@@ -131,27 +139,30 @@ const TOPIC = message({
   // Extensions. In the C++ original, a handler that hangs blocks its queue forever.
   consumer_handler_deadline_ms: duration('ms', 300_000),
   consumer_handler_grace_ms: duration('ms', 10_000),
-  // Extension. In the C++ original, the queues of a dead consumer wait for it unless there is a scheduler.
+  // Extension. In the C++ original, the queues of a dead consumer stay unserved until it restarts, unless there is a
+  // scheduler.
   consumer_takeover_s: duration('s', 10, { min: 0, max: 86_400 }),
 
   producer_retry_switch_store: flag(1),
   producer_nretry_raw_add: int32(0, { max: 100 }),
   producer_retry_switch_queue: flag(1),
+  // The C++ default is 20 ms. Waiting for more items adds latency, and high throughput does not need it.
   producer_batch_delay_time_ms: duration('ms', 0),
 
-  // The defaults reassign a dead consumer's queues within 30 s: scheduler_hash_keep_time_s to detect it, one balance
-  // interval to change the weights, and this interval for the other consumers to fetch them. The C++ defaults (20, 60
-  // and 10 s) add up to 90 s.
+  // The defaults reassign a dead consumer's queues within 30 s: scheduler_hash_keep_time_s to detect the death,
+  // scheduler_load_balance_interval_s to change the weights, and this interval for the other consumers to fetch the new
+  // weights. The C++ defaults (20, 60 and 10 s) add up to 90 s.
   scheduler_get_scale_interval_s: duration('s', 3, { min: 1 }),
   scheduler_strict: int32(0),
   scheduler_max_load: int32(80),
   scheduler_max_mean_load_percent: percent(150),
   scheduler_max_init_weight_percent: percent(200),
   scheduler_load_sticky: int32(5),
-  // The C++ default of 500 is half a sample consumer's weight, so load would never change a weight.
+  // The scheduler skips a rebalancing unless the weights change by more than this on average. The consumers in etc/
+  // have a weight of 1000, so the C++ default of 500 would skip all but the largest corrections.
   scheduler_weight_sticky: int32(50),
   scheduler_load_balance_interval_s: duration('s', 2, { min: 1 }),
-  // The C++ default of 20 delays scheduler failover by as much.
+  // The C++ default is 20 s, and another scheduler can take over only after the leader's lock has expired.
   scheduler_lock_lease_time_s: duration('s', 5, { min: 1 }),
   scheduler_renew_lock_interval_s: duration('s', 5),
   scheduler_hash_keep_time_s: duration('s', 20, { min: 1 }),
@@ -187,7 +198,8 @@ const QUEUE_INFO = message({
   freq_limit: int32(),
   freq_interval: int32(),
   sleep_us_per_get: duration('us', 0),
-  // The C++ default of 1 s pauses a consumer for 1 to 2 s after a failover that takes only about half a second.
+  // With the C++ default of 1 s, a consumer would pause for 1 to 2 s when a store fails over, although the failover
+  // takes only about half a second.
   sleep_us_on_get_fail: duration('us', 200_000),
   sleep_us_on_get_no_item: duration('us', 200_000),
   sleep_us_on_get_size_too_small: duration('us', 20_000),
@@ -253,7 +265,10 @@ export type SchedulerConfig = ValueOf<typeof SCHEDULER>;
 export type Topic = ValueOf<typeof TOPIC>;
 /** A set of queues and the settings for serving them. */
 export type QueueInfo = ValueOf<typeof QUEUE_INFO>;
-/** A pub: its retry chain and the consumer groups that receive its items. */
+/**
+ * A pub, which is a destination for producers. It lists the queue_infos that a failing item passes through (the retry
+ * chain), and the consumer groups that receive its items.
+ */
 export type Pub = ValueOf<typeof PUB>;
 /** The settings of a consumer group. */
 export type ConsumerGroup = ValueOf<typeof CONSUMER_GROUP>;

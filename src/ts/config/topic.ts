@@ -1,4 +1,10 @@
-/** The loaded configuration of one topic, and lookups in it. */
+/**
+ * The loaded configuration of one topic, and lookups in it.
+ *
+ * A queue_info is a set of queues with common settings. A pub is a destination for producers; its retry chain lists the
+ * queue_infos that a failing item passes through. A skip rule selects items that are acknowledged without being
+ * handled.
+ */
 import { queuesOfRanges } from './queue_ranges.js';
 import type { ConfigLocation, Reporter } from './report.js';
 import type {
@@ -143,7 +149,7 @@ export class TopicConfig {
     return queues[rank % queues.length];
   }
 
-  /** All queues of a pub's chain, each once, in the order of the chain. */
+  /** All queues of a pub's retry chain, each once, in the order of the chain. */
   queuesOfPub(pub_id: number): readonly number[] {
     return [...new Set(this.#pubs.get(pub_id)?.queue_info_ids.flatMap((info_id) => this.queuesOf(info_id)))];
   }

@@ -50,7 +50,7 @@ export class ConfigWatch {
   #settle_timer: NodeJS.Timeout | undefined;
   readonly #watchers: FSWatcher[] = [];
   #config: GlobalConfig;
-  /** The fingerprint of the files when they were last read. */
+  /** The files' fingerprint (inode, times and size) when they were last read. */
   #last_fingerprint: string;
   #loaded_at_ms = Date.now();
   #reloads = 0;
@@ -83,7 +83,8 @@ export class ConfigWatch {
   }
 
   /**
-   * Schedules a reload if the files changed. Also retries after a refusal, whose cause may lie in an unwatched file.
+   * Schedules a reload if the files changed. After a refused reload it schedules one in any case, because the error may
+   * be in a newly named file, which is not watched yet.
    */
   #poll(): void {
     if (this.#settle_timer !== undefined) return;
@@ -163,7 +164,7 @@ export class ConfigWatch {
     for (const folder of new Set(this.#files().map((file) => dirname(file)))) {
       try {
         const watcher = watch(folder, { persistent: false }, () => this.#poll());
-        // Polling still detects changes.
+        // A failed watcher can simply be closed, because polling still detects changes.
         watcher.on('error', () => watcher.close());
         this.#watchers.push(watcher);
       } catch (error) {

@@ -48,7 +48,7 @@ export class AdminServer {
     this.#metrics = new MetricsPage(options.registry);
     const limits = { maxHeaderSize: HEADER_BYTES_MAX, requestTimeout: REQUEST_MS_MAX, headersTimeout: REQUEST_MS_MAX };
     this.#http = createServer(limits, (request, response) => this.#serve(request, response));
-    // Otherwise Node.js drops the reply to a client that half-closes. It has no documented option for this.
+    // Without this undocumented property, Node.js drops the reply to a client that has closed its sending side.
     Reflect.set(this.#http, 'httpAllowHalfOpen', true);
     this.#http.maxConnections = CONNECTIONS_MAX;
   }

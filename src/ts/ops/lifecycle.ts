@@ -65,7 +65,7 @@ export interface ServerProgram<Conf extends LifecycleConf> extends ServerDescrip
   readonly start: (conf: Conf, context: ServerContext) => Promise<RunningServer>;
 }
 
-/** The IPC message with which a background server reports its start to the parent process. */
+/** The IPC message with which a background server tells its parent process whether it has started. */
 type StartReport = { readonly listening: string } | { readonly failed: string };
 
 /** Runs a server program with its command-line arguments. Sets the exit code; resolves when the server has started. */
@@ -108,8 +108,8 @@ class ServerProcess<Conf extends LifecycleConf> {
       const level = this.#args.level ?? conf.log.level;
       const log = await openLogger({ ...conf.log, level, program: name });
       this.#pid_file = PidFile.claim(join(conf.log.dir, `${name}.pid`), name, this.#args.conf);
-      // Set this only after claiming the pid file: a refused second instance must not write FATAL to the first one's
-      // log.
+      // Set `#log` only after the pid file is claimed. If the same server is already running, the claim throws, and
+      // `#fail` must not write that error to the running server's log.
       this.#log = log;
       const { logger } = log;
       if (!this.#pid_file.written) logger.warn('cannot write the pid file: the disk is full');

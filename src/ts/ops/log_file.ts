@@ -22,7 +22,7 @@ export interface LogFileOptions {
 
 /**
  * A log file that is rotated by size. If the disk is slow, full or broken, it drops lines rather than using up memory
- * or crashing the process. That is safe because durability depends only on the write-ahead log.
+ * or crashing the process. No queue data is lost by that, because this file holds only diagnostic messages.
  */
 export class LogFile {
   readonly #options: LogFileOptions;

@@ -17,8 +17,8 @@ export function processMetrics(): Registry {
 }
 
 /**
- * Registers the counter `<name>_total` with the values of the gauge `name`. Use it for a count that was released as a
- * gauge: the gauge stays for existing dashboards.
+ * Registers the counter `<name>_total` with the values of the gauge `name`. Use it for an ever-growing count that an
+ * earlier release exported as a gauge. The gauge is kept, because existing dashboards query it.
  */
 export function mirrorAsCounter(registry: Registry, name: string): void {
   const gauge = gaugeNamed(registry, name);
@@ -35,12 +35,16 @@ export function mirrorAsCounter(registry: Registry, name: string): void {
   });
 }
 
-/** Node.js records the whole time between two samples, so an idle process would report a lag of one interval. */
+/**
+ * Makes a lag gauge subtract the sampling interval. Node.js records the whole time between two samples, so an idle
+ * process would otherwise report a lag of one interval.
+ */
 function subtractSampleInterval(gauge: Gauge): void {
   const set = gauge.set.bind(gauge);
   gauge.set = (labels: unknown, interval_s?: number): void => {
     const lag_s = (interval_s ?? Number(labels)) - LOOP_SAMPLE_MS / 1_000;
-    // Without a sample since the last scrape, the mean is NaN and the minimum is centuries.
+    // Without a sample since the last scrape, Node.js reports a mean of NaN and a minimum of hundreds of years. Report
+    // 0 instead.
     set(lag_s > 0 && lag_s < process.uptime() ? lag_s : 0);
   };
 }

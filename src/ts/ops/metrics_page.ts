@@ -1,7 +1,7 @@
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import type { Registry } from 'prom-client';
 
-/** Rendering yields to the event loop after the first metric that ends beyond this time. */
+/** Once rendering has run for this long, it finishes the current metric and yields to the event loop. */
 const SLICE_MS = 2;
 
 /**
@@ -12,7 +12,7 @@ const SLICE_MS = 2;
 export class MetricsPage {
   readonly #registry: Registry;
   #last_render: Promise<unknown> = Promise.resolve();
-  /** The page to render after the current one. All callers that arrived since the current one began share it. */
+  /** The result of the next rendering, which has not begun yet. All callers that arrive before it begins share it. */
   #next: Promise<string> | null = null;
 
   constructor(registry: Registry) {

@@ -4,7 +4,7 @@
  */
 const POLL_MIN_MS = 5_000;
 const POLL_MAX_MS = 15_000;
-/** A larger heap is left to V8: the cost of a collection grows with it. */
+/** No collection is started for a larger heap, because a collection takes longer as the heap grows. */
 export const GC_HEAP_BYTES_MAX = 64 * 1024 * 1024;
 
 /** The dependencies of `PeriodicGc`. */
@@ -21,14 +21,14 @@ export interface PeriodicGcOptions {
 
 /**
  * Keeps a store's memory steady by starting full garbage collections. For throughput at full load, V8 may let the heap
- * triple between collections. At lower loads that takes minutes, during which dead objects and their buffers grow to a
- * third of the process's memory. See docs/optimisations.md.
+ * triple between collections. At lower loads the heap needs minutes to triple, during which dead objects and their
+ * buffers grow to a third of the process's memory. See docs/optimisations.md.
  */
 export class PeriodicGc {
   readonly #options: PeriodicGcOptions;
   /**
-   * An unreachable object from the last poll. Only a full collection clears a WeakRef, so this shows whether one has
-   * run. Null after a poll that started a collection.
+   * An unreachable object from the last poll. Only a full collection clears a WeakRef, so a cleared reference shows
+   * that V8 has run a full collection since then. Null after a poll that started a collection.
    */
   #canary: WeakRef<object> | null = null;
   #work = 0;

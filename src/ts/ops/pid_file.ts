@@ -17,7 +17,10 @@ import { PhxError } from '../errors.js';
 /** How long `ps` may take on a system without /proc. */
 const PS_TIMEOUT_MS = 5_000;
 
-/** `<program>.pid` in the log folder. It names the server's process, which keeps it open as proof of ownership. */
+/**
+ * `<program>.pid` in the log folder. The file holds the server's process id. The server keeps the file open, which
+ * distinguishes it from a process that merely reuses the id.
+ */
 export class PidFile {
   readonly #path: string;
   #descriptor: number | null;
@@ -47,7 +50,8 @@ export class PidFile {
       return new PidFile(path, descriptor);
     } catch (error) {
       if (descriptor !== null) closeSync(descriptor);
-      // The server must start on a full disk, because it can free space. The lock on its data folder still applies.
+      // A full disk must not prevent startup, because a running server can free space. The lock on the data folder
+      // still keeps a second server out.
       if (!isDiskFull(error)) throw error;
       return new PidFile(path, null);
     }
@@ -78,7 +82,8 @@ function isServer(pid: number, path: string, program: string, conf: string): boo
   const files = openFiles(pid);
   // The open files of another user's process are hidden, so only the command line can decide.
   if (files === null) return basename(words[0] ?? '').startsWith('node');
-  // Release 0.1.0 keeps only its log open, not the pid file.
+  // During an upgrade the running server may be of release 0.1.0, which keeps its log open but not its pid file. Either
+  // open file therefore counts.
   const folder = realpathSync(dirname(path));
   return [basename(path), `${program}.INFO`].some((name) => files.includes(join(folder, name)));
 }

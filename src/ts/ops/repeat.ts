@@ -1,4 +1,4 @@
-/** How often the interval is re-read, which is also the precision of the timer. */
+/** How often `repeat` calls `interval_ms` and checks whether `run` is due. This is also the precision of its timing. */
 const CHECK_MS = 1_000;
 
 /** Calls `run` periodically until it is stopped. `interval_ms` may return a different interval at any time. */

@@ -122,7 +122,7 @@ export function parseServerArguments(server: ServerDescription, argv: readonly s
     // The table cannot mark -c as required, because -v works without it.
     if (conf === null) throw new UsageError('-c/--conf is required');
     const given = Object.entries(switches).flatMap(([name, value]) => (value === true ? [name] : []));
-    // An empty level, as an unset shell variable gives, means 0.
+    // An empty level means 0, so that `-l "$LEVEL"` works when the shell variable is unset.
     const number = level === null ? null : Number(parseInteger('-l/--level', level.trim() || '0', 0, 3));
     return { conf, daemon, level: number, switches: new Set(given) };
   } catch (error) {

@@ -121,12 +121,12 @@ export class ItemScan implements ItemFields {
     return bigintOf(this.#groups_low, this.#groups_high);
   }
 
-  /** The mask of consumer groups 1 to 32. */
+  /** The low half of the bit mask `consumer_group_ids`: consumer groups 1 to 32. */
   get groups_low(): number {
     return this.#groups_low;
   }
 
-  /** The mask of consumer groups 33 to 64. */
+  /** The high half of the bit mask `consumer_group_ids`: consumer groups 33 to 64. */
   get groups_high(): number {
     return this.#groups_high;
   }

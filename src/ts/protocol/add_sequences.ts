@@ -9,7 +9,7 @@ export interface AddSequences {
   readonly producer: string;
   /** The producer will not send a lower sequence number to this queue again. */
   readonly settled_below: number;
-  /** Covers all items, in their order. */
+  /** The sequence numbers of all the request's items, in item order. */
   readonly runs: readonly SequenceRun[];
 }
 

@@ -32,7 +32,10 @@ export interface FetchedItem extends QItem {
 /** A decoded reply to a Get. */
 export interface GetResponse extends Omit<WireGetResponse, 'items' | 'session'> {
   items: FetchedItem[];
-  /** Absent if the Get had no `process_id`, or if the store does not support sessions. */
+  /**
+   * Tells the consumer process whether it or another process serves the queue. Absent if the Get had no `process_id`,
+   * or if the store does not support that field.
+   */
   session?: Session;
 }
 

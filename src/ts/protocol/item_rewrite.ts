@@ -1,4 +1,7 @@
-/** Re-encodes an item for a retry, a dead letter or a redrive without losing fields that this release does not know. */
+/**
+ * Re-encodes an item when it is retried, stored as a dead letter or enqueued again from one, without losing fields that
+ * this release does not know.
+ */
 import { QItemTag } from './generated/types.js';
 import { encode, type FetchedItem, type QItem } from './messages.js';
 import { WireReader } from './wire_reader.js';

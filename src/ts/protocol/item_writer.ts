@@ -38,7 +38,8 @@ const [LOW, HIGH] = new Uint8Array(new Uint32Array([1]).buffer)[0] === 1 ? [0, 1
 const u32 = new Uint32Array(u64.buffer);
 
 /**
- * Caches the encoding of the fields that the items of one millisecond usually share, which is most of their overhead.
+ * Caches the encoding of the fields that items enqueued in the same millisecond usually share. These fields make up
+ * most of an item's bytes apart from its payload.
  */
 class CommonFields {
   readonly #now_ms: number;
@@ -121,7 +122,8 @@ export function writeItem(item: NewItem): Uint8Array {
 // Each function below writes at offset `start` and returns the offset after its output.
 
 /**
- * Writes the length of the content in [start, end) before it. One byte is reserved; a longer varint moves the content.
+ * Writes the length of the content in [start, end) in front of that content. The caller has reserved one byte for it.
+ * If the length needs more bytes, the content is moved up.
  */
 function backfillLength(target: Buffer, start: number, end: number): number {
   const length = end - start;

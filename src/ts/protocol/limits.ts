@@ -8,5 +8,8 @@ export const WIRE_CURSOR_NONE = UINT64_MAX;
 export const ADDS_MAX = 256;
 /** Maximum number of Gets in one GetMany. */
 export const GETS_MAX = 64;
-/** Lower bound and first value of a client's adaptive connect timeout, in milliseconds. */
+/**
+ * A client's initial connect timeout, in milliseconds. The timeout grows for distant servers, and never falls below
+ * this value.
+ */
 export const CONNECT_TIMEOUT_MS = 200;

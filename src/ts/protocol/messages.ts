@@ -29,7 +29,10 @@ export type Init<T> = T extends Uint8Array | bigint | number | string | boolean 
     ? readonly Init<Element>[]
     : { readonly [Field in keyof T]?: Init<T[Field]> | undefined };
 
-/** Values of `GetRequest.session_state`: how the sender's previous Get ended, or that this Get is its last one. */
+/**
+ * Values of `GetRequest.session_state`: the sending process has no session with the store yet (JOINING), serves the
+ * queue (SERVING), waits while another process serves it (STANDBY), or is shutting down (LEAVING).
+ */
 export const SessionState = { JOINING: 0, SERVING: 1, STANDBY: 2, LEAVING: 3 } as const;
 
 /**
@@ -54,7 +57,8 @@ export function encode<Name extends MessageName>(name: Name, message: Init<Messa
 }
 
 /**
- * Creates a reader that keeps all 64 bits, even if the application turned off Long support in the shared protobufjs.
+ * Creates a reader that keeps all 64 bits, even if the application turned off Long support in the protobufjs module
+ * that it shares with this library.
  */
 function readerOf(bytes: Uint8Array): protobuf.Reader {
   const reader = protobuf.Reader.create(bytes);

@@ -61,9 +61,9 @@ export class StoreRing<Store extends RingStore> {
   /**
    * Returns the store for a key from `storeKey`, or undefined if there are no stores.
    *
-   * A first attempt goes to the owner of the key. A retry goes to the store, among those not in `tried`, whose own next
-   * point after the key is numerically smallest. If no untried store has a point, the key modulo the number of stores
-   * is used as an index.
+   * A first attempt goes to the owner of the key. A retry goes to the store, among those not in `tried`, whose first
+   * point at or after the key (wrapping around) is numerically smallest. If no untried store has a point, the key
+   * modulo the number of stores is used as an index.
    */
   select(key: bigint, tried: ReadonlySet<Store> = new Set()): Store | undefined {
     if (this.stores.length === 0) return undefined;
@@ -103,8 +103,9 @@ export function storeKey(topic_id: number, uin: bigint, attempt: number | null):
 }
 
 /**
- * Returns a number that, modulo the number of queues in a queue_info, selects the queue of an ordering key. `attempt`
- * counts from 0 if retries switch queues (`producer_retry_switch_queue`), and is always 0 otherwise.
+ * Returns a number that, modulo the number of queues in a queue_info (a set of queues with common settings), selects
+ * the queue of an ordering key. `attempt` counts from 0 if retries switch queues (`producer_retry_switch_queue`), and
+ * is always 0 otherwise.
  */
 export function queueRank(topic_id: number, uin: bigint, attempt: number): number {
   return crc32Int32(topic_id, crc32Uint64(uin, 0)) + attempt;

@@ -43,14 +43,14 @@ export interface ReplicaConfigurationOptions<Listed extends ReplicaSet> {
 }
 
 /**
- * Holds the last accepted configuration. A running replica cannot change its replica number, so the previous address
- * list stays in effect if a reload moves or removes this replica.
+ * Holds the last accepted configuration. A replica's number is its position in the address list and cannot change while
+ * the replica runs, so the previous address list stays in effect if a reload moves or removes this replica.
  */
 export class ReplicaConfiguration<Listed extends ReplicaSet> {
   readonly #options: ReplicaConfigurationOptions<Listed>;
   readonly #watch: ConfigWatch;
   #files: TopicFiles;
-  /** The last version of the set that listed this replica under its current number. */
+  /** The last version of the replica set that listed this replica under its current number. */
   #set: Listed | null;
   /** True if the newest files list the set without this replica. */
   #is_removed = false;
@@ -125,8 +125,8 @@ export class ReplicaConfiguration<Listed extends ReplicaSet> {
   }
 
   /**
-   * A replica counts as removed only if one of its current peers is still listed. A list with none of them is a mistake
-   * or describes a future cluster.
+   * A replica counts as removed only if one of its current peers is still listed. A list without any of the current
+   * replicas is a mistake or describes a future cluster, and must not make every replica stop leading.
    */
   #isRemoved(fresh: TopicFiles): boolean {
     const running = this.#set;

@@ -1,4 +1,8 @@
-/** Resolves the settings that release 0.1.0 parsed differently and that can be checked only over the network. */
+/**
+ * Decides two settings of a server file that can be checked only over the network: the number of Paxos groups and the
+ * admin port. Release 0.1.0 skipped indented lines and names in another letter case. A file that worked with that
+ * release must keep working after an upgrade, even if a skipped line holds an unusable value.
+ */
 
 import { connect } from 'node:net';
 import type { Logger } from '../common/logger.js';
@@ -12,7 +16,10 @@ import { encodeHello, HelloReplyReader } from '../paxos/transport/handshake.js';
 
 /** How long a peer may take to answer, in milliseconds. */
 const PROBE_TIMEOUT_MS = 5_000;
-/** The peer rejects the probe before it reads the report, so the report only has to be well-formed. */
+/**
+ * A placeholder for the ids with which `askGroups` describes this replica in its handshake. The peer rejects that
+ * handshake before it uses the ids, so they only have to be well-formed.
+ */
 const PROBE_ID = '0000000000000000';
 
 interface Cluster {
@@ -35,8 +42,8 @@ export async function confirmConf(
 
 /**
  * A replica with an empty data folder may be joining a cluster that release 0.1.0 bootstrapped while ignoring the line
- * with the number of Paxos groups. The replica must use the cluster's number, so it asks its peers before it claims the
- * folder.
+ * with the number of Paxos groups. The replica must use the cluster's number, so it asks its peers before it records a
+ * number in the data folder.
  */
 async function withPeerGroups(
   conf: ReplicaConf,
@@ -65,8 +72,9 @@ async function withPeerGroups(
 }
 
 /**
- * Asks a peer for its number of Paxos groups by sending a hello with zero groups. Every release rejects that hello and
- * states its own number. Resolves to null if there is no usable reply.
+ * Asks a peer for its number of Paxos groups by sending a hello, the first message of the peer handshake, that declares
+ * zero groups. Every release rejects that hello and states its own number. Resolves to null if there is no usable
+ * reply.
  */
 function askGroups({ identity, replicas }: Cluster, peer: Replica): Promise<number | null> {
   const report = {

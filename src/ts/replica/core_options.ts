@@ -6,14 +6,17 @@ const FAR_TIMEOUT_MAX_MS = 2_000;
 /** A failed leadership transfer pauses a Paxos group for at most this long, which is less than the proposal timeout. */
 const TRANSFER_TIMEOUT_MAX_MS = 1_000;
 
-/** Budget for values that are accepted beyond the chosen prefix, shared by all Paxos groups of a server. */
+/**
+ * The memory limit for Paxos values that a replica has accepted beyond the end of its contiguous chosen log. All Paxos
+ * groups of a server share it.
+ */
 const ACCEPTED_AHEAD_BYTES = 512 * 1024 * 1024;
-/** Minimum budget per Paxos group: twice the bytes that a leader has in flight with full batches. */
+/** Each Paxos group's minimum share of that limit: twice the bytes that a leader has in flight with full batches. */
 const ACCEPTED_AHEAD_BYTES_MIN = 16 * 1024 * 1024;
 
 /**
- * Returns the Paxos core options. A configured lease is fixed; with null the lease adapts. A long configured lease
- * means that the replicas are far apart, so the timeouts grow with it.
+ * Returns the Paxos core options. A configured lease is fixed; with null the master adjusts the lease at run time. A
+ * long configured lease means that the replicas are far apart, so the timeouts grow with it.
  */
 export function optionsFor(configured_lease_ms: number | null, groups: number): CoreOptions {
   const defaults = DEFAULT_CORE_OPTIONS;

@@ -12,7 +12,10 @@ import type { TransferReason } from './leadership/balancer.js';
 
 const LATENCY_BUCKETS_S = [0.0005, 0.001, 0.002, 0.005, 0.01, 0.02, 0.05, 0.1, 0.2, 0.5, 1, 2, 5];
 
-/** Counts that were released as gauges. Each is also served as a counter whose name ends in `_total`. */
+/**
+ * Ever-growing counts that an earlier release exported as gauges. The gauges are kept for existing dashboards, and each
+ * is also served as a counter whose name ends in `_total`.
+ */
 const COUNTING_GAUGES = [
   'phxqueue_log_appended_bytes',
   'phxqueue_log_appended_records',
@@ -32,7 +35,7 @@ export interface ReplicaParts {
   readonly node: PaxosNode;
   readonly log: LogEngine;
   readonly rpc: RpcServer;
-  /** Returns true while a quarantined log is in the data folder. */
+  /** Returns true while the data folder holds a damaged log that was moved out of use. */
   readonly isQuarantined: () => boolean;
 }
 
@@ -94,7 +97,7 @@ export class ReplicaMetrics {
     for (const unsubscribe of this.#unsubscribes) unsubscribe();
   }
 
-  /** The Paxos layer does not depend on metrics, so these are derived from its events. */
+  /** The Paxos layer does not depend on metrics, so the proposal and log append metrics are derived from its events. */
   #observeEvents(registers: Registry[]): void {
     const proposals = new Map<string, number>();
     this.counter('phxqueue_paxos_proposals_total', 'Completed proposals, by result', ['result'], (set) => {

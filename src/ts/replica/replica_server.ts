@@ -42,7 +42,7 @@ const CLOSE_GRACE_MS = 3_000;
 /** The options that the hosting process passes to a replica. */
 export interface ProcessOptions {
   readonly logger: Logger;
-  /** Opens the log. Tests substitute one that fails. */
+  /** Opens the write-ahead log. Tests substitute a function that injects failures. */
   readonly openLog?: typeof openLog;
   /** Lets a new cluster bootstrap with only a majority of its replicas. */
   readonly form_with_majority?: boolean;
@@ -61,7 +61,9 @@ export interface ServiceParts<Machine extends StateMachine> {
   readonly checkpoints: CheckpointOptions;
   /** Returns the leader balancing rules of the current configuration. */
   readonly mastership: () => MastershipRules;
-  /** Read for each proposal, so that a getter can follow configuration reloads. */
+  /**
+   * This property is read for each proposal, so a service can define it as a getter that follows configuration reloads.
+   */
   readonly propose_timeout_ms: number;
   readonly body_bytes_max: number;
   readonly methods: Readonly<Record<string, RpcMethod>>;
@@ -70,7 +72,9 @@ export interface ServiceParts<Machine extends StateMachine> {
   readonly disk_full_method: string;
   /** Creates an empty state machine. */
   readonly newMachine: () => Machine;
-  /** Returns log fields that summarize the state after the log has been replayed. */
+  /**
+   * Summarizes the state machine, as fields of the message that is logged after the write-ahead log has been replayed.
+   */
   readonly contentsOf: (machine: Machine) => LogFields;
   /** Starts serving requests. Called after the log has been replayed. */
   readonly serve: (running: Running<Machine>) => Serving;
@@ -127,7 +131,8 @@ export class ReplicaServer<Machine extends StateMachine> {
     this.#logs = new LogDirectory({
       data_dir: conf.data_dir,
       open: (folder) => openReplicaLog(conf, identity, folder, options, this.#repair),
-      // A single replica has no peer from which to recover the lost data.
+      // Quarantine replaces a damaged log with an empty one. A single replica has no peer from which to recover the
+      // data.
       may_quarantine: conf.set_aside_damage && replicas.length > 1,
       logger: options.logger,
     });
@@ -399,7 +404,7 @@ export class ReplicaServer<Machine extends StateMachine> {
       },
       leader_transfers: this.#running?.node.leader_transfers ?? null,
       rpc: this.#rpc,
-      has_others: this.#parts.replicas.length > 1,
+      has_peers: this.#parts.replicas.length > 1,
       now_ms: () => performance.now(),
     };
   }

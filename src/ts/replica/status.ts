@@ -22,7 +22,8 @@ function groupStatuses(node: PaxosNode) {
       waiting_proposals: state.waiting,
       feature_level: node.featureLevel(group),
       suspended: state.is_suspended,
-      // Deprecated: `stands_still` is the released name of `suspended`, and a member's `place` that of `replica`.
+      // `stands_still` is a deprecated twin of `suspended`, and a member's `place` is a deprecated twin of its
+      // `replica`. Both are kept because existing scripts read them.
       stands_still: state.is_suspended,
       members: members.map((member) => ({ ...member, replica: member.place })),
     };

@@ -1,4 +1,8 @@
-/** The RPC method `Upgrade` of stores and lock servers. The request and the response are JSON in a StringValue. */
+/**
+ * The RPC method `Upgrade` of stores and lock servers. It reports or raises the feature level, which limits the data
+ * formats that the replicas may write, so that older releases can read them. The request and the response are JSON in a
+ * StringValue.
+ */
 import { PhxError } from '../errors.js';
 import { isCount } from '../paxos/bootstrap/node_report.js';
 import type { PaxosNode } from '../paxos/node.js';
@@ -13,7 +17,10 @@ export interface ClusterId {
   readonly id: number;
 }
 
-/** Asks a replica to raise the groups that it leads to `level`. Level 0 only asks for the current state. */
+/**
+ * Asks a replica to raise the feature level of the Paxos groups that it leads to `level`. Level 0 only asks for the
+ * current state.
+ */
 export interface UpgradeRequest extends ClusterId {
   readonly level: number;
 }

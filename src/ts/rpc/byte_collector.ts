@@ -4,12 +4,15 @@ import type { SpareBuffers } from './spare_buffers.js';
 /** The initial capacity for a body. It doubles as needed. */
 const INITIAL_BYTES = 4 * 1024;
 /**
- * A body with an announced length gets this multiple of the bytes received so far, up to `AHEAD_BYTES_MAX`. That
- * usually fits the whole body in one allocation.
+ * If the length of a body is announced, its buffer grows to this multiple of the bytes received so far, up to
+ * `AHEAD_BYTES_MAX`. That usually fits the whole body in one allocation.
  */
 const AHEAD_FACTOR = 16;
 const AHEAD_BYTES_MAX = 4 * 1024 * 1024;
-/** The allowance for the HTTP head in the memory that an uncopied body keeps alive. */
+/**
+ * `keep` uses a piece without copying if its underlying buffer is at most twice the body plus this many bytes, which
+ * allow for the HTTP headers.
+ */
 const OVERHEAD_BYTES_MAX = 1024;
 const NO_BYTES = new Uint8Array(0);
 

@@ -1,12 +1,15 @@
 /** The resource limits of one RPC server. */
 export interface RpcLimits {
-  /** Concurrent connections. Further ones get PROPOSE_FAST_REJECT; beyond twice this number they are closed unread. */
+  /**
+   * The maximum number of connections. A further connection gets PROPOSE_FAST_REJECT, the return code for overload.
+   * Beyond twice this number, new connections are closed without a reply.
+   */
   readonly connections_max: number;
-  /** Requests in flight. Further ones get PROPOSE_FAST_REJECT. */
+  /** The maximum number of requests in flight. Further requests get PROPOSE_FAST_REJECT. */
   readonly requests_max: number;
-  /** Requests in flight on one pipelining connection. Further ones get PROPOSE_FAST_REJECT. */
+  /** The maximum number of requests in flight on one connection. Further requests get PROPOSE_FAST_REJECT. */
   readonly requests_per_connection_max: number;
-  /** The size of a request body. A larger one gets the server's `oversize_result`. */
+  /** The maximum size of a request body. A larger body gets the server's `oversize_result`. */
   readonly body_bytes_max: number;
   /**
    * The total size of request bodies that are arriving or in flight, plus replies that clients have not read yet. A
@@ -17,7 +20,10 @@ export interface RpcLimits {
   readonly request_timeout_ms: number;
   /** How long a connection may be idle, either between requests or because its client does not read replies. */
   readonly idle_timeout_ms: number;
-  /** The time per event loop turn for starting requests. The limit lets the server renew its leases under load. */
+  /**
+   * The time per event loop turn for starting requests. Without this limit, a flood of requests could delay the timers
+   * that renew a master's leases.
+   */
   readonly turn_ms_max: number;
   /** How long the server reads and discards the body of a refused request, so that the client can read the refusal. */
   readonly discard_ms: number;

@@ -13,7 +13,10 @@ const STEP_BYTES = 64 * 1024;
  * happen every second with large bodies. See docs/optimisations.md.
  */
 export class SpareBuffers {
-  /** The pooled memory that is in use. Only this may be given back, because small buffers share memory with others. */
+  /**
+   * The pooled memory that is in use. `giveBack` accepts only this memory, because any other buffer may be a slice of
+   * Node.js's shared pool, whose other slices are still in use.
+   */
   readonly #lent = new WeakSet<ArrayBufferLike>();
   /** Ordered from oldest to newest. */
   readonly #spares: Uint8Array[] = [];

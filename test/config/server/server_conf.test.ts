@@ -71,7 +71,7 @@ test('merges repeated sections', (t) => {
   t.is(load(t, `${minimal}[Server]\nListenIP = 0.0.0.0\n`).conf.server.listen_ip, '0.0.0.0');
 });
 
-test('lines that are not read are reported', (t) => {
+test('warns about malformed lines, keys outside a section, and unknown sections and keys', (t) => {
   const { conf, warnings } = load(t, `Early = 1\n${minimal}NGroup 3\nnonsense\n[Stor]\n[Log]\nLogLevl = 1\n`);
   t.is(conf.groups, 100);
   t.deepEqual(warnings, [
@@ -118,7 +118,7 @@ for (const [what, content, message] of [
     'store.conf: Store.NGroup: "0" is out of range; give a number from 1 to 10000',
   ],
   [
-    'a host name as identity',
+    'a host name as BindIP',
     minimal.replace('10.0.0.1', 'host'),
     'store.conf: Server.BindIP: "host" is not an IPv4 address; give four numbers from 0 to 255, such as 10.0.0.1',
   ],
@@ -133,7 +133,7 @@ for (const [what, content, message] of [
   });
 }
 
-test('a consumer without its files or its identity is refused', (t) => {
+test('refuses a consumer file that is missing or names no global configuration', (t) => {
   const base = temporaryFolder(t);
   writeFiles(base, { 'c.conf': { consumer: { ip: '127.0.0.1', port: 8001, topic: 'test' } } });
   t.throws(() => loadConsumerConf('c.conf', { base }), {

@@ -1,3 +1,8 @@
+/**
+ * Tests how leadership of the Paxos groups is spread over the replicas: the rules that the configuration gives, and the
+ * balancer that applies them. A replica's share is the most groups that it should lead (`groups_max`). A replica is
+ * eligible as a target while it is responsive and nearly caught up.
+ */
 import test, { type ExecutionContext } from 'ava';
 import { SILENT_LOGGER } from '../../../src/ts/common/logger.js';
 import { loadGlobalConfig } from '../../../src/ts/config/global_config.js';
@@ -36,7 +41,7 @@ const INTERVAL_MS = 10_000;
 const POLL_MS = 1_000;
 const GROUPS = 6;
 
-/** Simulates the balancer of replica 1 in a cluster of three. Transfers succeed unless `bounces` is set. */
+/** Simulates the balancer of replica 1 in a cluster of three. `transfers` records each transfer as "group>replica". */
 class World {
   now_ms = 0;
   /** By group: the leader's replica number. */
@@ -96,7 +101,7 @@ test('transfers groups to their preferred leaders once those have been eligible 
   t.deepEqual(world.transfers, []);
   await world.pass(2 * INTERVAL_MS);
   t.deepEqual(world.leaders, [1, 2, 3, 1, 2, 3]);
-  t.is(world.transfers.length, 4, 'each once');
+  t.is(world.transfers.length, 4, 'each group is transferred once');
 });
 
 test('keeps a newly received group for an interval, because its previous leader may be shutting down', async (t) => {
@@ -122,11 +127,11 @@ test('transfers nothing to a flapping replica until it is stable', async (t) => 
   t.deepEqual(world.leaders, [1, 2, 3, 1, 2, 3]);
 });
 
-test('backs off exponentially when a group keeps returning', async (t) => {
+test('backs off exponentially when leadership of a group keeps coming back', async (t) => {
   const world = new World([1, 1, 3, 1, 2, 3]);
   world.bounces = true;
   await world.pass(32 * INTERVAL_MS);
-  // After 2 intervals, and then 1, 2, 4, 8, 16 later.
+  // The first transfer comes after 2 intervals. The gaps between the following ones are 1, 2, 4, 8 and 16 intervals.
   t.true(world.transfers.length >= 4, `${world.transfers.length} transfers`);
   t.true(world.transfers.length <= 6, `${world.transfers.length} transfers`);
   t.true(world.transfers.every((move) => move === '1>2'));
@@ -223,7 +228,7 @@ test('a replica whose disk fills up every few seconds receives no groups', async
   t.deepEqual(world.transfers, []);
 });
 
-test('a group that returns to a full disk is transferred once per interval', async (t) => {
+test('a group that keeps coming back to a replica with a full disk is transferred once per interval', async (t) => {
   const world = new World([1, 2, 3, 2, 2, 3]);
   world.full.add(1);
   world.bounces = true;

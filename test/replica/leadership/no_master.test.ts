@@ -42,6 +42,6 @@ test('a replica without a vote that knows all masters does not report them as mi
   ]);
 });
 
-test('learners do not raise the majority', (t) => {
+test('the logged majority counts voters only, not learners', (t) => {
   t.regex(logged({ replicas: 5 }).join(), /\(1 of 5, 2 are needed\)/);
 });

@@ -33,7 +33,7 @@ class Shutdown {
           return this.#quiet[this.#polls - 1] ?? false;
         },
       },
-      has_others: true,
+      has_peers: true,
       now_ms: () => this.now_ms,
       ...changes,
     });
@@ -57,6 +57,6 @@ test('redirects clients for at most 2 s', async (t) => {
 });
 
 test('does not wait for clients if there are no peers or the RPC port is not open', async (t) => {
-  t.false((await new Shutdown(true).run({ has_others: false })).includes('poll'));
+  t.false((await new Shutdown(true).run({ has_peers: false })).includes('poll'));
   t.deepEqual(await new Shutdown(true).run({ rpc: null }), ['flush', 'transfer']);
 });

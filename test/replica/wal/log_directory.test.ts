@@ -1,3 +1,7 @@
+/**
+ * Tests quarantine: a damaged write-ahead log is renamed and replaced by a new log, which records that it replaces a
+ * damaged one.
+ */
 import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { readdir, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
@@ -91,7 +95,7 @@ async function damagedLogIn(t: ExecutionContext, data_dir: string): Promise<stri
 }
 
 for (const where of ['in a folder operation', 'while opening a log'] as const) {
-  test(`after a crash ${where} during quarantine, a restart finds the damaged log or its replacement`, async (t) => {
+  test(`after a crash ${where} during quarantine, the damaged log or its replacement can be opened`, async (t) => {
     const seen = new Set<string>();
     for (let calls = 0; ; calls += 1) {
       const data_dir = await folderOf(t);

@@ -92,8 +92,8 @@ for (const service of ['store', 'lock', 'scheduler'] as const) {
       };
       const server = await serve(t, { service, methods: { [name]: method } });
       const connection = await open(t, server);
-      const keeps = bytes.includes('Connection: Keep-Alive');
-      for (let calls = 0; calls < (keeps ? 2 : 1); calls += 1) {
+      const is_keep_alive = bytes.includes('Connection: Keep-Alive');
+      for (let calls = 0; calls < (is_keep_alive ? 2 : 1); calls += 1) {
         connection.send(bytes);
         const reply = await connection.reply();
         t.is(reply.headers.get('x-phxrpc-result'), String(result), uri);
@@ -101,7 +101,7 @@ for (const service of ['store', 'lock', 'scheduler'] as const) {
         t.deepEqual(reply.body, response_body, uri);
         t.deepEqual(seen.at(-1), request_body, uri);
       }
-      if (!keeps) t.is(await connection.end(), '', uri);
+      if (!is_keep_alive) t.is(await connection.end(), '', uri);
     }
   });
 }
@@ -422,7 +422,7 @@ test('replies to a valid request that is followed by invalid bytes', async (t) =
   connection.send(request('store/Get', ''));
   connection.send('nonsense\r\n\r\n');
   await held.called(1);
-  await until('the nonsense is counted', () => server.stats().malformed === 1);
+  await until('the invalid bytes are counted as malformed', () => server.stats().malformed === 1);
   held.answer(0, 'done');
   t.is((await connection.reply()).body.toString(), 'done');
   await assertRefused(t, connection, -22, '400 Bad Request');

@@ -1,4 +1,8 @@
-/** Keeps a replica on its existing data folder when release 0.1.0 parsed `DataDirPath` differently. */
+/**
+ * Keeps a replica on its existing data folder across an upgrade. Release 0.1.0 read only the first word of
+ * `DataDirPath`, and took quotes and variables literally, so it may have stored the data in another folder than the one
+ * that the path names. A replica that switched folders would start without its data.
+ */
 import { existsSync, readFileSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { int32, message, rawText } from '../fields.js';
@@ -41,7 +45,8 @@ export function chooseDataFolder(setting: PathSetting, owner: () => FolderOwner 
   const holdsData = (folder: string): boolean => {
     const found = folderIdentity(resolve(base, folder));
     if (found === null) return false;
-    // The paths of several servers may have been truncated to the same folder. Only one of them ever ran in it.
+    // Release 0.1.0 may have truncated the paths of several servers to the same folder. Only the server whose identity
+    // the folder records has run in it.
     const own = found.cluster === '' ? null : owner();
     return own === null || (own.cluster === found.cluster && own.replica === found.replica);
   };

@@ -1,9 +1,16 @@
-/** Release 0.1.0 skipped an indented or lower-case `[Admin]` section. Such a section must not prevent a start. */
+/**
+ * Lets a server start without its admin port if the `[Admin]` section is indented or in lower case and its address is
+ * unavailable.
+ *
+ * A server file that worked with release 0.1.0 must keep working after an upgrade. That release ignored such a section,
+ * so the address in it was never tried and may be in use. `loadStoreConf` and the other loaders mark the admin port as
+ * `optional` in this case.
+ */
 import { createServer } from 'node:net';
 import { problemLine } from '../report.js';
 import type { AdminSettings, SchedulerConf } from './server_conf.js';
 
-/** Returns `conf`, without its admin port if that is optional and the server cannot listen there. */
+/** Returns `conf`, but with `admin` set to null if the admin port is `optional` and its address is unavailable. */
 export async function withUsableAdmin<Conf extends SchedulerConf & { readonly paxos_port?: number }>(
   conf: Conf,
   warn: (line: string) => void,

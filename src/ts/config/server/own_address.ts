@@ -54,7 +54,10 @@ export function ownLock(files: TopicFiles, own: OwnAddress, conf_path: string): 
   return { lock: set, index };
 }
 
-/** The identity that the replica at `ip`:`port` records in its data folder; null if the files do not list it. */
+/**
+ * The cluster name and replica number that the replica at `ip`:`port` records in its data folder; null if the topic's
+ * files do not list that address.
+ */
 export function folderOwner(
   files: TopicFiles,
   service: 'store' | 'lock',
@@ -109,12 +112,12 @@ export function ownScheduler(files: TopicFiles, own: Endpoint, conf_path: string
   throw notListed(location, `${own.ip}:${own.port}`, files.info.scheduler_config_path, endpoints);
 }
 
-/** The consumer with this identity, null if there is none. */
+/** The consumer with this `ip` and `port`, null if there is none. */
 export function findConsumer(files: TopicFiles, own: Endpoint): ConsumerConfig | null {
   return files.consumers.find(({ addr }) => addr.ip === own.ip && addr.port === own.port) ?? null;
 }
 
-/** The consumer with this identity. Throws PhxError CONFIG if the topic's consumer file does not list it. */
+/** The consumer with this `ip` and `port`. Throws PhxError CONFIG if the topic's consumer file does not list it. */
 export function ownConsumer(files: TopicFiles, own: Endpoint, conf_path: string): ConsumerConfig {
   const found = findConsumer(files, own);
   if (found !== null) return found;

@@ -1,4 +1,9 @@
-/** Resolves the paths in a server file: expands `~` and variables, and keeps a path that release 0.1.0 already uses. */
+/**
+ * Resolves the paths in a server file, and expands `~` and environment variables.
+ *
+ * Release 0.1.0 expanded no variables and ended a path in an INI file at the first space. A file that worked with that
+ * release must keep working after an upgrade, so these functions fall back to the path as that release read it.
+ */
 import { accessSync, constants, existsSync, statSync } from 'node:fs';
 import { homedir } from 'node:os';
 import { dirname, join, resolve } from 'node:path';
@@ -70,7 +75,8 @@ export function chooseLogFolder(setting: PathSetting): string {
 }
 
 /**
- * Chooses the global file. The file that release 0.1.0 read wins, because another file could route keys differently.
+ * Chooses the global configuration file. If the path as release 0.1.0 parsed it names an existing file, that file stays
+ * in use: another file could send items with the same ordering key to other stores or queues.
  */
 export function chooseGlobalFile(setting: PathSetting): string {
   const { report, base, written, previous } = setting;

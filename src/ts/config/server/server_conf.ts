@@ -1,6 +1,10 @@
 /**
  * This folder reads the server files (`-c`): INI for stores, lock servers and schedulers, and JSON for consumers. All
  * loaders throw PhxError CONFIG with the message `file: key: problem; remedy`.
+ *
+ * Release 0.1.0 read the INI files by stricter rules: it skipped indented lines and names in another letter case, and
+ * ended a value at the first space. A file that worked with that release must keep working after an upgrade, so several
+ * settings depend on how that release read them.
  */
 import { resolve } from 'node:path';
 import {
@@ -63,11 +67,17 @@ export interface LogSettings {
 export interface AdminSettings {
   readonly ip: string;
   readonly port: number;
-  /** Set if release 0.1.0 skipped the section. The server then starts even if it cannot listen on this address. */
+  /**
+   * Set if release 0.1.0 skipped the `[Admin]` section, so that the address was never tried. The server then starts
+   * even if it cannot listen on this address.
+   */
   readonly optional?: boolean;
 }
 
-/** Selects the log engine: the Rust addon (`native`), TypeScript (`portable`), or the addon if present (`auto`). */
+/**
+ * Selects the write-ahead log's implementation: the Rust addon (`native`), TypeScript (`portable`), or the addon if
+ * present (`auto`).
+ */
 export type EngineChoice = 'auto' | 'native' | 'portable';
 
 /** The server file of a store or lock server. */
@@ -77,11 +87,15 @@ export interface ReplicaConf extends SchedulerConf {
   /** The number of Paxos groups. It must match the data folder and all other replicas, and can never change. */
   readonly groups: number;
   /**
-   * The number of Paxos groups that release 0.1.0 read from this file. Set if it differs and the data folder is empty.
+   * The number of Paxos groups that release 0.1.0 read from this file. Set only if it differs from `groups` and the
+   * data folder is empty. The replica then asks its peers which number applies.
    */
   readonly previous_groups?: number;
   readonly engine: EngineChoice;
-  /** Whether the replica quarantines a damaged log and rejoins, instead of refusing to start. */
+  /**
+   * Whether the replica moves a damaged write-ahead log out of use (quarantine) and rejoins its cluster, instead of
+   * refusing to start.
+   */
   readonly set_aside_damage: boolean;
   /** Disables syncing, and with it durability. For experiments only. */
   readonly unsafe_no_sync: boolean;
@@ -121,7 +135,10 @@ export interface ConsumerConf {
   readonly handler_modules: Readonly<Record<number, string>>;
   /** How many handlers of one queue run at the same time. */
   readonly handlers_concurrent_max: number;
-  /** Whether later items with the same key continue when one fails (`retry`) or wait for it (`hold`). */
+  /**
+   * Whether later items with the same ordering key continue when an item fails (`retry`) or wait for that item
+   * (`hold`).
+   */
   readonly on_error: 'retry' | 'hold';
   readonly log: LogSettings;
   readonly admin: AdminSettings | null;
@@ -132,9 +149,9 @@ const LOG_LEVEL = namedNumber(0, [['info', 'debug', 'trace'], ['warning', 'warn'
 const LOG_BYTES_MAX = size('bytes', 64 * 1024 * 1024, { min: 4096 });
 const LOG_FILES_MAX = int32(10, { min: 1, max: 10_000 });
 
-// Three defaults differ from the C++ original (LogDir ~/log, LogLevel 3, SocketTimeoutMS 30000). The log defaults make
-// a new server's activity visible. The timeout is longer because a C++ producer sends an Add twice if its connection is
-// closed while it is in use.
+// Three defaults differ from the C++ original (LogDir ~/log, LogLevel 3, SocketTimeoutMS 30000). Here the log goes to
+// ./log at level info, so that a new user sees what the server does. The idle timeout is longer because a C++ producer
+// sends an Add twice if the server closes a connection just as the producer uses it.
 const COMMON_SECTIONS = {
   Server: message({
     BindIP: required(ipv4(), 'add the address under which the other files list this server'),
@@ -196,7 +213,8 @@ export const CONSUMER_CONF = message({
     topic: name('name a topic of the global configuration file'),
     // The C++ default is 0, with which a consumer consumes nothing.
     nproc: optional(int32(1, { min: 1, max: 1000 })),
-    // A C++ consumer needs one process per queue and ignores this key, so both kinds can share a file.
+    // Caps `nproc`. A C++ consumer needs a large `nproc`, one process per queue, and ignores this key. This project's
+    // consumer needs few workers, so the cap lets the two programs share one file.
     workers_max: int32(1000, { min: 1, max: 1000 }),
     proc_pid_path: text(),
     lock_path_base: text(),
@@ -307,7 +325,7 @@ class ServerFile<T extends CommonSections> {
     this.#ini = new IniFile(readTextFile(path, options.base, this.#report) ?? '', path, schema, this.#report);
     this.values = this.#ini.values;
     this.requireForCpp('Server.PackageName');
-    // The key has no effect, so it does not matter if release 0.1.0 parsed it differently.
+    // PackageName has no effect, so drop the warning that release 0.1.0 parsed it differently.
     this.#ini.takeChange('Server.PackageName');
   }
 
@@ -388,7 +406,10 @@ class ServerFile<T extends CommonSections> {
     return this.#ini.worked_before ? { optional: true, ...admin } : admin;
   }
 
-  /** Release 0.1.0 read only the first word. If that names a topic, it stays in use: another topic has other queues. */
+  /**
+   * Chooses the topic. Release 0.1.0 read only the first word of the value. If that word names a topic, the server
+   * keeps serving that topic, because switching would abandon its queues.
+   */
   #topic(written: string, global_config_path: string): string {
     const change = this.#ini.takeChange(`${this.#section}.Topic`);
     const previous = change?.previous_text;
@@ -399,7 +420,10 @@ class ServerFile<T extends CommonSections> {
     return previous;
   }
 
-  /** The number of Paxos groups can never change, so the data folder decides between the old and the new value. */
+  /**
+   * Chooses between the number of Paxos groups as written and as release 0.1.0 read it. A cluster can never change that
+   * number, so the number that release 0.1.0 read stays in use if the data folder records it.
+   */
   #groups(key: string, written: number, data_dir: string): Pick<ReplicaConf, 'groups' | 'previous_groups'> {
     const change = this.#ini.takeChange(key);
     if (change === undefined) return { groups: written };
@@ -415,8 +439,8 @@ class ServerFile<T extends CommonSections> {
   }
 
   /**
-   * Whether to ignore a risky key, because release 0.1.0 ran with this file but skipped its line. Reports the key if
-   * so.
+   * Returns true, and reports the key, if release 0.1.0 could run with this file but skipped the key's line. The caller
+   * then ignores the key too, because applying it on an upgrade would have the effect that `risk` describes.
    */
   #keepSkipped(name: string, risk: string, section: string = this.#section): boolean {
     const key = `${section}.${name}`;
@@ -432,7 +456,10 @@ class ServerFile<T extends CommonSections> {
     return { file: this.#path, key, report: this.#report, base: this.#base, written, previous };
   }
 
-  /** Reads the global configuration and ignores its problems, which the server reports when it loads it. */
+  /**
+   * Reads the global configuration and ignores its problems, because the server reports them later, when it loads that
+   * configuration for use.
+   */
   #global(path: string): GlobalConfig {
     return readGlobalConfig(path, { base: this.#base }, SILENT_REPORTER);
   }

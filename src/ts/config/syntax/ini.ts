@@ -1,8 +1,10 @@
 /**
  * This folder parses the syntax of configuration files: encodings, INI, JSON, and numbers with units.
  *
- * This file reads an INI file against a schema. Release 0.1.0 parsed these files by the first-word rule (see
- * `IniText`). A file that it accepted must still work, so the two results are compared key by key.
+ * This file reads an INI file against a schema. Release 0.1.0 parsed these files by the first-word rule: it skipped
+ * indented lines and names in another letter case, and ended a value at the first space. A file that worked with that
+ * release must keep working after an upgrade, so each file is parsed by both rules and the results are compared key by
+ * key.
  */
 import { type Field, MISSING, type Shape } from '../fields.js';
 import { type ConfigLocation, type Reporter, SILENT_REPORTER } from '../report.js';
@@ -79,13 +81,13 @@ export class IniFile<T> {
     return change;
   }
 
-  /** Warns of the remaining keys that have changed their meaning. */
+  /** Warns about each key that release 0.1.0 parsed differently, except those that `takeChange` removed. */
   reportChanges(): void {
     for (const change of this.#changes.values()) this.reportChange(change);
     this.#changes.clear();
   }
 
-  /** Warns that a key has changed its meaning, unless the file never worked with the previous meaning. */
+  /** Warns that release 0.1.0 parsed a key differently, unless that release could not run with this file at all. */
   reportChange({ location, previous_text, previous, value }: Change): void {
     if (!this.worked_before) return;
     const before = previous_text === undefined ? 'skipped this line' : `read ${JSON.stringify(previous)}`;
@@ -116,6 +118,7 @@ export class IniFile<T> {
     }
   }
 
+  /** Assigns a line to the key that release 0.1.0 read it as. Returns false if the line is left unassigned. */
   #assignAsBefore(line: IniLine): boolean {
     if (line.first_word === null) return false;
     const { section, value } = line.first_word;
@@ -162,7 +165,10 @@ export class IniFile<T> {
     return written;
   }
 
-  /** Drops a section that release 0.1.0 skipped, if it lacks a required key. */
+  /**
+   * Drops a section that release 0.1.0 skipped, if it lacks a required key. Otherwise the missing key would stop a
+   * server that ran with this file before.
+   */
   #dropIfIncomplete(name: string, sections: RawSections): void {
     const field = Object.hasOwn(this.#shape, name) ? this.#shape[name] : undefined;
     if (field === undefined) return;
@@ -175,7 +181,7 @@ export class IniFile<T> {
   }
 }
 
-/** Describes the line that sets `Section.Key` for every release, for use in a message. */
+/** Describes, for an error message, how to write `Section.Key` so that every release reads the same value. */
 export function plainLine(key: string, value: unknown): string {
   const [section, name] = key.split('.');
   return `"${name} = ${value}" under [${section}], both in the first column`;

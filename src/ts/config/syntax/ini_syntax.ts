@@ -9,13 +9,14 @@ export interface IniLine {
   readonly key: string;
   /** The rest of the line, without a comment and without enclosing quotes. */
   readonly value: string;
-  /** How the first-word rule reads the line; null if that rule skips it. */
+  /** How the first-word rule (see `IniText`) reads the line; null if that rule skips it. */
   readonly first_word: { readonly section: string; readonly value: string } | null;
 }
 
 /**
  * An INI file, parsed both by the current rules and by the first-word rule of the C++ original and release 0.1.0. Under
  * that rule, headers and keys start in the first column, names are case-sensitive, and a value ends at the first space.
+ * Both results are needed, because a file that worked with release 0.1.0 must keep working after an upgrade.
  */
 export interface IniText {
   readonly sections: readonly string[];

@@ -1,6 +1,6 @@
 /** Parses whole numbers that may be quoted or have a unit of time or size. */
 
-/** The units that a key accepts, and the one that a bare number has. */
+/** The units that a configuration key accepts, and the unit that applies to a number without one. */
 export interface Units {
   /** Name of the unit of a bare number. */
   readonly base: string;
@@ -46,7 +46,7 @@ export function wholeNumberOf(value: unknown, units?: Units): bigint | null {
   const written = value.trim().toLowerCase();
   if (/^0x[\da-f]{1,16}$/.test(written)) return BigInt(written);
   const [, whole, fraction = '', exponent = '0', unit = ''] = QUANTITY.exec(written) ?? [];
-  // "1.000" is one in some countries and a thousand in others.
+  // Reject three digits after the point: "1.000" means 1 in some countries and 1000 in others.
   if (whole === undefined || (fraction.length === 3 && Number(whole) !== 0)) return null;
   const factor = unit === '' ? 1n : units?.factors.get(unit);
   const base_factor = unit === '' ? 1n : units?.factors.get(units.base.toLowerCase());

@@ -6,7 +6,7 @@ import type { ConfigLocation, Reporter } from '../report.js';
 /** The maximum size of a configuration file. */
 export const CONFIG_FILE_BYTES_MAX = 16 * 1024 * 1024;
 
-/** The problem with a value for which `isGarbled` is true. */
+/** The error text for a value for which `isGarbled` is true. */
 export const NOT_UTF8 =
   'has bytes that are not UTF-8 (the file is probably in Windows-1252 or another legacy encoding)';
 
@@ -16,8 +16,8 @@ export function isGarbled(value: string): boolean {
 }
 
 /**
- * Reads a file in UTF-8 or UTF-16. Returns null if that failed and the reporter did not throw. `named_at` is the key
- * that names the file.
+ * Reads a file in UTF-8 or UTF-16. Returns null if that failed and the reporter did not throw. `named_at` is the
+ * configuration key, in another file, that gives the path of this file.
  */
 export function readTextFile(
   file: string,

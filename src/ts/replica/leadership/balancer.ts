@@ -8,12 +8,15 @@ import type { PeerRouter } from '../../paxos/driver/router.js';
 import type { ReplicatedLog } from '../../paxos/replicated_log.js';
 import type { MastershipRules } from './preferred_leader.js';
 
-/** The cooldown of a group that keeps returning doubles each time, up to this many intervals. */
+/**
+ * After a transfer, a Paxos group is not transferred again for a cooldown period. The cooldown doubles each time the
+ * group's leadership soon comes back to this replica, up to this many balancing intervals.
+ */
 const INTERVALS_MAX = 64;
 
 /**
  * The reason for a leadership transfer, used as a metric label. `home`: the target is a more preferred leader. `rate`:
- * this replica leads more than its share. `disk_full`: this replica's disk is full.
+ * this replica leads more than `MastershipRules.groups_max` groups. `disk_full`: this replica's disk is full.
  */
 export type TransferReason = 'home' | 'rate' | 'disk_full';
 
@@ -47,8 +50,8 @@ interface Cooldown {
  * Transfers the Paxos groups that this replica leads to their preferred leaders, which restores the spread of groups
  * after a failure. Clients see only a redirect. A replica gives groups away but never takes one.
  *
- * A target must have been eligible for a whole interval. A replica with a full disk transfers all its groups and
- * receives none. Call `poll` about once a second.
+ * A target must have been eligible (responsive and nearly caught up) for a whole balancing interval. A replica with a
+ * full disk transfers all its groups and receives none. Call `poll` about once a second.
  */
 export class LeaderBalancer {
   readonly #options: LeaderBalancerOptions;
@@ -128,7 +131,8 @@ export class LeaderBalancer {
     const counts = this.#countLed();
     const done = new Map<number, number[]>();
     for (const group of led) await this.#transfer(this.#toPreferred(group, counts), counts, done);
-    // Shed any surplus, highest group first. Groups that prefer this replica go last.
+    // Transfer the groups beyond `groups_max`, highest group number first. Groups whose preferred leader is this
+    // replica go last.
     for (const is_preferred of [false, true]) {
       for (const group of [...led].reverse()) {
         if (this.#isPreferredLeader(group) === is_preferred)
@@ -152,8 +156,8 @@ export class LeaderBalancer {
   }
 
   /**
-   * Picks the best replica with free disk space, even if it already leads its share. To prevent flapping, a replica
-   * that was full within the last interval is skipped, and each group is tried once per interval.
+   * Picks the best replica with free disk space, even if it already leads `groups_max` groups. To prevent flapping, a
+   * replica that was full within the last interval is skipped, and each group is tried once per interval.
    */
   #toFreeDisk(group: number, counts: ReadonlyMap<number, number>): Move | null {
     const { log, leader_transfers, rules, now_ms } = this.#options;
@@ -200,7 +204,10 @@ export class LeaderBalancer {
     return this.#moveTo(group, 'rate', counts, () => true);
   }
 
-  /** Picks the best wanted replica that has been eligible for an interval and leads less than its share. */
+  /**
+   * Picks the best-ranked replica that passes `isWanted`, has been eligible for an interval, and leads fewer than
+   * `groups_max` groups.
+   */
   #moveTo(
     group: number,
     reason: TransferReason,
@@ -250,7 +257,7 @@ export class LeaderBalancer {
     return counts;
   }
 
-  /** Starts the group's cooldown. The cooldown doubles if the group returned soon after its last transfer. */
+  /** Starts the group's cooldown. The cooldown doubles if the group needs another transfer soon after its last one. */
   #startCooldown(group: number, at_ms: number): void {
     const { interval_ms } = this.#options.rules();
     const before = this.#cooldowns.get(group);

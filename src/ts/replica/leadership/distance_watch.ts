@@ -3,7 +3,10 @@ import type { PaxosNode } from '../../paxos/node.js';
 
 /** A lease should last at least this many round trips. */
 const ROUND_TRIPS_PER_LEASE = 10;
-/** The minimum of this many samples counts, so that a busy peer is not mistaken for a distant one. */
+/**
+ * The round trip to a peer is taken as the shortest of this many samples, so that a busy peer is not mistaken for a
+ * distant one.
+ */
 const SAMPLES = 10;
 
 /** Options of `DistanceWatch`. */
@@ -16,8 +19,8 @@ export interface DistanceWatchOptions {
 }
 
 /**
- * Warns when the round trip to a peer is too long for the lease. It only warns, because all timeouts derive from the
- * configured lease and all replicas must agree on it. Call `poll` periodically.
+ * Warns when the round trip to a peer is too long for the lease. It does not raise the lease itself, because all
+ * timeouts derive from the configured lease and all replicas must configure the same one. Call `poll` periodically.
  */
 export class DistanceWatch {
   readonly #options: DistanceWatchOptions;

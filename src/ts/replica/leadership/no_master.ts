@@ -3,10 +3,10 @@ import type { Logger } from '../../common/logger.js';
 import type { PaxosNode } from '../../paxos/node.js';
 import { groupList } from './master_watch.js';
 
-/** An unchanged reason to wait is logged again at this interval. */
+/** While a replica waits to serve or vote for the same reason, it logs that reason again at this interval. */
 const REMINDER_MS = 60_000;
 
-/** The view of a replica that cannot serve some Paxos groups. */
+/** The facts that a replica logs when it cannot serve some Paxos groups. */
 export interface NoMaster {
   /** The groups without a known master. Empty if all groups have a master but this replica cannot vote. */
   readonly groups: readonly number[];
@@ -17,11 +17,14 @@ export interface NoMaster {
   readonly connected_peers: number;
   /** Why this replica does not vote; empty if it does, or if it is a learner. */
   readonly not_ready_reason: string;
-  /** True if the replica is new and has not completed the bootstrap. */
+  /** True if the replica is new and has not completed the bootstrap, in which a new cluster agrees on its members. */
   readonly is_new: boolean;
 }
 
-/** Reads the current membership from the node, because replicas may have been added or removed since the start. */
+/**
+ * Returns those `suspected` Paxos groups that still have no master, and the numbers of replicas and voters. The numbers
+ * come from the Paxos node, because the membership may have changed since startup.
+ */
 export function mastersView(
   node: PaxosNode,
   suspected: readonly number[],

@@ -2,7 +2,10 @@
 
 /** The rules by which `LeaderBalancer` distributes leadership. */
 export interface MastershipRules {
-  /** The time between balancing rounds, and how long a replica must be eligible before it receives groups. */
+  /**
+   * The time between balancing rounds, and how long a replica must be responsive and nearly caught up before it
+   * receives groups.
+   */
   readonly interval_ms: number;
   /** The most Paxos groups that one replica should lead, provided that other replicas can take the rest. */
   readonly groups_max: number;

@@ -12,18 +12,19 @@ export interface ShutdownOptions {
   readonly beforeTransfer: () => Promise<void>;
   readonly leader_transfers: Pick<LeaderTransfers, 'transferAll'> | null;
   readonly rpc: Pick<RpcServer, 'drain' | 'quiet'> | null;
-  /** Whether there are other replicas. */
-  readonly has_others: boolean;
+  /** Whether the cluster has other replicas, to which clients can be redirected. */
+  readonly has_peers: boolean;
   /** Monotonic clock. */
   readonly now_ms: () => number;
 }
 
 /** Transfers all leadership, then keeps redirecting clients until they stop calling or the time limit passes. */
 export async function shutDownGracefully(parts: ShutdownOptions): Promise<void> {
-  const { rpc, has_others, now_ms } = parts;
+  const { rpc, has_peers, now_ms } = parts;
   await transferAllGroups(parts);
-  // Drain even if this replica led nothing, because clients that search for a master call it too.
-  if (rpc === null || !has_others) return;
+  // Keep redirecting even if this replica led no Paxos group, because clients that search for a master call every
+  // replica.
+  if (rpc === null || !has_peers) return;
   rpc.drain();
   const until_ms = now_ms() + REDIRECTING_MAX_MS;
   while (!(await rpc.quiet(REDIRECTING_MS, 0)) && now_ms() < until_ms) {

@@ -49,8 +49,9 @@ export interface LogDirectoryOptions {
  * Opens a replica's log and quarantines it if it is damaged. The damaged log is renamed, never deleted, and the replica
  * rejoins its cluster with a new log.
  *
- * The order of steps makes this crash-safe: the new log is complete and records its origin before the damaged log is
- * renamed. A restart therefore finds either `log` or a complete `log.new`. See docs/operations/recovery.md.
+ * The order of steps makes this crash-safe: the new log is complete, and records that it replaces a damaged one, before
+ * the damaged log is renamed. After a crash, the data folder therefore holds either `log` or a complete `log.new`. See
+ * docs/operations/recovery.md.
  */
 export class LogDirectory {
   readonly #options: LogDirectoryOptions;
@@ -116,7 +117,8 @@ export class LogDirectory {
       { path: this.#quarantined },
       'a damaged log is quarantined; delete it once this replica is ready, because it blocks any further quarantine',
     );
-    // An empty log beside a quarantined one means that the replacement was deleted. Record the damage again.
+    // An empty log beside a quarantined one means that the replacement log was deleted. Record again that this log
+    // replaces a damaged one.
     if (log.groups().length === 0) await recordDamage(log);
     return log;
   }
@@ -145,7 +147,10 @@ export class LogDirectory {
     }
   }
 
-  /** Writes and closes the replacement log. One left by a crash was never used, so it is safe to delete. */
+  /**
+   * Writes and closes the replacement log. If `leftover` is true, a crash left an earlier replacement behind. That log
+   * was never used, so it is deleted first.
+   */
   async #prepareNewLog(leftover: boolean): Promise<void> {
     const folder = join(this.#options.data_dir, NEW_LOG_FOLDER);
     if (leftover) {

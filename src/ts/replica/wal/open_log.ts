@@ -8,13 +8,16 @@ import { openLog } from '../../wal/open.js';
 import { LogRepair } from '../../wal/repair/log_repair.js';
 import { LOG_FOLDER } from './log_directory.js';
 
-/** Segments kept for reuse (1 GiB). A checkpoint frees many at once, and the log needs as many until the next one. */
+/**
+ * The number of freed segment files that the write-ahead log keeps for reuse (1 GiB). A checkpoint frees many segments
+ * at once, and the log fills about as many before the next checkpoint.
+ */
 const RETIRED_SEGMENTS_MAX = 32;
 
 /** The process-level options for opening a log. */
 export interface OpenLogOptions {
   readonly logger: Logger;
-  /** Opens the log. Tests substitute one that fails. */
+  /** Opens the write-ahead log. Tests substitute a function that injects failures. */
   readonly openLog?: typeof openLog;
 }
 
@@ -24,8 +27,8 @@ export function replicaLogRepair({ data_dir }: ReplicaConf, identity: Identity, 
 }
 
 /**
- * Opens a replica's log and logs the result of recovery. Corrects flipped bits if `repair` is for this folder. Throws
- * LOG_*.
+ * Opens a replica's write-ahead log and reports the result of its recovery to the logger. If `repair` was created for
+ * `folder`, it corrects flipped bits while the log is opened. Throws LOG_*.
  */
 export async function openReplicaLog(
   { engine, unsafe_no_sync }: ReplicaConf,

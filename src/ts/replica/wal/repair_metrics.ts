@@ -1,4 +1,7 @@
-/** The metrics of scrubbing and repairing a replica's log. */
+/**
+ * The metrics of repairs to a replica's write-ahead log, and of the scrubber, which reads that log in the background to
+ * find damage.
+ */
 import { assert } from '../../errors.js';
 import type { PaxosNode } from '../../paxos/node.js';
 import type { LogRepair } from '../../wal/repair/log_repair.js';

@@ -1,7 +1,8 @@
 /**
  * The client side of the RPC layer: `RpcClient` calls one address, and `MasterClient` finds the master among several.
  */
-// undici's index would install a global dispatcher, which breaks the application's own `fetch`.
+// Only the pool is imported. Importing undici's index would install a global dispatcher, which breaks the application's
+// own `fetch`.
 import Pool from 'undici/lib/dispatcher/pool.js';
 import { PhxError } from '../../errors.js';
 import { type RpcService, rpcPath } from '../envelope.js';

@@ -3,15 +3,15 @@ import type { buildConnector } from 'undici';
 import { startTimer } from '../../common/timers.js';
 import { CONNECT_TIMEOUT_MS } from '../../protocol/limits.js';
 
-/** Upper bound of the adaptive connect timeout, and the lifetime of a probe, in milliseconds. */
+/** Upper bound of the adaptive connect timeout, and how long a connect that timed out may continue, in milliseconds. */
 const ADAPTIVE_MS_MAX = 5_000;
 
 /**
  * Opens the connections to one address, within a fixed or an adaptive timeout.
  *
  * The adaptive timeout is twice the duration of the last successful connect. A connect that times out fails its call,
- * but continues as a probe to measure that duration. So a dead host costs 200 ms, and a distant host is reached on the
- * next attempt.
+ * but its socket keeps connecting as a probe, to measure that duration. A call to a dead host therefore fails after the
+ * initial 200 ms, while a distant host raises the timeout and is reached on the next attempt.
  */
 export class Connector {
   readonly #is_adaptive: boolean;

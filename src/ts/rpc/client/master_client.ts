@@ -15,7 +15,7 @@ const ROUTES_MAX = 100_000;
 const ATTEMPT_MS_MIN = 1_000;
 const ATTEMPT_MS_MAX = 10_000;
 
-/** A call that must reach the master of a route. */
+/** A call that must reach the master of a route, which is a unit with one master, such as a queue or a lock key. */
 export interface MasterCall {
   /** The cache key. All calls with the same route have the same master. */
   readonly route: string;
@@ -107,7 +107,7 @@ export class MasterClient {
         if (response.result === RetCode.OK) this.#cache(route, target);
         return response;
       }
-      // SYS does not mean that the replica has stopped being the master.
+      // SYS is a general server error. The replica may still be the master, so it stays cached.
       if (response.result !== RetCode.SYS) this.forget(route, target);
       if (left === 1 || isExpired(call.until_ms)) return response;
       next = this.#redirectTarget(call, response) ?? this.#nextCandidate(candidates, target);
@@ -217,7 +217,10 @@ function mayRetry({ idempotent }: MasterCall, { code }: PhxError): boolean {
   return code === 'RPC_CONNECT' || idempotent;
 }
 
-/** Whether to try another replica after this result. After SYS the call may have been executed. */
+/**
+ * Whether to try another replica after this result. After SYS, a general server error, the call may have been executed,
+ * so only an idempotent call is retried.
+ */
 function shouldTryAnother({ idempotent }: MasterCall, result: number): boolean {
   return isWrongReplica(result) || (result === RetCode.SYS && idempotent);
 }

@@ -38,7 +38,7 @@ export class Connection implements RpcCaller {
   #slots: ReplySlot[] = [];
   /** The size of the reply bodies that have not been written to the socket yet. */
   #held_bytes = 0;
-  /** Reading is paused because the server has used up this event loop turn. */
+  /** Reading is paused because the server has reached its time limit for starting requests in this event loop turn. */
   #paused = false;
   /** Reading is paused because the client does not read its replies, or has too many pending. */
   #backpressured = false;

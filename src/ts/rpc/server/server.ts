@@ -76,7 +76,7 @@ export interface RpcServerOptions {
 /** A server's gauges, and its counters since it started. The names are keys of the scheduler's /status page. */
 export interface RpcStats {
   readonly connections: number;
-  /** The number of requests in flight. */
+  /** The number of requests in flight. The name is kept because scripts read it from /status. */
   readonly requests_in_work: number;
   readonly buffered_bytes: number;
   readonly requests: number;
@@ -181,7 +181,8 @@ export class RpcServer {
     do {
       seen = this.#requests;
       await delay(quiet_ms);
-      // After a stall, timers fire before pending input is read. Two turns let that input be counted.
+      // After a stall, timers fire before pending input is read. Waiting for two event loop turns lets the server read
+      // and count that input.
       await nextTurn();
       await nextTurn();
       if (this.#requests === seen) return true;
@@ -200,7 +201,8 @@ export class RpcServer {
 
   async #closeGracefully(grace_ms: number): Promise<void> {
     const timer = setTimeout(() => this.#destroyConnections(), grace_ms);
-    // The kernel completes a connect before this process accepts it. Two turns accept the connections in that backlog.
+    // The kernel completes a connect before this process accepts it. Waiting for two event loop turns lets the server
+    // accept such connections before it stops listening.
     await nextTurn();
     await nextTurn();
     const closed = this.#stopListening();
@@ -259,8 +261,8 @@ export class RpcServer {
   }
 
   /**
-   * Only connections with a queued request are paused: pausing thousands of idle ones would itself exceed the turn
-   * limit.
+   * Only connections with a queued request are paused: pausing thousands of idle ones would itself take longer than
+   * `turn_ms_max`.
    */
   #pause(connection: Connection): void {
     connection.pause();

@@ -16,10 +16,10 @@ export interface TurnLimitOptions<Work> {
 /**
  * Keeps requests from monopolising the event loop.
  *
- * Node.js serves all readable sockets in one turn. With many sockets or with pipelining clients, that turn could
- * outlast a lease. So each turn spends only `turn_ms_max` on starting requests. Further requests are queued and their
- * sockets are paused, which lets timers and traffic between replicas run. The queue holds at most one read's worth of
- * requests per socket.
+ * Node.js serves all readable sockets in one turn. With many sockets or with pipelining clients, that turn could last
+ * longer than a master's lease, which would expire unrenewed. Each turn therefore spends only `turn_ms_max` on starting
+ * requests. Further requests are queued and their sockets are paused, which lets timers and traffic between replicas
+ * run. The queue holds at most one read's worth of requests per socket.
  */
 export class TurnLimit<Work> {
   readonly #options: TurnLimitOptions<Work>;
