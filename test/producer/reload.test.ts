@@ -64,7 +64,7 @@ test('rejects an invalid configuration change and logs the reason', async (t) =>
   });
   t.teardown(() => producer.close());
   configure({ pubs: [{ pub_id: 1, queue_info_ids: [77], consumer_group_ids: [1] }] });
-  const isRefusal = (line: string): boolean => line.includes('refused, the one loaded before stays');
+  const isRefusal = (line: string): boolean => line.includes('changed configuration refused');
   await until('the refusal is logged', () => lines.some(isRefusal));
   t.regex(lines.find(isRefusal) ?? '', /there is no queue_info 77/);
   t.is((await producer.enqueue(item(1))).queue_id, 0);
