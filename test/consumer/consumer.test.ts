@@ -96,7 +96,7 @@ test('redelivers unacknowledged items to the next consumer', async (t) => {
     const options = { global_config_path, ip: '127.0.0.1', port: CONSUMER_PORT, grace_ms: 10, log: () => undefined };
     const consumer = new Consumer({ ...options, handlers: { 1: handler } });
     consumer.start();
-    await store.until(isDone, 'the consumer has done its part');
+    await store.until(isDone, 'the consumer has reached the point at which it is stopped');
     await consumer.stop();
   };
   store.put(0, [queueItem('a'), queueItem('b')]);

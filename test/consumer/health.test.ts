@@ -15,10 +15,12 @@ test('is not ready, and warns, until its store works', async (t) => {
   const { consumer, store, lines } = await createConsumer(t, async () => 'OK');
   store.master = null;
   consumer.start();
-  await until('it warns', () => lines.some((line) => line.startsWith('warn: queues are not served queues=1 total=1')));
+  await until('a warning is logged', () =>
+    lines.some((line) => line.startsWith('warn: queues are not served queues=1 total=1')),
+  );
   t.is(consumer.not_ready_reason, '1 of 1 queues are not served; queue 1/1/0: its store answers 10105 (NO_MASTER)');
   store.master = 0;
-  await until('it logs the recovery', () => lines.includes('info: all queues are served again'));
+  await until('the recovery is logged', () => lines.includes('info: all queues are served again'));
   t.is(consumer.not_ready_reason, null);
 });
 
@@ -58,7 +60,7 @@ test('warns only about a lasting fault, and repeats the warning once a minute', 
   t.deepEqual(warned_at, [WARN_AFTER_MS, WARN_AFTER_MS + REPEAT_MS]);
 });
 
-test('names a slow item that fills the window in a warning', async (t) => {
+test('warns about a slow item that blocks fetching, and names its cursor', async (t) => {
   const slow = gate();
   const { consumer, store, lines } = await createConsumer(
     t,
@@ -71,7 +73,9 @@ test('names a slow item that fills the window in a warning', async (t) => {
     Array.from({ length: 30 }, (_, n) => queueItem(`${n}`)),
   );
   consumer.start();
-  await until('it warns', () => lines.some((line) => /^warn: .* in_flight_items_max .* blocked_by=1 /.test(line)));
+  await until('a warning is logged', () =>
+    lines.some((line) => /^warn: .* in_flight_items_max .* blocked_by=1 /.test(line)),
+  );
   t.is(consumer.progress[0]?.blocked_by, 1);
   slow.open();
   await store.until(() => store.acknowledged(0) === 30, 'all are acknowledged');

@@ -32,7 +32,7 @@ test.serial(
     const running = consumer.run();
     await entered.opened;
     void consumer.stop();
-    // A timer of Infinity would fire after 1 ms.
+    // If the infinite grace were passed to setTimeout, it would end after 1 ms, so wait longer than that.
     await delay(20);
     t.is(process.listenerCount('SIGINT'), listeners + 1);
     release.open();

@@ -1,3 +1,4 @@
+/** A running consumer applies changes to its configuration files. */
 import { join } from 'node:path';
 import test, { type ExecutionContext } from 'ava';
 import { queueKey } from '../../src/ts/consumer/assigned_queue.js';
@@ -95,7 +96,7 @@ test('finishes and acknowledges the running items of a removed queue, then stops
   t.is(last?.limit, 0, 'the last Get of the queue only acknowledges');
 });
 
-test('gives up a share of its queues to an added consumer, and all of them when it is removed', async (t) => {
+test('gives up some queues to an added consumer, and all queues once it is itself removed', async (t) => {
   const deployed = await deploy(t, { queue_infos: [quickQueue(1, '0-19')] });
   const { configure } = deployed;
   const consumer = consumerOf(t, deployed, { handlers: { 1: handler } });
@@ -103,7 +104,7 @@ test('gives up a share of its queues to an added consumer, and all of them when 
   t.is(consumer.queues.length, 20);
   const queue_infos = [quickQueue(1, '0-19')];
   configure({ queue_infos, consumer_ports: [CONSUMER_PORT, CONSUMER_PORT + 1] });
-  await until('the added consumer has a share', () => consumer.queues.length < 20);
+  await until('the added consumer has some queues', () => consumer.queues.length < 20);
   t.true(consumer.queues.length > 0);
   configure({ queue_infos, consumer_ports: [CONSUMER_PORT + 1] });
   await until('the added consumer has all queues', () => consumer.queues.length === 0);
@@ -133,5 +134,5 @@ test('keeps queues with their workers, and gives new ones to the workers with th
       [1, 3],
     ],
   );
-  t.deepEqual(respreadQueues([queue(1)], []), [], 'without workers there are no shares');
+  t.deepEqual(respreadQueues([queue(1)], []), [], 'without workers the result is empty');
 });

@@ -15,7 +15,7 @@ const LONG_MS = 60_000;
 /** A long master lease, so that a busy machine does not cause a failover. */
 const LONG_MASTER_LEASE = { lock_paxos_master_lease: 5_000 };
 
-async function open(t: ExecutionContext, cluster: LockCluster): Promise<LockClient> {
+async function openClient(t: ExecutionContext, cluster: LockCluster): Promise<LockClient> {
   const { global_config_path } = cluster;
   const locks = await LockClient.open({ global_config_path, client_id: 'test', timeout_ms: 30_000 });
   t.teardown(() => locks.close());
@@ -26,7 +26,7 @@ function singleReplica(t: ExecutionContext): Promise<LockCluster> {
   return LockCluster.start(t, { replicas: 1, topic: LONG_MASTER_LEASE });
 }
 
-function fired(signal: AbortSignal): Promise<unknown> {
+function whenAborted(signal: AbortSignal): Promise<unknown> {
   return new Promise((resolve) => {
     const done = (): void => resolve(signal.reason);
     if (signal.aborted) done();
@@ -36,11 +36,11 @@ function fired(signal: AbortSignal): Promise<unknown> {
 
 test('grants a lock to one holder until it is released', async (t) => {
   const cluster = await singleReplica(t);
-  const [one, two] = [await open(t, cluster), await open(t, cluster)];
+  const [one, two] = [await openClient(t, cluster), await openClient(t, cluster)];
   const lock = await one.acquire('k', { lease_ms: LONG_MS });
   t.true(lock.held);
   t.is(await two.tryAcquire('k', { lease_ms: LONG_MS }), null);
-  t.is(await one.tryAcquire('k', { lease_ms: LONG_MS }), null, 'not even by the same client');
+  t.is(await one.tryAcquire('k', { lease_ms: LONG_MS }), null, 'the holding client cannot acquire the lock twice');
   await t.throwsAsync(two.acquire('k', { lease_ms: LONG_MS, wait_ms: 30 }), {
     instanceOf: LockError,
     code: 'RPC_RESULT',
@@ -56,7 +56,7 @@ test('grants a lock to one holder until it is released', async (t) => {
 
 test('aborts a waiting acquisition', async (t) => {
   const cluster = await singleReplica(t);
-  const locks = await open(t, cluster);
+  const locks = await openClient(t, cluster);
   await locks.acquire('k', { lease_ms: LONG_MS });
   const stop = new AbortController();
   const waiting = locks.acquire('k', { lease_ms: LONG_MS, signal: stop.signal });
@@ -67,10 +67,10 @@ test('aborts a waiting acquisition', async (t) => {
 
 fullTest('a lock is renewed for as long as it is held', async (t) => {
   const cluster = await singleReplica(t);
-  const locks = await open(t, cluster);
+  const locks = await openClient(t, cluster);
   const lock = await locks.acquire('k', { lease_ms: 6_000 });
   await cluster.until(
-    'it was renewed four times',
+    'the lock was renewed four times',
     async () => ((await locks.get('k'))?.version ?? 0n) >= lock.token + 4n,
   );
   t.true(lock.held);
@@ -79,32 +79,32 @@ fullTest('a lock is renewed for as long as it is held', async (t) => {
 
 test('a lock that was taken away is lost', async (t) => {
   const cluster = await singleReplica(t);
-  const locks = await open(t, cluster);
+  const locks = await openClient(t, cluster);
   const lock = await locks.acquire('k', { lease_ms: 300 });
   t.true(await locks.delete('k'));
-  t.like(await fired(lock.lost), { ret: RetCode.ACQUIRE_LOCK_FAIL });
+  t.like(await whenAborted(lock.lost), { ret: RetCode.ACQUIRE_LOCK_FAIL });
   t.false(lock.held);
   await t.notThrowsAsync(lock.release());
 });
 
 test('reports a lock as lost before its lease expires if renewal fails', async (t) => {
   const cluster = await singleReplica(t);
-  const locks = await open(t, cluster);
+  const locks = await openClient(t, cluster);
   // Long enough that a busy machine cannot use up the lease before the server is stopped.
   const lease_ms = 5_000;
   const began_ms = performance.now();
   const lock = await locks.acquire('k', { lease_ms });
   await cluster.haltAll();
-  await fired(lock.lost);
+  await whenAborted(lock.lost);
   t.false(lock.held);
-  t.true(performance.now() >= began_ms + lease_ms / 2, 'not without a try');
+  t.true(performance.now() >= began_ms + lease_ms / 2, 'the lock is not given up before a renewal was tried');
   await cluster.startAll();
   t.not(await locks.get('k'), null, 'the lease is still valid on the server');
 });
 
 test('keeps mutual exclusion and increasing tokens across a failover', async (t) => {
   const cluster = await LockCluster.start(t, { replicas: 3 });
-  const clients = await Promise.all([1, 2, 3, 4].map(() => open(t, cluster)));
+  const clients = await Promise.all([1, 2, 3, 4].map(() => openClient(t, cluster)));
   let holder: number | null = null;
   const tokens: bigint[] = [];
   const work = async (locks: LockClient, self: number): Promise<void> => {
@@ -119,7 +119,7 @@ test('keeps mutual exclusion and increasing tokens across a failover', async (t)
     }
   };
   const working = Promise.all(clients.map(work));
-  await cluster.until('some are done', () => tokens.length >= 5);
+  await cluster.until('the lock was acquired five times', () => tokens.length >= 5);
   await cluster.halt(await cluster.master());
   await working;
   t.is(tokens.length, 20);
@@ -131,7 +131,7 @@ test('keeps mutual exclusion and increasing tokens across a failover', async (t)
 
 test('sets, swaps, deletes and expires values', async (t) => {
   const cluster = await singleReplica(t);
-  const locks = await open(t, cluster);
+  const locks = await openClient(t, cluster);
   t.is(await locks.get('k'), null);
   t.is(await locks.set('k', 'one'), 1n);
   const { value, ...rest } = (await locks.get('k')) ?? { value: new Uint8Array(0) };
@@ -142,9 +142,9 @@ test('sets, swaps, deletes and expires values', async (t) => {
   t.deepEqual([...((await locks.get('k'))?.value ?? [])], [0, 255]);
   t.false(await locks.delete('k', { expected: 1n }));
   t.true(await locks.delete('k', { expected: 2n }));
-  t.is(await locks.compareAndSwap('k', 2n, 'two'), null, 'it is not there');
+  t.is(await locks.compareAndSwap('k', 2n, 'two'), null, 'a deleted key does not match its old version');
   t.is(await locks.compareAndSwap('k', 0n, 'two', { lease_ms: 50 }), 4n);
-  await cluster.until('it is over', async () => (await locks.get('k')) === null);
+  await cluster.until('the value has expired', async () => (await locks.get('k')) === null);
   const lock = await locks.acquire('k', { lease_ms: LONG_MS });
   await t.throwsAsync(locks.set('k', 'x'), { instanceOf: LockError, message: /10302 \(ACQUIRE_LOCK_FAIL\)/ });
   await lock.release();
@@ -152,7 +152,7 @@ test('sets, swaps, deletes and expires values', async (t) => {
 
 test('watch yields each change of a key', async (t) => {
   const cluster = await singleReplica(t);
-  const locks = await open(t, cluster);
+  const locks = await openClient(t, cluster);
   const stop = new AbortController();
   const seen: (string | null)[] = [];
   const text = (found: StoredValue | null): string | null =>
@@ -232,12 +232,12 @@ test('releases a lock that is granted after the caller aborted', async (t) => {
 test('gives up after wait_ms without a reply, and releases a late grant', async (t) => {
   const { masters, calls, locks } = await startWithReplyDropper(t);
   const answer = new AbortController();
-  masters.reply_gate = fired(answer.signal);
+  masters.reply_gate = whenAborted(answer.signal);
   const acquiring = locks.acquire('k', { lease_ms: LONG_MS, wait_ms: 10 });
   await t.throwsAsync(acquiring, { instanceOf: LockError, message: /"k" was not acquired within 10 ms/ });
   answer.abort();
   await locks.close();
-  t.deepEqual(masters.answered, ['AcquireLock', 'AcquireLock'], 'it was acquired, and released');
+  t.deepEqual(masters.answered, ['AcquireLock', 'AcquireLock'], 'one call acquired the lock and one released it');
   t.is(await calls.getString('k', { timeout_ms: LONG_MS }), null);
 });
 
@@ -246,7 +246,7 @@ fullTest('survives lost replies to a renewal and a release', async (t) => {
   const lock: HeldLock = await locks.acquire('k', { lease_ms: 12_000 });
   // Drop only one reply: a second would leave too little of the lease on a busy machine.
   masters.next.push('AcquireLock');
-  await cluster.until('a renewal was lost, and one was not', async () => {
+  await cluster.until('the reply to one renewal was lost, and a later renewal arrived', async () => {
     return masters.next.length === 0 && ((await locks.get('k'))?.version ?? 0n) >= lock.token + 2n;
   });
   t.true(lock.held);
@@ -265,18 +265,18 @@ test.serial('acquires the lock of a dead holder soon after its lease expires, an
   const { version } = await calls.acquireLock(dead, { timeout_ms: LONG_MS });
   const ends_ms = performance.now() + lease_ms;
   const lock = await locks.acquire('k', { lease_ms: LONG_MS });
-  t.true(performance.now() >= began_ms + lease_ms, 'not before');
+  t.true(performance.now() >= began_ms + lease_ms, 'the lock is not acquired before the old lease expires');
   t.true(lock.token > version);
   const tries = masters.called_ms.slice(1);
   t.true(tries.length > 2);
-  // All but the last were refused.
-  t.true((tries.at(-2) ?? 0) <= ends_ms + lease_ms / 3, 'none was refused long after the lease was over');
+  // Every attempt but the last was refused.
+  t.true((tries.at(-2) ?? 0) <= ends_ms + lease_ms / 3, 'no attempt was refused long after the lease expired');
   await lock.release();
 });
 
 test('rejects an invalid lease, key, lock id or topic', async (t) => {
   const cluster = await singleReplica(t);
-  const locks = await open(t, cluster);
+  const locks = await openClient(t, cluster);
   for (const lease_ms of [0, 49, Number.NaN, Number.POSITIVE_INFINITY]) {
     await t.throwsAsync(locks.acquire('k', { lease_ms }), { instanceOf: LockError, message: /lease_ms must be/ });
   }

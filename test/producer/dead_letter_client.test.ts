@@ -28,9 +28,9 @@ async function setUp(t: ExecutionContext, count: number, led: number[][], failov
   };
   const letters = new DeadLetters({ global_config_path, failover_wait_ms });
   t.teardown(() => letters.close());
-  const listed = async (): Promise<bigint[]> =>
+  const listIds = async (): Promise<bigint[]> =>
     (await letters.list(1)).map(({ letter_id }) => letter_id).sort((one, other) => Number(one - other));
-  return { store, letters, ids, listed };
+  return { store, letters, ids, listIds };
 }
 
 test('shows a dead letter once its Paxos group has a leader again', async (t) => {
@@ -39,8 +39,8 @@ test('shows a dead letter once its Paxos group has a leader again', async (t) =>
 });
 
 test('counts a Paxos group once if two replicas claim to lead it', async (t) => {
-  const { ids, listed } = await setUp(t, 4, [[0], [0], [], [1]]);
-  t.deepEqual(await listed(), ids);
+  const { ids, listIds } = await setUp(t, 4, [[0], [0], [], [1]]);
+  t.deepEqual(await listIds(), ids);
 });
 
 test('lists a Paxos group completely if its leader changes between pages', async (t) => {
@@ -48,24 +48,24 @@ test('lists a Paxos group completely if its leader changes between pages', async
     [[0, 1], [0], [1], [1]],
     [[0], [0, 1], [1], [1]],
   ]) {
-    const { ids, listed } = await setUp(t, 2_200, led);
-    t.deepEqual(await listed(), ids);
+    const { ids, listIds } = await setUp(t, 2_200, led);
+    t.deepEqual(await listIds(), ids);
   }
 });
 
-test('a group that stays without a leader is an error', async (t) => {
-  const { listed } = await setUp(t, 4, [[0], [0]], 50);
-  await t.throwsAsync(listed, { code: 'RPC_RESULT', message: '1 of 2 Paxos groups have no leader that answers' });
+test('listing fails if a Paxos group stays without a leader', async (t) => {
+  const { listIds } = await setUp(t, 4, [[0], [0]], 50);
+  await t.throwsAsync(listIds, { code: 'RPC_RESULT', message: '1 of 2 Paxos groups have no leader that answers' });
 });
 
-test('starts the failover wait only after the first failed round', async (t) => {
-  const { ids, listed } = await setUp(t, 4, [[], [], [], [0, 1]], 0);
-  t.deepEqual(await listed(), ids);
+test('retries once even if failover_wait_ms is 0, because the wait starts at the first failure', async (t) => {
+  const { ids, listIds } = await setUp(t, 4, [[], [], [], [0, 1]], 0);
+  t.deepEqual(await listIds(), ids);
 });
 
-test('closing ends the wait', async (t) => {
-  const { letters, listed } = await setUp(t, 4, [], 3_000);
-  await Promise.all([t.throwsAsync(listed, { code: 'CLOSED' }), letters.close()]);
+test('closing the client fails a call that waits for a leader', async (t) => {
+  const { letters, listIds } = await setUp(t, 4, [], 3_000);
+  await Promise.all([t.throwsAsync(listIds, { code: 'CLOSED' }), letters.close()]);
 });
 
 test('drops a dead letter once its Paxos group has a leader again', async (t) => {

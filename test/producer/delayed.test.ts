@@ -5,7 +5,7 @@ import { decode } from '../../src/ts/protocol/messages.js';
 import { EnqueueError } from '../../src/ts/store_client/enqueue_error.js';
 import { deploy } from '../support/deployment.js';
 
-async function start(t: ExecutionContext, options: Partial<ProducerOptions> = {}) {
+async function startProducer(t: ExecutionContext, options: Partial<ProducerOptions> = {}) {
   const deployed = await deploy(t);
   deployed.store.delaying = true;
   deployed.store.sequencing = true;
@@ -20,7 +20,7 @@ function item(text: string, when: { readonly delay_ms?: number; readonly deliver
 }
 
 test('sends delayed items in a separate Add, with their sequence numbers', async (t) => {
-  const { producer, store } = await start(t);
+  const { producer, store } = await startProducer(t);
   const results = await producer.enqueueAll([
     item('now'),
     item('later', { delay_ms: 50 }),
@@ -42,7 +42,7 @@ test('sends delayed items in a separate Add, with their sequence numbers', async
 });
 
 test('fails with UNSUPPORTED if the store lacks delayed delivery', async (t) => {
-  const { producer, store } = await start(t);
+  const { producer, store } = await startProducer(t);
   store.delaying = false;
   const error = await t.throwsAsync(producer.enqueue(item('later', { delay_ms: 50 })), { instanceOf: EnqueueError });
   t.like(error, { code: 'UNSUPPORTED', outcome_unknown: false, retryable: false });
@@ -52,7 +52,7 @@ test('fails with UNSUPPORTED if the store lacks delayed delivery', async (t) => 
 });
 
 test('retries a delayed item with the same due time', async (t) => {
-  const { producer, store } = await start(t);
+  const { producer, store } = await startProducer(t);
   await producer.enqueue(item('now'));
   let failures = 1;
   store.addFault = () => {
@@ -66,7 +66,7 @@ test('retries a delayed item with the same due time', async (t) => {
 });
 
 test('rejects an invalid delay_ms or deliver_at', async (t) => {
-  const { producer, store } = await start(t);
+  const { producer, store } = await startProducer(t);
   for (const when of [
     { delay_ms: -1 },
     { delay_ms: 0.5 },
@@ -83,7 +83,7 @@ test('rejects an invalid delay_ms or deliver_at', async (t) => {
 });
 
 test('rejects a deliver_at too far ahead before it joins a batch', async (t) => {
-  const { producer, store } = await start(t);
+  const { producer, store } = await startProducer(t);
   const error = await t.throwsAsync(producer.enqueue(item('never', { deliver_at: new Date('2999-01-01') })));
   t.like(error, { ret: -2, outcome_unknown: false });
   t.deepEqual(store.adds, []);

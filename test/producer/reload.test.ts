@@ -10,8 +10,8 @@ function item(pub_id: number) {
   return { pub_id, handle_id: 1, uin: 7n, buffer: 'x' };
 }
 
-/** Enqueues until it succeeds. */
-async function enqueued(producer: Producer, pub_id: number): Promise<number> {
+/** Enqueues an item, repeating the call until it succeeds. Resolves to the item's queue id. */
+async function enqueueWithRetries(producer: Producer, pub_id: number): Promise<number> {
   const deadline_ms = performance.now() + PATIENCE_MS;
   for (;;) {
     try {
@@ -23,11 +23,11 @@ async function enqueued(producer: Producer, pub_id: number): Promise<number> {
   }
 }
 
-test('a producer follows changed files: new pubs, other queues, other stores', async (t) => {
+test('a producer applies new pubs, queues and store assignments from changed configuration files', async (t) => {
   const { global_config_path, configure, stores } = await deploy(t, { stores: 2, pub_ids: [[1], [2]] });
   const producer = new Producer({ global_config_path, connect_timeout_ms: 5_000 });
   t.teardown(() => producer.close());
-  t.is(await enqueued(producer, 1), 0);
+  t.is(await enqueueWithRetries(producer, 1), 0);
   const error = await t.throwsAsync(producer.enqueue(item(2)), { instanceOf: EnqueueError });
   t.is(error?.ret, RetCode.RANGE_PUB);
   configure({
@@ -35,9 +35,9 @@ test('a producer follows changed files: new pubs, other queues, other stores', a
     pubs: [1, 2].map((pub_id) => ({ pub_id, queue_info_ids: [1], consumer_group_ids: [1] })),
     pub_ids: [[2], [1]],
   });
-  t.is(await enqueued(producer, 2), 5);
-  t.is(stores[0]?.items(5).length, 1, 'the rings were rebuilt');
-  t.is(await enqueued(producer, 1), 5);
+  t.is(await enqueueWithRetries(producer, 2), 5);
+  t.is(stores[0]?.items(5).length, 1, 'pub 2 is routed to the store that now serves it');
+  t.is(await enqueueWithRetries(producer, 1), 5);
   t.is(stores[1]?.items(5).length, 1);
   t.is(producer.config_state?.reload_failures, 0);
 });
@@ -49,7 +49,7 @@ test('keeps its initial configuration if watch_config is false', async (t) => {
   t.teardown(() => producer.close());
   t.teardown(() => other.close());
   configure({ queue_infos: [quickQueue(1, '5')] });
-  await until('the other one has reloaded', async () => (await other.enqueue(item(1))).queue_id === 5);
+  await until('the watching producer has reloaded', async () => (await other.enqueue(item(1))).queue_id === 5);
   t.is((await producer.enqueue(item(1))).queue_id, 0);
   t.is(producer.config_state, null);
 });

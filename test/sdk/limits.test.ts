@@ -14,7 +14,10 @@ const ITEM = { pub_id: 1, handle_id: 1, buffer: 'x' };
 const LEASE = { lease_ms: 600_000 };
 const NO_LIMITS = [0, Number.POSITIVE_INFINITY, 2 ** 31];
 
-/** Three lock servers with one table. They leave a request unanswered if `servers.freezes` returns true. */
+/**
+ * Starts three fake lock servers that share one table of records. They leave a request unanswered if `servers.freezes`
+ * returns true.
+ */
 async function lockSetUp(t: ExecutionContext, options: Partial<LockClientOptions> = {}) {
   const table = new OriginalLocks();
   const servers = { freezes: (): boolean => false, unanswered: 0 };
@@ -36,7 +39,7 @@ test('the timeout of a lock call covers all its attempts', async (t) => {
     const { servers, locks } = await lockSetUp(t, { timeout_ms: 500 });
     servers.freezes = () => true;
     t.like(await t.throwsAsync(call(locks)), { retryable: true });
-    t.true(servers.unanswered <= 1, `${servers.unanswered} tries had the whole limit`);
+    t.true(servers.unanswered <= 1, `${servers.unanswered} attempts each waited for the whole timeout`);
   }
 });
 
@@ -68,7 +71,7 @@ test('closing a lock client ends waits and watches, and leaves no lock held', as
   t.like(await t.throwsAsync(locks.set('k', 'v')), { code: 'CLOSED', outcome_unknown: false });
 });
 
-test('the limit of a dead letter call covers all replicas', async (t) => {
+test('the timeout of a dead letter call covers its attempts at all replicas', async (t) => {
   const { store, configure, global_config_path } = await deploy(t);
   let unanswered = 0;
   const freeze = (): null => {
@@ -82,7 +85,7 @@ test('the limit of a dead letter call covers all replicas', async (t) => {
   for (const call of [() => letters.list(1), () => letters.redrive(1, 1n), () => letters.drop(1, 1n)]) {
     t.like(await t.throwsAsync(call()), { retryable: true });
   }
-  t.true(unanswered <= 3, `${unanswered} tries in three calls`);
+  t.true(unanswered <= 3, `${unanswered} attempts were made in three calls`);
 });
 
 test('timeouts of 0, Infinity and beyond the range of a timer mean no limit', async (t) => {
@@ -128,7 +131,7 @@ test('without onWarning, an unknown option causes a process warning', async (t) 
   const messages: string[] = [];
   process.on('warning', ({ message }) => messages.push(message));
   await new Producer({ global_config_path, ...unknownOption({ retries: 3 }) }).close();
-  await until('the warning has come', () => messages.length > 0);
+  await until('the warning is emitted', () => messages.length > 0);
   t.true(messages.includes('unknown Producer option "retries" is ignored'));
 });
 

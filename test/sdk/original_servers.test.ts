@@ -1,3 +1,7 @@
+/**
+ * The clients against fake servers that behave like those of the C++ original, whose replies to writes lack the new
+ * version, and which give all items of an Add one cursor.
+ */
 import test, { type ExecutionContext } from 'ava';
 import { LockClient } from '../../src/ts/lock_client/lock_client.js';
 import { encode } from '../../src/ts/protocol/messages.js';
@@ -53,7 +57,7 @@ test('a write whose version was overwritten before it could be read is UNSUPPORT
   t.is(await locks.tryAcquire('k', LEASE), null);
 });
 
-test('the items of a batch share the cursor of a C++ store, and have their own in ours', async (t) => {
+test('the items of an Add share one cursor on a C++ store, and get one each on other stores', async (t) => {
   const body = encode('AddResponse', { cursor_id: 41n, redirect_addr: {} });
   const original = await originalServer(t, () => ({ result: RetCode.OK, body }));
   const { store } = await deploy(t);

@@ -1,3 +1,4 @@
+/** Open clients apply changes to their configuration files. */
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import test from 'ava';
@@ -15,7 +16,11 @@ import { PATIENCE_MS, PATIENT_PRODUCER, until } from '../support/patience.js';
 const NO_LETTERS = { result: RetCode.OK, body: [encode('DeadLettersResponse', { groups: 1, led_group_ids: [0] })] };
 
 /** Runs `change` and waits until `clients` clients have reloaded the configuration. */
-async function reloaded({ global_config_path }: Deployment, clients: number, change: () => void): Promise<void> {
+async function changeAndAwaitReload(
+  { global_config_path }: Deployment,
+  clients: number,
+  change: () => void,
+): Promise<void> {
   let reloads = 0;
   const unsubscribe = config_events.reload.subscribe(({ config }) => {
     if (config === global_config_path) reloads += 1;
@@ -25,7 +30,7 @@ async function reloaded({ global_config_path }: Deployment, clients: number, cha
   unsubscribe();
 }
 
-/** Puts a topic with a store of its own in front of the deployment's topic. */
+/** Adds a second topic, with a store of its own, as the first entry of the global configuration. */
 function addTopic({ folder, global_config_path }: Deployment): void {
   const write = (name: string, content: unknown): string => {
     writeFileSync(join(folder, name), JSON.stringify(content));
@@ -63,7 +68,7 @@ test('LockClient and DeadLetters follow servers to new addresses', async (t) => 
   store.addrs.splice(0, store.addrs.length, ...new_store.addrs);
   const lock_addrs = [{ ...(await originalServer(t, table.answer)) }];
   has_moved = true;
-  await reloaded(deployment, 2, () => configure({ lock_addrs }));
+  await changeAndAwaitReload(deployment, 2, () => configure({ lock_addrs }));
   await lock.release();
   t.is(table.records.size, 0);
   t.deepEqual(await letters.list(1), []);
@@ -77,7 +82,7 @@ test('open clients keep their topic when another one is added', async (t) => {
   const locks = await LockClient.open({ global_config_path, timeout_ms: PATIENCE_MS });
   const letters = new DeadLetters({ global_config_path, failover_wait_ms: PATIENCE_MS });
   t.teardown(() => Promise.all([producer.close(), locks.close(), letters.close()]).then(() => undefined));
-  await reloaded(deployment, 3, () => addTopic(deployment));
+  await changeAndAwaitReload(deployment, 3, () => addTopic(deployment));
   await producer.enqueue({ pub_id: 1, handle_id: 1, buffer: 'x' });
   t.deepEqual(store.texts(0), ['x']);
   t.is(await locks.get('k'), null);
@@ -94,7 +99,7 @@ test('an open LockClient keeps its lock servers when a lock with a lower id is a
   list(first);
   const locks = await LockClient.open({ global_config_path: deployment.global_config_path, timeout_ms: PATIENCE_MS });
   t.teardown(() => locks.close());
-  await reloaded(deployment, 1, () => list(second, first));
+  await changeAndAwaitReload(deployment, 1, () => list(second, first));
   await locks.set('k', 'v');
   t.deepEqual([kept.records.size, added.records.size], [1, 0]);
 });

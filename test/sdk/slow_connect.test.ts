@@ -1,4 +1,4 @@
-// Loopback connects at once, so this file delays every connect of its process.
+// Simulates distant servers. A loopback connection opens at once, so this file delays every connect of its process.
 import { Socket } from 'node:net';
 import test from 'ava';
 import { DeadLetters } from '../../src/ts/producer/dead_letter_client.js';
@@ -31,7 +31,7 @@ test.serial('clients with default settings reach distant servers', async (t) => 
   t.deepEqual(await letters.list(1), []);
 });
 
-test.serial('a connect timeout that is set stays fixed', async (t) => {
+test.serial('an explicit connect_timeout_ms is not extended for distant servers', async (t) => {
   const { global_config_path } = await deploy(t);
   const producer = new Producer({ global_config_path, connect_timeout_ms: 100, failover_wait_ms: 1_000 });
   t.teardown(() => producer.close());

@@ -18,11 +18,11 @@ test('concurrent large requests do not overwrite each other', async (t) => {
   t.teardown(() => rpc.close());
   const client = new StoreClient(new MasterClient(rpc));
   const [addr] = store.addrs;
-  if (addr === undefined) return t.fail('it has a replica');
+  if (addr === undefined) return t.fail('the fake store has no replica');
   const { signal } = new AbortController();
   const textOf = (queue_id: number, round: number): string => `${queue_id}${round}`.repeat(ITEM_BYTES / 2);
   for (let round = 0; round < ROUNDS; round += 1) {
-    // All of them are encoded before the first one is sent.
+    // All requests of a round are encoded before the first one is sent.
     const adds = Array.from({ length: QUEUES }, (_, queue_id) => {
       const route = { topic_id: 1000, store_id: 1, queue_id, addrs: store.addrs };
       const items = [encode('QItem', { buffer: Buffer.from(textOf(queue_id, round)) })];

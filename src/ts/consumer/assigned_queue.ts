@@ -25,7 +25,7 @@ export interface QueueProgress extends AssignedQueue {
   readonly in_flight: number;
   /** True while fetching waits for the queue's lock: another consumer holds it, or no lock server answers. */
   readonly waits_for_lock: boolean;
-  /** True while another process serves the queue. This one takes over when that process stops. */
+  /** True while another process serves the queue. This process takes over when that process stops. */
   readonly standby: boolean;
   /** The store or lock server failure that keeps the queue from being served, or null. */
   readonly error: string | null;

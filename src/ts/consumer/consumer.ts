@@ -171,17 +171,23 @@ const GRACE_MS = 10_000;
 const HANDLERS_CONCURRENT_MAX = 100;
 /** How often the queues are checked for stalls. */
 const QUEUE_WATCH_MS = 250;
-/** Longest finite time limit: one week. Three limits are added up, and a Node.js timer cannot exceed 24 days. */
+/**
+ * Longest finite time limit: one week. The handler deadline, the handler grace and `silence_ms` are added up, and the
+ * sum must stay below the 24 days that a Node.js timer supports.
+ */
 const WAIT_MS_MAX = 7 * 24 * 3_600 * 1_000;
 const IN_FLIGHT_ITEMS_MAX = 1_000;
 const IN_FLIGHT_BYTES_MAX = 8 * 1024 * 1024;
-/** Default of `silence_ms`: several report intervals of a worker. */
+/**
+ * Default of `silence_ms`. A healthy worker sends its parent a message every second, so this allows for a few late
+ * ones.
+ */
 const SILENCE_MS = 5_000;
 /**
  * After this long without a ready worker, the consumer stops polling the scheduler, which then reassigns its queues.
  */
 const IDLE_MS_MAX = 10_000;
-/** The minimum of `silence_ms` must exceed the workers' report interval of one second. */
+/** The minimum of `silence_ms`. It must exceed the one second between two messages of a healthy worker. */
 const SILENCE_MIN_MS = 1_500;
 
 type Runner =
@@ -315,7 +321,7 @@ export class Consumer {
     return this.not_ready_reason;
   }
 
-  /** The not-ready reason that lies in this consumer rather than in a server, or null. */
+  /** Why this consumer itself cannot serve, or null. Failures of stores and lock servers do not count here. */
   get #own_fault(): string | null {
     if (this.#runner === undefined || this.#stopped !== undefined) return 'the consumer is not running';
     const [hung] = this.#hung;
@@ -503,7 +509,8 @@ export class Consumer {
 
   async #stop(): Promise<void> {
     this.#watch?.close();
-    // An event listener may call `stop` from within `start`, so the runner is read only after this await.
+    // An event listener may call `stop` from within `start`, before `#runner` is set. `#runner` is therefore read only
+    // after this await.
     await Promise.all([this.#weights.close(), this.#takeover.close()]);
     clearInterval(this.#queue_watch_timer);
     await this.#client.close();
@@ -532,7 +539,8 @@ export class Consumer {
   }
 
   #logAssignment(cause: 'start' | 'reload' | 'scheduler' | 'takeover'): void {
-    // A scheduler or a takeover may leave a consumer idle. From the files alone, that is probably a mistake.
+    // A scheduler or a takeover may leave a consumer idle. If the configuration files assign it no queue, that is
+    // probably a mistake, so warn.
     const level = cause === 'start' || cause === 'reload' ? 'warn' : 'info';
     if (this.#queues.length === 0) this.#logger[level]({ cause }, 'no queue is assigned to this consumer');
     else this.#logger.info({ cause, queues: this.#queues.map(queueKey) }, 'serving queues (group/store/queue)');

@@ -35,7 +35,10 @@ export interface ConsumerEvents {
   readonly get_succ: AssignedQueue & { readonly items: number; readonly in_flight: number };
   /** The next Get is delayed by up to `wait_ms`, for example after a failure or a small or empty result. */
   readonly pause: AssignedQueue & { readonly wait_ms: number };
-  /** Items were skipped because of a skip rule, their consumer group mask, or the queue's `drop_all`. */
+  /**
+   * Items were skipped because they match a skip rule, are addressed to other consumer groups, or are in a queue with
+   * `drop_all`.
+   */
   readonly skip: AssignedQueue & { readonly items: number; readonly drop_all: boolean };
   /** An item is about to be passed to its handler. */
   readonly handle: EventItem;

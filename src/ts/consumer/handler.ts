@@ -50,7 +50,7 @@ export interface DeliveryContext {
   /** The handler's deadline in Unix milliseconds, or Infinity without a deadline. */
   readonly deadline_at_ms: number;
   /**
-   * Fires at the deadline, and when a stopping consumer has finished waiting. If the handler outlasts its deadline by
+   * Fires at the deadline, and when a stopping consumer's `grace_ms` is over. If the handler outlasts its deadline by
    * more than `handler_grace_ms`, its item counts as failed, and its worker process is replaced.
    */
   readonly signal: AbortSignal;

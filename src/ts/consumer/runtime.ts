@@ -33,16 +33,19 @@ import type { StatsCollector } from './stats.js';
 
 /** How long one attempt to forward failed items waits for the retry queue to have a master. */
 const FAILOVER_WAIT_MS = 5_000;
-/** Grace for the running handlers of a queue that is reassigned to another consumer. */
+/** How long the running handlers of a queue may take to finish when it is reassigned to another consumer. */
 const REASSIGN_GRACE_MS = 10_000;
 
-/** How long a stop waits for the lock servers to release the remaining locks. */
+/** How long `stop` waits for the lock servers to release the remaining locks. */
 const LOCK_RELEASE_MS = 1_000;
 
-/** How long a stop waits for stores and lock servers after its grace. */
+/** How long `stop` waits for stores and lock servers after the handlers' grace period. */
 export const STOP_MARGIN_MS = 3_000;
 
-/** Connection limit per replica. It is high because each long poll occupies a connection, and must not block calls. */
+/**
+ * Connection limit per replica. It is high because each long poll occupies a connection, and other calls must not have
+ * to wait for a free one.
+ */
 const CONNECTIONS_MAX = 4_096;
 
 const UNKNOWN_STORE: GetOutcome = { ret: RetCode.RANGE_STORE, response: undefined };
@@ -67,7 +70,7 @@ export interface RuntimeOptions {
   readonly compressors?: readonly Compressor[];
   readonly settings: ServingSettings;
   readonly stats: StatsCollector;
-  /** Returns the backup of a queue's crash history, where a parent process keeps one. */
+  /** Returns the parent process's copy of a queue's crash history (see fetch/session.ts). Set only in a worker. */
   readonly crashBackupOf?: (queue_key: string) => CrashBackup;
   readonly logger: Logger;
   readonly onHung: OnHung;
@@ -133,7 +136,7 @@ export class ConsumerRuntime {
     if (this.#stopping) return;
     this.#files = files;
     this.#queues = queues;
-    // If the lock servers were removed from the configuration, held locks keep using the old ones.
+    // If the lock servers were removed from the configuration, held locks keep using the old servers.
     if (files.locks.length > 0) this.#lock_calls.use(lockRoute(files));
     this.#sender.use(files);
     this.#rate_limits = this.#makeRateLimits(files, queues, this.#rate_limits);

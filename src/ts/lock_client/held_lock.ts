@@ -7,14 +7,20 @@ import { LockError } from './lock_error.js';
 /** Fractions of the lease: the wait before a renewal, and the wait before retrying a failed renewal. */
 const RENEW_AFTER = 1 / 3;
 const RETRY_AFTER = 1 / 20;
-/** The lock counts as lost when this fraction of the lease remains. That allows for stopping work and clock drift. */
+/**
+ * The lock counts as lost when this fraction of the lease remains. The margin gives the holder time to stop its work,
+ * and allows for clock drift.
+ */
 const SAFETY_MARGIN = 1 / 8;
 
 /** The state of a successful acquisition. */
 export interface HeldLockOptions {
   readonly calls: LockCalls;
   readonly key: string;
-  /** The owner id in the lock record. It is unique to this acquisition, even within the process. */
+  /**
+   * The owner id in the lock record, which is the lock's entry on the servers. It is unique to this acquisition, even
+   * within the process.
+   */
   readonly owner: string;
   readonly lease_ms: number;
   readonly version: bigint;
@@ -113,7 +119,8 @@ export class HeldLock {
         if (!signal.aborted) this.#extendLease(started_ms);
         return true;
       }
-      // An earlier renewal whose reply was lost may have changed the version.
+      // An earlier renewal whose reply was lost may have changed the version. The lock is therefore lost only if the
+      // record is gone or has another owner.
       if (!(await this.#refreshVersion(limits))) this.#lose(`${JSON.stringify(this.key)} was taken away`);
     } catch (error) {
       if (!(error instanceof LockError)) throw error;
@@ -139,7 +146,7 @@ export class HeldLock {
     const remaining = () => ({ timeout_ms: until_ms - performance.now() });
     do {
       const { ret } = await calls.acquireLock(this.#record(0), remaining());
-      // A renewal whose reply was lost may have changed the version.
+      // A renewal whose reply was lost may have changed the version, so after a refusal read it and try again.
       if (ret === RetCode.OK || !(await this.#refreshVersion(remaining()))) return;
     } while (!isExpired(until_ms));
     throw LockError.ofTimeout(`the release of ${JSON.stringify(this.key)}`, timeout_ms);

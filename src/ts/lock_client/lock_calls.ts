@@ -1,4 +1,7 @@
-/** The RPC methods of the lock service, with redirects, retries and workarounds for C++ lock servers. */
+/**
+ * The RPC methods of the lock service, with redirects, retries and workarounds for C++ lock servers. The service keeps
+ * one versioned record per key: either a lock, or a plain value, which the protocol calls a "string".
+ */
 
 import { Backoff, type BackoffLimits, pause } from '../common/backoff.js';
 import { PhxError } from '../errors.js';
@@ -65,7 +68,10 @@ const REFUSED = [RetCode.VERSION_NOT_EQUAL, RetCode.ACQUIRE_LOCK_FAIL];
 export class LockCalls {
   readonly #masters: Pick<MasterClient, 'call'>;
   #route: LockRoute;
-  /** The replica that replied last, tried first for a new key. Keys in one Paxos group share a master. */
+  /**
+   * The replica that replied last, tried first for a new key. Keys in one Paxos group share a master, so this guess
+   * often saves a redirect.
+   */
   #guess: Addr | undefined;
   /** Whether the last reply came from the C++ original; undefined before the first reply. */
   #is_cpp_server: boolean | undefined;
@@ -138,7 +144,7 @@ export class LockCalls {
     const { method, key, encodeFor, expected, value, idempotent = false } = write;
     const until_ms = performance.now() + limits.timeout_ms;
     const remaining = (): CallLimits => ({ ...limits, timeout_ms: until_ms - performance.now() });
-    // The C++ original accepts any expected version for a missing key.
+    // The C++ original accepts any expected version for a missing key, so check first that the key exists.
     if (this.#is_cpp_server !== false && expected !== 0n && expected !== ANY_VERSION) {
       if ((await this.getString(key, limits)) === null) return { ret: RetCode.VERSION_NOT_EQUAL, version: 0n };
     }
@@ -229,8 +235,8 @@ function redirectOf(body: Uint8Array): Addr | null {
 }
 
 /**
- * UTF-8 cannot encode an unpaired surrogate. Such a key is sent with the replacement characters that release 0.1.0
- * stored for it.
+ * UTF-8 cannot encode an unpaired surrogate. Release 0.1.0 stored such a key with replacement characters. The key is
+ * sent in that same form, so that records written by that release can still be found.
  */
 function wireKey(key: string): string {
   return UNPAIRED_SURROGATE.test(key) ? decode('GetStringRequest', encode('GetStringRequest', { key })).key : key;

@@ -173,7 +173,7 @@ export class LockClient {
         new NameCheck(`${method} option`, names, onWarning),
       ]),
     );
-    // Every waiting acquisition and every watch listens.
+    // Every waiting acquisition and every watch listens to this signal, so lift the listener limit.
     setMaxListeners(0, this.#closing.signal);
   }
 
@@ -187,7 +187,8 @@ export class LockClient {
     const calls = new LockCalls(new MasterClient(client), route);
     const watch = watchConfig(config, options, (changed) => {
       const changed_files = requireTopic(changed, options.topic, files, 'lock client');
-      // Other lock servers know nothing of the held locks, so the client keeps the id that it opened with.
+      // Keep the original `lock_id` even if a smaller one was added: another lock service would not know the locks that
+      // this client holds.
       calls.use(lockRoute(changed_files, route.lock_id));
       files = changed_files;
     });
@@ -201,9 +202,9 @@ export class LockClient {
    * Waits until the lock is free and acquires it. The lease is renewed until `release`. Waiting clients poll, up to
    * half a second apart, and are served in no particular order.
    *
-   * Throws LockError: ABORTED, RPC_RESULT with `ret` 10302 after `wait_ms`, or the error of a failed request. A lock
-   * that is granted after an abort or timeout is released. If a failed request took effect, its lease expires on its
-   * own.
+   * Throws LockError: ABORTED, RPC_RESULT with `ret` 10302 (ACQUIRE_LOCK_FAIL) after `wait_ms`, or the error of a
+   * failed request. A lock that is granted after an abort or timeout is released. If a failed request took effect, its
+   * lease expires on its own.
    */
   async acquire(key: string, options: AcquireOptions): Promise<HeldLock> {
     this.#checkNames('acquire', options);
@@ -232,7 +233,10 @@ export class LockClient {
     return lock;
   }
 
-  /** Tries once to acquire a lock. If a signal fires or `timeout_ms` passes first, a later grant is released. */
+  /**
+   * Tries once to acquire a lock. If a signal fires or `timeout_ms` passes first, a lock that is granted later is
+   * released.
+   */
   #tryWithin(
     timeout_ms: number,
     key: string,
@@ -316,7 +320,10 @@ export class LockClient {
     return { value, version, lease_ms: lease_time_ms === FOREVER ? Number.POSITIVE_INFINITY : Number(lease_time_ms) };
   }
 
-  /** Sets a key unconditionally and resolves to its new version. Throws LockError, with `ret` 10302 for a lock. */
+  /**
+   * Sets a key unconditionally and resolves to its new version. Throws LockError, with `ret` 10302 (ACQUIRE_LOCK_FAIL)
+   * if the key is a held lock.
+   */
   async set(key: string, value: Uint8Array | string, options: WriteOptions = {}): Promise<bigint> {
     this.#checkNames('set', options);
     const { ret, version } = await this.#set(key, value, ANY_VERSION, options);
@@ -412,7 +419,10 @@ export class LockClient {
     return { timeout_ms: this.#timeout_ms, ...(signal === undefined ? {} : { signal }) };
   }
 
-  /** Resolves to null if the write's outcome is unknown and reading the record can resolve it. */
+  /**
+   * Resolves to null instead of throwing if the write's outcome is unknown and the error is retryable. The caller then
+   * reads the key to learn the outcome.
+   */
   async #unlessUnknown(call: Promise<WriteResult>): Promise<WriteResult | null> {
     try {
       return await call;

@@ -290,7 +290,8 @@ export class DeadLetters {
         const is_transient =
           error instanceof EnqueueError ? error.transient : error instanceof PhxError && error.retryable;
         if (!is_transient || failover?.expired === true) throw error;
-        // The wait starts at the first failure, because a hung leader alone could have used all of it.
+        // `failover_wait_ms` counts from the first failure. Otherwise one call to a hung leader could use it up and
+        // leave no time for a retry.
         failover ??= new CallDeadline(this.#failover_wait_ms);
         await deadline.pause(Math.min(backoff.next(), failover.left_ms));
         if (isExpired(deadline.until_ms)) throw error;

@@ -21,7 +21,10 @@ export interface ProducerEvents extends AddEvents {
   };
   /** A call was rejected before anything was sent: an item is too large or malformed, or too many are pending. */
   readonly refuse: { readonly items: number; readonly ret: number };
-  /** The configuration has no queue or store for an item. `ret` -10109 means that its retry chain is exhausted. */
+  /**
+   * The configuration has no queue or store for an item. `ret` -10109 (RANGE_CNT) means that its retry chain is
+   * exhausted.
+   */
   readonly select_fail: {
     readonly topic_id: number;
     readonly pub_id: number;
@@ -39,7 +42,10 @@ export interface ProducerEvents extends AddEvents {
   };
   /** A blocked store accepted items again. */
   readonly unblock: { readonly topic_id: number; readonly store_id: number };
-  /** Items are being retried. `attempt` counts from 1 within a round; 0 marks a new round after a backoff. */
+  /**
+   * Items are being retried. A round is one attempt plus the topic's immediate retries, for which `attempt` counts from
+   * 1. It is 0 when a new round starts after a backoff.
+   */
   readonly retry: { readonly topic_id: number; readonly items: number; readonly attempt: number };
 }
 

@@ -54,8 +54,8 @@ export interface ProducerOptions extends ClientOptions {
   readonly retry_unknown?: boolean;
   /**
    * Gives items sequence numbers so that the store can deduplicate retries. An item whose outcome is unknown is then
-   * retried on the same queue until `timeout_ms` expires. Stores of the C++ original ignore the numbers, so there such
-   * an item fails unless `retry_unknown` is set.
+   * retried on the same queue until `timeout_ms` expires. Stores of the C++ original ignore the numbers, so on those
+   * stores an item with an unknown outcome fails unless `retry_unknown` is set.
    * @default true
    */
   readonly idempotent?: boolean;
@@ -177,7 +177,10 @@ export class Producer {
   readonly #pending_bytes_max: number;
   /** The deadlines of the calls in flight. */
   readonly #running = new Set<CallDeadline>();
-  /** The deadline of the latest call without options. Such calls share it within one millisecond. */
+  /**
+   * The deadline of the latest call without options. Such calls share one deadline object if they start in the same
+   * millisecond, which saves allocations.
+   */
   #shared_deadline: CallDeadline | null = null;
   /** When the shared deadline was created, by `Date.now()`. */
   #shared_deadline_ms = 0;

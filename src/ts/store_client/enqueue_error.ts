@@ -14,8 +14,8 @@ const ERROR_CODES: ReadonlyMap<number, ErrorCode> = new Map<number, ErrorCode>([
 ]);
 
 /**
- * Negative return codes that a store sends before it proposes anything. After any other negative code, except the RANGE
- * codes, the items may have been stored.
+ * Negative return codes that a store sends before it proposes the items to its Paxos group. After any other negative
+ * code, except the RANGE codes (an id is not in the configuration), the items may have been stored.
  */
 const NOTHING_PROPOSED: ReadonlySet<number> = new Set([
   TransportResult.BAD_REQUEST,
@@ -30,7 +30,7 @@ const NOTHING_PROPOSED: ReadonlySet<number> = new Set([
   RetCode.SVR_BLOCK,
 ]);
 
-/** Return codes with a brief cause: a master election or a server that is starting. */
+/** Return codes whose cause soon passes: a master election or a server that is starting. */
 const TRANSIENT_CODES: ReadonlySet<number> = new Set([
   RetCode.NOT_MASTER,
   RetCode.NO_MASTER,

@@ -82,7 +82,8 @@ export interface AddedItems {
 }
 
 /**
- * Returns a map key for a queue. Masters are cached per queue, because the queues of a store may have different ones.
+ * Returns a map key for a queue. Masters are cached per queue, because the queues of one store may have different
+ * masters.
  */
 export function routeKey({ topic_id, store_id, queue_id }: Route): string {
   return `${topic_id}:${store_id}:${queue_id}`;
@@ -324,7 +325,10 @@ function parseGetReply(ret: number, body: Uint8Array): GetOutcome {
   return { ret, response: ret === RetCode.OK ? decode('GetResponse', body) : undefined };
 }
 
-/** Reads the redirect address, which has the same field number in every response. */
+/**
+ * Reads the redirect address. It has the same field number in every response, so any response can be decoded as an
+ * AddResponse.
+ */
 function redirectOf(body: Uint8Array): Addr | null {
   try {
     return decode('AddResponse', body).redirect_addr ?? null;

@@ -51,7 +51,7 @@ async function configure(t: ExecutionContext): Promise<{ folder: string; port: n
 }
 
 /** Creates weights whose fake scheduler returns `answers` in order, and is unreachable after that. */
-function scripted(files: TopicFiles, answers: (() => MasterResponse)[]) {
+function scriptedWeights(files: TopicFiles, answers: (() => MasterResponse)[]) {
   const log: string[] = [];
   const clock = { now_ms: 0 };
   let changes = 0;
@@ -87,7 +87,7 @@ function refusal(result: number): () => MasterResponse {
 
 test('keeps the last weights while no scheduler answers, and falls back to the configured ones after ten minutes', async (t) => {
   const { files } = await configure(t);
-  const { weights, log, clock, changes } = scripted(files, [refusal(RetCode.NOT_MASTER), answer(500, 0, 1000)]);
+  const { weights, log, clock, changes } = scriptedWeights(files, [refusal(RetCode.NOT_MASTER), answer(500, 0, 1000)]);
   const weight = (port: number): number => weights.weightOf({ ip: HOST, port }, 777);
   await weights.poll();
   t.is(weight(8001), 777);
@@ -108,7 +108,7 @@ test('keeps the last weights while no scheduler answers, and falls back to the c
 test('keeps the weights when the scheduler is not ready yet', async (t) => {
   const { files } = await configure(t);
   const answers = [answer(500, 0, 1000), refusal(RetCode.NOT_READY), answer(500, 0, 1000)];
-  const { weights, changes } = scripted(files, answers);
+  const { weights, changes } = scriptedWeights(files, answers);
   for (let i = 0; i < 3; i += 1) await weights.poll();
   t.is(weights.weightOf(OWN, 777), 500);
   t.is(weights.error, null);
@@ -117,7 +117,7 @@ test('keeps the weights when the scheduler is not ready yet', async (t) => {
 
 test('assigns queues by the dynamic weights in consumer groups that ask for them', async (t) => {
   const { files } = await configure(t);
-  const { weights } = scripted(files, [answer(1000, 0, 1000)]);
+  const { weights } = scriptedWeights(files, [answer(1000, 0, 1000)]);
   await weights.poll();
   const weightOf = weights.weightOf.bind(weights);
   const [first, second, third] = files.consumers.map((own) => assignQueues(files, own, weightOf).length);

@@ -1,3 +1,4 @@
+/** A real scheduler moves queues between running consumers, according to the load reports that they send it. */
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import test from 'ava';
@@ -61,7 +62,7 @@ test('moves the queues of a consumer that stops reporting to the others, and bac
   await until('the first consumer has all queues', () => first.queues.length === 10);
   const again = consume(8002);
   await until(
-    'each consumer has its share again',
+    'each consumer has its original number of queues',
     () => first.queues.length === mine && again.queues.length === others,
   );
   t.pass();

@@ -1,3 +1,4 @@
+/** A consumer takes over the queues of a consumer that has stopped polling, when a store tells it to. */
 import test, { type ExecutionContext } from 'ava';
 import { loadGlobalConfig, type TopicFiles } from '../../../src/ts/config/global_config.js';
 import { queueKey } from '../../../src/ts/consumer/assigned_queue.js';
@@ -16,7 +17,7 @@ import { CONSUMER_PORT, type DeploymentOptions, deploy } from '../../support/dep
 import { realStores } from '../real_stores.js';
 
 const OWN = { ip: '127.0.0.1', port: CONSUMER_PORT };
-const SECOND = { queue_id: 1, consumer_group_id: 1 };
+const SECOND_QUEUE = { queue_id: 1, consumer_group_id: 1 };
 
 /** Creates a `Takeover` over three fake replicas: one returns `state.answer`, one is down, and one is a C++ store. */
 async function setUp(t: ExecutionContext, options: DeploymentOptions = {}) {
@@ -50,13 +51,13 @@ async function setUp(t: ExecutionContext, options: DeploymentOptions = {}) {
 
 test('keeps a taken-over queue until the store gives it back to its owner', async (t) => {
   const { takeover, state, requests } = await setUp(t);
-  state.answer = { taken_over: [SECOND] };
+  state.answer = { taken_over: [SECOND_QUEUE] };
   await takeover.poll();
-  t.deepEqual(takeover.queues, [{ ...SECOND, store_id: 1, taken_over_by: `127.0.0.1:${CONSUMER_PORT}` }]);
+  t.deepEqual(takeover.queues, [{ ...SECOND_QUEUE, store_id: 1, taken_over_by: `127.0.0.1:${CONSUMER_PORT}` }]);
   state.answer = {};
   await takeover.poll();
   t.deepEqual(takeover.queues.map(queueKey), ['1/1/1'], 'an empty response, as from a follower, changes nothing');
-  state.answer = { given_back: [SECOND] };
+  state.answer = { given_back: [SECOND_QUEUE] };
   await takeover.poll();
   t.deepEqual(takeover.queues, []);
   t.is(state.changes, 2);
@@ -86,7 +87,7 @@ test('offers no consumer groups while it cannot serve', async (t) => {
 
 test('stops polling and drops the taken-over queues when takeover is disabled', async (t) => {
   const { takeover, state, requests } = await setUp(t);
-  state.answer = { taken_over: [SECOND] };
+  state.answer = { taken_over: [SECOND_QUEUE] };
   await takeover.poll();
   const off = await setUp(t, { topic: { consumer_takeover_s: 0 } });
   state.files = off.state.files;

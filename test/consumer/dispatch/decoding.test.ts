@@ -5,7 +5,11 @@ import { json } from '../../../src/ts/protocol/content_codec.js';
 import { createConsumer, textOf, WITH_RETRIES } from '../../support/consumers.js';
 import { queueItem } from '../../support/items.js';
 
-const packed = (text: string) => ({ ...queueItem(''), buffer: gzip().compress(Buffer.from(text)), buffer_type: 1001 });
+const gzippedItem = (text: string) => ({
+  ...queueItem(''),
+  buffer: gzip().compress(Buffer.from(text)),
+  buffer_type: 1001,
+});
 
 test('decompresses an item for its handler, and compresses the updated buffer for the retry', async (t) => {
   const seen: [string, number, number][] = [];
@@ -15,7 +19,7 @@ test('decompresses an item for its handler, and compresses the updated buffer fo
     return context.attempt === 1 ? 'ERROR' : 'OK';
   };
   const { consumer, store } = await createConsumer(t, handler, WITH_RETRIES);
-  store.put(0, [packed('first')]);
+  store.put(0, [gzippedItem('first')]);
   consumer.start();
   await store.until(() => store.acknowledged(1) === 1, 'the retry is handled');
   t.deepEqual(seen, [
@@ -35,7 +39,7 @@ test('fails an item that cannot be decompressed, but not the rest of its batch',
   };
   const options = { handlers: {}, batch_handlers: { 1: batch } };
   const { consumer, store, lines } = await createConsumer(t, async () => 'OK', WITH_RETRIES, options);
-  store.put(0, [packed('a'), { ...packed('b'), buffer: Buffer.from('no gzip') }, packed('c')]);
+  store.put(0, [gzippedItem('a'), { ...gzippedItem('b'), buffer: Buffer.from('no gzip') }, gzippedItem('c')]);
   consumer.start();
   await store.until(() => store.acknowledged(0) === 3 && store.items(1).length > 0, 'all are acknowledged');
   t.deepEqual(batches.flat(), ['a', 'c']);

@@ -1,3 +1,7 @@
+/**
+ * How a consumer passes items to handlers, against a fake store. The window is the set of items that are fetched but
+ * not acknowledged. A store "rewinds" when it moves its cursors back and delivers items again, as after a failover.
+ */
 import { readFileSync } from 'node:fs';
 import test from 'ava';
 import { consumer_events } from '../../../src/ts/consumer/events.js';

@@ -1,3 +1,4 @@
+/** A lane is a FIFO queue of tasks that must not overlap, such as the items of one key. */
 import test from 'ava';
 import fc from 'fast-check';
 import { SILENT_LOGGER } from '../../../src/ts/common/logger.js';

@@ -1,4 +1,7 @@
-/** An item that kills the consumer's process becomes a dead letter, and no other item does. */
+/**
+ * An item that kills the consumer's process becomes a dead letter, and no other item does. To find this poison item,
+ * the consumer isolates the suspects (items that were in flight in several crashes): it runs them one at a time.
+ */
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { fileURLToPath } from 'node:url';

@@ -1,3 +1,7 @@
+/**
+ * To find a poison item, which crashes the process, a consumer pauses fetching and runs the suspect items one at a
+ * time. If a new master moves the fetch cursor back during this search, fetching must resume.
+ */
 import test, { type ExecutionContext } from 'ava';
 import { SILENT_LOGGER } from '../../../src/ts/common/logger.js';
 import { loadGlobalConfig } from '../../../src/ts/config/global_config.js';

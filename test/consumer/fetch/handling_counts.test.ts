@@ -1,3 +1,7 @@
+/**
+ * Each Get tells the store how many of the items that it acknowledges were handled, retried, dead-lettered or dropped.
+ * An item is counted when it leaves the window of in-flight items.
+ */
 import test from 'ava';
 import { HandlingCounts } from '../../../src/ts/consumer/fetch/handling_counts.js';
 import { Window } from '../../../src/ts/consumer/fetch/window.js';

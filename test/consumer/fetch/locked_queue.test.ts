@@ -1,3 +1,4 @@
+/** A `LockedQueue` runs the loop that fetches a queue's items only while it holds the queue's lock. */
 import test from 'ava';
 import { lineLogger } from '../../../src/ts/common/logger.js';
 import { consumer_events } from '../../../src/ts/consumer/events.js';
@@ -43,7 +44,7 @@ function fakes() {
 
 type Acquire = LockedQueueOptions['locks']['acquire'];
 
-function locked(acquire: Acquire, loop: Loop, calls: string[]): LockedQueue {
+function lockedQueue(acquire: Acquire, loop: Loop, calls: string[]): LockedQueue {
   return new LockedQueue({
     queue: QUEUE,
     topic_id: 1000,
@@ -59,7 +60,7 @@ function locked(acquire: Acquire, loop: Loop, calls: string[]): LockedQueue {
 
 test('serves a queue with the fencing token of its lock, and releases the lock after the loop has stopped', async (t) => {
   const { calls, lock, loop } = fakes();
-  const queue = locked(
+  const queue = lockedQueue(
     async (key) => {
       t.is(key, '1000-2-1-7');
       t.is(key, lockKey(1000, QUEUE));
@@ -83,7 +84,7 @@ test('abandons the loop when the lock is lost, and acquires it again once the ha
   t.teardown(consumer_events.lock_lost.subscribe(({ queue_id }) => events.push(`${queue_id} lost`)));
   let acquired = 0;
   const again = new Promise<void>((resolve) => {
-    const queue = locked(
+    const queue = lockedQueue(
       async () => {
         acquired += 1;
         if (acquired === 1) return lock;
@@ -111,7 +112,7 @@ test('aborts the handlers if the lock is lost during a stop', async (t) => {
   const { calls, lost, lock, loop } = fakes();
   const stopping = gate();
   const slow = { ...loop, stop: () => stopping.opened };
-  const queue = locked(async () => lock, slow, calls);
+  const queue = lockedQueue(async () => lock, slow, calls);
   queue.start();
   await new Promise((resolve) => setImmediate(resolve));
   const stopped = queue.stop(10_000);
@@ -128,7 +129,7 @@ test('reports a lock server failure, and stops without waiting for the next atte
   const { calls, loop } = fakes();
   const events: unknown[] = [];
   t.teardown(consumer_events.lock_fail.subscribe((failure) => events.push(failure)));
-  const queue = locked(() => Promise.reject(new LockError(RetCode.NO_MASTER, 'no master')), loop, calls);
+  const queue = lockedQueue(() => Promise.reject(new LockError(RetCode.NO_MASTER, 'no master')), loop, calls);
   queue.start();
   await new Promise((resolve) => setImmediate(resolve));
   await queue.stop(0);

@@ -1,5 +1,5 @@
-// Tests the pauses and the stop of a pull loop. Fake Gets advance its clock. Its pauses and grace are over half an hour
-// long, so a test times out if the loop waits when it should not.
+// Tests the pauses and the stop of a pull loop. Fake Gets advance the loop's clock. The pauses and the grace period are
+// over half an hour long, so a test times out if the loop waits when it should not.
 import { setTimeout as delay, setImmediate as nextTurn } from 'node:timers/promises';
 import test, { type ExecutionContext } from 'ava';
 import { SILENT_LOGGER } from '../../../src/ts/common/logger.js';
@@ -25,7 +25,8 @@ interface Scenario {
   /** On stop, the handlers finish only when this function's promise resolves. */
   readonly draining?: () => Promise<unknown>;
   /**
-   * If set, the last Get returns right after the handlers finish, and skips other consumer groups' items up to here.
+   * If set, the last Get returns right after the handlers finish, and skips other consumer groups' items up to this
+   * cursor.
    */
   readonly skips_to?: bigint;
 }
@@ -132,18 +133,15 @@ test.serial('sends the last acknowledgement with the cursors of a Get that retur
   t.deepEqual([seen.acknowledged, seen.next], [9n, 9n]);
 });
 
-test.serial(
-  'a stop sends a heartbeat before the regular interval, so that no standby takes over meanwhile',
-  async (t) => {
-    let heartbeats = 0;
-    // Timers fire in the order of their deadlines, and this one is due before the regular heartbeat.
-    const draining = async (): Promise<void> => {
-      await delay(1_900);
-      heartbeats = seen.heartbeats;
-    };
-    const { loop, last, seen } = await serve(t, { wait_ms: LONG_MS, items: 1, pause_ms: 0, draining });
-    await last;
-    await loop.stop(LONG_MS);
-    t.true(heartbeats > 0);
-  },
-);
+test.serial('a stopping loop sends its first heartbeat early, so that no standby takes over meanwhile', async (t) => {
+  let heartbeats = 0;
+  // Timers fire in the order of their deadlines, and this one is due before the regular heartbeat.
+  const draining = async (): Promise<void> => {
+    await delay(1_900);
+    heartbeats = seen.heartbeats;
+  };
+  const { loop, last, seen } = await serve(t, { wait_ms: LONG_MS, items: 1, pause_ms: 0, draining });
+  await last;
+  await loop.stop(LONG_MS);
+  t.true(heartbeats > 0);
+});

@@ -1,3 +1,7 @@
+/**
+ * Quiet queues, whose recent long polls were all empty, share one GetMany request. Busy queues (with items in flight)
+ * and idle queues (without any) each send their own Get.
+ */
 import test from 'ava';
 import { type Activity, GET_WAIT_MS, LongPoll } from '../../../src/ts/consumer/fetch/long_poll.js';
 import type { GetResponse } from '../../../src/ts/protocol/messages.js';

@@ -1,3 +1,4 @@
+/** The window holds the items of a queue that are fetched but not acknowledged, in cursor order. */
 import test from 'ava';
 import fc from 'fast-check';
 import { Window } from '../../../src/ts/consumer/fetch/window.js';
@@ -20,7 +21,7 @@ test('removes only the items before the first unfinished one, whatever order the
   t.is(window.takeFinished(ALL, uncounted), 4n);
   t.is(window.first, 9n);
   window.finish(9n, 'handled');
-  // After a rewind, the acknowledgement must not pass the store's cursor.
+  // If the store has moved its fetch cursor back to 8, item 9 cannot be acknowledged yet.
   t.is(window.takeFinished(8n, uncounted), null);
   t.is(window.takeFinished(9n, uncounted), 9n);
   t.true(window.empty);

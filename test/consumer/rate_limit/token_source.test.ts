@@ -1,3 +1,7 @@
+/**
+ * Processes share a rate limit by taking tokens from a bucket on the store. Without the store, each process falls back
+ * to a fixed share of the limit.
+ */
 import { setMaxListeners } from 'node:events';
 import test, { type ExecutionContext } from 'ava';
 import { TokenBucket } from '../../../src/ts/common/token_bucket.js';

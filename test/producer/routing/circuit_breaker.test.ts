@@ -19,7 +19,7 @@ test('blocks a store after consecutive failures and probes it with backoff', (t)
   for (let i = 0; i < 2; i += 1) breaker.recordFailure(1, broken);
   breaker.recordSuccess(1);
   for (let i = 0; i < 2; i += 1) breaker.recordFailure(1, broken);
-  t.false(breaker.isBlocked(1), 'not in a row');
+  t.false(breaker.isBlocked(1), 'a success resets the count of failures');
   breaker.recordFailure(1, broken);
   t.true(breaker.isBlocked(1));
   t.false(breaker.isBlocked(2));
@@ -27,9 +27,9 @@ test('blocks a store after consecutive failures and probes it with backoff', (t)
     clock.now_ms += wait_ms - 1;
     t.true(breaker.isBlocked(1));
     clock.now_ms += 1;
-    t.false(breaker.isBlocked(1), `a try after ${wait_ms} ms`);
+    t.false(breaker.isBlocked(1), `a probe is allowed after ${wait_ms} ms`);
     breaker.recordAttempt(1);
-    t.true(breaker.isBlocked(1), 'nothing else goes there meanwhile');
+    t.true(breaker.isBlocked(1), 'the store stays blocked during the probe');
     breaker.recordFailure(1, broken);
   }
   clock.now_ms += 4_000;
@@ -51,7 +51,7 @@ test('does not block for errors that the store did not cause, or with a limit of
 });
 
 /** Starts two stores. The one that the item is routed to rejects every Add. */
-async function start(t: ExecutionContext, topic: Readonly<Record<string, unknown>>) {
+async function startWithFailingStore(t: ExecutionContext, topic: Readonly<Record<string, unknown>>) {
   const deployed = await deploy(t, { stores: 2, topic, queue_infos: [quickQueue(1, '0')] });
   const { global_config_path } = deployed;
   const producer = new Producer({ global_config_path, connect_timeout_ms: 5_000, failover_wait_ms: 0 });
@@ -65,7 +65,7 @@ async function start(t: ExecutionContext, topic: Readonly<Record<string, unknown
 }
 
 test.serial('avoids a failing store until it recovers, if retries switch stores', async (t) => {
-  const { producer, item, routed_store_id, store } = await start(t, {
+  const { producer, item, routed_store_id, store } = await startWithFailingStore(t, {
     producer_nretry_raw_add: 1,
     producer_retry_switch_store: 1,
   });
@@ -76,19 +76,19 @@ test.serial('avoids a failing store until it recovers, if retries switch stores'
   t.deepEqual(events, [`${routed_store_id} after 3`]);
   const seen = store.adds.length;
   for (let i = 0; i < 3; i += 1) t.not((await producer.enqueue(item)).store_id, routed_store_id);
-  t.is(store.adds.length, seen, 'nothing was sent there');
+  t.is(store.adds.length, seen, 'nothing was sent to the blocked store');
   store.addFault = () => null;
   while (events.length < 2) await producer.enqueue(item);
   t.deepEqual(events.at(-1), `${routed_store_id} is back`);
   t.is((await producer.enqueue(item)).store_id, routed_store_id);
 });
 
-test('without switching, or without retries, items stay with their store', async (t) => {
+test('keeps sending to a failing store if the topic disables retries or store switching', async (t) => {
   for (const topic of [
     { producer_nretry_raw_add: 1, producer_retry_switch_store: 0 },
     { producer_nretry_raw_add: 0, producer_retry_switch_store: 1 },
   ]) {
-    const { producer, item } = await start(t, topic);
+    const { producer, item } = await startWithFailingStore(t, topic);
     for (let i = 0; i < 5; i += 1) await t.throwsAsync(producer.enqueue(item), { instanceOf: EnqueueError });
   }
 });

@@ -18,14 +18,14 @@ test('routes a key to a fixed queue, and retries to the following queues', async
   t.deepEqual(queues, [15, 16, 17]);
 });
 
-test('retries stay with the queue if the configuration says so', async (t) => {
+test('retries use the same queue if producer_retry_switch_queue is 0', async (t) => {
   const options = { topic: { producer_retry_switch_queue: 0 }, queue_infos: [quickQueue(1, '0-9')] };
   const selector = new Selector(await filesOf(t, options));
   const queues = [0, 1, 2].map((attempt) => selector.choose(item, 0, attempt, NONE).route.queue_id);
   t.deepEqual(queues, [5, 5, 5]);
 });
 
-test('each pub has the ring of the stores that serve it, whichever is used first', async (t) => {
+test('routes each pub only to the stores that serve it, whichever pub is used first', async (t) => {
   const pubs = [1, 2].map((pub_id) => ({ pub_id, queue_info_ids: [1], consumer_group_ids: [1] }));
   const files = await filesOf(t, { stores: 2, pubs, pub_ids: [[1], [2]] });
   for (const order of [
@@ -54,7 +54,7 @@ test('retries visit every store once', async (t) => {
   }
 });
 
-test('retries stay with the store if the configuration says so', async (t) => {
+test('retries use the same store if producer_retry_switch_store is 0', async (t) => {
   const selector = new Selector(await filesOf(t, { stores: 3, topic: { producer_retry_switch_store: 0 } }));
   const first = selector.choose(item, 0, 0, NONE);
   t.is(selector.choose(item, 0, 1, new Set([first.store])).store, first.store);

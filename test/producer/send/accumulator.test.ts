@@ -1,3 +1,7 @@
+/**
+ * How a producer batches items into Adds, and Adds into AddMany requests. Consecutive items without a key stick to one
+ * queue, and such a sequence of items is called a run.
+ */
 import { getEventListeners } from 'node:events';
 import test, { type ExecutionContext } from 'ava';
 import { Producer } from '../../../src/ts/producer/producer.js';
@@ -9,13 +13,13 @@ import { PATIENCE_MS, PATIENT_PRODUCER } from '../../support/patience.js';
 const limits = { ...PATIENT_PRODUCER, socket_timeout_ms: PATIENCE_MS };
 
 /** Starts a store with ten queues, and a producer that already knows the master and whether it supports AddMany. */
-async function start(t: ExecutionContext, supports_add_many: boolean, deployment: DeploymentOptions = {}) {
+async function startProducer(t: ExecutionContext, supports_add_many: boolean, deployment: DeploymentOptions = {}) {
   const { store, global_config_path } = await deploy(t, { queue_infos: [quickQueue(1, '0-9')], ...deployment });
   store.supports_add_many = supports_add_many;
   store.sequencing = true;
   const producer = new Producer({ global_config_path, ...limits });
   t.teardown(() => producer.close());
-  const all = (): string[] => Array.from({ length: 10 }, (_, queue_id) => store.texts(queue_id)).flat();
+  const storedTexts = (): string[] => Array.from({ length: 10 }, (_, queue_id) => store.texts(queue_id)).flat();
   // The first call finds each queue's master, and the second triggers the AddMany probe.
   await producer.enqueueAll(Array.from({ length: 100 }, (_, n) => item('first', n)));
   await producer.enqueueAll(Array.from({ length: 100 }, (_, n) => item('second', n)));
@@ -27,7 +31,7 @@ async function start(t: ExecutionContext, supports_add_many: boolean, deployment
   }
   store.many.length = 0;
   store.adds.length = 0;
-  return { store, producer, all };
+  return { store, producer, storedTexts };
 }
 
 function item(buffer: string, n = 0) {
@@ -35,7 +39,7 @@ function item(buffer: string, n = 0) {
 }
 
 /** Holds back the store's replies until the returned function is called. */
-function hold(store: { add_reply_gate: Promise<unknown> }): () => void {
+function holdReplies(store: { add_reply_gate: Promise<unknown> }): () => void {
   let release = (): void => undefined;
   store.add_reply_gate = new Promise<void>((resolve) => {
     release = resolve;
@@ -47,9 +51,9 @@ for (const supports_add_many of [false, true]) {
   const by = supports_add_many ? 'a store with AddMany' : 'a store without AddMany';
 
   test(`batches the items that arrive while a request is in flight, for ${by}`, async (t) => {
-    const { store, producer, all } = await start(t, supports_add_many);
-    const before = all().length;
-    const release = hold(store);
+    const { store, producer, storedTexts } = await startProducer(t, supports_add_many);
+    const before = storedTexts().length;
+    const release = holdReplies(store);
     const enqueued: Promise<{ queue_id: number; cursor: bigint }>[] = [];
     const enqueue = (round: number): void => {
       for (let n = 0; n < 100; n += 1) enqueued.push(producer.enqueue(item(`${round}/${n}`, n)));
@@ -60,8 +64,8 @@ for (const supports_add_many of [false, true]) {
     for (let round = 1; round < 5; round += 1) enqueue(round);
     release();
     const placements = await Promise.all(enqueued);
-    t.is(all().length, before + 500);
-    t.is(store.adds.length, seen + 20, 'the other rounds share Adds');
+    t.is(storedTexts().length, before + 500);
+    t.is(store.adds.length, seen + 20, 'the four later rounds share one Add per queue');
     for (const [n, { queue_id, cursor }] of placements.entries()) {
       const at = store.items(queue_id).find(({ cursor_id }) => cursor_id === cursor);
       t.is(Buffer.from(at?.buffer ?? []).toString(), `${Math.floor(n / 100)}/${n % 100}`);
@@ -69,11 +73,11 @@ for (const supports_add_many of [false, true]) {
     t.deepEqual(store.many, supports_add_many ? [10, 10] : []);
   });
 
-  test(`an Add of many calls has ${supports_add_many ? 'more than' : 'at most'} batch_limit items, for ${by}`, async (t) => {
-    const { store, producer } = await start(t, supports_add_many);
-    const release = hold(store);
+  test(`an Add shared by many calls has ${supports_add_many ? 'more than' : 'at most'} batch_limit items, for ${by}`, async (t) => {
+    const { store, producer } = await startProducer(t, supports_add_many);
+    const release = holdReplies(store);
     const first = producer.enqueue(item('first'));
-    await store.until(() => store.adds.length === 1, 'the first request');
+    await store.until(() => store.adds.length === 1, 'the first request has arrived');
     const enqueued = Array.from({ length: 250 }, (_, n) => producer.enqueue(item(`${n}`)));
     release();
     await Promise.all([first, ...enqueued]);
@@ -88,20 +92,20 @@ for (const supports_add_many of [false, true]) {
 }
 
 test('single unkeyed items stick to one queue until the batch is full', async (t) => {
-  const { store, producer } = await start(t, true);
-  const release = hold(store);
+  const { store, producer } = await startProducer(t, true);
+  const release = holdReplies(store);
   const first = producer.enqueue(item('first'));
-  await store.until(() => store.adds.length === 1, 'the first request');
+  await store.until(() => store.adds.length === 1, 'the first request has arrived');
   const enqueued = Array.from({ length: 150 }, (_, n) => producer.enqueue({ ...item(`${n}`), uin: 0n }));
   release();
   await first;
   const queues = (await Promise.all(enqueued)).map(({ queue_id }) => queue_id);
-  t.is(new Set(queues.slice(0, 100)).size, 1, 'batch_limit is 100');
-  t.is(new Set(queues.slice(100)).size, 1, 'the next one may be the same, since it is random');
+  t.is(new Set(queues.slice(0, 100)).size, 1, 'the first batch_limit (100) items share a queue');
+  t.is(new Set(queues.slice(100)).size, 1, 'the remaining items also share one queue, chosen at random');
 });
 
 test('unkeyed items keep runs of batch_limit when every queue has an open batch', async (t) => {
-  const { store, producer } = await start(t, true);
+  const { store, producer } = await startProducer(t, true);
   const enqueued = Array.from({ length: 2_900 }, (_, n) => producer.enqueue({ ...item(`${n}`), uin: 0n }));
   const queues = (await Promise.all(enqueued)).map(({ queue_id }) => queue_id);
   t.true(queues.every((queue_id, n) => n % 100 === 0 || queue_id === queues[n - 1]));
@@ -110,7 +114,7 @@ test('unkeyed items keep runs of batch_limit when every queue has an open batch'
 });
 
 test('items with a key in the same queue do not change the length of a run', async (t) => {
-  const { producer } = await start(t, true);
+  const { producer } = await startProducer(t, true);
   const keyless = Array.from({ length: 1_000 }, (_, n) => {
     const keyed = producer.enqueue(item('keyed', n));
     return producer.enqueue({ ...item(`${n}`), uin: 0n }).finally(() => keyed);
@@ -121,10 +125,10 @@ test('items with a key in the same queue do not change the length of a run', asy
 });
 
 test('unkeyed items switch queue when the batch reaches its byte limit', async (t) => {
-  const { store, producer } = await start(t, true, { topic: { items_byte_size_limit: 10_000 } });
-  const release = hold(store);
+  const { store, producer } = await startProducer(t, true, { topic: { items_byte_size_limit: 10_000 } });
+  const release = holdReplies(store);
   const first = producer.enqueue(item('first'));
-  await store.until(() => store.adds.length === 1, 'the first request');
+  await store.until(() => store.adds.length === 1, 'the first request has arrived');
   const large = { ...item('x'.repeat(4_000)), uin: 0n };
   const enqueued = Array.from({ length: 80 }, () => producer.enqueue(large));
   release();
@@ -134,7 +138,7 @@ test('unkeyed items switch queue when the batch reaches its byte limit', async (
 });
 
 test('sequential unkeyed items spread over all queues', async (t) => {
-  const { producer } = await start(t, true);
+  const { producer } = await startProducer(t, true);
   const queues = new Set<number>();
   for (let n = 0; n < 200 && queues.size < 10; n += 1) {
     queues.add((await producer.enqueue({ ...item(`${n}`), uin: 0n })).queue_id);
@@ -143,25 +147,25 @@ test('sequential unkeyed items spread over all queues', async (t) => {
 });
 
 test('sends a full request without waiting for the previous reply', async (t) => {
-  const { store, producer } = await start(t, true);
-  const release = hold(store);
+  const { store, producer } = await startProducer(t, true);
+  const release = holdReplies(store);
   const enqueued = [producer.enqueue(item('first'))];
-  await store.until(() => store.adds.length === 1, 'the first request');
+  await store.until(() => store.adds.length === 1, 'the first request has arrived');
   for (let n = 0; n < 3_000; n += 1) enqueued.push(producer.enqueue(item(`${n}`, n)));
-  await store.until(() => store.many.length === 1, 'the second request');
+  await store.until(() => store.many.length === 1, 'the second request has arrived');
   release();
   await Promise.all(enqueued);
   t.is(store.many.length, 1);
 });
 
 test('hung requests do not block other calls', async (t) => {
-  const { store, producer } = await start(t, true);
+  const { store, producer } = await startProducer(t, true);
   store.addFault = ({ items }) => (Buffer.from(items[0]?.buffer ?? []).toString() === 'stuck' ? 'silence' : null);
   const aborted = new AbortController();
   const stuck: Promise<unknown>[] = [];
   for (let n = 0; n < 4; n += 1) {
     stuck.push(producer.enqueue(item('stuck', n), { signal: aborted.signal }));
-    await store.until(() => store.adds.length === 2 * n + 1, 'it arrives');
+    await store.until(() => store.adds.length === 2 * n + 1, 'the hanging Add has arrived');
     t.truthy(await producer.enqueue(item(`${n}`, n)));
   }
   aborted.abort();
@@ -169,13 +173,13 @@ test('hung requests do not block other calls', async (t) => {
   t.true(outcomes.every(({ status }) => status === 'rejected'));
 });
 
-test('a call that goes to many queues listens once to the signal of its caller', async (t) => {
-  const { store, producer } = await start(t, true);
-  const release = hold(store);
+test('a call to many queues adds only one listener to its abort signal, and removes it', async (t) => {
+  const { store, producer } = await startProducer(t, true);
+  const release = holdReplies(store);
   const { signal } = new AbortController();
   const items = Array.from({ length: 100 }, (_, n) => item(`${n}`, n));
   const enqueued = producer.enqueueAll(items, { signal });
-  await store.until(() => store.adds.length > 0, 'the request');
+  await store.until(() => store.adds.length > 0, 'the request has arrived');
   t.is(getEventListeners(signal, 'abort').length, 1);
   release();
   await enqueued;
@@ -183,50 +187,50 @@ test('a call that goes to many queues listens once to the signal of its caller',
 });
 
 test('sends a single item at once, as a plain Add', async (t) => {
-  const { store, producer } = await start(t, true);
+  const { store, producer } = await startProducer(t, true);
   await producer.enqueue(item('a'));
   t.is(store.adds.length, 1);
   t.deepEqual(store.many, []);
 });
 
-test('when the master has changed, each Add of a request finds the new one', async (t) => {
-  const { store, producer, all } = await start(t, true);
-  const before = all().length;
+test('resends each Add of an AddMany to the new master after a failover', async (t) => {
+  const { store, producer, storedTexts } = await startProducer(t, true);
+  const before = storedTexts().length;
   store.master = 2;
   const results = await producer.enqueueAll(Array.from({ length: 100 }, (_, n) => item(`${n}`, n)));
   t.true(results.every(({ placement }) => placement !== undefined));
-  t.is(all().length, before + 100);
+  t.is(storedTexts().length, before + 100);
 });
 
-test('falls back to plain Adds without duplicates if the server loses AddMany', async (t) => {
-  const { store, producer, all } = await start(t, true);
-  const before = all().length;
+test('falls back to plain Adds without duplicates if the server stops supporting AddMany', async (t) => {
+  const { store, producer, storedTexts } = await startProducer(t, true);
+  const before = storedTexts().length;
   store.supports_add_many = false;
   const results = await producer.enqueueAll(Array.from({ length: 100 }, (_, n) => item(`${n}`, n)));
   t.true(results.every(({ placement }) => placement !== undefined));
-  t.is(all().length, before + 100);
+  t.is(storedTexts().length, before + 100);
 });
 
 test('an aborted call withdraws its unsent item and leaves the others in the batch', async (t) => {
-  const { store, producer, all } = await start(t, true);
-  const release = hold(store);
+  const { store, producer, storedTexts } = await startProducer(t, true);
+  const release = holdReplies(store);
   const in_flight = [producer.enqueue(item('a'))];
-  await store.until(() => store.adds.length === 1, 'the first request');
+  await store.until(() => store.adds.length === 1, 'the first request has arrived');
   in_flight.push(producer.enqueue(item('b')));
-  const [waits, left] = [new AbortController(), new AbortController()];
-  const aborted = producer.enqueue(item('c'), { signal: waits.signal });
+  const [abort_unsent, abort_sent] = [new AbortController(), new AbortController()];
+  const aborted = producer.enqueue(item('c'), { signal: abort_unsent.signal });
   in_flight.push(producer.enqueue(item('d')));
-  waits.abort();
+  abort_unsent.abort();
   t.like(await t.throwsAsync(aborted, { instanceOf: EnqueueError }), { code: 'ABORTED', outcome_unknown: false });
   release();
   await Promise.all(in_flight);
-  const texts = all().filter((text) => text.length === 1);
+  const texts = storedTexts().filter((text) => text.length === 1);
   t.deepEqual(texts.sort(), ['a', 'b', 'd']);
-  const releaseAgain = hold(store);
+  const releaseAgain = holdReplies(store);
   const seen = store.adds.length;
-  const gone = producer.enqueue(item('e'), { signal: left.signal });
-  await store.until(() => store.adds.length > seen, 'it has left');
-  left.abort();
+  const gone = producer.enqueue(item('e'), { signal: abort_sent.signal });
+  await store.until(() => store.adds.length > seen, 'the item has been sent');
+  abort_sent.abort();
   t.like(await t.throwsAsync(gone, { instanceOf: EnqueueError }), { code: 'ABORTED', outcome_unknown: true });
   releaseAgain();
 });
@@ -248,7 +252,7 @@ test('with a batch delay, an Add waits until it is half full or flushed', async 
 });
 
 test('a rejected item does not fail other calls in its batch', async (t) => {
-  const { store, producer } = await start(t, true);
+  const { store, producer } = await startProducer(t, true);
   store.addFault = ({ items }) => {
     return items.some(({ buffer }) => Buffer.from(buffer).toString() === 'wrong') ? { result: RetCode.ARG } : null;
   };
@@ -260,14 +264,14 @@ test('a rejected item does not fail other calls in its batch', async (t) => {
 });
 
 test('an item that was certainly not stored gets a new sequence number on retry', async (t) => {
-  const { store, producer } = await start(t, false);
+  const { store, producer } = await startProducer(t, false);
   store.addFault = () => {
     store.addFault = () => null;
     return { result: RetCode.NO_MASTER };
   };
   store.master = null;
   const enqueued = producer.enqueue(item('a'));
-  await store.until(() => store.adds.length >= 3, 'tries without a master');
+  await store.until(() => store.adds.length >= 3, 'three Adds have found no master');
   store.master = 0;
   await enqueued;
   const numbers = store.adds.map(({ request }) => request.sequence_runs[0]?.first);

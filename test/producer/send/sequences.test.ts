@@ -1,3 +1,7 @@
+/**
+ * A store remembers only a limited count of sequence numbers. While an item hangs, the producer therefore parks (holds
+ * back) the items that are AHEAD_MAX or more numbers after it. The numbers before that form the sequence window.
+ */
 import test, { type ExecutionContext } from 'ava';
 import { type EnqueueOptions, Producer, type ProducerOptions } from '../../../src/ts/producer/producer.js';
 import { AHEAD_MAX } from '../../../src/ts/producer/send/sequences.js';
@@ -12,7 +16,7 @@ import { fullTest } from '../../support/tiers.js';
 const MANY = SEQUENCE_LIMITS.open_max + 2_000;
 
 /** Starts a store with a queue for each of two pubs, and lets the producer learn that it deduplicates. */
-async function start(t: ExecutionContext, options: Partial<ProducerOptions> = {}) {
+async function startProducer(t: ExecutionContext, options: Partial<ProducerOptions> = {}) {
   const { store, global_config_path } = await deploy(t, {
     queue_infos: [quickQueue(1, '0'), quickQueue(2, '1')],
     pubs: [1, 2].map((id) => ({ pub_id: id, queue_info_ids: [id], consumer_group_ids: [1] })),
@@ -31,7 +35,7 @@ function item(buffer: string, pub_id = 1) {
 }
 
 /** Enqueues an item whose first `times` requests hang. Resolves once the store has received it. */
-async function hang(store: FakeStore, producer: Producer, options: EnqueueOptions = {}, times = 1_000) {
+async function enqueueHanging(store: FakeStore, producer: Producer, options: EnqueueOptions = {}, times = 1_000) {
   let left = times;
   store.addFault = ({ items }) => {
     if (left === 0 || !items.some(({ buffer }) => Buffer.from(buffer).toString() === 'held')) return null;
@@ -47,14 +51,14 @@ async function hang(store: FakeStore, producer: Producer, options: EnqueueOption
 }
 
 /** Enqueues MANY newer items at once. Resolves when those within the sequence window are stored. */
-async function overtake(producer: Producer, pub_id = 1) {
+async function enqueueNewer(producer: Producer, pub_id = 1) {
   const newer = Array.from({ length: MANY }, (_, n) => producer.enqueue(item(`${n}`, pub_id)));
   await Promise.all(newer.slice(0, AHEAD_MAX - 1));
   return newer;
 }
 
 /** Replays the Adds against the real deduplication state, and counts the items that it had forgotten. */
-function forgotten({ adds }: FakeStore, queue_id = 0): number {
+function countForgotten({ adds }: FakeStore, queue_id = 0): number {
   const sequences = new GroupSequences();
   let cursor = 0;
   return adds
@@ -75,20 +79,20 @@ function forgotten({ adds }: FakeStore, queue_id = 0): number {
 }
 
 test('retries a hung item before the store forgets its sequence number', async (t) => {
-  const { store, producer } = await start(t, { socket_timeout_ms: 3_000 });
-  const { held } = await hang(store, producer, {}, 1);
-  const newer = await overtake(producer);
+  const { store, producer } = await startProducer(t, { socket_timeout_ms: 3_000 });
+  const { held } = await enqueueHanging(store, producer, {}, 1);
+  const newer = await enqueueNewer(producer);
   t.is(await held, 'enqueued');
   await Promise.all(newer);
   t.is(store.texts(0).length, MANY + 2);
-  t.is(forgotten(store), 0);
+  t.is(countForgotten(store), 0);
 });
 
 test('releases parked items when the hung call is aborted', async (t) => {
-  const { store, producer } = await start(t);
+  const { store, producer } = await startProducer(t);
   const aborted = new AbortController();
-  const { held } = await hang(store, producer, { signal: aborted.signal });
-  const newer = await overtake(producer);
+  const { held } = await enqueueHanging(store, producer, { signal: aborted.signal });
+  const newer = await enqueueNewer(producer);
   t.true(store.texts(0).length < MANY);
   aborted.abort();
   t.is(await held, 'ABORTED');
@@ -97,9 +101,9 @@ test('releases parked items when the hung call is aborted', async (t) => {
 });
 
 fullTest('releases parked items when the hung call times out, and close waits for them', async (t) => {
-  const { store, producer } = await start(t);
-  const { held } = await hang(store, producer, { timeout_ms: 3_000 });
-  const newer = await overtake(producer);
+  const { store, producer } = await startProducer(t);
+  const { held } = await enqueueHanging(store, producer, { timeout_ms: 3_000 });
+  const newer = await enqueueNewer(producer);
   const closed = producer.close();
   t.is(await held, 'RPC_TIMEOUT');
   await closed;
@@ -109,10 +113,10 @@ fullTest('releases parked items when the hung call times out, and close waits fo
 });
 
 test('a parked item times out without being sent', async (t) => {
-  const { store, producer } = await start(t);
+  const { store, producer } = await startProducer(t);
   const aborted = new AbortController();
-  const { held } = await hang(store, producer, { signal: aborted.signal });
-  const newer = await overtake(producer);
+  const { held } = await enqueueHanging(store, producer, { signal: aborted.signal });
+  const newer = await enqueueNewer(producer);
   const late = producer.enqueue(item('late'), { timeout_ms: 10 });
   const error = await t.throwsAsync(late, { instanceOf: EnqueueError, code: 'RPC_TIMEOUT' });
   t.false(error?.outcome_unknown);
@@ -123,11 +127,11 @@ test('a parked item times out without being sent', async (t) => {
 });
 
 test('a hung item does not hold up other queues', async (t) => {
-  const { store, producer } = await start(t);
+  const { store, producer } = await startProducer(t);
   const aborted = new AbortController();
-  const { held } = await hang(store, producer, { signal: aborted.signal });
-  const newer = await overtake(producer);
-  await Promise.all(await overtake(producer, 2));
+  const { held } = await enqueueHanging(store, producer, { signal: aborted.signal });
+  const newer = await enqueueNewer(producer);
+  await Promise.all(await enqueueNewer(producer, 2));
   t.is(store.texts(1).length, MANY + 1);
   t.true(store.texts(0).length < MANY);
   aborted.abort();
@@ -136,8 +140,8 @@ test('a hung item does not hold up other queues', async (t) => {
 });
 
 test('a call larger than the sequence window does not block itself', async (t) => {
-  const { store, producer } = await start(t);
+  const { store, producer } = await startProducer(t);
   const results = await producer.enqueueAll(Array.from({ length: MANY }, (_, n) => item(`${n}`)));
   t.true(results.every(({ placement }) => placement !== undefined));
-  t.is(forgotten(store), 0);
+  t.is(countForgotten(store), 0);
 });

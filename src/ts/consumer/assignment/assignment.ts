@@ -1,7 +1,7 @@
 /**
- * Assignment decides which queues a consumer serves. Each consumer computes its share from a consistent-hash ring of
- * weighted consumers. The weights come from the configuration or from a scheduler (dynamic_weights.ts). Where there is
- * neither a scheduler nor a lock, the stores reassign the queues of a dead consumer (takeover.ts).
+ * Assignment decides which queues a consumer serves. Each consumer computes its own queues from a consistent-hash ring
+ * of weighted consumers. The weights come from the configuration or from a scheduler (dynamic_weights.ts). Where there
+ * is neither a scheduler nor a lock, the stores reassign the queues of a dead consumer (takeover.ts).
  */
 
 import type { ConsumerConfig, TopicFiles } from '../../config/global_config.js';
@@ -42,8 +42,9 @@ export function spreadQueues(queues: readonly AssignedQueue[], nproc: number): A
 }
 
 /**
- * Updates the workers' shares. A queue stays with its worker, because another worker could fetch items that the first
- * one is still handling. Each new queue goes to the worker that has the fewest.
+ * Redistributes the queues after a reassignment. `before` holds the old list of queues (the share) of each worker. A
+ * queue stays with its worker, because another worker could fetch items that the old worker is still handling. Each new
+ * queue goes to the worker that has the fewest.
  */
 export function respreadQueues(
   queues: readonly AssignedQueue[],
@@ -64,7 +65,9 @@ export function respreadQueues(
   return shares;
 }
 
-/** Returns the percentage of workers that have items in flight. Without workers, this process is the only one. */
+/**
+ * Returns the percentage of workers that have items in flight. Without workers, this process counts as the only worker.
+ */
 export function busyPercent(progress: readonly QueueProgress[], shares: readonly (readonly AssignedQueue[])[]): number {
   const busy = new Set(progress.filter(({ in_flight }) => in_flight > 0).map(queueKey));
   if (shares.length === 0) return busy.size > 0 ? 100 : 0;
@@ -85,12 +88,18 @@ export function groupsServed({ consumer_groups, topic }: TopicConfig, consumer: 
     .sort((a, b) => a - b);
 }
 
-/** Whether the consumer group's queues are served under locks: it asks for them, and the topic has lock servers. */
+/**
+ * Whether the consumer group's queues are served under locks: the consumer group has `skip_lock` 0, and the topic has
+ * lock servers.
+ */
 export function needsLocks({ topic, locks }: TopicFiles, consumer_group_id: number): boolean {
   return locks.length > 0 && topic.consumerGroup(consumer_group_id)?.skip_lock === 0;
 }
 
-/** Whether a scheduler sets the weights in the consumer group: it asks for that, and the topic has a scheduler. */
+/**
+ * Whether a scheduler sets the weights in the consumer group: the consumer group has `use_dynamic_scale` 1, and the
+ * topic has a scheduler.
+ */
 export function hasScheduler({ topic, scheduler }: TopicFiles, consumer_group_id: number): boolean {
   return scheduler.addrs.length > 0 && topic.consumerGroup(consumer_group_id)?.use_dynamic_scale === 1;
 }

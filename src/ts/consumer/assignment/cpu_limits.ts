@@ -32,7 +32,7 @@ export function cpuQuotas(read: ReadText): CpuQuota[] {
     const used_us = /^usage_usec (\d+)/m.exec(read(`${folder}/cpu.stat`))?.[1];
     return { folder, cpus: Number(quota_us) / Number(period_us), used_ms: Number(used_us) / 1e3 };
   });
-  // In v1 the usage belongs to another controller, which may be mounted separately.
+  // In v1 the usage comes from the controller `cpuacct`, which may be mounted separately from `cpu`.
   const usage_folders = foldersOf('cpuacct');
   const v1 = foldersOf('cpu').map((folder, level): CpuQuota => {
     const cpus = Number(read(`${folder}/cpu.cfs_quota_us`)) / Number(read(`${folder}/cpu.cfs_period_us`));

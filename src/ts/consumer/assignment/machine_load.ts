@@ -12,7 +12,8 @@ interface Times {
 
 /**
  * Measures how much of the available CPU time was used since the last call. The CPUs that the process may run on and
- * each cgroup quota above it are separate limits, and the one that is closest to exhaustion counts.
+ * the quota of each cgroup that contains the process are separate limits. The load is that of the limit closest to
+ * exhaustion.
  */
 export class MachineLoad {
   readonly #readCpus: ReadCpus;
@@ -41,13 +42,14 @@ export class MachineLoad {
   }
 
   /**
-   * Reads the totals of each limit. A key includes the limit's size, so that totals are not compared across a resize.
+   * Reads the totals of each limit. Each map key includes the limit's number of CPUs. A resized limit therefore gets a
+   * new key, and its totals are not compared with those from before the resize.
    */
   #times(): Map<string, Times> {
     const all = this.#readCpus();
     const isAllowed = allowedCpus(this.#read);
     const allowed = all.filter((_, cpu) => isAllowed(cpu));
-    // Some containers renumber the CPUs that they show.
+    // Some containers renumber the CPUs that they show, so that none matches the allowed numbers. Then use all CPUs.
     const usable = allowed.length > 0 ? allowed : all;
     let [busy_ms, all_ms] = [0, 0];
     for (const { times } of usable) {

@@ -11,7 +11,7 @@ import type { ConsumerAddress } from './dynamic_weights.js';
 
 /** Number of polls within `consumer_takeover_s`, the time after which a store reassigns an unpolled queue. */
 const POLLS_PER_TIMEOUT = 4;
-/** Longest poll interval. It bounds how long this consumer keeps a queue after the owner has returned. */
+/** Longest poll interval. It bounds how long this consumer keeps a taken-over queue after its owner polls it again. */
 const POLL_MS_MAX = 2_500;
 const CALL_TIMEOUT_MS = 1_000;
 /** How long a server that does not support TakeOver is skipped. */
@@ -34,7 +34,8 @@ export interface TakeoverOptions {
 /**
  * Tracks the queues that this consumer serves because their owners have stopped polling them. It learns of them by
  * polling every replica of every store. Consumer groups with locks or a scheduler do not take part, because those
- * mechanisms already replace dead consumers. The C++ store has no TakeOver method, so its queues wait for their owner.
+ * mechanisms already replace dead consumers. The C++ store has no TakeOver method, so its queues stay unserved until
+ * their owner runs again.
  */
 export class Takeover {
   readonly #options: TakeoverOptions;

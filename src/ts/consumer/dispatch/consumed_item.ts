@@ -3,7 +3,10 @@ import type { ConsumedItem } from '../handler.js';
 
 /** A fetched item, with what the consumer has learned about its deliveries. */
 export interface DeliveredItem extends FetchedItem {
-  /** Number of earlier deliveries from this queue during which the process crashed. `count` excludes them. */
+  /**
+   * Number of earlier deliveries from this queue during which the process crashed. The item's retry count, `count`,
+   * excludes these deliveries.
+   */
   crashes?: number;
   /** Why the last delivery failed. */
   failure?: string;
@@ -36,7 +39,7 @@ function cookiesOf(cookies: Cookies | undefined): Record<string, Uint8Array> {
   return cookies === undefined ? {} : Object.fromEntries(cookies.cookies.map(({ key, val }) => [key, val]));
 }
 
-/** Returns the add time of an item or of its meta, in Unix milliseconds. */
+/** Returns the enqueue time (`atime`) of an item or of its `meta` field, in Unix milliseconds. */
 export function atimeMs({ atime, atime_ms }: Pick<QItem, 'atime' | 'atime_ms'>): number {
   return Number(atime) * 1000 + atime_ms;
 }

@@ -1,6 +1,7 @@
 /**
- * Dispatch runs the handlers of fetched items. `Delivery` orders the items by key (lanes.ts), `ItemHandling` calls the
- * handler under a deadline (handler_run.ts), and isolation.ts finds items that crash the process.
+ * Dispatch runs the handlers of fetched items. `Delivery` puts the items of each key into a lane, which runs them one
+ * at a time (lanes.ts). `ItemHandling` calls the handler under a deadline (handler_run.ts), and isolation.ts finds
+ * poison items, which crash the process. A suspect is an item that may be poison, and therefore runs alone.
  */
 
 import { setMaxListeners } from 'node:events';
@@ -24,7 +25,7 @@ import { type LaneKey, Lanes, type Task } from './lanes.js';
  */
 export type OnError = 'retry' | 'hold';
 
-/** Minimum wait before a held item is retried. */
+/** Minimum wait before a failed item is retried in `hold` mode. */
 const HOLD_BACKOFF: BackoffLimits = { first_ms: 100, longest_ms: 5_000 };
 
 /** The lane that runs suspects in cursor order, so that each can be acknowledged before the next one starts. */
@@ -73,7 +74,7 @@ export class Delivery {
   readonly #retries: RetryBuffer;
   /** Cancels the items that wait in the lanes. `startOver` replaces it, so that later items can run. */
   #halt = withoutListenerLimit(new AbortController());
-  /** Fires when a stop has finished waiting for handlers. */
+  /** Fires when `stop` has finished waiting for handlers. */
   readonly #give_up = withoutListenerLimit(new AbortController());
   /** Number of items that are in a handler or are being forwarded after a failure. */
   #active_items = 0;
@@ -87,7 +88,7 @@ export class Delivery {
     this.#retries = new RetryBuffer(options.forward, this.#give_up.signal);
   }
 
-  /** Whether the grace of a stop ended while items were still active. */
+  /** Whether the grace period of `stop` ended while items were still in a handler or being forwarded. */
   get overran(): boolean {
     return this.#overran;
   }
@@ -214,7 +215,8 @@ export class Delivery {
   /** Fails a poison item without calling its handler. Each crash uses up one attempt of the item's retry chain. */
   async #failPoison(item: QItem, signal: AbortSignal, onDone: OnDone): Promise<void> {
     const { isolation, logger } = this.#options;
-    // The item takes a turn so that no other suspect can kill the process before the item is acknowledged.
+    // Although no handler runs, the item waits for its turn like any suspect. That keeps other suspects from killing
+    // the process before this item is acknowledged.
     const turn = await isolation.enter(item.cursor_id, signal);
     if (turn === 'cancelled') return;
     const crashes = Math.max(1, isolation.crashesOf(item.cursor_id));
@@ -286,7 +288,10 @@ function withoutListenerLimit(controller: AbortController): AbortController {
   return controller;
 }
 
-/** Returns the private lane of an item without a key, which keeps a redelivery from running concurrently with it. */
+/**
+ * Returns the private lane of an item without a key. A redelivery of the item gets the same lane, so the two copies
+ * never run concurrently.
+ */
 function ownLane(cursor_id: bigint, index: number): LaneKey {
   return index === 0 ? -1 - Number(cursor_id) : `${cursor_id}/${index}`;
 }

@@ -9,11 +9,14 @@ interface Waiter {
 }
 
 /**
- * Admits any number of ordinary handlers or one isolated handler, in order of arrival. The lanes' concurrency limit
- * bounds the number of waiters.
+ * Admits any number of ordinary handlers, or one isolated handler that runs alone, in order of arrival. Each queue's
+ * `handlers_concurrent_max` bounds the number of waiters.
  */
 export class HandlerGate {
-  /** Number of poison items that this process has identified. Each one ends the isolation of the other suspects. */
+  /**
+   * Number of poison items (items that kill the process) identified so far. A poison item explains the earlier crashes,
+   * so each increase lets the other suspected items run concurrently again.
+   */
   poison_items = 0;
   readonly #waiting: Waiter[] = [];
   #running = 0;

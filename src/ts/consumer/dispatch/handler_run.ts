@@ -11,8 +11,8 @@ export type RunOutcome =
   | { readonly kind: 'hung'; readonly ended: Promise<void> };
 
 /**
- * One call of a handler. Its signal fires at the deadline, and the call counts as hung when the grace has passed too.
- * The signal is created only if the handler reads it.
+ * One call of a handler. Its signal fires at the deadline, and the call counts as hung if it still runs `grace_ms`
+ * after the deadline. The signal is created only if the handler reads it.
  */
 export class HandlerRun {
   /** When the signal fires, in Unix milliseconds. */
@@ -40,7 +40,8 @@ export class HandlerRun {
       // A handler may pass the signal to any number of calls.
       setMaxListeners(0, controller.signal);
       const onGiveUp = (): void => controller.abort(new PhxError('ABORTED', 'the consumer is stopping'));
-      // V8 would allocate a directly assigned function literal in the old generation (see CONTRIBUTING.md).
+      // Assign through a local variable: V8 allocates a function literal that is assigned directly to a field in the
+      // old generation, which makes garbage collection costlier (see CONTRIBUTING.md).
       this.#onGiveUp = onGiveUp;
       if (this.#give_up.aborted) onGiveUp();
       else this.#give_up.addEventListener('abort', onGiveUp, { once: true });

@@ -12,8 +12,8 @@ import { HANDLER_GATE, type HandlerGate } from './handler_gate.js';
  */
 const SUSPECT_CRASHES = 2;
 /**
- * Number of crashes while running alone that make an item poison. A single one may be an external kill, or a stray
- * callback of the previous item.
+ * Number of crashes while running alone that make an item poison. A single crash may come from an external kill, or
+ * from a callback that the previous item's handler left behind.
  */
 const POISON_CRASHES = 2;
 /** How long suspects run one at a time. Each further crash doubles the time. */
@@ -48,7 +48,7 @@ export class Isolation {
     this.#now_ms = now_ms;
   }
 
-  /** Adopts the crashes that the store reports at the start of a session. */
+  /** Adopts the queue's crash history when this process starts to serve the queue. */
   begin(crashes: readonly Crash[]): void {
     this.#crashes = crashes;
     const doublings = Math.min(DOUBLINGS_MAX, Math.max(0, crashes.length - SUSPECT_CRASHES));
@@ -119,7 +119,10 @@ export class Isolation {
     this.#gate.poison_items += 1;
   }
 
-  /** Whether an item runs alone because the search for the cause of the crashes is not over. */
+  /**
+   * Whether an item is a suspect while the cause of the crashes is still unknown. The search for the cause ends when
+   * any queue finds a poison item, or when the isolation time is over.
+   */
   isSearching(cursor_id: bigint): boolean {
     if (this.#crashes.length < SUSPECT_CRASHES) return false;
     if (this.#gate.poison_items !== this.#poison_items_before || this.#now_ms() >= this.#until_ms) return false;

@@ -85,7 +85,7 @@ export class ItemHandling {
     });
   }
 
-  /** Decompresses the items. One that cannot be decompressed fails without affecting the rest of its batch. */
+  /** Decompresses the items. An item that cannot be decompressed fails without affecting the rest of its batch. */
   #decode(items: readonly QItem[], queue: AssignedQueue): DecodedItems {
     const consumed = items.map((item) => this.#decodeOne(item, queue));
     if (consumed.every(isDecoded)) return { items, consumed };

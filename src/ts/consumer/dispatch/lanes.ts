@@ -21,8 +21,8 @@ interface Follower {
 
 /**
  * Schedules tasks. Tasks that share a lane run one at a time, in order of arrival. Other tasks run concurrently, up to
- * a limit. A task can occupy several lanes. The lanes outlive a fetch, so the order of a key holds across fetches.
- * Callers must bound the number of waiting tasks.
+ * a limit. A task can occupy several lanes. A consumer uses one instance for all fetches of a queue, so the items of a
+ * key stay in order across fetches. Callers must bound the number of waiting tasks.
  */
 export class Lanes {
   readonly #concurrent_max: number;
@@ -92,7 +92,8 @@ export class Lanes {
       const task = this.#ready[this.#ready_head];
       if (task === undefined) break;
       this.#ready_head += 1;
-      // Drop the started entries, because under steady load the FIFO never becomes empty.
+      // Drop the started entries once they fill half the array. Under steady load the FIFO never becomes empty, so
+      // waiting for that would let the array grow forever.
       if (2 * this.#ready_head >= this.#ready.length) {
         this.#ready = this.#ready.slice(this.#ready_head);
         this.#ready_head = 0;

@@ -7,15 +7,16 @@ export type Outcome = 'handled' | 'retried' | 'dead_lettered' | 'dropped';
 const NO_COUNTS: Readonly<Record<Outcome, number>> = { handled: 0, retried: 0, dead_lettered: 0, dropped: 0 };
 
 /**
- * Counts the outcomes of the items that the next Get acknowledges, so that the store can reconcile them with the items
- * that it delivered. Each response resets the counts. If a Get has no response, the next one repeats them.
+ * Counts the outcomes of the items that the next Get acknowledges, so that the store can check that every item that it
+ * delivered has an outcome. Each response resets the counts. If a Get has no response, the next Get sends its counts
+ * again.
  */
 export class HandlingCounts {
   #from_cursor_id = WIRE_CURSOR_NONE;
   #items = 0;
   #counts = { ...NO_COUNTS };
 
-  /** The report for the next Get, or null if no item was counted. */
+  /** The counts that the next Get sends as its `handled_report`, or null if no item was counted. */
   get report(): HandledReport | null {
     return this.#items === 0 ? null : { from_cursor_id: this.#from_cursor_id, ...this.#counts };
   }
@@ -27,7 +28,10 @@ export class HandlingCounts {
     this.#counts = { ...NO_COUNTS };
   }
 
-  /** Counts the items of one cursor, unless that cursor is already acknowledged. */
+  /**
+   * Counts the outcomes of the items at `cursor_id`. There can be several, because the C++ store gives all items of an
+   * Add the same cursor. The counts cover only items after the acknowledged cursor, so earlier items are ignored.
+   */
   add(cursor_id: bigint, outcomes: readonly Outcome[]): void {
     if (this.#from_cursor_id !== WIRE_CURSOR_NONE && cursor_id <= this.#from_cursor_id) return;
     this.#items += outcomes.length;

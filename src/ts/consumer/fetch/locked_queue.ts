@@ -8,7 +8,10 @@ import { consumer_events } from '../events.js';
 
 /** Wait after a failed attempt to acquire the lock. */
 const RETRY_MS = 1_000;
-/** How long `progress` reports a lock server failure. It is longer than the next attempt takes to fail. */
+/**
+ * How long `progress` reports a lock server failure. It is longer than the next attempt takes to fail, so the error
+ * stays visible throughout an outage.
+ */
 const FAILURE_SHOWN_MS = 10_000;
 
 type Lock = Pick<HeldLock, 'token' | 'lost' | 'release'>;
@@ -129,7 +132,8 @@ export class LockedQueue implements ServedQueue {
     await stopping;
     this.#loop = null;
     await this.#release(lock);
-    // This process may get the lock and the same items again, so wait for old handlers to keep each key serial.
+    // This process may get the lock and the same items again, so wait until the old handlers have ended. Otherwise two
+    // handlers could run for one key at once.
     await Promise.race([loop.idle(), firstOf(this.#stop.signal)]);
   }
 

@@ -16,12 +16,21 @@ export const GET_WAIT_MS = 2_000;
  */
 const GET_WAIT_IN_FLIGHT_MS = 250;
 
-/** Maximum number of Gets in one shared request. When one of them returns items, all the others must be resent. */
+/**
+ * Maximum number of Gets in a shared request (a GetMany, which polls several queues). When one Get returns items, all
+ * the others must be resent, so large requests waste work.
+ */
 const SHARED_GETS_MAX = 32;
 
-/** Shared requests time out together but return one by one. Their next Gets are batched for this long. */
+/**
+ * All shared requests have a common deadline (see `#alignedWaitMs`), but their responses arrive one by one. The Gets
+ * that follow are collected for this long, so that they can share a request again.
+ */
 const BATCH_MS = 10;
-/** A Get that starts within this time after the common deadline is assumed to follow such a timeout. */
+/**
+ * A Get that starts within this time after the common deadline is assumed to follow an expired shared request, and
+ * waits `BATCH_MS` for other Gets.
+ */
 const DEADLINE_SLACK_MS = 200;
 
 /** A queue is `busy` with items in flight, `idle` without any, and `quiet` after several empty long polls. */
@@ -29,7 +38,7 @@ export type Activity = 'busy' | 'idle' | 'quiet';
 
 /** The outcome of a long poll. */
 export interface PollOutcome extends GetOutcome {
-  /** True if the store held the Get, so that the next one needs no pause. */
+  /** True if the store held the Get, so that the next Get needs no pause. */
   readonly waited: boolean;
 }
 
@@ -123,7 +132,10 @@ export class LongPoll {
     }
   }
 
-  /** Returns the wait of a shared request, 1 to 3 s. Deadlines are aligned, so that the next Gets can be batched. */
+  /**
+   * Returns the wait of a shared request, 1 to 3 s. The wait ends at a multiple of `GET_WAIT_MS`, so that all shared
+   * requests end together and their next Gets can be batched.
+   */
   #alignedWaitMs(): number {
     const left_ms = GET_WAIT_MS - (this.#now_ms() % GET_WAIT_MS);
     return Math.ceil(left_ms < GET_WAIT_MS / 2 ? left_ms + GET_WAIT_MS : left_ms);

@@ -1,7 +1,9 @@
 /**
- * Fetching pulls items from a store and acknowledges them. Each queue has one `PullLoop`, which tracks its items in a
- * `Window` and waits for new ones through `LongPoll`. A lock (locked_queue.ts) or a session (session.ts) keeps other
- * processes off the queue.
+ * Fetching pulls items from a store and acknowledges them. Each queue has one `PullLoop`, which tracks its fetched but
+ * unacknowledged items in a `Window` and waits for new ones through `LongPoll`. A lock (locked_queue.ts) or a session
+ * (session.ts) keeps other processes off the queue. A session is the store's record of the one process that serves the
+ * queue; any other process is a standby. A heartbeat is a Get that fetches nothing. A suspect is an item that may have
+ * crashed an earlier process: it runs alone, after a Get has announced it to the store (dispatch/isolation.ts).
  *
  * The cursors of a loop, in queue order:
  *
@@ -46,8 +48,9 @@ const BEFORE_ALL = -1n;
  */
 const LAST_GET_MS = 500;
 /**
- * A stop aborts waiting Gets, which can close the connection that this queue used last. The store would then give the
- * queue to a standby while handlers still run, so the first heartbeat comes early.
+ * Wait before the first heartbeat of a stopping loop. Stopping aborts the waiting Gets, which can close the connection
+ * that this queue used last. The store would take that for the death of this process, and give the queue to a standby
+ * while handlers still run. An early heartbeat prevents that.
  */
 const FIRST_DRAIN_HEARTBEAT_MS = 20;
 
@@ -57,7 +60,10 @@ const LAST_ACK_MS = 2_000;
 /** Pause of a loop whose queue is not in the configuration. */
 const UNKNOWN_QUEUE_US = 1_000_000;
 
-/** Number of consecutive empty long polls after which a queue counts as quiet. */
+/**
+ * Number of consecutive empty long polls after which a queue counts as quiet, so that its Gets can share a request with
+ * those of other queues.
+ */
 const QUIET_GETS = 2;
 
 /** Longest time between two Gets of a loop that fetches nothing. The Gets keep its session alive. */
@@ -102,7 +108,7 @@ export class PullLoop implements ServedQueue {
   readonly #now_ms: () => number;
   readonly #random: () => number;
   readonly #stop = new AbortController();
-  /** Aborts the Get in flight of a busy queue, which `#stop` leaves running. */
+  /** Aborts a Get that was sent while items were in flight. `#stop` does not abort such a Get. */
   readonly #abort_get = new AbortController();
   #window: Window;
   #evicted_cursor_id = BEFORE_ALL;
@@ -221,7 +227,8 @@ export class PullLoop implements ServedQueue {
   get #capacity(): number {
     const { first } = this.#window;
     const fetched = comparable(this.#next_cursor_id);
-    // A new master may have rewound to before the suspects, which must then be fetched again to be acknowledged.
+    // A new master may have moved the fetch cursor back to before the suspects. They can be acknowledged only after
+    // they are fetched again, so fetching pauses only if `first <= fetched`.
     if (first !== null && first <= fetched && this.#options.session.isolation.isSearching(first)) return 0;
     return this.#window.capacityAfter(fetched);
   }
@@ -324,7 +331,8 @@ export class PullLoop implements ServedQueue {
   /** Adopts the cursors of a response. If the store has lost acknowledgements, the loop moves back with it. */
   #adopt({ prev_cursor_id, next_cursor_id }: GetResponse): void {
     const { session } = this.#options;
-    // A standby gets no cursors. The process that serves the queue gets the items that this one has not started.
+    // A standby gets no cursors. It cancels the items that it has not started, because the serving process will get
+    // them.
     if (session.standby && !this.#window.empty) this.#startOver(BEFORE_ALL);
     session.isolation.acknowledged(comparable(prev_cursor_id));
     this.#acknowledged_cursor_id = prev_cursor_id;
@@ -338,8 +346,8 @@ export class PullLoop implements ServedQueue {
   }
 
   /**
-   * Empties the window, because finished items will be redelivered. The items after them must run again too, or a key
-   * would not end on its newest item. Items that have not started are cancelled and run on redelivery.
+   * Empties the window, because finished items will be redelivered. The items after them must run again too, or the
+   * last item handled for a key could be an old one. Items that have not started are cancelled and run on redelivery.
    */
   #startOver(evicted_cursor_id: bigint): void {
     this.#options.delivery.startOver();
@@ -423,7 +431,8 @@ export class PullLoop implements ServedQueue {
   #advance(): void {
     if (this.#next_cursor_id === WIRE_CURSOR_NONE) return;
     const { first } = this.#window;
-    // Without any acknowledgement yet, the store has skipped all items before the first one for this consumer group.
+    // The consumer group has acknowledged nothing yet. The store has skipped any items before the first delivered one,
+    // so those count as finished.
     if (this.#finished_cursor_id === WIRE_CURSOR_NONE && first !== null && first > 0n)
       this.#finished_cursor_id = first - 1n;
     const finished = this.#window.takeFinished(this.#next_cursor_id, this.#handled);
@@ -507,8 +516,9 @@ export class PullLoop implements ServedQueue {
 
 /**
  * Returns the pauses after a Get that returned items. A small result adds a pause, so that the next batch is larger.
- * Items already accumulated while the Get waited, so that share of the pause only gives handlers time to finish before
- * the next acknowledgement, and ends when they have.
+ * The time that the Get waited at the store has already served that purpose. That much of the pause is therefore
+ * interruptible: it only gives the handlers time to finish before the next Get acknowledges their items, and ends as
+ * soon as they have finished. The rest of the pause is fixed.
  */
 function pausesAfterItems(
   queue_info: QueueInfo,
@@ -520,7 +530,10 @@ function pausesAfterItems(
   return { fixed_us: queue_info.sleep_us_per_get + batching_us - interruptible_us, interruptible_us };
 }
 
-/** Returns the age of the response's newest item. If the store does not report it, the clients' clocks are used. */
+/**
+ * Returns the age of the response's newest item. If the store does not report it, it is computed from the producer's
+ * timestamp and this machine's clock.
+ */
 function lagMs({ items, session }: GetResponse): number {
   if (session !== undefined) return Number(session.lag_ms);
   const newest = items.at(-1);

@@ -1,21 +1,25 @@
 /**
- * Logs why queues make no progress. One line covers all queues in a state, so that an outage does not flood the log.
+ * Logs why queues make no progress. One line covers all queues that are stalled for the same reason, so that an outage
+ * does not flood the log.
  */
 import type { LogFields, Logger } from '../../common/logger.js';
 import { type QueueProgress, queueKey } from '../assigned_queue.js';
 
-/** A state is logged once it has lasted this long, so that a failover or a restart causes no warning. */
+/** A stall is logged once it has lasted this long, so that a failover or a restart causes no warning. */
 export const WARN_AFTER_MS = 2_000;
 /** How often the warning about a fault is repeated. */
 export const REPEAT_MS = 60_000;
 
-/** The states in which a queue fetches nothing. */
+/**
+ * The reasons why a queue fetches nothing: its store or lock servers fail (`unserved`), another process serves it
+ * (`standby`), or a slow item keeps the in-flight items at their limit (`blocked`).
+ */
 export const STALLS = ['unserved', 'standby', 'blocked'] as const;
 
 /** One of `STALLS`. */
 export type Stall = (typeof STALLS)[number];
 
-/** Returns the queues that are in the given state. */
+/** Returns the queues that are stalled for the given reason. */
 export function stalledQueues(progress: readonly QueueProgress[], stall: Stall): QueueProgress[] {
   if (stall === 'unserved') return progress.filter(({ error }) => error !== null);
   if (stall === 'standby') return progress.filter(({ error, standby }) => standby && error === null);
@@ -51,7 +55,7 @@ function exampleFields(queue: QueueProgress, stall: Stall): LogFields {
 /** Warns about queues that stay in one of the `STALLS`, and logs their recovery. */
 export class QueueWatch {
   readonly #logger: Logger;
-  /** When each current state began, and whether a warning about it was logged. */
+  /** When each current stall began, and whether a warning about it was logged. */
   readonly #current = new Map<Stall, { readonly since_ms: number; warned: boolean }>();
   readonly #warned_ms = new Map<Stall, number>();
 

@@ -1,4 +1,8 @@
-/** The consumer's side of a session with the master of a queue (docs/reference/wire-protocol.md). */
+/**
+ * The consumer's side of a session with the master of a queue (docs/reference/wire-protocol.md). The master grants the
+ * session to one process per consumer group, which serves the queue while any other process stands by. When it grants a
+ * session, the master also sends the crash history: which items were in flight when earlier processes died.
+ */
 
 import { type Crash, type GetRequest, type GetResponse, SessionState } from '../../protocol/messages.js';
 import { RetCode, retCodeName, TransportResult } from '../../protocol/ret_code.js';
@@ -10,7 +14,10 @@ export const UNSERVED_MS = 6_000;
 /** Maximum number of crashes in a `CrashBackup`. The oldest one is dropped first. */
 const SAVED_CRASHES_MAX = 32;
 
-/** A copy of a queue's crash history that outlives this process, because a new master of the store has none. */
+/**
+ * A copy of a queue's crash history that outlives this process, because a new master of the store starts with an empty
+ * history.
+ */
 export interface CrashBackup {
   /** Returns the history that the previous process saved. Later calls return an empty one. */
   take(): readonly Crash[];
@@ -25,7 +32,7 @@ export class QueueSession {
   onAnnounce: (() => void) | null = null;
   readonly #process_id: bigint;
   readonly #now_ms: () => number;
-  /** Set in a worker, whose parent keeps the backup. */
+  /** Set only in a worker process, whose parent process keeps the backup. */
   backup: CrashBackup | undefined;
   /** The crashes before this session, and the last cursor of its first fetch. */
   #history: { readonly crashes: readonly Crash[]; readonly fetched: bigint } | null = null;
@@ -61,7 +68,10 @@ export class QueueSession {
     return this.standby ? this.#now_ms() - this.#standby_since_ms : 0;
   }
 
-  /** Whether the store may count this process as the session's holder. An aborted Get may have been granted. */
+  /**
+   * Whether the store may count this process as the session's holder. That includes an unanswered Get, with which the
+   * store may have granted the session.
+   */
   get may_hold(): boolean {
     return (
       this.serving || (this.#unanswered_since_ms !== null && this.#last_ret === RetCode.OK && !this.#is_unsupported)
@@ -116,7 +126,7 @@ export class QueueSession {
   #begin(reported: readonly Crash[], { items }: GetResponse): void {
     const first = items[0]?.cursor_id;
     const saved = (this.backup?.take() ?? []).filter(({ cursor_id }) => first !== undefined && cursor_id >= first);
-    // A new master reports only the crashes since it took over.
+    // A new master reports only the crashes since it took over, so use the backup if it is longer.
     const crashes = saved.length > reported.length ? saved : reported;
     this.isolation.begin(crashes);
     this.#history = crashes.length === 0 ? null : { crashes, fetched: items.at(-1)?.cursor_id ?? 0n };

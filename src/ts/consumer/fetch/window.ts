@@ -31,8 +31,8 @@ const SINGLE_OUTCOME: Readonly<Record<Outcome, readonly Outcome[]>> = {
 
 /**
  * The in-flight items of a queue, ordered by cursor. They finish in any order, but only those before the first
- * unfinished item can be acknowledged. If a store rewinds and redelivers items that are still in the window, `add`
- * filters them out.
+ * unfinished item can be acknowledged. If a store rewinds (moves its fetch cursor back, as after a failover) and
+ * redelivers items that are still in the window, `add` filters them out.
  */
 export class Window {
   readonly #limits: WindowLimits;
@@ -62,7 +62,8 @@ export class Window {
 
   /**
    * Returns how many more items may be fetched after the cursor `last`, or 0 if the window is full. Entries after
-   * `last` exist only when the store has rewound. They do not count, or they could block their own redelivery.
+   * `last` exist only when the store has moved its fetch cursor back. They must be fetched again before they can be
+   * acknowledged, so they do not count: a window full of them would never fetch again.
    */
   capacityAfter(last: bigint): number {
     let [items, bytes] = [this.#items, this.#bytes];

@@ -49,7 +49,8 @@ export class RateLimits {
       if (own.length === 0) continue;
       const request = (wanted: number): Promise<TokenAnswer> =>
         requestTokens(client, route, rule, wanted, signal, logger);
-      // The fallback share follows the C++ original, which divides a limit evenly among its queues.
+      // The fraction of the limit that this process uses if the store is unavailable or has no token buckets. As in the
+      // C++ original, the limit is then divided evenly among the queues that it applies to.
       const share = own.length / (storesOf(files, rule).length * topic.queuesOf(rule.queue_info_id).length);
       const text = JSON.stringify(rule);
       const source = known.get(text) ?? new TokenSource({ limit_per_min: rule.limit_per_min, share, request });

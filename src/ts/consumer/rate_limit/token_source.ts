@@ -6,7 +6,10 @@ const WAIT_MIN_MS = 20;
 const WAIT_MAX_MS = 1_000;
 /** Maximum number of tokens in one request. */
 const WANTED_MAX = 10_000;
-/** How long items wait for a store that does not answer, before the process falls back to its fixed share. */
+/**
+ * How long items wait for a store that does not answer, before the process falls back to a local token bucket with its
+ * fixed `share` of the limit.
+ */
 const FALLBACK_AFTER_MS = 5_000;
 /** How long a store that does not support rate tokens is skipped. */
 const UNSUPPORTED_RETRY_MS = 60_000;
@@ -17,7 +20,9 @@ export type TokenAnswer = Tokens | 'unavailable' | 'unsupported';
 /** Settings and dependencies of a `TokenSource`. */
 export interface TokenSourceOptions {
   readonly limit_per_min: number;
-  /** The fraction of the limit that this process may use when the store grants no tokens. */
+  /**
+   * The fraction of the limit that this process may use while the store is unavailable or does not support rate tokens.
+   */
   readonly share: number;
   /** Requests tokens from the store that keeps the bucket. Never rejects. */
   readonly request: (wanted: number) => Promise<TokenAnswer>;

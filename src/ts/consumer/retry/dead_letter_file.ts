@@ -39,12 +39,15 @@ function toLine(dead_letter: DeadLetter): string {
 }
 
 /**
- * The fallback store for dead letters, on the consumer's disk. Each item is one line of JSON, synced before the item is
- * acknowledged. Several processes can append to the same file.
+ * A file on the consumer's disk for the dead letters that their store cannot take. Each item is one line of JSON,
+ * synced before the item is acknowledged. Several processes can append to the same file.
  */
 export class DeadLetterFile {
   readonly path: string;
-  /** Inode of the file whose path was last synced. An operator may move the file away at any time. */
+  /**
+   * The file's inode when its folder was last synced. An operator may move the file away at any time. The next append
+   * then creates a new file, which is durable only once the folder is synced again.
+   */
   #synced_inode: number | null = null;
 
   constructor(path: string) {
@@ -59,7 +62,7 @@ export class DeadLetterFile {
       const file = await open(this.path, 'a+');
       try {
         const { ino, size } = await file.stat();
-        // A new file may reuse the inode of a deleted one.
+        // A new file may reuse the inode of a deleted one, so an empty file also counts as new.
         if (size === 0 || ino !== this.#synced_inode) await syncFolderAndAncestors(dirname(this.path));
         this.#synced_inode = ino;
         const bytes = Buffer.from((await endsWithinLine(file)) ? `\n${lines}` : lines, 'utf8');

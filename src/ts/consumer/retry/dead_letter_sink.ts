@@ -46,7 +46,7 @@ export class DeadLetterSink {
     const store_id = failed[0]?.dead_letter.store_id;
     let store = files.stores.find((each) => each.store_id === store_id);
     const for_file: (DeadLetter & { readonly item_base64?: string })[] = [];
-    // Send them one by one: an item can fill a whole request, and a rejected item must not keep others out.
+    // Send them one by one: an item can fill a whole request, and a rejected item must not make the other items fail.
     for (const each of failed) {
       const code = store === undefined ? RetCode.SYS : await this.#bury(files, store.addrs, each);
       if (code === RetCode.OK) continue;
@@ -57,7 +57,8 @@ export class DeadLetterSink {
       // The store does not support dead letters, so skip it for the remaining items.
       if (code !== RetCode.SIZE_TOO_LARGE) store = undefined;
       const { item, dead_letter } = each;
-      // The line's fields cannot hold cookies or extension fields, so such an item is also included whole.
+      // The file's JSON fields cannot hold cookies or unknown protobuf fields. For an item that has any, the line also
+      // gets the whole encoded item.
       const has_more = item.original !== undefined || (item.meta?.user_cookies?.cookies.length ?? 0) > 0;
       for_file.push(
         has_more

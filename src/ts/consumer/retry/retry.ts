@@ -175,7 +175,8 @@ export class Retry {
     if (error.outcome_unknown || error.retryable || error.passing) return false;
     if (error.ret === RetCode.RANGE_CONSUMER_GROUP)
       return !readsQueue(this.#files(), consumer_group_id, pub_id, count + 1);
-    // If this consumer's configuration has a next queue, the store may not have loaded that configuration yet.
+    // If this consumer's configuration has a next queue, the store may not have loaded that configuration yet, so a
+    // later attempt can succeed.
     if (error.code === 'CONFIG') return !hasQueue(this.#files(), pub_id, count + 1);
     return error.code !== 'ABORTED' && error.code !== 'CLOSED';
   }

@@ -22,7 +22,8 @@ interface Waiting {
 
 /**
  * Buffers the failed items of one queue until they are forwarded. Each attempt takes all buffered items in the order in
- * which they failed, and leftovers stay at the front, so that items of one key never overtake each other.
+ * which they failed, and items that it could not forward stay at the front, so that items of one key never overtake
+ * each other.
  */
 export class RetryBuffer {
   readonly #forward: ForwardFailed;

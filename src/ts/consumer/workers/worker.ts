@@ -23,7 +23,7 @@ const stats = new StatsCollector();
 const logger: Logger = { debug: relay('debug'), info: relay('info'), warn: relay('warn'), error: relay('error') };
 let runtime: ConsumerRuntime | undefined;
 let stopping = false;
-/** The handlers' grace when the worker stops without a request from its parent. */
+/** How long running handlers get to finish when the worker stops without a request from its parent. */
 let own_grace_ms = 0;
 let loadFiles: ((config: ConfigTexts) => TopicFiles) | undefined;
 /** An assignment that arrived while the handler modules were loading. */
@@ -83,7 +83,10 @@ async function start({ index, settings, config, queues, crashes }: Start): Promi
   send({ kind: 'ready' });
 }
 
-/** Creates crash backups that start from the previous worker's histories and are saved in the parent. */
+/**
+ * Creates the backup of each queue's crash history, which lists the items that were in flight when earlier workers
+ * died. A backup starts with the history that the previous worker saved, and sends updates to the parent.
+ */
 function crashBackups(crashes: Start['crashes']): (queue_key: string) => CrashBackup {
   const inherited = new Map(Object.entries(crashes));
   return (queue_key) => ({
@@ -141,7 +144,8 @@ process.on('message', (message) => {
   else if (message.kind === 'assign') assign(message);
   else start(message).catch(fail);
 });
-// An orphan would miss reassignments, so it exits at once. Its unacknowledged items are redelivered.
+// A worker whose parent has died would miss reassignments, so it exits at once. Its unacknowledged items are
+// redelivered.
 process.on('disconnect', () => process.exit(1));
 // These signals reach the whole process group. The parent receives them too, and decides when workers stop.
 for (const signal of ['SIGINT', 'SIGHUP'] as const) process.on(signal, () => undefined);

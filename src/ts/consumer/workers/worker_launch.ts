@@ -1,13 +1,13 @@
 /**
  * The Node.js options and environment of a worker process. A worker inherits options such as `--import` and
- * `--max-old-space-size`, but not those that choose the parent's program or attach a debugger, a watcher or the
- * test runner.
+ * `--max-old-space-size`, but not those that choose the parent's program or attach a debugger, watch mode (`--watch`)
+ * or the test runner.
  */
 
 const PARENT_ONLY_OPTION = /^(-[ceip]|-pe|--(eval|print|check|interactive|input-type|entry-url|run|debug-port))$/;
 const PARENT_ONLY_PREFIX = /^--(inspect|watch|test|experimental-test|build-snapshot|snapshot-blob)(-|$)/;
 
-/** Variables that the watcher and the test runner set for their own child process. */
+/** Variables that Node.js's watch mode and test runner set for their own child process. */
 const PARENT_ONLY_VARIABLES = ['WATCH_REPORT_DEPENDENCIES', 'NODE_TEST_CONTEXT'];
 
 /** One argument in NODE_OPTIONS, where double quotes protect spaces. */

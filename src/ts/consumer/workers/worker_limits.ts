@@ -13,7 +13,8 @@ export class WorkerLimits {
   constructor(topic: Topic, index: number) {
     const spread = 1 + (index % SPREAD_PERCENT) / 100;
     this.#memory_mib = topic.consumer_max_mem_size_mb_per_proc * spread;
-    // The age limit is configured in loops. A loop lasts one lock interval, whether or not locks are used.
+    // The configuration gives the age limit as a number of loops. One loop counts as `consumer_lock_interval_s`
+    // seconds, whether or not locks are used.
     this.#age_s = topic.consumer_max_loop_per_proc * spread * topic.consumer_lock_interval_s;
   }
 

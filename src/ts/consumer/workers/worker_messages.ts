@@ -11,7 +11,7 @@ export interface WorkerSettings {
   /** URLs of handler modules by handle_id. */
   readonly handler_modules: Readonly<Record<string, string>>;
   readonly serving: ServingSettings;
-  /** The handlers' grace when the worker stops without a request from its parent. */
+  /** How long running handlers get to finish when the worker stops without a request from its parent. */
   readonly grace_ms: number;
 }
 
@@ -21,7 +21,10 @@ export interface WorkerSettings {
  */
 export type ConfigTexts = readonly (readonly [path: string, text: string])[];
 
-/** A `Crash` in a form that JSON can carry. */
+/**
+ * One entry of a queue's crash history, in a form that JSON can carry. If `isolated`, the item at `cursor_id` was
+ * running alone when the process died. Otherwise the items up to `cursor_id` were in flight.
+ */
 export type SavedCrash = readonly [cursor_id: number, isolated: boolean];
 
 /** A message from the parent to a worker. */
@@ -99,7 +102,7 @@ export function isToWorker(value: unknown): value is ToWorker {
 
 const LOG_LEVELS: readonly unknown[] = ['debug', 'info', 'warn', 'error'] satisfies LogLevel[];
 
-/** Validates an IPC message from a worker, whose handler modules can also call `process.send`. */
+/** Validates an IPC message from a worker. Handler modules can call `process.send` too, so the fields are checked. */
 export function isFromWorker(value: unknown): value is FromWorker {
   if (!isRecord(value)) return false;
   switch (value['kind']) {

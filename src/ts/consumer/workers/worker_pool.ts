@@ -70,7 +70,10 @@ class Worker {
   /** Number of consecutive processes that were killed because they started too slowly. */
   #slow_starts = 0;
   #killed = false;
-  /** The crash histories for the next process, by queue key. */
+  /**
+   * By queue key: which items were in flight when earlier processes died. The next process uses these crash histories
+   * to find an item that causes the crashes.
+   */
   #crashes: Record<string, readonly SavedCrash[]> = {};
 
   constructor(index: number, options: WorkerPoolOptions, queues: readonly AssignedQueue[], config: ConfigTexts) {
@@ -255,7 +258,8 @@ export class WorkerPool {
   constructor(options: WorkerPoolOptions, shares: readonly (readonly AssignedQueue[])[], config: ConfigTexts) {
     this.#workers = shares.map((queues, index) => new Worker(index, options, queues, config));
     this.#silence_timer = setInterval(() => {
-      // If this process was stalled itself, first receive the messages that workers sent meanwhile.
+      // If this process was stalled itself, healthy workers would seem silent. `setImmediate` lets their pending
+      // messages arrive first.
       setImmediate(() => {
         for (const worker of this.#workers) worker.checkSilence();
         if (this.missing < this.#workers.length) this.#idle_since_ms = null;

@@ -31,8 +31,9 @@ interface CircuitBreakerOptions {
 }
 
 /**
- * Blocks a store after consecutive failures, so that new items go to other stores if retries may switch stores. A
- * blocked store is probed with one attempt at a time, with exponential backoff, and unblocked when a probe succeeds.
+ * Blocks a store after consecutive failures, so that new items go to other stores, provided that the topic allows that
+ * (`producer_retry_switch_store`). A blocked store is probed with one attempt at a time, with exponential backoff, and
+ * unblocked when a probe succeeds.
  */
 export class CircuitBreaker {
   readonly #options: CircuitBreakerOptions;
@@ -55,7 +56,10 @@ export class CircuitBreaker {
     return failing !== undefined && failing.probe_at_ms > this.#now_ms();
   }
 
-  /** Records the start of an attempt. For a blocked store this is the probe, so the block is extended. */
+  /**
+   * Records the start of an attempt. For a blocked store this attempt is the probe, so the block is extended to keep
+   * other items away until the probe ends.
+   */
   recordAttempt(store_id: number): void {
     const failing = this.#failing.get(store_id);
     if (failing !== undefined && failing.probe_at_ms > 0) this.#block(failing);

@@ -49,10 +49,11 @@ export class Selector {
   }
 
   /**
-   * Returns the destination of an item. `key` replaces the uin if that is 0 or the queue has `handle_by_random_uin`. If
-   * the topic lets retries switch, each further attempt goes to the next queue and to a store outside `tried`. If the
-   * topic also has retries at all, blocked stores are the last resort. Throws EnqueueError if the configuration has no
-   * destination for the item.
+   * Returns the destination of an item. `key` is a random routing key, which replaces the item's ordering key (`uin`)
+   * if that is 0 or the queue has `handle_by_random_uin`. With `producer_retry_switch_queue`, each further attempt goes
+   * to the next queue. With `producer_retry_switch_store`, it goes to a store outside `tried`; if
+   * `producer_nretry_raw_add` is also above 0, stores that the circuit breaker has blocked are the last resort. Throws
+   * EnqueueError if the configuration has no destination for the item.
    */
   choose(
     item: RoutingFields,
@@ -76,7 +77,8 @@ export class Selector {
     const switching = producer_retry_switch_store === 1;
     let store = ring.stores[0];
     if (ring.stores.length > 1) {
-      // Without configured retries an item must go to its own store, even a blocked one.
+      // A topic without retries never moves an item away from the store that its key selects, even if that store is
+      // blocked.
       const avoids = producer_nretry_raw_add > 0 ? isBlocked : () => false;
       const store_key = storeKey(info.topic_id, routing_key, switching ? attempt : null);
       store = ring.select(store_key, switching ? storesToAvoid(ring, tried, avoids) : NO_STORES);

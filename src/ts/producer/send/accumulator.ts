@@ -7,7 +7,8 @@
  *
  * A batch waits longer in two cases:
  * - The topic sets `producer_batch_delay_time_ms` and the batch is less than half full.
- * - Its sequence numbers are too far ahead of an unsettled item, which the store would then forget (see sequences.ts).
+ * - It is parked: its sequence numbers are too far ahead of an unsettled item, one that may still be retried. Sending
+ *   it could make the store forget that item's number, which deduplication needs (see sequences.ts).
  */
 import { setMaxListeners } from 'node:events';
 import { assert } from '../../errors.js';
@@ -31,9 +32,15 @@ const REQUEST_ITEMS_MAX = 3_000;
  * requests wait, because merging them saves CPU on both sides.
  */
 const PIPELINE_ITEMS_MIN = 200;
-/** After this time a request counts as slow and stops holding back others. It may be stuck, or the server far away. */
+/**
+ * After this time a request counts as slow and stops holding back others. It may be stuck, or the server may be far
+ * away.
+ */
 const SLOW_REQUEST_MS = 50;
-/** Maximum number of slow requests per send queue. At the limit nothing more is sent. */
+/**
+ * Maximum number of slow requests per send queue (the batches that wait for one master). At the limit nothing more is
+ * sent.
+ */
 const SLOW_REQUESTS_MAX = 8;
 /** Maximum number of requests in flight per send queue, not counting slow ones. */
 const REQUESTS_MAX = 2;
@@ -50,8 +57,8 @@ export class Accumulator {
   /** By route key: batches that are parked until lower sequence numbers are settled. */
   readonly #parked = new Map<string, OpenBatch[]>();
   /**
-   * Controllers of finished requests, for reuse: on Node.js 20 each new AbortSignal creates three hidden classes. The
-   * pool never exceeds the peak number of requests in flight.
+   * Controllers of finished requests, for reuse: on Node.js 20 each new AbortSignal is costly, because it creates three
+   * hidden classes in V8. The pool never exceeds the peak number of requests in flight.
    */
   readonly #spare_controllers: AbortController[] = [];
 
@@ -66,7 +73,8 @@ export class Accumulator {
     const key = items[0]?.due === null ? route_key : `${route_key}:delayed`;
     let bytes = 0;
     for (const { length } of items) bytes += length;
-    // This may be a retry of the low-numbered item that the parked batches wait for, and it may join one of them.
+    // These items may be the retry that the parked batches wait for, and may join a parked batch. Recheck the parked
+    // batches, or the retry would wait for itself.
     if (this.#parked.size > 0) this.#unpark(route_key);
     const batch = this.#batchFor(key, route, items.length, bytes, limits);
     batch.put(entry, items, bytes);
@@ -192,7 +200,7 @@ export class Accumulator {
     return batches;
   }
 
-  /** Whether sending this batch could make the store forget items that are still in flight. */
+  /** Whether sending this batch could make the store forget the sequence numbers of items that may still be retried. */
   #isAhead({ route, items }: OpenBatch): boolean {
     const sequences = this.#sequences;
     return sequences?.deduplicating_stores.has(route.store_id) === true && sequences.areAhead(routeKey(route), items);
@@ -231,7 +239,7 @@ export class Accumulator {
     const done = this.#trackRequest(send_queue);
     const request = { controller: this.#spare_controllers.pop() ?? new AbortController(), entries: 0 };
     const { signal } = request.controller;
-    // Each Add that falls back to a request of its own adds a listener.
+    // Each Add that falls back to a request of its own listens to this signal, so lift the listener limit.
     setMaxListeners(0, signal);
     const adds = batches.map((batch) => {
       request.entries += batch.entries.length;

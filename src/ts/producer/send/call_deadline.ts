@@ -8,7 +8,10 @@ export interface Waiter {
   failIfExpired(): void;
 }
 
-/** An upper bound on the time from creating a deadline to sending the item, unless a codec is slow. */
+/**
+ * A call with a longer timeout is assumed not to expire before its item is batched. Only a slow codec would take that
+ * long.
+ */
 const SHORT_TIMEOUT_MS = 100;
 
 /**
@@ -38,7 +41,10 @@ export class CallDeadline {
     return this.started_ms + this.#timeout_ms;
   }
 
-  /** Whether a call that has just started could already be expired. It avoids reading the clock, which is costly. */
+  /**
+   * Whether a call that has just started could already be expired. Unlike `expired`, this check does not read the
+   * clock, which is costly.
+   */
   get may_expire_soon(): boolean {
     return this.#timeout_ms <= SHORT_TIMEOUT_MS || this.signal?.aborted === true;
   }

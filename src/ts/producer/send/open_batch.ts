@@ -78,7 +78,8 @@ export abstract class BatchEntry implements Waiter {
   }
 
   /**
-   * Fails the entry if its deadline has expired. Items that were already sent stay in the batch, to keep the indices.
+   * Fails the entry if its deadline has expired. Items that were already sent stay in the batch, because the reply's
+   * cursors are matched to the items by index.
    */
   failIfExpired(): void {
     if (this.#done || !this.deadline.expired) return;
@@ -169,8 +170,9 @@ export class OpenBatch {
   }
 
   /**
-   * Releases the items once all calls have ended. Discarded map tables that V8 has not collected yet may still refer to
-   * this batch, and every minor garbage collection would then copy its items.
+   * Releases the items once all calls have ended. This batch was a value in a `Map`, and V8 may keep that map's old
+   * hash table, and with it this batch, until a major garbage collection. Every minor collection until then would copy
+   * the items.
    */
   close(): void {
     clearTimeout(this.#deadline_timer);

@@ -27,7 +27,7 @@ export type SendResult =
   | { readonly placement: EnqueueResult; readonly error?: undefined }
   | { readonly placement?: undefined; readonly error: EnqueueError };
 
-/** The retry state of one item on the sender's slow path. */
+/** The state of one item while the sender retries it, or sends it as part of a call with several items. */
 export class PendingItem implements BatchItem, EncodedItem {
   readonly pub_id: number;
   readonly count: number;
@@ -36,11 +36,14 @@ export class PendingItem implements BatchItem, EncodedItem {
   readonly key: number;
   readonly bytes: Uint8Array;
   readonly due: Due | null;
-  /** The stores already tried in this round, or null for none. */
+  /** The stores already tried in this round (one attempt plus its immediate retries), or null for none. */
   tried: Set<StoreConfig> | null = null;
   placement: EnqueueResult | undefined;
   error: EnqueueError | undefined;
-  /** The error that decides whether to retry: the item's own, or that of the earlier item that held it back. */
+  /**
+   * The error that decides whether to retry: the item's own, or, if the item was not sent because an earlier item for
+   * its queue failed, the error of that earlier item.
+   */
   root_error: EnqueueError | undefined;
   /** Whether any attempt ended with an unknown outcome. */
   maybe_stored = false;
@@ -68,7 +71,7 @@ export class PendingItem implements BatchItem, EncodedItem {
     return this.bytes.length;
   }
 
-  /** Records a first attempt that the fast path made. */
+  /** Records a first attempt that `Sender.sendSingle` made before this object existed. */
   recordFirstAttempt(destination: Destination, sequence: number): void {
     this.tried = new Set([destination.store]);
     this.sequence = sequence;

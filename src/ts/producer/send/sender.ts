@@ -4,6 +4,9 @@
  * - The fast path, `sendSingle`, makes the first attempt of a single item with as few allocations as possible.
  * - The slow path, `#sendWithRetries`, handles everything else: calls with several items, unusual single items, and
  *   single items whose first attempt failed.
+ *
+ * A sequence number is "settled" once it will never be sent again. An item is "pinned" to a queue if it, or an earlier
+ * item of its call, may already be stored there: only that queue can deduplicate the retry.
  */
 import { Backoff, type BackoffLimits } from '../../common/backoff.js';
 import type { StoreConfig, TopicFiles } from '../../config/global_config.js';
@@ -121,7 +124,7 @@ export class Sender {
 
   /** Sends items on the slow path and resolves to their results in the same order. */
   async send(items: readonly EncodedItem[], deadline: CallDeadline): Promise<SendResult[]> {
-    // One random key for the whole call sends its unkeyed items to the same queue.
+    // The whole call shares one random routing key, so that its items without an ordering key go to the same queue.
     const key = this.#selector.randomKey();
     const all = items.map((item) => new PendingItem(item, key));
     await this.#sendWithRetries(all, deadline, 0);
@@ -232,7 +235,7 @@ export class Sender {
     for (;;) {
       remaining = remaining.filter((pending) => this.#mayRetryLater(pending));
       const wait_ms = backoff.next();
-      // Pinned items outlast the failover wait, because only a retry can resolve their unknown outcome.
+      // Pinned items are retried even after `failover_wait_ms`, because only a retry can resolve their unknown outcome.
       if (performance.now() + wait_ms > wait_until_ms) remaining = remaining.filter((pending) => isPinned(pending));
       if (remaining.length === 0) return;
       await deadline.pause(wait_ms);
@@ -359,7 +362,7 @@ export class Sender {
       index += 1;
       if (cursor === WIRE_CURSOR_NONE && pending.due === null) pending.failAsForgotten();
       else pending.succeed({ store_id, queue_id, cursor });
-      // Settle now: a later Add of this call may be parked until this number is settled.
+      // Settle now: the accumulator may hold back a later Add of this call until this number is settled.
       this.#settle(pending);
     }
   }
@@ -381,7 +384,8 @@ export class Sender {
     this.#breaker.recordFailure(store_id, error);
     for (const pending of chunk) {
       pending.fail(error);
-      // An item that was certainly not stored gets a new number on retry, so its old number holds nothing up.
+      // An item that was certainly not stored gets a new number on retry, so settle its old number, which could
+      // otherwise hold back later batches.
       if (!pending.maybe_stored) this.#settle(pending);
     }
     for (const pending of later) pending.fail(heldBackError(error), error);

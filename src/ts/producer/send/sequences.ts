@@ -8,9 +8,10 @@ import { assert } from '../../errors.js';
 import type { Sequencing } from '../../store_client/add_body.js';
 
 /**
- * How far a number may be ahead of the lowest unsettled one before its item must wait. Otherwise the store could evict
- * the unsettled number. This is half of what a store remembers per producer and queue, because a batch may also contain
- * newer items.
+ * How far a number may be ahead of the lowest unsettled one before its item must wait. A store remembers a limited
+ * count of numbers per producer and queue, so it could otherwise evict the unsettled number. This is half of the
+ * store's limit, because a batch waits only if all its items are this far ahead: a batch that is sent may contain some
+ * higher numbers.
  */
 export const AHEAD_MAX = 8_192;
 

@@ -9,9 +9,9 @@ import type { EnqueueResult } from './pending.js';
 export type Resolve = (placement: EnqueueResult | Promise<EnqueueResult>) => void;
 
 /**
- * The first attempt of a single item on the sender's fast path. Thousands may be in flight, so this is the only object
- * that such a call retains besides its promise. It stores the buffer and offset of the item's bytes, because a
- * Uint8Array view would be another object.
+ * The first attempt of an `enqueue` call with one item (see `Sender.sendSingle`). Thousands may be in flight, so this
+ * is the only object that such a call retains besides its promise. It stores the buffer and offset of the item's bytes,
+ * because a Uint8Array view would be another object.
  */
 export class SingleSend extends BatchEntry implements BatchItem, EncodedItem {
   readonly pub_id: number;
