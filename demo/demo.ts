@@ -30,8 +30,11 @@ const KEYS = 20;
 const ITEMS_BEFORE = 1_000;
 const ITEMS_AFTER = 2_000;
 const PAUSE_MS = 20;
-/** A generous timeout: even on a slow machine, only a real failure reaches it. */
-const SETTLE_WITHIN_MS = 120_000;
+/**
+ * How long the consumers may take to receive the enqueued items. Even on a slow machine, only a real failure reaches
+ * it.
+ */
+const CONSUMED_WITHIN_MS = 120_000;
 /** The shell convention for a program that SIGINT ended. */
 const INTERRUPTED_EXIT_CODE = 130;
 
@@ -55,7 +58,7 @@ export async function main(argv: readonly string[]): Promise<void> {
     // Operating errors, system errors and wrong options all have a code. Anything else is a bug and keeps its stack.
     if (!(error instanceof Error && 'code' in error)) throw error;
     console.error(`demo: ${error.message}`);
-    // Calls that are in flight would keep retrying.
+    // Exit explicitly, because enqueues in flight would keep retrying and keep the process alive.
     process.exit(1);
   }
 }
@@ -75,7 +78,8 @@ async function run(argv: readonly string[]): Promise<void> {
     return;
   }
   const interrupted = new AbortController();
-  // Not `once`: npm forwards a Ctrl-C that the terminal has already sent, and the duplicate must not kill the process.
+  // Use `on`, not `once`: Ctrl-C arrives twice, from the terminal and from npm, and the second signal must not kill the
+  // process.
   for (const signal of ['SIGINT', 'SIGTERM'] as const) process.on(signal, () => interrupted.abort());
   const { signal } = interrupted;
   const { folder } = values;
@@ -89,7 +93,7 @@ async function run(argv: readonly string[]): Promise<void> {
     throw new PhxError(error.code, `${error.message}\n${advice}`, { cause: error });
   });
   console.log(`All servers are stopped. Logs and data remain in ${folder}.`);
-  // Calls that were in flight at Ctrl-C would keep retrying.
+  // Exit explicitly after Ctrl-C, because enqueues in flight would keep retrying against the stopped servers.
   if (!finished) process.exit(INTERRUPTED_EXIT_CODE);
 }
 
@@ -147,22 +151,22 @@ async function runScenario(cluster: LocalCluster, ledger: DeliveryLedger, signal
     const before = new KeyedLoad({ producer, ledger, keys: KEYS, pause_ms: 0 });
     console.log(`Enqueuing ${ITEMS_BEFORE} items of ${KEYS} keys ...`);
     await before.run(ITEMS_BEFORE, signal);
-    const first_settled = await ledger.settled(SETTLE_WITHIN_MS);
+    const first_batch_consumed = await ledger.settled(CONSUMED_WITHIN_MS);
     console.log(`  ${ledger.balance().consumed} consumed.`);
 
     const after = new KeyedLoad({ producer, ledger, keys: KEYS, pause_ms: PAUSE_MS });
     console.log(`Enqueuing ${ITEMS_AFTER} more; meanwhile the leader is killed (kill -9) ...`);
     const running = after.run(ITEMS_AFTER, signal);
-    // The load is awaited below. Until then its failure must not count as an unhandled rejection.
+    // `running` is awaited below. Until then its failure must not count as an unhandled rejection.
     running.catch(() => undefined);
-    await ledger.reached(ITEMS_BEFORE + ITEMS_AFTER / 4, SETTLE_WITHIN_MS);
-    // On a busy machine the leader may have changed since the start.
+    await ledger.reached(ITEMS_BEFORE + ITEMS_AFTER / 4, CONSUMED_WITHIN_MS);
+    // On a busy machine the leader may have changed since the cluster started.
     const killed = await cluster.master();
     await cluster.stores[killed]?.kill();
     const leads_now = await cluster.master();
     console.log(`  store ${killed} was killed; store ${leads_now} leads now.`);
     await running;
-    const settled = await ledger.settled(SETTLE_WITHIN_MS);
+    const all_consumed = await ledger.settled(CONSUMED_WITHIN_MS);
     console.log(`Starting store ${killed} again ...`);
     cluster.stores[killed]?.start();
     await cluster.storeReady(killed);
@@ -178,10 +182,10 @@ async function runScenario(cluster: LocalCluster, ledger: DeliveryLedger, signal
       balance,
       seconds: Number(seconds(began_ms)),
       checks: [
-        { description: 'everything enqueued with all stores up was consumed', passed: first_settled },
+        { description: 'everything enqueued with all stores up was consumed', passed: first_batch_consumed },
         { description: 'another store took over from the killed one', passed: leads_now !== killed },
         { description: 'enqueuing continued', passed: after.report().acknowledged === ITEMS_AFTER },
-        { description: 'nothing acknowledged is missing', passed: settled && balance.missing === 0 },
+        { description: 'nothing acknowledged is missing', passed: all_consumed && balance.missing === 0 },
         { description: 'the items of every key arrived in order', passed: balance.out_of_order === 0 },
         { description: 'the killed store restarted', passed: cluster.stores[killed]?.running === true },
       ],

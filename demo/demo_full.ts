@@ -13,7 +13,7 @@ import { type Check, seconds, unlessInterrupted } from './scenario.js';
 
 const QUEUES = 30;
 const KEYS = 60;
-/** More than the scenario can send; the load is stopped when the scenario ends. */
+/** More items than the scenario can send. The load generator is stopped when the scenario ends. */
 const ITEMS_MAX = 1_000_000;
 const PAUSE_MS = 1_000;
 const LOCK_LEASE_S = 10;
@@ -22,7 +22,7 @@ const LOADED = 0;
 const KILLED = 1;
 const SHED_WITHIN_MS = 90_000;
 const MOVED_WITHIN_MS = 60_000;
-const SETTLE_WITHIN_MS = 60_000;
+const CONSUMED_WITHIN_MS = 60_000;
 const POLL_MS = 250;
 
 /** Runs the scenario in `folder`. Resolves to its checks, or to null if `signal` interrupted it. */
@@ -40,7 +40,8 @@ export async function runFullDemo(folder: string, signal: AbortSignal): Promise<
       consumer_lock_lease_time_s: LOCK_LEASE_S,
       consumer_lock_interval_s: 2,
       scheduler_use_init_weight: 0,
-      // Weight worker utilisation above CPU load, because all consumers share this machine's CPUs.
+      // Let the share of busy workers dominate the reported load. All consumers run on this machine, so they all report
+      // the same CPU usage.
       scheduler_load_use_proc_used_ratio: 4,
       scheduler_max_load: 1,
       scheduler_max_mean_load_percent: 130,
@@ -77,7 +78,7 @@ async function demonstrate(context: Context): Promise<Check[]> {
   const load = new KeyedLoad({ producer, ledger, keys: KEYS, pause_ms: PAUSE_MS });
   const stopped = new AbortController();
   const running = load.run(ITEMS_MAX, AbortSignal.any([signal, stopped.signal]));
-  // The load is awaited at the end. Until then its failure must not count as an unhandled rejection.
+  // `running` is awaited at the end. Until then its failure must not count as an unhandled rejection.
   running.catch(() => undefined);
   const endLoad = async (): Promise<void> => {
     stopped.abort();
@@ -121,7 +122,7 @@ async function runScenario(
   const moved = await until(MOVED_WITHIN_MS, (counts) => all(counts) === QUEUES);
   console.log(`  after ${seconds(killed_ms)} s the others serve ${moved.join(', ')}.`);
   await endLoad();
-  const settled = await ledger.settled(SETTLE_WITHIN_MS);
+  const all_consumed = await ledger.settled(CONSUMED_WITHIN_MS);
   const { acknowledged, missing, out_of_order, repeated } = ledger.balance();
   console.log(`${acknowledged} items were acknowledged; ${missing} are missing, ${repeated} were redelivered.`);
   const { violations } = history;
@@ -138,7 +139,7 @@ async function runScenario(
       passed: (moved[KILLED] ?? 0) === 0 && all(moved) === QUEUES,
     },
     { description: 'no item was handled by two owners of its queue at once', passed: violations.length === 0 },
-    { description: 'nothing acknowledged is missing', passed: settled && missing === 0 },
+    { description: 'nothing acknowledged is missing', passed: all_consumed && missing === 0 },
     { description: 'the items of every key arrived in order', passed: out_of_order === 0 },
   ];
 }

@@ -5,7 +5,10 @@ import echo from '../src/ts/consumer/handlers/echo.js';
 
 const DELAY_MS = 400;
 
-/** The echo handler of an overloaded consumer: it is slow, and prints the fencing token under which it ran. */
+/**
+ * The handler that overloads one consumer in the `--full` demo. After a delay it prints the item, and the fencing token
+ * of the lock on the item's queue.
+ */
 export default function slowOwnedEcho(item: ConsumedItem, context: HandlerContext): Promise<HandlerResult> {
   return withTokenTrace(context, async () => {
     await delay(DELAY_MS, undefined, { signal: context.signal });

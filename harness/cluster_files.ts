@@ -46,7 +46,7 @@ export interface LocalClusterOptions {
   readonly queue_locks?: boolean;
   /** Whether the scheduler sets the consumers' weights; needs schedulers. */
   readonly dynamic_weights?: boolean;
-  /** The consumers' handler modules, by handle_id. By default consumers use the sample handlers. */
+  /** The consumers' handler modules, by handle_id. By default consumers use the built-in handlers of consumer_main. */
   readonly handlers?: Readonly<Record<number, string>>;
   /** Overrides `handlers` for individual consumers, by consumer index. */
   readonly handlers_of?: Readonly<Record<number, Readonly<Record<number, string>>>>;
@@ -54,7 +54,7 @@ export interface LocalClusterOptions {
   readonly freq_infos?: readonly Readonly<Record<string, number>>[];
   /** Additional configuration keys of the topic. */
   readonly topic?: Readonly<Record<string, number | string | readonly number[]>>;
-  /** Additional configuration keys of the topic's only queue info. */
+  /** Additional configuration keys of the topic's only `queue_infos` entry. */
   readonly queue_info?: Readonly<Record<string, number>>;
   /** The site name of each store process. */
   readonly sites?: readonly string[];

@@ -17,16 +17,16 @@ export interface DeliveryTotals {
   readonly consumed: number;
   /** Redeliveries, which at-least-once delivery allows. */
   readonly repeated: number;
-  /** Items that were acknowledged but are not consumed yet. */
+  /** Items that were acknowledged to the producer but are not consumed yet. */
   readonly missing: number;
   /** Items that arrived before an earlier item with the same key. */
   readonly out_of_order: number;
 }
 
 /**
- * Detects lost, repeated and reordered items. The n-th item of a key carries `payload(key, n)` to the echo handler, and
- * is enqueued only after the previous item was acknowledged. The first deliveries of a key must therefore count up from
- * 1.
+ * Detects lost, repeated and reordered items. The n-th item of a key has the payload `payload(key, n)`, which the
+ * consumers' echo handler prints. That item is enqueued only after the store has acknowledged item n - 1. Apart from
+ * redeliveries, a key's items must therefore be printed in the order 1, 2, 3 and so on.
  */
 export class DeliveryLedger {
   readonly #groups: readonly number[];
@@ -50,7 +50,7 @@ export class DeliveryLedger {
     this.#account(key).acknowledged += 1;
   }
 
-  /** How many items of the key were acknowledged. */
+  /** How many items of the key were acknowledged to the producer. */
   acknowledged(key: number): number {
     return this.#account(key).acknowledged;
   }

@@ -13,6 +13,7 @@ const ECHO_HANDLE_ID = 2;
 /** Options of a `KeyedLoad`. */
 export interface KeyedLoadOptions {
   readonly producer: Producer;
+  /** Records each acknowledged item, for comparison with the items that consumers receive. */
   readonly ledger: DeliveryLedger;
   /** The number of keys. Each key has one item in flight at a time. */
   readonly keys: number;

@@ -1,7 +1,7 @@
 /**
  * harness/ runs real servers on loopback and checks what they deliver. The demo, the benchmarks and the cluster tests
- * share it. bench/starvation.ts also loads the `LocalCluster` of release 0.1.0, so the members that it calls must keep
- * their names.
+ * share it. bench/starvation.ts runs the same code against this `LocalCluster` and against that of release 0.1.0, so
+ * the members that it calls must keep their names.
  */
 import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
@@ -36,14 +36,15 @@ const POLL_MS = 20;
  */
 export const NODE_ARGS = {
   lock: ['--max-semi-space-size=8'],
-  // A store has a small heap and a high allocation rate, so by default V8 would mark the heap several times a second.
-  // V8's four default marking threads would also take the CPUs from the event loop and the log writer.
+  // A store has a small heap and a high allocation rate, so by default V8 would run a full garbage collection several
+  // times a second. V8's four default marking threads would also take the CPUs from the event loop and the log writer.
   store: ['--max-semi-space-size=4', '--heap-growing-percent=200', '--v8-pool-size=1'],
 } as const;
 
 /**
  * Runs stores, consumers, lock servers and schedulers as child processes on loopback, with their configuration, data
- * and logs in one folder. The servers of each kind are indexed from 0.
+ * and logs in one folder. The servers of each kind are indexed from 0. A `store` or `lock` parameter is the index of
+ * one replica process.
  */
 export class LocalCluster {
   readonly folder: string;
@@ -165,7 +166,7 @@ export class LocalCluster {
     return addressOf(at(this.#ports.locks, lock));
   }
 
-  /** Waits until a Paxos group of the lock servers has a master, and returns its index. */
+  /** Waits until a Paxos group of the lock servers has a master, and returns the master's index. */
   lockMaster(group = 0): Promise<number> {
     const metric = `phxqueue_lock_master{group="${group}"}`;
     return this.#master(this.locks, async (lock) => (await this.lockMetric(lock, metric)) === 1);
@@ -209,15 +210,15 @@ export class LocalCluster {
     return { ip: HOST, port: at(this.#ports.consumers, consumer).port };
   }
 
-  /** Waits until a Paxos group of the stores has a master, and returns its index. */
+  /** Waits until a Paxos group of the stores has a master, and returns the master's index. */
   master(group = 0): Promise<number> {
     const metric = `phxqueue_store_master{group="${group}"}`;
     return this.#master(this.stores, async (store) => (await this.metric(store, metric)) === 1);
   }
 
   /**
-   * Reads a metric of a store. `name` includes the labels as printed. Returns null if the metric or the store is
-   * absent.
+   * Reads a metric of a store. `name` includes the labels as printed. Returns null if the store does not answer or has
+   * no such metric.
    */
   metric(store: number, name: string): Promise<number | null> {
     return metricOf(this.storeUrl(store, '/metrics'), name);

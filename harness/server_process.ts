@@ -46,8 +46,8 @@ export class ServerProcess {
   }
 
   /**
-   * Spawns the process with the extra `args`, and does not wait until it is ready. Throws PhxError CONFIG if it is
-   * running.
+   * Spawns the process with the extra `args`, and does not wait until it is ready. Throws PhxError CONFIG if the
+   * process is already running.
    */
   start(args: readonly string[] = []): void {
     if (this.#child !== null) throw new PhxError('CONFIG', `${this.name} is already running`);

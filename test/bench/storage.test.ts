@@ -30,7 +30,7 @@ fullTest('a run measures and reports each engine in each section', (t) => {
   );
   for (const { outstanding, per_s, loop_ns, batch_bytes } of appends) {
     t.true(per_s > 0 && loop_ns > 0);
-    // An entry of 128 bytes makes a record of 168. With one append outstanding, records never share a sync.
+    // An entry of 128 bytes takes 168 bytes in the log. With one append in flight, each sync writes one entry.
     if (outstanding === 1) t.is(Math.round(batch_bytes), 168);
     else t.true(batch_bytes > 168);
   }
@@ -44,7 +44,7 @@ fullTest('a run measures and reports each engine in each section', (t) => {
   t.deepEqual(readdirSync(folder), ['report.json'], 'the logs are gone');
 });
 
-test('a growing segment file is only as large as its records, which can be read back', async (t) => {
+test('a segment file that is not preallocated is only as large as its records, which can be read back', async (t) => {
   const folder = temporaryFolder(t);
   const options = { folder, identity, segment_bytes: SEGMENT_BYTES };
   const log = await openPortable(options, { files: new GrowingFiles() });
@@ -58,7 +58,7 @@ test('a growing segment file is only as large as its records, which can be read 
   await append(log, entry(1, 1, body));
   await log.settled();
   t.deepEqual(sizes(), [4096 + 8 * 1024, 4096]);
-  // A truncated segment becomes the spare file, and is emptied before it is reused.
+  // The log keeps a segment that truncation has freed as a spare file, which must be emptied before it is reused.
   for (let instance = 2; instance <= 40; instance++) {
     await append(log, entry(1, instance, body));
     log.truncate(1, instance);

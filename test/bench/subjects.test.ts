@@ -60,7 +60,7 @@ function checkSchema(t: ExecutionContext, report: Report, subject: string): void
   for (const { goal, ratio, met } of report.targets) t.is(met, ratio === null || ratio >= 1, `${goal}`);
 }
 
-test.serial('enqueue reports a row for each load, the goals and the profiles', (t) => {
+test.serial('the enqueue benchmark reports a row for each load, the goals and the profiles', (t) => {
   const rows = ['--concurrency', '1', '--window', '100', '--seconds', '0.5', '--warm-up', '0.5'];
   const { report, stdout } = run(t, 'enqueue', [...rows, '--profile']);
   checkSchema(t, report, 'enqueue');
@@ -78,7 +78,7 @@ test.serial('enqueue reports a row for each load, the goals and the profiles', (
   t.is(stdout.match(/^all +[1-9]\d* +100\.0$/gm)?.length, 4);
 });
 
-fullTest('dequeue drains the backlog with raw Gets and through the consumer', (t) => {
+fullTest('the dequeue benchmark drains the backlog with raw Gets and through the consumer', (t) => {
   const { report } = run(t, 'dequeue', ['--items', '4000', '--batch', '500', '--queues', '4', '--warm-up', '0.1']);
   checkSchema(t, report, 'dequeue');
   t.deepEqual(
@@ -87,7 +87,7 @@ fullTest('dequeue drains the backlog with raw Gets and through the consumer', (t
   );
 });
 
-fullTest('e2e measures latency to the handler at a window, a fixed rate and a share of the peak rate', (t) => {
+fullTest('the e2e benchmark measures latency at fixed concurrency, a fixed rate and half the peak rate', (t) => {
   const { report } = run(t, 'e2e', [...BRIEFLY, '--rate', '100', '--batch', '2']);
   checkSchema(t, report, 'e2e');
   t.deepEqual(
@@ -98,14 +98,14 @@ fullTest('e2e measures latency to the handler at a window, a fixed rate and a sh
     t.true((p50_ms ?? 0) > 0 && (details?.['acknowledged_p50_ms'] ?? 0) > 0);
 });
 
-fullTest('wake reports the latency of single items and of a raw sync', (t) => {
+fullTest('the wake benchmark reports the latency of single items and of a raw sync', (t) => {
   const { report } = run(t, 'wake', ['--items', '100', '--queues', '4']);
   checkSchema(t, report, 'wake');
   t.is(report.targets.length, 2);
   t.true((report.rows[0]?.details?.['raw_sync_p50_ms'] ?? 0) > 0);
 });
 
-fullTest('mixed compares several Paxos groups with one', (t) => {
+fullTest('the mixed benchmark compares several Paxos groups with one', (t) => {
   const { report, stdout } = run(t, 'mixed', [...BRIEFLY, '--groups', '4', '--batch', '2', '--turns', '--profile']);
   checkSchema(t, report, 'mixed');
   t.deepEqual(
@@ -116,7 +116,7 @@ fullTest('mixed compares several Paxos groups with one', (t) => {
   t.is(stdout.match(/the leading store, [1-9]\d* items/g)?.length, 2);
 });
 
-fullTest('footprint reports memory with unread items', (t) => {
+fullTest('the footprint benchmark reports memory with unread items', (t) => {
   const { report } = run(t, 'footprint', ['--items', '20000', '--unread', '4000', '--only', 'memory']);
   checkSchema(t, report, 'footprint');
   t.true((report.rows[0]?.store_rss_mib ?? 0) > 10);
@@ -124,7 +124,7 @@ fullTest('footprint reports memory with unread items', (t) => {
   t.true((report.rows[0]?.written_per_payload_byte ?? 0) > 1);
 });
 
-fullTest('recovery measures the catch-up and the restart of a replica', (t) => {
+fullTest('the recovery benchmark measures the catch-up and the restart of a replica', (t) => {
   const filling = ['--items', '20000', '--batch', '200', '--queues', '2', '--groups', '2'];
   const { report } = run(t, 'recovery', [...filling, '--turns', '--only', 'absence']);
   t.deepEqual(
@@ -135,7 +135,7 @@ fullTest('recovery measures the catch-up and the restart of a replica', (t) => {
     t.false([store_turn_ms, store_callback_ms].includes(null));
 });
 
-fullTest('lock measures acquisitions, renewals and reads', (t) => {
+fullTest('the lock benchmark measures acquisitions, renewals and reads', (t) => {
   const { report } = run(t, 'lock', ['--concurrency', '2', '--seconds', '0.2', '--warm-up', '0.1']);
   checkSchema(t, report, 'lock');
   t.deepEqual(
@@ -144,7 +144,7 @@ fullTest('lock measures acquisitions, renewals and reads', (t) => {
   );
 });
 
-fullTest('soak prints each interval and reports the drift', (t) => {
+fullTest('the soak benchmark prints each interval and reports the drift', (t) => {
   const { report, stdout } = run(t, 'soak', ['--minutes', '0.1', '--window', '20', '--queues', '2']);
   checkSchema(t, report, 'soak');
   t.true((stdout.match(/items\/s, RSS (\d+\.\d ){3}MiB, \d+ \d+ \d+ files, disk/g)?.length ?? 0) > 3);
@@ -173,7 +173,7 @@ fullTest('an interrupted benchmark stops its servers and removes its files', asy
   for (const pid of servers) t.throws(() => process.kill(pid, 0), { code: 'ESRCH' });
 });
 
-fullTest('bare reports a row without failures for each load', (t) => {
+fullTest('the bare benchmark reports a row without failures for each load', (t) => {
   const json = join(temporaryFolder(t), 'report.json');
   const load = ['--concurrency', '1,3', '--window', '2000', '--rate', '5000', '--grow'];
   const args = [...load, '--seconds', '0.3', '--json', json];
@@ -213,7 +213,7 @@ test('validates option values', (t) => {
   t.is(message('--size', '1,'), '--size must be an integer from 1 to 1048576, not nothing');
   t.is(message('--seconds', '1,2'), '--seconds must be one number, not 1,2');
   t.is(message('--seconds', '0'), '--seconds must be a number from 0.01 to 3600, not 0');
-  t.regex(message('--batch', '3'), /batch/, 'an option of another subject');
+  t.regex(message('--batch', '3'), /batch/, 'an option of another benchmark is rejected');
   const options = new Options(usage, ['--size', '1,2', '--profile']);
   t.deepEqual(options.numbers('size'), [1, 2]);
   t.is(options.number('seconds'), 4);
@@ -279,7 +279,7 @@ test('computes growth by linear regression, ignoring the first third of a soak',
   t.deepEqual(drift, { rate_spread_percent: 0, rss_slope_percent: 2, fds_growth_percent: 0, disk_growth_percent: 0 });
 });
 
-test('a report replaces its tables in the page, and charts the rates', (t) => {
+test('a benchmark report replaces the tables in docs/performance.md, and yields a chart of the rates', (t) => {
   const row: Row = {
     ...NO_COST,
     ...NO_LATENCIES,

@@ -7,6 +7,7 @@ import { RpcClient } from '../../src/ts/rpc/client/client.js';
 import { fullTest } from '../support/tiers.js';
 import { assertBalanced, deploy, prepare, waitForReadyz } from './fixture.js';
 
+/** An encoded GetRequest for queue 0 of store 1 in topic 1000. */
 const GET_BODY = Buffer.from([0x08, 0xe8, 0x07, 0x10, 0x01, 0x18, 0x00, 0x28, 0x0a, 0x38, 0x01]);
 
 /** Returns the result code of a Get. */

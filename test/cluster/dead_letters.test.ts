@@ -12,7 +12,10 @@ import { LENIENT_PROPOSE_LIMITS, NO_LEADER_BALANCING, prepare } from './fixture.
 const UNKNOWN_HANDLE_ID = 77;
 const ITEMS = 5;
 const POLL_MS = 50;
-/** Long enough that CPU starvation costs no master its lease, because the tool waits only seconds for a new one. */
+/**
+ * Long enough that no master's lease expires on a busy machine. The store tool waits only a few seconds for a new
+ * master.
+ */
 const LEASE_MS = 4_000;
 
 fullTest(

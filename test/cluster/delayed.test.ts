@@ -1,6 +1,6 @@
 /**
  * Kills masters repeatedly while delayed items wait and become due. Afterwards each item must be in its queue exactly
- * once, and the stores' reconciliation must be clean.
+ * once, and the stores' reconciliation, which compares appended with delivered items, must find no difference.
  */
 import { Producer } from '../../src/ts/producer/producer.js';
 import { PATIENT_PRODUCER, until } from '../support/patience.js';
@@ -27,7 +27,8 @@ fullTest('each delayed item reaches its queue exactly once although masters are 
     sent.push(buffer);
     await producer.enqueue({ pub_id: 1, handle_id: 1, uin, buffer, delay_ms });
   };
-  // Lets the producer learn, for each queue, that the store deduplicates.
+  // The producer retries an Add with an unknown outcome only after a reply has shown that the store deduplicates. Get
+  // such a reply before the first kill.
   for (let uin = 1; uin <= KEYS; uin += 1) await enqueue(uin, 0);
   for (let kill = 0; kill < KILLS; kill += 1) {
     const killed = await cluster.master(kill % 2);
@@ -50,6 +51,6 @@ fullTest('each delayed item reaches its queue exactly once although masters are 
   t.is(found.length, sent.length);
   t.deepEqual([...found].sort(), [...sent].sort());
   await assertReconciled(t, { cluster, ledger }, 0);
-  // The followers are certain to have applied every entry only after the reconciliation.
+  // Check this last: `assertReconciled` has waited until the followers have all items in their queues.
   for (const store of [0, 1, 2]) t.is(await cluster.metric(store, 'phxqueue_store_delayed_items'), 0);
 });

@@ -25,7 +25,8 @@ test.serial('each item that is enqueued while masters are killed is stored exact
   const { global_config_path } = cluster;
   const producer = await Producer.open({ global_config_path, idempotent: true, ...PATIENT_PRODUCER });
   t.teardown(() => producer.close());
-  // Lets the producer learn that the store deduplicates.
+  // The producer retries an Add with an unknown outcome only after a reply has shown that the store deduplicates. Get
+  // such a reply before the first kill.
   await enqueueText(producer, 1, '1:0');
   const sent = new Map<number, number>(Array.from({ length: KEYS }, (_, i) => [i + 1, i === 0 ? 1 : 0]));
   let deduplicated = 0;

@@ -1,4 +1,7 @@
-/** Tests the `durable` and `stale` extension fields of Get while replicas are killed. */
+/**
+ * Tests two extension fields of Get while replicas are killed. With `durable`, the reply waits until the
+ * acknowledgement is replicated. With `stale`, any replica answers from its own copy of the queue.
+ */
 import type { ExecutionContext } from 'ava';
 import type { LocalCluster } from '../../harness/local_cluster.js';
 import { decode, encode, type GetRequest, type GetResponse, type Init } from '../../src/ts/protocol/messages.js';
@@ -13,7 +16,7 @@ const ITEMS = 200;
 const FETCHED = 20;
 const CONSUMER_GROUP = 1;
 
-/** Long enough that CPU starvation costs no master its lease. */
+/** Long enough that no master's lease expires on a busy machine. */
 const LEASE_MS = 2_000;
 const OPTIONS = {
   consumers: 0,
@@ -45,13 +48,18 @@ fullTest('a durable acknowledgement survives an immediate kill of the master', a
     const master = await cluster.master();
     const fetched = await get(master, {});
     t.is(fetched.items.length, FETCHED);
-    const through = fetched.next_cursor_id;
-    const acknowledgement = { prev_cursor_id: through, next_cursor_id: through, limit: 0, durable: true };
-    t.is((await get(master, acknowledgement)).prev_cursor_id, through);
+    const acknowledged_cursor = fetched.next_cursor_id;
+    const acknowledgement = {
+      prev_cursor_id: acknowledged_cursor,
+      next_cursor_id: acknowledged_cursor,
+      limit: 0,
+      durable: true,
+    };
+    t.is((await get(master, acknowledgement)).prev_cursor_id, acknowledged_cursor);
     await cluster.stores[master]?.kill();
     const resumed = await get(await cluster.master(), {});
-    t.is(resumed.prev_cursor_id, through);
-    t.is(resumed.items[0]?.cursor_id, through + 1n);
+    t.is(resumed.prev_cursor_id, acknowledged_cursor);
+    t.is(resumed.items[0]?.cursor_id, acknowledged_cursor + 1n);
     cluster.stores[master]?.start();
     await cluster.storeReady(master);
   }

@@ -18,20 +18,23 @@ import { IS_FULL } from '../support/tiers.js';
 export const SETTLE_WITHIN_MS = PATIENCE_MS;
 
 /**
- * Topic settings for tests in which no enqueue may fail. With the defaults, a store refuses Adds after a busy machine
- * has delayed one for 0.8 s.
+ * Topic settings for tests in which no enqueue may fail. With the defaults, a store starts to refuse Adds once an Add
+ * has waited for 0.8 s, which can happen on a busy machine.
  */
 export const LENIENT_PROPOSE_LIMITS = {
   store_paxos_propose_timeout_ms: 20_000,
   store_paxos_propose_wait_time_threshold_ms: 0,
 };
-/** Topic settings that keep leadership in place. By default it returns to the preferred leader after 10 s. */
+/** Topic settings that keep leadership in place. By default leadership returns to the preferred leader after 10 s. */
 export const NO_LEADER_BALANCING = { store_adjust_master_rate_time_interval_s: 3_600 };
 const KEYS = 50;
 const PRINTED_LINES = 30;
 const POLL_MS = 20;
 
-/** A cluster, a producer with a load generator, and the ledger that matches deliveries against enqueues. */
+/**
+ * A cluster, a producer with a load generator, and a `DeliveryLedger`, which compares the delivered items with the
+ * enqueued items.
+ */
 export interface Deployment {
   readonly cluster: LocalCluster;
   readonly ledger: DeliveryLedger;
@@ -97,7 +100,7 @@ export function loadPauseMs(pause_ms: number): number {
   return IS_FULL ? 0 : pause_ms;
 }
 
-/** Logs the last lines of each store, because a failure may not be reproducible. */
+/** Prints the last lines of each store's log, because a failure may not be reproducible. */
 async function printLogs(t: ExecutionContext, cluster: LocalCluster): Promise<void> {
   for (const store of cluster.stores.keys()) {
     const lines = (await cluster.storeLog(store)).trimEnd().split('\n');

@@ -5,7 +5,7 @@ import { assertReconciled } from './reconciliation.js';
 
 const FOLLOWER_PHASE_ITEMS = IS_FULL ? 1_000 : 400;
 const MASTER_PHASE_ITEMS = IS_FULL ? 5_000 : 2_000;
-/** Long enough that CPU starvation costs no master its lease. */
+/** Long enough that no master's lease expires on a busy machine. */
 const LEASE_MS = 2_000;
 
 test.serial('no item is lost when first a follower and then the master is killed and restarted', async (t) => {

@@ -1,6 +1,6 @@
 /**
  * Producers and stores reuse the buffers of large requests. This test checks that reuse never mixes up payloads, even
- * when the master is killed. Each payload repeats its item's number, so that foreign bytes show.
+ * when the master is killed. Each payload repeats its item's number, so that bytes from another item are detected.
  */
 import test from 'ava';
 import { Producer } from '../../src/ts/producer/producer.js';

@@ -51,7 +51,10 @@ async function deploy(t: ExecutionContext): Promise<{ cluster: LocalCluster; par
   return { cluster, partition };
 }
 
-/** Injects a fault into the master of a Paxos group, and ends the fault once another server has led or could have. */
+/**
+ * Injects a fault into the master of a Paxos group, and ends the fault once another server is master. A pause instead
+ * ends after `PAUSE_MS`.
+ */
 async function injectFault(cluster: LocalCluster, partition: Partition, fault: Fault, group: number): Promise<void> {
   const master = await cluster.lockMaster(group);
   const server = cluster.locks[master];

@@ -34,8 +34,8 @@ async function listWhenHealthy(cluster: LocalCluster): Promise<{ code: number; t
 }
 
 /**
- * Repeats a failing command until its output matches `reason` or time runs out. The tool reports only its last round,
- * which may have found no master.
+ * Repeats a failing command until its output matches `reason` or time runs out. The tool retries until its own timeout
+ * and prints only the last error, which may be that it found no master.
  */
 async function expectRefusal(
   cluster: LocalCluster,

@@ -13,6 +13,7 @@ test.serial(
     t.true(await waitForReadyz(cluster, 0, /^group 0 without a master/));
     const client = new RpcClient();
     t.teardown(() => client.close());
+    // An encoded GetRequest for queue 0 of store 1 in topic 1000. The expected result, 10105, is NO_MASTER.
     const body = Buffer.from([0x08, 0xe8, 0x07, 0x10, 0x01, 0x18, 0x00, 0x28, 0x0a, 0x38, 0x01]);
     const refused = await client.call(cluster.storeAddress(0), 'store', 'Get', body);
     t.is(refused.result, 10105);

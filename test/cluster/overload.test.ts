@@ -22,11 +22,11 @@ const OVERLOAD_FACTOR = 10;
 const RSS_MAX_MIB = 700;
 const SAMPLE_MS = 250;
 
-test('under a tenfold overload, the master stays, bounds its memory and stores what it acknowledges', async (t) => {
+test('under a tenfold overload, the master keeps its lease, bounds its memory and loses no Add', async (t) => {
   const { cluster } = await prepare(t, {
     consumers: 0,
     queues: 1,
-    // With a long lease, only the flood can cost the master its lease, and other load on the machine cannot.
+    // The lease is long, so that unrelated load on the machine cannot make it expire.
     lease_ms: 3_000,
     topic: { store_paxos_max_hold_threads: 10, ...NO_LEADER_BALANCING },
   });

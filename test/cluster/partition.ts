@@ -1,6 +1,9 @@
 import type { Socket } from 'node:net';
 
-/** A relayed connection between two replicas. `from` is null until the dialer's hello has arrived. */
+/**
+ * A relayed connection between two replicas. `from` is null until the dialer's first handshake message, the hello, has
+ * arrived.
+ */
 interface Link {
   readonly dialer: Socket;
   readonly listener: Socket;

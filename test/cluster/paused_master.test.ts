@@ -6,7 +6,7 @@ import { NO_CURSOR, STORE_ID, TOPIC_ID } from '../store/requests.js';
 import { deploy, SETTLE_WITHIN_MS } from './fixture.js';
 import { assertReconciled } from './reconciliation.js';
 
-/** Long enough that CPU starvation costs no other master its lease. */
+/** Long enough that only the pause, and not a busy machine, lets a master's lease expire. */
 const LEASE_MS = 2_000;
 /** The number of Gets that queue up in the paused store's sockets. It reads them as soon as it resumes. */
 const WAITING_GETS = 20;

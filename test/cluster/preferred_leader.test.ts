@@ -4,7 +4,7 @@ import { assertBalanced, deploy, LENIENT_PROPOSE_LIMITS, SETTLE_WITHIN_MS, waitF
 const GROUPS = 6;
 const ITEMS_BEFORE = 500;
 const PAUSE_MS = 100;
-/** Long enough that CPU starvation costs no master its lease. */
+/** Long enough that no master's lease expires on a busy machine. */
 const LEASE_MS = 2_000;
 
 fullTest('a restarted replica regains the Paxos groups that prefer it, and no enqueue fails meanwhile', async (t) => {

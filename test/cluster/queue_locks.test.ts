@@ -29,7 +29,7 @@ test.serial(
 
     const second_phase = load.run(ITEMS);
     t.true(await ledger.reached(ITEMS + ITEMS / 8, SETTLE_WITHIN_MS));
-    // The workers hold the locks.
+    // The worker processes hold the queue locks, so they must be paused too.
     const paused_workers = await cluster.workerPids(0);
     t.is(paused_workers.length, 2);
     for (const pid of paused_workers) process.kill(pid, 'SIGSTOP');

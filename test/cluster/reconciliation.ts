@@ -9,8 +9,9 @@ import type { ReconciliationReport, ReportedQueue } from '../../src/ts/store/rec
 import { assertBalanced, type Deployment, SETTLE_WITHIN_MS } from './fixture.js';
 
 /**
- * Several rounds are needed, because a round compares the digests that the previous round recorded, and
- * acknowledgements replicate in between.
+ * The number of reconciliation rounds to wait for. A store reconciles periodically, and each round compares the digests
+ * (checksums of a queue's items) that the previous round recorded. The last acknowledgements must also replicate first,
+ * so one round is not enough.
  */
 const ROUNDS = 4;
 const POLL_MS = 100;

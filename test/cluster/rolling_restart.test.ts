@@ -4,7 +4,7 @@ import { assertReconciled } from './reconciliation.js';
 
 const GROUPS = 3;
 const ITEMS_PER_RESTART = 500;
-/** Long enough that CPU starvation costs no master its lease, so that only shutdowns move leadership. */
+/** Long enough that no master's lease expires on a busy machine. Leadership then moves only by planned transfers. */
 const LEASE_MS = 3_000;
 
 fullTest('a rolling restart under load fails no enqueue, and loses or reorders no item', async (t) => {

@@ -1,4 +1,7 @@
-/** Tests queue takeover with real stores and consumers, and without schedulers or lock servers. */
+/**
+ * Tests takeover, in which other consumers serve the queues of a consumer that has stopped polling. It runs real stores
+ * and consumers, but no schedulers or lock servers.
+ */
 import type { LocalCluster } from '../../harness/local_cluster.js';
 import { loadGlobalConfig } from '../../src/ts/config/global_config.js';
 import { assignQueues } from '../../src/ts/consumer/assignment/assignment.js';

@@ -10,7 +10,7 @@ const BLOCK_BYTES = 512;
 interface ArchivedFile {
   readonly path: string;
   readonly size: number;
-  /** Offsets, with the bytes there in hexadecimal, which compresses better than base64. */
+  /** The offset and the bytes of each block. The bytes are in hexadecimal, which compresses better than base64. */
   readonly blocks: [number, string][];
 }
 

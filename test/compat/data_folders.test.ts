@@ -49,7 +49,8 @@ for (const engine of ['native', 'portable'] as const) {
       }
     }
 
-    // Sequences 1 to 5 are duplicates. Only sequence 6 and the item without a sequence are appended.
+    // The fixture already holds the idempotent producer's sequence numbers 1 to 5, so the store must skip them. It
+    // appends only number 6 and the item without a sequence number.
     await succeed(stores, 'Add', sequencedAdd(1, 6));
     await succeed(stores, 'Add', { queue_id: 0, items: [item('new')] });
     type Items = { items: { cursor_id: string; buffer: string }[] };
@@ -58,7 +59,8 @@ for (const engine of ['native', 'portable'] as const) {
       items.map(({ buffer }) => Buffer.from(buffer, 'base64').toString()),
       [1, 2, 3, 4, 5, 6].map((sequence) => `sequence ${sequence}`).concat('new'),
     );
-    // Rule out quarantine: a replica that discarded its log would have fetched the same contents from its peers.
+    // Check that no replica quarantined its log as damaged. Such a replica would have fetched the same contents from
+    // its peers, and so passed the checks above.
     for (const server of stores) t.regex((await server.page('/metrics')).text, /^phxqueue_log_set_aside 0$/m);
   });
 

@@ -1,7 +1,7 @@
 /**
  * A deployment on loopback in which each server can run from a different build. It uses only what operators use (bin/,
- * configuration files in the syntax of release 0.1.0, and the admin port), so it drives that release and this checkout
- * alike.
+ * configuration files in the syntax of release 0.1.0, and the admin port), so it can run both that release and this
+ * checkout.
  */
 import { type ChildProcess, spawn } from 'node:child_process';
 import { once } from 'node:events';
@@ -103,7 +103,7 @@ export async function runProgram(
   return { code, ...output };
 }
 
-/** One server of a deployment. Each start names the build to run. */
+/** One server of a deployment. Each call of `start` can run a different build. */
 export class Server {
   readonly kind: Kind;
   /** Such as `store.0`; also the name of its data folder and its log folder. */
@@ -117,7 +117,7 @@ export class Server {
   readonly conf: string;
   /** Receives each line of its standard output. */
   onLine: (line: string) => void = () => undefined;
-  /** Standard error of the latest start. */
+  /** The standard error output since the latest call of `start`. */
   stderr = '';
   readonly #folder: string;
   #child: ChildProcess | null = null;

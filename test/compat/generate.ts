@@ -3,7 +3,8 @@
  *
  *   node dist/test/compat/generate.js RELEASE_FOLDER [data] [contents] [peers] [names]
  *
- * With no part named, it writes all parts. The other parts run on the folders that `data` wrote.
+ * Each optional argument selects one part of the fixtures; the default is all parts. `data` writes the archived data
+ * folders, which the other three parts need.
  */
 import { mkdir, writeFile } from 'node:fs/promises';
 import { join, resolve } from 'node:path';
@@ -17,7 +18,10 @@ import { NAMES_LAYOUT, serverNames } from './names/servers.js';
 import { LAYOUT, readLocks, readStore, restore } from './released_data.js';
 import { loadProto } from './wire.js';
 
-/** How often the `/status` pages are read: enough for the consumer to fetch and to report to the scheduler. */
+/**
+ * How many times the `/status` pages are read. Some keys appear only after the consumer has fetched items and reported
+ * to the scheduler, and this many reads leave time for both.
+ */
 const STATUS_SAMPLES = 40;
 
 function save(name: string, value: unknown): Promise<void> {

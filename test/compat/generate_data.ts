@@ -9,7 +9,10 @@ import { Deployment, FIXTURES, preload, type Server, startAll, untilAll } from '
 import { FENCES, fixture, item, LAYOUT, lead, type PHASES, sequencedAdd, topicConfig } from './released_data.js';
 import { callJson, succeed } from './wire.js';
 
-/** A Paxos group gets a checkpoint after 8 MiB of log. Zeros take no space in the archive. */
+/**
+ * A payload that only makes the log grow, because a Paxos group gets a checkpoint only after 8 MiB of log. It is all
+ * zeros, which take no space in the archive.
+ */
 const FILLER = Buffer.alloc(1024 * 1024);
 const FILLERS_PER_GROUP = 9;
 /** One key of each Paxos group of the lock servers. */
@@ -22,8 +25,9 @@ const FOREVER = NO_CURSOR;
 type Phase = (typeof PHASES)[number];
 
 /**
- * Environment of a server whose wall clock starts in another year. An item can be delayed by a year at most, so this is
- * the only way to get one that is overdue, and one that is pending, on whatever day the tests run.
+ * Environment of a server whose wall clock starts in another year. An item can be delayed by a year at most, so only a
+ * false clock can create a delayed item that is overdue, and another that is not yet due, on whatever day the tests
+ * run.
  */
 function inYear(year: number): object {
   return preload(`const now = Date.now; Date.now = () => now() + ${Date.UTC(year, 0) - Date.now()};`);
@@ -65,7 +69,7 @@ async function writeStorePhase(stores: readonly Server[], phase: Phase): Promise
   const [master] = stores;
   assert(master !== undefined);
   await lead(stores, master);
-  // Every second Add repeats a sequence, so the log holds items that were deduplicated.
+  // The second Add repeats a sequence number of the first, so the log holds items that were deduplicated.
   await succeed(stores, 'Add', first ? sequencedAdd(1, 2) : sequencedAdd(3, 4));
   await succeed(stores, 'Add', first ? sequencedAdd(2, 3) : sequencedAdd(4, 5));
   for (const queue_id of [1, 2]) {
@@ -89,7 +93,8 @@ async function writeStorePhase(stores: readonly Server[], phase: Phase): Promise
   type Letters = { letters: { letter_id: string; reason: string }[] };
   const { letters } = await succeed<Letters>([master], 'DeadLetters', { limit: 100 });
   await succeed(stores, 'DropDeadLetter', { letter_id: letters.find(({ reason }) => reason === 'dropped')?.letter_id });
-  // The fillers have the cursors 1 to 9, so each replay sends one consumer group back within queue 0.
+  // The filler items took the cursors 1 to 9 of this Paxos group, so queue 0 starts at cursor 10. Each replay therefore
+  // moves one consumer group back to an item of queue 0.
   const replay = first ? { cursor: 11, consumer_group_ids: [2] } : { cursor: 12, consumer_group_ids: [1] };
   const { replayed } = await callJson<{ replayed: unknown[] }>(master, 'Replay', { pub_ids: [1], ...replay });
   assert(replayed.length > 0);

@@ -13,11 +13,11 @@ export interface RecordedMessage {
 
 /** Contents of peer_bytes.json. */
 export interface PeerBytes {
-  /** Sent by replica 1 of the released store to replica 2. */
+  /** The bytes that store replica 1 of the release sent to replica 2. */
   readonly handshake: Required<Handshake>;
-  /** Sent by replica 2 of the released store in answer to `handshake`. */
+  /** The bytes that store replica 2 of the release sent in answer to `handshake`. */
   readonly answers: Required<Handshake>;
-  /** The refusal of a replica whose folder is an older copy. */
+  /** The refusal that is sent to a replica whose data folder is stale, such as a restored backup. */
   readonly old_folder_refusal: string;
   readonly messages: readonly RecordedMessage[];
 }
@@ -52,7 +52,7 @@ const MESSAGES = [
 
 /** A value as plain JSON data, with byte strings as arrays of numbers. */
 export function plain<T>(value: unknown): T {
-  // Read from the holder: `Buffer.toJSON` has already replaced the second argument.
+  // Read the value from its parent object, because `Buffer.toJSON` has already converted `replaced`.
   function bytesAsArray(this: Record<string, unknown>, key: string, replaced: unknown): unknown {
     const original = this[key];
     return original instanceof Uint8Array ? [...original] : replaced;
@@ -62,7 +62,8 @@ export function plain<T>(value: unknown): T {
 
 /** Records the handshake from running replicas, and one message of each kind from the release's encoder. */
 export async function generatePeerBytes(release: string): Promise<object> {
-  // Each handshake records the parts that the next one needs as input.
+  // A replica sends each handshake message only after it has received the previous message. So alternate between the
+  // two replicas, and replay to each the bytes that the other has sent so far.
   let handshake = await shakeHands(release, 1, {});
   for (const replica of [2, 1, 2, 1] as const) handshake = await shakeHands(release, replica, handshake);
   const answers = await shakeHands(release, 2, handshake);

@@ -1,4 +1,8 @@
-/** Impersonates a store replica by replaying recorded bytes, and records the bytes that a real replica sends back. */
+/**
+ * Impersonates a store replica by replaying recorded bytes, and records the bytes that a real replica sends back. In
+ * the handshake, the dialing replica sends a hello, and its peer sends a hello reply or a refusal. The dialer then
+ * sends status frames.
+ */
 import { once } from 'node:events';
 import { connect, createServer, type Socket } from 'node:net';
 import { until } from '../support/patience.js';
@@ -19,7 +23,7 @@ export interface Handshake {
   readonly status?: string;
   /** The answer to a hello with the wrong number of groups. */
   readonly refusal?: string;
-  /** The answer to a status. */
+  /** The one-byte answer to a status frame. */
   readonly alive?: string;
 }
 
@@ -58,9 +62,9 @@ class Reader {
 }
 
 /**
- * Starts replica 1 or 2 of a build on the released data, and impersonates the other one with the bytes of `peer`.
- * Resolves to the parts that the replica sends: always a hello, a hello reply (`welcome`) and a refusal if `peer` has a
- * hello, and a status if `peer` has a hello reply.
+ * Starts replica 1 or 2 of a build on the data folders of release 0.1.0, and impersonates the other replica with the
+ * bytes of `peer`. Resolves to the parts that the real replica sends. It always sends a hello. If `peer` has a hello,
+ * it also sends a hello reply (`welcome`) and a refusal. If `peer` has a hello reply, it also sends a status.
  */
 export async function shakeHands(build: string, replica: 1 | 2, peer: Partial<Handshake>): Promise<Handshake> {
   const deployment = await Deployment.prepare(LAYOUT);

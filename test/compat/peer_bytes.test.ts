@@ -30,7 +30,7 @@ function fieldsOf(part: keyof typeof PARTS, hex: string | undefined): Record<str
   return JSON.parse(bytes(hex).toString('utf8', PARTS[part].json_at));
 }
 
-/** A decoded report under its wire keys. */
+/** Returns the state that a replica reports in a handshake, under the JSON keys that are used on the wire. */
 function wireFields(report: NodeReport | null | undefined): unknown {
   return report && encodeFields(report);
 }

@@ -8,22 +8,22 @@ import { call, callJson, callMaster, succeed } from './wire.js';
 
 /** Queues 0 and 2 are in Paxos group 0, queues 1 and 3 in group 1. Queue 3 holds only delayed items. */
 export const QUEUES = [0, 1, 2, 3];
-/** Group 3 never acknowledges, so it still sees every item. */
+/** Consumer group 3 never acknowledges, so it still sees every item. */
 export const CONSUMER_GROUPS = [1, 2, 3];
-/** One fence is in the checkpoint, the other in the log after it. */
+/** The fencing tokens that the store has recorded. One is in the checkpoint, the other in the log after it. */
 export const FENCES = [
   { queue_id: 1, consumer_group_id: 1, fence_token: 7 },
   { queue_id: 2, consumer_group_id: 1, fence_token: 9 },
 ];
-/** The idempotent producer of queue 0. Its sequences 1 to 3 are in the checkpoint, 4 and 5 in the log. */
+/** The idempotent producer of queue 0. Its sequence numbers 1 to 3 are in the checkpoint, 4 and 5 in the log. */
 export const PRODUCER_ID = '81985529216486895';
-/** Both phases write each of these keys, with the phase as a prefix. */
+/** Keys on the lock servers. Each is written once in each of the `PHASES`, with the phase as a prefix. */
 export const VALUE_KEYS = ['plain', 'binary', 'leased', 'overwritten', 'deleted', 'größe'];
 export const LOCK_KEYS = ['held', 'renewed', 'released'];
-/** The generator writes the same kinds of state before the checkpoint and after it. */
+/** generate_data.ts writes the same kinds of state before the checkpoint and after it. */
 export const PHASES = ['checkpoint', 'log'] as const;
 
-/** Contents of topicconfig.conf. Pub 2 only carries filler, which makes a checkpoint due. */
+/** Contents of topicconfig.conf. Pub 2 only carries large items that grow the log until a checkpoint is due. */
 export function topicConfig(overrides: object = {}): object {
   return {
     topic: {
@@ -86,7 +86,7 @@ export function item(text: string, consumer_group_ids = 0b111): object {
   return { buffer: Buffer.from(text), meta: { ...meta, ...shared }, ...shared };
 }
 
-/** An Add to queue 0 with the sequences `first` to `last` of the idempotent producer. */
+/** An Add to queue 0 with the sequence numbers `first` to `last` of the idempotent producer. */
 export function sequencedAdd(first: number, last: number): object {
   const items = Array.from({ length: last - first + 1 }, (_, index) => item(`sequence ${first + index}`));
   return { queue_id: 0, items, producer_id: PRODUCER_ID, sequence_runs: [{ first, items: items.length }] };
@@ -124,7 +124,7 @@ export async function readStore(stores: readonly Server[], master: Server): Prom
   await lead(stores, master);
   const read = async (method: string, queue_id: number, consumer_group_id: number): Promise<Item[]> => {
     const fence = FENCES.find((each) => each.queue_id === queue_id && each.consumer_group_id === consumer_group_id);
-    // A random Get starts at the acknowledged cursor and moves nothing. Peek starts at the oldest item.
+    // A Get with `random` set starts at the acknowledged cursor and moves no cursor. Peek starts at the oldest item.
     const request = { queue_id, consumer_group_id, limit: 100, random: true, ...fence };
     return (await succeed<{ items: Item[] }>([master], method, request)).items;
   };
@@ -166,7 +166,7 @@ export async function readStore(stores: readonly Server[], master: Server): Prom
 /** By key: the record of a value or lock, or the return code if there is none. */
 export type LockContents = Record<string, number | Record<string, string>>;
 
-/** Reads every key that the generator wrote to the lock servers. */
+/** Reads every key that generate_data.ts wrote to the lock servers. */
 export async function readLocks(locks: readonly Server[]): Promise<LockContents> {
   const contents: LockContents = {};
   type Found = Partial<Record<'string_info' | 'lock_info', Record<string, string>>>;

@@ -14,10 +14,10 @@ import { succeed } from './wire.js';
 
 const TEST_TIMEOUT_MS = 30 * 60_000;
 const STORE_GROUPS = 2;
-/** A Paxos group gets a checkpoint after 8 MiB of log. */
+/** A payload that only makes the log grow, because a Paxos group gets a checkpoint only after 8 MiB of log. */
 const FILLER = Buffer.alloc(1024 * 1024);
 const FILLERS_PER_GROUP = 9;
-/** A skip rule keeps the filler away from the consumers. */
+/** The key of the filler items. The topic's `skip_infos` lists it, so consumers never receive them. */
 const FILLER_UIN = 999_999;
 const ANY_VERSION = String(UINT64_MAX);
 
@@ -70,15 +70,18 @@ async function addFiller(replicas: readonly Server[]): Promise<void> {
   }
 }
 
-/** Makes the replicas write checkpoints and drop their current log. Resolves to its last instance, by Paxos group. */
+/**
+ * Makes the replicas write checkpoints and drop their current log. Resolves to the last instance that each Paxos group
+ * had applied at the time of the call.
+ */
 async function truncateLogs(replicas: readonly Server[]): Promise<number[]> {
   const statuses = await Promise.all(replicas.map((server) => server.status()));
   const applied = (group: number): number[] => statuses.map(({ groups }) => groups[group]?.applied_instance ?? 0);
   const ends = (statuses[0]?.groups ?? []).map((_, group) => Math.max(...applied(group)));
   const isTruncated = async (server: Server): Promise<boolean> =>
     (await server.status()).groups.every((state, group) => state.first_retained_instance > (ends[group] ?? 0) + 1);
-  // A checkpoint that comes before the consumers have caught up truncates too little, and the next one needs more
-  // filler.
+  // The log keeps unacknowledged items, so a checkpoint truncates too little if the consumers lag. Keep adding filler,
+  // which triggers further checkpoints.
   await until(
     'the logs are truncated',
     async () => {
@@ -98,9 +101,9 @@ async function restart(server: Server, build: string, traffic: Traffic): Promise
 }
 
 /**
- * Moves replicas to another build, one at a time. The first one stays away until it needs a checkpoint from the others,
- * which still run the previous build. The others then open checkpoints that the previous build wrote to their own
- * disks.
+ * Moves replicas to another build, one at a time. The first replica stays down until it can only catch up with a
+ * checkpoint from the others, which still run the previous build. The others then open checkpoints that the previous
+ * build wrote to their own disks.
  */
 async function rollReplicas([first, ...others]: readonly Server[], build: string, traffic: Traffic): Promise<void> {
   if (first === undefined) throw new Error('there are no replicas');
@@ -134,8 +137,9 @@ async function levelsOf(replicas: readonly Server[]): Promise<(number | undefine
 }
 
 /**
- * Runs the old release on a replica of an upgraded cluster until it is shut out. It exits if it meets the level record
- * while it replays its log. If that record is not yet known to be chosen, it keeps running and its peers refuse it.
+ * Runs release 0.1.0 on one replica of a cluster whose feature level was raised, until the process exits or its peers
+ * refuse it. The process exits if it replays the log entry that raised the level, which it cannot decode. If the
+ * replica does not yet know that this entry is chosen, the process keeps running and its peers refuse it.
  */
 async function runShutOut(server: Server): Promise<'exited' | 'refused'> {
   const earlier = (await server.log()).length;

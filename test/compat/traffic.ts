@@ -1,4 +1,4 @@
-/** Continuous keyed load and held locks from the SDKs of several builds at once. */
+/** Keeps enqueuing items and holding locks during an upgrade, with the client libraries of several builds at once. */
 import { setTimeout as delay } from 'node:timers/promises';
 import type { ExecutionContext } from 'ava';
 import { DeliveryLedger } from '../../harness/delivery_ledger.js';
@@ -13,7 +13,10 @@ const ECHO_HANDLE_ID = 2;
 /** Shorter than a rolling restart, so a lock survives only if it is renewed throughout. */
 const LOCK_LEASE_MS = 20_000;
 
-/** Producers and lock holders that run until `finish`. The consumers of the deployment report to its ledger. */
+/**
+ * Producers and lock holders that run until `finish`. The output of the deployment's consumers is compared with the
+ * enqueued items.
+ */
 export class Traffic {
   readonly #t: ExecutionContext;
   readonly #deployment: Deployment;
@@ -44,7 +47,7 @@ export class Traffic {
       this.#loops.push(this.#produce(producer, this.#loops.length + 1));
   }
 
-  /** Waits until the consumers have handled new items, and as many as were acknowledged before this call. */
+  /** Waits until the consumers have handled more items than the producers had enqueued before this call. */
   async flows(after: string): Promise<void> {
     const target = this.#ledger.balance().acknowledged + 2 * this.#loops.length;
     await until(

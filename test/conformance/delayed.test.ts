@@ -8,7 +8,7 @@ import { StoreUnderTest, texts } from './store_under_test.js';
 
 const BYTES_MAX = 20_000;
 const HOUR_MS = 3_600_000n;
-/** Each delayed item counts for about 200 bytes more than its size. */
+/** The store's capacity for delayed items. Each item uses its own size plus about 200 bytes of it. */
 const DELAYED_BYTES_MAX = 30_000;
 let store: StoreUnderTest;
 

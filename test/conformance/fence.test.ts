@@ -1,4 +1,7 @@
-/** Tests the fencing tokens of queue locks in Gets (field 1011) over raw HTTP. */
+/**
+ * Tests the fencing tokens of queue locks in Gets (field 1011) over raw HTTP. A store remembers the highest token for
+ * each queue and consumer group, called the fence, and refuses Gets with a lower token.
+ */
 import test from 'ava';
 import { decode, encode, type GetRequest, type Init } from '../../src/ts/protocol/messages.js';
 import { RetCode } from '../../src/ts/protocol/ret_code.js';

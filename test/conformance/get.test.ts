@@ -1,6 +1,7 @@
 /**
  * Tests a store's replies to Get over raw HTTP. Each test checks one rule of docs/reference/wire-protocol.md. In
- * titles, "prev" and "next" are the request's `prev_cursor_id` and `next_cursor_id`.
+ * titles, "prev" and "next" are the request's `prev_cursor_id`, the last item that the consumer acknowledges, and
+ * `next_cursor_id`, the last item that it has received.
  */
 import test from 'ava';
 import { decode, encode } from '../../src/ts/protocol/messages.js';
@@ -34,7 +35,7 @@ test.serial('an empty queue returns no items and no cursors', async (t) => {
 });
 
 test.serial(
-  "prev and next at the previous reply's next acknowledge its items, and stay there while the queue is idle",
+  "setting prev and next to a reply's next acknowledges its items, and an idle queue returns the same cursors",
   async (t) => {
     const queue = store.freshQueue();
     await store.add(queue, 'a', 'b');
@@ -240,7 +241,8 @@ test.serial('a cursor before the oldest retained item jumps forward, and a metri
       async () => (await store.metric(`phxqueue_store_queue_items{queue="${queue}"}`)) === 0,
     );
   };
-  // Let retention see the queue first. It attributes any cursor that it finds then to a removed consumer group.
+  // Let retention process the queue before the unconfigured consumer group has a cursor in it. Retention would
+  // attribute a cursor that it finds on its first pass to a removed consumer group, and keep that group's items.
   await store.add(queue, 'first');
   await drain();
   await store.add(queue, 'a', 'b', 'c');

@@ -11,6 +11,7 @@ const LEASE_MS = 4_000;
 const PROPOSE_TIMEOUT_MS = 2_000;
 /** The number of Paxos instances that can be in flight, as in DEFAULT_CORE_OPTIONS. */
 const WINDOW = 16;
+/** The number of Adds that may wait for a free instance before the store refuses further Adds. */
 const WAITING_MAX = 6;
 let store: StoreUnderTest;
 

@@ -26,13 +26,14 @@ test('-10320 GET_ITEM_BY_CURSOR_ID: an item cannot be read, and no cursor moves'
   const queue = store.freshQueue();
   await store.add(queue, 'intact');
   await store.add(queue, 'the item that the disk loses');
-  // A restart proposes the newest entries again, which caches them. Add more, so that the item is not among them.
+  // The item must be read from disk. A restarted store proposes its newest log entries again, which puts them in its
+  // cache, so add enough items that this item is not among them.
   for (let i = 0; i < 20; i += 1) await store.add(queue, String(i));
   const [server] = store.cluster.stores;
   await server?.stop();
   server?.start();
   await store.cluster.storeReady(0);
-  // Start-up has already verified the item, and the item is not cached.
+  // Damage the item only now, after the store has verified its log at startup, so that the Get finds the damage.
   t.true((await damageText(store.cluster.storeFolder(0), 'the item that the disk loses')) > 0);
   t.is(await store.getResult(queue), RetCode.GET_ITEM_BY_CURSOR_ID);
   const intact = await store.get(queue, { limit: 1 });

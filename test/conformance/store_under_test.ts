@@ -20,8 +20,8 @@ import { RawConnection, request } from '../support/raw_connection.js';
 
 export const QUEUES = 200;
 /**
- * The skip rules: handler 9 and key 666 for all consumer groups, pub 2 for consumer group 3, and the queues from
- * SKIPPING_QUEUE on for consumer group 2.
+ * Rules by which the store skips items instead of delivering them: handler 9 and key 666 for all consumer groups, pub 2
+ * for consumer group 3, and the queues from SKIPPING_QUEUE on for consumer group 2.
  */
 const SKIP_INFOS = [
   { handle_id: 9 },

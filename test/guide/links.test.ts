@@ -36,7 +36,10 @@ function linksOf(markdown: string): string[] {
     .filter((target) => !URL_SCHEME.test(target));
 }
 
-/** Checks that a link's file and anchor exist. `page` holds the link, and the link's path is relative to it. */
+/**
+ * Checks that a link's file and anchor exist. `page` is the file that contains the link, and the link's path is
+ * relative to that file.
+ */
 function resolves(page: string, link: string): boolean {
   const [file = '', anchor] = decodeURI(link).split('#');
   const path = file === '' ? page : join(dirname(page), file);

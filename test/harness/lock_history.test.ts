@@ -1,3 +1,4 @@
+/** Tests `LockHistory`, with which the demo checks from the consumers' output that no queue had two owners at once. */
 import test from 'ava';
 import { LockHistory } from '../../harness/lock_history.js';
 

@@ -1,3 +1,8 @@
+/**
+ * Tests keys and client ids that are not valid UTF-8, which C++ clients may send. The lock server stores such a key in
+ * an escaped form. At feature level 0 it replaces the invalid bytes instead, as release 0.1.0 does, because replicas of
+ * that release may be in the cluster.
+ */
 import test, { type ExecutionContext } from 'ava';
 import { storedKey } from '../../src/ts/lock/raw_fields.js';
 import { LockClient } from '../../src/ts/lock_client/lock_client.js';

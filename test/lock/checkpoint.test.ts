@@ -1,4 +1,7 @@
-/** Runs a lock group on a real log, to check that a restart needs no entries below the checkpoint. */
+/**
+ * Runs one Paxos group of the lock service on a real log. A restarted replica must not need the log entries that its
+ * checkpoint covers.
+ */
 
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -18,7 +21,7 @@ import { until } from '../support/patience.js';
 const KEYS = 30;
 const LEASE_MS = 600_000;
 
-test('a restart restores records, versions and time from a checkpoint', async (t) => {
+test('a restarted replica restores its keys, versions and time from a checkpoint', async (t) => {
   const folder = mkdtempSync(join(tmpdir(), 'phxqueue-lock-checkpoint-'));
   t.teardown(() => rmSync(folder, { recursive: true, force: true }));
   const identity = { cluster: 'test/lock/1', replica: 1, groups: 1 };
@@ -41,7 +44,7 @@ test('a restart restores records, versions and time from a checkpoint', async (t
       logger: SILENT_LOGGER,
       onFailure: (error) => failures.push(error),
     });
-    await until('it is master', () => node.mastership(0).role === 'master');
+    await until('the replica is master', () => node.mastership(0).role === 'master');
     return { log, machine, node };
   };
   const acquire = async ({ machine, node }: Awaited<ReturnType<typeof start>>, key: string): Promise<unknown> => {

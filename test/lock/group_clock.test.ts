@@ -1,3 +1,4 @@
+/** Tests the clock by which a lock server times leases. The "replicated time" is the newest reading in the log. */
 import test from 'ava';
 import { GroupClock } from '../../src/ts/lock/group_clock.js';
 

@@ -25,7 +25,10 @@ export class HistoryClient {
   readonly #periods = new Map<string, HoldingPeriod[]>();
   #values = 0;
 
-  /** A `reads_only` client never learns the current master from a write, so it can expose stale reads. */
+  /**
+   * A `reads_only` client sends no write, whose failure would send it to the new master. It keeps asking a deposed
+   * master, and so detects whether that replica serves stale reads.
+   */
   constructor(calls: LockCalls, self: number, keys: number, reads_only: boolean) {
     this.#calls = calls;
     this.#self = self;

@@ -7,7 +7,10 @@ import { RetCode } from '../../src/ts/protocol/ret_code.js';
 
 const FOREVER = { lease_ms: Number.POSITIVE_INFINITY, expires_ms: Number.POSITIVE_INFINITY };
 
-/** Returns a master whose only group holds more than `bytes` of records, including the lock `held` owned by `me`. */
+/**
+ * Returns a master whose only Paxos group holds more than `bytes` of keys and values, including the lock `held` owned
+ * by `me`.
+ */
 function fullMaster(bytes: number): Replication {
   const machine = new LockStateMachine(1, () => 0, 1);
   const value = 'x'.repeat(VALUE_BYTES_MAX);
@@ -37,7 +40,7 @@ function write(key: string, value: string, kind: typeof CommandKind.set | typeof
   return { kind, key, value: Buffer.from(value), expected: null, exact: false, lease_ms: 1_000 };
 }
 
-test('a full group refuses new keys and longer values, but accepts renewals and shorter values', async (t) => {
+test('a Paxos group at its size limit refuses new keys and longer values, but not renewals or shorter values', async (t) => {
   const full = fullMaster(STATE_BYTES_MAX);
   const { set, acquire } = CommandKind;
   for (const [what, request, code] of [

@@ -1,4 +1,7 @@
-/** Checks that a lock never has two holders and a lease never lasts much too long, given bounded clock drift. */
+/**
+ * Checks that a lock never has two holders and that a lease outlasts its requested length only by a bounded time, given
+ * bounded clock drift.
+ */
 import test from 'ava';
 import { Random } from '../sim/random.js';
 import { IS_FULL } from '../support/tiers.js';
@@ -27,7 +30,7 @@ test('without drift, holders can safely use their whole lease', async (t) => {
   const { grants, masters, longer_ms, violations } = await run(SEEDS, {});
   t.log({ grants, masters, longer_ms });
   t.deepEqual(violations, []);
-  t.true(grants > 10 * SEEDS && masters > 5 * SEEDS, `${grants} grants, ${masters} changes of the master`);
+  t.true(grants > 10 * SEEDS && masters > 5 * SEEDS, `${grants} acquisitions, ${masters} changes of the master`);
 });
 
 test('with drift, a safety margin keeps the lock exclusive', async (t) => {

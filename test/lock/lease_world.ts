@@ -1,7 +1,7 @@
 /**
- * Simulates leases with drifting clocks, replication delay, replica restarts, and master changes that may lose
- * proposals. The tables and clocks are the real ones. Paxos is assumed correct: there is one log and one master at a
- * time, and the master has applied the whole log.
+ * Simulates the lock service's leases with drifting clocks, replication delay, replica restarts, and master changes
+ * that may lose proposals. It runs the production `LockStateMachine`. Paxos is assumed correct: there is one log and
+ * one master at a time, and the master has applied the whole log.
  */
 import { CommandKind, encodeCommand } from '../../src/ts/lock/command.js';
 import type { WriteResult } from '../../src/ts/lock/lock_table.js';
@@ -31,7 +31,10 @@ const TIME_SYNC_MS = 1_000;
 const DELAY_MS_MAX = 40;
 const CRASH_PROBABILITY = 0.05;
 const MASTERLESS_MS_MAX = 800;
-/** The most that one master change may extend a lease: two lost time commands, the election, and delays. */
+/**
+ * The most that one master change may extend a lease: two lost commands that replicate the clock, the election, and
+ * replication delays.
+ */
 const LONGER_MS_MAX = 2 * TIME_SYNC_MS + MASTERLESS_MS_MAX + 400;
 
 interface Replica {
@@ -64,7 +67,7 @@ export class LeaseWorld {
   readonly #replicas: Replica[];
   readonly #clients: Client[];
   readonly #log: Pick<Proposal, 'bytes' | 'proposed'>[] = [];
-  /** The proposal of each grant, by version. */
+  /** When each successful acquisition or renewal was proposed, by the version that it wrote. */
   readonly #grants = new Map<number, Proposal['proposed']>();
   #in_flight: Proposal[] = [];
   #master: number | null = 0;
@@ -72,8 +75,9 @@ export class LeaseWorld {
   #now_ms = 0;
   #synced_ms = 0;
   #process_ids = 1;
-  /** The numbers of lock grants and of master changes. */
+  /** The number of successful acquisitions and renewals. */
   grants = 0;
+  /** The number of master changes. */
   changes = 0;
   /** The largest amount by which a lease exceeded its requested length. */
   longer_ms = 0;

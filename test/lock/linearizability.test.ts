@@ -88,7 +88,7 @@ test('a lease may expire late but not early', (t) => {
   const first = event(0, 10, acquire('a'), written(1n));
   t.is(checkLinearizable([first, event(20, 30, acquire('b'), refused)]), null);
   t.is(checkLinearizable([first, event(20, 100, acquire('b'), written(2n))]), null);
-  t.is(checkLinearizable([first, event(200, 210, get, found('a', 1n))]), null, 'it may be longer');
+  t.is(checkLinearizable([first, event(200, 210, get, found('a', 1n))]), null, 'a lease may outlast its length');
   t.not(checkLinearizable([first, event(20, 99, acquire('b'), written(2n))]), null);
   t.not(checkLinearizable([first, event(20, 99, get, missing)]), null);
 });

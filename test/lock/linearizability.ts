@@ -3,8 +3,9 @@
  * its call and its response, and every response matches the sequential rules. An operation without a response may take
  * effect at any time after its call, or never.
  *
- * The search is Wing and Gong's, with Lowe's memoization. It applies any operation that no remaining operation must
- * precede, and backtracks when a response does not match. Each pair (applied operations, state) is visited once.
+ * The checker uses Wing and Gong's backtracking search, with Lowe's memoization. It applies any operation that no
+ * remaining operation must precede, and backtracks when a response does not match. Each pair (applied operations,
+ * state) is visited once.
  */
 
 /** A requested operation. Written values are unique within a history, so a value identifies its write. */
@@ -48,7 +49,7 @@ class Search {
   /** By written value: its version, if any response revealed it. */
   readonly #versions = new Map<string, bigint>();
   readonly #writers = new Map<string, number>();
-  readonly #tester = new Set<string>();
+  readonly #visited = new Set<string>();
   #longest: readonly number[] = [];
 
   constructor(history: readonly Event[]) {
@@ -88,11 +89,11 @@ class Search {
       const [index, state] = move;
       taken.add(index);
       const key = `${state}:${keyOf(taken)}`;
-      if (this.#tester.has(key)) {
+      if (this.#visited.has(key)) {
         taken.delete(index);
         continue;
       }
-      this.#tester.add(key);
+      this.#visited.add(key);
       order.push(index);
       if (order.length > this.#longest.length) this.#longest = [...order];
       steps.push(this.#moves(taken, state));
@@ -117,7 +118,10 @@ class Search {
     return left.filter((index) => (this.#events[index]?.called_ms ?? 0) <= first_end_ms);
   }
 
-  /** Returns the possible next steps. The earliest to complete is last, so it is tried first as the likeliest. */
+  /**
+   * Returns the possible next steps. The search pops them from the end, so the operation that completed first, which is
+   * the likeliest to come next, is placed last.
+   */
   #moves(taken: ReadonlySet<number>, state: State): [number, State][] {
     const end = (index: number): number => this.#events[index]?.answered_ms ?? 0;
     return this.#candidates(taken)
@@ -129,12 +133,12 @@ class Search {
   #after(index: number, state: State): State[] {
     const event = this.#events[index];
     if (event === undefined) return [];
-    const states = this.#mayBeOver(state, event) ? [state, MISSING] : [state];
+    const states = this.#mayHaveExpired(state, event) ? [state, MISSING] : [state];
     return [...new Set(states.flatMap((before) => this.#apply(index, event, before)))];
   }
 
   /** A lease may have expired if its whole length passed before the observing operation completed. */
-  #mayBeOver(state: State, { answered_ms }: Event): boolean {
+  #mayHaveExpired(state: State, { answered_ms }: Event): boolean {
     const writer = this.#events[state];
     if (writer?.operation.type !== 'acquire') return false;
     return answered_ms >= writer.called_ms + writer.operation.lease_ms;
@@ -145,7 +149,7 @@ class Search {
     const may = operation.type === 'acquire' ? state === MISSING : this.#fulfils(operation.expected, state);
     if (answer === null || answer.type === 'refused') {
       if (answer !== null) return may ? [] : [state];
-      // It took effect now, or was refused.
+      // The outcome is unknown: the write takes effect here if its condition holds, and is refused otherwise.
       return [may ? (operation.type === 'delete' ? MISSING : index) : state];
     }
     if (!may) return [];
@@ -164,7 +168,10 @@ class Search {
     return expected === null || this.#versionOf(state) === expected;
   }
 
-  /** Returns 0n for a missing key, and undefined for a version that no client saw and so none can expect. */
+  /**
+   * Returns 0n for a missing key, and undefined if no response revealed the version. No client can have sent such a
+   * version as its condition.
+   */
   #versionOf(state: State): bigint | undefined {
     const operation = this.#events[state]?.operation;
     if (operation === undefined) return 0n;
@@ -174,9 +181,9 @@ class Search {
 
 /** Encodes a set of indexes as the length of its contiguous prefix plus the remaining indexes. */
 function keyOf(taken: ReadonlySet<number>): string {
-  let through = 0;
-  while (taken.has(through)) through += 1;
-  return `${through}+${[...taken].filter((index) => index > through).sort((a, b) => a - b)}`;
+  let prefix_length = 0;
+  while (taken.has(prefix_length)) prefix_length += 1;
+  return `${prefix_length}+${[...taken].filter((index) => index > prefix_length).sort((a, b) => a - b)}`;
 }
 
 function bigintAsText(_: string, value: unknown): unknown {

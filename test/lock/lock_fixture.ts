@@ -13,7 +13,7 @@ import { PATIENCE_MS } from '../support/patience.js';
 export const TOPIC_ID = 1000;
 export const LOCK_ID = 1;
 /** Long timeouts, so that a busy test machine causes no elections or failed proposals. */
-const PATIENT = { lock_paxos_master_lease: 2_000, lock_paxos_propose_timeout_ms: 20_000 };
+const LONG_TIMEOUTS = { lock_paxos_master_lease: 2_000, lock_paxos_propose_timeout_ms: 20_000 };
 const POLL_MS = 10;
 
 export interface LockClusterOptions {
@@ -23,7 +23,9 @@ export interface LockClusterOptions {
   readonly topic?: Readonly<Record<string, unknown>>;
 }
 
-/** Runs the replicas of one lock in this process, on loopback and with real files. Cleans up when the test ends. */
+/**
+ * Runs one set of lock server replicas in this process, on loopback and with real files. Cleans up when the test ends.
+ */
 export class LockCluster {
   readonly folder: string;
   readonly addresses: readonly { readonly ip: string; readonly port: number; readonly paxos_port: number }[];
@@ -147,7 +149,7 @@ export class LockCluster {
     await Promise.all([
       json('global.conf', { topic_infos: [info] }),
       json('topic.conf', {
-        topic: { topic_id: TOPIC_ID, handle_ids: [1], ...PATIENT, ...topic },
+        topic: { topic_id: TOPIC_ID, handle_ids: [1], ...LONG_TIMEOUTS, ...topic },
         queue_infos: [{ queue_info_id: 1, ranges: ['0-9'] }],
         pubs: [{ pub_id: 1, consumer_group_ids: [1], queue_info_ids: [1] }],
         consumer_groups: [{ consumer_group_id: 1 }],

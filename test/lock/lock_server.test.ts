@@ -12,7 +12,7 @@ import { fullTest } from '../support/tiers.js';
 import { LOCK_ID, LockCluster, TOPIC_ID } from './lock_fixture.js';
 
 const FORCE = UINT64_MAX;
-const here = { topic_id: TOPIC_ID, lock_id: LOCK_ID };
+const DESTINATION = { topic_id: TOPIC_ID, lock_id: LOCK_ID };
 
 /** Tries each replica in turn until the master answers. */
 class Caller {
@@ -26,18 +26,18 @@ class Caller {
 
   async acquire(lock_key: string, client_id: string, lease_time_ms: bigint, version = 0n): Promise<[number, bigint]> {
     const lock_info = { lock_key, client_id, version, lease_time_ms };
-    const body = encode('AcquireLockRequest', { ...here, lock_info, exact: true });
+    const body = encode('AcquireLockRequest', { ...DESTINATION, lock_info, exact: true });
     const reply = await this.#call('AcquireLock', body);
     return [reply.result, decode('AcquireLockResponse', reply.body).version];
   }
 
   async set(key: string, lease_time_ms: bigint): Promise<number> {
     const string_info = { key, value: Buffer.from('v'), version: FORCE, lease_time_ms };
-    return (await this.#call('SetString', encode('SetStringRequest', { ...here, string_info }))).result;
+    return (await this.#call('SetString', encode('SetStringRequest', { ...DESTINATION, string_info }))).result;
   }
 
   async holder(lock_key: string): Promise<string | undefined> {
-    const reply = await this.#call('GetLockInfo', encode('GetLockInfoRequest', { ...here, lock_key }));
+    const reply = await this.#call('GetLockInfo', encode('GetLockInfoRequest', { ...DESTINATION, lock_key }));
     return decode('GetLockInfoResponse', reply.body).lock_info?.client_id;
   }
 
@@ -68,7 +68,7 @@ test('locks, versions and leases survive a crash of all replicas', async (t) => 
   t.is(await caller.holder('long'), 'a');
   t.deepEqual(await caller.acquire('long', 'b', 600_000n, 1n), [RetCode.ACQUIRE_LOCK_FAIL, 0n]);
   t.deepEqual(await caller.acquire('long', 'a', 600_000n, 1n), [RetCode.OK, 2n]);
-  await cluster.until('the other lease ends', async () => (await caller.holder('short')) === undefined);
+  await cluster.until('the short lease expires', async () => (await caller.holder('short')) === undefined);
 });
 
 test.serial('publishes write and purge events', async (t) => {
@@ -89,7 +89,10 @@ test.serial('a lease survives the crash of the master, and expires on the next m
   await cluster.halt(await cluster.master());
   t.is(await caller.holder('k'), 'a');
   t.is((await caller.acquire('k', 'b', 5_000n, 1n))[0], RetCode.ACQUIRE_LOCK_FAIL);
-  await cluster.until('another one gets it', async () => (await caller.acquire('k', 'b', 60_000n))[0] === RetCode.OK);
+  await cluster.until(
+    'client b gets the lock',
+    async () => (await caller.acquire('k', 'b', 60_000n))[0] === RetCode.OK,
+  );
 });
 
 fullTest('all replicas purge expired records', async (t) => {
@@ -144,13 +147,13 @@ fullTest('Paxos groups move to their preferred leaders, and return there after a
   };
   await cluster.until('each replica leads its group', allPreferred);
   await cluster.halt(1);
-  await cluster.until('another one leads its group', async () => (await cluster.master(1)) !== 1);
+  await cluster.until('another replica leads Paxos group 1', async () => (await cluster.master(1)) !== 1);
   await cluster.startOne(1);
   await cluster.until('each replica leads its group again', allPreferred);
   t.deepEqual(cluster.fatal, []);
 });
 
-test('applies a changed configuration while running, and logs the keys that need a restart', async (t) => {
+test('applies a changed configuration while running, and logs the settings that need a restart', async (t) => {
   const cluster = await LockCluster.start(t, { replicas: 1 });
   const untilLogged = (pattern: RegExp): Promise<void> =>
     cluster.until(`it logs ${pattern}`, () => cluster.lines.some((line) => pattern.test(line)));

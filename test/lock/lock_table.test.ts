@@ -1,3 +1,7 @@
+/**
+ * Tests the lock service's key-value table. A write states the version that it expects the key to have. A write with
+ * `expected: null` is "forced": it matches any version.
+ */
 import test from 'ava';
 import { CommandKind } from '../../src/ts/lock/command.js';
 import { LockTable, type WriteResult } from '../../src/ts/lock/lock_table.js';
@@ -49,7 +53,7 @@ class TableTester {
 const ok = (version: number): WriteResult => ({ code: RetCode.OK, version });
 const refused = (code: RetCode): WriteResult => ({ code, version: 0 });
 
-test('a string is set, compared, forced and deleted', (t) => {
+test('a set or delete succeeds only if it states the current version or is forced', (t) => {
   const tester = new TableTester();
   t.deepEqual(tester.set('k', 'a', { expected: 0 }), ok(1));
   t.deepEqual(tester.set('k', 'b', { expected: 0 }), refused(RetCode.VERSION_NOT_EQUAL));
@@ -117,7 +121,7 @@ test('another client cannot take a held lock, even with the right version', (t) 
   t.deepEqual(tester.acquire('k', 'a', 3, 100, 200), ok(5), 'the release used up version 4');
 });
 
-test('an acquisition cannot be forced, and a string does not overwrite a lock', (t) => {
+test('an acquisition cannot be forced, and a set cannot change the holder of a lock', (t) => {
   const tester = new TableTester();
   t.deepEqual(tester.acquire('k', 'a', null, 100), ok(1), 'a missing key is acquired with any version');
   t.deepEqual(tester.acquire('k', 'a', null, 100), refused(RetCode.VERSION_NOT_EQUAL));

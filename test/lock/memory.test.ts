@@ -1,4 +1,7 @@
-/** A million keys must fit in 1 GiB, together with a checkpoint and the rest of the lock server. */
+/**
+ * Measures a lock server's memory per key. A million keys must fit in 1 GiB, together with a checkpoint and the rest of
+ * the server.
+ */
 import test from 'ava';
 import { CommandKind, decodeCommand, encodeCommand } from '../../src/ts/lock/command.js';
 import { LockTable } from '../../src/ts/lock/lock_table.js';
@@ -8,7 +11,7 @@ const KEYS = 100_000;
 /** The memory limit for a 20-byte key with a 20-byte value and a lease. */
 const BYTES_MAX = 400;
 
-function held(): number {
+function usedBytes(): number {
   collect();
   const { heapUsed, arrayBuffers } = process.memoryUsage();
   return heapUsed + arrayBuffers;
@@ -16,7 +19,7 @@ function held(): number {
 
 test('a key uses little memory, and releases it when purged', (t) => {
   const table = new LockTable();
-  const before = held();
+  const before = usedBytes();
   for (let i = 0; i < KEYS; i += 1) {
     const text = `${i}`.padStart(20, 'k');
     const condition = { expected: null, exact: false, stamped_by: 1, time_ms: 1 };
@@ -29,7 +32,7 @@ test('a key uses little memory, and releases it when purged', (t) => {
     });
     table.apply(decodeCommand(bytes));
   }
-  const each = (held() - before) / KEYS;
+  const each = (usedBytes() - before) / KEYS;
   t.log(`${each.toFixed(0)} bytes a key`);
   t.true(each < BYTES_MAX);
   t.is(table.size, KEYS);
@@ -37,5 +40,5 @@ test('a key uses little memory, and releases it when purged', (t) => {
   table.apply({ kind: CommandKind.time, stamped_by: 1, time_ms: 120_000 });
   while (table.purge(KEYS) > 0);
   t.is(table.size, 0);
-  t.true((held() - before) / KEYS < BYTES_MAX / 10);
+  t.true((usedBytes() - before) / KEYS < BYTES_MAX / 10);
 });

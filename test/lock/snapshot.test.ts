@@ -12,7 +12,7 @@ function put(table: LockTable, key: string, value: Uint8Array, lease_ms: number,
   table.apply({ kind: CommandKind.set, key, value, lease_ms, ...condition, ...stamp(time_ms) });
 }
 
-function filled(keys: number): LockTable {
+function tableWithKeys(keys: number): LockTable {
   const table = new LockTable();
   for (let i = 0; i < keys; i += 1) put(table, `key ${i} ü`, Buffer.from([i, 255, 0]), 1_000 + i, 10);
   put(table, 'for ever', Buffer.from('x'.repeat(5_000)), Number.POSITIVE_INFINITY);
@@ -22,7 +22,7 @@ function filled(keys: number): LockTable {
 }
 
 test('a table survives a snapshot round trip', async (t) => {
-  const table = filled(10_000);
+  const table = tableWithKeys(10_000);
   const parts = await encodeSnapshot(table);
   t.true(parts.length > 2, 'the snapshot is encoded in several parts');
   const found = decodeSnapshot(Buffer.concat(parts));
@@ -34,7 +34,7 @@ test('a table survives a snapshot round trip', async (t) => {
 });
 
 test('a snapshot ignores writes made while it is being encoded', async (t) => {
-  const table = filled(50_000);
+  const table = tableWithKeys(50_000);
   const before = Buffer.concat(await encodeSnapshot(table));
   const encoding = encodeSnapshot(table);
   for (let i = 0; i < 50_000; i += 2) put(table, `key ${i} ü`, Buffer.from('changed'), 5_000);
@@ -44,10 +44,10 @@ test('a snapshot ignores writes made while it is being encoded', async (t) => {
 });
 
 test('equal states give equal snapshots, regardless of purging and restoring', async (t) => {
-  const lived = filled(100);
-  const restored = decodeSnapshot(Buffer.concat(await encodeSnapshot(lived)));
-  const purged = filled(100);
-  for (const table of [lived, restored, purged]) {
+  const original = tableWithKeys(100);
+  const restored = decodeSnapshot(Buffer.concat(await encodeSnapshot(original)));
+  const purged = tableWithKeys(100);
+  for (const table of [original, restored, purged]) {
     table.apply({ kind: CommandKind.time, ...stamp(1_060) });
     if (table === purged) t.true(table.purge(1_000) >= 0);
     // These two keys have expired, but are not necessarily purged.
@@ -56,14 +56,14 @@ test('equal states give equal snapshots, regardless of purging and restoring', a
     if (table === purged) t.true(table.purge(1_000) > 0);
   }
   const bytes = await Promise.all(
-    [lived, restored, purged].map(async (table) => Buffer.concat(await encodeSnapshot(table))),
+    [original, restored, purged].map(async (table) => Buffer.concat(await encodeSnapshot(table))),
   );
   t.deepEqual(bytes[1], bytes[0]);
   t.deepEqual(bytes[2], bytes[0]);
 });
 
 test('distinguishes a damaged snapshot from one of a newer release', async (t) => {
-  const bytes = Buffer.concat(await encodeSnapshot(filled(3)));
+  const bytes = Buffer.concat(await encodeSnapshot(tableWithKeys(3)));
   for (const length of [0, 10, 30, bytes.length - 1]) {
     t.throws(() => decodeSnapshot(bytes.subarray(0, length)), { code: 'LOG_CORRUPT' });
   }
@@ -76,7 +76,7 @@ test('distinguishes a damaged snapshot from one of a newer release', async (t) =
 test('versions and time continue from a restored snapshot', async (t) => {
   let now_ms = 0;
   const machine = new LockStateMachine(2, () => now_ms, 7);
-  const table = filled(5);
+  const table = tableWithKeys(5);
   machine.restore(1, Buffer.concat(await encodeSnapshot(table)));
   t.is(machine.table(1).size, 0, 'the old table stays until restored() is called');
   machine.restored(1);

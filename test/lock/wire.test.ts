@@ -1,4 +1,7 @@
-/** Tests the lock protocol over raw connections, including requests captured from C++ clients. */
+/**
+ * Tests the lock protocol over raw connections, including requests captured from C++ clients. The protocol calls a
+ * plain key-value entry a "string", as in SetString.
+ */
 import test, { type ExecutionContext } from 'ava';
 import { UINT64_MAX } from '../../src/ts/protocol/limits.js';
 import { decode, encode, type Init, type LockInfo, type StringInfo } from '../../src/ts/protocol/messages.js';
@@ -8,10 +11,10 @@ import { RawConnection, type RawReply, request } from '../support/raw_connection
 import { LOCK_ID, LockCluster, TOPIC_ID } from './lock_fixture.js';
 
 /** A long lease, because these tests do not retry if a busy machine causes an election. */
-const patient = { lock_paxos_master_lease: 5_000 };
+const LONG_LEASE = { lock_paxos_master_lease: 5_000 };
 const FORCE = UINT64_MAX;
 const FOREVER = UINT64_MAX;
-const here = { topic_id: TOPIC_ID, lock_id: LOCK_ID };
+const DESTINATION = { topic_id: TOPIC_ID, lock_id: LOCK_ID };
 
 /** Calls the lock methods over one raw connection. */
 class Client {
@@ -32,26 +35,29 @@ class Client {
   }
 
   set(info: Init<StringInfo>): Promise<number> {
-    return this.result('SetString', encode('SetStringRequest', { ...here, string_info: info }));
+    return this.result('SetString', encode('SetStringRequest', { ...DESTINATION, string_info: info }));
   }
 
   delete(key: string, version: bigint): Promise<number> {
-    return this.result('DeleteString', encode('DeleteStringRequest', { ...here, string_key_info: { key, version } }));
+    return this.result(
+      'DeleteString',
+      encode('DeleteStringRequest', { ...DESTINATION, string_key_info: { key, version } }),
+    );
   }
 
   acquire(lock_key: string, client_id: string, version: bigint, lease_time_ms: bigint): Promise<number> {
     const lock_info = { lock_key, client_id, version, lease_time_ms };
-    return this.result('AcquireLock', encode('AcquireLockRequest', { ...here, lock_info }));
+    return this.result('AcquireLock', encode('AcquireLockRequest', { ...DESTINATION, lock_info }));
   }
 
   async get(key: string): Promise<[number, StringInfo | undefined]> {
-    const body = encode('GetStringRequest', { ...here, key });
+    const body = encode('GetStringRequest', { ...DESTINATION, key });
     const reply = await this.connection.exchange(request('lock/GetString', body));
     return [resultOf(reply), decode('GetStringResponse', reply.body).string_info];
   }
 
   async info(lock_key: string): Promise<[number, LockInfo | undefined]> {
-    const body = encode('GetLockInfoRequest', { ...here, lock_key });
+    const body = encode('GetLockInfoRequest', { ...DESTINATION, lock_key });
     const reply = await this.connection.exchange(request('lock/GetLockInfo', body));
     return [resultOf(reply), decode('GetLockInfoResponse', reply.body).lock_info];
   }
@@ -62,11 +68,11 @@ function resultOf(reply: RawReply): number {
 }
 
 async function single(t: ExecutionContext, groups = 1): Promise<Client> {
-  return Client.open(t, await LockCluster.start(t, { replicas: 1, groups, topic: patient }));
+  return Client.open(t, await LockCluster.start(t, { replicas: 1, groups, topic: LONG_LEASE }));
 }
 
 test('answers captured C++ client requests with the same bytes as the C++ server', async (t) => {
-  const cluster = await LockCluster.start(t, { replicas: 1, topic: patient });
+  const cluster = await LockCluster.start(t, { replicas: 1, topic: LONG_LEASE });
   const served = capturedExchanges().filter(
     ({ uri, result }) => uri.includes('/lock/') && result !== RetCode.NOT_MASTER,
   );
@@ -80,7 +86,8 @@ test('answers captured C++ client requests with the same bytes as the C++ server
     const reply = await connection.exchange(bytes);
     t.regex(reply.status_line, /^HTTP\/1\.[01] 200 /);
     t.is(resultOf(reply), result, uri);
-    // Versions count writes here. In the C++ original they are Paxos instances: 73 and 75 in the capture.
+    // This server numbers versions by counting writes, while the C++ original uses Paxos instance numbers. Replace the
+    // captured versions 73 and 75 (0x49 and 0x4b) by 1 and 3.
     const expected = response_body.toString('hex').replace('1049', '1001').replace('104b', '1003');
     t.is(reply.body.toString('hex'), expected, uri);
   }
@@ -88,7 +95,7 @@ test('answers captured C++ client requests with the same bytes as the C++ server
 
 test('a follower sends clients to the master, with the captured bytes', async (t) => {
   // The long interval keeps the leader balancer from moving the group during the test.
-  const topic = { ...patient, lock_adjust_master_rate_time_interval_s: 3_600 };
+  const topic = { ...LONG_LEASE, lock_adjust_master_rate_time_interval_s: 3_600 };
   const cluster = await LockCluster.start(t, { replicas: 3, topic });
   const master = await cluster.master();
   const redirected = capturedExchanges().filter(
@@ -134,7 +141,11 @@ test('supports the lock sequence of the C++ consumer: read, acquire, lose a race
   const client = await single(t);
   t.deepEqual(await client.info('1000-1-1-0'), [RetCode.KEY_NOT_EXIST, undefined]);
   t.is(await client.acquire('1000-1-1-0', 'a', 0n, 60_000n), RetCode.OK);
-  t.is(await client.acquire('1000-1-1-0', 'b', 0n, 60_000n), RetCode.VERSION_NOT_EQUAL, 'b saw nothing either');
+  t.is(
+    await client.acquire('1000-1-1-0', 'b', 0n, 60_000n),
+    RetCode.VERSION_NOT_EQUAL,
+    'b also read no lock, but a was first',
+  );
   const held = { lock_key: '', version: 1n, client_id: 'a', lease_time_ms: 60_000n };
   t.deepEqual(await client.info('1000-1-1-0'), [RetCode.OK, held]);
   t.is(await client.acquire('1000-1-1-0', 'b', 1n, 60_000n), RetCode.ACQUIRE_LOCK_FAIL);
@@ -149,13 +160,16 @@ test('supports the lock sequence of the C++ consumer: read, acquire, lose a race
   ]);
 });
 
-test('an expired lease is missing for reads, comparisons and other clients', async (t) => {
-  const cluster = await LockCluster.start(t, { replicas: 1, topic: patient });
+test('a key whose lease has expired counts as missing, and another client can acquire it', async (t) => {
+  const cluster = await LockCluster.start(t, { replicas: 1, topic: LONG_LEASE });
   const client = await Client.open(t, cluster);
   t.is(await client.acquire('k', 'a', 0n, 50n), RetCode.OK);
   await cluster.until('the lease expires', async () => (await client.info('k'))[0] === RetCode.KEY_NOT_EXIST);
   t.is(await client.acquire('k', 'b', 1n, 50n), RetCode.OK);
-  await cluster.until('a third one gets it', async () => (await client.acquire('k', 'c', 0n, 60_000n)) === RetCode.OK);
+  await cluster.until(
+    'client c gets the lock',
+    async () => (await client.acquire('k', 'c', 0n, 60_000n)) === RetCode.OK,
+  );
   t.is((await client.info('k'))[1]?.client_id, 'c');
   t.is(await client.set({ key: 's', version: 0n, lease_time_ms: 50n }), RetCode.OK);
   await cluster.until('the string expires', async () => (await client.get('s'))[0] === RetCode.KEY_NOT_EXIST);
@@ -165,7 +179,7 @@ test('an exact request compares a missing key as version 0, and returns the new 
   const { connection } = await single(t);
   const acquire = async (version: bigint): Promise<[number, bigint]> => {
     const lock_info = { lock_key: 'k', client_id: 'a', version, lease_time_ms: FOREVER };
-    const body = encode('AcquireLockRequest', { ...here, lock_info, exact: true });
+    const body = encode('AcquireLockRequest', { ...DESTINATION, lock_info, exact: true });
     const reply = await connection.exchange(request('lock/AcquireLock', body));
     return [resultOf(reply), decode('AcquireLockResponse', reply.body).version];
   };
@@ -185,7 +199,7 @@ test('strings and locks share one key space, and each can be read as the other',
 });
 
 test('each write gets its own version, even within one Paxos instance', async (t) => {
-  const cluster = await LockCluster.start(t, { replicas: 1, topic: patient });
+  const cluster = await LockCluster.start(t, { replicas: 1, topic: LONG_LEASE });
   const clients = await Promise.all(Array.from({ length: 20 }, () => Client.open(t, cluster)));
   await Promise.all(clients.map((client, i) => client.set({ key: `k${i}`, version: FORCE, lease_time_ms: FOREVER })));
   const versions = await Promise.all(clients.map(async (client, i) => (await client.get(`k${i}`))[1]?.version));
@@ -197,18 +211,21 @@ test('rejects invalid requests with the matching return code', async (t) => {
   const string_info = { key: 'k', version: 0n, value: Buffer.from('v'), lease_time_ms: FOREVER };
   for (const [what, method, body, result] of [
     ['no protobuf', 'SetString', Buffer.from('ffffff', 'hex'), -22],
-    ['nothing', 'SetString', encode('SetStringRequest', here), RetCode.KEY],
-    ['no key', 'GetString', encode('GetStringRequest', here), RetCode.KEY],
-    ['a long key', 'GetString', encode('GetStringRequest', { ...here, key: 'ü'.repeat(2_049) }), RetCode.KEY],
+    ['nothing', 'SetString', encode('SetStringRequest', DESTINATION), RetCode.KEY],
+    ['no key', 'GetString', encode('GetStringRequest', DESTINATION), RetCode.KEY],
+    ['a long key', 'GetString', encode('GetStringRequest', { ...DESTINATION, key: 'ü'.repeat(2_049) }), RetCode.KEY],
     ['another topic', 'SetString', encode('SetStringRequest', { topic_id: 1, lock_id: 1, string_info }), -10102],
     ['another lock', 'SetString', encode('SetStringRequest', { topic_id: TOPIC_ID, lock_id: 2, string_info }), -10114],
     [
       'a large value',
       'SetString',
-      encode('SetStringRequest', { ...here, string_info: { ...string_info, value: Buffer.alloc(1024 * 1024 + 1) } }),
+      encode('SetStringRequest', {
+        ...DESTINATION,
+        string_info: { ...string_info, value: Buffer.alloc(1024 * 1024 + 1) },
+      }),
       RetCode.SIZE_TOO_LARGE,
     ],
-    ['the largest key', 'GetString', encode('GetStringRequest', { ...here, key: 'ü'.repeat(2_048) }), 10104],
+    ['the largest key', 'GetString', encode('GetStringRequest', { ...DESTINATION, key: 'ü'.repeat(2_048) }), 10104],
   ] as const) {
     t.is(await client.result(method, body), result, what);
   }

@@ -1,3 +1,4 @@
+/** Tests how a scheduler tracks its consumers' liveness, load and weights, in simulated time. */
 import test from 'ava';
 import { Balance, type BalanceSettings } from '../../src/ts/scheduler/balance.js';
 import { LoadWindow, loadOf } from '../../src/ts/scheduler/load_window.js';
@@ -55,10 +56,10 @@ test('a new leader is not ready until all consumers have reported or timed out, 
   t.deepEqual(scales(other), [1000, 0]);
 });
 
-test('an idle cluster detects a dead consumer within the keep time plus one interval, and revives it', (t) => {
+test('an idle cluster detects a dead consumer within scheduler_hash_keep_time_s plus one round, and revives it', (t) => {
   const balance = new Balance(listed([1, 2, 3]), SETTINGS, 0);
   run(balance, 0, 31, [1, 2, 3]);
-  // The last report of 3 was at 30 s.
+  // The last report of consumer 3 was at 30 s.
   run(balance, 31, 50, [1, 2]);
   t.deepEqual(scales(balance), [1000, 1000, 1000]);
   run(balance, 50, 53, [1, 2]);
@@ -126,14 +127,14 @@ test('the load follows the moving average, but ignores small fluctuations', (t) 
   t.is(window.load, null);
   for (const load of [50, 54, 46]) window.add(load, 5);
   t.is(window.load, 50);
-  t.is(window.settled, 50);
+  t.is(window.balancing_load, 50);
   for (let i = 0; i < 6; i += 1) window.add(80, 5);
   t.is(window.load, 80);
   window.restart();
   for (const load of [80, 80, 20, 20]) window.add(load, 5);
-  t.is(window.settled, null, 'two reports are stale, and the other two are too few');
+  t.is(window.balancing_load, null, 'two reports are stale, and the other two are too few');
   window.add(20, 5);
-  t.is(window.settled, 20);
+  t.is(window.balancing_load, 20);
   t.is(loadOf({ cpu: 40, proc_used_ratio: 50 }, 1), 60);
   t.is(loadOf({ cpu: 33, proc_used_ratio: 50 }, 0), 33);
 });

@@ -1,4 +1,4 @@
-/** Schedulers with real connections, elected by a real lock. */
+/** Tests in-process schedulers over real connections. They elect their leader through a real lock server. */
 
 import { writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
@@ -34,9 +34,9 @@ async function configure(
   options: { readonly schedulers: number; readonly locks?: boolean; readonly topic?: Record<string, unknown> },
 ): Promise<Setting> {
   const { schedulers, locks = true, topic = {} } = options;
-  const patient = { lock_paxos_master_lease: 5_000 };
+  const long_lease = { lock_paxos_master_lease: 5_000 };
   const cluster = locks
-    ? await LockCluster.start(t, { replicas: 1, topic: patient })
+    ? await LockCluster.start(t, { replicas: 1, topic: long_lease })
     : await LockCluster.prepare(t, { replicas: 1 });
   const path = (name: string): string => join(cluster.folder, name);
   const json = (name: string, value: unknown): Promise<void> => writeFile(path(name), JSON.stringify(value));
@@ -138,10 +138,10 @@ test.serial('publishes leadership changes and balancing rounds', async (t) => {
 test('one of two schedulers on a machine leads, and the other takes over as soon as it stops', async (t) => {
   const setting = await configure(t, { schedulers: 2 });
   const first = await start(t, setting, 0);
-  await setting.cluster.until('the first one leads', () => first.leads);
+  await setting.cluster.until('the first scheduler leads', () => first.leads);
   const second = await start(t, setting, 1);
   const [first_port = 0, second_port = 0] = setting.ports;
-  await setting.cluster.until('the second one has asked', () => second.ready().ok);
+  await setting.cluster.until('the second scheduler has tried the lock', () => second.ready().ok);
   t.false(second.leads);
   t.is(resultOf(await ask(t, second_port, 8001)), RetCode.NOT_MASTER);
   for (const consumer of CONSUMERS) await ask(t, first_port, consumer);
@@ -156,7 +156,7 @@ test('one of two schedulers on a machine leads, and the other takes over as soon
 
   await first.close();
   // The lease lasts ten minutes, so this succeeds only if the first scheduler released the lock.
-  await setting.cluster.until('the second one leads', () => second.leads);
+  await setting.cluster.until('the second scheduler leads', () => second.leads);
   t.is(resultOf(await ask(t, second_port, 8001)), RetCode.NOT_READY);
 });
 
@@ -176,7 +176,7 @@ test('the configured leader leads without a lock, and a reload can change it', a
   const second = await start(t, setting, 1);
   t.deepEqual([first.leads, second.leads], [true, false]);
   await name(second_port);
-  await setting.cluster.until('the second one leads', () => second.leads && !first.leads);
+  await setting.cluster.until('the second scheduler leads', () => second.leads && !first.leads);
 });
 
 test('a scheduler is not ready while the lock servers are down, and leads once they are back', async (t) => {
@@ -194,10 +194,10 @@ test('a scheduler is not ready while the lock servers are down, and leads once t
 test('a scheduler that is removed from the configuration resigns', async (t) => {
   const setting = await configure(t, { schedulers: 2 });
   const first = await start(t, setting, 0);
-  await setting.cluster.until('the first one leads', () => first.leads);
+  await setting.cluster.until('the first scheduler leads', () => first.leads);
   const second = await start(t, setting, 1);
   await setting.json('schedulers.conf', { scheduler: { addrs: [{ ip: HOST, port: setting.ports[1] }] } });
-  await setting.cluster.until('the second one leads', () => second.leads);
+  await setting.cluster.until('the second scheduler leads', () => second.leads);
   t.false(first.leads);
   t.true(setting.lines.some((line) => line.startsWith('0 this scheduler was removed from the configuration')));
 });

@@ -56,8 +56,8 @@ function randomOf(seed: number): () => number {
 
 /**
  * A seeded simulation of consumers and a scheduler, without processes or real time. Each consumer runs on a machine
- * with its own capacity and background load, and picks its queues from the real hash ring. Queues carry unequal
- * traffic.
+ * with its own capacity and background load, and picks its queues with the production `ConsumerRing`, a consistent
+ * hash. Queues carry unequal traffic.
  */
 export class SimulatedConsumers {
   readonly balance: Balance;

@@ -19,7 +19,7 @@ test('keeps the weights unless a consumer exceeds both the absolute and the rela
   t.deepEqual(weigh([], SETTINGS), []);
 });
 
-test('an overloaded consumer gets less, an idle one more, one near the mean keeps its weight', (t) => {
+test('lowers the weight of an overloaded consumer, raises that of an idle one, and keeps one near the mean', (t) => {
   t.deepEqual(weigh(loaded(100, 50, 30, 60), SETTINGS), [600, 1000, 2000, 1000]);
   t.deepEqual(weigh(loaded(90, 0, 30), SETTINGS), [500, 2000, 1000], 'by a factor of 2 at most');
 });

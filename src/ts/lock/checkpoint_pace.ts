@@ -4,8 +4,9 @@ export const CHECKPOINT_MS = 10_000;
 const BYTES_PER_S = 4 * 1024 * 1024;
 
 /**
- * Limits the checkpoint write rate. Each checkpoint holds all records, so a larger state gets fewer checkpoints. A
- * restart replays the commands that were chosen since the last one.
+ * Limits the rate at which a lock server writes checkpoints. Each checkpoint holds all keys and values of a Paxos
+ * group, so the pause after it grows with its size. A longer pause loses no data: a restarted server replays the
+ * commands that were chosen after its last checkpoint.
  */
 export class CheckpointPace {
   #next_ms = 0;

@@ -3,12 +3,14 @@ import type { ReplicatedLog } from '../paxos/replicated_log.js';
 import { advanceTime } from './keys.js';
 import type { LockStateMachine } from './state_machine.js';
 
-/** How often expired records are purged, and how many per step. A full step takes a few milliseconds. */
+/** How often expired key-value records are removed from memory. */
 const PURGE_EVERY_MS = 50;
+/** The most records that one `purge` call removes. Removing this many takes a few milliseconds. */
 const PURGE_RECORDS_MAX = 5_000;
 /**
- * How often the time of a group with leases is replicated. If all replicas stop at once, a lease is extended by at most
- * this much plus the downtime.
+ * How often a master writes its clock reading to the log of a Paxos group in which some key has a lease. After all
+ * replicas have stopped at once, the clock resumes from the last reading in the log. A lease is then extended by at
+ * most this interval plus the downtime.
  */
 const TIME_SYNC_MS = 1_000;
 
@@ -23,8 +25,9 @@ export interface CleanerOptions {
 }
 
 /**
- * Advances each Paxos group's replicated time and purges expired records. Only the time is replicated. Expiry follows
- * from it, so each replica purges on its own, however many records expire.
+ * Advances each Paxos group's replicated time, and purges expired key-value records from memory. The replicated time is
+ * the newest clock reading in the group's log, and it alone decides whether a record has expired. All replicas
+ * therefore agree on which records have expired, and each replica can purge them without proposing any deletion.
  */
 export class LockCleaner {
   readonly #options: CleanerOptions;
@@ -54,7 +57,10 @@ export class LockCleaner {
     if (left < PURGE_RECORDS_MAX) onPurged(PURGE_RECORDS_MAX - left);
   }
 
-  /** Proposes the current time in each group that this replica leads, if it has leases and its time is stale. */
+  /**
+   * Proposes the current clock reading in each Paxos group that this replica leads, if a key of that group has a lease
+   * and the group's replicated time is nearly `TIME_SYNC_MS` old.
+   */
   syncTime(): void {
     const { log, machine, onBug } = this.#options;
     for (let group = 0; group < log.groups; group += 1) {

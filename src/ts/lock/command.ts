@@ -6,15 +6,19 @@
  *   DELETE            kind 35     | ... | flags u8 | expected version u64 | key bytes u16 | key
  *   TIME              kind 36     | no further fields; it only advances the group's time
  *
- * The time comes from the proposer's `GroupClock`. An expected version of 2^64 - 1 matches any version, and a lease of
- * 2^64 - 1 never expires. Flag 1 (exact) makes a missing key compare as version 0.
+ * The time comes from the proposer's `GroupClock`, and "stamped by" is the random id of the proposer's process. An
+ * expected version of 2^64 - 1 matches any version, and a lease of 2^64 - 1 never expires. Flag 1 (exact) makes a
+ * missing key compare as version 0.
  *
  * A replica stops at an unknown kind or version, because skipping the command would make its state diverge.
  */
 import { assert } from '../errors.js';
 import { UINT64_MAX } from '../protocol/limits.js';
 
-/** Command kinds. Numbers are never reused and differ from the store's, so the two logs cannot be confused. */
+/**
+ * Command kinds. Numbers are never reused. They differ from the numbers of the store's commands, so that a store's log
+ * cannot be mistaken for a lock server's log.
+ */
 export const CommandKind = { set: 33, acquire: 34, delete: 35, time: 36 } as const;
 const COMMAND_VERSION = 1;
 const FLAG_EXACT = 1;
@@ -24,7 +28,10 @@ const LEASE_AT = EXPECTED_AT + 8;
 
 /** Longest key in a request, in bytes. */
 export const KEY_BYTES_MAX = 4_096;
-/** Longest key in a command, in bytes. Escaping makes a key that is not UTF-8 a third longer. */
+/**
+ * Longest key in a command, in bytes. It exceeds `KEY_BYTES_MAX` because a key that is not valid UTF-8 is stored in
+ * base64, which is a third longer (see raw_fields.ts).
+ */
 const STORED_KEY_BYTES_MAX = 2 * KEY_BYTES_MAX;
 
 /** When a command was proposed, and by which process. */
@@ -35,7 +42,7 @@ export interface Stamp {
 
 /** The compare-and-swap condition of a write. */
 export interface Condition {
-  /** The version that the record must have. Null matches any version. */
+  /** The version that the key must have. Null matches any version. */
   readonly expected: number | null;
   /** If true, a missing key has version 0. Otherwise a missing key matches any expected version. */
   readonly exact: boolean;
@@ -46,7 +53,7 @@ export interface PutCommand extends Stamp, Condition {
   readonly kind: typeof CommandKind.set | typeof CommandKind.acquire;
   readonly key: string;
   readonly value: Uint8Array;
-  /** Infinity never expires. 0 deletes the record. */
+  /** How long the key lives. With Infinity it never expires, and with 0 the command deletes it. */
   readonly lease_ms: number;
 }
 
@@ -56,7 +63,7 @@ export interface DeleteCommand extends Stamp, Condition {
   readonly key: string;
 }
 
-/** Advances the group's replicated time without writing a key. */
+/** Advances the Paxos group's replicated time, by which leases expire, without writing a key. */
 export interface TimeCommand extends Stamp {
   readonly kind: typeof CommandKind.time;
 }
@@ -64,7 +71,7 @@ export interface TimeCommand extends Stamp {
 /** Any command in a lock server's log. */
 export type LockCommand = PutCommand | DeleteCommand | TimeCommand;
 
-/** Encodes a command for `propose`. */
+/** Encodes a command for `ReplicatedLog.propose`. */
 export function encodeCommand(command: LockCommand): Uint8Array[] {
   if (command.kind === CommandKind.time) return [withHead(command, HEAD_BYTES)];
   const key = Buffer.from(command.key);

@@ -19,7 +19,10 @@ export interface LockConfigurationOptions extends Omit<ReplicaConfigurationOptio
   readonly groups: number;
 }
 
-/** A lock server's view of its configuration, kept current across reloads. */
+/**
+ * A lock server's view of its configuration, kept current across reloads. In the configuration, a "lock" is a set of
+ * lock servers that replicate the same keys, and `lock_id` identifies that set.
+ */
 export class LockConfiguration implements AddressBook {
   readonly topic_id: number;
   readonly lock_id: number;
@@ -37,12 +40,12 @@ export class LockConfiguration implements AddressBook {
     return this.#replica.topic;
   }
 
-  /** The replicas of the lock. */
+  /** The lock servers that are configured under this `lock_id`. */
   get replicas(): readonly Replica[] {
     return this.#replica.replicas;
   }
 
-  /** Whether the newest files list this replica. */
+  /** Whether the most recently loaded configuration files list this replica. */
   get is_listed(): boolean {
     return this.#replica.is_listed;
   }
@@ -72,7 +75,7 @@ export class LockConfiguration implements AddressBook {
   }
 }
 
-/** Keys that take effect only after a restart. docs/reference/configuration.md marks them. */
+/** Configuration keys whose changes take effect only after a restart. docs/reference/configuration.md marks them. */
 const RESTART_KEYS = [
   'lock_paxos_master_lease',
   'lock_paxos_max_hold_threads',
@@ -80,6 +83,7 @@ const RESTART_KEYS = [
   'lock_paxos_nr_hold_log',
 ] as const;
 
+/** Returns the `RESTART_KEYS` whose reloaded value differs from the value with which the server started. */
 function fixedKeys(fresh: Topic, started: Topic): readonly (keyof Topic)[] {
   return RESTART_KEYS.filter((key) => fresh[key] !== started[key]);
 }

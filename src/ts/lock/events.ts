@@ -3,7 +3,8 @@ import { EventChannel } from '../common/event_channel.js';
 /** The node:diagnostics_channel events of a lock server. */
 export const lock_events = {
   /**
-   * Published before a write is answered. `version` is the key's new version, or 0 if it was deleted or not written.
+   * Published before a write is answered. `version` is the key's new version, or 0 if the key was deleted or the write
+   * was refused or failed.
    */
   write: new EventChannel<{
     readonly write: 'set' | 'acquire' | 'delete';

@@ -3,10 +3,13 @@ import type { LockRecord } from './record.js';
 /** The width of one bucket, in milliseconds. */
 const BUCKET_MS = 512;
 
-/** Indexes records by expiry time. Adding, removing and finding an expired record each take constant time. */
+/**
+ * Indexes key-value records by expiry time, in buckets that each cover `BUCKET_MS`. Adding, removing and finding an
+ * expired record each take constant time.
+ */
 export class ExpiryBuckets {
   readonly #buckets = new Map<number, Set<LockRecord>>();
-  /** All buckets below this one are empty. */
+  /** A bucket number below which all buckets are empty. */
   #first: number;
   #size = 0;
 
@@ -27,7 +30,7 @@ export class ExpiryBuckets {
     this.#size += 1;
   }
 
-  /** Does nothing if the record is not there. */
+  /** Does nothing if the record is not in the index. */
   remove(record: LockRecord): void {
     const number = bucketOf(record.expires_ms);
     const bucket = this.#buckets.get(number);
@@ -37,7 +40,8 @@ export class ExpiryBuckets {
   }
 
   /**
-   * Passes up to `records_max` records of fully expired buckets to `take`, which must remove them. Returns the count.
+   * Passes up to `records_max` records to `take`, from the buckets whose whole time span lies before `time_ms`. `take`
+   * must call `remove` for each record. Returns the number of records passed.
    */
   drain(time_ms: number, records_max: number, take: (record: LockRecord) => void): number {
     const end = bucketOf(time_ms);

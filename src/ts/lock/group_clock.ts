@@ -1,10 +1,11 @@
 /**
- * The lease clock of one Paxos group. Its readings are stamped on the commands that this replica proposes, and only
- * replicated times decide whether a lease has expired.
+ * The lease clock of one Paxos group. This replica stamps a reading of the clock on each command that it proposes. The
+ * highest reading among the applied commands is the group's replicated time, and only that time decides whether a lease
+ * has expired.
  *
- * A reading is the newest replicated time plus the local monotonic time since that time was applied. The previous
- * master read that time before it was applied here, so this clock is never ahead of that master's clock. A change of
- * master therefore never shortens a lease; it extends the lease by the command's replication delay.
+ * A reading is the newest replicated time plus the local monotonic time since that time was applied. The master's clock
+ * kept running while its command travelled to this replica, so this clock lags the master's by the replication delay.
+ * If this replica becomes master, leases therefore end later by that delay, and never earlier.
  */
 
 /** Milliseconds on a monotonic clock. */
@@ -25,14 +26,15 @@ export class GroupClock {
     this.#base_at_ms = monotonic_ms();
   }
 
-  /** Returns the group's time in whole milliseconds. It is authoritative only while this replica leads. */
+  /** Returns the group's time in whole milliseconds. Only the master's reading is used to answer requests. */
   now_ms(): number {
     return this.#base_ms + Math.floor(this.#monotonic_ms() - this.#base_at_ms);
   }
 
   /**
-   * Called for each applied command. This process's own stamps are ignored. Another process's stamp resets the clock,
-   * even backwards, so that clock drift and times that were never chosen do not accumulate.
+   * Called for each applied command. A command of this process is ignored, because resetting the clock to its own
+   * earlier reading would slow it by the replication delay. A command of another process resets the clock, even
+   * backwards. This discards local clock drift, and any lead that this clock gained but never replicated.
    */
   applied(time_ms: number, stamped_by: number): void {
     if (stamped_by !== this.self) this.restored(time_ms);

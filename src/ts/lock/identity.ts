@@ -1,4 +1,7 @@
-/** Finds out which replica of which lock a server is, from its .conf file and the global configuration. */
+/**
+ * Determines a lock server's `lock_id`, which identifies its set of replicas, and its replica number in that set. Both
+ * follow from the server's .conf file and the global configuration.
+ */
 import { type GlobalConfig, loadGlobalConfig, type TopicFiles } from '../config/global_config.js';
 import { ownLock } from '../config/server/own_address.js';
 import type { LockConf } from '../config/server/server_conf.js';

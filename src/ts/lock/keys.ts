@@ -1,4 +1,4 @@
-/** Linearizable reads and writes of one key, with the checks that precede them. */
+/** Linearizable reads and writes of one key on a lock server, with the checks that precede them. */
 import { assert, PhxError } from '../errors.js';
 import type { ReplicatedLog } from '../paxos/replicated_log.js';
 import { RetCode } from '../protocol/ret_code.js';
@@ -31,11 +31,14 @@ export interface Replication {
   readonly view: LockView;
   readonly log: ReplicatedLog;
   readonly machine: LockStateMachine;
-  /** Whether there is disk space for SetString. When space is low, the remainder is reserved for locks. */
+  /**
+   * Whether there is enough disk space for a SetString request. When space is low, SetString is refused, so that the
+   * remaining space lasts for acquiring and renewing locks.
+   */
   readonly hasSpace: (group: number) => boolean;
 }
 
-/** The topic and lock that a request is addressed to. */
+/** The topic and the set of lock servers (`lock_id`) that a request is addressed to. */
 export interface Destination {
   readonly topic_id: number;
   readonly lock_id: number;
@@ -65,9 +68,10 @@ export async function readKey(key: string, replication: Replication): Promise<Fo
   if (elsewhere !== null) return elsewhere;
   for (;;) {
     const record = machine.table(group).record(key) ?? null;
-    // The next master's clock may lag this one, so an expiry is replicated before any client sees it.
+    // A record that has expired only by this master's clock could reappear under a new master whose clock lags. In that
+    // case the loop first replicates the clock reading, which makes the expiry final, and then reads again.
     if (record === null || record.expires_ms > machine.clock(group).now_ms()) {
-      // Check again: another replica may have become master while this process was stalled.
+      // Check mastership again: this process may have stalled since the first check, and lost its lease.
       return checkMaster(view, log, group) ?? { record };
     }
     try {
@@ -98,7 +102,7 @@ export async function writeKey(write: Write, replication: Replication): Promise<
   }
 }
 
-/** Replicates the current reading of a group's clock. Rejects with the errors of `propose`. */
+/** Replicates the current reading of a Paxos group's clock. Rejects with the errors of `log.propose`. */
 export async function advanceTime(
   group: number,
   { log, machine }: Pick<Replication, 'log' | 'machine'>,
@@ -116,7 +120,8 @@ function checkCapacity(group: number, write: Write, { machine, hasSpace }: Repli
   if (write.kind === CommandKind.delete || write.lease_ms === 0) return null;
   if (write.value.length > VALUE_BYTES_MAX) return refusal(RetCode.SIZE_TOO_LARGE);
   const table = machine.table(group);
-  // A full group still accepts writes that do not grow a value, so existing locks can be renewed.
+  // A Paxos group above its size limit still accepts writes that neither add a key nor lengthen a value, so that
+  // existing locks can be renewed.
   const grows = write.value.length > (table.record(write.key)?.value.length ?? -1);
   if (grows && table.bytes > STATE_BYTES_MAX) return refusal(RetCode.SIZE_TOO_LARGE);
   return write.kind === CommandKind.set && !hasSpace(group) ? refusal(RetCode.PROPOSE_FAST_REJECT) : null;

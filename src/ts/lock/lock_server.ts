@@ -38,7 +38,7 @@ export async function startLockServer(conf: LockConf, options: LockServerOptions
   return server;
 }
 
-/** One replica of a lock. Create it with `startLockServer`. */
+/** One replica of the lock service. Create it with `startLockServer`. */
 export class LockServer {
   readonly #conf: LockConf;
   readonly #options: LockServerOptions;
@@ -162,14 +162,14 @@ export class LockServer {
     const pace = new CheckpointPace();
     const checkpoint = async (): Promise<void> => {
       if (!pace.due(performance.now()) && !log.low_on_space) return;
-      // The node reports checkpoint errors through its `onFailure`, so none is caught here.
+      // The Paxos node reports checkpoint errors through its `onFailure` callback, so they need no catch here.
       if ((await node.checkpoint()) > 0) pace.record(performance.now(), sumOverTables(machine, node.groups, 'bytes'));
     };
     const timer = setInterval(() => void checkpoint(), CHECKPOINT_MS);
     cleaner.start();
     this.#metrics.observe(node.groups, (group) => machine.table(group));
     this.#membership = node.membership;
-    // The files may have changed while the log was read.
+    // The configuration files may have changed while the server replayed its log.
     this.#reconfigure();
     this.#service.serve({
       view: this.#configuration,

@@ -1,9 +1,10 @@
 /**
- * The replicated state of one Paxos group: its time, its version counter and each key's record. Every replica applies
- * the same commands in the same order, so nothing here may depend on a clock, configuration or randomness.
+ * The replicated state of one Paxos group of a lock server: its time (the highest time stamp of any applied command),
+ * its version counter, and a record of each key's value, version and lease. Every replica applies the same commands in
+ * the same order, so nothing here may depend on a clock, configuration or randomness.
  *
- * Invariant: each successful write increments the counter, and the record takes the counter as its version. A version
- * therefore identifies one write, even after the key was deleted.
+ * Invariant: each successful write increments the counter, and the written record takes the counter as its version. A
+ * version therefore identifies one write, even after the key was deleted.
  *
  * Invariant: a record that has expired at the group's time counts as missing. Whether it has been purged from memory
  * affects neither responses nor snapshots.
@@ -111,14 +112,15 @@ export class LockTable {
     const found = this.record(command.key);
     if (command.lease_ms === 0) return this.#delete(command, found);
     if (!meetsCondition(command, found)) return refused(RetCode.VERSION_NOT_EQUAL);
-    // The holder would not notice that its lock was overwritten. Breaking a lock requires an explicit delete.
+    // A lock's value is its holder's client id. Refuse to overwrite it, because the holder would go on believing that
+    // it has the lock. Breaking a lock requires an explicit delete.
     if (found?.is_lock === true && found.value !== textOf(command.value)) return refused(RetCode.ACQUIRE_LOCK_FAIL);
     return this.#write(command, found?.is_lock === true);
   }
 
   #acquire(command: PutCommand): WriteResult {
     const found = this.record(command.key);
-    // An acquire cannot be forced: if the record exists, the caller must state its version.
+    // Unlike a SET, an ACQUIRE of an existing key must state the key's version; "any version" is refused.
     const states_version = command.expected !== null || found === undefined;
     if (!states_version || !meetsCondition(command, found)) return refused(RetCode.VERSION_NOT_EQUAL);
     if (found !== undefined && found.value !== textOf(command.value)) return refused(RetCode.ACQUIRE_LOCK_FAIL);
@@ -145,7 +147,8 @@ export class LockTable {
     const before = this.#records.get(record.key);
     if (before !== undefined) {
       this.#unindex(before);
-      // Other replicas may have purged the expired record. Reinsert the key at the end, so that the order matches.
+      // A replica that has already purged the expired record inserts the key at the end of its map. Delete the key
+      // first to get the same order here, because snapshots list the records in map order.
       if (before.expires_ms <= this.#time_ms) this.#records.delete(record.key);
     }
     this.#records.set(record.key, record);

@@ -20,7 +20,7 @@ export class LockMetrics {
     this.#purged.inc(records);
   }
 
-  /** Registers the gauges of the groups' tables. */
+  /** Registers the gauges that describe each Paxos group's key-value table. */
   observe(groups: number, tableOf: (group: number) => LockTable): void {
     for (const [name, help, read] of [
       ['phxqueue_lock_keys', 'Keys in memory, including expired ones that are not yet purged', 'size'],

@@ -1,16 +1,17 @@
-/** The lock service's limits, and the Paxos options that derive from a topic's `lock_*` keys. */
+/** The lock service's limits, and the Paxos options that derive from a topic's `lock_*` configuration keys. */
 import type { Topic } from '../config/schema.js';
 import { type CheckpointOptions, DEFAULT_CHECKPOINT_OPTIONS } from '../paxos/checkpoint/checkpointer.js';
 import type { CoreOptions } from '../paxos/core/types.js';
 import { optionsFor } from '../replica/core_options.js';
 
-/** Longest value of a string, and longest client id, in bytes. */
+/** The longest value that can be stored under a key, in bytes. A lock's value is its holder's client id. */
 export const VALUE_BYTES_MAX = 1024 * 1024;
 /** The largest request body: a value plus space for the key and the other fields. */
 export const BODY_BYTES_MAX = VALUE_BYTES_MAX + 64 * 1024;
 /**
- * Once a Paxos group's records exceed this size, writes that grow a value are refused. This size plus the proposals in
- * flight (at most 97 MiB) must fit in CHECKPOINT_BYTES_MAX.
+ * Once the keys and values stored in a Paxos group exceed this size, the server refuses writes that add a key or
+ * lengthen a value. Writes that were already proposed (at most 97 MiB) are still applied. The sum of both sizes must
+ * therefore fit in one checkpoint, whose limit is CHECKPOINT_BYTES_MAX (256 MiB).
  */
 export const STATE_BYTES_MAX = 144 * 1024 * 1024;
 /** Bytes of log that a server retains for lagging replicas, across all its Paxos groups. */
@@ -25,7 +26,7 @@ export function coreOptions(topic: Topic, groups: number): CoreOptions {
   };
 }
 
-/** Returns when to checkpoint, and how much log to retain below a checkpoint. */
+/** Returns when to checkpoint, and how many of the log entries that a checkpoint covers to retain. */
 export function checkpointOptions(topic: Topic, groups: number): CheckpointOptions {
   return {
     ...DEFAULT_CHECKPOINT_OPTIONS,

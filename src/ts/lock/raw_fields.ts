@@ -1,6 +1,6 @@
 /**
- * Keys and client ids as the bytes on the wire. The protocol declares them as strings, but C++ clients may put any bytes
- * there, and decoding those as UTF-8 would make different keys equal.
+ * Reads and writes the keys and client ids of lock messages as raw bytes. The protocol declares these fields as
+ * strings, but C++ clients may put any bytes in them, and decoding those as UTF-8 would make different keys equal.
  */
 import { isUtf8 } from 'node:buffer';
 import protobuf from 'protobufjs/minimal.js';
@@ -23,7 +23,7 @@ export function rawField(message: Uint8Array, path: readonly number[]): Buffer {
   return Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length);
 }
 
-/** As in protobuf, the last occurrence counts, and occurrences of a sub-message are merged. */
+/** Follows protobuf's rules for a field that occurs twice: the last value wins, and sub-messages are merged. */
 function find(message: Uint8Array, [field, ...rest]: readonly number[]): Uint8Array | undefined {
   if (field === undefined) return message;
   const reader = new WireReader(message);
@@ -37,11 +37,12 @@ function find(message: Uint8Array, [field, ...rest]: readonly number[]): Uint8Ar
 }
 
 /**
- * The string under which a key is stored. UTF-8 is stored as it is. Other bytes are escaped, because every release
- * decodes the keys in commands and checkpoints as UTF-8.
+ * Returns the string under which a key is stored. A valid UTF-8 key is stored as it is. Any other key is escaped, as
+ * `ESCAPE` followed by base64, because every release decodes the keys in commands and checkpoints as UTF-8.
  *
- * Release 0.1.0 stores such a key as `text`, with replacement characters. While a replica of that release may lead, `mayEscape`
- * returns false, so that all replicas agree on the record.
+ * Release 0.1.0 does not escape: it replaces invalid bytes with U+FFFD. A client must find its key whichever replica is
+ * master, so `mayEscape` returns false as long as the cluster may contain a replica of that release. The key is then
+ * stored in that release's form.
  */
 export function storedKey(key: Buffer, mayEscape: (text: string) => boolean): string {
   const text = key.toString();
@@ -49,7 +50,7 @@ export function storedKey(key: Buffer, mayEscape: (text: string) => boolean): st
   return mayEscape(text) ? ESCAPE + key.toString('base64') : text;
 }
 
-/** The length of a stored key on the wire, in bytes. */
+/** Returns the length in bytes that a stored key had in the request, before any escaping. */
 export function wireKeyBytes(stored: string): number {
   return stored.startsWith(ESCAPE)
     ? Buffer.byteLength(stored.slice(ESCAPE.length), 'base64')
@@ -57,8 +58,8 @@ export function wireKeyBytes(stored: string): number {
 }
 
 /**
- * Encodes a GetStringResponse or, with a null key, a GetLockInfoResponse, in which the C++ original omits the key.
- * The two messages have the same layout.
+ * Encodes a GetStringResponse or a GetLockInfoResponse; the two messages have the same layout. Pass a null key for a
+ * GetLockInfoResponse, because the C++ original omits the key from that message.
  */
 export function recordResponse(key: Uint8Array | null, { version, value, lease_ms }: LockRecord): Uint8Array[] {
   const rest = { version: BigInt(version), value: Buffer.from(value, 'latin1'), lease_time_ms: toWire(lease_ms) };

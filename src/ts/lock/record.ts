@@ -1,13 +1,13 @@
-/** The stored state of one key. Records are immutable: a write creates a new one. */
+/** The value, version and lease of one key on a lock server. Records are immutable: a write creates a new one. */
 export interface LockRecord {
   readonly key: string;
-  /** The bytes as a latin1 string, which takes a third of the memory of a Buffer. */
+  /** The value's bytes as a latin1 string, which takes a third of the memory of a Buffer. */
   readonly value: string;
   readonly version: number;
   readonly lease_ms: number;
-  /** The expiry time on the Paxos group's clock. Infinity never expires. */
+  /** The expiry time on the Paxos group's clock. Infinity if the key never expires. */
   readonly expires_ms: number;
-  /** True if AcquireLock wrote the record. */
+  /** True if the key was acquired with AcquireLock. `value` is then the holder's client id. */
   readonly is_lock: boolean;
 }
 

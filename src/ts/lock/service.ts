@@ -31,7 +31,7 @@ const WRITES = {
   [CommandKind.delete]: 'delete',
 } as const;
 const ANY_VERSION = UINT64_MAX;
-/** Results that indicate a client mistake or a failed proposal. The others are routine and are not logged. */
+/** Results that indicate a client mistake or a failed proposal. Other results are routine and are not logged. */
 const LOGGED_RESULTS: ReadonlySet<number> = new Set([
   RetCode.KEY,
   RetCode.RANGE_TOPIC,
@@ -67,7 +67,11 @@ export class LockService {
   readonly #options: LockServiceOptions;
   readonly #refusals: ThrottledLogger;
   #replication: Replication | null = null;
-  /** Uses the feature level of the unescaped key's group, so that two masters never serve both spellings at once. */
+  /**
+   * Whether a key that is not valid UTF-8 may be stored escaped (see raw_fields.ts). Escaping needs feature level 1, at
+   * which no replica runs release 0.1.0. The escaped and the unescaped form may hash to Paxos groups with different
+   * masters. Only the level of the unescaped form's group counts, so that the two forms are never served at once.
+   */
   readonly #mayEscape = (text: string): boolean => {
     const log = this.#replication?.log;
     if (log === undefined) return false;
@@ -148,7 +152,8 @@ export class LockService {
     const version_written = 'redirect' in done ? 0 : done.version;
     lock_events.write.publish({ write: WRITES[write.kind], key: write.key, ret: done.code, version: version_written });
     if ('redirect' in done) return refusalReply(done);
-    // Only `exact` requests get the version, so C++ clients receive the same bytes as from the original server.
+    // The response carries the new version only if the request set the extension field `exact`. C++ clients never set
+    // it, so they receive the same bytes as from the C++ server.
     const version = request.exact && done.version > 0 ? { version: BigInt(done.version) } : {};
     return { result: done.code, body: [encode('AcquireLockResponse', { redirect_addr: {}, ...version })] };
   }
@@ -160,7 +165,10 @@ function readReply(key: Uint8Array | null, found: Found | Refusal): RpcAnswer {
   return { result: RetCode.OK, body: recordResponse(key, found.record) };
 }
 
-/** All response types have `redirect_addr` in the same field. It is present, but empty, if there is no redirect. */
+/**
+ * Encodes a refusal for any method, which works because all response types have `redirect_addr` under the same field
+ * number. That field is present, but empty, if there is no redirect.
+ */
 function refusalReply({ code, redirect }: Refusal): RpcAnswer {
   return { result: code, body: [encode('AcquireLockResponse', { redirect_addr: redirect ?? {} })] };
 }

@@ -4,7 +4,8 @@
  *   snapshot   version u16 | zero u16 | records u32 | time in ms u64 | counter u64 | records in order of creation
  *   record     flags u8 | key bytes u16 | value bytes u32 | version u64 | lease in ms u64 | expiry u64 | key | value
  *
- * Flag 1 marks a record that AcquireLock wrote. A lease or expiry of 2^64 - 1 means never. Expired records are omitted.
+ * A record holds one key and its value. The counter is the version of the newest write. Flag 1 marks a key that was
+ * acquired with AcquireLock. A lease or expiry of 2^64 - 1 means never. Expired records are omitted.
  */
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { PhxError } from '../errors.js';
@@ -19,8 +20,8 @@ const FLAG_LOCK = 1;
 const PART_BYTES_MAX = 256 * 1024;
 
 /**
- * Encodes the table as of the call, one part per turn of the event loop. The table may change meanwhile, because
- * records are immutable.
+ * Encodes the table as of the call, one part per turn of the event loop. Writes may continue meanwhile: the list of
+ * records is copied first, and a write never modifies an existing record.
  */
 export async function encodeSnapshot(table: LockTable): Promise<Uint8Array[]> {
   const { time_ms, counter } = table;

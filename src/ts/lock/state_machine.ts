@@ -14,7 +14,7 @@ export function groupOfKey(key: string, groups: number): number {
   return Number((murmurHash64A(Buffer.from(key), HASH_SEED) >> 32n) % BigInt(groups));
 }
 
-/** The lock service's replicated state machine: one table and one clock per Paxos group. */
+/** The lock service's replicated state machine: one key-value table and one lease clock per Paxos group. */
 export class LockStateMachine implements StateMachine {
   readonly #clocks: GroupClock[];
   readonly #tables: LockTable[];

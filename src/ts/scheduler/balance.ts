@@ -1,14 +1,22 @@
+/**
+ * Decides which of a topic's consumers are alive, and what weight each gets. Consumers periodically report their load.
+ * A consumer's weight determines its share of the queues.
+ */
 import type { ConsumerConfig, Topic } from '../config/schema.js';
 import { type Endpoint, encodeAddr } from '../protocol/address.js';
 import { LoadWindow, loadOf, type ReportedLoad } from './load_window.js';
 import { type WeightSettings, weigh } from './weights.js';
 
 /**
- * Each reweighting halves the gain. Queues are indivisible, so a consumer may stay overloaded, and queues must not keep
- * moving then. After this long without a change, the gain doubles again.
+ * The gain is the fraction of the computed weight correction that is applied. Queues are indivisible, so there may be
+ * no weights that balance the load. Each reweighting therefore halves the gain, which keeps queues from moving back and
+ * forth forever. After this long without a reweighting, the gain doubles again.
  */
 const GAIN_RECOVERY_MS = 300_000;
-/** A consumer is declared dead only after this many report intervals, so one lost or late report is harmless. */
+/**
+ * A consumer is declared dead only after at least this many report intervals without a report, so one lost or late
+ * report is harmless.
+ */
 const REPORTS_MISSED = 3;
 
 /** The topic settings that balancing depends on. */
@@ -24,8 +32,9 @@ export type BalanceSettings = WeightSettings &
 
 /** The outcome of one balancing round. */
 export interface Round {
-  /** The consumers that this round declared dead. `revived` lists dead consumers that reported again. */
+  /** The consumers that this round declared dead. */
   readonly died: readonly Endpoint[];
+  /** The consumers that had been declared dead and have reported again. */
   readonly revived: readonly Endpoint[];
   /** The number of live consumers whose weight changed. */
   readonly reweighed: number;
@@ -36,6 +45,7 @@ export interface ConsumerState {
   readonly addr: Endpoint;
   readonly alive: boolean;
   readonly weight: number;
+  /** The configured weight. */
   readonly initial: number;
   readonly load: number | null;
   /** The time since the last report, or null if there was none. */
@@ -44,11 +54,12 @@ export interface ConsumerState {
 
 interface Member {
   readonly addr: Endpoint;
+  /** The configured weight. */
   initial: number;
   weight: number;
   alive: boolean;
   load: LoadWindow;
-  /** When tracking of this consumer began. Silence counts from here until its first report. */
+  /** When tracking of this consumer began. Until the consumer's first report, its timeout counts from this time. */
   expected_ms: number;
   reported_ms: number | null;
 }
@@ -58,7 +69,7 @@ interface Member {
  * the caller passes monotonic time in milliseconds.
  */
 export class Balance {
-  /** Sorted by encoded address, which is the order of the responses. */
+  /** The consumers by encoded address, in ascending order. GetAddrScale responses list them in this order. */
   #members = new Map<bigint, Member>();
   #settings: BalanceSettings;
   #began_ms: number;
@@ -77,7 +88,10 @@ export class Balance {
     this.begin(now_ms);
   }
 
-  /** Resets all state for a new term as leader. Old reports are stale, and consumers need time to find the leader. */
+  /**
+   * Resets all state for a new term as leader. Reports from an earlier term are stale, so they are dropped. Every
+   * consumer counts as alive and gets a full timeout in which to find the new leader.
+   */
   begin(now_ms: number): void {
     this.#began_ms = now_ms;
     this.#next_round_ms = now_ms + this.#settings.scheduler_load_balance_interval_s * 1_000;
@@ -91,21 +105,21 @@ export class Balance {
     this.#settings = settings;
     this.#next_round_ms = Math.min(this.#next_round_ms, now_ms + settings.scheduler_load_balance_interval_s * 1_000);
     const members = new Map<bigint, Member>();
-    let moved = false;
+    let queues_move = false;
     const coded = consumers.map(({ addr, scale }) => ({ addr, scale, code: encodeAddr(addr) }));
     for (const { addr, scale, code } of coded.sort((a, b) => (a.code < b.code ? -1 : 1))) {
       const known = this.#members.get(code);
       const member = known ?? newMember(addr, scale, now_ms);
-      moved ||= known?.initial !== scale;
+      queues_move ||= known?.initial !== scale;
       if (member.initial !== scale) {
         if (member.alive) member.weight = member.initial === 0 ? scale : (member.weight * scale) / member.initial;
         member.initial = scale;
       }
       members.set(code, member);
     }
-    moved ||= members.size < this.#members.size;
+    queues_move ||= members.size < this.#members.size;
     this.#members = members;
-    if (moved) this.#startOver();
+    if (queues_move) this.#startOver();
   }
 
   /** Records a consumer's load. Returns false if the consumer is not configured for the topic. */
@@ -120,8 +134,8 @@ export class Balance {
   }
 
   /**
-   * True once every consumer has reported or has had time to. Until then consumers should keep their current weights,
-   * because the new ones would temporarily include dead consumers.
+   * True once every consumer has reported or timed out. Until then dead consumers still count as alive, and `scales`
+   * would give them queues, so consumers should keep the weights that they already have.
    */
   get ready(): boolean {
     return this.#ready;
@@ -141,7 +155,10 @@ export class Balance {
     return { ...changed, reweighed: this.#reweigh(now_ms) };
   }
 
-  /** Returns all weights as integers: 0 for a dead consumer, and otherwise at least 1 unless configured as 0. */
+  /**
+   * Returns all weights as integers: 0 for a dead consumer, and at least 1 for a live consumer unless its configured
+   * weight is 0.
+   */
   scales(): { readonly addr: Endpoint; readonly scale: number }[] {
     return [...this.#members.values()].map(({ addr, weight, alive, initial }) => ({
       addr,
@@ -165,6 +182,7 @@ export class Balance {
     return { alive: [...this.#members.values()].filter(({ alive }) => alive).length, all: this.#members.size };
   }
 
+  /** How long a consumer counts as alive without a report. */
   get #keep_ms(): number {
     const { scheduler_hash_keep_time_s, scheduler_get_scale_interval_s } = this.#settings;
     return Math.max(scheduler_hash_keep_time_s, REPORTS_MISSED * scheduler_get_scale_interval_s) * 1_000;
@@ -195,7 +213,7 @@ export class Balance {
     // A consumer with a configured weight of 0 is not balanced.
     const living = [...this.#members.values()].filter(({ alive, initial }) => alive && initial > 0);
     const weights = weigh(
-      living.map(({ initial, weight, load }) => ({ initial, weight, load: load.settled })),
+      living.map(({ initial, weight, load }) => ({ initial, weight, load: load.balancing_load })),
       this.#settings,
       this.#gain,
     );
@@ -217,7 +235,10 @@ export class Balance {
     this.#gain_set_ms = now_ms;
   }
 
-  /** Called when queues moved for a reason other than load, which invalidates the gain and the load samples. */
+  /**
+   * Resets the gain and discards the load samples. Called when a consumer dies, returns or is reconfigured, because
+   * queues then move and the samples no longer apply.
+   */
   #startOver(): void {
     this.#gain = 1;
     this.#restartLoads();

@@ -6,7 +6,10 @@ import type { SchedulerConf } from '../config/server/server_conf.js';
 import { namedScheduler } from '../config/topic.js';
 import type { LeaderRule } from './leadership.js';
 
-/** Returns the leader rule. Throws PhxError CONFIG if this scheduler is not listed or no leader can be chosen. */
+/**
+ * Returns whether the leader is fixed by the configuration or elected through a lock. Throws PhxError CONFIG if the
+ * configuration does not list this scheduler, or gives no way to choose a leader.
+ */
 export function leaderRule(files: TopicFiles, conf: SchedulerConf): LeaderRule {
   const { info, topic, scheduler, locks } = files;
   const { bind_ip, port } = conf.server;

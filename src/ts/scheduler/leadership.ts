@@ -4,13 +4,14 @@ import { PhxError } from '../errors.js';
 import type { HeldLock } from '../lock_client/held_lock.js';
 import type { LockClient } from '../lock_client/lock_client.js';
 
-/** The delay before retrying after a failed attempt to take the lock, in milliseconds. */
+/** The delay before retrying after a failed attempt to take the election lock, in milliseconds. */
 const RETRY_MS = 1_000;
 
 /** How the schedulers of a topic choose their leader. */
 export type LeaderRule =
   /** The configuration names the leader, or lists only one scheduler. */
   | { readonly kind: 'fixed'; readonly leads: boolean }
+  /** The scheduler that holds the election lock, which is the lock `key` on the lock servers, leads. */
   | { readonly kind: 'elected'; readonly key: string; readonly lease_ms: number };
 
 /** Options of `Leadership`. */
@@ -20,6 +21,7 @@ export interface LeadershipOptions {
   readonly openLocks: () => Promise<LockClient>;
   /** Called each time this scheduler becomes leader. */
   readonly onLead: () => void;
+  /** Called each time this scheduler loses or releases the election lock. */
   readonly onEnd: (why: string) => void;
   readonly logger: Logger;
   /** Called with an unexpected error. */
@@ -72,7 +74,7 @@ export class Leadership {
     let locks: LockClient | null = null;
     while (!signal.aborted) {
       try {
-        // Opening reads the configuration files, which may be half-written, so it is retried too.
+        // `openLocks` is inside the retry loop because it reads the configuration files, which may be half-written.
         locks ??= await this.#options.openLocks();
         const lock = await locks.tryAcquire(key, { lease_ms, signal });
         this.#failure = null;

@@ -1,10 +1,11 @@
-/** The number of reports in the moving average. */
+/** The number of a consumer's load reports in the moving average. */
 const SAMPLES_MAX = 6;
-/** The number of reports needed before the average may drive a reweighting. */
+/** The number of reports needed before the scheduler may change consumer weights based on the average. */
 const SAMPLES_MIN = 3;
 /**
- * Reports ignored after a reweighting, because they reflect the old weights: the one that fetches the new weights, and
- * the next.
+ * The number of reports that are ignored after the weights change, because they still reflect the old weights. A
+ * consumer learns the new weights only from the response to the first report, and the second report may still include
+ * load from before that response.
  */
 const STALE_REPORTS = 2;
 
@@ -25,9 +26,10 @@ export function loadOf({ cpu, proc_used_ratio }: ReportedLoad, use_proc_used_rat
 export class LoadWindow {
   #samples: number[] = [];
   #stale = 0;
+  /** The average as of its last significant change. */
   #sticky: number | null = null;
 
-  /** Adds a report. The load changes only if the average differs from it by more than `sticky`. */
+  /** Adds a report. `this.load` follows the moving average only once the two differ by more than `sticky`. */
   add(load: number, sticky: number): void {
     if (this.#stale > 0) {
       this.#stale -= 1;
@@ -44,7 +46,7 @@ export class LoadWindow {
   }
 
   /** The load to balance by, or null until enough reports have arrived since the last reweighting. */
-  get settled(): number | null {
+  get balancing_load(): number | null {
     return this.#samples.length < SAMPLES_MIN ? null : this.#sticky;
   }
 

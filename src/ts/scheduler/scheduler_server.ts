@@ -93,7 +93,8 @@ export class Scheduler {
     this.#stops.push(() => clearInterval(timer));
     this.#leadership = this.#campaign();
     this.#stops.push(() => this.#campaign_restart);
-    // Stops run in reverse order, so the scheduler resigns first and a successor can take over early.
+    // `close` calls the `#stops` callbacks in reverse order, so the scheduler resigns first and a successor can take
+    // over early.
     this.#stops.push(() => this.#leadership?.close());
   }
 
@@ -224,9 +225,9 @@ export class Scheduler {
         LockClient.open({
           global_config_path,
           topic,
-          // The id includes the port, because schedulers may share a machine.
+          // The client id includes the port, because schedulers may share a machine.
           client_id: `${server.bind_ip}:${server.port}`,
-          // The scheduler reads the same files and logs their warnings.
+          // The scheduler already logs the warnings about these configuration files, so do not log them twice.
           onWarning: () => undefined,
         }),
       onLead: () => {

@@ -7,7 +7,10 @@ export interface TopicRound {
   readonly round: Round;
 }
 
-/** Holds one `Balance` per configured topic. All times are monotonic milliseconds. */
+/**
+ * Holds one `Balance`, which tracks the consumers' liveness, load and weights, per configured topic. All times are
+ * monotonic milliseconds.
+ */
 export class TopicBalances {
   readonly #balances = new Map<number, { readonly name: string; readonly balance: Balance }>();
 
@@ -28,7 +31,7 @@ export class TopicBalances {
     }
   }
 
-  /** Resets all topics for a new term as leader. */
+  /** Resets the state of all topics when this scheduler becomes leader. */
   begin(now_ms: number): void {
     for (const { balance } of this.#balances.values()) balance.begin(now_ms);
   }

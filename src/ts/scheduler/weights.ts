@@ -1,4 +1,7 @@
-/** Computes consumer weights from their loads. All functions here are pure. */
+/**
+ * Computes consumer weights from their loads. A consumer's weight determines its share of the queues. All functions
+ * here are pure.
+ */
 import type { Topic } from '../config/schema.js';
 
 /** The largest factor by which one step changes a weight, so that one outlier cannot move all queues. */
@@ -28,29 +31,31 @@ export interface ConsumerLoad {
  * Returns the new weights of live consumers, in input order. With `scheduler_use_init_weight` these are the configured
  * weights.
  *
- * Otherwise weights change only if a consumer is overloaded: above `scheduler_max_load` and far above the mean. Each
- * consumer far from the mean then moves towards the weight that would give it the mean load, assuming that load is
- * proportional to weight. A `gain` of 1 takes the full step. A change that averages no more than
- * `scheduler_weight_sticky` is skipped, because it is not worth moving queues for.
+ * Otherwise weights change only if a consumer is overloaded: its load exceeds both `scheduler_max_load` and
+ * `scheduler_max_mean_load_percent` percent of the mean load. Each consumer far from the mean then moves towards the
+ * weight that would give it the mean load, assuming that load is proportional to weight. A `gain` of 1 applies the full
+ * correction, and a smaller gain applies part of it. If the weights that would change do so by no more than
+ * `scheduler_weight_sticky` on average, all weights are kept, because such a change is not worth moving queues for.
  */
 export function weigh(consumers: readonly ConsumerLoad[], settings: WeightSettings, gain = 1): number[] {
   if (settings.scheduler_use_init_weight === 1) return consumers.map(({ initial }) => initial);
-  const now = consumers.map(({ weight }) => weight);
+  const current = consumers.map(({ weight }) => weight);
   const loads = consumers.map(({ load }) => load).filter((load) => load !== null);
   // Wait for all loads, because a partial mean would be misleading.
-  if (loads.length < consumers.length || loads.length === 0) return now;
+  if (loads.length < consumers.length || loads.length === 0) return current;
   const mean = loads.reduce((sum, load) => sum + load, 0) / loads.length;
   const tolerance = Math.max(1, settings.scheduler_max_mean_load_percent / 100);
-  if (!loads.some((load) => load > settings.scheduler_max_load && load > mean * tolerance)) return now;
+  if (!loads.some((load) => load > settings.scheduler_max_load && load > mean * tolerance)) return current;
   const wanted = consumers.map((consumer) => towardsMean(consumer, mean, tolerance, settings, gain));
-  const changes = wanted.map((weight, i) => Math.abs(weight - (now[i] ?? 0))).filter((change) => change > 0);
+  const changes = wanted.map((weight, i) => Math.abs(weight - (current[i] ?? 0))).filter((change) => change > 0);
   const change = changes.reduce((sum, one) => sum + one, 0);
-  return change > changes.length * settings.scheduler_weight_sticky ? wanted : now;
+  return change > changes.length * settings.scheduler_weight_sticky ? wanted : current;
 }
 
 /**
- * Scales the weight under which the load was measured. The C++ original scales the configured weight, which returns a
- * balanced consumer to the weight that overloaded it.
+ * Returns one consumer's new weight, as a multiple of its current weight, under which its load was measured. The C++
+ * original multiplies the configured weight instead. There, a consumer whose load has reached the mean gets its
+ * configured weight back, and is overloaded again.
  */
 function towardsMean(
   { initial, weight, load }: ConsumerLoad,

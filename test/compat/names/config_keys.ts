@@ -1,4 +1,4 @@
-/** The keys of all configuration files. */
+/** Extracts the configuration keys of release 0.1.0, and checks that this checkout's programs still know them. */
 import { mkdtemp, readFile, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -10,7 +10,10 @@ import { isRecord } from '../shape.js';
 /** By file: a document that has every key of that file, with a value of the right type. */
 export type ConfigSamples = Record<string, Record<string, unknown>>;
 
-/** Added to each probed file. A report of it shows that the program read the file and does report unknown keys. */
+/**
+ * A key that no program knows, added to each sample file. A warning about it proves that the program has read the file
+ * and does warn about unknown keys.
+ */
 export const UNKNOWN_KEY = 'nosuchkey';
 
 const TOPIC_FILES = ['topic', 'store', 'consumer', 'scheduler', 'lock'];
@@ -66,7 +69,7 @@ function json(sample: object | undefined, camel_case: boolean): string {
   return camel_case ? text.replaceAll(/"\w+":/g, camel) : text;
 }
 
-/** Gives the samples to this checkout's programs. Resolves to the keys that they report as unknown, by probe. */
+/** Runs this checkout's programs on the sample files. Resolves to the keys that they report as unknown, by file. */
 export async function unknownKeys(samples: ConfigSamples): Promise<Record<string, string[]>> {
   const folder = await mkdtemp(join(tmpdir(), 'phxqueue-compat-'));
   const found: Record<string, string[]> = {};
@@ -93,7 +96,7 @@ export async function unknownKeys(samples: ConfigSamples): Promise<Record<string
       const { stderr } = await runProgram(CURRENT, `${kind}_main`, ['-c', name], folder);
       note(name, stderr + (await readFile(join(folder, 'log', `${kind}_main.INFO`), 'utf8').catch(() => '')));
     }
-    // The tools do not print warnings about this file.
+    // No program prints warnings about the client configuration, so call its loader directly.
     const warnings: string[] = [];
     await writeFile(join(folder, 'client_conf'), ini(samples['client_conf']));
     loadClientConf(join(folder, 'client_conf'), { onWarning: (line) => warnings.push(line) });

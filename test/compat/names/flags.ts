@@ -1,4 +1,4 @@
-/** The programs in bin/, their commands and their flags. */
+/** Extracts the commands and flags of a release's programs, and checks that this checkout still accepts them. */
 import { readdirSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -8,7 +8,10 @@ import { storeTool } from '../../../src/ts/cli/store_tool.js';
 import { walTool } from '../../../src/ts/cli/wal_tool.js';
 import { CURRENT, type Outcome, preload, runProgram } from '../deployment.js';
 
-/** No program knows this flag. Parsing fails on it, so a probe never starts a server or changes anything. */
+/**
+ * No program knows this flag. Parsing fails on it, so a command line that ends with it never starts a server or changes
+ * anything.
+ */
 const UNKNOWN_FLAG = '--no-such-flag';
 
 /**
@@ -75,10 +78,11 @@ export async function flagError(line: string, flags: readonly string[]): Promise
   const run = (given: readonly string[]) =>
     runCurrent(program, [...command, ...given.flatMap((flag) => flag.split(' '))]);
   const isHelp = (flag: string): boolean => flag === '--help' || flag === '-h';
-  // The parser reports the first flag that it does not know, and the unknown flag comes last.
+  // The parser reports the first flag that it does not know. `UNKNOWN_FLAG` comes last, so an error about it shows that
+  // all other flags were accepted.
   const probe = await run([...flags.filter((flag) => !isHelp(flag)), UNKNOWN_FLAG]);
   if (probe.code === 0 || !probe.stderr.includes(UNKNOWN_FLAG)) return probe.stderr.split('\n')[0] ?? '';
-  // The commands of one program share their help flags, so one of them stands for all.
+  // The commands of one program share their help flags, so checking one command per program is enough.
   if (!flags.some(isHelp) || (command.length > 0 && !['status', 'dump'].includes(command[0] ?? ''))) return null;
   const help = await run(flags.filter(isHelp));
   return help.code === 0 && help.stdout.includes(program) ? null : `no help: ${help.stderr}`;

@@ -14,7 +14,7 @@ import { isRecord } from '../shape.js';
 import { loadProto } from '../wire.js';
 
 const ENTRIES = ['phxqueue', 'phxqueue/metrics'];
-/** Levels of members below an export. It only matters for types that refer to themselves. */
+/** How many levels of members are listed below an export. The limit only matters for types that refer to themselves. */
 const DEPTH_MAX = 6;
 
 /** The file that `import(entry)` loads in a build, by the `exports` of its package.json. */
@@ -89,8 +89,9 @@ class TypeWalk {
 
 /**
  * The names in a build's type declarations, such as `phxqueue: type LockClient.watch(1).interval_ms`, where `(1)` is
- * the second parameter and `()` a result. `released` is the list of the release, whose types are listed the same way in
- * every later build.
+ * the second parameter and `()` a result. `released` is this function's result for release 0.1.0. If it is given, only
+ * the types in it are treated as having their own entries, so that exporting another type does not change the paths of
+ * existing names.
  */
 export async function declaredNames(build: string, released?: readonly string[]): Promise<string[]> {
   const values = new Set(await runtimeNames(build));

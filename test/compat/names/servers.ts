@@ -12,7 +12,10 @@ import { keyPaths } from '../shape.js';
 import { post } from '../wire.js';
 import { importEntry } from './sdk.js';
 
-/** The released data has dead letters, replays and fences, so the tools have something to print. */
+/**
+ * A layout with all four kinds of server. The replicas run on the data folders of release 0.1.0, which hold dead
+ * letters, replays and fencing tokens, so the tools have something to print.
+ */
 export const NAMES_LAYOUT: Layout = { ...LAYOUT, schedulers: 1, consumers: 1 };
 
 const ADMIN_PAGES = ['/healthz', '/readyz', '/metrics', '/status'];
