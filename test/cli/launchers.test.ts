@@ -1,3 +1,6 @@
+// Tests the scripts in bin/ that launch the programs. A server's launcher is a shell script that must `exec` Node.js,
+// so that signals sent to its pid reach the server. Its Node.js options must equal NODE_ARGS, with which the test
+// harness starts the same server.
 import { spawnSync } from 'node:child_process';
 import { mkdtempSync, readdirSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -5,7 +8,7 @@ import { join, resolve } from 'node:path';
 import test from 'ava';
 import { NODE_ARGS } from '../../harness/local_cluster.js';
 
-test('every shebang works with BusyBox', (t) => {
+test('every script starts with /bin/sh or a plain `env node`, because BusyBox has no bash and no `env -S`', (t) => {
   const launchers = readdirSync('bin').flatMap((name) => (name.includes('.') ? [] : `bin/${name}`));
   for (const path of [...launchers, 'log/clear_log.sh', 'data/clear_data.sh']) {
     t.regex(readFileSync(path, 'utf8'), /^#!(\/bin\/sh|\/usr\/bin\/env node)\n/, path);
@@ -19,7 +22,7 @@ test('the command-line reference has a section for every program', (t) => {
 });
 
 for (const [name, node_args] of Object.entries(NODE_ARGS)) {
-  test(`${name}_main keeps its pid and arguments behind a symlink, and has the harness's Node.js options`, (t) => {
+  test(`${name}_main execs Node.js with NODE_ARGS and the same pid and arguments, even via a symlink`, (t) => {
     const folder = mkdtempSync(join(tmpdir(), 'phxqueue-launcher-'));
     t.teardown(() => rmSync(folder, { recursive: true, force: true }));
     const link = join(folder, 'a link');

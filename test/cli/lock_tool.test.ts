@@ -22,7 +22,8 @@ async function tool(...args: readonly string[]): Promise<Run> {
 }
 
 fullTest('each method reaches the master of its key', async (t) => {
-  // Leader balancing is held off, because the tool does not wait while a group has no master.
+  // Leader balancing is postponed for an hour. It would briefly leave a Paxos group without a master, and the tool does
+  // not wait for a new one.
   const topic = { lock_paxos_master_lease: 5_000, lock_adjust_master_rate_time_interval_s: 3_600 };
   const cluster = await LockCluster.start(t, { replicas: 3, topic });
   const conf = join(cluster.folder, 'client.conf');

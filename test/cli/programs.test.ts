@@ -1,3 +1,5 @@
+// Runs `consumer_main`, `test_producer_echo_main` (the echo program, which enqueues one item) and
+// `producer_benchmark_main` as child processes.
 import { type ChildProcess, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { readFileSync, writeFileSync } from 'node:fs';
@@ -83,7 +85,7 @@ test('the consumer server prints and logs the item that the echo program enqueue
 
   const page = async (path: string): Promise<Response> => fetch(`http://127.0.0.1:${admin_port}${path}`);
   t.is((await page('/healthz')).status, 200);
-  // The worker that has no queue may still be starting.
+  // There are two workers and one queue. The worker without a queue may still be starting.
   await until('the consumer is ready', async () => (await page('/readyz')).ok);
   t.is((await page('/readyz')).status, 200);
   const metrics = await (await page('/metrics')).text();

@@ -129,9 +129,9 @@ test('the members view combines the newest membership, the masters and the probl
   t.deepEqual(broken.problems, [
     'replica 2: no answer: refused',
     'replica 3: not in the configuration',
-    'by the configuration of replica 1: they differ',
+    'configuration mismatch on replica 1: they differ',
     'groups without a master: 1',
   ]);
   const [first] = membersView([reply(1, newest, { place: 2 })]).problems;
-  t.is(first, 'replica 1: it takes itself for replica 2: its configuration is another one');
+  t.is(first, 'replica 1: identifies itself as replica 2, so its configuration differs from that of this tool');
 });

@@ -1,3 +1,5 @@
+// Tests the `upgrade` command, which raises the feature level of a cluster: the version number that determines which
+// commands its log may contain.
 import { join } from 'node:path';
 import test from 'ava';
 import { storeTool } from '../../src/ts/cli/store_tool.js';
@@ -12,8 +14,9 @@ import { fullTest } from '../support/tiers.js';
 const CLUSTER = { topic_id: 1000, id: 1 };
 
 /**
- * Simulates three members with two Paxos groups. A port is a replica number, and port 4 is not a member. `states` gives
- * a replica's highest supported level (default 1), or marks it as down or as a release without feature levels.
+ * Simulates three members with two Paxos groups. Each replica's port equals its replica number, and replica 4 is not a
+ * member. `states` gives a replica's highest supported level (default 1), or marks it as down or as a release without
+ * feature levels.
  */
 function fakeCluster(states: Record<number, 'down' | 'old' | number> = {}, levels = [0, 0]) {
   const call = async ({ port }: { port: number }, _service: string, _method: string, body: Uint8Array) => {

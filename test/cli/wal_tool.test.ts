@@ -1,4 +1,5 @@
-// Runs `wal_tool` on intact and deliberately damaged logs. It must report what it finds, and change nothing.
+// Runs `wal_tool` on intact and deliberately damaged logs. It must report what it finds, and change nothing. A log
+// consists of segment files and a marks file, which lists the segments and records how far the log is durable.
 import { copyFileSync, mkdirSync, readFileSync, renameSync, rmSync, truncateSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
@@ -158,7 +159,7 @@ test('locates a flipped bit in a body, in padding and in headers', async (t) => 
   const keyed = `corruption: segment 1 offset ${second} group 1 instance 2: `;
   const cases: [number, string][] = [
     [second + 40, `${keyed}the body does not match its checksum`],
-    [second + 44, `${keyed}the padding behind the body is not zero`],
+    [second + 44, `${keyed}the padding after the body is not zero`],
     [second + 8, `corruption: segment 1 offset ${second}: no readable record header`],
     [
       second - 48 + 40,
@@ -197,27 +198,24 @@ test('a damaged record is not a problem once a later record has replaced it', as
   t.is(json(await walTool('verify', folder, '--json')).repaired.length, 1);
 });
 
-test('reports damaged, missing and previously lost high-water marks, but tolerates a torn copy', async (t) => {
+test('reports a damaged, missing or previously lost marks file, but tolerates one torn copy in it', async (t) => {
   const folder = await closedLog(t, appendsOf('one', 'two'));
   const intact = filesOf(folder);
   editFile(folder, MARKS_NAME, (bytes) => flipBit(bytes, 44));
   t.deepEqual(await problemLines(t, folder), [
-    'corruption: log: copy 0 of the high-water marks cannot be read; the other one serves',
+    'corruption: log: copy 0 in the marks file is unreadable; the other copy is used',
   ]);
   editFile(folder, MARKS_NAME, (bytes) => flipBit(bytes, 65_536 + 44));
   t.regex(
     (await problemLines(t, folder)).join('\n'),
-    /^corruption: log: no copy of the high-water marks can be read[^\n]*$/,
+    /^corruption: log: both copies in the marks file are unreadable[^\n]*$/,
   );
   rmSync(join(folder, MARKS_NAME));
-  t.regex(
-    (await problemLines(t, folder)).join('\n'),
-    /^corruption: log: the file of high-water marks is missing[^\n]*$/,
-  );
+  t.regex((await problemLines(t, folder)).join('\n'), /^corruption: log: the marks file is missing[^\n]*$/);
   t.is(json(await walTool('inspect', folder, '--json')).marks, null);
   const log = await open(t, 'portable', folder);
   await log.close();
-  t.regex((await problemLines(t, folder)).join('\n'), /^corruption: log: the high-water marks were lost before[^\n]*$/);
+  t.regex((await problemLines(t, folder)).join('\n'), /^corruption: log: the marks file was lost earlier[^\n]*$/);
   t.regex((await walTool('inspect', folder)).stdout, /copy 0: sequence \d+, .*, lost$/m);
 
   const killed = await killedLog(t, appendsOf('one', 'two'));
@@ -226,7 +224,7 @@ test('reports damaged, missing and previously lost high-water marks, but tolerat
     bytes.write('unfinished', older);
   });
   t.deepEqual(await problemLines(t, killed), []);
-  t.regex((await walTool('verify', killed)).stdout, /^note: one copy of the high-water marks is unfinished/m);
+  t.regex((await walTool('verify', killed)).stdout, /^note: one copy in the marks file is incomplete/m);
   t.true(intact.size > 1);
 });
 
@@ -239,7 +237,7 @@ test('reports segments that are missing, swapped, from another log or truncated'
   const intact = filesOf(folder);
   rmSync(join(folder, FIRST_SEGMENT));
   t.deepEqual(await problemLines(t, folder), [
-    'corruption: segment 1 offset 0: 0000000001.seg is missing: the high-water marks list it',
+    'corruption: segment 1 offset 0: 0000000001.seg is missing, although the marks file lists it',
   ]);
   t.regex((await walTool('inspect', folder)).stdout, /^0000000001\.seg {2}missing$/m);
 
@@ -248,8 +246,8 @@ test('reports segments that are missing, swapped, from another log or truncated'
   renameSync(join(folder, SECOND_SEGMENT), join(folder, FIRST_SEGMENT));
   renameSync(join(folder, 'swap'), join(folder, SECOND_SEGMENT));
   const exchanged = (await problemLines(t, folder)).join('\n');
-  t.regex(exchanged, /segment 1 offset 0: the header is that of segment 2/);
-  t.regex(exchanged, /segment 2 offset 0: the header is that of segment 1/);
+  t.regex(exchanged, /segment 1 offset 0: the header belongs to segment 2/);
+  t.regex(exchanged, /segment 2 offset 0: the header belongs to segment 1/);
 
   putFiles(folder, intact);
   editFile(folder, FIRST_SEGMENT, (bytes) => {
@@ -258,7 +256,7 @@ test('reports segments that are missing, swapped, from another log or truncated'
   });
   t.regex(
     (await problemLines(t, folder)).join('\n'),
-    /segment 1 offset 0: the segment belongs to another log, of identity 01a5/,
+    /segment 1 offset 0: the segment belongs to another log, with identity 01a5/,
   );
   const refused = await walTool('repair', folder, '--write');
   t.deepEqual([refused.status, /mixes files of several logs/.test(refused.stderr)], [2, true]);

@@ -1,6 +1,7 @@
-// A flipped bit must never be returned as data, must cost only the affected records, and must be reported unless the
-// byte is unused. Each test flips one bit at a time in a closed two-segment log and opens the result. Opening takes
-// about 12 ms, so the bits are sampled; format/marks.test.ts covers every byte without opening a log.
+// A flipped bit must never be returned as data, must make only the affected records unreadable, and must be reported
+// unless the byte is unused. Each test flips one bit at a time in a closed two-segment log and opens the result.
+// Opening takes about 12 ms, so the bits are sampled; format/marks.test.ts covers every byte without opening a log.
+// Besides its segments, a log has a marks file, which lists the segments and records how far the log is durable.
 import { join } from 'node:path';
 import test, { type ExecutionContext } from 'ava';
 import { type LogEngine, RecordKind, type RecoveryReport } from '../../src/ts/wal/engine.js';
@@ -114,7 +115,7 @@ function layoutOf(bytes: Buffer): { headers: number[]; end: number; superseded: 
 }
 
 /** Returns whether a byte is in use. Bytes after the last record and bodies of superseded state records are not. */
-function meaningful(bytes: Buffer, isSealed: boolean): (at: number) => boolean {
+function usedBytePredicate(bytes: Buffer, isSealed: boolean): (at: number) => boolean {
   const { headers, end, superseded } = layoutOf(bytes);
   const states = headers.filter((header) => bytes[header + 2] === RecordKind.state);
   // Every state record of the sealed segment is superseded in the next segment.
@@ -192,7 +193,9 @@ async function openEach(
   return outcomes;
 }
 
-/** One bit may cost its own record and the next one, whose link then does not match. */
+/**
+ * A flipped bit may make two records unreadable: its own, and the next, which stores the previous header's checksum.
+ */
 const LOST_MAX = 2;
 
 function findProblem(
@@ -240,14 +243,14 @@ for (const engine of engines) {
       if (name === SEALED)
         t.true(end > SEGMENT_BYTES - 1000 && bytes[(headers.at(-1) ?? 0) + 2] === 3, 'full and sealed');
       const flips = segmentFlips(name, bytes, new Random(7));
-      const matters = meaningful(bytes, name === SEALED);
+      const matters = usedBytePredicate(bytes, name === SEALED);
       const outcomes = await openEach(t, engine, files, flips, ({ at }) => matters(at));
       t.is(outcomes.harmless, flips.filter(({ at }) => !matters(at)).length);
       t.log(describe(flips, outcomes, started_ms));
     });
   }
 
-  sweep(`${engine}: reports a flipped bit in the used bytes of the marks`, async (t) => {
+  sweep(`${engine}: reports a flipped bit in the used bytes of the marks file`, async (t) => {
     t.timeout(TIMEOUT_MS);
     const started_ms = performance.now();
     const files = await closedLog(t, engine);

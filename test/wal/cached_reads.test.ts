@@ -1,5 +1,5 @@
-// A burst of reads must not all run on the event loop. A synchronous read has allocated its buffer when the call
-// returns, so the test counts such reads by memory use.
+// The native engine reads cached data synchronously, but it must move most of a burst of reads to worker threads. A
+// synchronous read has allocated its buffer when the call returns, so the test counts such reads by memory use.
 import { join } from 'node:path';
 import test from 'ava';
 import { append, engines, entry, open, temporaryFolder, text } from './fixture.js';

@@ -1,4 +1,6 @@
-// Compaction must keep a slow group from pinning the segments of all groups, and must neither lose nor invent records.
+// All Paxos groups share the segment files, so a few old entries of one slow group could keep every file from being
+// deleted. Compaction prevents that by copying such live records to the newest segment. It must neither lose nor invent
+// records.
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import test from 'ava';
@@ -6,13 +8,16 @@ import type { LogEngine } from '../../src/ts/wal/engine.js';
 import { append, engines, entriesOf, entry, folderInMemory, open, state, text } from './fixture.js';
 
 const FAST_GROUPS = 4;
-const PACE = 1000;
+const SLOWDOWN = 1000;
 
-/** Files outside the space bound: the newest segment, the spare, two retired files, and one segment of slack. */
+/**
+ * Files that do not count towards the limit of twice the live bytes: the newest segment, the prepared next one, two
+ * files kept for reuse, and one segment of dead bytes that compaction tolerates.
+ */
 const OVERHEAD_SEGMENTS = 5;
 
 for (const engine of engines) {
-  test(`${engine}: keeps the files within twice the live bytes if one group is ${PACE} times slower`, async (t) => {
+  test(`${engine}: keeps files within twice the live bytes if one group is ${SLOWDOWN} times slower`, async (t) => {
     const segment_bytes = 256 * 1024;
     const folder = join(folderInMemory(t), 'log');
     const log = await open(t, engine, folder, { segment_bytes });
@@ -20,8 +25,8 @@ for (const engine of engines) {
     const slow: [number, string][] = [];
     for (let round = 1; round <= 40; round++) {
       const appended: Promise<void>[] = [];
-      for (let number = 0; number < PACE; number++) {
-        const instance = round * PACE + number;
+      for (let number = 0; number < SLOWDOWN; number++) {
+        const instance = round * SLOWDOWN + number;
         const group = number % FAST_GROUPS;
         appended.push(append(log, entry(group, instance, Buffer.alloc(400, instance)), state(group, 0, `${instance}`)));
       }
@@ -30,7 +35,7 @@ for (const engine of engines) {
       appended.push(append(log, entry(9, round, body)));
       await Promise.all(appended);
       // The fast groups keep one round, and the slow group keeps everything.
-      for (let group = 0; group < FAST_GROUPS; group++) log.truncate(group, round * PACE);
+      for (let group = 0; group < FAST_GROUPS; group++) log.truncate(group, round * SLOWDOWN);
       await log.settled();
       const { disk_bytes, live_bytes } = log.stats();
       worst = Math.max(worst, (disk_bytes - OVERHEAD_SEGMENTS * segment_bytes) / live_bytes);
@@ -38,12 +43,12 @@ for (const engine of engines) {
     t.true(worst <= 2, `disk over live bytes: ${worst}`);
     t.true(log.stats().rewritten_bytes > 0);
     t.deepEqual(await entriesOf(log, 9), slow);
-    t.is(text(log.state(1, 0)), String(40 * PACE + 997));
+    t.is(text(log.state(1, 0)), String(40 * SLOWDOWN + 997));
     await log.close();
     const again = await open(t, engine, folder, { segment_bytes });
     t.deepEqual(again.recovery.corrupt, []);
     t.deepEqual(await entriesOf(again, 9), slow);
-    t.is(text(again.state(1, 0)), String(40 * PACE + 997));
+    t.is(text(again.state(1, 0)), String(40 * SLOWDOWN + 997));
   });
 
   test(`${engine}: copies live records from all parts of a large segment, then removes it`, async (t) => {

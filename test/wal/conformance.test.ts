@@ -1,4 +1,6 @@
-// Tests the contract of engine.ts against both engines.
+// Tests the contract of engine.ts against both log engines, native (Rust) and portable (TypeScript). Besides its
+// segments, a log folder holds the spare (the prepared next segment) and the marks file, which lists the segments and
+// records how far the log is durable. `log.settled()` waits until background work has finished.
 import { existsSync, mkdirSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import test, { type ExecutionContext } from 'ava';
@@ -165,7 +167,8 @@ for (const engine of engines) {
     for (let round = 0; round < 4; round++) {
       before_bytes = log.stats().written_bytes;
       for (let number = 1; number <= 6; number++) await append(log, entry(1, round * 6 + number, body));
-      // The log needs one more file if its spare is prepared before the truncation. Force that order in every round.
+      // A spare that is prepared before the truncation cannot reuse a truncated file, so the log needs one more file.
+      // Force that order in every round, so that the number of files does not depend on timing.
       await log.settled();
       log.truncate(1, round * 6 + 6);
       await log.settled();
@@ -333,7 +336,7 @@ for (const engine of engines) {
     t.true(existsSync(join(folder, damaged)));
   });
 
-  test(`${engine}: a newer record repairs a damaged body, but not a lost header or lost marks`, async (t) => {
+  test(`${engine}: a newer record repairs a damaged body, but not a lost header or a lost marks file`, async (t) => {
     const folder = join(temporaryFolder(t), 'log');
     const log = await openHere(t, folder);
     for (let instance = 1; instance <= 4; instance++) await append(log, entry(1, instance, `body ${instance}`));

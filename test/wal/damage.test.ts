@@ -47,7 +47,10 @@ function usedBytes(bytes: Buffer): number {
   return Math.ceil(end / 8) * 8;
 }
 
-/** Returns a log folder as a kill would leave it: the marks lag behind, and each append is a batch of its own. */
+/**
+ * Returns a log folder as a kill would leave it: the marks file, which records how far the log is durable, does not
+ * cover the last records yet. Each append is a batch (one write and sync) of its own.
+ */
 async function killedLog(t: ExecutionContext, ...appends: LogRecord[][]): Promise<string> {
   const folder = join(folderInMemory(t), 'log');
   const log = await open(t, 'portable', folder);
@@ -99,13 +102,14 @@ for (const engine of engines) {
     older.copy(bytes, start, start, start + 48);
     writeFileSync(path, bytes);
     const log = await open(t, engine, killed);
-    // The fault shows in the next record's link. Replacing that record does not bring back the lost one.
-    const place = { segment: 1, offset: bytes.indexOf('two') - 40, group: null, instance: null };
-    t.deepEqual(log.recovery.corrupt, [place]);
+    // The stale record is valid by itself. The mismatch shows in the next record, which stores the checksum of the lost
+    // record's header. Appending that next record again does not bring back the lost record.
+    const location = { segment: 1, offset: bytes.indexOf('two') - 40, group: null, instance: null };
+    t.deepEqual(log.recovery.corrupt, [location]);
     await append(log, entry(1, 2, 'two, again'));
     await log.close();
     const again = await open(t, engine, killed);
-    t.deepEqual(again.recovery.corrupt, [place]);
+    t.deepEqual(again.recovery.corrupt, [location]);
     await again.close();
   });
 
@@ -114,7 +118,7 @@ for (const engine of engines) {
     const killed = await killedLog(t, [state(2, 0, 'old')], [state(2, 0, 'new')], ...appends);
     const path = join(killed, FIRST);
     const bytes = readFileSync(path);
-    // The bodies of the newest state and of entry 1.
+    // The bodies of the newest state record and of entry 1.
     flip(bytes, bytes.indexOf('new'));
     const damaged = bytes.indexOf('one');
     flip(bytes, damaged);
@@ -144,7 +148,7 @@ for (const engine of engines) {
     t.is(text(await again.read(1, 1)), 'one, repaired');
   });
 
-  test(`${engine}: an unreadable header loses only its own record`, async (t) => {
+  test(`${engine}: loses only the record whose header is unreadable`, async (t) => {
     const appends = ['one', 'two', 'three'].map((body, index) => [entry(1, index + 1, body)]);
     const killed = await killedLog(t, ...appends);
     const path = join(killed, FIRST);

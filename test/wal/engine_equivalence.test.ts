@@ -1,9 +1,10 @@
 // Both engines must write the same bytes and return the same results. Random operations run on two logs, which swap
 // engines at each reopen. The logs' files are compared with each other, and their content with an in-memory model.
 //
-// Some things depend on timing and are not compared: the bytes after a segment's records, the sequence number of the
-// marks, and spare and retired files. Compaction can depend on timing too. Once it has run, only results are compared,
-// and only those that truncated entries cannot affect by reappearing.
+// Some things depend on timing and are not compared: the bytes after a segment's records, the sequence number in the
+// log's marks file, and the files that are prepared or kept for future segments. Compaction can depend on timing too.
+// Once it has run, the files are not compared. Read results are then compared only from the truncation point on,
+// because truncated entries may reappear when a log is reopened.
 import { join } from 'node:path';
 import test from 'ava';
 import fc from 'fast-check';
@@ -154,7 +155,7 @@ class TestedLog {
     await this.log.close();
   }
 
-  /** Returns the used bytes of each segment and the content of the marks, by file name. */
+  /** Returns the used bytes of each segment and the content of the marks file, by file name. */
   written(): [string, unknown][] {
     const files = [...filesOf(this.folder)];
     const segments = files.map(([name, bytes]): [string, unknown][] => {

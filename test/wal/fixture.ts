@@ -48,7 +48,7 @@ export function entry(group: number, instance: number, body: string | Uint8Array
   return { kind: RecordKind.entry, group, instance, body: [Buffer.from(body)] };
 }
 
-/** Builds a state record. */
+/** Builds a state record: a small value, such as a Paxos promise, whose latest version the log keeps in memory. */
 export function state(group: number, slot: number, body: string | Uint8Array): LogRecord {
   return { kind: RecordKind.state, group, instance: slot, body: [Buffer.from(body)] };
 }

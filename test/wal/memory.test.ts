@@ -1,3 +1,4 @@
+// Tests the two memory-management functions of the Rust addon.
 import { execFileSync } from 'node:child_process';
 import test from 'ava';
 import { loadNative } from '../../src/ts/wal/native_binding.js';

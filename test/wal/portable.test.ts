@@ -1,4 +1,6 @@
-// Tests that need injected files, which only the portable engine accepts: failing operations, and their order.
+// Tests that need injected files, which only the portable engine accepts: failing operations, and their order. A
+// poisoned log refuses all appends. The spare is the prepared next segment, and "the marks" are the marks file, which
+// lists the segments and records how far the log is durable.
 import { join } from 'node:path';
 import test, { type ExecutionContext } from 'ava';
 import type { LogEngine } from '../../src/ts/wal/engine.js';
@@ -123,7 +125,7 @@ test('recovery syncs the data that it found before returning it', async (t) => {
   const again = await openOn(files, folder);
   const marks = ['write', 'sync'];
   const spare = ['write', 'sync'];
-  // The extra write to the marks is the "opened" stamp that follows a clean close.
+  // The extra write to the marks is the "opened" stamp, which records that the log was reopened after a clean close.
   const expected = [...marks, 'syncFolder', 'sync', ...spare, ...marks, ...marks];
   t.deepEqual(files.calls, expected, 'the marks and the spare are rewritten');
   await again.close();

@@ -37,20 +37,20 @@ export interface PendingName {
 /** A file's content, independent of its name. Durable bytes are copy-on-write, so that crash images can share them. */
 export class Inode {
   pending: PendingWrite[] = [];
-  private settled: Buffer;
-  /** `settled` may be referenced elsewhere and must be copied before it is modified. */
+  private synced: Buffer;
+  /** `synced` may be referenced elsewhere and must be copied before it is modified. */
   private shared = true;
   /** The content that reads see. It aliases the durable bytes until the first write. */
   private cache: Buffer;
 
   constructor(durable: Buffer) {
-    this.settled = durable;
+    this.synced = durable;
     this.cache = durable;
   }
 
   get durable(): Buffer {
     this.shared = true;
-    return this.settled;
+    return this.synced;
   }
 
   static copy(durable: Buffer, pending: readonly PendingWrite[]): Inode {
@@ -71,20 +71,20 @@ export class Inode {
   }
 
   write(bytes: Buffer, position: number): void {
-    this.cache = overlay(this.cache, this.cache === this.settled, bytes, position);
+    this.cache = overlay(this.cache, this.cache === this.synced, bytes, position);
     this.pending.push({ position, bytes, doomed: false });
   }
 
   /** Makes these writes durable. */
   settle(writes: ReadonlySet<PendingWrite>): void {
-    const settled = this.pending.filter((write) => writes.has(write));
-    if (settled.length === 0) return;
+    const completed = this.pending.filter((write) => writes.has(write));
+    if (completed.length === 0) return;
     this.pending = this.pending.filter((write) => !writes.has(write));
-    for (const { bytes, position } of settled) {
-      this.settled = overlay(this.settled, this.shared, bytes, position);
+    for (const { bytes, position } of completed) {
+      this.synced = overlay(this.synced, this.shared, bytes, position);
       this.shared = false;
     }
-    for (const write of settled)
+    for (const write of completed)
       this.pending = this.pending.flatMap((each) => (each.doomed ? outside(each, write) : [each]));
   }
 

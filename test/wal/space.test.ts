@@ -1,5 +1,6 @@
 // A full disk must fail only the preparation of new segments, never a write of records. The portable engine runs on
-// files that refuse creation, and both engines run on a small tmpfs if one can be mounted.
+// files that refuse creation, and both engines run on a small tmpfs if one can be mounted. A "sealed log" is one whose
+// newest segment is full and has no successor.
 import { spawnSync } from 'node:child_process';
 import { readdirSync, rmSync, unlinkSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -158,7 +159,7 @@ test('opens a sealed log on a full disk, and resumes when there is space', async
   files.setFull(true);
   const durable = await fillAndClose(first, 12);
   t.true(durable >= 6 && durable < 12);
-  // Open twice, because the marks that the first open writes must be valid for the second.
+  // Open twice, to check that the marks file (the list of segments) written by the first open is valid for the second.
   for (let opening = 1; opening <= 2; opening++) {
     const log = await openPortable(options, { files, later: timers.later });
     t.true(log.low_on_space);
@@ -191,7 +192,8 @@ test('needs space to open a sealed log whose newest segment is missing', async (
   files.setFull(true);
   await fillAndClose(first, 12);
   await (await openPortable(options, { files })).close();
-  // The marks list the missing segment, so its id must not be reused.
+  // The marks file still lists the deleted segment, so its id must not be reused and the log has to create a new
+  // segment.
   const newest = readdirSync(folder)
     .filter((name) => name.endsWith('.seg'))
     .sort();

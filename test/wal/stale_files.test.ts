@@ -1,5 +1,7 @@
-// Stale, zeroed or foreign files and blocks must be detected and never returned as data. For missing segments and marks
-// see format/marks.test.ts, for swapped segments damage.test.ts, and for a foreign folder conformance.test.ts.
+// Stale, zeroed or foreign files and blocks must be detected and never returned as data. Besides its segments, a log
+// has a spare (the prepared next segment) and a marks file, which lists the segments and records how far the log is
+// durable. format/marks.test.ts covers missing files, damage.test.ts swapped segments, and conformance.test.ts a folder
+// of another log.
 import { join } from 'node:path';
 import test, { type ExecutionContext } from 'ava';
 import type { LogEngine } from '../../src/ts/wal/engine.js';
@@ -83,7 +85,7 @@ for (const engine of engines) {
     t.true(allIntact(entries));
   });
 
-  test(`${engine}: stale marks lose no data, but report segments removed since as missing`, async (t) => {
+  test(`${engine}: with a stale marks file, loses no data but reports since-removed segments as missing`, async (t) => {
     const folder = join(folderInMemory(t), 'log');
     const log = await open(t, engine, folder, { segment_bytes: SEGMENT_BYTES });
     for (let instance = 1; instance <= 60; instance++) await appendEntry(log, instance);
@@ -140,7 +142,7 @@ for (const engine of engines) {
     }
   });
 
-  test(`${engine}: detects a retired segment under a newer name and ignores its records`, async (t) => {
+  test(`${engine}: detects a removed segment under a newer name and ignores its records`, async (t) => {
     const folder = join(folderInMemory(t), 'log');
     const log = await open(t, engine, folder, { segment_bytes: SEGMENT_BYTES });
     for (let instance = 1; instance <= 60; instance++) await appendEntry(log, instance);

@@ -1,5 +1,5 @@
-// With `sync: false`, the marks must not cover unsynced appends, so that losing them in a power cut is not reported as
-// damage.
+// With `sync: false`, the durable position in the log's marks file must not include unsynced appends. Otherwise
+// recovery would report their loss in a power cut as damage.
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import test from 'ava';
@@ -17,7 +17,7 @@ function marksIn(folder: string): MarksRecord | null {
 }
 
 for (const engine of engines) {
-  test(`${engine}: the marks cover only synced records`, async (t) => {
+  test(`${engine}: the durable position in the marks file includes only synced records`, async (t) => {
     const folder = join(folderInMemory(t), 'log');
     const log = await open(t, engine, folder, { segment_bytes: SEGMENT_BYTES, sync: false });
     await append(log, entry(1, 1, Buffer.alloc(1000)));
@@ -25,7 +25,7 @@ for (const engine of engines) {
     t.deepEqual(marksIn(folder)?.durable, { segment: 1, offset: 4096 });
     // A segment is synced when the next one is started.
     for (let instance = 2; instance <= 4; instance++) await append(log, entry(1, instance, Buffer.alloc(1000)));
-    const marked = await untilFound('the mark has moved', () =>
+    const marked = await untilFound('the durable position has advanced', () =>
       [marksIn(folder)?.durable].find((durable) => durable?.offset !== 4096),
     );
     t.deepEqual(marked, { segment: 1, offset: 4096 + 3 * 1040 + 40 });

@@ -86,7 +86,10 @@ function checkFile(
   return errors.length === 0;
 }
 
-/** A consumer of the C++ original serves one queue per process and leaves the rest unserved. */
+/**
+ * Returns a problem if `consumer.nproc` is too low for a consumer of the C++ original. Such a consumer serves one queue
+ * per process, so it leaves queues unserved if it is assigned more queues than it has processes.
+ */
 function tooFewProcesses(file: string, { consumer }: CheckResult): string[] {
   if (consumer === undefined) return [];
   const queues = assignedQueuesMax(consumer.files, consumer.own);

@@ -1,4 +1,7 @@
-/** `lock_tool_main`: makes one call to the lock service. Its short options and output are those of the C++ original. */
+/**
+ * `lock_tool_main`: makes one call to the lock service. Its short options and output are those of the C++ original. In
+ * the method names, a "string" is a versioned key-value entry.
+ */
 import { CONSOLE_OUTPUT, defineCommand, type Parsed, runCommand, UsageError } from '../common/command_line.js';
 import { loadClientConf } from '../config/client_conf.js';
 import { UINT64_MAX } from '../protocol/limits.js';
@@ -77,7 +80,7 @@ export const COMMAND = defineCommand({
 type Values = Parsed<typeof COMMAND.options>['values'];
 type Method = Exclude<Values['function'], 'Upgrade'>;
 
-/** The master client may resend these methods after an unknown outcome. */
+/** These methods change nothing, so `MasterClient` may resend them if it cannot tell whether a call was executed. */
 const READ_ONLY_METHODS: readonly Method[] = ['PHXEcho', 'GetString', 'GetLockInfo'];
 
 /** The entry point that bin/lock_tool_main calls. */
@@ -87,7 +90,7 @@ export async function main(args: readonly string[]): Promise<void> {
 
 async function run(values: Values): Promise<number> {
   const { function: method, level, 'dry-run': dry_run } = values;
-  // A write must not be carried out when its caller expects a dry run.
+  // Only Upgrade has a dry run. If other methods ignored the flag, `SetString --dry-run` would really write.
   if (method !== 'Upgrade' && (dry_run || level !== null)) {
     throw new UsageError('--level and --dry-run apply only to -f Upgrade');
   }

@@ -3,7 +3,7 @@ import type { ConsumerConfig, TopicFiles } from '../config/global_config.js';
 import { problemLine } from '../config/report.js';
 import { assignQueues, groupsServed } from '../consumer/assignment/assignment.js';
 
-/** The largest ring that the check computes. Each unit of a consumer's scale is one point on the ring. */
+/** The largest ring that the check computes. A consumer has as many points on the ring as its `scale` (its weight). */
 const RING_POINTS_MAX = 1_000_000;
 
 /** Warns about each consumer group in which a consumer gets far more or far fewer queues than its scale suggests. */
@@ -29,8 +29,9 @@ export function unevenSplitWarnings(files: TopicFiles): string[] {
 }
 
 /**
- * Returns the most queues that a consumer can be assigned, or 0 if the ring is too large to compute. In a consumer
- * group with a scheduler, the worst case is that all other consumers are down.
+ * Returns the most queues that a consumer can be assigned, or 0 if the ring is too large to compute. If a consumer
+ * group uses a scheduler, the scheduler moves the queues of failed consumers to the others. The worst case is then that
+ * `own` is the only consumer left.
  */
 export function assignedQueuesMax(files: TopicFiles, own: ConsumerConfig): number {
   if (ringPoints(files.consumers) > RING_POINTS_MAX) return 0;
@@ -39,8 +40,9 @@ export function assignedQueuesMax(files: TopicFiles, own: ConsumerConfig): numbe
 }
 
 /**
- * A count is uneven if it is 0 although the fair share is at least 1, or if it differs from the share both by a factor
- * of 2 and by at least 2 queues.
+ * Compares a consumer's number of queues with `share`, the number that would be proportional to its scale. The count is
+ * uneven if it is 0 although `share` is at least 1, or if it differs from `share` both by a factor of 2 and by at least
+ * 2 queues.
  */
 function isUneven(count: number, share: number): boolean {
   if (count === 0 && share >= 1) return true;

@@ -62,7 +62,8 @@ export const COMMAND = defineCommand({
 export async function storeTool(args: readonly string[], output: CommandOutput): Promise<number> {
   if (args.includes('-c')) return runPhxEcho(args, output);
   try {
-    // The subcommand's own options are unknown until the subcommand is, so this first pass is lenient.
+    // This first pass only finds the subcommand's name. It tolerates unknown options, which may be the subcommand's
+    // own.
     const { values, positionals } = splitArguments(COMMAND, args, false);
     const wants_help = values['help'] === true;
     if (wants_help && positionals.length === 0) return printHelp(COMMAND, output);

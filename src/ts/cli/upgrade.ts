@@ -1,4 +1,7 @@
-/** Raises the feature level of a store or a lock: the client side of the RPC method `Upgrade`. */
+/**
+ * Raises the feature level of a store or a lock service. The feature level is a version number that determines which
+ * commands the replicated log may contain. This file is the client side of the RPC method `Upgrade`.
+ */
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { CommandOutput, Options } from '../common/command_line.js';
 import { PhxError } from '../errors.js';
@@ -94,8 +97,9 @@ export function printUpgradeResult(
 }
 
 /**
- * The replicas also reject a level that one of them does not support, but only when they are asked to raise it. The
- * tool needs its own check for a dry run, and to refuse before any Paxos group has changed.
+ * Returns the reasons why `target` cannot be reached. The replicas also reject an unsupported level, but only when they
+ * are asked to raise the level. The tool checks first, so that a dry run finds the problem and a real run stops before
+ * any Paxos group has changed.
  */
 function levelRefusals({ responses }: Round, target: number): string[] {
   const reached = Math.max(...responses.flatMap(({ levels }) => levels));

@@ -16,7 +16,7 @@ import { VERIFY_COMMAND } from './wal_tool/verify.js';
 
 const SUBCOMMANDS = [INSPECT_COMMAND, VERIFY_COMMAND, DUMP_COMMAND, REPAIR_COMMAND];
 
-/** Advice by the code of a PhxError or of a system error. */
+/** Advice that is appended to an error message, keyed by the code of the PhxError or system error. */
 const ERROR_ADVICE: Readonly<Record<string, string>> = {
   LOG_LOCKED: ': stop it first',
   LOG_FORMAT: '; use the wal_tool of the release that wrote it',
@@ -52,7 +52,7 @@ export async function walTool(
 ): Promise<number> {
   const output = new BufferedOutput(stdout);
   const progress = new ProgressLine(process.stderr);
-  // Only the help is printed this way, and it fits into the buffer.
+  // `print` does not wait for the stream. That is safe because only the help uses it, which fits into the buffer.
   const tools = { output, progress, print: (line: string) => void output.line(line), printError };
   let command: Command = COMMAND;
   try {

@@ -2,11 +2,16 @@
  * The write-ahead log. This file defines the contract that two engines implement: `native.ts` (the Rust addon) and
  * `portable.ts` (TypeScript). Both write the same bytes (docs/on-disk-format.md), so either opens the other's files.
  *
- * One log holds the records of many groups. A record's key is (kind, group, instance), and the later of two records
- * with the same key wins. `entry` records are large and stay on disk. `state` records are small (a Paxos promise, for
- * example) and their latest version is kept in memory; their `instance` is a slot number that the caller chooses.
+ * One log holds the records of many Paxos groups. A record's key is (kind, group, instance), and the later of two
+ * records with the same key wins. `entry` records are large and stay on disk. `state` records are small (a Paxos
+ * promise, for example) and their latest version is kept in memory; their `instance` is a slot number that the caller
+ * chooses.
  *
  * A record is live until a later record supersedes it or it is truncated. After that it is dead.
+ *
+ * On disk, a log consists of segment files and a marks file, which lists the segments and records how far the log is
+ * durable. The spare is a file that is prepared to become the next segment. Retired files are removed segments that are
+ * kept for reuse.
  */
 export const RecordKind = { entry: 1, state: 2 } as const;
 export type RecordKind = (typeof RecordKind)[keyof typeof RecordKind];
@@ -34,8 +39,9 @@ export interface InstanceBounds {
 }
 
 /**
- * A damaged record that is not part of a torn tail. `group` and `instance` are null if the key is unknown: the header
- * is unreadable, a whole segment is missing (offset 0), or the high-water marks are missing (segment 0).
+ * A damaged record that is not part of a torn tail (a last write that a crash left unfinished). `group` and `instance`
+ * are null if the key is unknown: the header is unreadable, a whole segment is missing (offset 0), or the marks file is
+ * missing (segment 0).
  */
 export interface CorruptRecord {
   readonly segment: number;
@@ -52,7 +58,7 @@ export interface RecoveryReport {
   /** Bytes of an unfinished write that were wiped from the end of the newest segment. */
   readonly torn_bytes: number;
   readonly corrupt: readonly CorruptRecord[];
-  /** Copies of the high-water marks (0 to 2) that were unreadable although no crash explains it. */
+  /** How many of the two copies in the marks file were unreadable, not counting a copy that a crash may have torn. */
   readonly damaged_marks: number;
   readonly elapsed_ms: number;
 }
@@ -68,7 +74,7 @@ export interface LogStats {
   /** The state records among `appended_records`, counted when `append` accepts them. */
   readonly appended_states: number;
   readonly appended_bytes: number;
-  /** Bytes that compaction copied out of sparse segments. */
+  /** Bytes that compaction copied out of segments that held mostly dead records. */
   readonly rewritten_bytes: number;
   /** Bytes written in whole disk blocks, for records and for preparing segments. */
   readonly written_bytes: number;
@@ -94,7 +100,7 @@ export interface LogOptions {
   readonly sync?: boolean;
   /**
    * Maximum number of removed segment files that are kept for reuse, which avoids zero-filling new ones. The engine
-   * keeps as many as it expects to need, and always allows for two.
+   * keeps as many as it expects to need, and may keep two even if this option is lower.
    * @default 2
    */
   readonly retired_max?: number;
@@ -147,8 +153,9 @@ export interface LogEngine {
 
   /**
    * Marks the entries of `group` below `before` as dead. Segments without live records are removed and sparse ones are
-   * compacted, so that the files take at most about twice the live bytes. The caller must first make durable whatever
-   * replaces the entries. Truncation itself is not durable: dead entries may reappear when the log is reopened.
+   * compacted, so that the files take at most about twice the live bytes. The caller must first make durable the data
+   * that replaces the entries, such as a checkpoint. Truncation itself is not durable: dead entries may reappear when
+   * the log is reopened.
    */
   truncate(group: number, before: number): void;
 

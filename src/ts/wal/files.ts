@@ -1,8 +1,8 @@
 import { isDiskFull, systemCode } from '../common/disk.js';
 
 /**
- * The file operations that the portable engine uses. `node_files.ts` implements them on the real disk, and simulators
- * supply their own. Methods reject with the implementation's errors, which the engine wraps.
+ * The file operations that the portable (TypeScript) log engine uses. `node_files.ts` implements them on the real disk,
+ * and simulators supply their own. Methods reject with the implementation's errors, which the engine wraps.
  */
 export interface LogFiles {
   /** Creates the folder (but not its parent) if it is missing, and makes its name durable. */
@@ -19,7 +19,7 @@ export interface LogFiles {
 
   /**
    * Creates or truncates a file that will grow to `bytes`, and opens it for reading and writing. Rejects if the disk
-   * lacks that much free space, because finding out by writing would fill the disk for every other user.
+   * lacks that much free space, because finding out by writing would fill the disk for all other programs too.
    */
   create(path: string, bytes: number): Promise<LogFile>;
 

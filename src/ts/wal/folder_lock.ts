@@ -1,8 +1,9 @@
 /**
- * An exclusive lock on a folder. The holder listens on a Unix socket inside it. The kernel closes the socket however
- * the process ends, so connecting to it distinguishes a holder from a stale file, even across containers. Each
- * contender binds its own name first and checks the other sockets afterwards, so of two simultaneous contenders at
- * least one sees the other. The native engine uses the same scheme (crates/wal/src/lock.rs).
+ * An exclusive lock on a folder. The holder listens on a Unix socket inside it. The kernel closes the socket when the
+ * process ends, even by a crash. A connection attempt therefore succeeds if the lock is held and is refused if the
+ * socket file is stale, even across containers. Each contender binds a socket with a random name first and checks the
+ * other sockets afterwards, so of two simultaneous contenders at least one sees the other. The native engine uses the
+ * same scheme (crates/wal/src/lock.rs).
  */
 import { randomBytes } from 'node:crypto';
 import { closeSync, constants, openSync } from 'node:fs';

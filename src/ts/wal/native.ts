@@ -48,7 +48,10 @@ export async function openNative(options: LogOptions): Promise<LogEngine> {
 /** Most entries read synchronously from the page cache. Longer ranges and uncached data are read on a worker thread. */
 const CACHED_ENTRIES_MAX = 1024;
 const LOCATION_FIELDS = 3;
-/** Most bytes that synchronous reads return per event loop callback. Each read counts as at least `READ_BYTES_MIN`. */
+/**
+ * Most bytes that synchronous reads return per event loop callback. Further results wait for a later callback, so that
+ * reads do not block the event loop. Each read counts as at least `READ_BYTES_MIN`.
+ */
 const CALLBACK_BYTES_MAX = 256 * 1024;
 const READ_BYTES_MIN = 1024;
 /**
@@ -58,7 +61,8 @@ const READ_BYTES_MIN = 1024;
 const WAITING_BYTES_MAX = 2 * 1024 * 1024;
 const EMPTY_SCRATCH = new Float64Array(1);
 /**
- * Interval for returning free heap memory to the OS. Records of all sizes fragment the heap, so it would keep growing.
+ * Interval for returning free heap memory to the OS. Records of all sizes fragment the heap, so without this the
+ * process would keep growing.
  */
 const RELEASE_MEMORY_MS = 10_000;
 
@@ -217,7 +221,8 @@ class NativeEngine implements LogEngine {
       throw fromNativeError(error);
     });
     await this.pending.whenEmpty();
-    // The addon references its callback until it is garbage-collected. That reference must not keep this engine alive.
+    // The addon references its callback until it is garbage-collected. The callback references `pending`, whose
+    // `onEmpty` references this engine. Reset `onEmpty`, so that the engine can be collected.
     this.pending.onEmpty = () => undefined;
   }
 
@@ -270,6 +275,7 @@ class NativeEngine implements LogEngine {
     buffered.clear();
   };
 
+  /** Keeps the process alive while appends are pending. `rest` allows it to exit again. */
   private hold(): void {
     if (this.held) return;
     this.held = true;

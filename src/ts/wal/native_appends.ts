@@ -1,7 +1,8 @@
 import type { LogRecord } from './engine.js';
 
 /**
- * Numbers per record: kind (plus LAST if it ends its append), group, instance, and a body descriptor. The descriptor is
+ * Each record takes this many numbers in `AppendBuffer.keys`: kind (plus LAST if it ends its append), group, instance,
+ * and a body descriptor. The descriptor is
  * -1 - length for a small body, and the number of parts for any other.
  */
 const FIELDS = 4;
@@ -9,7 +10,7 @@ const LAST = 16;
 /** Bodies up to this size are copied into one array, which is cheaper than passing each array to the addon. */
 const SMALL_BYTES_MAX = 1024;
 
-/** At these sizes the buffer is flushed before the turn ends, so that the writer thread can start on it. */
+/** At these sizes the buffer is flushed before the turn ends, so that the addon's writer thread can start on it. */
 const ITEMS_FULL = 512;
 const BYTES_FULL = 256 * 1024;
 /** Lower thresholds that apply while the writer thread is idle, so that both threads work in parallel. */
@@ -21,7 +22,7 @@ const SMALL_KEPT_MAX = 4 * BYTES_FULL;
 
 /**
  * Buffers the appends of one event loop turn in the layout that the addon reads (crates/wal/src/node_append.rs). A call
- * into the addon costs more than copying its data, so appends cross in batches.
+ * into the addon costs more than copying its data, so appends are passed to it in batches.
  */
 export class AppendBuffer {
   keys = new Float64Array(2 * ITEMS_FULL * FIELDS);
@@ -29,7 +30,7 @@ export class AppendBuffer {
   appends = 0;
   /** The small bodies, concatenated. */
   small = new Uint8Array(2 * BYTES_FULL);
-  /** Parts of the other bodies. */
+  /** The parts of the bodies that exceed `SMALL_BYTES_MAX`. */
   parts: Uint8Array[] = [];
   private small_bytes = 0;
   private part_bytes = 0;

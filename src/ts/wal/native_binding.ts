@@ -85,7 +85,7 @@ export interface NativeLog {
   /** Requests a notification when the log is idle. It arrives through `NativeCommitted`, in order with the commits. */
   settle(): void;
   stats(): NativeStats;
-  /** Writes the pending appends and the marks, and unlocks the folder. */
+  /** Writes the pending appends and the marks file, and unlocks the folder. */
   close(): Promise<void>;
 }
 
@@ -108,8 +108,8 @@ export interface NativeBinding {
   /**
    * Scans an Add request (crates/wal/src/node_add.rs). Returns the offset at which the envelope is malformed, or -1.
    * `result` receives: topic, store, queue, number of items, their total bytes, number of items of another topic,
-   * offset of a malformed item or -1, and both halves of the mask of the consumer groups that every item is addressed
-   * to.
+   * offset of a malformed item or -1, and the two 32-bit halves of the bit mask of the consumer groups that every item
+   * is addressed to.
    */
   scanAddRequestBody(body: Uint8Array, ownTopicId: number, result: Int32Array): number;
   /** zlib's CRC-32, continuing from the checksum `before`. */
@@ -136,7 +136,10 @@ export function loadNative(): Loaded {
   return loaded;
 }
 
-/** Returns the addon only if it is already loaded. For callers whose gain would not justify loading it. */
+/**
+ * Returns the addon only if it is already loaded. It is for callers that gain too little from the addon to justify
+ * loading it.
+ */
 export function nativeInUse(): NativeBinding | null {
   return loaded !== null && 'binding' in loaded ? loaded.binding : null;
 }

@@ -7,7 +7,10 @@ interface Pending {
   readonly bytes: number;
 }
 
-/** Tracks the appends and `settled` calls that the addon has not completed yet, and runs their callbacks in order. */
+/**
+ * Tracks the appends and `settled` calls (waits for the log to become idle) that the Rust addon has not completed yet,
+ * and runs their callbacks in order.
+ */
 export class PendingAppends {
   failure: PhxError | null = null;
   /** Bytes of the appends that are not durable yet. */
@@ -15,7 +18,7 @@ export class PendingAppends {
   low_on_space = false;
   /** Called when nothing is pending any more. */
   onEmpty: () => void = () => undefined;
-  /** Pending appends that the addon has received. The others are still in the `AppendBuffer`. */
+  /** The number of pending appends that the addon has received. The others are still in the `AppendBuffer`. */
   submitted = 0;
   private appends: Pending[] = [];
   /** Number of completed appends at the start of `appends`. */
@@ -39,7 +42,7 @@ export class PendingAppends {
     });
   }
 
-  /** The `NativeCommitted` callback. */
+  /** The addon calls this after each commit. `NativeCommitted` in native_binding.ts describes the arguments. */
   readonly committed = (
     appends: number,
     settled: number,

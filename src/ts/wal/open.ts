@@ -1,4 +1,4 @@
-/** Chooses the log engine. */
+/** Chooses the implementation of the write-ahead log: `native` (a Rust addon) or `portable` (TypeScript). */
 import type { LogEngine, LogOptions } from './engine.js';
 import { openNative } from './native.js';
 import { loadNative } from './native_binding.js';

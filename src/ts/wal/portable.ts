@@ -1,6 +1,10 @@
 /**
- * The portable engine, written in TypeScript; its parts are in portable/. It is used when the addon is unavailable, and
- * on simulated disks. Files, clock and timers are injected, so that simulations are deterministic.
+ * The portable engine, written in TypeScript; its parts are in portable/. It is used when the Rust addon is
+ * unavailable, and on simulated disks. Files, clock and timers are injected, so that simulations are deterministic.
+ *
+ * Records are appended to segment files, and a full segment is closed with a seal record. Background maintenance
+ * prepares the next segment file (the spare) and writes the marks file, which lists the segments and records how far
+ * the log is durable.
  */
 
 import { join } from 'node:path';
@@ -347,7 +351,7 @@ class PortableLog implements LogEngine, MaintainedLog {
       await file.writable.sync();
       this.syncs++;
     }
-    // Maintenance may have poisoned the log meanwhile. After that, nothing may be reported durable.
+    // A maintenance write may have failed meanwhile. After any failed write, no append may be reported durable.
     if (this.failure !== null) throw this.failure;
     this.written_bytes += blockBytes(batch.start, end);
     this.written = { segment: batch.segment, offset: end };
@@ -390,7 +394,7 @@ class PortableLog implements LogEngine, MaintainedLog {
       if (copied_from !== 0 && this.contents.segmentOf(kind, group, instance) !== copied_from) continue;
       const start = at + RECORD_HEADER_BYTES;
       const isState = kind === RecordKind.state;
-      // Buffer.alloc, because a pooled copy would keep its whole slab alive.
+      // Copy with Buffer.alloc. A copy from Node's buffer pool would keep the pool's whole slab in memory.
       const body = isState ? Buffer.alloc(body_bytes, batch.buffer.subarray(start, start + body_bytes)) : null;
       this.contents.put({ kind, group, instance, segment, offset: batch.start + at, body_bytes }, body);
     }

@@ -1,3 +1,4 @@
+// Runs the subcommands of `store_tool_main` against a store whose replicas run in this process.
 import { execFile } from 'node:child_process';
 import { readFileSync } from 'node:fs';
 import { join, resolve } from 'node:path';
@@ -36,7 +37,7 @@ function runProgram(
 }
 
 async function startThreeReplicas(t: ExecutionContext): Promise<{ cluster: StoreCluster; caller: Caller }> {
-  // Masters must not change: the lease is long enough for a busy machine, and leader balancing is held off.
+  // Masters must not change: the lease is long enough for a busy machine, and leader balancing is postponed.
   const topic = { store_paxos_master_lease: 5_000, ...NO_LEADER_BALANCING };
   const cluster = await StoreCluster.start(t, { replicas: 3, groups: 2, topic });
   return { cluster, caller: new Caller(t, cluster) };
@@ -135,7 +136,8 @@ test('reset-fences lets consumers without locks fetch again', async (t) => {
   t.is((await caller.get(4, NO_CURSOR, NO_CURSOR, { process_id: 1n })).items.length, 1);
 });
 
-// Serial, because a transfer has a short deadline, and the other tests start their stores in the same thread.
+// This test runs alone. A transfer has a short deadline, which it could miss while other tests start their stores on
+// the same event loop.
 test.serial('transfer-leadership and its alias hand-over move a group to another master', async (t) => {
   const { cluster } = await startThreeReplicas(t);
   const before = await masterOf(cluster, 0);

@@ -68,12 +68,16 @@ export async function closedLog(
   const folder = join(folderInMemory(t), 'log');
   const log = await open(t, 'portable', folder, { segment_bytes });
   for (const records of appends) await append(log, ...records);
+  // Wait for the log's background work, such as preparing the next segment file, so that the files are predictable.
   await log.settled();
   await log.close();
   return folder;
 }
 
-/** Like `closedLog`, but copies the files before closing. As after a kill, the high-water marks lag the records. */
+/**
+ * Like `closedLog`, but returns a copy of the files that is taken before the log is closed. As after a kill, the log's
+ * marks file, which records how far the log is durable, does not cover the last records yet.
+ */
 export async function killedLog(
   t: ExecutionContext,
   appends: LogRecord[][],
@@ -81,6 +85,7 @@ export async function killedLog(
 ): Promise<string> {
   const folder = join(folderInMemory(t), 'log');
   const log = await open(t, 'portable', folder, { segment_bytes });
+  // Let the background work that follows opening finish, so that no file is being created during the copy.
   await log.settled();
   for (const records of appends) await append(log, ...records);
   const killed = putFiles(join(folderInMemory(t), 'killed'), filesOf(folder));

@@ -1,5 +1,6 @@
-// `wal_tool repair` must treat a torn tail exactly as the log engine does on opening, and change nothing else. The
-// tests tear the last append at several offsets, open one copy of the log, repair another, and compare the two.
+// `wal_tool repair` must treat a torn tail (a last write that a crash left unfinished) exactly as the log engine does
+// on opening, and change nothing else. The tests tear the last append at several offsets, open one copy of the log,
+// repair another, and compare the two.
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import test, { type ExecutionContext } from 'ava';

@@ -19,9 +19,12 @@ import { append, entry, folderInMemory, open, state, temporaryFolder } from '../
 import { startWalTool } from './fixture.js';
 
 const ROUNDS = IS_FULL ? 20 : 1;
-/** Writing this many entries takes longer than one run of the tool, so each run finds some of them. */
+/**
+ * The writer truncates all but this many entries. Writing that many takes longer than one run of the tool, so some
+ * entries outlive each run.
+ */
 const RETAINED_ENTRIES = 2000;
-const IN_USE_NOTE = /a living process holds the folder \(lock-[0-9a-f]{16}\)/;
+const IN_USE_NOTE = /a running process has the log open \(lock-[0-9a-f]{16}\)/;
 
 test('reports no damage while a writer fills, deletes and recycles segments', async (t) => {
   const folder = join(temporaryFolder(t), 'log');

@@ -17,7 +17,7 @@ const log = await openLog({
   segment_bytes: Number(segment_bytes),
 });
 const OUTSTANDING = 64;
-/** Truncating this rarely makes several segments dead at once. */
+/** The number of appends between truncations. It is large enough for one truncation to free several segments. */
 const TRUNCATION_INTERVAL = 50;
 
 let number = Number(first);

@@ -1,6 +1,8 @@
 /**
- * Mutants for the crash exploration. Each wraps the simulated files to imitate a bug in the engine's order of calls or
- * in the file layer. The exploration must find all of them, or its passing would prove nothing.
+ * Deliberate bugs (mutants) for the crash exploration in explorer.ts. Each wraps the simulated files to imitate a bug
+ * in the engine's order of calls or in the file layer. The exploration must detect every mutant, which shows that it
+ * can detect real bugs. "The marks" are the log's marks file, which lists the segments and records how far the log is
+ * durable. A spare is the file that is prepared to become the next segment.
  */
 import { basename } from 'node:path';
 import type { LogFile, LogFiles } from '../../../src/ts/wal/files.js';

@@ -1,4 +1,7 @@
-/** Runs a workload, cuts the power at each of its file operations, and checks the disk images that can result. */
+/**
+ * Runs a workload, cuts the power at each of its file operations, and checks the disk images that can result. A crash
+ * point is one such operation, and an image is one possible content of the disk after the cut.
+ */
 
 import { errorMessage } from '../../../src/ts/errors.js';
 import { Random } from '../../sim/random.js';
@@ -23,7 +26,7 @@ export interface ExploreOptions {
   readonly second_images_max: number;
   /** Second crashes happen at every n-th crash point. */
   readonly second_crashes_every: number;
-  /** A mutant to apply to the workload or to the recovery. */
+  /** A deliberate bug to apply to the workload or to the recovery. */
   readonly broken?: BrokenFiles;
 }
 

@@ -28,7 +28,7 @@ export interface HarnessOptions {
   readonly onCrashPoint?: (point: CrashPoint) => void;
   /** Decides whether a file operation fails. */
   readonly failureOf?: SimFilesOptions['failureOf'];
-  /** Wraps the files in a mutant. */
+  /** Wraps the files in a layer with a deliberate bug (broken_files.ts). */
   readonly wrap?: (files: LogFiles) => LogFiles;
 }
 
@@ -127,7 +127,9 @@ export class Harness {
     checkFound(state, await readAll(this.log, state));
   }
 
-  /** Fires the timers for writing the marks and for retrying on a full disk. */
+  /**
+   * Fires the log's timers, which update its marks file (its record of the durable position) and retry on a full disk.
+   */
   passTime(): void {
     this.timers.runAll();
   }

@@ -1,6 +1,7 @@
 /**
  * The oracle of the crash tests. After a crash, a log must hold a prefix of the appends that includes every
- * acknowledged one. Truncated entries may or may not be present, but their bodies must have been appended.
+ * acknowledged one. Truncated entries may or may not be present, but one that is present must have a body that was
+ * really appended.
  */
 import { type LogEngine, type LogRecord, RecordKind } from '../../../src/ts/wal/engine.js';
 

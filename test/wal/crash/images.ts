@@ -1,6 +1,7 @@
 /**
- * Generates the disk images that a power cut can leave. An image keeps a subset of the pending operations: every subset
- * if there are few, otherwise random ones. The last kept write of each file is also torn in several ways.
+ * Generates the disk images that a power cut can leave. An image keeps a subset of the pending (unsynced) operations.
+ * If few are pending, every subset is generated; otherwise random subsets are. The last kept write of each file is also
+ * torn in several ways.
  */
 import type { Random } from '../../sim/random.js';
 import {

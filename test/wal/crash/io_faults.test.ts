@@ -1,6 +1,6 @@
-// A failed file operation must never cause a false acknowledgement. The log must report that it is poisoned or low on
-// space, and recovery must find every acknowledged append. One workload runs on the simulated disk for each combination
-// of operation, error code and occurrence.
+// A failed file operation must never cause a false acknowledgement. The log must report that it is poisoned (it refuses
+// all further appends) or low on space, and recovery must find every acknowledged append. One workload runs on the
+// simulated disk for each combination of operation, error code and occurrence.
 import test, { type ExecutionContext } from 'ava';
 import { assert, PhxError } from '../../../src/ts/errors.js';
 import { Random } from '../../sim/random.js';

@@ -47,7 +47,7 @@ test('the workloads succeed under random interleavings of file operations', asyn
 });
 
 for (const broken of BROKEN_FILES) {
-  test(`detects the mutant: ${broken.name}`, async (t) => {
+  test(`detects the injected bug: ${broken.name}`, async (t) => {
     const failures: string[] = [];
     for (const workload of WORKLOADS) {
       const options = {

@@ -1,4 +1,7 @@
-/** Runs the appender under strace, which fails a chosen system call or kills the process at it. */
+/**
+ * Runs appender.ts, a child process that appends to a log, under strace, which fails a chosen system call or kills the
+ * process at it.
+ */
 import { spawn, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
 import { readFileSync } from 'node:fs';
@@ -48,7 +51,7 @@ export interface AppenderOptions {
 
 /**
  * Runs the appender with one injected fault. strace counts calls per thread, so libuv's pool is limited to one thread.
- * The native engine's threads are counted separately, and the first to reach the count is hit.
+ * The native engine's threads are counted separately, and the fault hits the first thread that reaches the count.
  */
 export async function appendUnderStrace(
   { engine, folder, first, count, segment_bytes }: AppenderOptions,

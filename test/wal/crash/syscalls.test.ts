@@ -1,6 +1,6 @@
-// Acknowledged appends must survive a kill or a failure at any system call. strace kills the appender at the N-th call
-// of a kind, or fails that call. Both engines then check the log, and the next appender continues in the same folder.
-// The quick tier runs one engine with one N and one error per call.
+// Acknowledged appends must survive a kill or a failure at any system call. strace kills the appender (a child process
+// that appends to a log) at the N-th call of a kind, or fails that call. Both engines then check the log, and the next
+// appender continues in the same folder. The quick tier runs one engine with one N and one error per call.
 import { cpSync, existsSync } from 'node:fs';
 import { join } from 'node:path';
 import test, { type ExecutionContext } from 'ava';
@@ -31,7 +31,8 @@ const KINDS: readonly Kind[] = [
   { syscalls: ['fallocate'], errors: ['EIO', 'ENOSPC', 'EOPNOTSUPP'], only: 'native' },
   { syscalls: ['rename', 'renameat', 'renameat2'], errors: ['EIO', 'ENOSPC'] },
   { syscalls: ['unlink', 'unlinkat'], errors: ['EIO'] },
-  // Standard output and thread wake-ups also use `write`, so it is only a kill point and never fails.
+  // Standard output and thread wake-ups also use `write`, so the tests kill the process at this call but never make it
+  // fail.
   { syscalls: ['write'], errors: [] },
 ];
 

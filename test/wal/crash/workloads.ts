@@ -1,4 +1,7 @@
-/** The workloads of the crash exploration. */
+/**
+ * The scripts of log operations that explorer.ts interrupts with simulated power cuts. `settled` waits for background
+ * work, such as preparing the spare (the file of the next segment).
+ */
 import { assert } from '../../../src/ts/errors.js';
 import { entrySpec, type Harness, stateSpec } from './harness.js';
 
@@ -125,7 +128,7 @@ async function recover(harness: Harness): Promise<void> {
 }
 
 const ROTATION = ['create .seg.new', 'rename .seg.new', 'write .seg.new', 'write marks', 'syncFolder '];
-/** A segment is retired, and its file becomes the spare. */
+/** The file of a removed segment is kept for reuse, and later becomes the spare. */
 const REMOVAL = ['rename .seg', 'rename .seg.old'];
 
 /** All workloads. */

@@ -1,6 +1,6 @@
 // Both engines must read every format version, and write the newest one byte for byte. The golden logs are in
-// test/fixtures/log_v1 and log_v2, stored without their trailing zeros. The argument `--rewrite` regenerates the
-// newest.
+// test/fixtures/log_v1 and log_v2, stored without their trailing zeros. The argument `--rewrite` regenerates the golden
+// log of the newest version.
 import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -74,7 +74,10 @@ if (process.argv.includes('--rewrite')) {
   rmSync(parent, { recursive: true });
 }
 
-/** Returns the segments and the marks. The spare is omitted because it depends on timing. */
+/**
+ * Returns the segments and the marks file, which lists the segments and records how far the log is durable. The
+ * prepared next segment is omitted, because its existence depends on timing.
+ */
 function goldenFilesOf(folder: string): Map<string, Buffer> {
   const kept = [...filesOf(folder)].filter(([name]) => name.endsWith('.seg') || name === MARKS_NAME);
   return new Map(kept.map(([name, bytes]) => [name, withoutZeros(bytes)]));

@@ -1,4 +1,5 @@
-// The high-water marks distinguish damage from a torn tail, detect missing files, and are checksummed themselves. The
+// A log's marks file ("the marks") holds two checksummed copies of the list of segments and the durable position.
+// Recovery uses it to detect missing files, and to distinguish damage from a write that a crash left unfinished. The
 // tests modify the files of small logs and open them with both engines.
 import { rmSync, truncateSync } from 'node:fs';
 import { join } from 'node:path';
@@ -141,7 +142,8 @@ for (const engine of engines) {
     const log = await open(t, engine, folder, { segment_bytes: 8192 });
     const opened = filesOf(folder).get(MARKS_NAME) ?? Buffer.alloc(0);
     await log.close();
-    // Build a file with the "opened" stamp and a torn new copy.
+    // Build a file with a torn new copy and the "opened" stamp, which records that the log was reopened after the clean
+    // close.
     const torn = Buffer.from(closed);
     opened.copy(torn, OPENED_AT, OPENED_AT, OPENED_AT + 512);
     const other = readSlots(opened).findIndex((slot) => slot?.copy.clean === false);
@@ -152,7 +154,7 @@ for (const engine of engines) {
     t.deepEqual(again.recovery.corrupt, []);
     t.is((await entriesOf(again, 1)).length, 4);
     await again.close();
-    // The old stamp must not excuse a copy that is damaged after the next clean close.
+    // The stamp stays in the file, but a copy that is damaged after the next clean close must still be reported.
     const marks = filesOf(crashed).get(MARKS_NAME) ?? Buffer.alloc(0);
     marks[42] = (marks[42] ?? 0) ^ 1;
     const damaged = putFiles(join(folderInMemory(t), 'log'), new Map([...filesOf(crashed), [MARKS_NAME, marks]]));

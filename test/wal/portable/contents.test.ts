@@ -1,5 +1,6 @@
-// Every commit asks for dead and sparse segments, so the common case must not iterate over all segments. The tests
-// compare the answers with a full scan after random changes, and count the iterations.
+// After every commit, the log looks for segments with no live records (dead) or few (sparse), so the common case must
+// not iterate over all segments. The tests compare the answers with a full scan after random changes, and count the
+// iterations.
 import test from 'ava';
 import { RecordKind } from '../../../src/ts/wal/engine.js';
 import { RECORD_HEADER_BYTES, SEGMENT_HEADER_BYTES } from '../../../src/ts/wal/format/format.js';
@@ -74,18 +75,18 @@ test('does not iterate over the segments if none is dead or sparse', (t) => {
     contents.put({ kind: RecordKind.entry, group: 1, instance: id, segment: id, offset: 4096, body_bytes: 4056 }, null);
   }
   const values = contents.segments.values.bind(contents.segments);
-  let walks = 0;
+  let iterations = 0;
   contents.segments.values = () => {
-    walks++;
+    iterations++;
     return values();
   };
   t.deepEqual(contents.deadBefore(2000), []);
   t.is(contents.sparseBefore(2000, 0), null);
-  t.is(walks, 0);
+  t.is(iterations, 0);
   contents.truncate(1, 2);
   t.deepEqual(
     contents.deadBefore(2000).map(({ id }) => id),
     [1],
   );
-  t.is(walks, 1);
+  t.is(iterations, 1);
 });

@@ -12,7 +12,10 @@ import { Timers } from '../timers.js';
 const SEGMENT_BYTES = 8192;
 /** Mirrors the constant in segment_file.ts. */
 const SEALED_OPEN_MAX = 256;
-/** The newest segment, the spare, the marks, the folder, the lock, and a file that is being opened. */
+/**
+ * The other descriptors: the newest segment, the prepared next one, the marks file, the folder, the lock, and a file
+ * that is being opened.
+ */
 const OTHERS = 6;
 
 /** Counts this process's descriptors for the folder and the files in it. */
@@ -77,7 +80,7 @@ test('reports low space while descriptors are exhausted, and recovers afterwards
   await log.settled();
   t.false(log.low_on_space);
   await fill(log, 5, 9);
-  // A retired file that cannot be opened is kept for later.
+  // A removed segment's file that cannot be opened for reuse is kept, and is reused later.
   log.truncate(1, 7);
   await log.settled();
   files.open_max = files.open_files;

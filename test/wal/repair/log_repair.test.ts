@@ -51,7 +51,7 @@ function noise(length: number): Buffer {
   return Buffer.from(Array.from({ length }, (_, at) => 1 + ((at * 131) % 251)));
 }
 
-test('the syndrome identifies every single bit, and no pair of bits resembles one', (t) => {
+test('the checksum difference locates any single flipped bit, and never mistakes two flipped bits for one', (t) => {
   const message = noise(36);
   const checksum = crc32c(message);
   const wrong: string[] = [];
@@ -140,7 +140,7 @@ for (const engine of engines) {
     }
   });
 
-  test(`${engine}: corrects headers before the engine opens, so that an older promise cannot return`, async (t) => {
+  test(`${engine}: corrects headers before the engine opens, so that it never reads an older promise`, async (t) => {
     const folder = await twoSegments(t, engine);
     const path = join(folder, segmentName(2));
     writeFileSync(path, flipped(readFileSync(path), 8 * (SEGMENT_HEADER_BYTES + 440 + 4)));

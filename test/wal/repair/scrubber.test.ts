@@ -1,4 +1,5 @@
-// Tests the scrubber on the real files of an open log, with both engines. Timers and the record source are fakes.
+// Tests the scrubber, which rereads an open log in the background and repairs damage, on real files with both engines.
+// The timers and the source of replacement records are fakes. To cover a range is to overwrite it with a filler record.
 
 import { closeSync, openSync, readFileSync, writeSync } from 'node:fs';
 import { join } from 'node:path';
@@ -83,7 +84,7 @@ class ScrubFixture {
     await Promise.all(
       Array.from({ length: ENTRIES }, (_, index) => append(first, entry(1, index + 1, bodyOf(index + 1)))),
     );
-    // Reopen the log, so that the marks cover every record.
+    // Reopen the log, so that its marks file counts every record as durable. The scrubber checks only durable records.
     await first.close();
     return new ScrubFixture(folder, await open(t, engine, folder, OPTIONS), files);
   }

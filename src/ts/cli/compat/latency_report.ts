@@ -13,7 +13,10 @@ function percentile(sorted: readonly number[], share: number): string {
   return (sorted[Math.max(0, index)] ?? 0).toFixed(2);
 }
 
-/** Collects the statistics of one reporting period, and formats them like the C++ original's benchmark. */
+/**
+ * Collects the statistics of one reporting period, and formats them like the producer benchmark of the C++ original,
+ * WeChat's PhxQueue.
+ */
 export class LatencyReport {
   readonly #ret_counts = new Map<number, number>();
   readonly #bucket_counts: number[] = Array.from({ length: BUCKET_BOUNDS_MS.length + 1 }, () => 0);
@@ -33,7 +36,7 @@ export class LatencyReport {
     if (this.#samples_ms.length < SAMPLES_MAX) this.#samples_ms.push(latency_ms);
   }
 
-  /** Records the time that a routine slept between two calls. */
+  /** Records the time that a routine (one of the benchmark's concurrent enqueue loops) slept between two calls. */
   recordSleep(sleep_ms: number): void {
     this.#sleep_ms += sleep_ms;
   }

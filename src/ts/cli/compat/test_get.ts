@@ -60,7 +60,8 @@ async function run({ values }: Parsed<typeof COMMAND.options>): Promise<number> 
   if (addrs === undefined) throw new UsageError(`topic ${files.info.topic_name} has no store ${store_id}`);
   const queue = { topic_id: files.info.topic_id, store_id, queue_id };
 
-  // The connect timeout is fixed, because the first failure ends this tool and an adaptive one would never adapt.
+  // By default, the client adapts its connect timeout after a failed attempt. This tool exits at the first failure, so
+  // it sets a generous fixed timeout instead.
   const client = new RpcClient({ connect_timeout_ms: 1_000 });
   const store = new StoreClient(new MasterClient(client));
   const stop = new AbortController();

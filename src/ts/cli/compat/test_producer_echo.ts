@@ -1,7 +1,8 @@
 /**
- * `test_producer_echo_main`: enqueues one item, which the sample consumer prints.
+ * `test_producer_echo_main`: enqueues one item, which `consumer_main` prints if it runs its built-in sample handler.
  *
- * This folder holds the test programs of the C++ original. They keep its program names, short options and output.
+ * This folder holds the test programs of the C++ original, WeChat's PhxQueue. They keep its program names, short
+ * options and output.
  */
 import { randomInt } from 'node:crypto';
 import { CONSOLE_OUTPUT, defineCommand, runCommand } from '../../common/command_line.js';

@@ -1,4 +1,4 @@
-/** `test_selector_main`: prints the stores that a key is routed to. */
+/** `test_selector_main`: prints the stores to which a producer sends the items with a given ordering key (`uin`). */
 import { CONSOLE_OUTPUT, defineCommand, runCommand, UsageError } from '../../common/command_line.js';
 import { loadGlobalConfig, type StoreConfig } from '../../config/global_config.js';
 import { servesPub } from '../../config/topic.js';

@@ -9,7 +9,7 @@ export const EXIT_OK = 0;
 export const EXIT_FAILED = 1;
 /** The arguments or the configuration are invalid; the tool sent no request. */
 export const EXIT_USAGE = 2;
-/** The help row of `EXIT_USAGE`. */
+/** The description of `EXIT_USAGE` in the help text. */
 export const USAGE_EXIT_CODES = { [EXIT_USAGE]: 'The arguments or the configuration are invalid.' };
 
 /** The options that select the store. */
@@ -34,8 +34,9 @@ export interface Context<O extends Options> extends Parsed<O>, CommandOutput {
 }
 
 /**
- * Builds a subcommand from its table and its action. The action gets an open `Target`, which is closed afterwards.
- * Surplus positional arguments are ignored unless the table sets `arguments_max`, as commands that change data must.
+ * Builds a subcommand from `table` (its options and help text) and `action`. The action gets a `Target`, the selected
+ * store with an RPC client, which is closed afterwards. Surplus positional arguments are ignored unless the table sets
+ * `arguments_max`. A command that changes data must set it, so that a mistyped command fails.
  */
 export function defineSubcommand<const O extends Options>(
   table: Omit<Command<O>, 'usage_exit_code'>,

@@ -112,7 +112,7 @@ function summaryLine(dead_letter: StoredLetter): string {
   return `${letter_id} ${time.toISOString()} ${origin} attempts ${attempts}: ${reason}`;
 }
 
-/** 64-bit numbers are strings, because JSON parsers would round them. */
+/** Returns the fields that `--json` prints. 64-bit numbers are strings, because JSON parsers would round them. */
 function summaryJson(dead_letter: StoredLetter): object {
   const { letter_id, store_id, queue_id, cursor, time, consumer_group_id, pub_id, attempts, reason } = dead_letter;
   const origin = { letter_id: String(letter_id), store_id, queue_id, cursor: String(cursor) };

@@ -37,8 +37,9 @@ export interface ReplicaSet {
 }
 
 /**
- * Sends a request that each replica applies to the Paxos groups it leads, and prints `describe` of each response. The
- * calls run in parallel, so several frozen replicas cost only one timeout.
+ * Sends a request to all replicas, each of which applies it to the Paxos groups that it leads. Prints the lines that
+ * `describe` returns for each response. The calls run in parallel, so the timeouts of unresponsive replicas do not add
+ * up.
  */
 export async function callMasters<Response extends MasterResponse>(
   { client, addresses, print }: ReplicaSet,
@@ -56,7 +57,7 @@ export async function callMasters<Response extends MasterResponse>(
   }
   const responses = replies.flatMap(({ response }) => (typeof response === 'string' ? [] : [response]));
   const groups = responses.at(-1)?.groups ?? 0;
-  // Two replicas report the same group if its master changes between their calls.
+  // Count distinct groups, because two replicas report the same group if its master changes during the command.
   const reached = new Set(responses.flatMap(({ led_group_ids }) => led_group_ids)).size;
   const all_reached = groups > 0 && reached === groups;
   const advice = ': no master answered for the others; check "store_tool_main masters", then repeat the command';

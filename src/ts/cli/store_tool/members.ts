@@ -18,7 +18,10 @@ const SUCCESS_TEXT = {
 };
 
 const LIST_TIMEOUT_MS = 3_000;
-/** A replica starts changes only during the first 2 s of a call, but one of them may still wait for a slow majority. */
+/**
+ * A replica starts membership changes only during the first 2 s of a call. The timeout is much longer, because a change
+ * that has started may have to wait for a slow majority.
+ */
 const CHANGE_TIMEOUT_MS = 30_000;
 const POLL_INTERVAL_MS = 200;
 
@@ -76,7 +79,10 @@ export const MEMBERS_COMMAND = defineSubcommand(
   },
 );
 
-/** Accepts numbers beyond the configured replicas, because a member may already have been deleted from the file. */
+/**
+ * Accepts numbers beyond the configured replicas, because a member may already have been deleted from the configuration
+ * file.
+ */
 function parseReplica({ addresses, ids }: Target, text: string): number {
   const index = addresses.map(formatAddress).indexOf(text);
   if (index >= 0) return index + 1;
@@ -115,7 +121,7 @@ async function changeRole(target: Target, change: RoleChange, json: boolean, out
   let last_progress_ms = performance.now();
   for (;;) {
     const remaining_ms = last_progress_ms + timeout_ms - performance.now();
-    // The last round still needs time to learn why there is no progress.
+    // Even at the deadline, allow a call LIST_TIMEOUT_MS, because its replies explain why there is no progress.
     const call_timeout_ms = Math.min(CHANGE_TIMEOUT_MS, Math.max(LIST_TIMEOUT_MS, Math.ceil(remaining_ms)));
     const replies = await callMembers(target, DESIRED_ROLE[role], replica, call_timeout_ms);
     const { groups, done, changed, is_complete, refusals, delays } = summarizeRound(replies, change);
@@ -134,7 +140,9 @@ async function changeRole(target: Target, change: RoleChange, json: boolean, out
   }
 }
 
-/** Combines one round of replies. `delays` lists the reasons why the change is not complete yet. */
+/**
+ * Combines the replies of all replicas to one request. `delays` lists the reasons why the change is not complete yet.
+ */
 function summarizeRound(replies: readonly MembersReply[], { replica, role }: RoleChange) {
   const groups = newestGroups(replies).length;
   // Only the leader of a group reports an outcome for it.
@@ -144,8 +152,8 @@ function summarizeRound(replies: readonly MembersReply[], { replica, role }: Rol
   const done = new Set(withOutcome(OUTCOME.done).map(({ group_id }) => group_id)).size;
   const leaderless = groups - new Set(results.map(({ group_id }) => group_id)).size;
   // A new voter must also confirm that it is able to vote.
-  const own = replies.find((reply) => reply.replica === replica);
-  const not_ready_reason = role === 'voter' ? (own?.response?.obstacle ?? own?.reason ?? '') : '';
+  const subject_reply = replies.find((reply) => reply.replica === replica);
+  const not_ready_reason = role === 'voter' ? (subject_reply?.response?.obstacle ?? subject_reply?.reason ?? '') : '';
   return {
     groups,
     done,

@@ -26,7 +26,7 @@ interface ReplicaView {
   readonly state: string;
 }
 
-/** The membership of a store. `members list --json` prints it, so its keys and texts must not change. */
+/** The membership of a store. `members list --json` prints it, so its keys must not change. */
 export interface MembersView {
   /** The number of Paxos groups. */
   readonly groups: number;
@@ -92,7 +92,7 @@ function replicaProblem(reply: MembersReply | undefined): string {
   const { response, reason, replica } = reply;
   if (response === null) return `no answer: ${reason}`;
   if (response.place === replica) return response.obstacle;
-  return `it takes itself for replica ${response.place}: its configuration is another one`;
+  return `identifies itself as replica ${response.place}, so its configuration differs from that of this tool`;
 }
 
 /** Returns one line for each distinct difference that replicas see between their configuration and the membership. */
@@ -102,5 +102,5 @@ function configMismatches(replies: readonly MembersReply[]): string[] {
     if (response === null || response.mismatch === '') continue;
     reporters.set(response.mismatch, [...(reporters.get(response.mismatch) ?? []), replica]);
   }
-  return [...reporters].map(([text, replicas]) => `by the configuration of replica ${replicas.join(', ')}: ${text}`);
+  return [...reporters].map(([text, replicas]) => `configuration mismatch on replica ${replicas.join(', ')}: ${text}`);
 }

@@ -47,7 +47,8 @@ export const PEEK_COMMAND = defineSubcommand(
       }
       for (const item of page.items) print(values.json ? JSON.stringify(itemJson(item)) : itemText(item));
       remaining -= page.items.length;
-      // A page is also empty if all its items are for other groups. The queue ends where the cursor stops advancing.
+      // A page is also empty if all its items are for other consumer groups. The end of the queue is therefore detected
+      // by a cursor that stops advancing.
       if (page.next_cursor_id === cursor || page.next_cursor_id === WIRE_CURSOR_NONE) break;
       cursor = page.next_cursor_id;
     }
@@ -62,7 +63,10 @@ class QueueReader {
   readonly #target: Target;
   readonly #queue_id: number;
   readonly #consumer_group_id: number;
-  /** Set once the store has rejected a Get: the queue's master, and the group's last acknowledged cursor. */
+  /**
+   * Null until the store rejects a Get because the queue is not configured. It then holds the queue's master and the
+   * consumer group's last acknowledged cursor.
+   */
   #removed: { readonly master: Addr; readonly acknowledged: bigint } | null = null;
 
   constructor(target: Target, queue_id: number, consumer_group_id: number) {
@@ -71,7 +75,7 @@ class QueueReader {
     this.#consumer_group_id = consumer_group_id;
   }
 
-  /** Resolves to the group's items after `cursor`, or to the reason why they cannot be read. */
+  /** Resolves to the consumer group's items after `cursor`, or to the reason why they cannot be read. */
   async read(cursor: bigint, limit: number): Promise<Page | string> {
     if (this.#removed === null) {
       const replies = await this.#get(this.#request(cursor, limit));
@@ -118,7 +122,7 @@ class QueueReader {
       prev_cursor_id: WIRE_CURSOR_NONE,
       next_cursor_id,
       limit,
-      // A random read moves no cursor.
+      // In the protocol, `random` means random access: the store reads the items without moving any cursor.
       random: true,
       ...this.#target.ids,
     });

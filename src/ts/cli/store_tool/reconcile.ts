@@ -4,10 +4,13 @@ import { defineSubcommand, EXIT_FAILED, EXIT_OK, IGNORED_JSON_OPTION } from './c
 import { callJson, type ReplicaSet } from './json_call.js';
 import { type Client, formatAddress } from './replica_call.js';
 
-/** A replica did not answer, and the others found no difference. */
+/** The exit code if a replica did not answer and the others found no difference. */
 const EXIT_UNKNOWN = 3;
 
-/** `store_tool_main reconcile`: prints the reconciliation report of every replica. */
+/**
+ * `store_tool_main reconcile`: prints every replica's reconciliation report, which is the result of its continuous
+ * check that the delivered items equal the enqueued ones.
+ */
 export const RECONCILE_COMMAND = defineSubcommand(
   {
     name: 'reconcile',

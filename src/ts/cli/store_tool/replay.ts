@@ -3,7 +3,7 @@ import type { ReplayAnswer } from '../../store/replay/service.js';
 import { defineSubcommand, EXIT_FAILED, EXIT_OK, IGNORED_JSON_OPTION } from './command.js';
 import { callMasters, type ReplicaSet } from './json_call.js';
 
-/** A replica may need this long to find the starting cursors. */
+/** The timeout is long, because a replica has to search each queue for the cursor at which its replay starts. */
 const TIMEOUT_MS = 60_000;
 
 /** `store_tool_main replay`: rewinds consumer groups, or shows the progress of replays. */
@@ -63,7 +63,10 @@ export const REPLAY_COMMAND = defineSubcommand(
 
 /** The input of `replay`. */
 export interface ReplayOptions extends ReplicaSet {
-  /** An empty list selects all. Without `cursor` and `timestamp_s`, the request only reads the progress. */
+  /**
+   * An empty list of ids selects all consumer groups or all pubs. Without `cursor` and `timestamp_s`, the request only
+   * reads the progress.
+   */
   readonly request: {
     readonly cursor?: number | undefined;
     readonly timestamp_s?: number | undefined;

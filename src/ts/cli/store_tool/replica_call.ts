@@ -48,8 +48,8 @@ export async function callReplica(
   timeout_ms: number,
 ): Promise<Reply> {
   const address = formatAddress(addr);
-  const settled = new AbortController();
-  const { signal } = settled;
+  const call_ended = new AbortController();
+  const { signal } = call_ended;
   try {
     const call = client.call(addr, 'store', method, request, { timeout_ms, signal });
     const { result, body } = await Promise.race([call, rejectWhenFrozen(client, addr, method, signal)]);
@@ -61,7 +61,7 @@ export async function callReplica(
     if (!(error instanceof PhxError)) throw error;
     return { address, body: null, reason: error.message, result: null };
   } finally {
-    settled.abort();
+    call_ended.abort();
   }
 }
 
@@ -73,7 +73,8 @@ async function rejectWhenFrozen(client: Client, addr: Addr, method: string, sign
       await client.call(addr, 'store', 'PHXEcho', probe, { timeout_ms: PROBE_TIMEOUT_MS, signal });
     } catch (cause) {
       if (!(cause instanceof PhxError)) throw cause;
-      // A replica that is shutting down refuses new connections, but still finishes the call.
+      // A replica that is shutting down refuses the probe's connection, but still finishes the original call. Only a
+      // timeout therefore counts as frozen.
       if (cause.code !== 'RPC_TIMEOUT') continue;
       const problem = `${formatAddress(addr)} has not responded for ${PROBE_TIMEOUT_MS} ms`;
       throw new PhxError('RPC_TIMEOUT', `${problem}; it may still carry out ${method} when it resumes`, { cause });

@@ -1,4 +1,7 @@
-/** Fetches the status pages of all replicas of a store, and combines them into one view. */
+/**
+ * Fetches the status page (the JSON document of `/status`) from every replica of a store, and combines them into one
+ * view.
+ */
 import { PhxError } from '../../errors.js';
 import { decode, encode } from '../../protocol/messages.js';
 import type { Target } from './target.js';

@@ -70,7 +70,7 @@ export const TRANSFER_LEADERSHIP_COMMAND = defineSubcommand(
       printError(`not transferred: ${groupList(failed)}: ${advice}`);
     }
     for (const line of errors) printError(line);
-    // Only the master has to answer. With --from alone, a replica that leads nothing also counts as a success.
+    // Only the master has to answer. With --from alone, the command also succeeds if that replica leads no group.
     const is_done = transferred.length > 0 || (group === null && errors.length === 0);
     return is_done && failed.length === 0 ? EXIT_OK : EXIT_FAILED;
   },

@@ -1,7 +1,10 @@
 import { printUpgradeResult, UPGRADE_OPTIONS, upgrade } from '../upgrade.js';
 import { defineSubcommand, EXIT_FAILED, EXIT_OK } from './command.js';
 
-/** `store_tool_main upgrade`: raises the feature level of a store. */
+/**
+ * `store_tool_main upgrade`: raises the feature level of a store, the version number that determines which commands its
+ * log may contain.
+ */
 export const UPGRADE_COMMAND = defineSubcommand(
   {
     name: 'upgrade',

@@ -13,11 +13,11 @@ import type { ProgressLine } from './progress.js';
 
 /** The command succeeded. */
 export const EXIT_OK = 0;
-/** The log has damage or a torn tail. */
+/** The log has damage or a torn tail (a last write that a crash left unfinished). */
 export const EXIT_PROBLEMS = 1;
 /** The command could not run. */
 export const EXIT_ERROR = 2;
-/** The help row of `EXIT_ERROR`. */
+/** The description of `EXIT_ERROR` in the help text. */
 export const ERROR_EXIT_CODES = { [EXIT_ERROR]: 'The arguments are invalid, or the folder cannot be read.' };
 
 /** The output channels of a subcommand. Results go to `output`. */
@@ -32,7 +32,10 @@ export interface Subcommand extends Command {
   run(args: readonly string[], tools: Tools): Promise<number>;
 }
 
-/** Builds a subcommand from its table and its action. Every subcommand takes one positional argument, the folder. */
+/**
+ * Builds a subcommand from `table` (its options and help text) and `action`. Every subcommand takes one positional
+ * argument, the folder.
+ */
 export function defineSubcommand<const O extends Options>(
   table: Omit<Command<O>, 'usage_exit_code'>,
   action: (path: string, values: Parsed<O>['values'], tools: Tools) => Promise<number>,

@@ -82,7 +82,7 @@ export const DUMP_COMMAND = defineSubcommand(
 async function dumpSegment(segment: LoadedSegment, options: DumpOptions, output: BufferedOutput): Promise<void> {
   const { id, bytes, seed, scan } = segment;
   const damaged = new Set(scan.corrupt.map(({ offset }) => offset));
-  // A gap is damage without a record header. It has no key, so no filter can match it.
+  // A gap is damage without a record header. It has no group or instance, so no filter can match it.
   const gaps = isUnfiltered(options)
     ? scan.corrupt.filter(({ fault }) => fault === 'header' || fault === 'no seal')
     : [];
@@ -117,7 +117,10 @@ function isUnfiltered({ kind, group, from, through }: DumpOptions): boolean {
   return kind === 'all' && group === null && from === 0 && through === Number.MAX_SAFE_INTEGER;
 }
 
-/** Entry records and state records have a key (group and instance); seals and marks do not. */
+/**
+ * Entry records and state records have a key (group and instance); the other kinds do not. A seal ends a full segment,
+ * and a "mark" record is a filler that readers skip.
+ */
 function hasKey({ kind }: RecordHeader): boolean {
   return kind === RecordKind.entry || kind === RecordKind.state;
 }

@@ -13,7 +13,8 @@ import type { DeliveryMark } from '../../store/reconciliation/consumer_ledger.js
 import { CommandKind, commandError, decodeCommand } from '../../store/state/command.js';
 
 /**
- * Decodes the body of an entry record or a state record. A part that cannot be decoded becomes `{ unknown: reason }`.
+ * Decodes the body of an entry record (an accepted Paxos value) or a state record (an acceptor's promise, or the
+ * longest lease that it has granted). A part that cannot be decoded becomes `{ unknown: reason }`.
  */
 export function explain(kind: string, instance: number, body: Uint8Array): unknown {
   return orUnknown(() => (kind === 'state' ? explainState(instance, body) : explainEntry(instance, body)));
@@ -28,12 +29,13 @@ function explainState(slot: number, body: Uint8Array): unknown {
 
 function explainEntry(instance: number, body: Uint8Array): unknown {
   const { ballot, chosen_through, value } = entryOf(instance, body);
-  if (!Number.isSafeInteger(ballot) || !Number.isSafeInteger(chosen_through)) return { unknown: 'no entry of a store' };
+  if (!Number.isSafeInteger(ballot) || !Number.isSafeInteger(chosen_through))
+    return { unknown: 'not in the format of a Paxos entry' };
   return { ballot: explainBallot(ballot), chosen_through, value: orUnknown(() => explainValue(value)) };
 }
 
 function explainValue(value: Uint8Array): unknown {
-  if (!isAcceptable(value)) return { unknown: `${value.length} bytes that no release writes as a value` };
+  if (!isAcceptable(value)) return { unknown: `${value.length} bytes that are not a valid Paxos value` };
   const origin = explainBallot(originOf(value));
   const membership = membershipOf(value);
   if (membership !== null) {
@@ -110,6 +112,7 @@ function explainCommand(bytes: Uint8Array): unknown {
   }
 }
 
+/** Decodes a consumer group's reconciliation data up to a cursor. `a` and `b` are the digest of its items. */
 function explainMark({ epoch, cursor, items, a, b, counters }: DeliveryMark): unknown {
   const {
     delivered,

@@ -7,7 +7,7 @@ import { scanLog } from './log_scan.js';
 import type { ProgressLine } from './progress.js';
 import { isLogFile, type MarksFile, WalFolder } from './wal_folder.js';
 
-/** The table of groups shows at most this many holes for each. */
+/** The table shows at most this many holes (ranges of missing instances) for each Paxos group. */
 const HOLES_SHOWN_MAX = 3;
 
 /** `wal_tool inspect`: summarizes the contents of a log. */
@@ -80,6 +80,10 @@ function sum<Key extends string>(rows: readonly Record<NoInfer<Key>, number>[], 
   return rows.reduce((total, row) => total + row[key], 0);
 }
 
+/**
+ * Describes the log's marks file, which lists the segments and records how far the log is durable. It holds two copies
+ * of this data.
+ */
 function marksReport({ size_bytes, slots, newest }: MarksFile) {
   const copies = slots.map(({ state, copy }) => {
     if (copy === null) return { state, newest: false };

@@ -4,7 +4,7 @@ import type { ScannedRecord } from '../../wal/format/segment_scan.js';
 import { EntryIndex } from '../../wal/portable/entry_index.js';
 import { StateTable } from '../../wal/portable/state_table.js';
 
-/** The most holes that are listed for one group. */
+/** The most holes (ranges of missing instances) that are listed for one Paxos group. */
 const HOLES_MAX = 100;
 
 /** The record counts of one segment. `inspect --json` prints these keys. */
@@ -28,7 +28,7 @@ export interface GroupSummary {
   readonly missing: number;
   /** The first `HOLES_MAX` ranges of missing instances. */
   readonly holes: readonly { readonly first: number; readonly last: number }[];
-  /** The slots of the group's state records, in ascending order. */
+  /** The slot numbers of the group's state records (such as its Paxos promise), in ascending order. */
   readonly states: readonly number[];
 }
 

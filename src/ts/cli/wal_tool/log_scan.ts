@@ -1,6 +1,9 @@
 /**
- * Scans a whole log and collects its problems. `verify --json` and `inspect --json` print the objects and the sentences
- * of this file, so their keys and wording must not change.
+ * Scans a whole log and collects its problems. `verify --json` and `inspect --json` print the objects of this file, so
+ * their keys and enumerated values must not change.
+ *
+ * A log consists of segment files and a marks file, which lists the segments and records how far the log is durable.
+ * The marks file holds two copies of this data. A full segment ends with a seal record.
  */
 import { FORMAT_VERSION, segmentName, segmentOfSpareName } from '../../wal/format/format.js';
 import { UNFINISHED_MARKS_NAME } from '../../wal/format/marks.js';
@@ -46,10 +49,10 @@ interface LogScan {
 
 const FAULT_TEXT: Readonly<Record<Fault, string>> = {
   header: 'no readable record header',
-  link: 'does not link to the record before it: something between is missing or replaced',
-  length: 'the record reaches beyond the end of the file',
+  link: "the record does not carry its predecessor's checksum: an earlier record is missing or was replaced",
+  length: 'the record extends beyond the end of the file',
   body: 'the body does not match its checksum',
-  padding: 'the padding behind the body is not zero',
+  padding: 'the padding after the body is not zero',
   'no seal': 'the segment ends without a seal: records are missing',
 };
 
@@ -84,7 +87,7 @@ export async function scanLog(
     segments.push(summarize(folder, segment, records));
     const { header, bytes } = segment;
     if (header !== null && header.version >= FORMAT_VERSION && header.segment_bytes !== bytes.length) {
-      notes.push(`${segmentName(id)} has ${bytes.length} bytes, and was made with ${header.segment_bytes}`);
+      notes.push(`${segmentName(id)} has ${bytes.length} bytes, but was created with ${header.segment_bytes}`);
     }
     progress.advance(index + 1, ids.length, bytes.length);
   }
@@ -102,12 +105,12 @@ export async function scanLog(
 
 /** Returns the note for a log that a running process has open. */
 export function inUseNote({ holder }: WalFolder): string {
-  return `a living process holds the folder (${holder}): its tail may move while it is read`;
+  return `a running process has the log open (${holder}), so the log may change while it is read`;
 }
 
 /** Returns the note for a segment that the running process deleted before the tool could read it. */
 export function removedNote(id: number): string {
-  return `${segmentName(id)} was removed by the running process meanwhile`;
+  return `${segmentName(id)} was deleted by the running process before it could be read`;
 }
 
 /** Formats a problem as one line. */
@@ -129,31 +132,29 @@ function corruption(segment: number | null, what: string): Problem {
 function folderProblems(folder: WalFolder): Problem[] {
   const problems = marksProblems(folder).map((text) => corruption(null, text));
   for (const id of folder.segments.missing) {
-    problems.push(corruption(id, `${segmentName(id)} is missing: the high-water marks list it`));
+    problems.push(corruption(id, `${segmentName(id)} is missing, although the marks file lists it`));
   }
   if (folder.identity === null) {
-    problems.push(corruption(null, 'nothing readable says whose log this is: its records cannot be read'));
+    problems.push(corruption(null, 'no file has a readable log identity, so the records cannot be verified'));
   }
   return problems;
 }
 
-/** Checks the high-water marks. They list the segments and the durable end; without them, lost data is undetectable. */
+/** Checks the marks file. Without it, a missing segment or a truncated log cannot be detected. */
 function marksProblems({ marks, headers, identity }: WalFolder): string[] {
   if (marks === null) {
     // A log of format version 1 has no marks file.
     const version = Math.max(0, ...[...headers.values()].map((header) => header?.version ?? FORMAT_VERSION));
-    return version < FORMAT_VERSION ? [] : ['the file of high-water marks is missing: nobody can tell what else is'];
+    return version < FORMAT_VERSION ? [] : ['the marks file is missing, so lost data cannot be detected'];
   }
-  if (marks.newest === null) return ['no copy of the high-water marks can be read: nobody can tell what is missing'];
+  if (marks.newest === null) return ['both copies in the marks file are unreadable, so lost data cannot be detected'];
   const texts = marks.slots.flatMap(({ copy }, index) =>
-    copy !== null || marks.may_be_torn
-      ? []
-      : [`copy ${index} of the high-water marks cannot be read; the other one serves`],
+    copy !== null || marks.may_be_torn ? [] : [`copy ${index} in the marks file is unreadable; the other copy is used`],
   );
-  if (marks.newest.lost) texts.push('the high-water marks were lost before: nobody can tell what else is');
+  if (marks.newest.lost) texts.push('the marks file was lost earlier, so data may have been lost undetected');
   for (const slot of marks.slots) {
     if (slot.identity === null || identity === null || slot.identity.equals(identity)) continue;
-    texts.push(`a copy of the high-water marks belongs to another log, of identity ${slot.identity.toString('hex')}`);
+    texts.push(`a copy in the marks file belongs to another log, with identity ${slot.identity.toString('hex')}`);
   }
   return texts;
 }
@@ -162,16 +163,17 @@ function folderNotes(folder: WalFolder): string[] {
   const { holder, marks, names, segments, headers, identity } = folder;
   const notes = holder === null ? [] : [inUseNote(folder)];
   if (marks?.may_be_torn && marks.slots.some(({ state }) => state === 'unreadable')) {
-    notes.push('one copy of the high-water marks is unfinished, as a crash may leave it; the other one serves');
+    notes.push('one copy in the marks file is incomplete, which is normal after a crash; the other copy is used');
   }
-  for (const id of segments.removed) notes.push(`${segmentName(id)} is no longer part of the log; opening removes it`);
+  for (const id of segments.removed)
+    notes.push(`${segmentName(id)} is no longer part of the log; the store deletes it at startup`);
   if (names.includes(UNFINISHED_MARKS_NAME)) {
-    notes.push(`${UNFINISHED_MARKS_NAME} was never finished; opening removes it`);
+    notes.push(`${UNFINISHED_MARKS_NAME} is incomplete; the store deletes it at startup`);
   }
   for (const [name, header] of headers) {
     // A running process may be preparing a spare segment right now.
     if (segmentOfSpareName(name) === null || holder !== null) continue;
-    if (header === null) notes.push(`${name} is unfinished; opening removes it`);
+    if (header === null) notes.push(`${name} is incomplete; the store deletes it at startup`);
     else if (identity !== null && !header.identity.equals(identity)) notes.push(`${name} belongs to another log`);
   }
   return notes;
@@ -180,18 +182,21 @@ function folderNotes(folder: WalFolder): string[] {
 function headerProblems(folder: WalFolder, { id, header }: LoadedSegment): Problem[] {
   if (header === null) return [corruption(id, 'the header of the segment is damaged')];
   if (header.segment !== id) {
-    return [corruption(id, `the header is that of segment ${header.segment}: the file was exchanged or renamed`)];
+    return [corruption(id, `the header belongs to segment ${header.segment}: the file was swapped or renamed`)];
   }
   if (folder.identity === null || header.identity.equals(folder.identity)) return [];
-  return [corruption(id, `the segment belongs to another log, of identity ${header.identity.toString('hex')}`)];
+  return [corruption(id, `the segment belongs to another log, with identity ${header.identity.toString('hex')}`)];
 }
 
-/** While a process has the log open, an incomplete tail is a write in flight. It goes into `notes` instead. */
+/**
+ * While a process has the log open, an incomplete tail is a write in flight. It is then added to `notes` and is not a
+ * problem.
+ */
 function recordProblems(folder: WalFolder, { id, scan }: LoadedSegment, notes: string[]): Problem[] {
   const problems = scan.corrupt.map((location) => problemAt('corruption', location, FAULT_TEXT[location.fault]));
   if (scan.torn_bytes === 0 || scan.torn === null) return problems;
   if (folder.holder !== null) {
-    notes.push(`segment ${id} offset ${scan.end}: a write is under way`);
+    notes.push(`segment ${id} offset ${scan.end}: the running process is still writing here`);
     return problems;
   }
   const { fault, offset } = scan.torn;

@@ -8,7 +8,7 @@ import { defineSubcommand, EXIT_ERROR, EXIT_OK, EXIT_PROBLEMS, type Tools } from
 import { describeProblem, type SegmentSummary, scanLog } from './log_scan.js';
 import { WalFolder } from './wal_folder.js';
 
-/** `wal_tool repair`: erases a torn tail, as the store does at startup. */
+/** `wal_tool repair`: erases a torn tail (a last write that a crash left unfinished), as the store does at startup. */
 export const REPAIR_COMMAND = defineSubcommand(
   {
     name: 'repair',
@@ -29,7 +29,7 @@ export const REPAIR_COMMAND = defineSubcommand(
     const folder = await WalFolder.open(path);
     const lock = write ? await lockFolder(folder.path) : null;
     try {
-      // The files may have changed before the lock was taken.
+      // List the files again, because they may have changed before the lock was taken.
       const current = write ? await WalFolder.open(path, { holds_lock: true }) : folder;
       return (await repair(current, write, tools)) === 0 ? EXIT_OK : EXIT_PROBLEMS;
     } finally {
@@ -55,7 +55,9 @@ async function repair(folder: WalFolder, write: boolean, { output, progress }: T
   }
   const range = `${torn.torn_bytes} bytes of ${segmentName(torn.id)} from offset ${torn.end}`;
   if (!write) {
-    await output.line(folder.holder === null ? `would erase ${range}: add --write` : `being written: ${range}`);
+    await output.line(
+      folder.holder === null ? `would erase ${range}: add --write` : `a running process is still writing ${range}`,
+    );
     return problems.length;
   }
   await eraseTail(folder, torn);

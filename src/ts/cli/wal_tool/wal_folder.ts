@@ -1,3 +1,7 @@
+/**
+ * Read-only access to a log folder. A log consists of segment files and a marks file, which lists the segments and
+ * records how far the log is durable. A spare segment is a file that is prepared to become the next segment.
+ */
 import { readdir, stat } from 'node:fs/promises';
 import { join } from 'node:path';
 import { UsageError } from '../../common/command_line.js';
@@ -33,7 +37,9 @@ const LISTINGS_MAX = 5;
 /** The most times that the newest segment of a running store is read to tell damage from a write in flight. */
 const READS_MAX = 5;
 
-/** One of the two slots in the marks file, each of which holds a copy of the high-water marks. */
+/**
+ * One of the two slots in the marks file, each of which holds a copy of the file's data. They are written alternately.
+ */
 interface MarksSlot {
   /** `sound` means valid. `inspect --json` prints these words. */
   readonly state: 'sound' | 'blank' | 'unreadable';
@@ -87,7 +93,7 @@ export class WalFolder {
   readonly segments: SegmentList;
   /** The headers of the segments and the spare segments, by file name. A damaged header is null. */
   readonly headers: ReadonlyMap<string, SegmentHeader | null>;
-  /** The log's identity, from the marks or else from a segment header. Null if neither is readable. */
+  /** The log's identity, from the marks file or else from a segment header. Null if neither is readable. */
   readonly identity: Buffer | null;
   readonly #openFile: OpenFile;
   #buffer = Buffer.alloc(0);
@@ -112,8 +118,8 @@ export class WalFolder {
   static async open(path: string, { holds_lock = false, openFile = openToRead }: OpenOptions = {}): Promise<WalFolder> {
     const folder = await findLogFolder(path);
     let listing = await list(folder, holds_lock, openFile);
-    // A running store may delete a segment after the marks were read. The segment then seems to be missing, until the
-    // next listing reads the updated marks.
+    // A running store may delete a segment after the marks file was read. The segment then seems to be missing, until
+    // the next listing reads the updated marks file.
     for (let n = 1; n < LISTINGS_MAX && listing.holder !== null && listing.segments.missing.length > 0; n++) {
       listing = await list(folder, holds_lock, openFile);
     }
@@ -186,8 +192,8 @@ export class WalFolder {
         throw new PhxError('LOG_CORRUPT', `${path} exceeds the segment limit of 1 GiB`);
       if (this.#buffer.length < size_bytes) this.#buffer = Buffer.from(new ArrayBuffer(size_bytes));
       const filled = await file.read(this.#buffer.subarray(0, size_bytes), 0);
-      // The store recycles a file by renaming it, and never reuses a name. If the name still exists, the bytes are
-      // therefore those of this segment.
+      // The store recycles a file by renaming it, and never reuses a name. If the name still exists, the file was not
+      // recycled during the read, so the bytes belong to this segment.
       return (await nullIfMissing(stat(path))) === null ? null : this.#buffer.subarray(0, filled);
     } finally {
       await file.close();
@@ -195,7 +201,7 @@ export class WalFolder {
   }
 }
 
-/** Returns whether a file name is that of a segment or of the marks. */
+/** Returns whether a file name is that of a segment or of the marks file. */
 export function isLogFile(name: string): boolean {
   const segment = segmentOfName(name) ?? segmentOfSpareName(name) ?? segmentOfRetiredName(name);
   return segment !== null || name === MARKS_NAME || name === UNFINISHED_MARKS_NAME;

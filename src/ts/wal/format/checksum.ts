@@ -2,7 +2,7 @@
 import { crc32 as portableCrc32 } from 'node:zlib';
 import { nativeInUse } from '../native_binding.js';
 
-/** From this size on, the addon is faster than zlib, by up to seven times. */
+/** From this size on, the Rust addon is faster than zlib, by up to seven times. */
 const NATIVE_BYTES_MIN = 512;
 
 /** Computes the CRC-32 of `bytes`. Pass the checksum of the preceding bytes as `before` to continue it. */

@@ -73,7 +73,10 @@ export function crc32cU32(value: number, crc: number): number {
 const INDEX_BY_TOP_BYTE = new Uint8Array(256);
 for (let byte = 0; byte < 256; byte++) INDEX_BY_TOP_BYTE[(TABLE[byte] ?? 0) >>> 24] = byte;
 
-/** Takes the XOR of two checksums whose messages end with the same byte, and returns their XOR before that byte. */
+/**
+ * Undoes one byte of the CRC computation. `difference` is the XOR of the checksums of two messages that end with the
+ * same byte. Returns the XOR of their checksums without that byte.
+ */
 export function crc32cRewind(difference: number): number {
   const index = INDEX_BY_TOP_BYTE[difference >>> 24] ?? 0;
   return ((difference ^ (TABLE[index] ?? 0)) << 8) | index;

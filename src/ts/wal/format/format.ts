@@ -42,7 +42,10 @@ const GROUP_MAX = 0xffff_ffff;
 export const EngineKind = {
   /** The last record of a full segment. The bytes after it are meaningless. */
   seal: 3,
-  /** Has no key, and readers skip it. Version 1 wrote one at a clean close; a repair writes one over a hole. */
+  /**
+   * A filler record, unrelated to the marks file. It has no key, and readers skip it. A repair writes a filler over a
+   * range of lost records, and logs of format version 1 have one for each clean close.
+   */
   mark: 4,
 } as const;
 
@@ -72,7 +75,7 @@ export function emptyHeader(): RecordHeader {
   return { kind: 0, flags: 0, group: 0, instance: 0, body_bytes: 0, batch: 0, link: 0, body_crc: 0, header_crc: 0 };
 }
 
-/** Asserts that a record's key is within the limits of the format. */
+/** Asserts that a record's key (kind, Paxos group, instance) is within the limits of the format. */
 export function checkKey(kind: number, group: number, instance: number): void {
   assert(kind === RecordKind.entry || kind === RecordKind.state, 'kind is entry or state');
   assert(Number.isSafeInteger(group) && group >= 0 && group <= GROUP_MAX, 'group is an integer from 0 to 2^32 - 1');

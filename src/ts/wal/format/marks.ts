@@ -1,7 +1,8 @@
 /**
- * The high-water marks file records which segments must exist and how far the log is durable. Recovery uses it to
- * distinguish a torn tail from damage in the last batch, and to detect missing segment files. The file holds two
- * copies, which are written alternately (docs/on-disk-format.md).
+ * The marks file ("high-water marks" in the docs) records which segments must exist and how far the log is durable on
+ * this disk. It has nothing to do with replication. Recovery uses it to distinguish a torn tail (a last write that a
+ * crash left unfinished) from damage to durable data, and to detect missing segment files. The file holds two copies,
+ * which are written alternately (docs/on-disk-format.md).
  */
 import { join } from 'node:path';
 import { assert } from '../../errors.js';
@@ -13,7 +14,7 @@ export const MARKS_NAME = 'marks';
 /** Name of the file until its first copy is durable. */
 export const UNFINISHED_MARKS_NAME = 'marks.new';
 
-/** The maximum number of segments that the marks can list, and hence that a log can have. */
+/** The maximum number of segments that the file can list, and hence that a log can have. */
 export const SEGMENTS_MAX = 16_000;
 
 const SLOTS = 2;
@@ -26,7 +27,10 @@ const MAGIC = Buffer.from('PHXQMRK\n', 'latin1');
 const FLAG_CLEAN = 1;
 const FLAG_LOST = 2;
 
-/** Offset of the "opened" stamp. It follows the first copy and lies within one sector, so a crash cannot tear it. */
+/**
+ * Offset of the "opened" stamp, which records that the log was reopened after a clean close. The stamp follows the
+ * first copy and lies within one sector, so a crash cannot tear it.
+ */
 export const OPENED_AT = SLOT_BYTES - 512;
 const OPENED_BYTES = 20;
 const OPENED_MAGIC = Buffer.from('PHXQOPN\n', 'latin1');
@@ -37,7 +41,7 @@ export interface LogPosition {
   readonly offset: number;
 }
 
-/** The content of the marks. */
+/** The data that the marks file stores. */
 export interface MarksRecord {
   /** All records before it are durable. */
   readonly durable: LogPosition;
@@ -45,7 +49,7 @@ export interface MarksRecord {
   readonly segments: readonly number[];
   /** Written by a clean close. */
   readonly clean: boolean;
-  /** The marks were missing or unreadable at some point, so segments may have been lost undetected. */
+  /** The marks file was missing or unreadable at some point, so segments may have been lost undetected. */
   readonly lost: boolean;
 }
 
@@ -130,7 +134,8 @@ export class Marks {
   /** Writes and syncs the next copy. Calls must not overlap. */
   async write(record: MarksRecord): Promise<void> {
     if (this.was_clean) {
-      // A clean copy is about to be overwritten. The stamp shows recovery that a torn copy is not damage.
+      // A clean copy is about to be overwritten. After a clean close, recovery counts an unreadable copy as damage.
+      // Write the stamp first, so that recovery tolerates a copy that a crash tears from here on.
       await this.file.write([encodeOpened(this.sequence)], OPENED_AT);
       await this.file.sync();
       this.was_clean = false;

@@ -1,4 +1,7 @@
-/** Determines the segments of a log from its file names and its high-water marks. */
+/**
+ * Determines the segments of a log from its file names and its marks file, which lists the segments and records how far
+ * the log is durable.
+ */
 import { segmentOfName } from './format.js';
 import type { MarksRecord } from './marks.js';
 
@@ -8,11 +11,11 @@ export interface SegmentList {
   readonly ids: readonly number[];
   /** Files left over from an interrupted removal. They are not part of the log. */
   readonly removed: readonly number[];
-  /** Segments that the marks list but whose files do not exist. */
+  /** Segments that the marks file lists but whose files do not exist. */
   readonly missing: readonly number[];
 }
 
-/** Compares the file names in a log folder with the segments that the marks list. */
+/** Compares the file names in a log folder with the segments that the marks file lists. */
 export function listSegments(names: readonly string[], record: MarksRecord | null): SegmentList {
   const found = names.map(segmentOfName).filter((id) => id !== null);
   const listed = new Set(record?.segments ?? []);

@@ -1,10 +1,12 @@
 /**
- * Scans one segment file for its records and its end, and classifies invalid bytes as a torn tail or as corruption.
+ * Scans one segment file for its records and its end, and classifies invalid bytes as a torn tail (a last write that a
+ * crash left unfinished) or as corruption.
  *
- * A batch is written only after the previous batch is durable. An invalid record is therefore corruption if a later
- * record belongs to a batch that began after it (the header's `batch` field), if the high-water marks cover it, or if
- * the segment is not the newest. Otherwise it lies in the last batch, which may never have become durable. It is then a
- * torn tail, and is discarded together with everything after it.
+ * A batch is the set of records that share one write and one sync. It is written only after the previous batch is
+ * durable. An invalid record is therefore corruption if a later record belongs to a batch that began after it (the
+ * header's `batch` field), if the log's marks file records it as durable, or if the segment is not the newest.
+ * Otherwise it lies in the last batch, which may never have become durable. It is then a torn tail, and is discarded
+ * together with everything after it.
  */
 
 import { type CorruptRecord, RecordKind } from '../engine.js';
@@ -20,7 +22,10 @@ import {
   SEGMENT_HEADER_BYTES,
 } from './format.js';
 
-/** A record with a valid header. `damaged` means that its body, its padding or its link is invalid. */
+/**
+ * A record with a valid header. `damaged` means that its body, its padding or its link (its copy of the previous
+ * header's checksum) is invalid.
+ */
 export interface ScannedRecord {
   readonly kind: number;
   readonly group: number;
@@ -50,7 +55,7 @@ export interface SegmentScan {
   readonly torn_bytes: number;
   /** Where the torn tail became unreadable, or null if there is none. */
   readonly torn: FaultLocation | null;
-  /** Ends with a seal. */
+  /** The segment ends with a seal, the record that closes a full segment. */
   readonly sealed: boolean;
   readonly corrupt: readonly FaultLocation[];
 }
@@ -58,7 +63,7 @@ export interface SegmentScan {
 /**
  * Scans the bytes of a segment file and calls `deliver` for each entry and state record, in order.
  *
- * @param durable_end everything before this offset was durable: taken from the high-water marks for the newest segment,
+ * @param durable_end everything before this offset was durable: taken from the marks file for the newest segment,
  *   infinite for the others
  */
 export function scanSegment(
@@ -99,7 +104,8 @@ export function scanSegment(
     const unlinked = valid && chained && header.link !== link;
     const fault = !valid ? 'header' : unlinked ? 'link' : bodyFault(bytes, at, header);
     if (fault !== null) {
-      // A broken link means that an earlier record was lost, whose key is unknown. Marks and seals have no key either.
+      // A broken link means that an earlier record was lost, whose key is unknown. Fillers (kind `mark`) and seals have
+      // no key either.
       const keyed = valid && !unlinked && (header.kind === RecordKind.entry || header.kind === RecordKind.state);
       const { group, instance } = keyed ? header : { group: null, instance: null };
       const location: FaultLocation = { segment, offset: at, group, instance, fault };
@@ -182,9 +188,12 @@ function nextHeader(bytes: Buffer, from: number, seed: number, header: RecordHea
 }
 
 interface LaterHeaders {
-  /** The highest `batch` of these headers, at least the search position. Everything before it was durable. */
+  /**
+   * The highest `batch` of these headers, but at least the `position` passed to `headersAfter`. Everything before it
+   * was durable.
+   */
   readonly batch: number;
-  /** The end of the last header, or the search position if there is none. */
+  /** The end of the last header, or that `position` if there is no header. */
   readonly end: number;
 }
 

@@ -1,6 +1,7 @@
 /**
- * The write queue of the portable engine. Offsets, links and checksums are assigned at append time. That is safe
- * because batches are written in order, and a failed batch poisons the log.
+ * The write queue of the portable engine. A record's offset, checksums and link (the checksum of the previous record's
+ * header) are assigned at append time, before the earlier records are on disk. That is safe because batches are written
+ * in order, and after a failed batch the log writes nothing more.
  */
 import { assert, PhxError } from '../../errors.js';
 import type { LogRecord } from '../engine.js';
@@ -35,7 +36,7 @@ export interface LogTail {
   readonly segment: number;
   readonly offset: number;
   readonly link: number;
-  /** The segment is sealed, and there was no disk space for the next one. */
+  /** The segment is sealed (closed by a final seal record), and there was no disk space for the next one. */
   readonly sealed: boolean;
 }
 
@@ -57,6 +58,7 @@ export class AppendQueue {
   private readonly identity: Uint8Array;
   private readonly segment_bytes: number;
   private readonly batches: Batch[] = [];
+  /** The buffer of a written batch, kept for reuse. */
   private spare: Buffer | null = null;
   private segment: number;
   private offset: number;

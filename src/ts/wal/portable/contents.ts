@@ -6,7 +6,8 @@ import type { SegmentFile } from './segment_file.js';
 import { StateTable } from './state_table.js';
 
 /**
- * A segment file and its live-record accounting. Only `LogContents` changes the live counts, as it keeps their sums.
+ * A segment file and its live-record accounting. A record is live until it is superseded or truncated. Only
+ * `LogContents` may change the live counts, because it maintains their totals.
  */
 export interface Segment {
   readonly id: number;
@@ -20,7 +21,7 @@ export interface Segment {
   /** Offsets of damaged live records. Compaction neither drops nor copies them. */
   readonly damaged: Set<number>;
   readers: number;
-  /** Removed; the file is closed when the last reader is done. */
+  /** The segment was removed from the log. Its file is closed when the last reader is done. */
   retired: boolean;
 }
 
@@ -92,7 +93,7 @@ export class LogContents {
     if (isDead(segment)) this.dead--;
   }
 
-  /** Records damage with an unknown key, which pins the segment. */
+  /** Notes damage whose record key is unknown. The segment is then never removed. */
   noteUnreadable(segment: Segment): void {
     if (isDead(segment)) this.dead--;
     segment.unreadable++;
@@ -143,8 +144,8 @@ export class LogContents {
   }
 
   /**
-   * Picks the sealed segment with the fewest live bytes for compaction. Returns null if the sealed segments take at
-   * most twice their live bytes plus `slack_bytes`, or if none of them qualifies.
+   * Picks the sealed segment (one before `active`) with the fewest live bytes for compaction. Returns null if the
+   * sealed segments take at most twice their live bytes plus `slack_bytes`, or if none of them qualifies.
    */
   sparseBefore(active: number, slack_bytes: number): Segment | null {
     const { size_bytes, live_bytes } = this.segment(active);
@@ -174,7 +175,7 @@ function isDead({ live_records, unreadable }: Segment): boolean {
 
 /**
  * Whether at most half of the segment's capacity is live. Copies of a fuller segment might pack no better than the
- * original, and compaction would never end.
+ * original, so compaction could copy the same records forever.
  */
 function isWorthCompacting({ size_bytes, live_bytes }: Segment): boolean {
   return 2 * live_bytes <= size_bytes - SEGMENT_HEADER_BYTES - RECORD_HEADER_BYTES;

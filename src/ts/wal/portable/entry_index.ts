@@ -1,6 +1,6 @@
 /**
  * Maps (group, instance) to an entry's location on disk. Each group has typed-array pages of 256 instances, at 12 bytes
- * per entry. With pages, a gap of any width costs nothing and truncation frees memory without copying.
+ * per entry. With pages, a range of missing instances needs no pages, and truncation frees memory without copying.
  */
 const PAGE_ENTRIES = 256;
 const FIELDS = 3;
@@ -201,7 +201,10 @@ export class EntryIndex {
     return first === null || last === null ? null : { first, last };
   }
 
-  /** Locates from <= instance <= through in ascending order, up to `bytes_max` of bodies but at least one entry. */
+  /**
+   * Locates the entries with from <= instance <= through in ascending order, up to `bytes_max` of bodies but at least
+   * one entry.
+   */
   range(group: number, from: number, through: number, bytes_max: number): LocatedEntry[] {
     return this.byGroup.get(group)?.range(from, through, bytes_max) ?? [];
   }

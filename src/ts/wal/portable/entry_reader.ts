@@ -68,7 +68,7 @@ export class EntryReader {
     }
   }
 
-  /** Reads runs concurrently, because each read costs a round trip to the thread pool. */
+  /** Reads the runs (sets of nearby entries) concurrently, because each read costs a round trip to the thread pool. */
   private async readRuns(
     group: number,
     segments: ReadonlyMap<number, Segment>,

@@ -1,3 +1,8 @@
+/**
+ * Terms in this file: the spare is the file that is prepared to become the next segment. "The marks" are the content of
+ * the marks file, which lists the segments and records how far the log is durable. A record is live until it is
+ * superseded or truncated. A segment is dead if it has no live records, and sparse if it has few.
+ */
 import { AssertionError } from '../../errors.js';
 import { type LogRecord, RecordKind } from '../engine.js';
 import { isLackOfDescriptors, isLackOfSpace, type LogFiles } from '../files.js';
@@ -27,7 +32,7 @@ export interface MaintainedLog {
   readonly queue: AppendQueue;
   readonly spares: SpareSegments;
   readonly marks: Marks;
-  /** Ids of lost segments. The marks keep listing them, so that every open reports the loss. */
+  /** Ids of lost segments. The marks keep listing them, so that the loss is reported each time the log is opened. */
   readonly missing: readonly number[];
   readonly marks_lost: boolean;
   /** The segment being written. */
@@ -45,13 +50,13 @@ export interface MaintainedLog {
   spareChanged(): void;
   /** Starts the writer after records were queued. */
   wakeWriter(): void;
-  /** Poisons the log. */
+  /** Puts the log into its failed state, in which every append fails with LOG_POISONED. */
   fail(error: unknown): void;
 }
 
 /**
  * Background work of the portable engine, which runs concurrently with the writer. In order of priority, it removes
- * dead segments, prepares the spare, compacts sparse segments and writes the high-water marks.
+ * dead segments, prepares the spare, compacts sparse segments and writes the marks file.
  */
 export class Maintenance {
   rewritten_bytes = 0;
@@ -163,7 +168,7 @@ export class Maintenance {
     const dead: Segment[] = [];
     for (const segment of contents.deadBefore(active)) if (await canRemove(segment)) dead.push(segment);
     if (dead.length === 0) return false;
-    // The copies of their records must be durable first.
+    // The records that superseded those in the dead segments, including compaction copies, must be durable first.
     await this.log.syncWritten();
     // Update the marks before removing files: recovery reports a listed segment without a file as lost.
     const record = this.marksRecord(dead);
@@ -219,7 +224,8 @@ export class Maintenance {
     const { contents, active, identity } = this.log;
     if (this.copying) return false;
     if (this.compaction === null) {
-      // Allow one segment of slack: with FIFO truncation only the oldest segment is sparse, and it will soon be dead.
+      // Tolerate one segment of dead bytes. If entries are truncated oldest first, only the oldest segment is sparse.
+      // It will soon be dead, so copying its records would be wasted work.
       const slack_bytes = this.low ? 0 : contents.segment(active).size_bytes;
       const segment = contents.sparseBefore(active, slack_bytes);
       if (segment === null) return false;
@@ -234,7 +240,8 @@ export class Maintenance {
     }
     if (chunk.length > 0) return this.copy(this.compaction, chunk);
     this.compaction = null;
-    // The scan is complete, so a remaining live record must have an unreadable header.
+    // The whole segment was read, and its live records were copied unless they were damaged or skipped. If any other
+    // live record remains, the reader did not find it, so its header must be unreadable.
     if (segment.live_records > 0 && segment.damaged.size === 0 && !skipped) contents.noteUnreadable(segment);
     return segment.live_records === 0;
   }

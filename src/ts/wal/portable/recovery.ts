@@ -1,4 +1,8 @@
-/** Recovery of the portable engine: rebuilds the in-memory state from the files when the log is opened. */
+/**
+ * Recovery of the portable engine: rebuilds the in-memory state from the files when the log is opened. A log consists
+ * of segment files and a marks file ("the marks"), which lists the segments and records how far the log is durable. A
+ * full segment is sealed: it ends with a seal record.
+ */
 import { join } from 'node:path';
 import { assert } from '../../errors.js';
 import { type CorruptRecord, RecordKind, type RecoveryReport } from '../engine.js';
@@ -49,8 +53,9 @@ export interface RecoveredLog {
 }
 
 /**
- * Reads all segments, oldest first, and wipes a torn tail. Everything that it returns is durable. Appends continue at
- * `tail`, whose segment exists; that segment is sealed if there was no space for another.
+ * Reads all segments, oldest first, and wipes a torn tail (a last write that a crash left unfinished). Everything that
+ * it returns is durable. Appends continue at `tail`, whose segment exists; that segment is sealed if there was no space
+ * for another.
  *
  * @throws PhxError LOG_IDENTITY if a file belongs to another identity, LOG_FORMAT if its format is unknown, and any
  *   error of `files`
@@ -97,7 +102,7 @@ class Recovery {
     const names = await this.files.list(folder);
     if (names.includes(UNFINISHED_MARKS_NAME)) await this.files.unlink(join(folder, UNFINISHED_MARKS_NAME));
     const found = names.includes(MARKS_NAME) ? await this.openMarks() : null;
-    // Like the marks, the file names may exist only in the kernel's cache.
+    // The previous process may have died before it synced the folder, so the file names may not be durable yet.
     if (names.some((name) => name === MARKS_NAME || segmentOfName(name) !== null)) await this.files.syncFolder(folder);
     const { ids, removed, missing } = listSegments(names, found?.record ?? null);
     for (const id of removed) await this.files.unlink(join(folder, segmentName(id)));
@@ -134,13 +139,13 @@ class Recovery {
     const marks_lost =
       (found?.record?.lost ?? false) || ((found?.record ?? null) === null && versions >= FORMAT_VERSION);
     if (marks_lost) this.report(0, 0);
-    const open = this.corrupt.filter((record) => !this.isSuperseded(record));
+    const unrepaired = this.corrupt.filter((record) => !this.isSuperseded(record));
     const marks = await this.startMarks(missing, marks_lost);
     if (!(await this.startTail(names, tail.segment, missing.length, sealed === null))) tail = sealed ?? tail;
     await marks.write({ ...this.marksRecord(missing, marks_lost), durable: tail });
     const { contents, open_files, spares, records, bytes, torn_bytes } = this;
     const damaged_marks = found?.damaged ?? 0;
-    const report = { segments: ids.length, records, bytes, torn_bytes, corrupt: open, damaged_marks };
+    const report = { segments: ids.length, records, bytes, torn_bytes, corrupt: unrepaired, damaged_marks };
     return { contents, open_files, spares, marks, report, tail, missing, marks_lost };
   }
 
@@ -181,7 +186,7 @@ class Recovery {
     this.bytes += recordBytes(body_bytes);
     const start = offset + RECORD_HEADER_BYTES;
     const isState = kind === RecordKind.state && !damaged;
-    // Buffer.alloc, because a pooled copy would keep its whole slab alive.
+    // Copy with Buffer.alloc. A copy from Node's buffer pool would keep the pool's whole slab in memory.
     const body = isState ? Buffer.alloc(body_bytes, content.subarray(start, start + body_bytes)) : null;
     this.contents.put({ kind, group, instance, segment, offset, body_bytes }, body);
     if (damaged) this.contents.noteDamaged(this.contents.segment(segment), offset);
@@ -233,8 +238,8 @@ class Recovery {
   }
 
   /**
-   * Adopts the spare and retired files, and creates segment `id` if it is new. If there is no space for it, returns
-   * false, or throws if the segment is `required`.
+   * Adopts the files that the previous process prepared or kept for future segments, and creates segment `id` if it is
+   * new. If there is no space for it, returns false, or throws if the segment is `required`.
    */
   private async startTail(names: readonly string[], id: number, missing: number, required: boolean): Promise<boolean> {
     const { segments } = this.contents;

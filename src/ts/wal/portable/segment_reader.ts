@@ -20,7 +20,10 @@ interface ReadRecord extends LocatedRecord {
   readonly body: Buffer | null;
 }
 
-/** Iterates over the records of a sealed segment for compaction, reading the file in windows. */
+/**
+ * Iterates over the records of a full segment for compaction. It holds one chunk of the file, the window, in memory at
+ * a time.
+ */
 export class SegmentReader {
   private readonly file: Pick<LogFile, 'read'>;
   private readonly segment: number;
@@ -37,7 +40,10 @@ export class SegmentReader {
     this.size_bytes = size_bytes;
   }
 
-  /** Returns the next record that `wanted` accepts, or null at the seal or end of file. Skips unreadable ranges. */
+  /**
+   * Returns the next record that `wanted` accepts, or null at the segment's closing seal record or the end of the file.
+   * Skips unreadable ranges.
+   */
   async next(wanted: (record: LocatedRecord) => boolean): Promise<ReadRecord | null> {
     const header = emptyHeader();
     for (;;) {

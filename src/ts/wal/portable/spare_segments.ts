@@ -108,14 +108,17 @@ export class SpareSegments {
     return spare.file;
   }
 
-  /** Completes `take`. */
+  /** Completes `take`: the file no longer counts as the spare, so the next spare may be prepared. */
   taken(): void {
     assert(this.spare !== null, 'a spare was taken');
     this.spare = null;
     this.begun++;
   }
 
-  /** Updates the demand estimate before segments are removed. It rises immediately and decays slowly. */
+  /**
+   * Updates `expected`, the estimate of how many retired files are needed. Call it before segments are removed. The
+   * estimate rises immediately and decays slowly.
+   */
   updateDemand(): void {
     if (this.begun === 0) return;
     this.expected = Math.max(

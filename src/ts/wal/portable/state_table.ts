@@ -9,7 +9,10 @@ interface StoredState {
   readonly body: Buffer | null;
 }
 
-/** Holds the latest durable version of each state record in memory. */
+/**
+ * Holds the latest durable version of each state record in memory. A state record is a small value, such as a Paxos
+ * promise, that is identified by a Paxos group and a slot number.
+ */
 export class StateTable {
   private readonly byGroup = new Map<number, Map<number, StoredState>>();
 
@@ -21,7 +24,7 @@ export class StateTable {
   /**
    * Returns a copy of the latest durable body, or null.
    *
-   * @throws PhxError LOG_CORRUPT if the latest version is damaged; returning an older one could break a promise
+   * @throws PhxError LOG_CORRUPT if the latest version is damaged; returning an older one could break a Paxos promise
    */
   get(group: number, slot: number): Uint8Array | null {
     const record = this.latest(group, slot);

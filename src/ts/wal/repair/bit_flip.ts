@@ -1,8 +1,8 @@
 /**
  * Error correction with CRC-32C. The checksum is linear, so the XOR of the stored and the computed checksum (the
  * syndrome) depends only on which bits are wrong. Below 256 MiB every single bit has a unique syndrome, and no even
- * number of wrong bits produces one of those. Arbitrary damage to a message of n bits resembles a single flipped bit
- * with a probability of n / 2^32.
+ * number of wrong bits produces the syndrome of a single bit. Arbitrary damage to a message of n bits resembles a
+ * single flipped bit with a probability of n / 2^32.
  */
 import { crc32cRewind } from '../format/crc32c.js';
 
@@ -17,8 +17,8 @@ export interface Bit {
 }
 
 /**
- * Finds the single flipped bit that explains a syndrome, or returns null. An index from `message_bytes` on lies in the
- * little-endian checksum that follows the message.
+ * Finds the single flipped bit that explains a syndrome, or returns null. If the returned `at` is `message_bytes` or
+ * more, the bit lies in the little-endian checksum that follows the message.
  */
 export function findFlippedBit(syndrome: number, message_bytes: number): Bit | null {
   if (syndrome === 0 || message_bytes > MESSAGE_BYTES_MAX) return null;

@@ -1,4 +1,7 @@
-/** Decides whether the checksum of a damaged record body identifies the bytes that were written. */
+/**
+ * Corrects a single flipped bit in a record's body by means of its checksum, if the risk of a wrong correction is
+ * acceptable.
+ */
 
 import { crc32c } from '../format/crc32c.js';
 import { EngineKind, RECORD_HEADER_BYTES, type RecordHeader } from '../format/format.js';
@@ -11,8 +14,9 @@ const SECTOR_BYTES = 512;
 /**
  * Selects the bodies that may be corrected. The risk of mistaking wider damage for one flipped bit is 0.2 % per MiB.
  *
- * - `small`: bodies up to SMALL_BODY_BYTES_MAX in which no sector appears erased. An intact copy is safer for others.
- * - `last_resort`: no copy is available. All small bodies, and large ones in which no sector appears erased.
+ * - `small`: bodies up to SMALL_BODY_BYTES_MAX in which no sector appears erased. Other bodies are better
+ *   replaced with an intact copy.
+ * - `last_resort`: for when no intact copy exists. All small bodies, and large ones in which no sector appears erased.
  * - `verified_later`: any size, because the reader of the body verifies a second, independent checksum.
  */
 export type CorrectionPolicy = 'small' | 'last_resort' | 'verified_later';
@@ -26,7 +30,7 @@ export function correctRecord(
 ): Buffer | null {
   const { kind, body_bytes, body_crc } = header;
   const body_end = RECORD_HEADER_BYTES + body_bytes;
-  // Padding is always zero, and so is the body of a filler.
+  // Padding is always zero, and so is the body of a filler record (kind `mark`).
   const corrected = Buffer.from(record).fill(0, kind === EngineKind.mark ? RECORD_HEADER_BYTES : body_end);
   const syndrome = crc32c(corrected, RECORD_HEADER_BYTES, body_end) ^ body_crc;
   if (syndrome === 0) return corrected;
@@ -42,8 +46,10 @@ export function correctRecord(
 }
 
 /**
- * Whether an erased sector, the most common kind of wide damage, could be the real cause. Items may legitimately
- * contain blank sectors. If the correction itself makes a sector blank, that is no coincidence, and it is trusted.
+ * Whether an erased sector, the most common kind of wide damage, could be the real cause of the checksum mismatch. Any
+ * blank sector (all 0x00 or all 0xff) is suspect, although items may legitimately contain such sectors. The exception
+ * is a sector that the correction itself makes blank: a wrong correction would hardly do that, so the correction is
+ * trusted.
  */
 function mayBeErased(record: Buffer, offset: number, corrected_at: number): boolean {
   let has_blank = false;

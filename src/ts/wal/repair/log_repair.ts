@@ -1,7 +1,7 @@
 /**
- * This folder detects and repairs damage in the segment files of either engine (docs/on-disk-format.md). Repairs are
- * made in place. Every write either restores the original bytes or covers bytes that are not needed, so a crash leaves
- * the damage either repaired or unchanged.
+ * This folder detects and repairs damage in the segment files of either log engine, native or portable
+ * (docs/on-disk-format.md). Repairs are made in place. Every write either restores the original bytes or covers bytes
+ * that are not needed, so a crash leaves the damage either repaired or unchanged.
  */
 
 import { join } from 'node:path';
@@ -90,9 +90,9 @@ export class LogRepair {
    * recovery report lists any remaining damage. Throws LOG_*.
    */
   async open(openEngine: () => Promise<LogEngine>, policyOf: (group: number) => CorrectionPolicy): Promise<LogEngine> {
-    // Headers come first. If an engine cannot read a header, it treats an older version of that record (an older
-    // promise, for example) as current. Compaction could then copy it to the end of the log, where it would win
-    // permanently.
+    // Correct the headers before the engine opens the log. If the engine cannot read a header, it treats an older
+    // version of that record (an older Paxos promise, for example) as current. Compaction could then copy the older
+    // version to the end of the log, where it would supersede the newer one permanently.
     await this.#locked(() => this.#correctHeaders());
     const log = await openEngine();
     const damaged = log.recovery.corrupt.filter(({ group }) => group !== null);
@@ -106,7 +106,8 @@ export class LogRepair {
 
   /** The segments of the log, ascending. */
   async segments(): Promise<ListedSegment[]> {
-    // Read the marks first. A segment that is started in between then counts as having no durable record.
+    // Read the marks file, which records how far the log is durable, before listing the folder. A segment that the
+    // engine starts between the two steps then counts as having no durable record.
     const marks = Buffer.alloc(MARKS_BYTES);
     await this.#files.read(join(this.folder, MARKS_NAME), marks, 0, false).catch(ignoreMissing);
     const { record } = readMarks(marks, this.#identity);
@@ -166,8 +167,9 @@ export class LogRepair {
   }
 
   /**
-   * Covers a hole with a filler record that readers skip, or with a seal if no record follows. This erases the evidence
-   * that records were lost, so the caller must first make every live record durable elsewhere.
+   * Covers a hole (a range of lost records) with a filler record that readers skip, or with a seal (the record that
+   * ends a segment) if no record follows. This erases the evidence that records were lost, so the caller must first
+   * make every live record durable elsewhere.
    */
   async fill(segment: number, { offset, end, link, next_link }: Hole): Promise<void> {
     assert(next_link !== null, 'the end of the hole is known');
@@ -186,7 +188,8 @@ export class LogRepair {
     };
     const checksum = writeRecordHeader(view, 0, offset, seed, header);
     if (next_link !== 'seal') {
-      // The next record links to a lost header's checksum. Set the unused group field so that the filler has it too.
+      // Each header stores the checksum of the previous one, so the next record expects the checksum of a lost header.
+      // Choose the filler's unused group field so that the filler's header has exactly that checksum.
       header.group = wordForSyndrome(checksum ^ next_link, GROUP_TO_CHECKSUM_BYTES);
       assert(writeRecordHeader(view, 0, offset, seed, header) === next_link, 'the filler keeps the chain of links');
     }

@@ -60,8 +60,9 @@ export class NodeRepairFiles implements RepairFiles {
   }
 
   async overwrite(path: string, bytes: Uint8Array, position: number): Promise<void> {
-    // The engine reuses the files of removed segments, and this write must not hit a reused file. Blocking calls keep
-    // appends out between the open and the write, and reuse takes several syncs and a segment rotation.
+    // The engine reuses the files of removed segments, and this write must not hit a reused file. The open and the
+    // write are synchronous, so no append can start between them. Reusing a file takes several syncs and a switch to a
+    // new segment, which cannot happen in that time without appends.
     const descriptor = openSync(path, constants.O_WRONLY);
     try {
       for (let at = 0; at < bytes.length; ) at += writeSync(descriptor, bytes, at, bytes.length - at, position + at);

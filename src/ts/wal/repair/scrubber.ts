@@ -85,7 +85,9 @@ export class Scrubber {
     return { passes: this.#passes, read_bytes: this.#read_bytes, unrepaired };
   }
 
-  /** The first pass follows a pause, because opening the log has just verified it. */
+  /**
+   * Starts scrubbing. The first pass over the segments follows a pause, because opening the log has just verified it.
+   */
   start(): void {
     const { bytes_per_s, pause_ms_min } = this.#options.limits;
     if (bytes_per_s > 0) this.#pause(pause_ms_min);
@@ -203,18 +205,22 @@ export class Scrubber {
     return true;
   }
 
-  /** A hole's keys are unknown, so all live records must be intact elsewhere first. Returns the remaining holes. */
+  /**
+   * Overwrites holes (ranges without a readable record header) with filler records, and returns the holes that remain.
+   * It is unknown which records a hole held, so every record that is still needed must first have an intact copy.
+   */
   async #repairHoles(listed: ListedSegment, holes: readonly Hole[]): Promise<readonly Hole[]> {
     const { repair, source } = this.#options;
     if (!(await source.replaceEntries(this.#throttle))) return holes;
     if (!(await source.rewriteStates())) return holes;
-    // Check again: a hole that has grown may hold a record that `replaceEntries` could still read.
+    // Scan again, and fill only unchanged holes. A hole that has grown may include a record that was still readable
+    // during `replaceEntries`, and so was not replaced.
     const unreadable: Span[] = [];
     const now = await this.#find(listed, false, (block) => void unreadable.push(block));
     const left: Hole[] = [];
     for (const hole of holes) {
       const same = now.find(({ offset, end }) => offset === hole.offset && end === hole.end);
-      // An intermittently failing block may also hold live records that `replaceEntries` could read.
+      // An intermittently failing block may likewise hold records that `replaceEntries` read and did not replace.
       const is_readable = unreadable.every(({ offset, end }) => end <= hole.offset || offset >= hole.end);
       if (is_readable && same?.type === 'hole' && same.next_link !== null) await repair.fill(listed.segment, same);
       else left.push(hole);

@@ -1,4 +1,7 @@
-/** Finds the damage in a segment file, and reconstructs damaged headers where their checksum allows it. */
+/**
+ * Finds the damage in a segment file, and reconstructs damaged headers where their checksum allows it. Each record
+ * header holds a link, which is the checksum of the previous header. A full segment ends with a seal record.
+ */
 
 import { crc32c, crc32cU32 } from '../format/crc32c.js';
 import {
@@ -142,7 +145,10 @@ function correctHeader(damaged: Buffer, offset: number, seed: number, link: numb
   return bytes.readUInt32LE(LINK_AT) === link ? bytes : null;
 }
 
-/** Rebuilds a segment header from the identity, id and size. A valid first record confirms the first two (its seed). */
+/**
+ * Rebuilds a segment header from the identity, id and size. The checksums of the records are seeded with the identity
+ * and the id, so a valid first record confirms both.
+ */
 function segmentHeaderDamage({ identity, segment, size_bytes }: SegmentToCheck, start: Buffer, seed: number): Damage {
   const bytes = encodeSegmentHeader(identity, segment, size_bytes);
   const span = { offset: 0, end: SEGMENT_HEADER_BYTES };
@@ -199,13 +205,16 @@ function isZero(bytes: Uint8Array): boolean {
   return bytes.every((byte) => byte === 0);
 }
 
-/** The part of the file that is in memory. */
+/** A sliding window over the segment file: the part that is currently in memory. */
 class Window {
   start = 0;
   bytes: Buffer = Buffer.alloc(0);
   readonly #file: SegmentToCheck;
   readonly #memory: Buffer;
-  /** Reads stop at this offset. A direct read of the tail would make the kernel flush the engine's writes. */
+  /**
+   * Reads stop at this offset. An O_DIRECT read beyond the durable records would make the kernel flush the engine's
+   * pending writes.
+   */
   readonly #end: number;
 
   constructor(file: SegmentToCheck) {
