@@ -15,7 +15,10 @@ import {
 import { MARKS_NAME } from '../../src/ts/wal/format/marks.js';
 import { type ScannedRecord, scanSegment } from '../../src/ts/wal/format/segment_scan.js';
 
-/** The parts of a log that `rot` can damage. */
+/**
+ * The parts of a log that `rot` can damage. A node record holds state of the whole replica, not of one Paxos group. The
+ * high-water marks are the log's marks file, which records how far the log was durably written.
+ */
 export const ROTS = [
   'an entry',
   'a promise',

@@ -96,8 +96,9 @@ function delivered(reply: GetResponse): [bigint, string][] {
 
 /** Adds enough data to trigger a checkpoint, acknowledges all but the last item, and returns that item's cursor. */
 export async function fillAndConsume(caller: Caller): Promise<bigint> {
-  // The feature level record is never needed again. In a very short log, dropping it alone would trigger a checkpoint
-  // before the acknowledgement, and too little data would follow to trigger a second one.
+  // A checkpoint is written only if it frees a large enough share of the log. The early entry that sets the feature
+  // level can be freed at once, and in a very short log it alone would be such a share. The checkpoint would then come
+  // before the acknowledgement, with too little data left for a second one. Small Adds make the log longer.
   for (let i = 0; i < 24; i += 1) await caller.add(0, ['small']);
   const megabyte = 'x'.repeat(1024 * 1024);
   for (let i = 0; i < 10; i += 1) await caller.add(0, [`${i} ${megabyte}`]);

@@ -116,7 +116,7 @@ test('a receiver that crashes during a checkpoint transfer starts over', async (
 });
 
 fullTest(
-  'a receiver that crashes while it fetches missing entries starts over, and is not suspended meanwhile',
+  'a receiver that crashes while it fetches missing entries starts over, and keeps its Paxos group running meanwhile',
   async (t) => {
     const cluster = await withLaggingReplica(t);
     cluster.filter = dropValues;

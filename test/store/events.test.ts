@@ -33,10 +33,12 @@ test.serial(
     const hand_overs = collect(t, paxos_events.hand_over);
     const topic = { store_make_cp_interval_s: 1, store_paxos_hold_log_count: 0 };
     // Avoid failovers: a new master would not know the latest delivered and acknowledged cursors.
-    const staying = { store_paxos_master_lease: 5_000, ...NO_LEADER_BALANCING };
-    // Retention must never wait for group 40. It would if its first review found that group's cursor.
+    const stable_master = { store_paxos_master_lease: 5_000, ...NO_LEADER_BALANCING };
+    // A cursor jump needs items to be deleted before consumer group 40 has read them. That group is not configured, but
+    // if the store's first check for removed consumer groups saw its cursor, the store would keep its items. Listing
+    // the group as ignored prevents that.
     const ignored = { consumer_ignore_consumer_group_ids: [40] };
-    const cluster = await StoreCluster.start(t, { replicas: 3, topic: { ...topic, ...staying, ...ignored } });
+    const cluster = await StoreCluster.start(t, { replicas: 3, topic: { ...topic, ...stable_master, ...ignored } });
     const caller = new Caller(t, cluster);
     await cluster.until('a leader event is published', () => leaders.some(({ leader }) => leader.role === 'master'));
 
@@ -48,6 +50,7 @@ test.serial(
     const other_group = { consumer_group_id: 40 };
     await caller.get(0, NO_CURSOR, NO_CURSOR, other_group);
     await caller.get(0, first, first, { ...other_group, limit: 0 });
+    // `handed_out` is the deprecated name of `delivered`. The event must carry both.
     const expected = { queue_id: 0, consumer_group_id: 40, delivered: Number(first), handed_out: Number(first) };
     t.like(gets[0], { ...expected, items: 1 });
     t.like(gets[1], { ...expected, items: 0, acknowledged: Number(first) });

@@ -1,7 +1,7 @@
 import type { IndexEntry, QueueIndex } from '../../src/ts/store/queue/queue_index.js';
 import { ReadWindow } from '../../src/ts/store/queue/read_window.js';
 
-/** Reads the index entries after `cursor` in windows, as a Get does, until `items_max` or `bytes_max` is reached. */
+/** Reads the index entries after `cursor` in batches, as a Get does, until `items_max` or `bytes_max` is reached. */
 export function entriesAfter(
   index: QueueIndex,
   cursor = 0,

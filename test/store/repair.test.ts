@@ -109,12 +109,12 @@ for (const engine of engines) {
     }
   });
 
-  fullTest(`${engine}: two running stores repair erased sectors from the third and from memory`, async (t) => {
+  fullTest(`${engine}: two running stores repair erased sectors from the third replica and from memory`, async (t) => {
     const cluster = await withCheckpoint(t, engine);
     const caller = new Caller(t, cluster);
     const texts = Array.from({ length: 30 }, (_, index) => `item ${index}`);
     for (const text of texts) await caller.add(0, [text]);
-    // After a restart, the high-water marks cover all of these records and no value is cached.
+    // After a restart, the log's marks file lists all of these records as durably written, and no value is cached.
     await cluster.close();
     await cluster.startAll();
     for (const replica of DAMAGED_REPLICAS) {
@@ -142,7 +142,7 @@ for (const engine of engines) {
   });
 }
 
-fullTest('a large entry is fetched if it is known to be chosen, and corrected if it may be a vote', async (t) => {
+fullTest('a large damaged entry is fetched if known to be chosen, and otherwise corrected by checksum', async (t) => {
   const cluster = await start(t, 'portable');
   const caller = new Caller(t, cluster);
   const texts = [LARGE_ITEM, 'small', `${LARGE_ITEM}last`];

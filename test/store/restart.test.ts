@@ -82,7 +82,7 @@ test('two replicas keep serving while the third is down, and it catches up when 
   t.is((await caller.getAll(0)).items.length, 21);
 });
 
-test('the next master knows an acknowledgement made just before a leadership transfer', async (t) => {
+test('an acknowledgement made just before a leadership transfer reaches the next master', async (t) => {
   // A long lease, so that CPU starvation cannot cause a failover that loses an acknowledgement.
   const cluster = await StoreCluster.start(t, { replicas: 3, topic: { store_paxos_master_lease: 5_000 } });
   const caller = new Caller(t, cluster);
@@ -142,7 +142,7 @@ fullTest('retention runs before its interval ends once a million items have been
   await cluster.until('the log is truncated', async () => (await firstRetained(cluster, 0)) > 10);
 });
 
-test('a store warns at start-up if one copy of the high-water marks is damaged', async (t) => {
+test('a store warns at start-up if one of the two copies in the marks file of its log is damaged', async (t) => {
   const cluster = await StoreCluster.start(t, { replicas: 1 });
   await cluster.close();
   const path = join(cluster.dataFolder(0), 'log', 'marks');

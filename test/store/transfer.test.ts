@@ -1,4 +1,5 @@
-// Transfers a Paxos group to an empty replica step by step: checkpoint, transfer, missing entries, restore.
+// Brings an empty replica up to date step by step: a peer writes a checkpoint and sends it, the replica fetches the log
+// entries that hold the retained items, and then restores its state machine.
 import test from 'ava';
 import { lineLogger } from '../../src/ts/common/logger.js';
 import { Checkpointer } from '../../src/ts/paxos/checkpoint/checkpointer.js';

@@ -1,3 +1,6 @@
+/**
+ * Sends raw HTTP requests to a store, and compares its replies with traffic captured from the original C++ PhxQueue.
+ */
 import test, { type ExecutionContext } from 'ava';
 import { decode, encode } from '../../src/ts/protocol/messages.js';
 import { RetCode } from '../../src/ts/protocol/ret_code.js';
@@ -68,7 +71,8 @@ test('the captured Add and Get of a C++ client receive the captured replies', as
   const add = captured('Add', 0);
   const added = await connection.exchange(add.request);
   assertReplies(t, added, add.reply);
-  // Cursors number items here. In the C++ original they number Paxos instances.
+  // The cursor differs from the captured one: this store numbers items, whereas the C++ original numbers Paxos
+  // instances.
   t.is(decode('AddResponse', added.body).cursor_id, 1n);
   t.is(added.body.toString('hex'), add.reply.body.toString('hex').replace('08f001', '0801'));
 

@@ -46,9 +46,21 @@ export class StoreMetrics {
     counter('phxqueue_store_item_bytes_delivered_total', 'Bytes of the delivered items', () => delivered.bytes);
     counter('phxqueue_store_items_skipped_total', 'Items filtered out by a mask or skip rule', () => delivered.skipped);
     counter('phxqueue_store_cursor_jumps_total', 'Gets whose next items were already deleted', () => this.#jumps);
-    counter('phxqueue_store_items_repeated_total', 'Deprecated: use items_deduplicated_total', () => added.repeated);
-    counter('phxqueue_store_items_got_total', 'Deprecated: use items_delivered_total', () => delivered.items);
-    counter('phxqueue_store_item_bytes_got_total', 'Deprecated: use item_bytes_delivered_total', () => delivered.bytes);
+    counter(
+      'phxqueue_store_items_repeated_total',
+      'Deprecated: use phxqueue_store_items_deduplicated_total',
+      () => added.repeated,
+    );
+    counter(
+      'phxqueue_store_items_got_total',
+      'Deprecated: use phxqueue_store_items_delivered_total',
+      () => delivered.items,
+    );
+    counter(
+      'phxqueue_store_item_bytes_got_total',
+      'Deprecated: use phxqueue_store_item_bytes_delivered_total',
+      () => delivered.bytes,
+    );
   }
 
   /** Counts a Get that skipped ahead because the items after its cursor were deleted. */

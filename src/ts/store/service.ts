@@ -336,7 +336,7 @@ export class StoreService {
   }
 }
 
-/** A decoded request, or the raw body of an Add, which is scanned only for refusals that are worth logging. */
+/** A decoded request, or the raw body of an Add. The raw body is parsed only if its refusal is logged. */
 type LoggedRequest = Uint8Array | Partial<Pick<GetRequest, 'topic_id' | 'store_id' | 'queue_id' | 'consumer_group_id'>>;
 
 function targetOf(request: LoggedRequest): LogFields {

@@ -85,7 +85,8 @@ export class StoreServing implements Serving {
     const reserve = new RetryReserve({
       log,
       groups: node.groups,
-      // Only a master knows which other replicas are reachable.
+      // `router.hasSpace` depends on which other replicas are reachable, and only a master knows that. On any other
+      // replica, free space on its own disk is enough.
       hasSpace: (group) =>
         node.router.hasSpace(group) || (!log.low_on_space && node.mastership(group).role !== 'master'),
     });
@@ -205,7 +206,7 @@ export class StoreServing implements Serving {
     return long_polls;
   }
 
-  /** Returns null with the portable log engine, because starting a collection needs the native addon. */
+  /** Returns null with the portable log engine, because starting a garbage collection needs the native addon. */
   #createPeriodicGc(): PeriodicGc | null {
     const { log } = this.#running;
     const native = log.engine === 'native' ? loadNative() : null;

@@ -45,7 +45,7 @@ export interface QueueDepth {
   readonly consumer_groups: readonly GroupLag[];
 }
 
-/** Returns the size of a queue and the lag of its consumer groups. Accurate on the queue's master. */
+/** Returns the size of a queue and the lag of its consumer groups. Only the queue's master has the latest cursors. */
 export function queueDepth(queue: QueueState, view: StoreView, stranded: Stranded): QueueDepth {
   const { queue_id, group, index, cursors } = queue;
   const stranded_items = new Map(stranded.backlogs(queue).map(({ consumer_group, items }) => [consumer_group, items]));

@@ -118,7 +118,7 @@ export class Store {
     }
   }
 
-  /** Completes the start-up line "store_main ...". */
+  /** The text that follows "store_main" in the line that is logged at start-up. */
   get description(): string {
     const { bind_ip, port } = this.#conf.server;
     const { files, identity, replicas, store_id } = this.#resolved;

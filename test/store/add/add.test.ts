@@ -123,7 +123,7 @@ test('a replica that is not master refuses an Add, with a redirect if it knows t
   t.is(log.proposals, 0);
 });
 
-test('maps each proposal error to its return code, and does not leave the Paxos group stuck', async (t) => {
+test('maps each proposal error to its return code, and stops counting the proposal as in flight', async (t) => {
   const { log, dependencies } = setUp();
   let now_ms = 0;
   const gate = new ProposeGate({ groups: 2, now_ms: () => now_ms });
@@ -157,7 +157,7 @@ test('mastership lost between the check and the proposal redirects to the new ma
   });
 });
 
-test('while a group is stuck, its Adds are refused at once and nothing is proposed', async (t) => {
+test('while a Paxos group has an overdue proposal, its Adds are refused at once and nothing is proposed', async (t) => {
   const { log, dependencies } = setUp();
   let now_ms = 0;
   const gate = new ProposeGate({ groups: 2, now_ms: () => now_ms });

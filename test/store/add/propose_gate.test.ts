@@ -1,3 +1,6 @@
+/**
+ * `ProposeGate` sheds load: it reports a Paxos group as stuck, so that Adds are refused, while a proposal is overdue.
+ */
 import test from 'ava';
 import { ProposeGate } from '../../../src/ts/store/add/propose_gate.js';
 

@@ -1,3 +1,7 @@
+/**
+ * `RetryReserve` sets aside some space on a full disk for retries and dead letters, so that consumers can keep draining
+ * the queues.
+ */
 import test from 'ava';
 import { RESTART_RESERVE_BYTES, RETRY_RESERVE_BYTES, RetryReserve } from '../../../src/ts/store/add/retry_reserve.js';
 import type { LogStats } from '../../../src/ts/wal/engine.js';
@@ -45,7 +49,7 @@ test('all Paxos groups share one reserve, and proposals in flight count', (t) =>
   t.true(disk.reserve.admit(1, 10));
 });
 
-test('writes for other masters use up the reserve too', (t) => {
+test('log writes that this replica did not propose use up the reserve too', (t) => {
   const disk = new Disk(false);
   disk.fill();
   disk.appended_bytes += RETRY_RESERVE_BYTES;

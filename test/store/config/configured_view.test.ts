@@ -54,7 +54,7 @@ test("exposes the topic's limits and the id of its store", async (t) => {
   t.is(view.get_loop_max_time_ms, 7);
 });
 
-test('a store whose address is not listed has no id and knows no replica', async (t) => {
+test('a store whose address is not listed has no id and finds no replica address', async (t) => {
   const view = await viewOf(t, [], { ip: OWN_ADDRESS.ip, port: 4711 });
   t.is(view.store_id, null);
   t.is(view.addressOf({ id: 1, host: OWN_ADDRESS.ip, paxos_port: 5101 }), null);

@@ -16,7 +16,7 @@ test('a topic without Paxos settings gets the default timing', (t) => {
   t.is(options.waiting_max, 200 * 20);
 });
 
-test('a long lease lengthens the timeouts within bounds, and has three heartbeats', (t) => {
+test('a long lease lengthens the timeouts within bounds, and spans three heartbeat intervals', (t) => {
   const options = coreOptions(topicOf({ store_paxos_master_lease: 5_000 }), 1);
   t.is(options.lease_ms, 5_000);
   t.is(options.heartbeat_ms, 1_667);
@@ -38,7 +38,7 @@ test("a command fits the largest possible Add, whatever the topic's current size
   }
 });
 
-test('the accept-ahead limit per Paxos group shrinks with more groups, down to a minimum', (t) => {
+test('accepted_ahead_bytes_max of each Paxos group shrinks with more groups, down to a minimum', (t) => {
   const held = [1, 8, 16, 100, 1_000].map((groups) => coreOptions(topicOf({}), groups).accepted_ahead_bytes_max);
   t.deepEqual(
     held.map((bytes) => bytes / 2 ** 20),

@@ -1,4 +1,8 @@
-/** Tests consumer sessions and `delay_ms` through Get, with an in-memory log and fake clocks. */
+/**
+ * Tests consumer sessions and `delay_ms` through Get, with an in-memory log and fake clocks. A session gives one
+ * process, its holder, the exclusive right to read a queue for a consumer group. Other processes stand by. If the
+ * holder dies with unacknowledged items, the store reports a crash to the next holder.
+ */
 import test from 'ava';
 import { type GetRequest, type Init, SessionState } from '../../../src/ts/protocol/messages.js';
 import { RetCode } from '../../../src/ts/protocol/ret_code.js';
@@ -43,6 +47,7 @@ async function setUp() {
   return { store, advance, spawn };
 }
 
+/** Formats each crash as "only N" if item N alone was running, or as "through N" if items up to N were in flight. */
 function crashesOf({ session }: GetResult): string[] {
   return (session?.crashes ?? []).map(({ cursor_id, isolated }) => `${isolated ? 'only' : 'through'} ${cursor_id}`);
 }

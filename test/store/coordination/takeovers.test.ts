@@ -1,3 +1,7 @@
+/**
+ * When a queue's owner (its configured consumer) stops polling for the takeover time, the master assigns the queue to a
+ * substitute. It picks the substitute from the candidates, the consumers that send it TakeOver requests.
+ */
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import test from 'ava';
 import type { Mastership } from '../../../src/ts/paxos/replicated_log.js';
@@ -96,8 +100,8 @@ test('a brief lapse of the lease does not restart the takeover time', (t) => {
 test('queues are reassigned when their substitute drops the consumer group or stops sending TakeOver', (t) => {
   const store = new Fixture();
   store.watch([]);
-  const assignedTo = store.assignedTo(1);
-  t.true(assignedTo.length > 0);
+  const first_queues = store.assignedTo(1);
+  t.true(first_queues.length > 0);
   t.deepEqual(store.assignedTo(1, { consumer_group_ids: [] }), []);
   t.deepEqual(store.assignedTo(2), QUEUES);
   for (const end_ms = store.now_ms + 1_000; store.now_ms <= end_ms; store.now_ms += 250) store.sendTakeOver(3);

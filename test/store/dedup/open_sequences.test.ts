@@ -1,3 +1,7 @@
+/**
+ * `OpenSequences` maps the sequence numbers that a producer may still resend to the cursors of their items. It stores
+ * consecutive numbers as one run. `settle` removes the numbers that the producer will never resend.
+ */
 import test from 'ava';
 import fc from 'fast-check';
 import { OpenSequences } from '../../../src/ts/store/dedup/open_sequences.js';

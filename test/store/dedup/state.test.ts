@@ -1,3 +1,8 @@
+/**
+ * Tests the deduplication of resent items by producer and sequence number. A sequence number is open while the store
+ * remembers its item's cursor because the producer may resend it. It is settled, and forgotten, once the producer sends
+ * a higher `settled_below`. A late item with a settled number is not appended, and gets cursor 0.
+ */
 import test from 'ava';
 import fc from 'fast-check';
 import type { SequenceRun } from '../../../src/ts/protocol/add_sequences.js';
@@ -68,7 +73,7 @@ test('enforces each limit, and the per-producer limit causes no duplicate', (t) 
   const appender = new Appender(new GroupSequences(limits));
   appender.take([1, 2, 3, 4, 5, 6]);
   t.is(appender.group.open, 4);
-  t.deepEqual(appender.take([2, 3]), [0, 3], 'the lowest are settled');
+  t.deepEqual(appender.take([2, 3]), [0, 3], 'beyond open_max, the lowest sequence numbers are treated as settled');
   for (const producer of ['b', 'c', 'd']) appender.take([1], { producer });
   t.is(appender.group.producers, 3, 'the least recently seen producer is evicted');
   t.is(appender.group.open, 3);
@@ -76,9 +81,13 @@ test('enforces each limit, and the per-producer limit causes no duplicate', (t) 
   t.true(appender.group.open <= 10);
   t.is(appender.group.producers, 2);
   appender.take([1], { producer: 'e', at_ms: 2_001 });
-  t.is(appender.group.producers, 1, 'the others were idle for too long');
+  t.is(appender.group.producers, 1, 'the other producers were idle for too long and are evicted');
   appender.take([2], { producer: 'e', at_ms: 5 });
-  t.deepEqual(appender.take([1], { producer: 'e', at_ms: 5 }), [appender.last_cursor - 1], 'time does not go back');
+  t.deepEqual(
+    appender.take([1], { producer: 'e', at_ms: 5 }),
+    [appender.last_cursor - 1],
+    'a duplicate is recognized even after the wall clock was set back',
+  );
 });
 
 interface Send {

@@ -54,7 +54,7 @@ async function consume({ caller, cluster, queue_id }: SetUp, count: number, onTe
   return texts;
 }
 
-/** Asserts that reconciliation is clean on all replicas. */
+/** Asserts that reconciliation finds no difference between appended and delivered items on any replica. */
 async function assertClean(t: ExecutionContext, { cluster, client, queue_id }: SetUp): Promise<void> {
   await cluster.until('acknowledgements are replicated', () =>
     [0, 1, 2].every((i) => cluster.store(i).cursors_waiting === 0),
@@ -113,7 +113,7 @@ test.serial('delayed items survive restarts, checkpoints and failovers, and each
   await cluster.haltAll();
   await cluster.startAll();
   for (const replica of [0, 1, 2]) {
-    // On a slow machine all may be due already.
+    // On a slow machine, all items may be due already, so `left` can be 0.
     const left = await delayedCount(cluster, replica);
     await cluster.until('some more are due', async () => left === 0 || (await delayedCount(cluster, replica)) < left);
     await cluster.store(replica).halt();

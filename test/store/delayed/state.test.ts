@@ -55,7 +55,7 @@ test('returns each due item once, within the limits, and again after a requeue',
   t.deepEqual([group.count, group.bytes, group.next_due_ms], [0, 0, Number.POSITIVE_INFINITY]);
 });
 
-test('DELAY and a releasing ADD round-trip, and truncated commands are rejected', (t) => {
+test('DELAY and the ADD that appends due items round-trip, and truncated commands are rejected', (t) => {
   const items = [
     { due_ms: 2 ** 50, sequence: 7, item: Buffer.from('one') },
     { due_ms: 0, sequence: 0, item: Buffer.alloc(0) },
@@ -99,7 +99,7 @@ test('appends a delayed item once even if its release is proposed repeatedly', (
   t.is(machine.ensureQueue(3).ledger.appended.items, 2);
 });
 
-test('stores a sequenced item once, and ignores it after its number is settled', (t) => {
+test('stores a sequenced item once, and ignores it once its sequence number is below settled_below', (t) => {
   const machine = new StoreStateMachine(1);
   let instance = 0;
   const delay = (sequences: readonly number[], settled_below = 0): unknown => {
@@ -112,7 +112,11 @@ test('stores a sequenced item once, and ignores it after its number is settled',
   t.like(delay([2, 3]), { kept_items: 1, known_items: 2 });
   t.true(machine.features(0).delayed.take(2), 'item 2 is released');
   t.like(delay([2], 3), { kept_items: 0, known_items: 1 });
-  t.like(delay([1, 4]), { kept_items: 1, known_items: 1 }, '1 is settled');
+  t.like(
+    delay([1, 4]),
+    { kept_items: 1, known_items: 1 },
+    'sequence number 1 is below settled_below, so it is ignored',
+  );
   t.is(machine.features(0).delayed.count, 3);
 });
 

@@ -1,3 +1,4 @@
+/** `CursorSync` replicates the acknowledged cursors (`prev`) of consumer groups in batches, once per interval. */
 import test from 'ava';
 import { PhxError } from '../../../src/ts/errors.js';
 import type { Applied, Mastership } from '../../../src/ts/paxos/replicated_log.js';

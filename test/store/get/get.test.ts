@@ -1,3 +1,8 @@
+/**
+ * Tests Get against an in-memory log. A Get acknowledges the items up to its `prev` cursor, and fetches the items after
+ * its `next` cursor. An item's `atime` is the time at which its producer enqueued it; a Get's `atime` is the time of
+ * the newest item that it accepts.
+ */
 import test from 'ava';
 import { encode, type GetRequest, type Init } from '../../../src/ts/protocol/messages.js';
 import { RetCode } from '../../../src/ts/protocol/ret_code.js';
@@ -103,9 +108,9 @@ test('a Get stops after the item that reaches the size limit', async (t) => {
   t.deepEqual(texts(await fixture.got()), ['a']);
 });
 
-test('the time limit ends a long scan, after at least one window', async (t) => {
+test('the time limit ends a long scan, after at least one batch of items', async (t) => {
   const fixture = new GetFixture();
-  // More items than fit in one window, none of them for consumer group 1.
+  // More items than a Get reads in one batch, none of them for consumer group 1.
   const others = Array.from({ length: 300 }, (_, i) => testItem(String(i), { consumer_group_ids: 2n }));
   await fixture.add(...others);
   let time_ms = 0;
@@ -126,7 +131,7 @@ test('the time limit ends a long scan, after at least one window', async (t) => 
   t.is(next, 300);
 });
 
-test('a random Get moves no cursor', async (t) => {
+test('a Get with the `random` flag moves no cursor', async (t) => {
   const fixture = new GetFixture();
   await fixture.add('a', 'b', 'c');
   await fixture.got({ limit: 1 });
@@ -231,7 +236,7 @@ test("a gap that consists of other queues' cursors is not a jump", async (t) => 
   queue.index.trim(3, 0);
   t.is(firstReadable(queue, 3), 3);
   t.is(firstReadable(queue, 2), 3);
-  // After a restart the index has forgotten the deleted items, so the acknowledged cursor is used.
+  // After a restart the index does not know its last deleted item, so the acknowledged cursor stands in for it.
   const restarted = { ...queue, index: new QueueIndex(8) };
   restarted.index.append(9, 2, 0, 1);
   t.is(firstReadable(restarted, 3), 3);

@@ -68,7 +68,7 @@ test("a queue full of other consumer groups' items does not delay the reply", as
   for (let n = 0; n < 40; n += 1) await fixture.addTo(0, testItem('', { consumer_group_ids: 2n }));
   await fixture.addTo(1, 'a');
   let now_ms = 0;
-  // Make every read hit its time limit, so that each one scans only one window.
+  // Make every read hit its time limit, so that each one scans only one batch of items.
   fixture.now_ms = () => {
     now_ms += fixture.view.get_loop_max_time_ms + 1;
     return now_ms;

@@ -7,7 +7,7 @@ import { QueueIndex } from '../../../src/ts/store/queue/queue_index.js';
 import { CallbackWork } from '../../support/callback_work.js';
 import { testItem } from '../requests.js';
 
-/** Builds a queue whose n-th value holds `sizes[n]` items. Each item's text contains its cursor. */
+/** Builds a queue whose n-th Paxos value holds `sizes[n]` items. Each item's text contains its cursor. */
 function queueOf(
   sizes: readonly number[],
   buffer_bytes_min = 0,
@@ -152,12 +152,12 @@ async function maxItemsPerCallback({ index, value, items }: ReturnType<typeof qu
   return reads.every(({ skipped_items }) => skipped_items === items) ? work.max_per_callback : Number.NaN;
 }
 
-test.serial('one callback scans at most 1,024 items, however many Gets run', async (t) => {
+test.serial('one event-loop callback scans at most 1,024 items, however many Gets run', async (t) => {
   t.is(await maxItemsPerCallback(queueOf(new Array<number>(200).fill(64)), 1), 1_024);
   t.is(await maxItemsPerCallback(queueOf([1_000]), 10), 1_000);
 });
 
-test.serial('one callback scans fewer items if they are large', async (t) => {
+test.serial('one event-loop callback scans fewer items if they are large', async (t) => {
   t.is(await maxItemsPerCallback(queueOf([40], 64 * 1_024), 2), 8);
 });
 

@@ -1,3 +1,4 @@
+/** A stale Get reads from any replica's local state, which may lag behind the master's, and moves no cursor. */
 import test from 'ava';
 import { decode, encode, type GetRequest, type Init } from '../../../src/ts/protocol/messages.js';
 import { RetCode } from '../../../src/ts/protocol/ret_code.js';

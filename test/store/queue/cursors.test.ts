@@ -1,3 +1,7 @@
+/**
+ * A consumer group has two cursors in a queue: `prev` is the last item that it acknowledged, and `next` is the last
+ * item delivered to it. `reconcile` decides where a Get starts, and `commit` stores the cursors of its reply.
+ */
 import test from 'ava';
 import { WIRE_CURSOR_NONE } from '../../../src/ts/protocol/limits.js';
 import { cursorFromWire, cursorToWire, QueueCursors } from '../../../src/ts/store/queue/cursors.js';

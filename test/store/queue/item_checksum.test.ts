@@ -1,3 +1,7 @@
+/**
+ * Tests the checksum of one item, and the digest (a running hash of cursors and checksums) that `walkFrame` and
+ * `WalkedItems` compute from the bytes of a Get reply.
+ */
 import test from 'ava';
 import fc from 'fast-check';
 import { encode } from '../../../src/ts/protocol/messages.js';

@@ -1,7 +1,7 @@
 import { scanItem } from '../../../src/ts/protocol/add_request.js';
 import { ReadWindow, type Values } from '../../../src/ts/store/queue/read_window.js';
 
-/** An item to put into a test window. */
+/** An item to put into a `ReadWindow`, the batch of items that a Get reads at once. */
 export interface StoredItem {
   readonly cursor: number;
   readonly bytes: Uint8Array;
@@ -9,7 +9,7 @@ export interface StoredItem {
   readonly is_wanted?: boolean;
 }
 
-/** Builds the read window of a Get that found these items stored consecutively in one value. */
+/** Builds the read window of a Get that found these items stored consecutively in one Paxos value. */
 export function windowOf(items: readonly StoredItem[]): { window: ReadWindow; values: Values } {
   const window = new ReadWindow();
   let offset = 0;

@@ -1,5 +1,7 @@
 /**
- * Checks that the ledger reports every faulty delivery, and reports nothing for any valid client or master behaviour.
+ * A `ConsumerLedger` compares a digest of the items delivered to a consumer group with a digest of the appended items.
+ * A `Walk` is the list of items that one Get read. These tests check that the ledger reports every faulty delivery, and
+ * reports nothing for any valid client or master behaviour.
  */
 import test from 'ava';
 import fc from 'fast-check';
@@ -161,7 +163,7 @@ test('reports a lost, duplicated, changed or reordered item with its cursor rang
     t.is(ledger.acknowledged.counters.mismatches, 1);
     t.is(ledger.check(queue), null, 'the mismatch is reported only once');
     ledger.commit(queue.walk(walk.end, 9), queue.walk(walk.end, 9).end, queue, null);
-    t.is(ledger.check(queue), null, 'later items are compared in a new epoch');
+    t.is(ledger.check(queue), null, 'the digest restarts, so later items match again');
   }
 });
 

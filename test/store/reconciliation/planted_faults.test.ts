@@ -1,6 +1,7 @@
 /**
- * Checks that reconciliation detects real faults. Each test runs three replicas in this process, with real sockets and
- * files. It injects a fault below the layer that computes the digests, and expects a prompt report with its location.
+ * Checks that reconciliation, which compares digests of the appended and the delivered items, detects real faults. Each
+ * test runs three replicas in this process, with real sockets and files. It injects a fault below the layer that
+ * computes the digests, and expects a prompt report with its location.
  */
 import test, { type ExecutionContext } from 'ava';
 import { reconcile } from '../../../src/ts/cli/store_tool/reconcile.js';
@@ -17,7 +18,7 @@ import { Caller } from '../caller.js';
 import { NO_CURSOR } from '../requests.js';
 import { StoreCluster } from '../store_fixture.js';
 
-/** The documented bound is 5 s. This one allows for elections and a busy machine. */
+/** The documentation promises a report within 5 s. This longer limit allows for elections and a busy machine. */
 const REPORTED_WITHIN_MS = 30_000;
 const QUEUE = 3;
 const ITEMS = ['a', 'b', 'c', 'd', 'e'];
@@ -109,7 +110,7 @@ async function reported(
     finding = found.find(({ kind }) => kinds.includes(kind));
     return finding !== undefined;
   });
-  t.true(performance.now() - began_ms < REPORTED_WITHIN_MS, 'it is reported in time');
+  t.true(performance.now() - began_ms < REPORTED_WITHIN_MS, 'the fault is reported in time');
   t.true(
     cluster.lines.some((line) => line.includes(' ERROR RECONCILIATION: ')),
     'an error is logged',
@@ -121,7 +122,7 @@ async function reported(
     }),
   );
   const counted = pages.join('\n').match(/^phxqueue_store_reconciliation_findings_total\{kind="\w+"\} [1-9]/gm);
-  t.truthy(counted, 'a metric counts it');
+  t.truthy(counted, 'a metric counts the finding');
   if (finding === undefined) throw new Error('unreachable');
   const { code, lines } = await tool(setup);
   t.is(code, 1);
@@ -204,10 +205,10 @@ fullTest('an item that a Get skips is reported once it is acknowledged', async (
   t.is(await consume(setup.caller), ITEMS.length - 1);
   const finding = await reported(t, setup, ['delivery'], began_ms);
   t.like(finding, { queue_id: QUEUE, consumer_group: 1, from_cursor: 0, through_cursor: ITEMS.length });
-  await setup.cluster.until('all replicas know that a master found it', async () => {
+  await setup.cluster.until('all replicas know that a master found a mismatch', async () => {
     return (await setup.reports()).every(({ mismatches, clean }) => mismatches === 1 && !clean);
   });
-  // The mismatch is counted once, and later items are compared in a new epoch.
+  // The mismatch is counted once, and the delivery digest restarts, so later items match again.
   await setup.caller.add(QUEUE, ITEMS);
   t.is(await consume(setup.caller), ITEMS.length);
   await acknowledged(setup, 2 * ITEMS.length);

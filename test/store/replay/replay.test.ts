@@ -1,3 +1,7 @@
+/**
+ * A replay moves a consumer group's cursor back, so that acknowledged items that the store still retains (its history)
+ * are delivered again.
+ */
 import { readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import test, { type ExecutionContext } from 'ava';

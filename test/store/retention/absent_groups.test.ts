@@ -1,3 +1,7 @@
+/**
+ * Tests `store_unconsumed_hold_s`: old items expire for an absent consumer group, which is a configured group that has
+ * never polled the store. A group that has polled even once keeps its items.
+ */
 import test from 'ava';
 import { lineLogger } from '../../../src/ts/common/logger.js';
 import { PhxError } from '../../../src/ts/errors.js';
@@ -119,13 +123,13 @@ test('a group that acknowledged a queue of another Paxos group loses nothing', a
 });
 
 for (const queue_id of [QUEUE, OTHER_QUEUE]) {
-  test(`a group that polled queue ${queue_id} once and hangs loses nothing, even after a failover`, async (t) => {
+  test(`a group that polled queue ${queue_id} once and then stopped loses nothing, even after a failover`, async (t) => {
     const master = await Master.withItems();
     master.poll(queue_id, 2);
     t.is(await master.pass(10 * HOLD_S), 1);
     t.is(await (await master.successor()).pass(10 * HOLD_S), 1);
     const { replays } = decodeSnapshot(Buffer.concat(master.machine.snapshot(queue_id % GROUPS))).features;
-    t.deepEqual([...replays.identities], ['polled:2'], 'a checkpoint keeps the record');
+    t.deepEqual([...replays.identities], ['polled:2'], 'a checkpoint records that the group has polled');
     const { proposals } = master.log;
     await master.pass(1);
     t.is(master.log.proposals, proposals, 'the poll is recorded once');

@@ -1,3 +1,7 @@
+/**
+ * Tests which items a store deletes. Unacknowledged items are always kept. Acknowledged items are kept as history, for
+ * replays, within limits on Paxos instances, age and bytes.
+ */
 import test from 'ava';
 import { NO_HISTORY, type RetentionLimits, retain } from '../../../src/ts/store/retention/retention.js';
 import { Timeline } from '../../../src/ts/store/retention/timeline.js';

@@ -1,3 +1,9 @@
+/**
+ * Stranded items are unacknowledged items of a former group: a consumer group that the configuration no longer assigns
+ * to their queue. A review (`StrandedItems.review`) finds and counts them, and decides how long retention keeps them.
+ * To find a former group that has no cursor, a review searches the queue's items for the pubs that they were sent to. A
+ * "live" group below is one that still subscribes to some pub.
+ */
 import { join } from 'node:path';
 import test from 'ava';
 import { storeTool } from '../../../src/ts/cli/store_tool.js';
@@ -124,7 +130,11 @@ test('the backlog of a group that left its pub is kept for a day, then counted a
   await replica.add(1, 1);
   await replica.acknowledge(1, 16);
   replica.restart();
-  t.deepEqual(await replica.review(), { kept: 0, stranded: 0 }, 'its old cursor keeps no items after a restart');
+  t.deepEqual(
+    await replica.review(),
+    { kept: 0, stranded: 0 },
+    'after a restart, the old cursor of group 2 keeps no items',
+  );
   t.deepEqual(replica.dropped, ['6 of group 2: the consumer group left the queue a day ago']);
 });
 
@@ -290,7 +300,7 @@ async function withUncheckedItems(): Promise<Replica> {
   return replica;
 }
 
-test('the search finds a group without a cursor after the items of another pub, and limits trimming meanwhile', async (t) => {
+test('finds a former group whose items follow those of another pub, and trims only searched items meanwhile', async (t) => {
   const replica = await withUncheckedItems();
   await replica.add(2, 5);
   await replica.acknowledge(1, 3_005);
@@ -333,7 +343,7 @@ test('items that cannot be read are not deleted', async (t) => {
   t.like(await replica.review(), { kept: 6 });
 });
 
-test('a store counts, logs, lists and shows the items of a removed queue, and a spare pub drains them', async (t) => {
+test('a store counts, logs, lists and shows the items of a removed queue, and serves them once a new pub uses the queue', async (t) => {
   const topic = { store_paxos_hold_log_count: 0, store_make_cp_interval_s: 1 };
   const cluster = await StoreCluster.start(t, { replicas: 1, topic, layout: {} });
   const caller = new Caller(t, cluster);

@@ -52,6 +52,10 @@ for (const engine of ['portable', 'auto'] as const) {
     t.is(await add(addBody(0, [itemFor(1), itemFor(64)])), RetCode.OK, 'items need not share a group');
     t.is(await add(addBody(0, [itemFor(3)])), RetCode.OK, 'an ignored group may have other readers');
     const for_all = testItem('x', { consumer_group_ids: ALL_GROUPS });
-    t.is(await add(addBody(2, [for_all])), RetCode.OK, 'a pub without groups keeps its items for a later one');
+    t.is(
+      await add(addBody(2, [for_all])),
+      RetCode.OK,
+      'a pub without consumer groups accepts items, for a group that is added later',
+    );
   });
 }

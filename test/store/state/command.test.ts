@@ -32,7 +32,7 @@ test('CURSORS round-trips', (t) => {
   t.deepEqual(decodeCommand(bytes), { kind: CommandKind.cursors, updates });
 });
 
-test('CURSORS with marks, AUDIT and REPLAY round-trip, and truncated commands are rejected', (t) => {
+test('CURSORS with delivery digests, AUDIT and REPLAY round-trip, and truncated commands are rejected', (t) => {
   const counters = {
     delivered: 1,
     filtered: 2,

@@ -1,3 +1,7 @@
+/**
+ * A feature is a part of the replicated state, such as dead letters, with its own commands and snapshot sections. Its
+ * level is the version of the replicated commands that introduced it.
+ */
 import test from 'ava';
 import { FEATURE_LEVEL_MAX } from '../../../src/ts/paxos/features/levels.js';
 import { CommandKind } from '../../../src/ts/store/state/command.js';

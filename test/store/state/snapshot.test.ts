@@ -1,3 +1,8 @@
+/**
+ * Applies random command histories to a state machine, and checks that a checkpoint restores the same state. A
+ * checkpoint has two parts: the snapshot is the replicated state, and the retention record lists the items that one
+ * replica still keeps.
+ */
 import { readFileSync } from 'node:fs';
 import test from 'ava';
 import fc from 'fast-check';
@@ -178,7 +183,7 @@ function sequencedAdd({ queue, producer, first, items, settled_below }: Step & {
 function acknowledgement(step: Step & { type: 'acknowledge' }, items: number): Uint8Array[] {
   const prev = Math.floor(step.share * items);
   const { queues, consumer_groups } = step;
-  // A master would send its real delivery mark. Any numbers work for this test.
+  // A master would send the real digest and counters of the delivered items as `mark`. Any numbers work for this test.
   const counters = { ...NO_MARK.counters, delivered: prev, unaccounted: prev };
   const mark = { epoch: 1 + (prev % 2), cursor: prev, items: prev, a: -prev, b: 7, counters };
   return encodeCursors(

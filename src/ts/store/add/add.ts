@@ -23,7 +23,10 @@ export interface AddDependencies {
   readonly checkAdd: AddChecker;
   /** False while a Paxos group's disks are full. The remaining space is for acknowledgements and retention. */
   readonly hasSpace: (group: number) => boolean;
-  /** Whether retries of this size still fit while `hasSpace` is false; see retry_reserve.ts. */
+  /**
+   * Whether retries (failed items that a consumer enqueues again) of this size still fit while `hasSpace` is false; see
+   * retry_reserve.ts.
+   */
   readonly admitRetry: (group: number, bytes: number) => boolean;
   readonly gate: ProposeGate;
   /** Wall clock. */
@@ -117,7 +120,7 @@ function isRetry(item: ItemScan): boolean {
   return item.count > 0;
 }
 
-/** Scans the items of an Add again, for the rare cases that `AddCheck` cannot decide. */
+/** Scans the items of an Add again, for the rare checks that need more than the summary in `AddCheck`. */
 function everyItem(body: Uint8Array, predicate: (item: ItemScan) => boolean): boolean {
   const { items } = scanAddRequest(body);
   const item = new ItemScan();

@@ -16,8 +16,8 @@ export interface AddCheck {
   /** Number of items whose meta names a topic other than `own_topic_id`. Meaningless if an item is malformed. */
   readonly foreign_items: number;
   /**
-   * The consumer groups that every item is addressed to, as the int32 halves of a mask. Meaningless if an item is
-   * malformed.
+   * The consumer groups that every item is addressed to, as the two int32 halves of a 64-bit mask with one bit per
+   * consumer group. Meaningless if an item is malformed.
    */
   readonly common_groups_low: number;
   readonly common_groups_high: number;
@@ -28,7 +28,7 @@ export interface AddCheck {
 /** Scans the body of an Add. Throws PhxError PROTOBUF_PARSE if the envelope is malformed. */
 export type AddChecker = (body: Uint8Array, own_topic_id: number) => AddCheck;
 
-/** The TypeScript checker, used when the native addon is not. */
+/** The TypeScript checker, used when the store runs without the native addon. */
 export const checkAddPortably: AddChecker = (body, own_topic_id) => {
   const { items: ranges, ...destination } = scanAddRequest(body);
   let item_bytes = 0;

@@ -2,8 +2,8 @@
  * Reserves space for retries and dead letters on a full disk. A consumer acknowledges a failed item only after it has
  * stored the retry, so refusing retries would stop the draining that frees the disk.
  *
- * The log reports a full disk when it begins its last segment. Retries may use the first half of that segment; the
- * second half is left for acknowledgements and checkpoints.
+ * The log reports a full disk when it begins a segment file and has no space for another one. Retries may use the first
+ * half of that segment; the second half is left for acknowledgements and checkpoints.
  */
 import type { LogEngine } from '../../wal/engine.js';
 import { SEGMENT_BYTES_DEFAULT } from '../../wal/format/format.js';
@@ -13,7 +13,10 @@ export const RETRY_RESERVE_BYTES = SEGMENT_BYTES_DEFAULT / 2;
 /** The reserve of a replica that starts on a full disk and cannot know how much of its last segment is left. */
 export const RESTART_RESERVE_BYTES = SEGMENT_BYTES_DEFAULT / 16;
 
-/** If the log grew by this much during a shortage, it found space for another segment between two `watch` calls. */
+/**
+ * If the log has grown by this much since the disk became full, it must have found space for another segment between
+ * two `watch` calls. The reserve is then renewed.
+ */
 const NEXT_SEGMENT_BYTES = (SEGMENT_BYTES_DEFAULT * 7) / 8;
 
 /** Dependencies of {@link RetryReserve}. */
@@ -64,7 +67,7 @@ export class RetryReserve {
   admit(group: number, bytes: number): boolean {
     if (this.hasSpace(group)) return true;
     const { written_bytes, admitted_bytes, reserve_bytes } = this.#shortage(group);
-    // Proposals in flight are admitted but not yet written.
+    // Take the larger of the written and the admitted bytes, because proposals in flight are not written yet.
     const used_bytes = Math.max(this.#writtenBytes() - written_bytes, this.#admitted_bytes - admitted_bytes);
     if (used_bytes + bytes > reserve_bytes) return false;
     this.#admitted_bytes += bytes;

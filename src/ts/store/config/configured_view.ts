@@ -109,7 +109,10 @@ export class ConfiguredView implements StoreView {
     return topic.isSkipped({ uin, pub_id, handle_id, queue_id, consumer_group_id });
   }
 
-  /** Unlike `groupsOf`, this includes ignored groups: clients other than consumers may read for them. */
+  /**
+   * Unlike `groupsOf`, this includes the groups in `consumer_ignore_consumer_group_ids`: consumers do not serve them,
+   * but other clients may read their items.
+   */
   #findRecipients(queue_id: number): GroupMask {
     const { topic } = this.#files;
     const groups = topic.pubs
@@ -132,7 +135,10 @@ export class ConfiguredView implements StoreView {
   }
 }
 
-/** The longest configured pause of a consumer between two Gets. Doubled, because a consumer may stretch its pauses. */
+/**
+ * The longest configured pause of a consumer between two Gets. It is doubled, because a consumer may pause for longer
+ * than configured.
+ */
 function maxPauseMs(queue_infos: readonly QueueInfo[]): number {
   const pauses_us = queue_infos.map(
     (info) =>

@@ -10,7 +10,8 @@ const ENVELOPE_BYTES_MAX = 64 * 1024;
 const HELD_BYTES_MAX = 512 * 1024 * 1024;
 
 /**
- * The largest body of an Add with `items_byte_size_limit` bytes of items. Framing adds at most half, for tiny items.
+ * The largest body of an Add with `items_byte_size_limit` bytes of items. The protobuf tag and length of each item add
+ * at most 50%, which happens when the items are tiny.
  */
 export function addBodyBytesMax(items_byte_size_limit: number): number {
   return Math.ceil(1.5 * items_byte_size_limit) + ENVELOPE_BYTES_MAX;
@@ -25,7 +26,8 @@ export function coreOptions(topic: Topic, groups: number): CoreOptions {
   return {
     ...options,
     command_bytes_max,
-    // The C++ original allows `store_paxos_max_hold_threads` batches to wait.
+    // The C++ original lets `store_paxos_max_hold_threads` batches of `store_paxos_batch_count` proposals wait, so the
+    // same number of proposals may wait here.
     waiting_max: Math.max(1, store_paxos_max_hold_threads) * Math.max(1, store_paxos_batch_count),
     waiting_bytes_max: Math.max(options.waiting_bytes_max, command_bytes_max),
   };

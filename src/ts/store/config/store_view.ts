@@ -27,7 +27,10 @@ export interface StoreView {
   readonly dead_letter_bytes_max: number;
   /** Memory limit for delayed items, summed over all Paxos groups. */
   readonly delayed_bytes_max: number;
-  /** Maximum number of items in one Add. Each item costs every replica time, however small it is. */
+  /**
+   * Maximum number of items in one Add. The byte limit is not enough: every replica spends CPU time on each item,
+   * however small it is.
+   */
   readonly items_max: number;
   readonly get_loop_max_time_ms: number;
   /** Adds to a Paxos group are refused while its oldest proposal is older than this. 0 disables the check. */

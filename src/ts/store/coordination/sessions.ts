@@ -3,7 +3,9 @@
  * is in memory only.
  *
  * Sessions: the master of a queue serves each consumer group through one process at a time, and counts the processes
- * that died with items in flight. A new master rebuilds the sessions from the state that each Get reports.
+ * that died with items in flight. The process that is served is the holder of the session, and any other process is a
+ * standby. A new master rebuilds the sessions from the `session_state` of each Get, which says whether its sender was
+ * the holder or a standby before.
  */
 import { type Crash, type GetRequest, SessionState } from '../../protocol/messages.js';
 import type { RpcCaller } from '../../rpc/server/connection.js';
@@ -36,7 +38,7 @@ interface Session {
   holder: Holder | null;
   /** Another master may have granted the session since this replica did. */
   in_doubt: boolean;
-  /** When a standby first found the holder gone or in doubt. */
+  /** When a standby first asked for the session while the holder seemed gone or `in_doubt` was set. */
   contested_ms: number | null;
   crashes: readonly (Crash & { readonly process_id: bigint })[];
 }
@@ -50,14 +52,16 @@ export class Sessions {
     const session = this.#sessionOf(request);
     const { holder, crashes } = session;
     if (crashes.length > 0) {
-      // A process that sends a Get has only stalled, so its crash is withdrawn.
+      // Drop the crashes whose items have been acknowledged. Also drop a crash recorded for this process: it has sent a
+      // Get, so it had only stalled.
       session.crashes = crashes.filter(
         ({ cursor_id, process_id }) => cursor_id > cursor.prev && process_id !== request.process_id,
       );
     }
     if (holder?.request.process_id !== request.process_id) {
       if (!mayTake(request, session, now_ms)) return false;
-      // A process that served under another master has already replaced the holder there.
+      // If this process was served by another master in the meantime, the holder known here is out of date, and its
+      // absence is not a crash.
       const is_failover = session.in_doubt && request.session_state === SessionState.SERVING;
       if (holder !== null && isGone(holder, now_ms) && !is_failover) recordCrash(session, holder.request, cursor);
     }
@@ -78,7 +82,10 @@ export class Sessions {
     if (this.holds(request)) this.#sessionOf(request).holder = null;
   }
 
-  /** Notes that this replica does not lead a queue, so that another master may choose another process. */
+  /**
+   * Marks a session as `in_doubt`. Call it when this replica is not the queue's master, because the real master may
+   * give the session to another process.
+   */
   doubt(key: SessionKey): void {
     const session = this.#sessions.get(keyOf(key));
     if (session === undefined) return;
@@ -128,7 +135,10 @@ function contestedMs(session: Session, now_ms: number): number {
   return now_ms - session.contested_ms;
 }
 
-/** Locks and takeovers have already chosen the consumer when its Get arrives here. */
+/**
+ * Whether a Get replaces the holder at once. That is the case if it has a newer fencing token, or if a takeover has
+ * begun or ended: the lock service or takeovers.ts has then already chosen its sender as the queue's consumer.
+ */
 function preempts(request: SessionRequest, holder: SessionRequest): boolean {
   return request.fence_token > holder.fence_token || request.taken_over_by !== holder.taken_over_by;
 }

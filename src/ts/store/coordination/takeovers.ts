@@ -8,7 +8,10 @@ import { CONSUMER_GROUP_MAX } from '../queue/cursors.js';
 import { groupOfQueue } from '../queue/paxos_group.js';
 import { type Refusal, refusal } from '../rpc/admission.js';
 
-/** Maximum number of candidates. Further consumers are refused. */
+/**
+ * Maximum number of candidates, which are consumers that offer to take over the queues of an absent consumer. Further
+ * consumers are refused.
+ */
 const CANDIDATES_MAX = 1_000;
 /** Maximum weight of a candidate on the hash ring that picks the substitute. Higher weights are capped. */
 const SCALE_MAX = 1_000;
@@ -148,8 +151,9 @@ export class Takeovers {
   }
 
   /**
-   * Whether this replica has watched a Paxos group for long enough to know which polls are missing. The period starts
-   * when it leads the group and receives TakeOver requests, so consumers that start together all have time to poll.
+   * Whether this replica has watched a Paxos group for long enough to know which owners have stopped polling. The
+   * period starts with the first TakeOver request that it receives as the group's master. When all consumers start
+   * together, each owner therefore has `takeover_ms` to send its first poll.
    */
   #isWatched(group: number, leads: boolean, takeover_ms: number, now_ms: number): boolean {
     const watch = this.#watches.get(group);

@@ -145,7 +145,7 @@ export function deadLetterEnd(view: Buffer, at: number): number | null {
   return end <= view.length ? end : null;
 }
 
-/** Decodes a dead letter that `deadLetterEnd` has accepted. Its `item` is a view. */
+/** Decodes a dead letter that `deadLetterEnd` has accepted. Its `item` shares memory with `view`. */
 export function decodeDeadLetter(view: Buffer, at: number): { readonly dead_letter: BuriedItem; readonly end: number } {
   const item_at = at + ENTRY_HEADER_BYTES + view.readUInt16LE(at + 21);
   const end = item_at + view.readUInt32LE(item_at - 4);

@@ -30,7 +30,8 @@ interface Dependencies {
  * The dead-letter RPCs: consumers bury items, and operators list, read and drop them (docs/reference/wire-protocol.md).
  * Every method returns NO_MASTER until `serve` is called.
  *
- * The id of a dead letter is `number * groups + group`, so it identifies the Paxos group and ascends within that group.
+ * The id of a dead letter is `number * groups + group`, where `number` is its serial number in Paxos group `group`, and
+ * `groups` is the number of Paxos groups. The id therefore identifies the Paxos group, and ascends within it.
  */
 export class DeadLetterService {
   readonly methods = {

@@ -1,5 +1,5 @@
 /**
- * The section "left_out" of a checkpoint's retention record:
+ * The section "left_out" of a checkpoint's retention record, which lists the items that a replica still keeps:
  *
  *   items u32 | items x (instance u64, offset in its value u32), ascending
  */

@@ -8,8 +8,8 @@ export interface Run {
 
 /**
  * The open sequence numbers of one producer in one queue, with the cursors of their items. A sequence number is open if
- * its item was accepted and the producer may still resend it. They are stored as runs: an Add usually makes one run, so
- * it costs the same for one item as for thousands.
+ * its item was accepted and the producer may still resend it. The numbers are stored as runs of consecutive numbers. An
+ * Add usually makes one run, so recording it costs the same for one item as for thousands.
  */
 export class OpenSequences {
   /** Sorted and disjoint. */

@@ -2,9 +2,10 @@
  * The replicated deduplication state. For each producer and queue it holds the open sequence numbers: those of accepted
  * items that the producer may still resend. A resent item gets the cursor of the original and is not appended again.
  *
- * With each request the producer reports `settled_below`: it will never resend a lower number. A late item below that
- * number, from an abandoned connection, is not appended. The state therefore covers only items in flight, and
- * `SequenceLimits` bounds it further. Time comes from the commands' timestamps, so that all replicas agree.
+ * With each request the producer reports `settled_below`: it will never resend a lower number. Those lower numbers are
+ * called settled, and are removed from the state. A late item below that number, from an abandoned connection, is not
+ * appended. The state therefore covers only items in flight, and `SequenceLimits` bounds it further. Time comes from
+ * the commands' timestamps, so that all replicas agree.
  *
  * The snapshot section "sequences" lists the least recently seen producer first:
  *

@@ -5,7 +5,8 @@
  *   count x (due_ms u64, sequence u64, item length u32, the item as a QItem)
  *
  * The producer id and sequence numbers come from the request (dedup/state.ts), and are zero if it has none. When the
- * items are due, an ADD of version 3 carries them a second time.
+ * items are due, the master proposes an ADD command of version 3 that contains them again, and that appends them to
+ * their queue.
  */
 import { assert } from '../../errors.js';
 import type { CommandFormat } from '../state/feature.js';

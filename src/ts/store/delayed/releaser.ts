@@ -11,10 +11,11 @@ import type { StoreStateMachine } from '../state/state_machine.js';
 import { DELAY_FEATURE } from './feature.js';
 import type { DelayedItem } from './state.js';
 
-/** Maximum number of items released at once. */
+/** Maximum number of due items that are released (appended to their queues) at once. */
 const RELEASE_ITEMS_MAX = 1_000;
 /**
- * While delayed items exist, the interval for noticing a new master or a clock change. Also the pause after a failure.
+ * While delayed items exist, the timer fires at least this often, so that a change of master or of the wall clock is
+ * noticed. This is also the pause after a failed proposal.
  */
 const POLL_MS = 100;
 

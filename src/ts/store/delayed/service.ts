@@ -56,7 +56,7 @@ export async function delayItems(
   if (!hasSpace(group) || gate.isStuck(group, view.propose_wait_threshold_ms))
     return refusal(RetCode.PROPOSE_FAST_REJECT);
   const memory_bytes = items.reduce((sum, { item }) => sum + delayedBytes(item), 0);
-  // This code is retryable: memory is freed as other items become due.
+  // Refuse with a retryable return code, because memory is freed as other items become due.
   if (
     machine.sum(({ delayed }) => delayed.bytes) + machine.proposed_delay_bytes + memory_bytes >
     view.delayed_bytes_max

@@ -1,7 +1,8 @@
 /**
- * The fence check of a Get. A Get carries the version of the queue's lock as its token. A token higher than the stored
- * one is replicated before the Get is answered, and from then on lower tokens are refused. Consumers of the C++
- * original send neither a token nor a process id, even when they hold the lock, so their Gets are never fenced.
+ * The fence check of a Get. A consumer sends the version of the queue's lock that it holds as a fencing token. A token
+ * higher than the stored one is replicated before the Get is answered, and from then on lower tokens are refused.
+ * Consumers of the C++ original send neither a token nor a process id, even when they hold the lock, so their Gets are
+ * never fenced.
  */
 import { PhxError } from '../../errors.js';
 import type { ReplicatedLog } from '../../paxos/replicated_log.js';

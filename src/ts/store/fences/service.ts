@@ -1,5 +1,6 @@
 /**
- * The `ResetFences` RPC, which removes fences. Its request and reply are JSON in a StringValue.
+ * The `ResetFences` RPC, which removes fences. A fence is the highest lock version that the store has seen for a queue
+ * and consumer group; Gets with a lower one are refused. Its request and reply are JSON in a StringValue.
  *
  *   {"queue_ids": [3], "consumer_group_ids": [1]}     an empty or missing list matches everything
  *

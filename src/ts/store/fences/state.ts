@@ -8,7 +8,10 @@ import type { Fence } from './command.js';
 
 const FENCE_BYTES = 16;
 
-/** The replicated fences of one Paxos group: the highest token seen for each queue and consumer group. */
+/**
+ * The replicated fences of one Paxos group: the highest fencing token seen for each queue and consumer group. A Get
+ * with a lower token is refused.
+ */
 export class GroupFences {
   readonly #fences = new Map<string, Fence>();
 

@@ -5,7 +5,8 @@ import { CommandKind, decodeCommand } from '../state/command.js';
 
 /**
  * Looks up when items were appended, by the clock of the replica that proposed them. The time is in the ADD command
- * that holds the item. Call `of` in log order: each value is parsed once, and the search only moves forward.
+ * that holds the item. Call `of` in log order: it parses each Paxos value (a batch of commands) once, and resumes at
+ * the command that held the previous item.
  */
 export class AppendTimes {
   #value: Uint8Array | null = null;

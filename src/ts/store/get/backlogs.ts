@@ -9,7 +9,10 @@ interface Backlog {
   readonly items: number;
 }
 
-/** Lists the backlogs of all configured consumer groups, and the stranded backlogs. Accurate on a queue's master. */
+/**
+ * Lists the backlogs of all configured consumer groups, and of removed groups that left unacknowledged (stranded)
+ * items. Only a queue's master has the latest acknowledgements, so a follower's numbers may be too high.
+ */
 export function backlogs(
   machine: Pick<StoreStateMachine, 'queues'>,
   view: Pick<StoreView, 'groupsOf'>,

@@ -75,7 +75,10 @@ export class CursorSync {
     this.#arm();
   }
 
-  /** Proposes the pending cursors once. They stay pending if the proposal fails. Concurrent calls share one round. */
+  /**
+   * Proposes the pending cursors once. They stay pending if the proposal fails. Concurrent calls share the same
+   * proposals.
+   */
   flush(): Promise<void> {
     this.#flushing ??= this.#round().finally(() => {
       this.#flushing = null;
@@ -118,9 +121,11 @@ export class CursorSync {
 
   async #sync(group: number, cursors: Map<string, DirtyCursor>): Promise<void> {
     const { role } = this.#options.log.mastership(group);
-    // Keep the cursors: the lease may have lapsed only briefly, and no later Get may come to mark them again.
+    // Keep the cursors: the lease may have lapsed only briefly, and if the consumers are idle, no further Get would
+    // schedule these cursors again.
     if (role === 'unknown') return;
-    // Another master receives the acknowledgements. If this replica leads again, the next Get marks the cursor again.
+    // Drop the cursors, because consumers now send their acknowledgements to another master. If this replica leads
+    // again, the next Get schedules its cursor again.
     if (role === 'follower') cursors.clear();
     const updates: CursorUpdate[] = [];
     for (const { queue_id, consumer_group } of cursors.values()) {

@@ -27,7 +27,10 @@ import { firstReadable } from './retained_range.js';
 
 const MS_PER_S = 1_000;
 
-/** The sender of a Get. In a GetMany it is `gone` once any Get is answered, although `connection` stays open. */
+/**
+ * The sender of a Get. Within a GetMany, `gone` becomes true as soon as one of the Gets is answered, which ends the
+ * long polls of the others. `connection` is then the real client connection, which stays open.
+ */
 export interface GetCaller extends RpcCaller {
   readonly connection?: RpcCaller;
 }
@@ -52,7 +55,10 @@ export interface GetDependencies {
   readonly onJumped: (queue: QueueState, consumer_group: number, from: number, to: number) => void;
   /** Called synchronously after the cursors have moved, with the items after `start` that will be delivered. */
   readonly onDelivered: (queue: QueueState, consumer_group: number, start: CursorPair, read: ReadResult) => void;
-  /** Returns the reconciliation digest up to the acknowledged cursor, which is replicated with that cursor. */
+  /**
+   * Returns the digest of the items delivered up to the acknowledged cursor. It is replicated together with that
+   * cursor, so that reconciliation can compare it with the digest of the appended items.
+   */
   readonly markOf: (queue: QueueState, consumer_group: number) => DeliveryMark;
   /** Called when a value cannot be read from the log. */
   readonly onUnreadable: (queue: QueueState, error: PhxError) => void;
@@ -95,7 +101,8 @@ export async function getItems(request: GetRequest, dependencies: GetDependencie
     return refusal(RetCode.GET_ADJUST_CURSOR_ID_FAIL);
   }
   const operation = new GetOperation(request, dependencies);
-  // A random Get moves no cursor, so it needs no lock and does not count as a poll for takeovers.
+  // A random Get moves no cursor, so it needs no lock and does not show that the queue's consumer is alive
+  // (coordination/takeovers.ts).
   if (request.random) return operation.run();
   const displaced = dependencies.takeovers.admit(request, view, now_ms());
   const fenced = displaced ?? (await passFence(request, log, machine, () => checkLeadership(request, dependencies)));
@@ -104,7 +111,8 @@ export async function getItems(request: GetRequest, dependencies: GetDependencie
   const cursor = machine.ensureQueue(request.queue_id).cursors.of(request.consumer_group_id);
   if (!sessions.admit(request, caller.connection ?? caller, cursor, now_ms())) return STANDBY;
   const got = await operation.run();
-  // The session ends after the last acknowledgement, so that the next process does not get those items again.
+  // A process that shuts down gives up its session (its exclusive right to read the queue) only after this Get has
+  // recorded its last acknowledgement. Otherwise the next process would get those items again.
   if (request.session_state === SessionState.LEAVING) sessions.release(request);
   return got;
 }
@@ -175,8 +183,8 @@ class GetOperation {
     // Another replica may have become master while values were read or while this process was stalled.
     const lost = this.#checkAuthority();
     if (lost !== null || random || !this.#holdsSession()) return lost ?? read;
-    // A Get with limit 0 and a different `next` cursor comes from the queue's previous consumer. It must not rewind the
-    // current one.
+    // A Get with limit 0 and a different `next` cursor is a late acknowledgement from the queue's previous consumer.
+    // Storing its cursors would make the current consumer receive items again.
     if (limit <= 0 && read.end.next !== queue.cursors.of(consumer_group_id).next) return read;
     const is_ahead = queue.cursors.commit(consumer_group_id, read.end);
     if (is_ahead === null) return read;
@@ -252,8 +260,8 @@ class GetOperation {
   }
 
   /**
-   * The time of the newest item that may be delivered, or null for no limit. A client's `atime` advances by the time
-   * spent long-polling, but not by any other delay.
+   * The time of the newest item that may be delivered, or null for no limit. A client gives this limit as `delay_ms` or
+   * as an absolute `atime`. The time spent long-polling is added to `atime`, so that items become due during the wait.
    */
   #cutoff(): Timestamp | null {
     const { delay_ms } = this.#request;
@@ -275,7 +283,10 @@ class GetOperation {
     return this.#dependencies.machine.ensureQueue(this.#request.queue_id);
   }
 
-  /** Returns a refusal if another replica leads, another consumer holds the lock, or the queue's owner polls again. */
+  /**
+   * Returns a refusal if another replica leads, if another consumer holds the queue's lock, or if the sender is a
+   * substitute and the queue's configured consumer has resumed polling.
+   */
   #checkAuthority(): Refusal | null {
     const { view, log, machine, takeovers, now_ms } = this.#dependencies;
     const elsewhere = checkLeadership(this.#request, this.#dependencies);

@@ -35,7 +35,10 @@ export async function getMany(body: Uint8Array, caller: RpcCaller, bytes_max: nu
   return { result: RetCode.OK, body: [encode('ManyResponse', { answers })] };
 }
 
-/** The caller that the Gets of one GetMany share. It leaves at the first reply, which ends the other long polls. */
+/**
+ * The caller that the Gets of one GetMany share. It reports `gone` once the first Get is answered, which ends the long
+ * polls of the others.
+ */
 class BatchCaller implements GetCaller {
   readonly connection: RpcCaller;
   readonly #on_gone = new Set<() => void>();

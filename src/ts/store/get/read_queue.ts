@@ -1,6 +1,9 @@
 /**
  * Reads items for a Get: walks the queue's index, parses the stored bytes as far as the filters need, and copies the
  * matching items into the reply. It allocates nothing per item, because garbage collection would dominate a busy store.
+ *
+ * Items are read in batches called windows (queue/read_window.ts). A window lists where each of its items lies in the
+ * log: in which Paxos value (the batch of commands chosen for one instance), and at which offset.
  */
 
 import { WorkBudget } from '../../common/work_budget.js';
@@ -41,7 +44,10 @@ export interface ReadRequest {
   readonly value: (instance: number) => Uint8Array | Promise<Uint8Array>;
   /** Reading stops once this returns true. The first window is always read. */
   readonly expired: () => boolean;
-  /** Whether to fill in the result's `walked` for reconciliation. */
+  /**
+   * Whether to record the cursor and checksum of every scanned item in the result's `walked`. Reconciliation uses them
+   * to check that the delivered items equal the appended ones.
+   */
   readonly is_reconciled: boolean;
 }
 
@@ -59,7 +65,7 @@ export interface ReadResult {
   readonly item_bytes: number;
   /** The items, encoded as the start of a GetResponse. */
   readonly frames: readonly Uint8Array[];
-  /** The delivered items as encoded in `frames`, and the skipped items, for reconciliation. */
+  /** The cursor and checksum of every item that was delivered or skipped. Empty unless `is_reconciled` is set. */
   readonly walked: WalkedItems;
   readonly end: CursorPair;
   /** Number of items that the filters skipped. */
@@ -101,7 +107,10 @@ class Reader {
   readonly #walked = new WalkedItems();
   #scanned_items = 0;
   #last_appended_ms: number | null = null;
-  /** The previous window's values, kept because its last value often continues in the next window. */
+  /**
+   * The Paxos values of the previous window. A window often ends in the middle of a value, so the next window needs
+   * that value too, and finds it here instead of reading it from the log again.
+   */
   #values: Values = new Map();
   readonly #item = new ItemScan();
   readonly #append_times = new AppendTimes();
@@ -139,7 +148,10 @@ class Reader {
     return pending.length === 0 ? values : Promise.all(pending).then(() => values);
   }
 
-  /** Filters and frames a window. Returns the time of the first item that is newer than the cutoff, or null. */
+  /**
+   * Filters the items of a window, and encodes the matching ones for the reply. Returns the time of the first item that
+   * is newer than the cutoff, or null.
+   */
   take(window: ReadWindow, values: Values): Timestamp | null {
     this.#values = values;
     const blocked_at = this.#filter(window, values);
@@ -147,7 +159,8 @@ class Reader {
     if (frame.length > 0 && this.#request.wants_append_time === true) {
       const last = window.wanted.lastIndexOf(1, window.length - 1);
       const value = valueAt(values, window.instances[last]);
-      // The filter may already have looked up a later item, and `AppendTimes` only moves forward.
+      // Use a new `AppendTimes`: it can only search forward, and `#filter` may have moved `#append_times` past this
+      // item.
       this.#last_appended_ms = new AppendTimes().of(value, window.offsets[last] ?? 0);
     }
     if (frame.length > 0) this.#frames.push(frame);

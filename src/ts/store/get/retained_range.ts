@@ -11,8 +11,9 @@ export function firstReadable({ index, cursors }: QueueState, cursor: number): n
   const { firstCursor, lastCursor } = index;
   if (firstCursor === null) return Math.max(cursor, lastCursor);
   if (cursor >= firstCursor - 1) return cursor;
-  // A gap may consist of other queues' cursors. A restart forgets `trimmedThrough`, and then only the acknowledged
-  // cursors show which deleted item was this queue's last.
+  // The queues of a Paxos group share one cursor sequence, so a gap before `firstCursor` does not prove that items of
+  // this queue were deleted. `trimmedThrough` is the queue's last deleted item, but it is 0 after a restart. The
+  // highest acknowledged cursor below `firstCursor` is then the best estimate.
   let deleted_through = index.trimmedThrough;
   for (const [, { prev }] of cursors.entries()) {
     if (prev < firstCursor) deleted_through = Math.max(deleted_through, prev);

@@ -42,7 +42,8 @@ export async function getStale(
   const deadline_ms = now_ms() + view.get_loop_max_time_ms;
   try {
     return await readQueue(queue.index, {
-      // The client's cursor may be ahead of this replica's state, so it is not clamped as it is on the master.
+      // The client's cursor may be ahead of this replica's state, so it is used as given. The master would instead
+      // rewind a client whose cursor it does not recognize.
       start: { prev, next: firstReadable(queue, Math.max(asked, prev)) },
       items_max: limit,
       bytes_max: view.items_byte_size_limit,

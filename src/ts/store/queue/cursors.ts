@@ -56,7 +56,10 @@ const NO_CURSORS: GroupCursor = { prev: CURSOR_NONE, next: CURSOR_NONE, replicat
 /** The cursors of all consumer groups of one queue. Consumer groups are 1 to 64. */
 export class QueueCursors {
   readonly #groups = new Map<number, MutableGroupCursor>();
-  /** Consumer groups that a replay moved back. A Get that started before the replay must not acknowledge anything. */
+  /**
+   * Consumer groups whose cursors a replay has moved back, so that items are delivered again. A Get that started before
+   * the replay must not acknowledge anything, because that would undo the replay.
+   */
   readonly #replayed = new Set<number>();
   readonly #polled = new Set<number>();
 
@@ -96,7 +99,10 @@ export class QueueCursors {
     return { prev: Math.max(prev, stored.prev), next };
   }
 
-  /** Decides where a `random` Get starts. Such a Get neither reads nor moves the stored `next`. */
+  /**
+   * Decides where a Get with the `random` flag (random access) starts. Such a Get neither reads nor moves the stored
+   * `next`.
+   */
   reconcileRandom(consumer_group: number, requested: CursorPair): CursorPair {
     const { prev } = this.of(consumer_group);
     // Ignore an impossibly large cursor, which would make the queue look empty.

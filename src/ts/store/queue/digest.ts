@@ -4,7 +4,8 @@
  */
 
 /**
- * Both multipliers are 3 modulo 8, so that swapping two items changes the digest even if their checksums are similar.
+ * Both multipliers are 3 modulo 8. Multiplier - 1 is then divisible by 2 only once, so that swapping two items changes
+ * the digest even if their checksums are similar.
  */
 const MULTIPLIER_A = 0x2c1b_3c6b;
 const MULTIPLIER_B = 0x297a_2d3b;

@@ -11,7 +11,7 @@ const DELTA_MAX = 0xffff_ffff;
 export interface IndexEntry {
   readonly cursor: number;
   readonly instance: number;
-  /** Offset of the item in the value of the instance. */
+  /** Byte offset of the item in the value that Paxos chose for the instance. */
   readonly offset: number;
   readonly item_bytes: number;
 }
@@ -42,7 +42,8 @@ interface Chunk {
  *
  * Entries are stored in chunks, with cursors and instances relative to the chunk's first entry. An entry takes 20 bytes
  * in the newest chunk. Older chunks are compacted, typically to 11 to 16 bytes per entry. Each chunk also stores the
- * digest of all earlier items, supplied by the caller, so a chunk can be verified without reading other entries.
+ * digest (a running hash of cursors and checksums, see digest.ts) of all earlier items, supplied by the caller, so a
+ * chunk can be verified without reading other entries.
  */
 export class QueueIndex {
   readonly #chunks: Chunk[] = [];
@@ -130,8 +131,8 @@ export class QueueIndex {
   }
 
   /**
-   * Fills the window with the entries after `cursor`. Stops when the window is full or has reached `items_max` or
-   * `bytes_max`. The last item may exceed `bytes_max`, so a large item is still read.
+   * Fills `window`, a reusable batch of entries, with the entries after `cursor`. Stops when the window is full or has
+   * reached `items_max` or `bytes_max`. The last item may exceed `bytes_max`, so a large item is still read.
    */
   readInto(window: ReadWindow, cursor: number, items_max: number, bytes_max: number): void {
     window.clear();
@@ -249,7 +250,8 @@ export class QueueIndex {
         return tail;
       }
     }
-    // Reuse the wide columns for the new chunk. They are in V8's old generation, where a minor GC would not free them.
+    // The previous chunk gets a compacted copy of its columns, and the new chunk reuses the 32-bit originals. If they
+    // were discarded, they would stay in V8's old generation until the next major GC.
     const columns = tail?.columns ?? enlarged(NO_COLUMNS, ENTRIES_PER_CHUNK_MIN);
     if (tail !== undefined) tail.columns = narrowed(columns, tail.count);
     const digest = new RunningDigest(before);

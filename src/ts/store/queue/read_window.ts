@@ -3,7 +3,10 @@ import { viewOf } from './item_checksum.js';
 
 /** Maximum number of items that a Get reads before it yields to the event loop, so that leases can be renewed. */
 export const ENTRIES_MAX = 1_024;
-/** Maximum size of the window pool. More windows are in use only while Gets wait for the disk or have yielded. */
+/**
+ * Maximum number of idle `ReadWindow` objects kept for reuse. Several are in use at once only while Gets wait for the
+ * disk or have yielded to the event loop.
+ */
 const SPARES_MAX = 8;
 const spares: ReadWindow[] = [];
 

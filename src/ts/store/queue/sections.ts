@@ -1,12 +1,13 @@
 /**
- * The container format of snapshots and retention records. It is a list of named sections, so a later release can add a
- * section without changing the others. All integers are little-endian.
+ * The container format of the two parts of a checkpoint, the snapshot and the retention record (state/snapshot.ts). It
+ * is a list of named sections, so a later release can add a section without changing the others. All integers are
+ * little-endian.
  *
  *   version 2   2 u16 | zero u16 | sections u32 | sections x (name length u8 | name in ASCII | bytes u32 | content)
  *   version 1   1 u16 | zero u16 | content of its single section
  *
- * Sections are sorted by name and empty ones are omitted, so equal states give equal bytes. A release stops at an
- * unknown section, because ignoring it would lose state.
+ * Sections are sorted by name and empty ones are omitted, so equal states give equal bytes. Decoding fails on an
+ * unknown section, because ignoring it would lose state that a newer release wrote.
  */
 import { assert, PhxError } from '../../errors.js';
 

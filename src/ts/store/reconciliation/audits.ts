@@ -1,3 +1,8 @@
+/**
+ * Compares the replicas with each other. Every replica keeps an append digest for each queue: a running hash of the
+ * items appended to it, held in the queue's `ledger`. At each AUDIT command, all replicas record their digests. The
+ * next AUDIT carries the digests that its proposer recorded, and every replica compares them with its own.
+ */
 import { type Digest, sameDigest } from '../queue/digest.js';
 import type { QueueState } from '../state/state_machine.js';
 import type { AuditCommand, AuditEntry } from './command.js';

@@ -1,7 +1,7 @@
 /**
  * AUDIT compares the replicas with each other. When a replica applies it, the replica checks the digests in the command
- * against those that it recorded at the previous AUDIT. It then records the append digests of the queues that have
- * changed since. All integers are little-endian.
+ * against those that it recorded at the previous AUDIT. It then records the append digests (running hashes of the
+ * appended items) of the queues that have changed since. All integers are little-endian.
  *
  *   kind 3 | version 1 | about u64 | count u32 | count x (queue_id i32, items u64, digest 2 x i32)
  *

@@ -2,9 +2,10 @@
  * The delivery side of reconciliation for one queue and consumer group. The master computes a digest from the bytes of
  * its Get replies, and replicates the acknowledged part together with the cursors.
  *
- * The delivery digest starts as a copy of the append digest at some cursor, and is extended with each acknowledged
- * item. Each such start begins a new epoch. Unless an item was lost, duplicated, reordered or changed between the log
- * and the reply, the two digests are equal at every cursor.
+ * The append digest is a running hash of the items appended to the queue. The delivery digest starts as a copy of the
+ * append digest at some cursor, and is extended with each acknowledged item. Each such start begins a new epoch. Unless
+ * an item was lost, duplicated, reordered or changed between the log and the reply, the two digests are equal at every
+ * cursor. A mark is the delivery digest at one acknowledged cursor, together with its epoch and counters.
  */
 import { CURSOR_NONE } from '../queue/cursors.js';
 import { type Digest, EMPTY_DIGEST, RunningDigest, sameDigest } from '../queue/digest.js';
@@ -24,7 +25,10 @@ export interface DeliveryCounts {
   readonly retried: number;
   readonly dead_lettered: number;
   readonly dropped: number;
-  /** Items that were not tracked, because a limit dropped them or they fell between two epochs. */
+  /**
+   * Items that were not tracked, because retention deleted them before delivery, or because they fell between two
+   * epochs.
+   */
   readonly unaccounted: number;
   /** Number of mismatches found. */
   readonly mismatches: number;
@@ -114,7 +118,7 @@ export class ConsumerLedger {
 
   /**
    * Records a Get that acknowledges the items up to `prev` and replies with the items of `walk`. Returns a difference
-   * if the consumer's report does not add up to the number of delivered items.
+   * if the outcome counts that the consumer sent (`report`) do not add up to the number of delivered items.
    */
   commit(walk: Walk, prev: number, appends: AppendDigests, report: HandledCounts | null): Difference | null {
     if (!Number.isFinite(appends.known_from)) return null;

@@ -17,8 +17,9 @@ const SCRATCH_BYTES = 64 * 1024;
 const shared_scratch = viewOf(new Uint8Array(SCRATCH_BYTES));
 
 /**
- * Adds the items of `window` to `walked`. Delivered items are read from `frame`, the reply that was built from the
- * window. Items that were filtered out are read from the stored values.
+ * Appends the cursor and checksum of each item in `window`, a batch of items that a Get has read, to `walked`.
+ * Delivered items are read from `frame`, the reply that was built from the window. Items that were filtered out are
+ * read from the stored values.
  */
 export function walkFrame(window: ReadWindow, values: Values, frame: Uint8Array, walked: WalkedItems): void {
   const reader = new FrameReader(frame);

@@ -1,5 +1,6 @@
 /**
- * The byte format of a `DeliveryMark`. All integers are little-endian.
+ * The byte format of a `DeliveryMark`: the digest and counters of the items delivered to a consumer group, up to an
+ * acknowledged cursor. All integers are little-endian.
  *
  *   epoch u32 | cursor u64 | items u64 | digest 2 x i32 | 8 x u64, the `DeliveryCounts` in declaration order
  */

@@ -3,7 +3,11 @@ import type { QueueIndex } from '../queue/queue_index.js';
 import { type AppendDigests, ConsumerLedger, type DeliveryMark } from './consumer_ledger.js';
 import type { LedgerSnapshot } from './section.js';
 
-/** The reconciliation state of one queue: its append digest, and a `ConsumerLedger` for each consumer group. */
+/**
+ * The reconciliation state of one queue. It holds the append digest, a running hash of the appended items, and for each
+ * consumer group a `ConsumerLedger` with the same hash of the delivered items. AUDIT is the replicated command that
+ * starts the append digests and compares them between replicas.
+ */
 export class QueueLedger implements AppendDigests {
   /** The number of items ever appended, and the digest of those after `since`. Replicated. */
   readonly appended = new RunningDigest();
@@ -31,7 +35,7 @@ export class QueueLedger implements AppendDigests {
     return this.#groups.entries();
   }
 
-  /** Whether a mark belongs to an epoch older than the replicated one. */
+  /** Whether `mark`, a delivery digest, was computed before the last replicated restart (epoch) of that digest. */
   isStale(consumer_group: number, mark: DeliveryMark): boolean {
     return mark.epoch < (this.#groups.get(consumer_group)?.replicated.epoch ?? 0);
   }

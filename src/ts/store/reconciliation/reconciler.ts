@@ -11,13 +11,14 @@ import type { ConsumerLedger, DeliveryMark, HandledCounts } from './consumer_led
 import { AUDIT_FEATURE } from './feature.js';
 import { Findings } from './findings.js';
 
-/** Interval between rounds. A divergence between replicas is detected after two rounds. */
+/** Interval between rounds of checks. A divergence between replicas is detected after two rounds. */
 const RECONCILIATION_INTERVAL_MS = 1_000;
 /** How often a master tries to propose the first AUDIT of a Paxos group. */
 const FIRST_AUDIT_INTERVAL_MS = 100;
 /**
  * Index verification runs in slices of `SLICE_MS`, separated by pauses, for at most `ROUND_MS` per round. Without the
- * pauses, a request would wait for a slice in every event-loop turn on every replica (docs/optimisations.md).
+ * pauses, a slice would run in every event-loop turn, and would delay each step of a request on each replica
+ * (docs/optimisations.md).
  */
 const SLICE_MS = 0.5;
 const PAUSE_MS = 16;
@@ -35,9 +36,10 @@ export interface ReconcilerOptions {
 }
 
 /**
- * Runs the reconciliation checks on a replica. Every second it compares the delivery digests and the queue indexes with
- * the append digests. On a master it also proposes AUDIT commands while queues are changing. A mismatch is logged as an
- * error, counted and stored, but it does not stop the store.
+ * Runs the reconciliation checks on a replica. Every second it compares the delivery digests (running hashes of the
+ * delivered items) and the queue indexes with the append digests (the same hashes of the appended items). While queues
+ * are changing, a master also proposes AUDIT commands, which make the replicas compare their append digests. A mismatch
+ * is logged as an error, counted and stored, but it does not stop the store.
  */
 export class Reconciler {
   readonly findings: Findings;
@@ -106,7 +108,10 @@ export class Reconciler {
     ledger.settle(difference);
   }
 
-  /** Checks the consumer group's latest mark, and returns it for replication with the acknowledged cursor. */
+  /**
+   * Checks the consumer group's latest mark (its delivery digest and counters), and returns it for replication with the
+   * acknowledged cursor.
+   */
   markOf(queue: QueueState, consumer_group: number): DeliveryMark {
     const ledger = queue.ledger.group(consumer_group);
     const difference = ledger.check(queue.ledger);
@@ -210,7 +215,7 @@ export class Reconciler {
       log
         .propose(group, encodeAudit(machine.features(group).audits.last_instance, entries), AUDIT_FEATURE.level)
         .catch((error: unknown) => {
-          // An operating error needs no handling, because the next round proposes again.
+          // A PhxError, such as a timeout or lost leadership, needs no handling, because the next round proposes again.
           if (!(error instanceof PhxError)) onFatal(error);
         })
         .finally(() => this.#auditing.delete(group));

@@ -1,4 +1,8 @@
-/** The reply of the `Reconcile` RPC, sent as JSON in a StringValue. All keys are part of the public interface. */
+/**
+ * The reply of the `Reconcile` RPC, sent as JSON in a StringValue. All keys are part of the public interface.
+ * Reconciliation compares each queue's append digest, a running hash of the appended items, with the delivery digest,
+ * the same hash of the items that a consumer group received.
+ */
 import type { ReplicatedLog } from '../../paxos/replicated_log.js';
 import { formatDigest } from '../queue/digest.js';
 import type { QueueState, StoreStateMachine } from '../state/state_machine.js';
@@ -25,7 +29,7 @@ export interface ReportedGroup {
   readonly items: number;
   readonly digest: string;
   readonly pending_items: number;
-  /** The `DeliveryCounts`, with `filtered` under its released name. */
+  /** The `DeliveryCounts`, with `filtered` renamed to `passed_over`, the key that existing clients read. */
   readonly tallies: Omit<DeliveryCounts, 'filtered'> & { readonly passed_over: number };
 }
 
@@ -53,7 +57,7 @@ export interface ReconciliationReport {
   readonly compared: number;
   /** Number of check rounds since this process started. */
   readonly rounds: number;
-  /** Number of Paxos groups that have not applied their first AUDIT. */
+  /** Number of Paxos groups that have not applied their first AUDIT command, which starts the digests. */
   readonly not_begun: number;
   readonly findings: readonly ReportedFinding[];
   /** The requested queue, or null if none was requested or it is unused. */

@@ -7,7 +7,9 @@
  *
  *   retention  section "chains": queues u32 | queues x (id i32, number of trimmed items u64, their digest 2 x i32)
  *
- * Neither section is written before the first AUDIT of the Paxos group.
+ * A digest is a running hash of a queue's items. `since` and `since_items` are the cursor and the item count at which
+ * it started. A mark is the digest of the items delivered to one consumer group (mark_bytes.ts). Neither section is
+ * written before the Paxos group's first AUDIT command, which starts the digests.
  */
 
 import type { Digest } from '../queue/digest.js';

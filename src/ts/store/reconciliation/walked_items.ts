@@ -12,7 +12,10 @@ interface Columns {
 
 const NO_COLUMNS = allocate(0);
 
-/** A FIFO of the items that Gets have read. It uses columns, 13 bytes per item, to avoid an object for each item. */
+/**
+ * A FIFO of the cursors and checksums of the items that Gets have scanned ("walked"), whether they were delivered or
+ * filtered out. It uses columns, 13 bytes per item, to avoid an object for each item.
+ */
 export class WalkedItems {
   #columns: Columns = NO_COLUMNS;
   /** Position of the first item that has not been removed. */

@@ -4,8 +4,8 @@
  *   kind 4 | version 1 | identity length u8 | identity in ASCII | count u32 | count x (queue_id i32,
  *   consumer_group u8, target u64, through u64, epoch u32, items u64, digest 2 x i32)
  *
- * The identity names the `replay_infos` entry that caused the replay, and is empty for a replay requested by RPC.
- * retention/absent_groups.ts also uses REPLAY, to record polls and to expire items.
+ * The identity is a hash of the configuration's `replay_infos` entry that caused the replay, and is empty for a replay
+ * requested by RPC. retention/absent_groups.ts also uses REPLAY, to record polls and to expire items.
  */
 import { assert } from '../../errors.js';
 import type { Digest } from '../queue/digest.js';
@@ -28,9 +28,12 @@ export interface ReplayEntry {
   readonly target: number;
   /** The consumer group's acknowledged cursor before the replay. */
   readonly through: number;
-  /** The reconciliation epoch that the replay starts, or 0 if the digest at `target` is unknown. */
+  /**
+   * A replay restarts reconciliation's digest of the delivered items, and the epoch numbers these restarts. It is 0 if
+   * the digest at `target` is unknown.
+   */
   readonly epoch: number;
-  /** The append digest at `target`, from which the new epoch starts. */
+  /** The digest of the items appended up to `target`, from which the new epoch starts. */
   readonly point: Digest;
 }
 

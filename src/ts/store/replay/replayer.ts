@@ -14,9 +14,16 @@ import type { ReplayRecord } from './state.js';
 
 /** How often the configuration is checked for pending entries. */
 const INTERVAL_MS = 1_000;
-/** Maximum number of identities that a Paxos group records. Once it is reached, configured replays do not run. */
+/**
+ * Maximum number of identities (hashes of completed `replay_infos` entries) that a Paxos group records. Once it is
+ * reached, configured replays do not run.
+ */
 const IDENTITIES_MAX = 1_024;
-/** A replay's epoch is this far ahead, so that it exceeds any epoch that starts while the REPLAY is in flight. */
+/**
+ * Reconciliation numbers each restart of a consumer group's delivery digest with an epoch, and the highest epoch wins.
+ * A replay adds this margin to the current epoch, so that it exceeds any epoch that starts while the REPLAY command is
+ * in flight.
+ */
 const EPOCH_MARGIN = 1_000;
 
 /** Selects the items to deliver again. */
@@ -51,7 +58,10 @@ export interface ReplayProgress {
   readonly through: number;
   /** The replicated acknowledged cursor. */
   readonly at: number;
-  /** Number of items that may not have been delivered again, usually because a replica with less history took over. */
+  /**
+   * Number of items that may not have been delivered again, usually because a replica that had already deleted them
+   * became master.
+   */
   readonly left_out: number;
   /** 'cut short' means that the replay reached its end but skipped items. */
   readonly state: 'under way' | 'done' | 'cut short';

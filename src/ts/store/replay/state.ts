@@ -20,7 +20,10 @@ export type ReplayRecord = Pick<ReplayEntry, 'queue_id' | 'consumer_group' | 'ta
 
 /** The replicated replay history of one Paxos group: the latest replay of each queue and consumer group. */
 export class GroupReplays {
-  /** Completed entries of `replay_infos`, and the poll records of retention/absent_groups.ts, in log order. */
+  /**
+   * The hashes of the configuration's `replay_infos` entries that have run, in log order. retention/absent_groups.ts
+   * also stores `polled:<consumer group>` here, for each consumer group that has polled.
+   */
   readonly identities = new Set<string>();
   readonly #records = new Map<string, ReplayRecord>();
   /** Number of items that a replay could not deliver again, keyed like `#records`. */

@@ -1,9 +1,10 @@
 /**
  * Applies `store_unconsumed_hold_s`: expires old items of absent consumer groups, which have never polled this store.
  *
- * Only a master sees polls, so only a master decides, and it replicates the decision by moving the group's cursor.
- * Followers trim by replicated cursors alone. Both facts are written as REPLAY commands, which every release can apply
- * and checkpoint:
+ * Only a master receives polls (Gets), so only a master can decide that items expire. It replicates that decision by
+ * moving the consumer group's cursor past the items. Followers trim by replicated cursors alone. A first poll and an
+ * expiry are both written as REPLAY commands (replay/command.ts), because replicas that run an older release can apply
+ * and checkpoint that command:
  *
  *   the group has polled    a REPLAY without entries whose identity is `polled:<consumer group>`
  *   its items have expired  an entry that moves the cursor forward, with `through` 0 (a real replay moves it back)
@@ -110,7 +111,9 @@ export class AbsentGroups {
     return false;
   }
 
-  /** A skipped or failed proposal needs no retry: the next round derives it from the state again. */
+  /**
+   * A skipped or failed proposal needs no retry: the next `recordPolls` or `expire` call builds the same command again.
+   */
   async #propose(group: number, commands: readonly Uint8Array[][]): Promise<void> {
     const { log, logger } = this.#options;
     if (this.#proposing.has(group)) return;

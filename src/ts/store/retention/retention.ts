@@ -32,7 +32,7 @@ export interface RetentionResult {
   readonly unclaimed_queues: readonly number[];
   /** The consumer groups that have never acknowledged an item of a non-empty queue. */
   readonly never_consumed: readonly { readonly queue_id: number; readonly consumer_group: number }[];
-  /** Trimmed items that had expired for an absent consumer group. */
+  /** Trimmed items that had expired for an absent consumer group, which is one that has never polled. */
   readonly dropped_items: number;
 }
 
@@ -41,7 +41,10 @@ export interface RetentionContext {
   readonly machine: StoreStateMachine;
   /** Consumer groups configured for a queue. */
   readonly groupsOf: (queue_id: number) => readonly number[];
-  /** Protects the items of consumer groups that were removed. Without it, only queues with no group keep such items. */
+  /**
+   * Protects the unacknowledged items of consumer groups that were removed from a queue. If it is omitted, those items
+   * are kept only in queues that have no consumer group left.
+   */
   readonly stranded?: Pick<StrandedItems, 'trimLimit' | 'count'>;
   readonly limits: RetentionLimits;
   /** Highest applied instance of a Paxos group. */

@@ -60,7 +60,10 @@ export class RetentionWatch {
     mirrorAsCounter(registry, 'phxqueue_store_dropped_unconsumed_items');
   }
 
-  /** Whether the next run should start early. With a fixed interval, index memory would grow with the Add rate. */
+  /**
+   * Whether the next run should start early. If retention ran only at a fixed interval, the indexes would grow between
+   * two runs in proportion to the Add rate, without a bound.
+   */
   isDueEarly(machine: StoreStateMachine): boolean {
     return indexedItems(machine) - this.#kept_items >= GROWTH_ITEMS_MAX;
   }

@@ -1,13 +1,22 @@
 /**
  * Finds stranded items: unacknowledged items of a consumer group that the configuration no longer assigns to their
  * queue. Retention keeps them, and metrics and tools report them. Each replica finds them from its own configuration.
+ * Such a consumer group is called a former group of the queue.
  *
- * An item's mask usually names all 64 consumer groups, so the item's pub decides how long it is kept:
+ * The work is done in a review, which runs every second. A review finds the former groups of each queue, counts their
+ * unacknowledged items, and gives up the items that have been kept for long enough. A former group is recognized by a
+ * configuration change or by its cursor in the queue. To find one that left no cursor, `#search` reads the queue's
+ * items once and looks up the consumer groups of their pubs.
  *
- *   - Until it is delivered, if the group still subscribes to the pub, or the pub is gone and the group has others.
- *   - For a day, or until the disk is full, if the group has left the pub.
+ * Each item has a bit mask of the consumer groups that may receive it. That mask usually has all 64 bits set, so it
+ * does not show which groups still want the item. The pub (producer destination) to which the item was sent therefore
+ * decides how long it is kept:
  *
- * A queue with no consumer group at all keeps both kinds.
+ *   - Until it is delivered, if the former group still subscribes to that pub, or if that pub was removed and the
+ *     group subscribes to another pub.
+ *   - For a day, or until the disk is full, in all other cases: the group has unsubscribed.
+ *
+ * If a queue has no configured consumer group at all, neither the one-day limit nor a full disk deletes its items.
  */
 import { PhxError } from '../../errors.js';
 import type { ReplicatedLog } from '../../paxos/replicated_log.js';
@@ -22,9 +31,9 @@ import type { QueueState, StoreStateMachine } from '../state/state_machine.js';
 export const UNSUBSCRIBED_HOLD_MS = 24 * 3_600_000;
 /** Items that one step of a scan reads from the index. */
 const SCAN_ITEMS_MAX = 1_024;
-/** After this time, a review takes only one step per queue in the search for former groups. */
+/** Once a review has run for this long, `#search` reads only one batch of items from each remaining queue. */
 const SEARCH_MS_MAX = 250;
-/** The search in a queue ends after this many failed reads, so that a damaged item cannot block trimming forever. */
+/** `#search` gives up on a queue after this many failed reads, so that a damaged item cannot block trimming forever. */
 const SEARCH_FAILURES_MAX = 60;
 /** Every possible consumer group id. */
 const ALL_GROUPS: readonly number[] = Array.from({ length: CONSUMER_GROUP_MAX }, (_, i) => i + 1);
@@ -59,11 +68,13 @@ interface FormerGroup {
   readonly noticed_ms: number;
   /** The queue's last cursor when the group left. Later items count only if the group subscribes to their pub. */
   left_at: number;
+  /** The items up to this cursor are included in the two counts below. */
   scanned_through: number;
   subscribed_items: number;
   unsubscribed_items: number;
 }
 
+/** What this replica knows about the former groups of one queue. */
 interface QueueWatch {
   /** Used to detect a checkpoint install, which replaces the queue's state object. */
   readonly queue: QueueState;
@@ -71,7 +82,10 @@ interface QueueWatch {
   view: View | null;
   /** The search for former groups has read the items up to this cursor. Infinity once it is over. */
   searched_through: number;
-  /** The newest item when the search began. Later items arrive under a configuration that this process has seen. */
+  /**
+   * The queue's last cursor when the search began. Later items need no search, because this process has seen every
+   * configuration under which they were added.
+   */
   search_end: number | null;
   search_failures: number;
   /** False if the queue may have had groups that `former` lacks. */
@@ -90,7 +104,10 @@ export class StrandedItems {
     this.#options = options;
   }
 
-  /** Catches up with the configuration and the queues. Call it every second; concurrent calls share one run. */
+  /**
+   * Updates the former groups and their item counts for all queues. Call it every second; concurrent calls share one
+   * run.
+   */
   review(): Promise<void> {
     this.#review ??= this.#reviewAll().finally(() => {
       this.#review = null;
@@ -145,7 +162,9 @@ export class StrandedItems {
       if (watch.view !== view) this.#reconfigure(queue, watch, view);
       for (const [consumer_group, { replicated_prev }] of queue.cursors.entries()) {
         if (replicated_prev === CURSOR_NONE) continue;
-        // A replica that is catching up learns old cursors late. A group that no pub lists keeps no items.
+        // Check the cursors in every review: a replica that is catching up may apply a former group's cursor after
+        // `#watch` has run. Skip a group that no pub lists and that is not tracked yet, so that a client that reads
+        // under an unconfigured group id cannot block trimming.
         if (view.isSubscribed(consumer_group) || watch.former.has(consumer_group)) {
           this.#track(queue, watch, view, consumer_group);
         }
@@ -170,7 +189,7 @@ export class StrandedItems {
       former: new Map(),
     };
     this.#watches.set(queue.queue_id, watch);
-    // Any group with a cursor may have left while this replica was away.
+    // Any group with a cursor may have been removed from the configuration while this replica was down.
     queue.cursors.forEachReplicated((consumer_group) => this.#track(queue, watch, view, consumer_group));
     for (const consumer_group of replaced?.former.keys() ?? []) this.#track(queue, watch, view, consumer_group);
     return watch;
@@ -281,7 +300,7 @@ export class StrandedItems {
   }
 
   /**
-   * Visits one window of at most `items_max` items after `from`. Returns the last cursor, or `from` if the log is
+   * Visits one batch of at most `items_max` items after `from`. Returns the last cursor, or `from` if the log is
    * unreadable.
    */
   async #scan(queue: QueueState, from: number, items_max: number, visit: (item: ItemScan) => void): Promise<number> {
@@ -319,7 +338,9 @@ function knowsReaders({ knows_all_groups, former }: QueueWatch): boolean {
 function isTrimmedPast(queue: QueueState, consumer_group: number): boolean {
   const { replicated_prev } = queue.cursors.of(consumer_group);
   for (const [each, { replicated }] of queue.ledger.groups()) {
-    // Item counts stay exact across a restart, which forgets the cursor of the last trimmed item.
+    // If reconciliation has counted the items up to this cursor, compare that count with the number of deleted items.
+    // Both counts survive a restart. `firstReadable` is only the fallback, because it relies on the index's
+    // `trimmedThrough`, which is 0 after a restart.
     if (each === consumer_group && replicated.epoch > 0 && replicated.cursor === replicated_prev) {
       return replicated.items < queue.added_items - queue.index.items;
     }

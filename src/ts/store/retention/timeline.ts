@@ -1,6 +1,9 @@
 const SAMPLE_MS = 1_000;
 const SAMPLE_BYTES = 1024 * 1024;
-/** Above this count, every other sample is dropped. The oldest samples then lie about 2% of the whole span apart. */
+/**
+ * Above this count, every other sample is dropped. Old samples are thinned repeatedly, so the gap between the oldest
+ * ones grows to about 2% of the time that the timeline covers.
+ */
 const SAMPLES_MAX = 8_192;
 
 interface Sample {

@@ -91,7 +91,10 @@ export async function partReply(outcome: Promise<RpcAnswer>): Promise<PartAnswer
   }
 }
 
-/** Encodes the items of a window that passed the filters as the `items` field of a GetResponse. */
+/**
+ * Encodes the `items` field of a GetResponse from `window`, a batch of items that a Get has read. Items that were
+ * filtered out are omitted.
+ */
 export function frameItems(window: ReadWindow, values: Values): Uint8Array {
   let total = 0;
   for (let i = 0; i < window.length; i += 1) {

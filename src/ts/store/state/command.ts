@@ -23,7 +23,8 @@ import type { CommandFormat, CommandHandler } from './feature.js';
 import { FEATURES, type FeatureCommand } from './features.js';
 
 /**
- * Names for the `kind` of a decoded command. Dispatch goes through FEATURES and does not need a feature's name here.
+ * Names for the `kind` of a decoded command. A new feature need not add its commands here, because they are dispatched
+ * through the FEATURES table.
  */
 export const CommandKind = {
   add: 1,
@@ -70,7 +71,7 @@ export interface CursorUpdate {
   readonly queue_id: number;
   readonly consumer_group: number;
   readonly prev: number;
-  /** The delivery digest up to the acknowledged cursor, if reconciliation tracks it. */
+  /** The digest of the items delivered up to the acknowledged cursor, if reconciliation tracks them. */
   readonly mark?: DeliveryMark;
 }
 

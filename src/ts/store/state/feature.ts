@@ -1,5 +1,6 @@
 /**
- * The interface between the state machine and its features. A new feature implements it and is listed in features.ts.
+ * The interface between the state machine and its features, such as dead letters and delayed items. A new feature
+ * implements it and is listed in features.ts.
  */
 import type { Sections } from '../queue/sections.js';
 import type { GroupState } from './group_state.js';
@@ -26,8 +27,9 @@ export interface CommandHandler<Command> extends CommandFormat<Command> {
 /** A part of the replicated state of each Paxos group, with the commands that change it and its snapshot sections. */
 export interface Feature<State, Command = never> {
   /**
-   * The feature level that introduced the feature; release 0.1.0 supports level 0. Pass it to `ReplicatedLog.propose`,
-   * which rejects the command until the Paxos group has reached that level.
+   * The feature level (a version number of the replicated commands) that introduced the feature. Level 0 is what
+   * replicas of release 0.1.0 can apply. Pass it to `ReplicatedLog.propose`, which rejects the command until the Paxos
+   * group has reached that level.
    */
   readonly level: number;
   readonly commands: readonly (Command extends unknown ? CommandHandler<Command> : never)[];

@@ -10,7 +10,7 @@ import type { QueueState } from './state_machine.js';
 export class GroupState {
   readonly id: number;
   readonly features: FeatureStates;
-  /** Items that are in the log but were not appended to a queue. */
+  /** Duplicate items, which are in the log but were not appended to a queue. */
   readonly skipped: SkippedItems;
   readonly queues: QueueState[] = [];
   /** Cursor of the newest item in any queue of the Paxos group, or 0 if there is none. */

@@ -29,7 +29,10 @@ export interface AddResult {
   /** Number of items appended. Duplicates are not counted here or in `item_bytes`. */
   readonly items: number;
   readonly item_bytes: number;
-  /** The cursor of each item if some were duplicates, else null. `CURSOR_NONE` marks a forgotten cursor. */
+  /**
+   * The cursor of each item if some were duplicates, else null. `CURSOR_NONE` stands for a duplicate whose original
+   * cursor is no longer stored.
+   */
   readonly cursors: readonly number[] | null;
 }
 
@@ -89,7 +92,8 @@ export class StoreStateMachine implements StateMachine {
   restore(group: number, snapshot: Uint8Array, retention: Uint8Array): void {
     const restore = new GroupRestore(group, snapshot, retention);
     this.#restores.set(group, restore);
-    // The timeline describes the local log, so it changes now. The rest of the old state stays until `restored`.
+    // The timeline (the append times of the instances) describes the local log, so it is replaced now. The rest of the
+    // old state stays until `restored`.
     this.group(group).timeline = restore.state.timeline;
   }
 
@@ -207,7 +211,8 @@ export class StoreStateMachine implements StateMachine {
     for (const { queue_id, consumer_group, prev, mark } of command.updates) {
       assert(prev <= group.last_cursor, 'an acknowledged cursor is not beyond the newest item');
       const { cursors, ledger } = this.queueIn(group, queue_id);
-      // An update that was made before a replay would undo the replay.
+      // `mark` is the digest of the delivered items, and a replay raises its epoch. Skip an update from an older epoch:
+      // it may have been made before a replay, and would undo that replay.
       if (mark !== undefined && mark.epoch > 0 && ledger.isStale(consumer_group, mark)) continue;
       const { replicated_prev: before } = cursors.of(consumer_group);
       cursors.applyPrev(consumer_group, prev);
