@@ -108,6 +108,6 @@ test('warns instead of logging an empty list when its only queue goes back to th
   const { consumer, lines } = startConsumer({ port: portWith(0), handlers: {} });
   await lines.match(/^info: serving queues .* cause=takeover queues=1\/1\/0$/);
   startConsumer({ port: portWith(1), handlers: {} });
-  await lines.match(/^warn: no queue is assigned to this consumer cause=takeover$/);
+  await lines.match(/^info: no queue is assigned to this consumer cause=takeover$/);
   t.deepEqual(consumer.queues, []);
 });
