@@ -3,12 +3,12 @@ import { execFile } from 'node:child_process';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
-import test from 'ava';
+import { fullTest } from '../support/tiers.js';
 import { temporaryFolder } from '../wal/fixture.js';
 
 const PROGRAM = fileURLToPath(new URL('hidden_classes_program.js', import.meta.url));
 
-test('stores, producer and consumer create less than one V8 hidden class per item', async (t) => {
+fullTest('stores, producer and consumer create less than one V8 hidden class per item', async (t) => {
   const cwd = temporaryFolder(t);
   const logged = ['--log-maps', '--no-log-maps-details', `--logfile=${join(cwd, 'v8.log')}`];
   const { stdout } = await promisify(execFile)(process.execPath, [...logged, PROGRAM], { cwd });
