@@ -150,5 +150,5 @@ test('a store warns at start-up if one of the two copies in the marks file of it
   marks[42] = (marks[42] ?? 0) ^ 1;
   await writeFile(path, marks);
   await cluster.startAll();
-  t.is(cluster.lines.filter((line) => /WARN 1 of the two copies of the log's high-water marks/.test(line)).length, 1);
+  t.is(cluster.lines.filter((line) => /WARN rewrote the log's high-water marks.* copies=1$/.test(line)).length, 1);
 });

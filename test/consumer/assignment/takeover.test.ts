@@ -97,7 +97,7 @@ test('stops polling and drops the taken-over queues when takeover is disabled', 
   t.is(state.changes, 2);
 });
 
-test('warns instead of logging an empty list when its only queue goes back to the owner', async (t) => {
+test('logs that it is idle when its only queue goes back to the owner', async (t) => {
   const { identity, startConsumer } = await realStores(t, {
     consumers: 2,
     topic: { ...LENIENT_PROPOSE_LIMITS, consumer_takeover_s: 1 },

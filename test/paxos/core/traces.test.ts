@@ -50,7 +50,6 @@ test('neither counts nor applies a value before it is durable', (t) => {
 test('a value that one acceptor holds when the leader dies is chosen by the next leader', (t) => {
   const script = scriptWithLeader();
   script.say('only 2 receives "a", and its acceptance is lost');
-  script.lose(({ from, to, message }) => message.type === 'accept' && from === 1 && to === 3);
   script.holdDisk(1);
   script.lose(({ from, to }) => (from === 1 && to === 3) || (from === 2 && to === 1));
   script.propose(1, 'a');

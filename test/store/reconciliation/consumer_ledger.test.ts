@@ -94,7 +94,6 @@ class Run {
         break;
       case 'failover':
         [this.ledger, this.standby] = [this.standby, this.ledger];
-        this.prev = Math.max(this.prev, this.replicated_prev);
         this.prev = this.replicated_prev;
         this.next = this.prev;
         break;

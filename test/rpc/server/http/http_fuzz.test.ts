@@ -1,13 +1,14 @@
 /**
  * Compares `HttpReader` with the parser of Node.js. However the input is split, both must find the same requests,
- * except that `HttpReader` may refuse more under a rule in `STRICTER`. PHXQUEUE_TEST_FULL=1 runs 40 times as many
+ * except that `HttpReader` may refuse more under a rule in `STRICTER`. The full tier runs 40 times as many
  * cases.
  */
 import test from 'ava';
 import fc from 'fast-check';
+import { IS_FULL } from '../../../support/tiers.js';
 import { NodeHttp, type ParseResult, parseWithReader, refusedPart } from './http_parsers.js';
 
-const RUNS = process.env['PHXQUEUE_TEST_FULL'] === '1' ? 200_000 : 5_000;
+const RUNS = IS_FULL ? 200_000 : 5_000;
 
 interface Rule {
   /** Matches a refused request that breaks the rule. */
