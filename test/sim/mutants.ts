@@ -6,6 +6,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...CORE_MUTANTS,
   {
     name: 'a write counts as durable as soon as it is submitted',
+    seeds: { sim: 16 },
     changes: [
       {
         file: 'paxos/storage/log_writer.js',
@@ -17,16 +18,19 @@ export const MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a restart forgets the accepted values',
+    seeds: { sim: 1 },
     changes: [{ file: 'paxos/storage/records.js', from: 'entries: [...unapplied.values()]', to: 'entries: []' }],
   },
   {
     name: 'a restart forgets the promise and the used ballots',
+    seeds: { sim: 1 },
     changes: [
       { file: 'paxos/storage/records.js', from: 'promised: promisedIn(log, group)', to: 'promised: NO_BALLOT' },
     ],
   },
   {
     name: 'a restart applies values that are not known to be chosen',
+    seeds: { sim: 1 },
     changes: [
       {
         file: 'paxos/storage/records.js',
@@ -37,10 +41,12 @@ export const MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a suspend of the machine is not detected',
+    seeds: { sim: 16 },
     changes: [{ file: 'paxos/driver/clock_watch.js', from: 'jump_ms <= this.#tolerance_ms', to: 'true' }],
   },
   {
     name: 'the value cache confuses two groups',
+    seeds: { sim: 2 },
     changes: [
       {
         file: 'paxos/storage/value_cache.js',
@@ -51,6 +57,7 @@ export const MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a replica votes before its peers confirm that its data is current',
+    seeds: { sim: 10 },
     changes: [
       {
         file: 'paxos/bootstrap/machine.js',
@@ -61,6 +68,7 @@ export const MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a stale copy of a data folder is not detected',
+    seeds: { sim: 1 },
     changes: [
       {
         file: 'paxos/bootstrap/peer_memory.js',
@@ -71,6 +79,7 @@ export const MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a replica with an empty folder acts as an initial member',
+    seeds: { sim: 12 },
     changes: [
       {
         file: 'paxos/bootstrap/machine.js',
@@ -81,6 +90,7 @@ export const MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a joining replica votes under the id of its predecessor',
+    seeds: { sim: 1 },
     changes: [
       {
         file: 'paxos/bootstrap/machine.js',
@@ -101,6 +111,7 @@ export const MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a joining replica votes before every group lists it',
+    seeds: { sim: 1 },
     changes: [
       {
         file: 'paxos/bootstrap/machine.js',
@@ -111,14 +122,17 @@ export const MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a replaced incarnation is not detected',
+    seeds: { sim: 33 },
     changes: [{ file: 'paxos/bootstrap/peer_memory.js', from: 'peer.member_id >= member_id', to: 'false' }],
   },
   {
     name: 'a checkpoint forgets the checksum chain',
+    seeds: { sim: 2 },
     changes: [{ file: 'paxos/storage/records.js', from: 'chain: checkpoint?.record.chain ?? 0 }', to: 'chain: 0 }' }],
   },
   {
     name: 'the log is truncated to its checkpoint although older items are needed',
+    seeds: { sim: 2 },
     changes: [
       {
         file: 'paxos/checkpoint/store.js',
@@ -129,6 +143,7 @@ export const MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'the log is truncated beyond its checkpoint',
+    seeds: { sim: 2 },
     changes: [
       {
         file: 'paxos/checkpoint/store.js',
@@ -139,6 +154,7 @@ export const MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'the log is truncated before the checkpoint is durable',
+    seeds: { sim: 1 },
     changes: [
       {
         file: 'paxos/checkpoint/store.js',
@@ -149,6 +165,7 @@ export const MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a group serves although entries that its checkpoint needs are missing',
+    seeds: { sim: 25 },
     changes: [
       {
         file: 'paxos/driver/recovery.js',
@@ -159,6 +176,7 @@ export const MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a learned entry advances the commit index at recovery',
+    seeds: { sim: 32 },
     changes: [
       {
         file: 'paxos/storage/records.js',
@@ -169,6 +187,7 @@ export const MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'the core ignores an installed checkpoint',
+    seeds: { sim: 1 },
     changes: [
       {
         file: 'paxos/state_transfer/coordinator.js',
@@ -179,10 +198,12 @@ export const MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'nothing is synced',
+    seeds: { sim: 1 },
     changes: [{ file: 'wal/portable.js', from: 'if (this.sync) {', to: 'if (false) {' }],
   },
   {
     name: 'appends are reported before their sync',
+    seeds: { sim: 8 },
     changes: [
       {
         file: 'wal/portable.js',
@@ -193,10 +214,12 @@ export const MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a failed write is reported as done',
+    seeds: { sim: 1 },
     changes: [{ file: 'wal/portable.js', from: 'else\n                    this.fail(error);', to: '' }],
   },
   {
     name: 'recovery does not make the tail of the log durable',
+    seeds: { sim: 13 },
     changes: [
       {
         file: 'wal/portable/recovery.js',
@@ -207,6 +230,7 @@ export const MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'recovery syncs the tail of the log without rewriting it',
+    seeds: { sim: 10 },
     changes: [
       {
         file: 'wal/portable/recovery.js',
@@ -217,6 +241,7 @@ export const MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'the marks are ignored',
+    seeds: { sim: 25 },
     changes: [
       {
         file: 'wal/portable/recovery.js',
@@ -227,16 +252,19 @@ export const MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'damage inside a segment is mistaken for its end',
+    seeds: { sim: 1 },
     changes: [{ file: 'wal/format/segment_scan.js', from: 'if (!wasDurable(at)) {', to: 'if (true) {' }],
   },
   {
     name: 'bodies are not verified',
+    seeds: { sim: 1 },
     changes: [
       { file: 'wal/format/segment_scan.js', from: "'link' : bodyFault(bytes, at, header)", to: "'link' : null" },
     ],
   },
   {
     name: 'segments are removed before the marks record the removal',
+    seeds: { sim: 1 },
     changes: [
       {
         file: 'wal/portable/maintenance.js',
@@ -247,6 +275,7 @@ export const MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'the name of a new segment is not synced',
+    seeds: { sim: 1 },
     changes: [
       {
         file: 'wal/portable/spare_segments.js',
@@ -257,6 +286,7 @@ export const MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a compacted copy overrides a newer record',
+    seeds: { sim: 9 },
     changes: [
       { file: 'wal/portable.js', from: 'if (copied_from !== 0 &&', to: 'if (false &&' },
       { file: 'wal/portable/maintenance.js', from: 'living.filter((record) => !waiting.has(record))', to: 'living' },
@@ -264,12 +294,14 @@ export const MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a segment is removed although it has a live record',
+    seeds: { sim: 1 },
     changes: [
       { file: 'wal/portable/contents.js', from: 'return live_records === 0 &&', to: 'return live_records <= 1 &&' },
     ],
   },
   {
     name: 'headers are corrected only after the engine has opened the log',
+    seeds: { sim: 7 },
     changes: [
       {
         file: 'wal/repair/log_repair.js',
