@@ -13,7 +13,7 @@ import { RpcClient } from '../src/ts/rpc/client/client.js';
 import { RpcServer } from '../src/ts/rpc/server/server.js';
 import { buffersFallBelow, collect } from './support/collector.js';
 import { queueItem } from './support/items.js';
-import { PATIENCE_MS } from './support/patience.js';
+import { TEST_TIMEOUT_MS } from './support/patience.js';
 
 const BUFFERS = 100;
 const BUFFER_BYTES = 50_000;
@@ -38,7 +38,7 @@ test.serial('a minor GC frees the body of a completed call', async (t) => {
     logger: SILENT_LOGGER,
   });
   t.teardown(() => server.close(0));
-  const client = new RpcClient({ connect_timeout_ms: PATIENCE_MS, socket_timeout_ms: PATIENCE_MS });
+  const client = new RpcClient({ connect_timeout_ms: TEST_TIMEOUT_MS, socket_timeout_ms: TEST_TIMEOUT_MS });
   t.teardown(() => client.close());
   t.true(await isFreedByMinorGc((body) => client.call({ ip: '127.0.0.1', port: server.port }, 'store', 'Add', body)));
 });

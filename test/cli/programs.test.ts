@@ -6,7 +6,7 @@ import { readFileSync, writeFileSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import test, { type ExecutionContext } from 'ava';
 import { CONSUMER_PORT, type Deployment, deploy } from '../support/deployment.js';
-import { PATIENCE_MS, until } from '../support/patience.js';
+import { TEST_TIMEOUT_MS, until } from '../support/patience.js';
 import { fullTest } from '../support/tiers.js';
 
 /** Runs a program from bin/ as a child process, and lets a test wait for its output. */
@@ -33,7 +33,7 @@ class Program {
   match(pattern: RegExp): Promise<RegExpExecArray> {
     return new Promise((resolveMatch, reject) => {
       const onTimeout = (): void => reject(new Error(`no ${pattern} in:\n${this.output}\n${this.errors}`));
-      const timer = setTimeout(onTimeout, PATIENCE_MS);
+      const timer = setTimeout(onTimeout, TEST_TIMEOUT_MS);
       const check = (): void => {
         const found = pattern.exec(this.output);
         if (found === null) return;

@@ -1,7 +1,7 @@
 /** Adds a second store of three replicas to a topic while producers and consumers run. */
 import { DeliveryLedger } from '../../harness/delivery_ledger.js';
 import { Producer } from '../../src/ts/producer/producer.js';
-import { PATIENT_PRODUCER } from '../support/patience.js';
+import { LONG_PRODUCER_TIMEOUTS } from '../support/patience.js';
 import { fullTest } from '../support/tiers.js';
 import { prepare, SETTLE_WITHIN_MS } from './fixture.js';
 import { assertReconciled } from './reconciliation.js';
@@ -34,7 +34,7 @@ fullTest('an added store receives its share of the items without a restart of an
   await cluster.ready();
   await load.run(200);
   t.true(await ledger.settled(SETTLE_WITHIN_MS));
-  const producer = await Producer.open({ global_config_path: cluster.global_config_path, ...PATIENT_PRODUCER });
+  const producer = await Producer.open({ global_config_path: cluster.global_config_path, ...LONG_PRODUCER_TIMEOUTS });
   t.teardown(() => producer.close());
   const enqueueKeys = async (pub_id: number, first_key: number, keys: number): Promise<number[]> => {
     const all = Array.from({ length: keys }, async (_, index) => {

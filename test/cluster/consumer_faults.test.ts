@@ -5,7 +5,7 @@ import { DeadLetters } from '../../src/ts/producer/dead_letter_client.js';
 import type { EnqueueItem } from '../../src/ts/producer/item.js';
 import type { Producer } from '../../src/ts/producer/producer.js';
 import { EnqueueError } from '../../src/ts/store_client/enqueue_error.js';
-import { PATIENCE_MS, until } from '../support/patience.js';
+import { TEST_TIMEOUT_MS, until } from '../support/patience.js';
 import { fullTest } from '../support/tiers.js';
 import { assertBalanced, deploy, SETTLE_WITHIN_MS } from './fixture.js';
 
@@ -61,7 +61,7 @@ fullTest(
     );
     const dead_letters = new DeadLetters({
       global_config_path: cluster.global_config_path,
-      failover_wait_ms: PATIENCE_MS,
+      failover_wait_ms: TEST_TIMEOUT_MS,
     });
     t.teardown(() => dead_letters.close());
     await until(

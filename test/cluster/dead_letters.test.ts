@@ -5,7 +5,7 @@
 import { storeTool } from '../../src/ts/cli/store_tool.js';
 import { DeadLetters } from '../../src/ts/producer/dead_letter_client.js';
 import { Producer } from '../../src/ts/producer/producer.js';
-import { PATIENCE_MS, PATIENT_PRODUCER, until } from '../support/patience.js';
+import { LONG_PRODUCER_TIMEOUTS, TEST_TIMEOUT_MS, until } from '../support/patience.js';
 import { fullTest } from '../support/tiers.js';
 import { LENIENT_PROPOSE_LIMITS, NO_LEADER_BALANCING, prepare } from './fixture.js';
 
@@ -25,9 +25,9 @@ fullTest(
     const { cluster } = await prepare(t, { queues: 2, lease_ms: LEASE_MS, topic });
     await cluster.start();
     const { global_config_path } = cluster;
-    const producer = await Producer.open({ global_config_path, ...PATIENT_PRODUCER });
+    const producer = await Producer.open({ global_config_path, ...LONG_PRODUCER_TIMEOUTS });
     t.teardown(() => producer.close());
-    const dead_letters = new DeadLetters({ global_config_path, failover_wait_ms: PATIENCE_MS });
+    const dead_letters = new DeadLetters({ global_config_path, failover_wait_ms: TEST_TIMEOUT_MS });
     t.teardown(() => dead_letters.close());
     const waitForDeadLetters = async (count: number) => {
       await until(

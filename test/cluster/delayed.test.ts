@@ -3,7 +3,7 @@
  * once, and the stores' reconciliation, which compares appended with delivered items, must find no difference.
  */
 import { Producer } from '../../src/ts/producer/producer.js';
-import { PATIENT_PRODUCER, until } from '../support/patience.js';
+import { LONG_PRODUCER_TIMEOUTS, until } from '../support/patience.js';
 import { fullTest } from '../support/tiers.js';
 import { drainQueues } from './drain_queues.js';
 import { prepare, waitForReadyz } from './fixture.js';
@@ -19,7 +19,7 @@ fullTest('each delayed item reaches its queue exactly once although masters are 
   const { cluster, ledger } = await prepare(t, { consumers: 0, queues: QUEUES, groups: 2 });
   await cluster.start();
   const { global_config_path } = cluster;
-  const producer = await Producer.open({ global_config_path, ...PATIENT_PRODUCER });
+  const producer = await Producer.open({ global_config_path, ...LONG_PRODUCER_TIMEOUTS });
   t.teardown(() => producer.close());
   const sent: string[] = [];
   const enqueue = async (uin: number, delay_ms: number): Promise<void> => {

@@ -3,7 +3,7 @@ import { WIRE_CURSOR_NONE } from '../../src/ts/protocol/limits.js';
 import { RpcClient } from '../../src/ts/rpc/client/client.js';
 import { MasterClient } from '../../src/ts/rpc/client/master_client.js';
 import { StoreClient } from '../../src/ts/store_client/store_client.js';
-import { PATIENCE_MS } from '../support/patience.js';
+import { TEST_TIMEOUT_MS } from '../support/patience.js';
 
 /**
  * Fetches and acknowledges the items of all queues of the first store, until at least `count` have arrived and the
@@ -30,7 +30,7 @@ async function drainWith(
   const { signal } = new AbortController();
   const texts: string[] = [];
   const cursors = Array.from({ length: queues }, () => WIRE_CURSOR_NONE);
-  const deadline_ms = performance.now() + PATIENCE_MS;
+  const deadline_ms = performance.now() + TEST_TIMEOUT_MS;
   for (let received = 1; received > 0 || texts.length < count; ) {
     if (performance.now() > deadline_ms) break;
     received = 0;

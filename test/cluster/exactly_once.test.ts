@@ -9,7 +9,7 @@ import { Producer } from '../../src/ts/producer/producer.js';
 import { decode, encode } from '../../src/ts/protocol/messages.js';
 import { RetCode } from '../../src/ts/protocol/ret_code.js';
 import { RpcClient } from '../../src/ts/rpc/client/client.js';
-import { PATIENT_PRODUCER, until } from '../support/patience.js';
+import { LONG_PRODUCER_TIMEOUTS, until } from '../support/patience.js';
 import { prepare, waitForReadyz } from './fixture.js';
 
 const QUEUES = 4;
@@ -23,7 +23,7 @@ test.serial('each item that is enqueued while masters are killed is stored exact
   const { cluster } = await prepare(t, { consumers: 0, queues: QUEUES });
   await cluster.start();
   const { global_config_path } = cluster;
-  const producer = await Producer.open({ global_config_path, idempotent: true, ...PATIENT_PRODUCER });
+  const producer = await Producer.open({ global_config_path, idempotent: true, ...LONG_PRODUCER_TIMEOUTS });
   t.teardown(() => producer.close());
   // The producer retries an Add with an unknown outcome only after a reply has shown that the store deduplicates. Get
   // such a reply before the first kill.

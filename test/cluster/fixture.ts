@@ -11,11 +11,11 @@ import { DeliveryLedger } from '../../harness/delivery_ledger.js';
 import { KeyedLoad } from '../../harness/keyed_load.js';
 import { LocalCluster, type LocalClusterOptions } from '../../harness/local_cluster.js';
 import { Producer } from '../../src/ts/producer/producer.js';
-import { PATIENCE_MS, PATIENT_PRODUCER } from '../support/patience.js';
+import { LONG_PRODUCER_TIMEOUTS, TEST_TIMEOUT_MS } from '../support/patience.js';
 import { IS_FULL } from '../support/tiers.js';
 
 /** How long the consumers may take to deliver all items after the last fault. */
-export const SETTLE_WITHIN_MS = PATIENCE_MS;
+export const SETTLE_WITHIN_MS = TEST_TIMEOUT_MS;
 
 /**
  * Topic settings for tests in which no enqueue may fail. With the defaults, a store starts to refuse Adds once an Add
@@ -88,7 +88,7 @@ export async function prepare(
   const producer = await Producer.open({
     global_config_path: cluster.global_config_path,
     retry_unknown,
-    ...PATIENT_PRODUCER,
+    ...LONG_PRODUCER_TIMEOUTS,
   });
   t.teardown(() => producer.close());
   const load = new KeyedLoad({ producer, ledger, keys, pause_ms: loadPauseMs(pause_ms) });
@@ -120,7 +120,7 @@ export async function assertBalanced(t: ExecutionContext, ledger: DeliveryLedger
 
 /** Waits until the body of a store's /readyz matches `pattern`. Returns false on timeout. */
 export async function waitForReadyz(cluster: LocalCluster, store: number, pattern: RegExp): Promise<boolean> {
-  const deadline_ms = performance.now() + PATIENCE_MS;
+  const deadline_ms = performance.now() + TEST_TIMEOUT_MS;
   while (performance.now() < deadline_ms) {
     const response = await fetch(cluster.storeUrl(store, '/readyz')).catch(() => null);
     if (response !== null && pattern.test(await response.text())) return true;

@@ -4,7 +4,7 @@
  */
 import test from 'ava';
 import { Producer } from '../../src/ts/producer/producer.js';
-import { PATIENT_PRODUCER } from '../support/patience.js';
+import { LONG_PRODUCER_TIMEOUTS } from '../support/patience.js';
 import { IS_FULL } from '../support/tiers.js';
 import { drainQueues } from './drain_queues.js';
 import { LENIENT_PROPOSE_LIMITS, prepare } from './fixture.js';
@@ -19,7 +19,7 @@ test.serial('payloads of large requests stay intact, also when the master is kil
   const { cluster } = await prepare(t, { consumers: 0, queues: QUEUES, topic: LENIENT_PROPOSE_LIMITS });
   await cluster.start();
   const { global_config_path } = cluster;
-  const producer = await Producer.open({ global_config_path, retry_unknown: true, ...PATIENT_PRODUCER });
+  const producer = await Producer.open({ global_config_path, retry_unknown: true, ...LONG_PRODUCER_TIMEOUTS });
   t.teardown(() => producer.close());
   const payloadOf = (item: number): string => String(item).padStart(8, '0').repeat(REPEATS);
   const leader = await cluster.master();

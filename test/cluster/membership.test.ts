@@ -6,7 +6,7 @@ import { promisify } from 'node:util';
 import { KeyedLoad } from '../../harness/keyed_load.js';
 import { type LocalCluster, READY_WITHIN_MS } from '../../harness/local_cluster.js';
 import { Producer } from '../../src/ts/producer/producer.js';
-import { PATIENT_PRODUCER } from '../support/patience.js';
+import { LONG_PRODUCER_TIMEOUTS } from '../support/patience.js';
 import { fullTest } from '../support/tiers.js';
 import { assertBalanced, deploy, loadPauseMs, prepare, SETTLE_WITHIN_MS, waitForReadyz } from './fixture.js';
 
@@ -72,7 +72,7 @@ fullTest('a store grows from three to five replicas and shrinks again under load
 
   await reconfigure(cluster, 5, [0, 1, 2]);
   t.true(await cluster.storeLogged(0, 'replica 4 is in the configuration, but is not a member of any Paxos group'));
-  const producer = await Producer.open({ global_config_path: cluster.global_config_path, ...PATIENT_PRODUCER });
+  const producer = await Producer.open({ global_config_path: cluster.global_config_path, ...LONG_PRODUCER_TIMEOUTS });
   t.teardown(() => producer.close());
   const background_load = new KeyedLoad({ producer, ledger, keys: 50, pause_ms: loadPauseMs(100) });
   const stop_load = new AbortController();

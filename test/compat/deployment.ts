@@ -12,7 +12,7 @@ import { createInterface } from 'node:readline';
 import { fileURLToPath } from 'node:url';
 import type { ExecutionContext } from 'ava';
 import { freePorts } from '../../harness/free_ports.js';
-import { PATIENCE_MS, until } from '../support/patience.js';
+import { TEST_TIMEOUT_MS, until } from '../support/patience.js';
 
 /** Root folder of this checkout. */
 export const CURRENT = fileURLToPath(new URL('../../..', import.meta.url));
@@ -98,7 +98,7 @@ export async function runProgram(
       output[name] += text;
     });
   }
-  const timer = setTimeout(() => child.kill('SIGKILL'), PATIENCE_MS);
+  const timer = setTimeout(() => child.kill('SIGKILL'), TEST_TIMEOUT_MS);
   const [code] = await once(child, 'close').finally(() => clearTimeout(timer));
   return { code, ...output };
 }
@@ -165,7 +165,7 @@ export class Server {
   async stop(signal: NodeJS.Signals = 'SIGTERM'): Promise<void> {
     const child = this.#child;
     child?.kill(signal);
-    const timer = setTimeout(() => child?.kill('SIGKILL'), PATIENCE_MS);
+    const timer = setTimeout(() => child?.kill('SIGKILL'), TEST_TIMEOUT_MS);
     await this.#closed.finally(() => clearTimeout(timer));
   }
 

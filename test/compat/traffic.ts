@@ -3,7 +3,7 @@ import { setTimeout as delay } from 'node:timers/promises';
 import type { ExecutionContext } from 'ava';
 import { DeliveryLedger } from '../../harness/delivery_ledger.js';
 import type * as Sdk from '../../src/ts/index.js';
-import { PATIENCE_MS, PATIENT_PRODUCER, until } from '../support/patience.js';
+import { LONG_PRODUCER_TIMEOUTS, TEST_TIMEOUT_MS, until } from '../support/patience.js';
 import { CURRENT, type Deployment } from './deployment.js';
 import { importEntry } from './names/sdk.js';
 
@@ -36,7 +36,7 @@ export class Traffic {
   async addClients(build: string): Promise<void> {
     const { Producer, LockClient } = await importEntry<typeof Sdk>(build, 'phxqueue');
     const { global_config_path } = this.#deployment;
-    const producer = await Producer.open({ global_config_path, socket_timeout_ms: 30_000, ...PATIENT_PRODUCER });
+    const producer = await Producer.open({ global_config_path, socket_timeout_ms: 30_000, ...LONG_PRODUCER_TIMEOUTS });
     const client = await LockClient.open({ global_config_path, timeout_ms: LOCK_LEASE_MS });
     this.#t.teardown(async () => {
       this.#stopped = true;
@@ -62,7 +62,7 @@ export class Traffic {
     const t = this.#t;
     this.#stopped = true;
     await Promise.all(this.#loops);
-    await this.#ledger.settled(PATIENCE_MS);
+    await this.#ledger.settled(TEST_TIMEOUT_MS);
     t.log(this.#ledger.balance());
     t.deepEqual(this.#failures, []);
     t.like(this.#ledger.balance(), { missing: 0, out_of_order: 0 });

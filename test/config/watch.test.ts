@@ -5,7 +5,7 @@ import { lineLogger, SILENT_LOGGER } from '../../src/ts/common/logger.js';
 import { type GlobalConfig, loadGlobalConfig } from '../../src/ts/config/global_config.js';
 import { configError } from '../../src/ts/config/report.js';
 import { type ConfigState, ConfigWatch, config_events } from '../../src/ts/config/watch.js';
-import { PATIENCE_MS } from '../support/patience.js';
+import { TEST_TIMEOUT_MS } from '../support/patience.js';
 import { temporaryFolder, topicFile, topicFiles, writeFiles } from './files.js';
 
 interface Watched {
@@ -51,7 +51,7 @@ function watched(t: ExecutionContext, poll_ms = 1_000_000): Watched {
     },
     until: (condition) =>
       new Promise((resolve, reject) => {
-        const timer = setTimeout(() => reject(new Error(`timed out\n${lines.join('\n')}`)), PATIENCE_MS);
+        const timer = setTimeout(() => reject(new Error(`timed out\n${lines.join('\n')}`)), TEST_TIMEOUT_MS);
         const check = (): void => {
           if (!condition()) return;
           clearTimeout(timer);

@@ -7,7 +7,7 @@ import { PhxError } from '../../src/ts/errors.js';
 import { WIRE_CURSOR_NONE } from '../../src/ts/protocol/limits.js';
 import { RetCode } from '../../src/ts/protocol/ret_code.js';
 import { createConsumer, gate, textOf, WITH_RETRIES } from '../support/consumers.js';
-import { CONSUMER_PORT, deploy, quickQueue } from '../support/deployment.js';
+import { CONSUMER_PORT, deploy, fastPollingQueue } from '../support/deployment.js';
 import { queueItem } from '../support/items.js';
 import { until } from '../support/patience.js';
 
@@ -178,7 +178,7 @@ test('dead-letters items with an exhausted retry chain, no handler or an unknown
 
 test('dead-letters a failed item if its consumer group does not read the retry queue', async (t) => {
   const { consumer, store } = await createConsumer(t, async () => 'ERROR', {
-    queue_infos: [quickQueue(1, '0'), quickQueue(2, '1', { count: 2 })],
+    queue_infos: [fastPollingQueue(1, '0'), fastPollingQueue(2, '1', { count: 2 })],
     pubs: [
       { pub_id: 1, queue_info_ids: [1], consumer_group_ids: [1] },
       { pub_id: 2, queue_info_ids: [1, 2], consumer_group_ids: [2] },
@@ -281,7 +281,7 @@ test('halves the Get limit after a failure, and raises it after each success', a
 
 test('fetches only items that are old enough from a queue with a delay', async (t) => {
   const { consumer, store } = await createConsumer(t, async () => 'OK', {
-    queue_infos: [quickQueue(1, '0', { delay: 3600 })],
+    queue_infos: [fastPollingQueue(1, '0', { delay: 3600 })],
   });
   const old = BigInt(Math.floor(Date.now() / 1000) - 7200);
   store.put(0, [queueItem('old', 0n, { atime: old }), queueItem('young')]);
@@ -291,7 +291,7 @@ test('fetches only items that are old enough from a queue with a delay', async (
 });
 
 test('acknowledges the items of a drop_all queue without handling them', async (t) => {
-  const queue_infos = [quickQueue(1, '0'), quickQueue(2, '1', { drop_all: 1 })];
+  const queue_infos = [fastPollingQueue(1, '0'), fastPollingQueue(2, '1', { drop_all: 1 })];
   const pubs = [{ pub_id: 1, queue_info_ids: [1, 2], consumer_group_ids: [1] }];
   const { consumer, store } = await createConsumer(t, async () => 'OK', { queue_infos, pubs });
   store.put(0, [queueItem('a')]);

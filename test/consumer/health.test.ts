@@ -7,7 +7,7 @@ import { QueueWatch, REPEAT_MS, WARN_AFTER_MS } from '../../src/ts/consumer/fetc
 import { QueueSession, UNSERVED_MS } from '../../src/ts/consumer/fetch/session.js';
 import { RetCode } from '../../src/ts/protocol/ret_code.js';
 import { createConsumer, gate, textOf } from '../support/consumers.js';
-import { quickQueue } from '../support/deployment.js';
+import { fastPollingQueue } from '../support/deployment.js';
 import { queueItem } from '../support/items.js';
 import { until } from '../support/patience.js';
 
@@ -101,7 +101,7 @@ test("records the handler's error, or the missing handler, in a dead letter", as
 
 test("sends a queue's delay as delay_ms, so that the store's clock applies it", async (t) => {
   const { consumer, store } = await createConsumer(t, async () => 'OK', {
-    queue_infos: [quickQueue(1, '0', { delay: 3 })],
+    queue_infos: [fastPollingQueue(1, '0', { delay: 3 })],
   });
   consumer.start();
   await store.until(() => store.gets.length > 0, 'a Get arrives');

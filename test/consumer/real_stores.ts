@@ -5,7 +5,7 @@ import { loadGlobalConfig } from '../../src/ts/config/global_config.js';
 import { Consumer, type ConsumerOptions } from '../../src/ts/consumer/consumer.js';
 import { DeadLetters } from '../../src/ts/producer/dead_letter_client.js';
 import { LENIENT_PROPOSE_LIMITS, prepare, waitForReadyz } from '../cluster/fixture.js';
-import { PATIENCE_MS } from '../support/patience.js';
+import { TEST_TIMEOUT_MS } from '../support/patience.js';
 import { Lines } from '../support/workers.js';
 
 /** Starts the stores of a topic. By default it has one store with one queue, and no retries. */
@@ -17,7 +17,7 @@ export async function realStores(t: ExecutionContext, options: Omit<LocalCluster
   const { global_config_path } = cluster;
   const { ip = '', port = 0 } = loadGlobalConfig(global_config_path).topics[0]?.consumers[0]?.addr ?? {};
   const identity = { global_config_path, ip, port };
-  const letters = new DeadLetters({ global_config_path, failover_wait_ms: PATIENCE_MS });
+  const letters = new DeadLetters({ global_config_path, failover_wait_ms: TEST_TIMEOUT_MS });
   t.teardown(() => letters.close());
   /** Enqueues the texts, each with a key of its own. */
   const enqueue = async (...texts: readonly string[]): Promise<void> => {

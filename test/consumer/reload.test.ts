@@ -7,7 +7,7 @@ import { Consumer, type ConsumerOptions } from '../../src/ts/consumer/consumer.j
 import type { Handler } from '../../src/ts/consumer/handler.js';
 import { consumerStatus } from '../../src/ts/consumer/server/status.js';
 import { gate } from '../support/consumers.js';
-import { CONSUMER_PORT, type Deployment, deploy, quickQueue } from '../support/deployment.js';
+import { CONSUMER_PORT, type Deployment, deploy, fastPollingQueue } from '../support/deployment.js';
 import { queueItem } from '../support/items.js';
 import { until } from '../support/patience.js';
 
@@ -34,14 +34,14 @@ for (const [where, options] of [
   ['in workers', { handler_modules: { 1: STALL_ONCE }, nproc: 2 }],
 ] as const) {
   test(`queues that are added to the configuration are served, ${where}`, async (t) => {
-    const deployed = await deploy(t, { queue_infos: [quickQueue(1, '0')] });
+    const deployed = await deploy(t, { queue_infos: [fastPollingQueue(1, '0')] });
     const { store, configure } = deployed;
     const consumer = consumerOf(t, deployed, options);
     consumer.start();
     store.put(0, [queueItem('a')]);
     await store.until(() => store.acknowledged(0) === 1, 'the first queue is served');
     store.put(3, [queueItem('b')]);
-    configure({ queue_infos: [quickQueue(1, '0-3')] });
+    configure({ queue_infos: [fastPollingQueue(1, '0-3')] });
     await store.until(() => store.acknowledged(3) === 1, 'the new queue is served');
     t.deepEqual(consumer.queues.map(queueKey), ['1/1/0', '1/1/1', '1/1/2', '1/1/3']);
     t.is(consumer.config_state?.reload_failures, 0);
@@ -49,7 +49,7 @@ for (const [where, options] of [
 }
 
 test('reports the assigned queues and their progress in the status', async (t) => {
-  const deployed = await deploy(t, { queue_infos: [quickQueue(1, '0-1')] });
+  const deployed = await deploy(t, { queue_infos: [fastPollingQueue(1, '0-1')] });
   const { store } = deployed;
   const release = gate();
   const slow: Handler = async () => {
@@ -74,7 +74,7 @@ test('reports the assigned queues and their progress in the status', async (t) =
 });
 
 test('finishes and acknowledges the running items of a removed queue, then stops fetching from it', async (t) => {
-  const deployed = await deploy(t, { queue_infos: [quickQueue(1, '0-1')] });
+  const deployed = await deploy(t, { queue_infos: [fastPollingQueue(1, '0-1')] });
   const { store, configure } = deployed;
   const release = gate();
   let began = false;
@@ -87,7 +87,7 @@ test('finishes and acknowledges the running items of a removed queue, then stops
   consumer.start();
   store.put(1, [queueItem('a')]);
   await until('the handler runs', () => began);
-  configure({ queue_infos: [quickQueue(1, '0')] });
+  configure({ queue_infos: [fastPollingQueue(1, '0')] });
   await until('the queue is not assigned', () => consumer.queues.length === 1);
   t.is(store.acknowledged(1), 0);
   release.open();
@@ -97,12 +97,12 @@ test('finishes and acknowledges the running items of a removed queue, then stops
 });
 
 test('gives up some queues to an added consumer, and all queues once it is itself removed', async (t) => {
-  const deployed = await deploy(t, { queue_infos: [quickQueue(1, '0-19')] });
+  const deployed = await deploy(t, { queue_infos: [fastPollingQueue(1, '0-19')] });
   const { configure } = deployed;
   const consumer = consumerOf(t, deployed, { handlers: { 1: handler } });
   consumer.start();
   t.is(consumer.queues.length, 20);
-  const queue_infos = [quickQueue(1, '0-19')];
+  const queue_infos = [fastPollingQueue(1, '0-19')];
   configure({ queue_infos, consumer_ports: [CONSUMER_PORT, CONSUMER_PORT + 1] });
   await until('the added consumer has some queues', () => consumer.queues.length < 20);
   t.true(consumer.queues.length > 0);

@@ -5,7 +5,7 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import test from 'ava';
-import { PATIENCE_MS, until } from '../support/patience.js';
+import { TEST_TIMEOUT_MS, until } from '../support/patience.js';
 
 const MAIN = new URL('../../demo/demo.js', import.meta.url);
 
@@ -32,7 +32,7 @@ test('Ctrl-C ends the demo promptly and leaves no process running', async (t) =>
     if (output.includes('Enqueuing')) break;
   }
   process.kill(group, 'SIGINT');
-  const [code] = await once(child, 'exit', { signal: AbortSignal.timeout(PATIENCE_MS) });
+  const [code] = await once(child, 'exit', { signal: AbortSignal.timeout(TEST_TIMEOUT_MS) });
   t.is(code, 130, output);
   // The consumers' workers exit shortly after the consumers.
   await until('all processes are gone', () => !isAlive(group));

@@ -19,7 +19,7 @@ import { rpc_events } from '../../src/ts/rpc/events.js';
 import { scheduler_events } from '../../src/ts/scheduler/events.js';
 import { store_events } from '../../src/ts/store/events.js';
 import { LENIENT_PROPOSE_LIMITS, NO_LEADER_BALANCING, prepare } from '../cluster/fixture.js';
-import { PATIENCE_MS } from '../support/patience.js';
+import { TEST_TIMEOUT_MS } from '../support/patience.js';
 import { fullTest } from '../support/tiers.js';
 
 /** The consumer port in the examples. The tests replace it with the port of their own cluster's consumer. */
@@ -75,7 +75,7 @@ class Program {
   }
 
   async until(holds: () => boolean | Promise<boolean>): Promise<void> {
-    const deadline_ms = performance.now() + PATIENCE_MS;
+    const deadline_ms = performance.now() + TEST_TIMEOUT_MS;
     while (!(await holds())) {
       const is_over = performance.now() > deadline_ms || this.child.exitCode !== null;
       if (is_over)

@@ -8,7 +8,7 @@ import { lineLogger } from '../../src/ts/common/logger.js';
 import { loadLockConf } from '../../src/ts/config/server/server_conf.js';
 import { type LockServer, startLockServer } from '../../src/ts/lock/lock_server.js';
 import { HOST } from '../paxos/transport/sockets.js';
-import { PATIENCE_MS } from '../support/patience.js';
+import { TEST_TIMEOUT_MS } from '../support/patience.js';
 
 export const TOPIC_ID = 1000;
 export const LOCK_ID = 1;
@@ -129,7 +129,7 @@ export class LockCluster {
 
   /** Polls until `holds` returns true. Throws with the replicas' logs on timeout. */
   async until(what: string, holds: () => boolean | Promise<boolean>): Promise<void> {
-    const deadline_ms = performance.now() + PATIENCE_MS;
+    const deadline_ms = performance.now() + TEST_TIMEOUT_MS;
     while (!(await holds())) {
       if (performance.now() > deadline_ms) throw new Error(`gave up waiting until ${what}\n${this.lines.join('\n')}`);
       await delay(POLL_MS);

@@ -5,14 +5,14 @@ import { decode, encode } from '../../src/ts/protocol/messages.js';
 import { RetCode } from '../../src/ts/protocol/ret_code.js';
 import { deploy } from '../support/deployment.js';
 import { originalServer } from '../support/original_server.js';
-import { PATIENCE_MS } from '../support/patience.js';
+import { TEST_TIMEOUT_MS } from '../support/patience.js';
 
 const GROUPS = 2;
 
 /**
  * Starts a store with `count` dead letters. Reply n claims to lead the Paxos groups `led[n]`; later replies lead none.
  */
-async function setUp(t: ExecutionContext, count: number, led: number[][], failover_wait_ms = PATIENCE_MS) {
+async function setUp(t: ExecutionContext, count: number, led: number[][], failover_wait_ms = TEST_TIMEOUT_MS) {
   const { store, global_config_path } = await deploy(t);
   const ids = Array.from({ length: count }, (_, n) => BigInt(GROUPS + n));
   store.operatorAnswer = (_, body) => {
@@ -94,7 +94,7 @@ test('a redriven item keeps fields that this release does not know', async (t) =
   });
   store.addrs.splice(0, store.addrs.length, addr);
   configure({});
-  const client = new DeadLetters({ global_config_path, failover_wait_ms: PATIENCE_MS });
+  const client = new DeadLetters({ global_config_path, failover_wait_ms: TEST_TIMEOUT_MS });
   t.teardown(() => client.close());
   await client.redrive(1, 1n);
   t.is(decode('AddRequest', added).items[0]?.count, 0);

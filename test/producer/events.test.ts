@@ -5,7 +5,7 @@ import { producerMetrics } from '../../src/ts/producer/metrics.js';
 import { Producer } from '../../src/ts/producer/producer.js';
 import { RetCode } from '../../src/ts/protocol/ret_code.js';
 import { EnqueueError } from '../../src/ts/store_client/enqueue_error.js';
-import { deploy, quickQueue } from '../support/deployment.js';
+import { deploy, fastPollingQueue } from '../support/deployment.js';
 
 function item(pub_id: number, buffer = 'abc') {
   return { pub_id, handle_id: 1, uin: 7n, buffer };
@@ -20,7 +20,7 @@ test.serial('publishes events for stored, failed, dropped and rejected items', a
   for (const name of names) t.teardown(producer_events[name].subscribe((message) => events.push([name, message])));
   const { global_config_path, store } = await deploy(t, {
     topic: { producer_nretry_raw_add: 1, items_byte_size_limit: 1_000 },
-    queue_infos: [quickQueue(1, '0'), quickQueue(2, '1', { drop_all: 1 })],
+    queue_infos: [fastPollingQueue(1, '0'), fastPollingQueue(2, '1', { drop_all: 1 })],
     pubs: [1, 2].map((pub_id) => ({ pub_id, queue_info_ids: [pub_id], consumer_group_ids: [1] })),
   });
   const producer = new Producer({ global_config_path, connect_timeout_ms: 5_000 });

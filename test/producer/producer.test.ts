@@ -11,7 +11,7 @@ import { Producer, type ProducerOptions } from '../../src/ts/producer/producer.j
 import { itemHash, murmurHash64A } from '../../src/ts/protocol/hash.js';
 import { WIRE_CURSOR_NONE } from '../../src/ts/protocol/limits.js';
 import { EnqueueError } from '../../src/ts/store_client/enqueue_error.js';
-import { type Deployment, type DeploymentOptions, deploy, quickQueue } from '../support/deployment.js';
+import { type Deployment, type DeploymentOptions, deploy, fastPollingQueue } from '../support/deployment.js';
 
 interface Fixture extends Deployment {
   readonly producer: Producer;
@@ -180,7 +180,7 @@ test('an unknown outcome stays unknown when a later attempt is rejected', async 
 });
 
 test('configured retries go to other queues and stores', async (t) => {
-  const deployment = { stores: 3, topic: { producer_nretry_raw_add: 2 }, queue_infos: [quickQueue(1, '0-9')] };
+  const deployment = { stores: 3, topic: { producer_nretry_raw_add: 2 }, queue_infos: [fastPollingQueue(1, '0-9')] };
   const { producer, stores } = await startProducer(t, {}, deployment);
   const seen: string[] = [];
   for (const store of stores) {
@@ -315,7 +315,7 @@ test('concurrent calls share one request, and each gets its own cursor', async (
 
 test('enqueueAll splits its items into Adds within batch_limit, and keeps the order of each key', async (t) => {
   const limits = { batch_limit: 10, items_byte_size_limit: 2_000 };
-  const { producer, store } = await startProducer(t, {}, { topic: limits, queue_infos: [quickQueue(1, '0-3')] });
+  const { producer, store } = await startProducer(t, {}, { topic: limits, queue_infos: [fastPollingQueue(1, '0-3')] });
   const items = Array.from({ length: 200 }, (_, n) => item(`${(n % 7) + 1}-${n}`, BigInt((n % 7) + 1)));
   const results = await producer.enqueueAll(items);
   t.true(results.every(({ placement }) => placement !== undefined));
@@ -372,7 +372,7 @@ test('rejects invalid items before sending anything', async (t) => {
 });
 
 test('a drop_all queue accepts items without a request', async (t) => {
-  const { producer, store } = await startProducer(t, {}, { queue_infos: [quickQueue(1, '0', { drop_all: 1 })] });
+  const { producer, store } = await startProducer(t, {}, { queue_infos: [fastPollingQueue(1, '0', { drop_all: 1 })] });
   t.is((await producer.enqueue(item('a'))).cursor, WIRE_CURSOR_NONE);
   t.is(store.adds.length, 0);
 });

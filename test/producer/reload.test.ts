@@ -3,8 +3,8 @@ import test from 'ava';
 import { Producer } from '../../src/ts/producer/producer.js';
 import { RetCode } from '../../src/ts/protocol/ret_code.js';
 import { EnqueueError } from '../../src/ts/store_client/enqueue_error.js';
-import { deploy, quickQueue } from '../support/deployment.js';
-import { PATIENCE_MS, until } from '../support/patience.js';
+import { deploy, fastPollingQueue } from '../support/deployment.js';
+import { TEST_TIMEOUT_MS, until } from '../support/patience.js';
 
 function item(pub_id: number) {
   return { pub_id, handle_id: 1, uin: 7n, buffer: 'x' };
@@ -12,7 +12,7 @@ function item(pub_id: number) {
 
 /** Enqueues an item, repeating the call until it succeeds. Resolves to the item's queue id. */
 async function enqueueWithRetries(producer: Producer, pub_id: number): Promise<number> {
-  const deadline_ms = performance.now() + PATIENCE_MS;
+  const deadline_ms = performance.now() + TEST_TIMEOUT_MS;
   for (;;) {
     try {
       return (await producer.enqueue(item(pub_id))).queue_id;
@@ -31,7 +31,7 @@ test('a producer applies new pubs, queues and store assignments from changed con
   const error = await t.throwsAsync(producer.enqueue(item(2)), { instanceOf: EnqueueError });
   t.is(error?.ret, RetCode.RANGE_PUB);
   configure({
-    queue_infos: [quickQueue(1, '5')],
+    queue_infos: [fastPollingQueue(1, '5')],
     pubs: [1, 2].map((pub_id) => ({ pub_id, queue_info_ids: [1], consumer_group_ids: [1] })),
     pub_ids: [[2], [1]],
   });
@@ -48,7 +48,7 @@ test('keeps its initial configuration if watch_config is false', async (t) => {
   const other = new Producer({ global_config_path, connect_timeout_ms: 5_000 });
   t.teardown(() => producer.close());
   t.teardown(() => other.close());
-  configure({ queue_infos: [quickQueue(1, '5')] });
+  configure({ queue_infos: [fastPollingQueue(1, '5')] });
   await until('the watching producer has reloaded', async () => (await other.enqueue(item(1))).queue_id === 5);
   t.is((await producer.enqueue(item(1))).queue_id, 0);
   t.is(producer.config_state, null);

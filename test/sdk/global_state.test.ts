@@ -3,7 +3,7 @@ import { execFile } from 'node:child_process';
 import { promisify } from 'node:util';
 import test from 'ava';
 import { deploy } from '../support/deployment.js';
-import { PATIENT_PRODUCER } from '../support/patience.js';
+import { LONG_PRODUCER_TIMEOUTS } from '../support/patience.js';
 
 /** Runs an ES module in a new process and returns the JSON that it prints. */
 async function run(source: string): Promise<unknown> {
@@ -14,7 +14,7 @@ async function run(source: string): Promise<unknown> {
 function enqueueSource(global_config_path: string): string {
   return `
     const { Producer } = await import('phxqueue');
-    const producer = new Producer(${JSON.stringify({ global_config_path, ...PATIENT_PRODUCER })});
+    const producer = new Producer(${JSON.stringify({ global_config_path, ...LONG_PRODUCER_TIMEOUTS })});
     const { cursor } = await producer.enqueue({ pub_id: 1, handle_id: 1, buffer: 'x' });
     await producer.close();`;
 }

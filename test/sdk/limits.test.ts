@@ -8,7 +8,7 @@ import { Producer } from '../../src/ts/producer/producer.js';
 import { gzip } from '../../src/ts/protocol/compression.js';
 import { deploy } from '../support/deployment.js';
 import { OriginalLocks, originalServer } from '../support/original_server.js';
-import { PATIENCE_MS, PATIENT_PRODUCER, until } from '../support/patience.js';
+import { LONG_PRODUCER_TIMEOUTS, TEST_TIMEOUT_MS, until } from '../support/patience.js';
 
 const ITEM = { pub_id: 1, handle_id: 1, buffer: 'x' };
 const LEASE = { lease_ms: 600_000 };
@@ -29,7 +29,7 @@ async function lockSetUp(t: ExecutionContext, options: Partial<LockClientOptions
     });
   const lock_addrs = [{ ...(await start()) }, { ...(await start()) }, { ...(await start()) }];
   const { global_config_path } = await deploy(t, { lock_addrs });
-  const locks = await LockClient.open({ global_config_path, timeout_ms: PATIENCE_MS, ...options });
+  const locks = await LockClient.open({ global_config_path, timeout_ms: TEST_TIMEOUT_MS, ...options });
   t.teardown(() => locks.close());
   return { table, servers, locks };
 }
@@ -107,10 +107,10 @@ test('every client warns once of unknown options and fields', async (t) => {
   const lines: string[] = [];
   const common = { onWarning: (line: string) => lines.push(line), timeout: 5 };
   const { global_config_path } = await deploy(t);
-  const producer = new Producer({ global_config_path, ...PATIENT_PRODUCER, ...common });
+  const producer = new Producer({ global_config_path, ...LONG_PRODUCER_TIMEOUTS, ...common });
   t.teardown(() => producer.close());
   const late = { delay: 5, ...ITEM };
-  await producer.enqueue(late, { timeout_ms: PATIENCE_MS, ...unknownOption({ dealine: 1 }) });
+  await producer.enqueue(late, { timeout_ms: TEST_TIMEOUT_MS, ...unknownOption({ dealine: 1 }) });
   await producer.enqueueAll([late, { ...ITEM, ...unknownOption({ kye: 'k' }) }]);
   await new DeadLetters({ global_config_path, ...common }).close();
   const { locks } = await lockSetUp(t, common);
@@ -137,7 +137,7 @@ test('without onWarning, an unknown option causes a process warning', async (t) 
 
 test('rejects a payload too large for consumers to decompress', async (t) => {
   const { store, global_config_path } = await deploy(t);
-  const producer = new Producer({ global_config_path, compressor: gzip(), ...PATIENT_PRODUCER });
+  const producer = new Producer({ global_config_path, compressor: gzip(), ...LONG_PRODUCER_TIMEOUTS });
   t.teardown(() => producer.close());
   const item = { ...ITEM, buffer: Buffer.alloc(64 * 2 ** 20 + 1) };
   await t.throwsAsync(producer.enqueue(item), { code: 'SIZE_TOO_LARGE', message: /decompressed_bytes_max/ });

@@ -11,13 +11,13 @@ import { MasterClient } from '../../src/ts/rpc/client/master_client.js';
 import { StoreClient } from '../../src/ts/store_client/store_client.js';
 import { deploy, TOPIC_ID } from '../support/deployment.js';
 import { type Answer, OriginalLocks, originalServer } from '../support/original_server.js';
-import { PATIENCE_MS } from '../support/patience.js';
+import { TEST_TIMEOUT_MS } from '../support/patience.js';
 
 const LEASE = { lease_ms: 600_000 };
 
 async function open(t: ExecutionContext, answer: Answer): Promise<LockClient> {
   const { global_config_path } = await deploy(t, { lock_addrs: [{ ...(await originalServer(t, answer)) }] });
-  const locks = await LockClient.open({ global_config_path, timeout_ms: PATIENCE_MS });
+  const locks = await LockClient.open({ global_config_path, timeout_ms: TEST_TIMEOUT_MS });
   t.teardown(() => locks.close());
   return locks;
 }
@@ -61,7 +61,7 @@ test('the items of an Add share one cursor on a C++ store, and get one each on o
   const body = encode('AddResponse', { cursor_id: 41n, redirect_addr: {} });
   const original = await originalServer(t, () => ({ result: RetCode.OK, body }));
   const { store } = await deploy(t);
-  const rpc = new RpcClient({ connect_timeout_ms: PATIENCE_MS, socket_timeout_ms: PATIENCE_MS });
+  const rpc = new RpcClient({ connect_timeout_ms: TEST_TIMEOUT_MS, socket_timeout_ms: TEST_TIMEOUT_MS });
   t.teardown(() => rpc.close());
   const items = ['a', 'b'].map((text) => encode('QItem', { buffer: Buffer.from(text) }));
   const cursors = [[original], store.addrs].map(async (addrs) => {

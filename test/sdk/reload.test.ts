@@ -11,7 +11,7 @@ import { RetCode } from '../../src/ts/protocol/ret_code.js';
 import { type Deployment, deploy, TOPIC_ID } from '../support/deployment.js';
 import { FakeStore } from '../support/fake_store.js';
 import { OriginalLocks, originalServer } from '../support/original_server.js';
-import { PATIENCE_MS, PATIENT_PRODUCER, until } from '../support/patience.js';
+import { LONG_PRODUCER_TIMEOUTS, TEST_TIMEOUT_MS, until } from '../support/patience.js';
 
 const NO_LETTERS = { result: RetCode.OK, body: [encode('DeadLettersResponse', { groups: 1, led_group_ids: [0] })] };
 
@@ -57,8 +57,8 @@ test('LockClient and DeadLetters follow servers to new addresses', async (t) => 
   );
   const deployment = await deploy(t, { lock_addrs: [{ ...old_addr }] });
   const { global_config_path, store, configure } = deployment;
-  const locks = await LockClient.open({ global_config_path, timeout_ms: PATIENCE_MS });
-  const letters = new DeadLetters({ global_config_path, failover_wait_ms: PATIENCE_MS });
+  const locks = await LockClient.open({ global_config_path, timeout_ms: TEST_TIMEOUT_MS });
+  const letters = new DeadLetters({ global_config_path, failover_wait_ms: TEST_TIMEOUT_MS });
   t.teardown(() => Promise.all([locks.close(), letters.close()]).then(() => undefined));
   const lock = await locks.acquire('k', { lease_ms: 600_000 });
 
@@ -78,9 +78,9 @@ test('open clients keep their topic when another one is added', async (t) => {
   const deployment = await deploy(t, { lock_addrs: [{ ...(await originalServer(t, new OriginalLocks().answer)) }] });
   const { global_config_path, store } = deployment;
   store.operatorAnswer = () => NO_LETTERS;
-  const producer = new Producer({ global_config_path, ...PATIENT_PRODUCER });
-  const locks = await LockClient.open({ global_config_path, timeout_ms: PATIENCE_MS });
-  const letters = new DeadLetters({ global_config_path, failover_wait_ms: PATIENCE_MS });
+  const producer = new Producer({ global_config_path, ...LONG_PRODUCER_TIMEOUTS });
+  const locks = await LockClient.open({ global_config_path, timeout_ms: TEST_TIMEOUT_MS });
+  const letters = new DeadLetters({ global_config_path, failover_wait_ms: TEST_TIMEOUT_MS });
   t.teardown(() => Promise.all([producer.close(), locks.close(), letters.close()]).then(() => undefined));
   await changeAndAwaitReload(deployment, 3, () => addTopic(deployment));
   await producer.enqueue({ pub_id: 1, handle_id: 1, buffer: 'x' });
@@ -97,7 +97,10 @@ test('an open LockClient keeps its lock servers when a lock with a lower id is a
   const list = (...locks: object[]) =>
     writeFileSync(join(deployment.folder, 'etc', 'lock.conf'), JSON.stringify({ locks }));
   list(first);
-  const locks = await LockClient.open({ global_config_path: deployment.global_config_path, timeout_ms: PATIENCE_MS });
+  const locks = await LockClient.open({
+    global_config_path: deployment.global_config_path,
+    timeout_ms: TEST_TIMEOUT_MS,
+  });
   t.teardown(() => locks.close());
   await changeAndAwaitReload(deployment, 1, () => list(second, first));
   await locks.set('k', 'v');

@@ -27,7 +27,7 @@ export interface Faults {
   readonly clog_mean_ms: number;
   readonly crash_mean_ms: number;
   /** Mean downtime of the longer outages after a crash. */
-  readonly down_max_ms: number;
+  readonly long_down_mean_ms: number;
   /** Probability that a crash is a power cut. Otherwise only the process dies, and its unsynced writes survive. */
   readonly power_cut: number;
   readonly clean_restart_mean_ms: number;
@@ -177,7 +177,7 @@ function drawFaults(random: Random): Faults {
     duel_mean_ms: mean(2_000, 8_000),
     clog_mean_ms: mean(1_000, 10_000),
     crash_mean_ms: mean(1_000, 15_000),
-    down_max_ms: random.pick([1_000, 1_000, 1_000, 10_000]),
+    long_down_mean_ms: random.pick([1_000, 1_000, 1_000, 10_000]),
     power_cut: random.pick([0, 0.5, 1]),
     clean_restart_mean_ms: mean(5_000, 30_000),
     crash_after_promise: random.pick([0, 0.1, 0.5]),
@@ -221,7 +221,7 @@ export function faultless(latencyBetween: Faults['latencyBetween'], sync_mean_ms
     duel_mean_ms: NEVER,
     clog_mean_ms: NEVER,
     crash_mean_ms: NEVER,
-    down_max_ms: 0,
+    long_down_mean_ms: 0,
     power_cut: 0,
     clean_restart_mean_ms: NEVER,
     crash_after_promise: 0,

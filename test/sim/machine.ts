@@ -258,9 +258,9 @@ export class Machine {
     } else {
       world.network.died(this.id);
     }
-    const { down_max_ms } = world.plan.faults;
+    const { long_down_mean_ms } = world.plan.faults;
     const down_mean_ms =
-      briefly || world.healing ? QUICK_RESTART_MEAN_MS : world.random.pick([QUICK_RESTART_MEAN_MS, down_max_ms]);
+      briefly || world.healing ? QUICK_RESTART_MEAN_MS : world.random.pick([QUICK_RESTART_MEAN_MS, long_down_mean_ms]);
     world.timeline.after(world.random.wait(down_mean_ms), () => this.start());
   }
 

@@ -1,5 +1,5 @@
 import test from 'ava';
-import { PATIENCE_MS } from '../support/patience.js';
+import { TEST_TIMEOUT_MS } from '../support/patience.js';
 import { IS_FULL } from '../support/tiers.js';
 import { type CampaignResult, REPLAY_EVERY, runCampaign } from './campaign.js';
 import { neverReached } from './rare_paths.js';
@@ -12,7 +12,7 @@ const FAULTS_MS = 60_000;
 const PROCESSES = 2;
 
 test('all invariants hold under faults, and replayed seeds produce the same trace', async (t) => {
-  t.timeout(PATIENCE_MS + SEEDS * 10_000);
+  t.timeout(TEST_TIMEOUT_MS + SEEDS * 10_000);
   const failures: string[] = [];
   const result: CampaignResult = await runCampaign({
     from: FIRST_SEED,

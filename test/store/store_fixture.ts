@@ -7,7 +7,7 @@ import { freePorts } from '../../harness/free_ports.js';
 import { lineLogger } from '../../src/ts/common/logger.js';
 import { loadStoreConf } from '../../src/ts/config/server/server_conf.js';
 import { type Store, type StoreOptions, startStore } from '../../src/ts/store/store.js';
-import { PATIENCE_MS } from '../support/patience.js';
+import { TEST_TIMEOUT_MS } from '../support/patience.js';
 import { STORE_ID, TOPIC_ID } from './requests.js';
 
 const HOST = '127.0.0.1';
@@ -116,7 +116,7 @@ export class StoreCluster {
 
   /** Polls until `condition` is true. On timeout, it throws an error with `what` and all log lines. */
   async until(what: string, condition: () => boolean | Promise<boolean>): Promise<void> {
-    const deadline_ms = performance.now() + PATIENCE_MS;
+    const deadline_ms = performance.now() + TEST_TIMEOUT_MS;
     while (!(await condition())) {
       if (performance.now() > deadline_ms) throw new Error(`gave up waiting until ${what}\n${this.lines.join('\n')}`);
       await delay(POLL_MS);

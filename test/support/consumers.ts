@@ -3,7 +3,7 @@ import { join } from 'node:path';
 import type { ExecutionContext } from 'ava';
 import { Consumer, type ConsumerOptions } from '../../src/ts/consumer/consumer.js';
 import type { ConsumedItem, Handler } from '../../src/ts/consumer/handler.js';
-import { CONSUMER_PORT, type Deployment, type DeploymentOptions, deploy, quickQueue } from './deployment.js';
+import { CONSUMER_PORT, type Deployment, type DeploymentOptions, deploy, fastPollingQueue } from './deployment.js';
 
 /** A deployment with a consumer, its log lines and its dead-letter file. */
 export interface ConsumerFixture extends Deployment {
@@ -43,7 +43,7 @@ export async function createConsumer(
 
 /** A deployment in which queue 0 receives new items and queue 1 receives up to two retries. */
 export const WITH_RETRIES: DeploymentOptions = {
-  queue_infos: [quickQueue(1, '0'), quickQueue(2, '1', { count: 2 })],
+  queue_infos: [fastPollingQueue(1, '0'), fastPollingQueue(2, '1', { count: 2 })],
   pubs: [{ pub_id: 1, queue_info_ids: [1, 2], consumer_group_ids: [1] }],
 };
 

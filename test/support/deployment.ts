@@ -37,7 +37,7 @@ export interface Deployment {
 }
 
 /** Returns a queue_info whose consumers sleep only briefly between Gets. */
-export function quickQueue(queue_info_id: number, range: string, more: Readonly<Record<string, unknown>> = {}) {
+export function fastPollingQueue(queue_info_id: number, range: string, more: Readonly<Record<string, unknown>> = {}) {
   const sleeps = { sleep_us_on_get_no_item: 5_000, sleep_us_on_get_fail: 5_000, sleep_us_on_get_size_too_small: 0 };
   return { queue_info_id, ranges: [range], ...sleeps, ...more };
 }
@@ -82,7 +82,7 @@ function writeConfiguration(
   });
   write('topic.conf', {
     topic: { topic_id: TOPIC_ID, handle_ids: [1, 2], ...options.topic },
-    queue_infos: options.queue_infos ?? [quickQueue(1, '0')],
+    queue_infos: options.queue_infos ?? [fastPollingQueue(1, '0')],
     pubs: options.pubs ?? [{ pub_id: 1, queue_info_ids: [1], consumer_group_ids: [1] }],
     freq_infos: options.freq_infos ?? [],
     skip_infos: options.skip_infos ?? [],

@@ -12,7 +12,7 @@ import {
 import { RetCode } from '../../src/ts/protocol/ret_code.js';
 import { type RpcAnswer, RpcServer } from '../../src/ts/rpc/server/server.js';
 import { addMany } from '../../src/ts/store/add/add_many.js';
-import { PATIENCE_MS } from './patience.js';
+import { TEST_TIMEOUT_MS } from './patience.js';
 
 const HOST = '127.0.0.1';
 
@@ -138,8 +138,8 @@ export class FakeStore {
     await new Promise<void>((resolve, reject) => {
       const timer = setTimeout(() => {
         this.#watchers.delete(check);
-        reject(new Error(`timed out after ${PATIENCE_MS} ms waiting for: ${what}`));
-      }, PATIENCE_MS);
+        reject(new Error(`timed out after ${TEST_TIMEOUT_MS} ms waiting for: ${what}`));
+      }, TEST_TIMEOUT_MS);
       const check = (): void => {
         if (!condition()) return;
         clearTimeout(timer);

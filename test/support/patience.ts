@@ -5,14 +5,14 @@ import { assert } from '../../src/ts/errors.js';
  * Timeout for events that a test expects. Only a failing test waits this long; the value allows for a machine that is
  * overloaded tenfold.
  */
-export const PATIENCE_MS = 120_000;
+export const TEST_TIMEOUT_MS = 120_000;
 
 /** Producer timeouts that outlast a failover or a slow connect on an overloaded machine. */
-export const PATIENT_PRODUCER = { timeout_ms: 60_000, failover_wait_ms: 50_000, connect_timeout_ms: 10_000 };
+export const LONG_PRODUCER_TIMEOUTS = { timeout_ms: 60_000, failover_wait_ms: 50_000, connect_timeout_ms: 10_000 };
 
-/** Polls `holds` at once and then every `poll_ms` until it is true. Throws after `PATIENCE_MS`, quoting `what`. */
+/** Polls `holds` at once and then every `poll_ms` until it is true. Throws after `TEST_TIMEOUT_MS`, quoting `what`. */
 export async function until(what: string, holds: () => boolean | Promise<boolean>, poll_ms = 20): Promise<void> {
-  const deadline_ms = performance.now() + PATIENCE_MS;
+  const deadline_ms = performance.now() + TEST_TIMEOUT_MS;
   while (!(await holds())) {
     if (performance.now() > deadline_ms) throw new Error(`gave up waiting until ${what}`);
     await delay(poll_ms);

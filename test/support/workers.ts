@@ -2,8 +2,8 @@
 import { join } from 'node:path';
 import type { ExecutionContext } from 'ava';
 import { Consumer, type ConsumerOptions } from '../../src/ts/consumer/consumer.js';
-import { CONSUMER_PORT, type Deployment, type DeploymentOptions, deploy, quickQueue } from './deployment.js';
-import { PATIENCE_MS } from './patience.js';
+import { CONSUMER_PORT, type Deployment, type DeploymentOptions, deploy, fastPollingQueue } from './deployment.js';
+import { TEST_TIMEOUT_MS } from './patience.js';
 
 const STALL_ONCE = new URL('./handlers/stall_once.js', import.meta.url);
 
@@ -20,7 +20,10 @@ export class Lines {
   /** Resolves with the first matching line, as soon as there is one. */
   match(pattern: RegExp): Promise<RegExpExecArray> {
     return new Promise((resolve, reject) => {
-      const timer = setTimeout(() => reject(new Error(`no line ${pattern} in:\n${this.all.join('\n')}`)), PATIENCE_MS);
+      const timer = setTimeout(
+        () => reject(new Error(`no line ${pattern} in:\n${this.all.join('\n')}`)),
+        TEST_TIMEOUT_MS,
+      );
       const check = (): void => {
         for (const line of this.all) {
           const found = pattern.exec(line);
@@ -47,7 +50,7 @@ export interface WorkerFixture extends Deployment {
 export async function startWorkers(
   t: ExecutionContext,
   options: Partial<ConsumerOptions> = {},
-  deployment: DeploymentOptions = { queue_infos: [quickQueue(1, '0-2')] },
+  deployment: DeploymentOptions = { queue_infos: [fastPollingQueue(1, '0-2')] },
 ): Promise<WorkerFixture> {
   const deployed = await deploy(t, deployment);
   const lines = new Lines();

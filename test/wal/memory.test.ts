@@ -3,7 +3,7 @@ import { execFileSync } from 'node:child_process';
 import test from 'ava';
 import { loadNative } from '../../src/ts/wal/native_binding.js';
 import { collect } from '../support/collector.js';
-import { PATIENCE_MS } from '../support/patience.js';
+import { TEST_TIMEOUT_MS } from '../support/patience.js';
 
 const BLOCK_BYTES = 64 * 1024;
 const BLOCKS = 1_024;
@@ -43,7 +43,7 @@ native_test('beginCollection starts an incremental collection that finishes by i
   const program = `
     import { loadNative } from '${new URL('../../src/ts/wal/native_binding.js', import.meta.url)}';
     const { binding } = loadNative();
-    const waiting = setTimeout(() => console.log('never collected'), ${PATIENCE_MS});
+    const waiting = setTimeout(() => console.log('never collected'), ${TEST_TIMEOUT_MS});
     globalThis.registry = new FinalizationRegistry(() => clearTimeout(waiting));
     registry.register({}, null);
     setImmediate(binding.beginCollection);`;

@@ -13,7 +13,7 @@ import { isLockName } from '../../../src/ts/wal/folder_lock.js';
 import { openToRead } from '../../../src/ts/wal/node_files.js';
 import { addBody, testItem } from '../../store/requests.js';
 import { StoreCluster } from '../../store/store_fixture.js';
-import { PATIENCE_MS } from '../../support/patience.js';
+import { TEST_TIMEOUT_MS } from '../../support/patience.js';
 import { fullTest, IS_FULL } from '../../support/tiers.js';
 import { append, entry, folderInMemory, open, state, temporaryFolder } from '../../wal/fixture.js';
 import { startWalTool } from './fixture.js';
@@ -117,7 +117,7 @@ fullTest("another process's log is in use while it runs, and is clean or torn af
   const child = spawn(process.execPath, [appender, 'portable', folder, '1'], { stdio: ['ignore', stdout, 'inherit'] });
   closeSync(stdout);
   t.teardown(() => child.kill('SIGKILL'));
-  const watcher = watch(dirname(folder), { signal: AbortSignal.timeout(PATIENCE_MS) });
+  const watcher = watch(dirname(folder), { signal: AbortSignal.timeout(TEST_TIMEOUT_MS) });
   for await (const { filename } of watcher) if (filename === 'numbers' && statSync(numbers).size > 0) break;
   for (let round = 0; round < 3; round++) {
     const verified = await startWalTool('verify', folder);

@@ -9,7 +9,7 @@ import { loadSchedulerConf } from '../../../src/ts/config/server/server_conf.js'
 import { busyPercent } from '../../../src/ts/consumer/assignment/assignment.js';
 import { Consumer } from '../../../src/ts/consumer/consumer.js';
 import { startScheduler } from '../../../src/ts/scheduler/scheduler_server.js';
-import { deploy, quickQueue } from '../../support/deployment.js';
+import { deploy, fastPollingQueue } from '../../support/deployment.js';
 import { until } from '../../support/patience.js';
 
 const HOST = '127.0.0.1';
@@ -23,7 +23,7 @@ test('moves the queues of a consumer that stops reporting to the others, and bac
   };
   const options = {
     topic: quick,
-    queue_infos: [quickQueue(1, '0-9')],
+    queue_infos: [fastPollingQueue(1, '0-9')],
     consumer_groups: [{ consumer_group_id: 1, use_dynamic_scale: 1, skip_lock: 1 }],
   };
   const { folder, global_config_path, configure } = await deploy(t, options);

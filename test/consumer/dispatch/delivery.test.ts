@@ -8,7 +8,7 @@ import { consumer_events } from '../../../src/ts/consumer/events.js';
 import type { BatchHandler, HandlerContext } from '../../../src/ts/consumer/handler.js';
 import { PhxError } from '../../../src/ts/errors.js';
 import { createConsumer, gate, textOf, WITH_RETRIES } from '../../support/consumers.js';
-import { quickQueue } from '../../support/deployment.js';
+import { fastPollingQueue } from '../../support/deployment.js';
 import { queueItem } from '../../support/items.js';
 
 const turn = (): Promise<void> => new Promise((resolve) => setImmediate(resolve));
@@ -324,7 +324,7 @@ test('publishes events for handled, retried and dead-lettered items while there 
   ];
   // The other tests of this file run concurrently, so a unique key identifies this test's events.
   const { consumer, store } = await createConsumer(t, async () => 'ERROR', {
-    queue_infos: [quickQueue(1, '0'), quickQueue(2, '1')],
+    queue_infos: [fastPollingQueue(1, '0'), fastPollingQueue(2, '1')],
     pubs: [{ pub_id: 1, queue_info_ids: [1, 2], consumer_group_ids: [1] }],
   });
   store.put(0, [queueItem('a', 4711n)]);

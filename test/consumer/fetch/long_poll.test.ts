@@ -2,7 +2,7 @@ import { once } from 'node:events';
 import test from 'ava';
 import { Consumer } from '../../../src/ts/consumer/consumer.js';
 import { GET_WAIT_MS, wasHeldBack } from '../../../src/ts/consumer/fetch/long_poll.js';
-import { CONSUMER_PORT, deploy, quickQueue } from '../../support/deployment.js';
+import { CONSUMER_PORT, deploy, fastPollingQueue } from '../../support/deployment.js';
 import { queueItem } from '../../support/items.js';
 
 const HOUR_MS = 3_600_000;
@@ -35,7 +35,7 @@ test('sends long-polling Gets, and stops without waiting for the response', asyn
 
 test('handles a new item while the handler of an earlier one is still running', async (t) => {
   const { store, global_config_path } = await deploy(t, {
-    queue_infos: [quickQueue(1, '0', { sleep_us_on_get_no_item: 2_000_000_000 })],
+    queue_infos: [fastPollingQueue(1, '0', { sleep_us_on_get_no_item: 2_000_000_000 })],
   });
   store.holds_idle_gets = true;
   store.put(0, [queueItem('slow', 7n)]);
@@ -63,7 +63,7 @@ test('handles a new item while the handler of an earlier one is still running', 
 
 test('pauses as configured when the store does not hold empty Gets', async (t) => {
   const { store, global_config_path } = await deploy(t, {
-    queue_infos: [quickQueue(1, '0', { sleep_us_on_get_no_item: 2_000_000_000 })],
+    queue_infos: [fastPollingQueue(1, '0', { sleep_us_on_get_no_item: 2_000_000_000 })],
   });
   const consumer = new Consumer({
     global_config_path,

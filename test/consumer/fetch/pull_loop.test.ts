@@ -8,7 +8,7 @@ import { consumer_events } from '../../../src/ts/consumer/events.js';
 import { PullLoop } from '../../../src/ts/consumer/fetch/pull_loop.js';
 import { QueueSession } from '../../../src/ts/consumer/fetch/session.js';
 import { gate } from '../../support/consumers.js';
-import { deploy, quickQueue } from '../../support/deployment.js';
+import { deploy, fastPollingQueue } from '../../support/deployment.js';
 import { queueItem } from '../../support/items.js';
 
 const LONG_MS = 2_000_000;
@@ -33,7 +33,7 @@ interface Scenario {
 
 async function serve(t: ExecutionContext, { wait_ms, items, pause_ms, slow = false, draining, skips_to }: Scenario) {
   const { global_config_path } = await deploy(t, {
-    queue_infos: [quickQueue(1, '0', { sleep_us_on_get_size_too_small: 1_000 * pause_ms })],
+    queue_infos: [fastPollingQueue(1, '0', { sleep_us_on_get_size_too_small: 1_000 * pause_ms })],
   });
   const config = loadGlobalConfig(global_config_path, { onWarning: () => undefined });
   const { topic } = config.requireTopic('test', { file: 'test', key: 'topic' });

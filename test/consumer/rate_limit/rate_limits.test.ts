@@ -1,10 +1,10 @@
 import test from 'ava';
 import { createConsumer, gate } from '../../support/consumers.js';
-import { quickQueue } from '../../support/deployment.js';
+import { fastPollingQueue } from '../../support/deployment.js';
 import { queueItem } from '../../support/items.js';
 
 const LIMITED = {
-  queue_infos: [quickQueue(1, '0'), quickQueue(2, '5-6')],
+  queue_infos: [fastPollingQueue(1, '0'), fastPollingQueue(2, '5-6')],
   pubs: [{ pub_id: 1, queue_info_ids: [1, 2], consumer_group_ids: [1] }],
   freq_infos: [{ pub_id: 1, consumer_group_id: 1, handle_id: 1, queue_info_id: 1, limit_per_min: 60_000 }],
 };

@@ -1,7 +1,7 @@
 import { join } from 'node:path';
 import test from 'ava';
 import { WITH_RETRIES } from '../../support/consumers.js';
-import { quickQueue } from '../../support/deployment.js';
+import { fastPollingQueue } from '../../support/deployment.js';
 import { queueItem } from '../../support/items.js';
 import { startWorkers } from '../../support/workers.js';
 
@@ -33,7 +33,7 @@ test('kills a worker whose event loop is blocked, and loses no item', async (t) 
     handler_grace_ms: 500,
     silence_ms: 3_000,
   };
-  const { folder, store, lines } = await startWorkers(t, options, { queue_infos: [quickQueue(1, '0')] });
+  const { folder, store, lines } = await startWorkers(t, options, { queue_infos: [fastPollingQueue(1, '0')] });
   store.put(0, [queueItem('before', 1n), queueItem(`spin ${join(folder, 'spin')}`, 1n), queueItem('after', 1n)]);
   await lines.match(/killed an unresponsive worker.* worker=0 silent_ms=\d+/);
   await lines.match(/worker exited worker=0 reason="signal SIGKILL"/);

@@ -4,7 +4,7 @@ import { Producer } from '../../../src/ts/producer/producer.js';
 import { CircuitBreaker } from '../../../src/ts/producer/routing/circuit_breaker.js';
 import { RetCode } from '../../../src/ts/protocol/ret_code.js';
 import { EnqueueError } from '../../../src/ts/store_client/enqueue_error.js';
-import { deploy, quickQueue } from '../../support/deployment.js';
+import { deploy, fastPollingQueue } from '../../support/deployment.js';
 
 const broken = new EnqueueError(RetCode.SYS, 'broken', { code: 'RPC_IO', outcome_unknown: true });
 
@@ -52,7 +52,7 @@ test('does not block for errors that the store did not cause, or with a limit of
 
 /** Starts two stores. The one that the item is routed to rejects every Add. */
 async function startWithFailingStore(t: ExecutionContext, topic: Readonly<Record<string, unknown>>) {
-  const deployed = await deploy(t, { stores: 2, topic, queue_infos: [quickQueue(1, '0')] });
+  const deployed = await deploy(t, { stores: 2, topic, queue_infos: [fastPollingQueue(1, '0')] });
   const { global_config_path } = deployed;
   const producer = new Producer({ global_config_path, connect_timeout_ms: 5_000, failover_wait_ms: 0 });
   t.teardown(() => producer.close());

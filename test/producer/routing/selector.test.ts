@@ -2,7 +2,7 @@ import test, { type ExecutionContext } from 'ava';
 import { loadGlobalConfig, type StoreConfig, type TopicFiles } from '../../../src/ts/config/global_config.js';
 import { Selector } from '../../../src/ts/producer/routing/selector.js';
 import { EnqueueError } from '../../../src/ts/store_client/enqueue_error.js';
-import { type DeploymentOptions, deploy, quickQueue } from '../../support/deployment.js';
+import { type DeploymentOptions, deploy, fastPollingQueue } from '../../support/deployment.js';
 
 const NONE: ReadonlySet<StoreConfig> = new Set();
 const item = { pub_id: 1, count: 0, uin: 123n };
@@ -13,13 +13,13 @@ async function filesOf(t: ExecutionContext, options: DeploymentOptions): Promise
 }
 
 test('routes a key to a fixed queue, and retries to the following queues', async (t) => {
-  const selector = new Selector(await filesOf(t, { queue_infos: [quickQueue(1, '10-19')] }));
+  const selector = new Selector(await filesOf(t, { queue_infos: [fastPollingQueue(1, '10-19')] }));
   const queues = [0, 1, 2].map((attempt) => selector.choose(item, 0, attempt, NONE).route.queue_id);
   t.deepEqual(queues, [15, 16, 17]);
 });
 
 test('retries use the same queue if producer_retry_switch_queue is 0', async (t) => {
-  const options = { topic: { producer_retry_switch_queue: 0 }, queue_infos: [quickQueue(1, '0-9')] };
+  const options = { topic: { producer_retry_switch_queue: 0 }, queue_infos: [fastPollingQueue(1, '0-9')] };
   const selector = new Selector(await filesOf(t, options));
   const queues = [0, 1, 2].map((attempt) => selector.choose(item, 0, attempt, NONE).route.queue_id);
   t.deepEqual(queues, [5, 5, 5]);
@@ -61,7 +61,7 @@ test('retries use the same store if producer_retry_switch_store is 0', async (t)
 });
 
 test('routes by the random key if the uin is 0 or handle_by_random_uin is set', async (t) => {
-  const queue_infos = [quickQueue(1, '0-9'), quickQueue(2, '20-29', { handle_by_random_uin: 1 })];
+  const queue_infos = [fastPollingQueue(1, '0-9'), fastPollingQueue(2, '20-29', { handle_by_random_uin: 1 })];
   const pubs = [1, 2].map((pub_id) => ({ pub_id, queue_info_ids: [pub_id], consumer_group_ids: [1] }));
   const selector = new Selector(await filesOf(t, { queue_infos, pubs }));
   t.is(selector.choose({ ...item, uin: 0n }, 123, 0, NONE).route.queue_id, 5);
@@ -69,7 +69,7 @@ test('routes by the random key if the uin is 0 or handle_by_random_uin is set', 
 });
 
 test('routes by retry count and fails at the end of the retry chain', async (t) => {
-  const queue_infos = [quickQueue(1, '0', { count: 1 }), quickQueue(2, '1', { count: 2 })];
+  const queue_infos = [fastPollingQueue(1, '0', { count: 1 }), fastPollingQueue(2, '1', { count: 2 })];
   const pubs = [{ pub_id: 1, queue_info_ids: [1, 2], consumer_group_ids: [1] }];
   const selector = new Selector(await filesOf(t, { queue_infos, pubs }));
   const queues = [0, 1, 2].map((count) => selector.choose({ ...item, count }, 0, 0, NONE).route.queue_id);

@@ -7,14 +7,14 @@ import test, { type ExecutionContext } from 'ava';
 import { Producer } from '../../../src/ts/producer/producer.js';
 import { RetCode } from '../../../src/ts/protocol/ret_code.js';
 import { EnqueueError } from '../../../src/ts/store_client/enqueue_error.js';
-import { type DeploymentOptions, deploy, quickQueue } from '../../support/deployment.js';
-import { PATIENCE_MS, PATIENT_PRODUCER } from '../../support/patience.js';
+import { type DeploymentOptions, deploy, fastPollingQueue } from '../../support/deployment.js';
+import { LONG_PRODUCER_TIMEOUTS, TEST_TIMEOUT_MS } from '../../support/patience.js';
 
-const limits = { ...PATIENT_PRODUCER, socket_timeout_ms: PATIENCE_MS };
+const limits = { ...LONG_PRODUCER_TIMEOUTS, socket_timeout_ms: TEST_TIMEOUT_MS };
 
 /** Starts a store with ten queues, and a producer that already knows the master and whether it supports AddMany. */
 async function startProducer(t: ExecutionContext, supports_add_many: boolean, deployment: DeploymentOptions = {}) {
-  const { store, global_config_path } = await deploy(t, { queue_infos: [quickQueue(1, '0-9')], ...deployment });
+  const { store, global_config_path } = await deploy(t, { queue_infos: [fastPollingQueue(1, '0-9')], ...deployment });
   store.supports_add_many = supports_add_many;
   store.sequencing = true;
   const producer = new Producer({ global_config_path, ...limits });
@@ -24,7 +24,7 @@ async function startProducer(t: ExecutionContext, supports_add_many: boolean, de
   await producer.enqueueAll(Array.from({ length: 100 }, (_, n) => item('first', n)));
   await producer.enqueueAll(Array.from({ length: 100 }, (_, n) => item('second', n)));
   // The only sign that the probe has finished is an AddMany request.
-  const deadline_ms = performance.now() + PATIENCE_MS;
+  const deadline_ms = performance.now() + TEST_TIMEOUT_MS;
   while (supports_add_many && !store.many.some((adds) => adds > 0)) {
     if (performance.now() > deadline_ms) throw new Error('no Adds share a request');
     await producer.enqueueAll(Array.from({ length: 100 }, (_, n) => item('further', n)));
@@ -236,7 +236,7 @@ test('an aborted call withdraws its unsent item and leaves the others in the bat
 });
 
 test('with a batch delay, an Add waits until it is half full or flushed', async (t) => {
-  const topic = { producer_batch_delay_time_ms: PATIENCE_MS, batch_limit: 10 };
+  const topic = { producer_batch_delay_time_ms: TEST_TIMEOUT_MS, batch_limit: 10 };
   const { store, global_config_path } = await deploy(t, { topic });
   const producer = new Producer({ global_config_path, ...limits });
   t.teardown(() => producer.close());

@@ -6,14 +6,14 @@
 import test, { type ExecutionContext } from 'ava';
 import { Producer, type ProducerOptions } from '../../../src/ts/producer/producer.js';
 import { EnqueueError } from '../../../src/ts/store_client/enqueue_error.js';
-import { deploy, quickQueue } from '../../support/deployment.js';
+import { deploy, fastPollingQueue } from '../../support/deployment.js';
 
 /** Starts two stores with ten queues. Retries may switch both store and queue. */
 async function startProducer(t: ExecutionContext, options: Partial<ProducerOptions> = {}) {
   const deployed = await deploy(t, {
     stores: 2,
     topic: { producer_nretry_raw_add: 2, producer_retry_switch_store: 1, producer_retry_switch_queue: 1 },
-    queue_infos: [quickQueue(1, '0-9')],
+    queue_infos: [fastPollingQueue(1, '0-9')],
   });
   for (const store of deployed.stores) store.sequencing = true;
   const { global_config_path } = deployed;

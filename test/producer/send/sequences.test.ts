@@ -7,9 +7,9 @@ import { type EnqueueOptions, Producer, type ProducerOptions } from '../../../sr
 import { AHEAD_MAX } from '../../../src/ts/producer/send/sequences.js';
 import { GroupSequences, SEQUENCE_LIMITS } from '../../../src/ts/store/dedup/state.js';
 import { EnqueueError } from '../../../src/ts/store_client/enqueue_error.js';
-import { deploy, quickQueue } from '../../support/deployment.js';
+import { deploy, fastPollingQueue } from '../../support/deployment.js';
 import type { FakeStore } from '../../support/fake_store.js';
-import { PATIENCE_MS, PATIENT_PRODUCER } from '../../support/patience.js';
+import { LONG_PRODUCER_TIMEOUTS, TEST_TIMEOUT_MS } from '../../support/patience.js';
 import { fullTest } from '../../support/tiers.js';
 
 /** More items than a store remembers per producer and queue. */
@@ -18,12 +18,12 @@ const MANY = SEQUENCE_LIMITS.open_max + 2_000;
 /** Starts a store with a queue for each of two pubs, and lets the producer learn that it deduplicates. */
 async function startProducer(t: ExecutionContext, options: Partial<ProducerOptions> = {}) {
   const { store, global_config_path } = await deploy(t, {
-    queue_infos: [quickQueue(1, '0'), quickQueue(2, '1')],
+    queue_infos: [fastPollingQueue(1, '0'), fastPollingQueue(2, '1')],
     pubs: [1, 2].map((id) => ({ pub_id: id, queue_info_ids: [id], consumer_group_ids: [1] })),
   });
   store.sequencing = true;
   store.supports_add_many = true;
-  const limits = { ...PATIENT_PRODUCER, socket_timeout_ms: PATIENCE_MS };
+  const limits = { ...LONG_PRODUCER_TIMEOUTS, socket_timeout_ms: TEST_TIMEOUT_MS };
   const producer = new Producer({ global_config_path, ...limits, ...options });
   t.teardown(() => producer.close());
   for (const pub_id of [1, 2]) await producer.enqueue(item('first', pub_id));
