@@ -13,7 +13,7 @@ import { RpcClient } from '../src/ts/rpc/client/client.js';
 import { RpcServer } from '../src/ts/rpc/server/server.js';
 import { buffersFallBelow, collect } from './support/collector.js';
 import { queueItem } from './support/items.js';
-import { TEST_TIMEOUT_MS } from './support/patience.js';
+import { TEST_TIMEOUT_MS } from './support/waiting.js';
 
 const BUFFERS = 100;
 const BUFFER_BYTES = 50_000;

@@ -6,8 +6,8 @@ import { readFileSync, writeFileSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import test, { type ExecutionContext } from 'ava';
 import { CONSUMER_PORT, type Deployment, deploy } from '../support/deployment.js';
-import { TEST_TIMEOUT_MS, until } from '../support/patience.js';
 import { fullTest } from '../support/tiers.js';
+import { TEST_TIMEOUT_MS, until } from '../support/waiting.js';
 
 /** Runs a program from bin/ as a child process, and lets a test wait for its output. */
 class Program {

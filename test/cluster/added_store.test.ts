@@ -1,8 +1,8 @@
 /** Adds a second store of three replicas to a topic while producers and consumers run. */
 import { DeliveryLedger } from '../../harness/delivery_ledger.js';
 import { Producer } from '../../src/ts/producer/producer.js';
-import { LONG_PRODUCER_TIMEOUTS } from '../support/patience.js';
 import { fullTest } from '../support/tiers.js';
+import { LONG_PRODUCER_TIMEOUTS } from '../support/waiting.js';
 import { prepare, SETTLE_WITHIN_MS } from './fixture.js';
 import { assertReconciled } from './reconciliation.js';
 

@@ -5,8 +5,8 @@ import { DeadLetters } from '../../src/ts/producer/dead_letter_client.js';
 import type { EnqueueItem } from '../../src/ts/producer/item.js';
 import type { Producer } from '../../src/ts/producer/producer.js';
 import { EnqueueError } from '../../src/ts/store_client/enqueue_error.js';
-import { TEST_TIMEOUT_MS, until } from '../support/patience.js';
 import { fullTest } from '../support/tiers.js';
+import { TEST_TIMEOUT_MS, until } from '../support/waiting.js';
 import { assertBalanced, deploy, SETTLE_WITHIN_MS } from './fixture.js';
 
 const ITEMS = 30_000;

@@ -5,8 +5,8 @@
 import { storeTool } from '../../src/ts/cli/store_tool.js';
 import { DeadLetters } from '../../src/ts/producer/dead_letter_client.js';
 import { Producer } from '../../src/ts/producer/producer.js';
-import { LONG_PRODUCER_TIMEOUTS, TEST_TIMEOUT_MS, until } from '../support/patience.js';
 import { fullTest } from '../support/tiers.js';
+import { LONG_PRODUCER_TIMEOUTS, TEST_TIMEOUT_MS, until } from '../support/waiting.js';
 import { LENIENT_PROPOSE_LIMITS, NO_LEADER_BALANCING, prepare } from './fixture.js';
 
 const UNKNOWN_HANDLE_ID = 77;

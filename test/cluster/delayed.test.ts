@@ -3,8 +3,8 @@
  * once, and the stores' reconciliation, which compares appended with delivered items, must find no difference.
  */
 import { Producer } from '../../src/ts/producer/producer.js';
-import { LONG_PRODUCER_TIMEOUTS, until } from '../support/patience.js';
 import { fullTest } from '../support/tiers.js';
+import { LONG_PRODUCER_TIMEOUTS, until } from '../support/waiting.js';
 import { drainQueues } from './drain_queues.js';
 import { prepare, waitForReadyz } from './fixture.js';
 import { assertReconciled } from './reconciliation.js';

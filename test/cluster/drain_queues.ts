@@ -3,7 +3,7 @@ import { WIRE_CURSOR_NONE } from '../../src/ts/protocol/limits.js';
 import { RpcClient } from '../../src/ts/rpc/client/client.js';
 import { MasterClient } from '../../src/ts/rpc/client/master_client.js';
 import { StoreClient } from '../../src/ts/store_client/store_client.js';
-import { TEST_TIMEOUT_MS } from '../support/patience.js';
+import { TEST_TIMEOUT_MS } from '../support/waiting.js';
 
 /**
  * Fetches and acknowledges the items of all queues of the first store, until at least `count` have arrived and the

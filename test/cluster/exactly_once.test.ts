@@ -9,7 +9,7 @@ import { Producer } from '../../src/ts/producer/producer.js';
 import { decode, encode } from '../../src/ts/protocol/messages.js';
 import { RetCode } from '../../src/ts/protocol/ret_code.js';
 import { RpcClient } from '../../src/ts/rpc/client/client.js';
-import { LONG_PRODUCER_TIMEOUTS, until } from '../support/patience.js';
+import { LONG_PRODUCER_TIMEOUTS, until } from '../support/waiting.js';
 import { prepare, waitForReadyz } from './fixture.js';
 
 const QUEUES = 4;

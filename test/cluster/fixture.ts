@@ -11,8 +11,8 @@ import { DeliveryLedger } from '../../harness/delivery_ledger.js';
 import { KeyedLoad } from '../../harness/keyed_load.js';
 import { LocalCluster, type LocalClusterOptions } from '../../harness/local_cluster.js';
 import { Producer } from '../../src/ts/producer/producer.js';
-import { LONG_PRODUCER_TIMEOUTS, TEST_TIMEOUT_MS } from '../support/patience.js';
 import { IS_FULL } from '../support/tiers.js';
+import { LONG_PRODUCER_TIMEOUTS, TEST_TIMEOUT_MS } from '../support/waiting.js';
 
 /** How long the consumers may take to deliver all items after the last fault. */
 export const SETTLE_WITHIN_MS = TEST_TIMEOUT_MS;

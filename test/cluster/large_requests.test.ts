@@ -4,8 +4,8 @@
  */
 import test from 'ava';
 import { Producer } from '../../src/ts/producer/producer.js';
-import { LONG_PRODUCER_TIMEOUTS } from '../support/patience.js';
 import { IS_FULL } from '../support/tiers.js';
+import { LONG_PRODUCER_TIMEOUTS } from '../support/waiting.js';
 import { drainQueues } from './drain_queues.js';
 import { LENIENT_PROPOSE_LIMITS, prepare } from './fixture.js';
 

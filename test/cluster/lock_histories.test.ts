@@ -16,8 +16,8 @@ import { MasterClient } from '../../src/ts/rpc/client/master_client.js';
 import { HistoryClient } from '../lock/history_client.js';
 import { checkHolders } from '../lock/holders.js';
 import { checkLinearizable } from '../lock/linearizability.js';
-import { until } from '../support/patience.js';
 import { IS_FULL } from '../support/tiers.js';
+import { until } from '../support/waiting.js';
 import { Partition } from './partition.js';
 
 const CLIENTS = 8;

@@ -6,8 +6,8 @@ import { promisify } from 'node:util';
 import { KeyedLoad } from '../../harness/keyed_load.js';
 import { type LocalCluster, READY_WITHIN_MS } from '../../harness/local_cluster.js';
 import { Producer } from '../../src/ts/producer/producer.js';
-import { LONG_PRODUCER_TIMEOUTS } from '../support/patience.js';
 import { fullTest } from '../support/tiers.js';
+import { LONG_PRODUCER_TIMEOUTS } from '../support/waiting.js';
 import { assertBalanced, deploy, loadPauseMs, prepare, SETTLE_WITHIN_MS, waitForReadyz } from './fixture.js';
 
 const TOOL = resolve('bin/store_tool_main');

@@ -3,7 +3,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import test from 'ava';
 import { LocalCluster } from '../../harness/local_cluster.js';
-import { until } from '../support/patience.js';
+import { until } from '../support/waiting.js';
 
 test('the log line about a lost majority counts replicas that were configured after start-up', async (t) => {
   const folder = mkdtempSync(join(tmpdir(), 'phxqueue-no-master-'));

@@ -5,8 +5,8 @@
 import type { LocalCluster } from '../../harness/local_cluster.js';
 import { loadGlobalConfig } from '../../src/ts/config/global_config.js';
 import { assignQueues } from '../../src/ts/consumer/assignment/assignment.js';
-import { until } from '../support/patience.js';
 import { fullTest } from '../support/tiers.js';
+import { until } from '../support/waiting.js';
 import { assertBalanced, deploy, SETTLE_WITHIN_MS } from './fixture.js';
 
 const ITEMS = 200;

@@ -12,7 +12,7 @@ import { createInterface } from 'node:readline';
 import { fileURLToPath } from 'node:url';
 import type { ExecutionContext } from 'ava';
 import { freePorts } from '../../harness/free_ports.js';
-import { TEST_TIMEOUT_MS, until } from '../support/patience.js';
+import { TEST_TIMEOUT_MS, until } from '../support/waiting.js';
 
 /** Root folder of this checkout. */
 export const CURRENT = fileURLToPath(new URL('../../..', import.meta.url));

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import protobuf from 'protobufjs';
-import { until } from '../support/patience.js';
+import { until } from '../support/waiting.js';
 import { pack } from './archive.js';
 import { Deployment, FIXTURES, preload, type Server, startAll, untilAll } from './deployment.js';
 import { FENCES, fixture, item, LAYOUT, lead, type PHASES, sequencedAdd, topicConfig } from './released_data.js';

@@ -5,7 +5,7 @@
  */
 import { once } from 'node:events';
 import { connect, createServer, type Socket } from 'node:net';
-import { until } from '../support/patience.js';
+import { until } from '../support/waiting.js';
 import { Deployment, HOST } from './deployment.js';
 import { LAYOUT, restore } from './released_data.js';
 

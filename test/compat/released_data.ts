@@ -1,7 +1,7 @@
 /** Describes the data folders that release 0.1.0 wrote, and reads their contents through running servers. */
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { until } from '../support/patience.js';
+import { until } from '../support/waiting.js';
 import { unpack } from './archive.js';
 import { type Deployment, FIXTURES, type Layout, type Server, TOPIC_ID, untilAll } from './deployment.js';
 import { call, callJson, callMaster, succeed } from './wire.js';

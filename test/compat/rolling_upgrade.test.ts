@@ -5,8 +5,8 @@
 import { rename, rm } from 'node:fs/promises';
 import test, { type ExecutionContext } from 'ava';
 import { UINT64_MAX } from '../../src/ts/protocol/limits.js';
-import { until } from '../support/patience.js';
 import { fullTest, IS_FULL } from '../support/tiers.js';
+import { until } from '../support/waiting.js';
 import { CURRENT, Deployment, type Layout, type Server, startAll, TOPIC_ID, untilAll } from './deployment.js';
 import { releaseBuild } from './release_build.js';
 import { Traffic } from './traffic.js';

@@ -3,7 +3,7 @@ import { setTimeout as delay } from 'node:timers/promises';
 import type { ExecutionContext } from 'ava';
 import { DeliveryLedger } from '../../harness/delivery_ledger.js';
 import type * as Sdk from '../../src/ts/index.js';
-import { LONG_PRODUCER_TIMEOUTS, TEST_TIMEOUT_MS, until } from '../support/patience.js';
+import { LONG_PRODUCER_TIMEOUTS, TEST_TIMEOUT_MS, until } from '../support/waiting.js';
 import { CURRENT, type Deployment } from './deployment.js';
 import { importEntry } from './names/sdk.js';
 

@@ -4,7 +4,7 @@ import { request } from 'node:http';
 import { join } from 'node:path';
 import { buffer } from 'node:stream/consumers';
 import protobuf from 'protobufjs';
-import { until } from '../support/patience.js';
+import { until } from '../support/waiting.js';
 import { FIXTURES, HOST, type Server, TOPIC_ID } from './deployment.js';
 
 /** NOT_MASTER and NO_MASTER: the request had no effect, and another replica may take it. */

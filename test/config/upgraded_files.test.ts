@@ -9,8 +9,8 @@ import { join } from 'node:path';
 import test from 'ava';
 import { CURRENT, Deployment, type Server, startAll } from '../compat/deployment.js';
 import { LAYOUT, restore } from '../compat/released_data.js';
-import { until } from '../support/patience.js';
 import { fullTest } from '../support/tiers.js';
+import { until } from '../support/waiting.js';
 
 async function edit({ folder }: Deployment, server: Server, from: string | RegExp, to: string): Promise<void> {
   const path = join(folder, server.conf);

@@ -5,7 +5,7 @@ import { lineLogger, SILENT_LOGGER } from '../../src/ts/common/logger.js';
 import { type GlobalConfig, loadGlobalConfig } from '../../src/ts/config/global_config.js';
 import { configError } from '../../src/ts/config/report.js';
 import { type ConfigState, ConfigWatch, config_events } from '../../src/ts/config/watch.js';
-import { TEST_TIMEOUT_MS } from '../support/patience.js';
+import { TEST_TIMEOUT_MS } from '../support/waiting.js';
 import { temporaryFolder, topicFile, topicFiles, writeFiles } from './files.js';
 
 interface Watched {

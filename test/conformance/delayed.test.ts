@@ -3,7 +3,7 @@ import test from 'ava';
 import { type AddResponse, type DelayedItem, decode, encode, type Init } from '../../src/ts/protocol/messages.js';
 import { RetCode, TransportResult } from '../../src/ts/protocol/ret_code.js';
 import { testItem } from '../store/requests.js';
-import { until } from '../support/patience.js';
+import { until } from '../support/waiting.js';
 import { StoreUnderTest, texts } from './store_under_test.js';
 
 const BYTES_MAX = 20_000;

@@ -5,7 +5,7 @@
 import test from 'ava';
 import { decode, encode, type GetRequest, type Init } from '../../src/ts/protocol/messages.js';
 import { RetCode } from '../../src/ts/protocol/ret_code.js';
-import { until } from '../support/patience.js';
+import { until } from '../support/waiting.js';
 import { acknowledging, callOn, StoreUnderTest, texts } from './store_under_test.js';
 
 /** Identifies a Node.js consumer that holds no lock. C++ consumers send no `process_id`. */

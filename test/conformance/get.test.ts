@@ -7,7 +7,7 @@ import test from 'ava';
 import { decode, encode } from '../../src/ts/protocol/messages.js';
 import { RetCode, TransportResult } from '../../src/ts/protocol/ret_code.js';
 import { NO_CURSOR, STORE_ID, TOPIC_ID, testItem } from '../store/requests.js';
-import { until } from '../support/patience.js';
+import { until } from '../support/waiting.js';
 import { acknowledging, QUEUES, SKIPPING_QUEUE, StoreUnderTest, texts } from './store_under_test.js';
 
 const BYTES_MAX = 20_000;

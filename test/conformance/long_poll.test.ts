@@ -4,9 +4,9 @@ import { WIRE_CURSOR_NONE } from '../../src/ts/protocol/limits.js';
 import { decode, encode, type GetRequest, type Init } from '../../src/ts/protocol/messages.js';
 import { RetCode } from '../../src/ts/protocol/ret_code.js';
 import { testItem } from '../store/requests.js';
-import { until } from '../support/patience.js';
 import type { RawConnection } from '../support/raw_connection.js';
 import { fullTest } from '../support/tiers.js';
+import { until } from '../support/waiting.js';
 import { acknowledging, callOn, type Reply, StoreUnderTest, texts } from './store_under_test.js';
 
 /** Longer than any of these tests takes. */

@@ -2,8 +2,8 @@
 import test from 'ava';
 import { decode } from '../../src/ts/protocol/messages.js';
 import { RetCode } from '../../src/ts/protocol/ret_code.js';
-import { until } from '../support/patience.js';
 import { fullTest } from '../support/tiers.js';
+import { until } from '../support/waiting.js';
 import { acknowledging, callOn, type Reply, StoreUnderTest, texts } from './store_under_test.js';
 
 /** Long enough that CPU starvation causes no lease expiry and no Add timeout. */

@@ -9,7 +9,7 @@ import { RetCode } from '../../src/ts/protocol/ret_code.js';
 import { createConsumer, gate, textOf, WITH_RETRIES } from '../support/consumers.js';
 import { CONSUMER_PORT, deploy, fastPollingQueue } from '../support/deployment.js';
 import { queueItem } from '../support/items.js';
-import { until } from '../support/patience.js';
+import { until } from '../support/waiting.js';
 
 test('delivers items in order with their fields, and acknowledges them afterwards', async (t) => {
   const seen: ConsumedItem[] = [];

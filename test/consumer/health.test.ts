@@ -9,7 +9,7 @@ import { RetCode } from '../../src/ts/protocol/ret_code.js';
 import { createConsumer, gate, textOf } from '../support/consumers.js';
 import { fastPollingQueue } from '../support/deployment.js';
 import { queueItem } from '../support/items.js';
-import { until } from '../support/patience.js';
+import { until } from '../support/waiting.js';
 
 test('is not ready, and warns, until its store works', async (t) => {
   const { consumer, store, lines } = await createConsumer(t, async () => 'OK');

@@ -5,7 +5,7 @@ import test from 'ava';
 import type { ConsumerOptions } from '../../src/ts/consumer/consumer.js';
 import { createConsumer, gate } from '../support/consumers.js';
 import { queueItem } from '../support/items.js';
-import { until } from '../support/patience.js';
+import { until } from '../support/waiting.js';
 import { startWorkers } from '../support/workers.js';
 
 test('a stopped consumer does not start', async (t) => {

@@ -5,7 +5,7 @@ import { loadGlobalConfig } from '../../src/ts/config/global_config.js';
 import { Consumer, type ConsumerOptions } from '../../src/ts/consumer/consumer.js';
 import { DeadLetters } from '../../src/ts/producer/dead_letter_client.js';
 import { LENIENT_PROPOSE_LIMITS, prepare, waitForReadyz } from '../cluster/fixture.js';
-import { TEST_TIMEOUT_MS } from '../support/patience.js';
+import { TEST_TIMEOUT_MS } from '../support/waiting.js';
 import { Lines } from '../support/workers.js';
 
 /** Starts the stores of a topic. By default it has one store with one queue, and no retries. */

@@ -9,7 +9,7 @@ import { consumerStatus } from '../../src/ts/consumer/server/status.js';
 import { gate } from '../support/consumers.js';
 import { CONSUMER_PORT, type Deployment, deploy, fastPollingQueue } from '../support/deployment.js';
 import { queueItem } from '../support/items.js';
-import { until } from '../support/patience.js';
+import { until } from '../support/waiting.js';
 
 const STALL_ONCE = new URL('../support/handlers/stall_once.js', import.meta.url);
 

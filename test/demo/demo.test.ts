@@ -5,7 +5,7 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import test from 'ava';
-import { TEST_TIMEOUT_MS, until } from '../support/patience.js';
+import { TEST_TIMEOUT_MS, until } from '../support/waiting.js';
 
 const MAIN = new URL('../../demo/demo.js', import.meta.url);
 

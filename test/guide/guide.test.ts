@@ -19,8 +19,8 @@ import { rpc_events } from '../../src/ts/rpc/events.js';
 import { scheduler_events } from '../../src/ts/scheduler/events.js';
 import { store_events } from '../../src/ts/store/events.js';
 import { LENIENT_PROPOSE_LIMITS, NO_LEADER_BALANCING, prepare } from '../cluster/fixture.js';
-import { TEST_TIMEOUT_MS } from '../support/patience.js';
 import { fullTest } from '../support/tiers.js';
+import { TEST_TIMEOUT_MS } from '../support/waiting.js';
 
 /** The consumer port in the examples. The tests replace it with the port of their own cluster's consumer. */
 const EXAMPLE_PORT = 8003;

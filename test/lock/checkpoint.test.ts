@@ -16,7 +16,7 @@ import { DEFAULT_CORE_OPTIONS } from '../../src/ts/paxos/core/types.js';
 import { PaxosNode } from '../../src/ts/paxos/node.js';
 import { openLog } from '../../src/ts/wal/open.js';
 import { HOST } from '../paxos/transport/sockets.js';
-import { until } from '../support/patience.js';
+import { until } from '../support/waiting.js';
 
 const KEYS = 30;
 const LEASE_MS = 600_000;

@@ -8,7 +8,7 @@ import { lineLogger } from '../../src/ts/common/logger.js';
 import { loadLockConf } from '../../src/ts/config/server/server_conf.js';
 import { type LockServer, startLockServer } from '../../src/ts/lock/lock_server.js';
 import { HOST } from '../paxos/transport/sockets.js';
-import { TEST_TIMEOUT_MS } from '../support/patience.js';
+import { TEST_TIMEOUT_MS } from '../support/waiting.js';
 
 export const TOPIC_ID = 1000;
 export const LOCK_ID = 1;

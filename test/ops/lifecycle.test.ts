@@ -6,7 +6,7 @@ import { tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
 import test, { type ExecutionContext } from 'ava';
 import { LocalCluster } from '../../harness/local_cluster.js';
-import { until } from '../support/patience.js';
+import { until } from '../support/waiting.js';
 
 const CONF = ['-c', 'etc/store_server.0.conf'];
 

@@ -2,7 +2,7 @@ import { setTimeout as delay } from 'node:timers/promises';
 import test from 'ava';
 import { Gauge, Registry } from 'prom-client';
 import { mirrorAsCounter, processMetrics } from '../../src/ts/ops/metrics.js';
-import { until } from '../support/patience.js';
+import { until } from '../support/waiting.js';
 
 /** Scrapes the registry, and returns a function that reads a statistic of the event loop's lag in seconds. */
 async function scrape(registry: Registry): Promise<(statistic: string) => number> {

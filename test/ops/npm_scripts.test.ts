@@ -6,8 +6,8 @@ import { tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
 import test, { type ExecutionContext } from 'ava';
 import { LocalCluster } from '../../harness/local_cluster.js';
-import { until } from '../support/patience.js';
 import { fullTest } from '../support/tiers.js';
+import { until } from '../support/waiting.js';
 
 interface Started {
   readonly npm_pid: number;

@@ -5,7 +5,7 @@ import test from 'ava';
 import { PhxError } from '../../src/ts/errors.js';
 import { DEFAULT_CORE_OPTIONS } from '../../src/ts/paxos/core/types.js';
 import { encodeHello } from '../../src/ts/paxos/transport/handshake.js';
-import { until, untilFound } from '../support/patience.js';
+import { until, untilFound } from '../support/waiting.js';
 import { all, cluster, POISON } from './node_cluster.js';
 import { HOST, reportOf } from './transport/sockets.js';
 

@@ -15,7 +15,7 @@ import type { Command, Replica, StateMachine } from '../../src/ts/paxos/replicat
 import { PROCESS_RUNTIME } from '../../src/ts/paxos/runtime.js';
 import type { LogEngine } from '../../src/ts/wal/engine.js';
 import { openLog } from '../../src/ts/wal/open.js';
-import { until, untilFound } from '../support/patience.js';
+import { until, untilFound } from '../support/waiting.js';
 import { HOST } from './transport/sockets.js';
 
 /** The command that makes a `Recorder` throw. */

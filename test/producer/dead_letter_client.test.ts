@@ -5,7 +5,7 @@ import { decode, encode } from '../../src/ts/protocol/messages.js';
 import { RetCode } from '../../src/ts/protocol/ret_code.js';
 import { deploy } from '../support/deployment.js';
 import { originalServer } from '../support/original_server.js';
-import { TEST_TIMEOUT_MS } from '../support/patience.js';
+import { TEST_TIMEOUT_MS } from '../support/waiting.js';
 
 const GROUPS = 2;
 

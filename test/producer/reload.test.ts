@@ -4,7 +4,7 @@ import { Producer } from '../../src/ts/producer/producer.js';
 import { RetCode } from '../../src/ts/protocol/ret_code.js';
 import { EnqueueError } from '../../src/ts/store_client/enqueue_error.js';
 import { deploy, fastPollingQueue } from '../support/deployment.js';
-import { TEST_TIMEOUT_MS, until } from '../support/patience.js';
+import { TEST_TIMEOUT_MS, until } from '../support/waiting.js';
 
 function item(pub_id: number) {
   return { pub_id, handle_id: 1, uin: 7n, buffer: 'x' };

@@ -3,7 +3,7 @@ import { execFile } from 'node:child_process';
 import { promisify } from 'node:util';
 import test from 'ava';
 import { deploy } from '../support/deployment.js';
-import { LONG_PRODUCER_TIMEOUTS } from '../support/patience.js';
+import { LONG_PRODUCER_TIMEOUTS } from '../support/waiting.js';
 
 /** Runs an ES module in a new process and returns the JSON that it prints. */
 async function run(source: string): Promise<unknown> {

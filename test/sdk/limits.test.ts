@@ -8,7 +8,7 @@ import { Producer } from '../../src/ts/producer/producer.js';
 import { gzip } from '../../src/ts/protocol/compression.js';
 import { deploy } from '../support/deployment.js';
 import { OriginalLocks, originalServer } from '../support/original_server.js';
-import { LONG_PRODUCER_TIMEOUTS, TEST_TIMEOUT_MS, until } from '../support/patience.js';
+import { LONG_PRODUCER_TIMEOUTS, TEST_TIMEOUT_MS, until } from '../support/waiting.js';
 
 const ITEM = { pub_id: 1, handle_id: 1, buffer: 'x' };
 const LEASE = { lease_ms: 600_000 };

@@ -11,7 +11,7 @@ import { MasterClient } from '../../src/ts/rpc/client/master_client.js';
 import { StoreClient } from '../../src/ts/store_client/store_client.js';
 import { deploy, TOPIC_ID } from '../support/deployment.js';
 import { type Answer, OriginalLocks, originalServer } from '../support/original_server.js';
-import { TEST_TIMEOUT_MS } from '../support/patience.js';
+import { TEST_TIMEOUT_MS } from '../support/waiting.js';
 
 const LEASE = { lease_ms: 600_000 };
 

@@ -11,7 +11,7 @@ import { RetCode } from '../../src/ts/protocol/ret_code.js';
 import { type Deployment, deploy, TOPIC_ID } from '../support/deployment.js';
 import { FakeStore } from '../support/fake_store.js';
 import { OriginalLocks, originalServer } from '../support/original_server.js';
-import { LONG_PRODUCER_TIMEOUTS, TEST_TIMEOUT_MS, until } from '../support/patience.js';
+import { LONG_PRODUCER_TIMEOUTS, TEST_TIMEOUT_MS, until } from '../support/waiting.js';
 
 const NO_LETTERS = { result: RetCode.OK, body: [encode('DeadLettersResponse', { groups: 1, led_group_ids: [0] })] };
 

@@ -1,6 +1,6 @@
 import test from 'ava';
-import { TEST_TIMEOUT_MS } from '../support/patience.js';
 import { IS_FULL } from '../support/tiers.js';
+import { TEST_TIMEOUT_MS } from '../support/waiting.js';
 import { type CampaignResult, REPLAY_EVERY, runCampaign } from './campaign.js';
 import { neverReached } from './rare_paths.js';
 import { Simulation } from './simulation.js';

@@ -1,8 +1,8 @@
 /** A replica that was down while its peers truncated their logs catches up from a checkpoint, despite faults. */
 import test, { type ExecutionContext } from 'ava';
 import { stateHash } from '../sim/state_check.js';
-import { SHORT_POLL_MS, until, untilFound } from '../support/patience.js';
 import { fullTest } from '../support/tiers.js';
+import { SHORT_POLL_MS, until, untilFound } from '../support/waiting.js';
 import { entriesAfter } from './index_entries.js';
 import { type Filter, Replicas, trim } from './replicas.js';
 

@@ -18,7 +18,7 @@ import { StoreStateMachine } from '../../src/ts/store/state/state_machine.js';
 import type { LogEngine } from '../../src/ts/wal/engine.js';
 import { openLog } from '../../src/ts/wal/open.js';
 import { HOST } from '../paxos/transport/sockets.js';
-import { until, untilFound } from '../support/patience.js';
+import { until, untilFound } from '../support/waiting.js';
 import { addBody, testItem } from './requests.js';
 import { trimAll } from './trim_all.js';
 

@@ -7,7 +7,7 @@ import { freePorts } from '../../harness/free_ports.js';
 import { lineLogger } from '../../src/ts/common/logger.js';
 import { loadStoreConf } from '../../src/ts/config/server/server_conf.js';
 import { type Store, type StoreOptions, startStore } from '../../src/ts/store/store.js';
-import { TEST_TIMEOUT_MS } from '../support/patience.js';
+import { TEST_TIMEOUT_MS } from '../support/waiting.js';
 import { STORE_ID, TOPIC_ID } from './requests.js';
 
 const HOST = '127.0.0.1';

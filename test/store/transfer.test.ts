@@ -20,7 +20,7 @@ import { encodeAdd, encodeCursors } from '../../src/ts/store/state/command.js';
 import { StoreStateMachine } from '../../src/ts/store/state/state_machine.js';
 import type { LogEngine } from '../../src/ts/wal/engine.js';
 import { INITIAL_CONFIGURATION, INITIAL_GROUP_STATE } from '../paxos/bootstrap/initial_state.js';
-import { SHORT_POLL_MS, until } from '../support/patience.js';
+import { SHORT_POLL_MS, until } from '../support/waiting.js';
 import { append, folderInMemory, open } from '../wal/fixture.js';
 import { entriesAfter } from './index_entries.js';
 import { addBody, testItem } from './requests.js';

@@ -3,7 +3,7 @@ import { join } from 'node:path';
 import type { ExecutionContext } from 'ava';
 import { Consumer, type ConsumerOptions } from '../../src/ts/consumer/consumer.js';
 import { CONSUMER_PORT, type Deployment, type DeploymentOptions, deploy, fastPollingQueue } from './deployment.js';
-import { TEST_TIMEOUT_MS } from './patience.js';
+import { TEST_TIMEOUT_MS } from './waiting.js';
 
 const STALL_ONCE = new URL('./handlers/stall_once.js', import.meta.url);
 

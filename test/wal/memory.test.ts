@@ -3,7 +3,7 @@ import { execFileSync } from 'node:child_process';
 import test from 'ava';
 import { loadNative } from '../../src/ts/wal/native_binding.js';
 import { collect } from '../support/collector.js';
-import { TEST_TIMEOUT_MS } from '../support/patience.js';
+import { TEST_TIMEOUT_MS } from '../support/waiting.js';
 
 const BLOCK_BYTES = 64 * 1024;
 const BLOCKS = 1_024;

@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import test from 'ava';
 import { MARKS_NAME, type MarksRecord, readMarks } from '../../src/ts/wal/format/marks.js';
 import { openPortable } from '../../src/ts/wal/portable.js';
-import { untilFound } from '../support/patience.js';
+import { untilFound } from '../support/waiting.js';
 import { append, engines, entriesOf, entry, folderInMemory, identity, open, state, text } from './fixture.js';
 import { Timers } from './timers.js';
 import { VolatileFiles } from './volatile_files.js';

@@ -13,8 +13,8 @@ import { isLockName } from '../../../src/ts/wal/folder_lock.js';
 import { openToRead } from '../../../src/ts/wal/node_files.js';
 import { addBody, testItem } from '../../store/requests.js';
 import { StoreCluster } from '../../store/store_fixture.js';
-import { TEST_TIMEOUT_MS } from '../../support/patience.js';
 import { fullTest, IS_FULL } from '../../support/tiers.js';
+import { TEST_TIMEOUT_MS } from '../../support/waiting.js';
 import { append, entry, folderInMemory, open, state, temporaryFolder } from '../../wal/fixture.js';
 import { startWalTool } from './fixture.js';
 

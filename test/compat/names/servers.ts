@@ -5,7 +5,7 @@ import { open } from 'node:fs/promises';
 import { join } from 'node:path';
 import { Registry } from 'prom-client';
 import type * as Metrics from '../../../src/ts/metrics.js';
-import { until } from '../../support/patience.js';
+import { until } from '../../support/waiting.js';
 import { type Deployment, type Layout, preload, type Server, startAll, TOPIC_ID } from '../deployment.js';
 import { fixture, LAYOUT, lead, restore } from '../released_data.js';
 import { keyPaths } from '../shape.js';

@@ -10,7 +10,7 @@ import { busyPercent } from '../../../src/ts/consumer/assignment/assignment.js';
 import { Consumer } from '../../../src/ts/consumer/consumer.js';
 import { startScheduler } from '../../../src/ts/scheduler/scheduler_server.js';
 import { deploy, fastPollingQueue } from '../../support/deployment.js';
-import { until } from '../../support/patience.js';
+import { until } from '../../support/waiting.js';
 
 const HOST = '127.0.0.1';
 const PORTS = [8001, 8002];

@@ -12,7 +12,7 @@ import { QueueSession } from '../../../src/ts/consumer/fetch/session.js';
 import type { Crash } from '../../../src/ts/protocol/messages.js';
 import { gate } from '../../support/consumers.js';
 import { queueItem } from '../../support/items.js';
-import { until } from '../../support/patience.js';
+import { until } from '../../support/waiting.js';
 import { realStores } from '../real_stores.js';
 
 const APP = fileURLToPath(new URL('../programs/crashing_app.js', import.meta.url));

@@ -10,7 +10,7 @@ import { PullLoop } from '../../../src/ts/consumer/fetch/pull_loop.js';
 import { QueueSession } from '../../../src/ts/consumer/fetch/session.js';
 import { deploy } from '../../support/deployment.js';
 import { queueItem } from '../../support/items.js';
-import { until } from '../../support/patience.js';
+import { until } from '../../support/waiting.js';
 
 /** Serves one suspect item from a fake store whose master changes after the first Get. Returns each Get's limit. */
 async function searchAcrossFailover(t: ExecutionContext): Promise<number[]> {

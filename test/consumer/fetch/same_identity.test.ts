@@ -2,7 +2,7 @@
 import test from 'ava';
 import type { Handlers } from '../../../src/ts/consumer/handler.js';
 import { textOf } from '../../support/consumers.js';
-import { until } from '../../support/patience.js';
+import { until } from '../../support/waiting.js';
 import { realStores } from '../real_stores.js';
 
 function recording(seen: string[]): Handlers {

@@ -6,7 +6,7 @@ import { RpcClient } from '../../../src/ts/rpc/client/client.js';
 import { MasterClient } from '../../../src/ts/rpc/client/master_client.js';
 import { StoreClient } from '../../../src/ts/store_client/store_client.js';
 import { queueItem } from '../../support/items.js';
-import { until } from '../../support/patience.js';
+import { until } from '../../support/waiting.js';
 import { realStores } from '../real_stores.js';
 
 /** Field 1000 of a QItem, with three bytes. */

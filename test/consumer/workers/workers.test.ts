@@ -2,7 +2,7 @@ import { join } from 'node:path';
 import test from 'ava';
 import { type LogFields, SILENT_LOGGER } from '../../../src/ts/common/logger.js';
 import { queueItem } from '../../support/items.js';
-import { until } from '../../support/patience.js';
+import { until } from '../../support/waiting.js';
 import { startWorkers } from '../../support/workers.js';
 
 test('workers share the queues, report their stats, and exit on stop', async (t) => {

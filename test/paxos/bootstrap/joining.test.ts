@@ -12,8 +12,8 @@ import { recordOf } from '../../../src/ts/paxos/storage/records.js';
 import { encodeHello } from '../../../src/ts/paxos/transport/handshake.js';
 import type { LogEngine } from '../../../src/ts/wal/engine.js';
 import { openLog } from '../../../src/ts/wal/open.js';
-import { SHORT_POLL_MS, until } from '../../support/patience.js';
 import { fullTest } from '../../support/tiers.js';
+import { SHORT_POLL_MS, until } from '../../support/waiting.js';
 import { all, type Cluster, cluster, votes } from '../node_cluster.js';
 import { HOST } from '../transport/sockets.js';
 

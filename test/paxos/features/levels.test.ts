@@ -8,7 +8,7 @@ import test from 'ava';
 import { SILENT_LOGGER } from '../../../src/ts/common/logger.js';
 import { encodeLevelRecord, LeveledStateMachine } from '../../../src/ts/paxos/features/levels.js';
 import { FeatureUpgrade } from '../../../src/ts/paxos/features/upgrade.js';
-import { until } from '../../support/patience.js';
+import { until } from '../../support/waiting.js';
 import { all, type Cluster, cluster, Recorder, votes } from '../node_cluster.js';
 
 const command = (bytes: Uint8Array) => ({ bytes, offset: 0 });

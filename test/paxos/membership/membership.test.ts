@@ -2,8 +2,8 @@
 import { rmSync } from 'node:fs';
 import test from 'ava';
 import type { TargetRole } from '../../../src/ts/paxos/membership/reconfigure.js';
-import { until } from '../../support/patience.js';
 import { fullTest } from '../../support/tiers.js';
+import { until } from '../../support/waiting.js';
 import { type Cluster, cluster, votes } from '../node_cluster.js';
 
 const GROUPS = 4;

@@ -12,7 +12,7 @@ import type { AcceptedEntry } from '../../../src/ts/paxos/core/types.js';
 import { BACKFILL_RETRY_MS, Backfill } from '../../../src/ts/paxos/state_transfer/backfill.js';
 import { type Gap, recordOf, restoreGroup } from '../../../src/ts/paxos/storage/records.js';
 import { type LogEngine, RecordKind } from '../../../src/ts/wal/engine.js';
-import { until, untilFound } from '../../support/patience.js';
+import { until, untilFound } from '../../support/waiting.js';
 import { append, folderInMemory, open } from '../../wal/fixture.js';
 import { INITIAL_CONFIGURATION, INITIAL_GROUP_STATE } from '../bootstrap/initial_state.js';
 

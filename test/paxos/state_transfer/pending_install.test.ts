@@ -12,7 +12,7 @@ import { batchValue } from '../../../src/ts/paxos/core/value.js';
 import { PendingInstall } from '../../../src/ts/paxos/state_transfer/pending_install.js';
 import { type Gap, recordOf, restoreGroup } from '../../../src/ts/paxos/storage/records.js';
 import type { LogEngine } from '../../../src/ts/wal/engine.js';
-import { untilFound } from '../../support/patience.js';
+import { untilFound } from '../../support/waiting.js';
 import { append, folderInMemory, open } from '../../wal/fixture.js';
 import { INITIAL_CONFIGURATION, INITIAL_GROUP_STATE } from '../bootstrap/initial_state.js';
 

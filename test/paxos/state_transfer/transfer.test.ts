@@ -22,7 +22,7 @@ import {
   type SnapshotSenderOptions,
 } from '../../../src/ts/paxos/state_transfer/transfer.js';
 import { type LogEngine, RecordKind } from '../../../src/ts/wal/engine.js';
-import { SHORT_POLL_MS, until, untilFound } from '../../support/patience.js';
+import { SHORT_POLL_MS, until, untilFound } from '../../support/waiting.js';
 import { append, folderInMemory, open } from '../../wal/fixture.js';
 
 const GROUP = 2;

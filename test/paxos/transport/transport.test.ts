@@ -21,8 +21,8 @@ import { encodeHello, type HelloReply, STATUS_ACK } from '../../../src/ts/paxos/
 import { Incoming } from '../../../src/ts/paxos/transport/incoming.js';
 import { SEND_QUEUE_BYTES_MAX } from '../../../src/ts/paxos/transport/outgoing.js';
 import { type HandshakeHandler, Transport } from '../../../src/ts/paxos/transport/transport.js';
-import { until, untilFound } from '../../support/patience.js';
 import { fullTest } from '../../support/tiers.js';
+import { until, untilFound } from '../../support/waiting.js';
 import { acceptAll, HOST, reportOf, silentPeer } from './sockets.js';
 
 const CLUSTER = 'test/store/1';

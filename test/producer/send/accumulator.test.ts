@@ -8,7 +8,7 @@ import { Producer } from '../../../src/ts/producer/producer.js';
 import { RetCode } from '../../../src/ts/protocol/ret_code.js';
 import { EnqueueError } from '../../../src/ts/store_client/enqueue_error.js';
 import { type DeploymentOptions, deploy, fastPollingQueue } from '../../support/deployment.js';
-import { LONG_PRODUCER_TIMEOUTS, TEST_TIMEOUT_MS } from '../../support/patience.js';
+import { LONG_PRODUCER_TIMEOUTS, TEST_TIMEOUT_MS } from '../../support/waiting.js';
 
 const limits = { ...LONG_PRODUCER_TIMEOUTS, socket_timeout_ms: TEST_TIMEOUT_MS };
 

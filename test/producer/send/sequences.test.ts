@@ -9,8 +9,8 @@ import { GroupSequences, SEQUENCE_LIMITS } from '../../../src/ts/store/dedup/sta
 import { EnqueueError } from '../../../src/ts/store_client/enqueue_error.js';
 import { deploy, fastPollingQueue } from '../../support/deployment.js';
 import type { FakeStore } from '../../support/fake_store.js';
-import { LONG_PRODUCER_TIMEOUTS, TEST_TIMEOUT_MS } from '../../support/patience.js';
 import { fullTest } from '../../support/tiers.js';
+import { LONG_PRODUCER_TIMEOUTS, TEST_TIMEOUT_MS } from '../../support/waiting.js';
 
 /** More items than a store remembers per producer and queue. */
 const MANY = SEQUENCE_LIMITS.open_max + 2_000;

@@ -7,7 +7,7 @@ import { SILENT_LOGGER } from '../../../src/ts/common/logger.js';
 import { PhxError } from '../../../src/ts/errors.js';
 import { type RpcAddress, RpcClient, type RpcClientOptions } from '../../../src/ts/rpc/client/client.js';
 import { type RpcAnswer, RpcServer } from '../../../src/ts/rpc/server/server.js';
-import { until } from '../../support/patience.js';
+import { until } from '../../support/waiting.js';
 
 const BODY = Buffer.from('body');
 /** Longer than any test runs, so that these timeouts never fire by accident. */

@@ -1,8 +1,8 @@
 import test, { type ExecutionContext } from 'ava';
 import { SILENT_LOGGER } from '../../../src/ts/common/logger.js';
 import { type RpcMethod, RpcServer } from '../../../src/ts/rpc/server/server.js';
-import { until } from '../../support/patience.js';
 import { RawConnection, request } from '../../support/raw_connection.js';
+import { until } from '../../support/waiting.js';
 
 /** Replies only after the server has seen the end of the client's stream. */
 const echoAfterEnd: RpcMethod = async (body, caller) => {

@@ -10,8 +10,8 @@ import { encode } from '../../../src/ts/protocol/messages.js';
 import { RetCode } from '../../../src/ts/protocol/ret_code.js';
 import { type RpcAnswer, RpcServer, type RpcServerOptions } from '../../../src/ts/rpc/server/server.js';
 import { capturedExchanges } from '../../fixtures/wire.js';
-import { until } from '../../support/patience.js';
 import { RawConnection, request } from '../../support/raw_connection.js';
+import { until } from '../../support/waiting.js';
 
 const HELLO = encode('StringValue', { value: 'hello' });
 

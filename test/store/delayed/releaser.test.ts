@@ -4,7 +4,7 @@ import { encode } from '../../../src/ts/protocol/messages.js';
 import { encodeDelay } from '../../../src/ts/store/delayed/command.js';
 import { Releaser } from '../../../src/ts/store/delayed/releaser.js';
 import { StoreStateMachine } from '../../../src/ts/store/state/state_machine.js';
-import { until } from '../../support/patience.js';
+import { until } from '../../support/waiting.js';
 import { MemoryLog } from '../memory_log.js';
 import { TEST_REPLICAS, testItem, testView } from '../requests.js';
 
