@@ -60,7 +60,7 @@ function checkSchema(t: ExecutionContext, report: Report, subject: string): void
   for (const { goal, ratio, met } of report.targets) t.is(met, ratio === null || ratio >= 1, `${goal}`);
 }
 
-test.serial('the enqueue benchmark reports a row for each load, the goals and the profiles', (t) => {
+fullTest('the enqueue benchmark reports a row for each load, the goals and the profiles', (t) => {
   const rows = ['--concurrency', '1', '--window', '100', '--seconds', '0.5', '--warm-up', '0.5'];
   const { report, stdout } = run(t, 'enqueue', [...rows, '--profile']);
   checkSchema(t, report, 'enqueue');

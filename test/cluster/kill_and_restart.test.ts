@@ -1,14 +1,13 @@
-import test from 'ava';
-import { IS_FULL } from '../support/tiers.js';
+import { fullTest } from '../support/tiers.js';
 import { deploy, NO_LEADER_BALANCING, SETTLE_WITHIN_MS } from './fixture.js';
 import { assertReconciled } from './reconciliation.js';
 
-const FOLLOWER_PHASE_ITEMS = IS_FULL ? 1_000 : 400;
-const MASTER_PHASE_ITEMS = IS_FULL ? 5_000 : 2_000;
+const FOLLOWER_PHASE_ITEMS = 1_000;
+const MASTER_PHASE_ITEMS = 5_000;
 /** Long enough that no master's lease expires on a busy machine. */
 const LEASE_MS = 2_000;
 
-test.serial('no item is lost when first a follower and then the master is killed and restarted', async (t) => {
+fullTest('no item is lost when first a follower and then the master is killed and restarted', async (t) => {
   const deployment = await deploy(t, { lease_ms: LEASE_MS, topic: NO_LEADER_BALANCING });
   const { cluster, ledger, load } = deployment;
   const leader = await cluster.master();

@@ -2,9 +2,8 @@
  * Producers and stores reuse the buffers of large requests. This test checks that reuse never mixes up payloads, even
  * when the master is killed. Each payload repeats its item's number, so that bytes from another item are detected.
  */
-import test from 'ava';
 import { Producer } from '../../src/ts/producer/producer.js';
-import { IS_FULL } from '../support/tiers.js';
+import { fullTest } from '../support/tiers.js';
 import { LONG_PRODUCER_TIMEOUTS } from '../support/waiting.js';
 import { drainQueues } from './drain_queues.js';
 import { LENIENT_PROPOSE_LIMITS, prepare } from './fixture.js';
@@ -12,10 +11,10 @@ import { LENIENT_PROPOSE_LIMITS, prepare } from './fixture.js';
 const QUEUES = 2;
 /** Enough concurrent callers to fill requests of 2 MiB, the largest that a producer sends. */
 const CALLERS = 6_000;
-const ITEMS = IS_FULL ? 40_000 : 20_000;
+const ITEMS = 40_000;
 const REPEATS = 128;
 
-test.serial('payloads of large requests stay intact, also when the master is killed', async (t) => {
+fullTest('payloads of large requests stay intact, also when the master is killed', async (t) => {
   const { cluster } = await prepare(t, { consumers: 0, queues: QUEUES, topic: LENIENT_PROPOSE_LIMITS });
   await cluster.start();
   const { global_config_path } = cluster;

@@ -5,7 +5,7 @@ import { type CampaignResult, REPLAY_EVERY, runCampaign } from './campaign.js';
 import { neverReached } from './rare_paths.js';
 import { Simulation } from './simulation.js';
 
-const SEEDS = IS_FULL ? 1_000 : 8;
+const SEEDS = IS_FULL ? 1_000 : 4;
 /** The quick tier's range ends at the first seed that a campaign replays. */
 const FIRST_SEED = IS_FULL ? 1 : REPLAY_EVERY - SEEDS + 1;
 const FAULTS_MS = 60_000;

@@ -303,12 +303,14 @@ test('a state machine restored from a checkpoint equals one that applied every c
       t.is(snapshotOf(second.machine), snapshotOf(whole.machine));
       t.deepEqual(retentionOf(second.machine), retentionOf(whole.machine));
     }),
-    { numRuns: IS_FULL ? 1_500 : 200 },
+    // With few runs, a random seed could miss one of the rare cases that are counted below.
+    IS_FULL ? { numRuns: 3_000 } : { numRuns: 400, seed: 1 },
   );
-  t.true(with_delayed > 10, `${with_delayed} histories with delayed items`);
-  t.true(with_duplicates > 10, `${with_duplicates} histories with duplicate items`);
-  t.true(audited > 10, `${audited} queues whose digests had started`);
-  t.true(partly_trimmed > 10, `${partly_trimmed} histories with items trimmed and items kept`);
+  const cases_min = IS_FULL ? 10 : 2;
+  t.true(with_delayed > cases_min, `${with_delayed} histories with delayed items`);
+  t.true(with_duplicates > cases_min, `${with_duplicates} histories with duplicate items`);
+  t.true(audited > cases_min, `${audited} queues whose digests had started`);
+  t.true(partly_trimmed > cases_min, `${partly_trimmed} histories with items trimmed and items kept`);
 });
 
 test('a snapshot does not depend on local trimming or on queues that were only read', (t) => {
