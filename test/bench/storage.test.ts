@@ -56,6 +56,7 @@ test('a segment file that is not preallocated is only as large as its records, w
       .map((name) => statSync(join(folder, name)).size);
   const body = Buffer.alloc(8 * 1024 - 40);
   await append(log, entry(1, 1, body));
+  // `settled` waits for the log's pending writes and background maintenance.
   await log.settled();
   t.deepEqual(sizes(), [4096 + 8 * 1024, 4096]);
   // The log keeps a segment that truncation has freed as a spare file, which must be emptied before it is reused.

@@ -93,6 +93,8 @@ function group(
   learners: number[] = [],
 ): GroupMembers {
   const member = (votes: boolean) => (replica: number) => {
+    // In the protocol, `place` is the replica number, and `birth` is the incarnation: a random id of the replica's
+    // data.
     return { member_id: replica, place: replica, votes, birth: '0'.repeat(16), host: HOST, paxos_port: 1 };
   };
   const members = [...voters.map(member(true)), ...learners.map(member(false))];
@@ -100,6 +102,7 @@ function group(
 }
 
 function reply(replica: number, groups: GroupMembers[], more: Partial<MembersResponse> = {}): MembersReply {
+  // `places` is the number of replicas. `obstacle` is the reason why this replica cannot vote, or empty.
   const response = { place: replica, places: 3, votes: true, obstacle: '', mismatch: '', groups, joining: [], ...more };
   return { replica, address: `${HOST}:${5_000 + replica}`, response, reason: '' };
 }

@@ -21,11 +21,13 @@ function shapes(scale: number): { replicas: number; scale: number; pub_ids: numb
 
 fullTest('an added store receives its share of the items without a restart of any process', async (t) => {
   const options = { stores: 2 * REPLICAS, configured_stores: REPLICAS, queues: 4, shapes: shapes(0) };
+  // `ledger` compares the items acknowledged to the producer with the items that consumers received.
   const { cluster, ledger, load } = await prepare(t, options);
   for (const store of cluster.stores.slice(0, REPLICAS)) store.start();
   cluster.consumers[0]?.start();
   await cluster.ready();
   await load.run(200);
+  // `settled` waits until every acknowledged item has been consumed.
   t.true(await ledger.settled(SETTLE_WITHIN_MS));
 
   // The new store starts with weight 0, so that it receives no items before it is ready.

@@ -8,6 +8,7 @@ const ROUNDS = IS_FULL ? 2 : 1;
 
 test.serial('no acknowledged item is lost when all three replicas are killed at once', async (t) => {
   const deployment = await deploy(t);
+  // `ledger` compares the items acknowledged to the producer with the items that consumers received.
   const { cluster, ledger, load } = deployment;
   const running = load.run(ITEMS);
   for (let round = 1; round <= ROUNDS; round += 1) {

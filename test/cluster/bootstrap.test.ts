@@ -25,6 +25,7 @@ async function wipe(cluster: LocalCluster, store: number): Promise<void> {
 }
 
 test.serial('a new cluster serves only after all its replicas have started', async (t) => {
+  // `ledger` compares the items acknowledged to the producer with the items that consumers received.
   const { cluster, ledger, load } = await prepare(t);
   cluster.stores[0]?.start();
   cluster.stores[1]?.start();

@@ -23,6 +23,7 @@ const modulePath = (path: string): string => fileURLToPath(new URL(path, import.
 fullTest(
   'two consumer groups receive every item in key order while workers, a consumer and the master are killed',
   async (t) => {
+    // `ledger` compares the items acknowledged to the producer with the items that consumers received.
     const { cluster, ledger, load, producer } = await deploy(
       t,
       {

@@ -8,6 +8,7 @@ import { assertBalanced, deploy, waitForReadyz } from './fixture.js';
 const GROUPS = 4;
 
 fullTest('a replica quarantines its damaged log and rejoins as a voter, and no item is lost', async (t) => {
+  // `ledger` compares the items acknowledged to the producer with the items that consumers received.
   const { cluster, ledger, load } = await deploy(t, { groups: GROUPS });
   await load.run(300);
   let items = 300;
@@ -31,6 +32,7 @@ fullTest('a replica quarantines its damaged log and rejoins as a voter, and no i
       names.sort().map((name) => name.replace(/\d{8}T\d{6}Z/, 'T')),
       ['identity.json', 'log', 'log.damaged-T'],
     );
+    // `log_set_aside` is 1 if the replica has quarantined a damaged log.
     t.is(await cluster.metric(damaged, 'phxqueue_log_set_aside'), 1);
   }
   // Without store 0, the two replicas that rejoined must form the majority.

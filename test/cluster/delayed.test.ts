@@ -16,6 +16,7 @@ const POLL_MS = 2;
 const DELAY_MS_MAX = 3_000;
 
 fullTest('each delayed item reaches its queue exactly once although masters are killed', async (t) => {
+  // `ledger` compares the items acknowledged to the producer with the items that consumers received.
   const { cluster, ledger } = await prepare(t, { consumers: 0, queues: QUEUES, groups: 2 });
   await cluster.start();
   const { global_config_path } = cluster;

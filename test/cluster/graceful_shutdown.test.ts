@@ -9,6 +9,7 @@ const LEASE_MS = 20_000;
 test.serial(
   'a master transfers leadership on shutdown, so no enqueue fails or waits for the lease to expire',
   async (t) => {
+    // `ledger` compares the items acknowledged to the producer with the items that consumers received.
     const { cluster, ledger, load } = await deploy(t, { lease_ms: LEASE_MS, topic: LENIENT_PROPOSE_LIMITS });
     const stopped = await cluster.master();
     const running = load.run(ITEMS);

@@ -9,6 +9,7 @@ const LEASE_MS = 2_000;
 
 fullTest('no item is lost when first a follower and then the master is killed and restarted', async (t) => {
   const deployment = await deploy(t, { lease_ms: LEASE_MS, topic: NO_LEADER_BALANCING });
+  // `ledger` compares the items acknowledged to the producer with the items that consumers received.
   const { cluster, ledger, load } = deployment;
   const leader = await cluster.master();
   const follower = (leader + 1) % 3;

@@ -8,6 +8,7 @@ import { assertBalanced, deploy, SETTLE_WITHIN_MS } from './fixture.js';
 const ITEMS = IS_FULL ? 3_000 : 1_000;
 
 test.serial('consumers that are all killed resume after their last acknowledgement', async (t) => {
+  // `ledger` compares the items acknowledged to the producer with the items that consumers received.
   const { cluster, ledger, load } = await deploy(t, { consumers: 2, nproc: 2 });
   const running = load.run(ITEMS);
   t.true(await ledger.reached(ITEMS / 4, SETTLE_WITHIN_MS));

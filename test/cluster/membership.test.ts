@@ -64,6 +64,7 @@ async function reconfigure(cluster: LocalCluster, count: number, stores: readonl
 
 fullTest('a store grows from three to five replicas and shrinks again under load, and no item is lost', async (t) => {
   const options = { stores: 5, configured_stores: 3, groups: 4 };
+  // `ledger` compares the items acknowledged to the producer with the items that consumers received.
   const { cluster, ledger, load } = await prepare(t, options);
   for (const store of [0, 1, 2]) cluster.stores[store]?.start();
   cluster.consumers[0]?.start();

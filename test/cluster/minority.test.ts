@@ -5,6 +5,7 @@ import { deploy, waitForReadyz } from './fixture.js';
 test.serial(
   'one replica of three refuses requests and reports why, and serves again once a second one is back',
   async (t) => {
+    // `ledger` compares the items acknowledged to the producer with the items that consumers received.
     const { cluster, load, ledger } = await deploy(t, { consumers: 0 });
     await load.run(100);
     await Promise.all([cluster.stores[1]?.kill(), cluster.stores[2]?.kill()]);

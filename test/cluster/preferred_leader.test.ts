@@ -10,6 +10,7 @@ const LEASE_MS = 2_000;
 fullTest('a restarted replica regains the Paxos groups that prefer it, and no enqueue fails meanwhile', async (t) => {
   const topic = { ...LENIENT_PROPOSE_LIMITS, store_adjust_master_rate_time_interval_s: 1 };
   const options = { groups: GROUPS, lease_ms: LEASE_MS, topic };
+  // `ledger` compares the items acknowledged to the producer with the items that consumers received.
   const { cluster, ledger, load } = await deploy(t, options, { pause_ms: PAUSE_MS });
   t.true(await waitForLeaders(cluster, GROUPS, (group) => group % 3), 'the preferred leaders lead');
   const stop_load = new AbortController();

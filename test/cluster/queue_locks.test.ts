@@ -23,8 +23,10 @@ test.serial(
       queue_locks: true,
       topic: { consumer_lock_lease_time_s: LEASE_S, consumer_lock_interval_s: 1 },
     });
+    // `ledger` compares the items acknowledged to the producer with the items that consumers received.
     const { cluster, ledger, load } = deployment;
     await load.run(ITEMS);
+    // `settled` waits until every acknowledged item has been consumed.
     t.true(await ledger.settled(SETTLE_WITHIN_MS));
 
     const second_phase = load.run(ITEMS);

@@ -12,6 +12,7 @@ const ITEMS_PER_KILL = 200;
 fullTest('no acknowledged item is lost when the master is killed repeatedly', async (t) => {
   t.timeout(KILLS * (INTERVAL_MS + SETTLE_WITHIN_MS));
   const deployment = await deploy(t);
+  // `ledger` compares the items acknowledged to the producer with the items that consumers received.
   const { cluster, ledger, load } = deployment;
   const stop_load = new AbortController();
   const running = load.run(Number.MAX_SAFE_INTEGER, stop_load.signal);

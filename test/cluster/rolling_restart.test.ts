@@ -10,6 +10,7 @@ const LEASE_MS = 3_000;
 fullTest('a rolling restart under load fails no enqueue, and loses or reorders no item', async (t) => {
   const topic = { ...LENIENT_PROPOSE_LIMITS, store_adjust_master_rate_time_interval_s: 1 };
   const deployment = await deploy(t, { groups: GROUPS, lease_ms: LEASE_MS, topic });
+  // `ledger` compares the items acknowledged to the producer with the items that consumers received.
   const { cluster, ledger, load } = deployment;
   t.true(await waitForLeaders(cluster, GROUPS, (group) => group % 3), 'the preferred leaders lead');
   const stop_load = new AbortController();

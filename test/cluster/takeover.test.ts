@@ -28,12 +28,14 @@ function ownQueues(cluster: LocalCluster, consumer: number): number {
 
 fullTest('another consumer takes over the queues of a killed one, and returns them after its restart', async (t) => {
   const options = { consumers: 2, nproc: 1, queues: QUEUES, groups: 2, topic: { consumer_takeover_s: 2 } };
+  // `ledger` compares the items acknowledged to the producer with the items that consumers received.
   const { cluster, ledger, load } = await deploy(t, options);
   const own = ownQueues(cluster, 1);
   t.true(own > 0 && own < QUEUES);
   await load.run(ITEMS);
   await cluster.consumers[0]?.kill();
   await load.run(ITEMS);
+  // `settled` waits until every acknowledged item has been consumed.
   t.true(await ledger.settled(SETTLE_WITHIN_MS), 'no item waits for the killed consumer');
   await until(
     'the surviving consumer serves all queues',

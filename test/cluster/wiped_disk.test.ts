@@ -9,6 +9,7 @@ fullTest(
   'the master loses its disk under load, another replica takes over, and the wiped one recovers all items',
   async (t) => {
     const deployment = await deploy(t);
+    // `ledger` compares the items acknowledged to the producer with the items that consumers received.
     const { cluster, ledger, load } = deployment;
     const stop_load = new AbortController();
     const running = load.run(Number.MAX_SAFE_INTEGER, stop_load.signal);

@@ -85,6 +85,7 @@ for (const engine of ['native', 'portable'] as const) {
       const acquire = (client_id: string, version: string) =>
         callMaster<{ version: string }>(locks, 'AcquireLock', {
           lock_info: { lock_key, client_id, version, lease_time_ms: 60_000 },
+          // With `exact`, a missing key counts as version 0. Without it, a missing key matches any expected version.
           exact: true,
         });
       t.not((await acquire('another client', '0')).result, 0, 'the lock is still held');

@@ -161,6 +161,7 @@ async function writeLockPhase(locks: readonly Server[], phase: Phase): Promise<v
     });
   const acquire = async (name: string, version: string, lease_time_ms: number): Promise<string> => {
     const lock_info = { lock_key: `${phase}/${name}`, client_id: `owner of ${name}`, version, lease_time_ms };
+    // With `exact`, a missing key counts as version 0. Without it, a missing key matches any expected version.
     return (await succeed<{ version: string }>(locks, 'AcquireLock', { lock_info, exact: true })).version;
   };
   for (const name of ['plain', 'overwritten', 'deleted', 'größe']) await set(name, Buffer.from(`${phase} ${name}`));

@@ -38,6 +38,7 @@ const MESSAGES = [
   { type: 'accepted', ballot: BALLOT, instances: [11, 12] },
   { type: 'reject', ballot: BALLOT, promised: BALLOT + 1 },
   { type: 'heartbeat', ballot: BALLOT, chosen_through: 10, applied_through: 9, sent_at_ms: 1234.5, lease_ms: 300 },
+  // `chain` is the running checksum of all applied values, which replicas compare to detect divergence.
   { type: 'heartbeat_reply', ballot: BALLOT, sent_at_ms: 1234.5, granted: true, instance: 9, chain: 0xcafe_f00d },
   { type: 'fetch', from: 5, through: 8 },
   { type: 'learn', entries: ENTRIES },

@@ -95,6 +95,7 @@ export function sequencedAdd(first: number, last: number): object {
 /** Makes one replica the master of all Paxos groups of the store. */
 export async function lead(stores: readonly Server[], master: Server): Promise<void> {
   await until(`${master.name} leads`, async () => {
+    // HandOver transfers leadership to the replica whose number is `place`.
     for (const other of stores) if (other !== master) await call(other, 'HandOver', { place: master.replica });
     return (await master.status()).groups.every((group) => group.master === master.replica);
   });

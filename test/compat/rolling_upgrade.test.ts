@@ -209,6 +209,7 @@ fullTest('the feature level rises only when no member runs release 0.1.0, which 
 
     await restart(last, CURRENT, traffic);
     t.true((await last.status()).votes, 'the old release did not harm the folder');
+    // `log_set_aside` is 1 if the replica has quarantined a damaged log.
     t.regex((await last.page('/metrics')).text, /^phxqueue_log_set_aside 0$/m);
   }
   await traffic.finish();

@@ -20,6 +20,7 @@ const LOCK_LEASE_MS = 20_000;
 export class Traffic {
   readonly #t: ExecutionContext;
   readonly #deployment: Deployment;
+  /** Compares the items acknowledged to the producer with the items that consumers received. */
   readonly #ledger = new DeliveryLedger();
   readonly #failures: string[] = [];
   readonly #loops: Promise<void>[] = [];
@@ -62,6 +63,7 @@ export class Traffic {
     const t = this.#t;
     this.#stopped = true;
     await Promise.all(this.#loops);
+    // `settled` waits until every acknowledged item has been consumed.
     await this.#ledger.settled(TEST_TIMEOUT_MS);
     t.log(this.#ledger.balance());
     t.deepEqual(this.#failures, []);

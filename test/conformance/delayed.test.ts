@@ -26,6 +26,7 @@ function item(text: string): Uint8Array {
 async function add(
   queue: number,
   delayed_items: readonly Init<DelayedItem>[],
+  // `settled_below` is a producer's promise never to resend a lower sequence number to the queue.
   more: { readonly items?: readonly string[]; readonly producer_id?: bigint; readonly settled_below?: bigint } = {},
 ): Promise<AddResponse & { result: number }> {
   const { items = [], ...fields } = more;

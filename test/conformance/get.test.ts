@@ -241,8 +241,9 @@ test.serial('a cursor before the oldest retained item jumps forward, and a metri
       async () => (await store.metric(`phxqueue_store_queue_items{queue="${queue}"}`)) === 0,
     );
   };
-  // Let retention process the queue before the unconfigured consumer group has a cursor in it. Retention would
-  // attribute a cursor that it finds on its first pass to a removed consumer group, and keep that group's items.
+  // When retention first sees a queue, it assumes that any unconfigured consumer group with a cursor there was removed
+  // from the configuration, and keeps the items that this group has not acknowledged. It ignores such a cursor if it
+  // appears later. This test needs the items deleted, so it drains one item before group 40 gets a cursor.
   await store.add(queue, 'first');
   await drain();
   await store.add(queue, 'a', 'b', 'c');

@@ -49,6 +49,7 @@ test('a restarted replica restores its keys, versions and time from a checkpoint
   };
   const acquire = async ({ machine, node }: Awaited<ReturnType<typeof start>>, key: string): Promise<unknown> => {
     const { self: stamped_by } = machine.clock(0);
+    // With `exact`, a missing key counts as version 0. Without it, a missing key matches any expected version.
     const put = { key, value: Buffer.from('me'), expected: 0, exact: true, lease_ms: LEASE_MS };
     const stamp = { time_ms: machine.clock(0).now_ms(), stamped_by };
     return (await node.propose(0, encodeCommand({ kind: CommandKind.acquire, ...put, ...stamp }))).result;

@@ -15,6 +15,7 @@ const COMMANDS: readonly LockCommand[] = [
     kind: CommandKind.set,
     ...stamp,
     expected: null,
+    // With `exact`, a missing key counts as version 0. Without it, a missing key matches any expected version.
     exact: false,
     key: 'ключ',
     lease_ms: 5_000,

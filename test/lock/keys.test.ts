@@ -37,6 +37,8 @@ function fullMaster(bytes: number): Replication {
 }
 
 function write(key: string, value: string, kind: typeof CommandKind.set | typeof CommandKind.acquire): Write {
+  // The write is unconditional: `expected: null` matches any version. `exact` only matters with an expected version,
+  // where it makes a missing key count as version 0.
   return { kind, key, value: Buffer.from(value), expected: null, exact: false, lease_ms: 1_000 };
 }
 

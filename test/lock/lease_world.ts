@@ -150,6 +150,7 @@ export class LeaseWorld {
     const holds = this.#holds(client);
     const releases = holds && this.#random.chance(0.2);
     if (releases) client.held_until_ms = Number.NEGATIVE_INFINITY;
+    // With `exact`, a missing key counts as version 0. Without it, a missing key matches any expected version.
     const put = { key: KEY, value: Buffer.from(client.name), lease_ms: releases ? 0 : LEASE_MS, exact: true };
     const expected = holds ? client.version : 0;
     this.#propose(

@@ -74,44 +74,44 @@ class Search {
   /** Searches depth first. It is iterative, because long histories would overflow the stack. */
   #search(): boolean {
     const order: number[] = [];
-    const taken = new Set<number>();
-    const steps: [number, State][][] = [this.#moves(taken, MISSING)];
-    while (!this.#allAnswered(taken)) {
+    const linearized = new Set<number>();
+    const steps: [number, State][][] = [this.#moves(linearized, MISSING)];
+    while (!this.#allAnswered(linearized)) {
       const moves = steps.at(-1);
       if (moves === undefined) return false;
       const move = moves.pop();
       if (move === undefined) {
         steps.pop();
         const undone = order.pop();
-        if (undone !== undefined) taken.delete(undone);
+        if (undone !== undefined) linearized.delete(undone);
         continue;
       }
       const [index, state] = move;
-      taken.add(index);
-      const key = `${state}:${keyOf(taken)}`;
+      linearized.add(index);
+      const key = `${state}:${keyOf(linearized)}`;
       if (this.#visited.has(key)) {
-        taken.delete(index);
+        linearized.delete(index);
         continue;
       }
       this.#visited.add(key);
       order.push(index);
       if (order.length > this.#longest.length) this.#longest = [...order];
-      steps.push(this.#moves(taken, state));
+      steps.push(this.#moves(linearized, state));
     }
     return true;
   }
 
-  #allAnswered(taken: ReadonlySet<number>): boolean {
-    return this.#events.every(({ answer }, index) => answer === null || taken.has(index));
+  #allAnswered(linearized: ReadonlySet<number>): boolean {
+    return this.#events.every(({ answer }, index) => answer === null || linearized.has(index));
   }
 
   /** Returns the operations that may come next: those called before any remaining operation completed. */
-  #candidates(taken: ReadonlySet<number>): number[] {
+  #candidates(linearized: ReadonlySet<number>): number[] {
     let first_end_ms = Number.POSITIVE_INFINITY;
     const left: number[] = [];
     for (const [index, { called_ms, answered_ms }] of this.#events.entries()) {
       if (called_ms > first_end_ms) break;
-      if (taken.has(index)) continue;
+      if (linearized.has(index)) continue;
       left.push(index);
       first_end_ms = Math.min(first_end_ms, answered_ms);
     }
@@ -122,9 +122,9 @@ class Search {
    * Returns the possible next steps. The search pops them from the end, so the operation that completed first, which is
    * the likeliest to come next, is placed last.
    */
-  #moves(taken: ReadonlySet<number>, state: State): [number, State][] {
+  #moves(linearized: ReadonlySet<number>, state: State): [number, State][] {
     const end = (index: number): number => this.#events[index]?.answered_ms ?? 0;
-    return this.#candidates(taken)
+    return this.#candidates(linearized)
       .sort((a, b) => (end(a) === end(b) ? b - a : end(b) - end(a)))
       .flatMap((index) => this.#after(index, state).map((next): [number, State] => [index, next]));
   }
@@ -180,10 +180,10 @@ class Search {
 }
 
 /** Encodes a set of indexes as the length of its contiguous prefix plus the remaining indexes. */
-function keyOf(taken: ReadonlySet<number>): string {
+function keyOf(linearized: ReadonlySet<number>): string {
   let prefix_length = 0;
-  while (taken.has(prefix_length)) prefix_length += 1;
-  return `${prefix_length}+${[...taken].filter((index) => index > prefix_length).sort((a, b) => a - b)}`;
+  while (linearized.has(prefix_length)) prefix_length += 1;
+  return `${prefix_length}+${[...linearized].filter((index) => index > prefix_length).sort((a, b) => a - b)}`;
 }
 
 function bigintAsText(_: string, value: unknown): unknown {

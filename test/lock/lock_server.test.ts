@@ -26,6 +26,7 @@ class Caller {
 
   async acquire(lock_key: string, client_id: string, lease_time_ms: bigint, version = 0n): Promise<[number, bigint]> {
     const lock_info = { lock_key, client_id, version, lease_time_ms };
+    // With `exact`, a missing key counts as version 0. Without it, a missing key matches any expected version.
     const body = encode('AcquireLockRequest', { ...DESTINATION, lock_info, exact: true });
     const reply = await this.#call('AcquireLock', body);
     return [reply.result, decode('AcquireLockResponse', reply.body).version];

@@ -16,6 +16,7 @@ class TableTester {
   set(
     key: string,
     value: string,
+    // With `exact`, a missing key counts as version 0. Without it, a missing key matches any expected version.
     more: { expected?: number | null; lease_ms?: number; at?: number; exact?: true } = {},
   ) {
     return this.#put(CommandKind.set, key, value, { expected: null, lease_ms: FOREVER, ...more });

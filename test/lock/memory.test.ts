@@ -22,6 +22,7 @@ test('a key uses little memory, and releases it when purged', (t) => {
   const before = usedBytes();
   for (let i = 0; i < KEYS; i += 1) {
     const text = `${i}`.padStart(20, 'k');
+    // With `exact`, a missing key counts as version 0. Without it, a missing key matches any expected version.
     const condition = { expected: null, exact: false, stamped_by: 1, time_ms: 1 };
     const [bytes = new Uint8Array(0)] = encodeCommand({
       kind: CommandKind.set,

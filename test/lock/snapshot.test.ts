@@ -8,6 +8,7 @@ import { RetCode } from '../../src/ts/protocol/ret_code.js';
 const stamp = (time_ms: number) => ({ time_ms, stamped_by: 1 });
 
 function put(table: LockTable, key: string, value: Uint8Array, lease_ms: number, time_ms = table.time_ms): void {
+  // With `exact`, a missing key counts as version 0. Without it, a missing key matches any expected version.
   const condition = { expected: null, exact: false };
   table.apply({ kind: CommandKind.set, key, value, lease_ms, ...condition, ...stamp(time_ms) });
 }

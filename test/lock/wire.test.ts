@@ -179,6 +179,7 @@ test('an exact request compares a missing key as version 0, and returns the new 
   const { connection } = await single(t);
   const acquire = async (version: bigint): Promise<[number, bigint]> => {
     const lock_info = { lock_key: 'k', client_id: 'a', version, lease_time_ms: FOREVER };
+    // With `exact`, a missing key counts as version 0. Without it, a missing key matches any expected version.
     const body = encode('AcquireLockRequest', { ...DESTINATION, lock_info, exact: true });
     const reply = await connection.exchange(request('lock/AcquireLock', body));
     return [resultOf(reply), decode('AcquireLockResponse', reply.body).version];

@@ -88,6 +88,8 @@ test('a redriven item keeps fields that this release does not know', async (t) =
   const letters = [{ letter_id: 1n, pub_id: 1, consumer_group_id: 1, item }];
   const page = encode('DeadLettersResponse', { letters, groups: 1, led_group_ids: [0] });
   let added: Uint8Array = new Uint8Array();
+  // `originalServer` imitates a server of the C++ original (WeChat's PhxQueue). Here it serves as a stub that gives
+  // this test the raw bytes of the Add.
   const addr = await originalServer(t, (method, body) => {
     if (method === 'Add') added = body;
     return { result: RetCode.OK, body: method === 'DeadLetters' ? page : new Uint8Array() };

@@ -1,3 +1,8 @@
+/**
+ * Tests reading the deduplication fields of an Add. An idempotent producer numbers its items, and a run is a range of
+ * consecutive sequence numbers. `settled_below` is the producer's promise never to resend a lower number to the queue,
+ * which lets the store forget those numbers.
+ */
 import test from 'ava';
 import fc from 'fast-check';
 import { scanAddSequences } from '../../src/ts/protocol/add_sequences.js';

@@ -48,6 +48,8 @@ test('reads items, cursors and the redirect address, and merges repeated sub-mes
 });
 
 test('decodes the session field, including its crashes', (t) => {
+  // `session` is the store's information about the consumer that polls a queue. `crashes` lists earlier consumer
+  // crashes, each with the last item that was in flight. `isolated` means that this item was running alone.
   const crashes = [
     { cursor_id: 9n, isolated: false },
     { cursor_id: 4n, isolated: true },
@@ -70,5 +72,7 @@ test('an item keeps unknown fields and text that is not UTF-8 when it is encoded
     t.true(again.includes(Buffer.from(hex, 'hex')), name);
     t.like(decode('QItem', again), { count: 2, buffer: Buffer.from('b'), meta: { uin: 7n } }, name);
   }
+  // The decoder keeps an item's encoded bytes in `original` only if encoding its fields again would lose something.
+  // This item has no unknown fields and no invalid text, so it needs no such copy.
   t.false('original' in (decode('GetResponse', framed(known)).items[0] ?? {}));
 });

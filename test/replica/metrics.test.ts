@@ -5,6 +5,7 @@ import { ReplicaMetrics } from '../../src/ts/replica/metrics.js';
 test('counts leadership transfers under both the standard and the deprecated name', async (t) => {
   const metrics = new ReplicaMetrics(new Registry(), 'store');
   t.teardown(() => metrics.close());
+  // The reason `home` means a transfer to the preferred leader.
   metrics.countTransfer('home', true);
   metrics.countTransfer('disk_full', false);
   const lines = (await metrics.registry.metrics()).split('\n');

@@ -22,6 +22,7 @@ async function lockSetUp(t: ExecutionContext, options: Partial<LockClientOptions
   const table = new OriginalLocks();
   const servers = { freezes: (): boolean => false, unanswered: 0 };
   const start = () =>
+    // `originalServer` imitates a server of the C++ original (WeChat's PhxQueue).
     originalServer(t, (method, body) => {
       if (!servers.freezes()) return table.answer(method, body);
       servers.unanswered += 1;

@@ -52,6 +52,7 @@ function addTopic({ folder, global_config_path }: Deployment): void {
 test('LockClient and DeadLetters follow servers to new addresses', async (t) => {
   const table = new OriginalLocks();
   let has_moved = false;
+  // `originalServer` imitates a server of the C++ original (WeChat's PhxQueue).
   const old_addr = await originalServer(t, (method, body) =>
     has_moved ? { result: RetCode.NO_MASTER, body: new Uint8Array() } : table.answer(method, body),
   );

@@ -34,12 +34,14 @@ export class SimDisk {
   #chosen_through = 0;
   #pending: Pending[] = [];
   #syncing = 0;
+  /** Incremented on each crash, so that a sync that began before the crash never completes. */
   #epoch = 0;
 
   constructor(timeline: Timeline, random: Random, faults: DiskFaults, initial: Configuration) {
     this.#timeline = timeline;
     this.#random = random;
     this.#faults = faults;
+    // `chain` is the running checksum of all applied values, which replicas compare to detect divergence.
     this.#base = { through: 0, chain: 0, configurations: [initial], retained_from: 1 };
   }
 

@@ -14,11 +14,15 @@ export interface Faults {
   readonly latency_ms: number;
   readonly crash_mean_ms: number;
   readonly partition_mean_ms: number;
+  /** Time between pauses. A paused process handles no input, but its monotonic clock keeps running. */
   readonly pause_mean_ms: number;
+  /** Time between suspensions of a replica's machine. A suspension is a pause that also stops the monotonic clock. */
   readonly suspend_mean_ms: number;
   /** Time between periods of CPU starvation, in which replicas stall again and again. */
   readonly starvation_mean_ms: number;
+  /** Time between leadership transfers. */
   readonly transfer_mean_ms: number;
+  /** Time between membership changes. */
   readonly change_mean_ms: number;
   readonly checkpoint_mean_ms: number;
   /** If this is infinite, no disk is lost and the cluster may shrink to two voters. */
@@ -79,9 +83,11 @@ export function coreOptions({ lease_ms }: Faults, random: Random): CoreOptions {
     ...DEFAULT_CORE_OPTIONS,
     lease_ms,
     lease_max_ms: random.pick([lease_ms, 1_500, 3_000]),
+    // Delays make the lease grow up to `lease_max_ms`. It stays longer until `lease_calm_ms` pass without such a delay.
     lease_calm_ms: random.pick([500, 2_000, 5_000]),
     lease_margin_ms: lease_ms / 20,
     heartbeat_ms: lease_ms / 3,
+    // The number of instances that a leader may have in flight.
     window_max: random.pick([1, 4, 16]),
   };
 }
@@ -100,7 +106,10 @@ export function crashProbability(faults: Faults, type: Message['type']): number 
   }
 }
 
-/** The delay of each delivered copy of a message, in milliseconds. Empty if the message is lost. */
+/**
+ * The delay of each delivered copy of a message, in milliseconds. Empty if the message is lost. While `healing` is
+ * true, no message is lost, duplicated or held back.
+ */
 export function deliveryDelays(faults: Faults, random: Random, type: Message['type'], healing: boolean): number[] {
   const { drop, duplicate, delay, delay_mean_ms, latency_ms } = faults;
   if (healing) return [latency_ms * random.between(0.5, 1.5)];

@@ -111,6 +111,7 @@ export class Simulation {
     replica.applied_through = replica.disk.base.through;
     const restored = replica.disk.restore(({ instance, value }) => this.#applied(replica, instance, value));
     const { seed } = this.#options;
+    // `chain` is the running checksum of all applied values, which replicas compare to detect divergence.
     const chain = replica.corrupted ? (restored.chain ^ 1) >>> 0 : restored.chain;
     const config = { group: 0, self: replica.id, options: this.#core, checksum: crc32, voting: !replica.wiped, seed };
     replica.group = new Group(config, { ...restored, chain }, this.#clock(replica));

@@ -12,6 +12,7 @@ const LAGGING = 3;
 async function withLaggingReplica(t: ExecutionContext): Promise<Replicas> {
   const cluster = await Replicas.start(t);
   await cluster.addAll(5);
+  // `settled` waits until all running replicas have applied the same instances.
   await cluster.settled();
   await cluster.stop(LAGGING);
   await cluster.addAll(100);

@@ -30,6 +30,7 @@ test.serial(
     const answers = collect(t, rpc_events.answer);
     const leaders = collect(t, paxos_events.leader);
     const checkpoints = collect(t, paxos_events.checkpoint);
+    // The `hand_over` event reports a leadership transfer.
     const hand_overs = collect(t, paxos_events.hand_over);
     const topic = { store_make_cp_interval_s: 1, store_paxos_hold_log_count: 0 };
     // Avoid failovers: a new master would not know the latest delivered and acknowledged cursors.
@@ -69,6 +70,7 @@ test.serial(
       checkpoints.some(({ group, instance }) => group === 0 && instance > 0),
     );
     await cluster.until('a leadership transfer event is published', async () => {
+      // `handOver` asks every master to transfer its leadership to another replica.
       await caller.handOver();
       return hand_overs.some(({ group, done }) => group === 0 && done);
     });

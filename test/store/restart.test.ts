@@ -92,6 +92,7 @@ test('an acknowledgement made just before a leadership transfer reaches the next
     t.is(items.length, 2);
     // No later Get repeats this acknowledgement.
     await caller.get(0, last + 1n, last + 1n, { limit: 0 });
+    // `handOver` asks every master to transfer its leadership, and returns the number of Paxos groups that moved.
     await cluster.until('another replica leads', async () => (await caller.handOver()) > 0);
     t.is((await caller.get(0, NO_CURSOR, NO_CURSOR)).prev_cursor_id, last + 1n);
   }

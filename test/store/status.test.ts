@@ -29,6 +29,7 @@ test('the status page shows the masters, the queue sizes and the progress of eac
   const [group] = status.groups;
   t.true(group.lease_left_ms > 0 && group.lease_left_ms <= 3_000, `${group.lease_left_ms} ms`);
   t.deepEqual(
+    // `place` is the replica number.
     group.members.map(({ id, place, role }: Record<string, unknown>) => [id, place, role]),
     [
       [1, 1, 'voter'],

@@ -98,6 +98,7 @@ test('the admin pages report health, readiness and metrics', async (t) => {
     'phxqueue_paxos_connected_peers 0',
     'phxqueue_paxos_votes 1',
     'phxqueue_paxos_fetches{group="1"} 0',
+    // `stands_still` is 1 while a Paxos group is suspended, for example to install a checkpoint.
     'phxqueue_paxos_stands_still{group="1"} 0',
   ]) {
     t.true(text.includes(`${line}\n`), line);

@@ -72,12 +72,14 @@ test('an empty replica receives a checkpoint and its entries, and reaches the sa
     groups: 1,
     isSuspended: () => false,
     options: { instances_min: 1, bytes_min: 1, held_instances_max: 3, held_bytes_max: 2 ** 40 },
+    // `chain` is the running checksum of all applied values, which replicas compare to detect divergence.
     group: () => ({ applied_through: INSTANCES, chain: 0, configurations: [INITIAL_CONFIGURATION] }),
   });
   await fill(log, machine, checkpointer);
   trimAll(machine, () => [1]);
   t.is(await checkpointer.run(), 1);
   const record = store.record(GROUP);
+  // `first_needed` is the oldest log entry that the state machine rereads after a restore.
   t.true(record !== null && record.first_needed > 10 && record.first_needed < INSTANCES - 5);
 
   const receiver_log = await open(t, 'portable', folderInMemory(t));
@@ -94,6 +96,7 @@ test('an empty replica receives a checkpoint and its entries, and reaches the sa
     send,
     appliedThrough: () => 0,
     logger: lineLogger((_level, line) => t.fail(line)),
+    // `own_through` is the last instance that the replica applied itself, rather than received in a checkpoint.
     prepare: async () => ({ own_through: 0 }),
     cancelInstall: () => false,
     onDiskFull: () => t.fail(),

@@ -7,6 +7,7 @@ const SERVER = { ip: '127.0.0.1', port: 5100, paxos_port: 5200 };
 const route = (queue_id: number) => ({ topic_id: 1000, store_id: 2, queue_id });
 /** These sizes need length prefixes of one to three bytes. */
 const ITEMS = [1, 100, 200, 20_000].map((length) => encode('QItem', { buffer: Buffer.alloc(length, 'x'), pub_id: 7 }));
+// `settled_below` is a producer's promise never to resend a lower sequence number to the queue.
 const SEQUENCING = { producer_id: 5n, settled_below: 3, sequences: [3, 4, 5, 0] };
 
 test('an Add contains its route, its unchanged items and the master address', (t) => {

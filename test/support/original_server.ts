@@ -14,7 +14,7 @@ const ANY_VERSION = UINT64_MAX;
 /** Returns the reply to a call, or null to simulate a frozen server that never replies. */
 export type Answer = (method: string, body: Uint8Array) => RpcReply | null;
 
-/** Listens on loopback until the test ends. */
+/** Starts an imitation of a C++ server that replies with `answer`. It listens on loopback until the test ends. */
 export async function originalServer(t: ExecutionContext, answer: Answer): Promise<Addr> {
   const server = createServer(async (request) => {
     const body = await buffer(request).catch(() => null);

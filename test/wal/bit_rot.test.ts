@@ -89,6 +89,7 @@ async function closedLog(t: ExecutionContext, engine: EngineName): Promise<Map<s
     );
     if (log.stats().segments > 1) in_second_segment++;
   }
+  // `settled` waits for the log's pending writes and background maintenance.
   await log.settled();
   await log.close();
   return filesOf(folder);

@@ -36,6 +36,7 @@ for (const engine of engines) {
       await Promise.all(appended);
       // The fast groups keep one round, and the slow group keeps everything.
       for (let group = 0; group < FAST_GROUPS; group++) log.truncate(group, round * SLOWDOWN);
+      // `settled` waits for the log's pending writes and background maintenance.
       await log.settled();
       const { disk_bytes, live_bytes } = log.stats();
       worst = Math.max(worst, (disk_bytes - OVERHEAD_SEGMENTS * segment_bytes) / live_bytes);

@@ -54,6 +54,7 @@ function usedBytes(bytes: Buffer): number {
 async function killedLog(t: ExecutionContext, ...appends: LogRecord[][]): Promise<string> {
   const folder = join(folderInMemory(t), 'log');
   const log = await open(t, 'portable', folder);
+  // `settled` waits for the log's pending writes and background maintenance.
   await log.settled();
   for (const records of appends) await append(log, ...records);
   const killed = putFiles(join(folderInMemory(t), 'killed'), filesOf(folder));
@@ -274,7 +275,9 @@ function corrupt(files: Map<string, Buffer>, { name, at, length, kind, seed }: C
   const bytes = Buffer.from(files.get(name) ?? []);
   const end = Math.min(at + length, bytes.length);
   if (kind === 'zeros') bytes.fill(0, Math.min(at, end), end);
-  if (kind === 'noise') for (let place = at; place < end; place++) flip(bytes, place, (place * 31 + seed) % 8);
+  if (kind === 'noise')
+    for (let byte_offset = at; byte_offset < end; byte_offset++)
+      flip(bytes, byte_offset, (byte_offset * 31 + seed) % 8);
   const source = Math.min(4096 + 8 * seed, bytes.length);
   if (kind === 'moved') bytes.copy(bytes, Math.min(at, end), source, source + length);
   files.set(name, kind === 'cut' ? bytes.subarray(0, at) : bytes);

@@ -99,6 +99,7 @@ class TestedLog {
   }
 
   async perform(operation: Operation): Promise<void> {
+    // `settled` waits for the log's pending writes and background maintenance.
     await this.log.settled();
     switch (operation.type) {
       case 'append':

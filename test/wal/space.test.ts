@@ -28,6 +28,7 @@ async function fullLog(t: ExecutionContext): Promise<FullLog> {
   const folder = join(temporaryFolder(t), 'log');
   const log = await openPortable({ folder, identity, segment_bytes: 8192 }, { files, later: timers.later });
   t.teardown(() => log.close());
+  // `settled` waits for the log's pending writes and background maintenance.
   await log.settled();
   t.false(log.low_on_space);
   files.setFull(true);

@@ -38,6 +38,7 @@ async function closedLog(t: ExecutionContext, engine: EngineName, entries: numbe
   const folder = join(folderInMemory(t), 'log');
   const log = await open(t, engine, folder, { segment_bytes: SEGMENT_BYTES, identity: owner });
   for (let instance = 1; instance <= entries; instance++) await appendEntry(log, instance);
+  // `settled` waits for the log's pending writes and background maintenance.
   await log.settled();
   await log.close();
   return filesOf(folder);

@@ -21,6 +21,7 @@ for (const engine of engines) {
     const folder = join(folderInMemory(t), 'log');
     const log = await open(t, engine, folder, { segment_bytes: SEGMENT_BYTES, sync: false });
     await append(log, entry(1, 1, Buffer.alloc(1000)));
+    // `settled` waits for the log's pending writes and background maintenance.
     await log.settled();
     t.deepEqual(marksIn(folder)?.durable, { segment: 1, offset: 4096 });
     // A segment is synced when the next one is started.

@@ -94,6 +94,7 @@ test('queues shows depth and lag as the masters report them', async (t) => {
   t.is(status, 0);
   const [queue_4, queue_5] = JSON.parse(lines[0] ?? '');
   t.like(queue_4, { queue: 4, group: 0, items: 3, first_cursor: first, last_cursor: first + 2 });
+  // `handed_out` is the cursor of the last item delivered to the consumer group.
   const lag = { consumer_group: 1, acknowledged: first, handed_out: first + 2, lag_items: 2 };
   t.deepEqual(queue_4.consumer_groups, [lag]);
   t.like(queue_5, { queue: 5, group: 1, items: 1 });
@@ -150,6 +151,7 @@ test.serial('transfer-leadership and its alias hand-over move a group to another
 
   const all = await run(cluster, 'hand-over', '--from', String(to), '--json');
   t.is(all.status, 0);
+  // `handed_over` lists the Paxos groups whose leadership was transferred.
   t.true(JSON.parse(all.lines[0] ?? '').handed_over.includes(0));
   t.not(await masterOf(cluster, 0), to);
   const again = await run(cluster, 'hand-over', '--group', '0', '--from', String(to));

@@ -20,6 +20,7 @@ test('a membership value is decoded, and a ballot shows the replica number inste
       origin: explained,
       based_on: 7,
       next_id: 20,
+      // `birth` is the member's incarnation: a random id that changes when the replica loses its data.
       members: [{ id: 19, role: 'voter', birth: '00000000000000ab', host: '127.0.0.1', port: 5_003, site: '' }],
     },
   });

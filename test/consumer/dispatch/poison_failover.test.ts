@@ -16,6 +16,7 @@ import { until } from '../../support/waiting.js';
 async function searchAcrossFailover(t: ExecutionContext): Promise<number[]> {
   const { global_config_path } = await deploy(t);
   const { topic } = loadGlobalConfig(global_config_path).requireTopic('test', { file: 'test', key: 'topic' });
+  // An earlier consumer crashed with the items up to cursor 6 in flight. `isolated` would mean that item 6 ran alone.
   const crash = { cursor_id: 6n, isolated: false };
   const limits: number[] = [];
   const loop = new PullLoop(

@@ -66,7 +66,12 @@ test('round-trips the member ids of a replica that joined', (t) => {
   t.deepEqual(readNodeRecords(logOf(bodies)), { own: joined, peers: [] });
 });
 
-/** The exact bodies of `own` and `peers` on disk. */
+/**
+ * The exact bodies of `own` and `peers` on disk. The keys are those of release 0.1.0: `birth` is the incarnation (a
+ * random id of the replica's data), `start` the boot count, `run` the boot id, and `position` a counter of durable
+ * votes. `agreed` lists the initial members that the replica agreed to, and `formed` the final ones. `place` is the
+ * replica number.
+ */
 const OWN_JSON =
   '{"version":2,"birth":"0000000000000001","start":4,"origin":"empty",' +
   '"agreed":["0000000000000001","0000000000000002","0000000000000003"],' +

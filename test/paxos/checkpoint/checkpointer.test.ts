@@ -62,6 +62,7 @@ class Rig {
       groups: 2,
       options: { ...OPTIONS, ...options },
       isSuspended: (group) => this.suspended.has(group),
+      // `chain` is the running checksum of all applied values, which replicas compare to detect divergence.
       group: (group) => ({ applied_through: this.at(group).applied_through, chain: 9, configurations: [] }),
     });
   }
@@ -94,6 +95,7 @@ test('writes a checkpoint once enough instances are applied and first_needed has
   t.is(await rig.checkpointer.run(), 0, 'nine instances are below instances_min');
   await rig.apply(0, 12);
   t.is(await rig.checkpointer.run(), 1);
+  // `own_through` is the last instance that the replica applied itself, rather than received in a checkpoint.
   t.like(rig.store.record(0), { instance: 12, first_needed: 5, first_retained: 5, own_through: 12, chain: 9 });
   t.deepEqual(rig.log.bounds(0), { first: 5, last: 12 });
   await rig.apply(0, 40);

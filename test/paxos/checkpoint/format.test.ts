@@ -18,9 +18,12 @@ import {
 
 const RECORD: CheckpointRecord = {
   instance: 2 ** 40 + 5,
+  // `chain` is the running checksum of all applied values, which replicas compare to detect divergence.
   chain: 0xdeadbeef,
+  // `first_needed` is the oldest log entry that the state machine rereads after a restore.
   first_needed: 2 ** 40 + 1,
   first_retained: 2 ** 33,
+  // `own_through` is the last instance that the replica applied itself, rather than received in a checkpoint.
   own_through: 17,
   first_chunk: 9,
   last_chunk: 10,

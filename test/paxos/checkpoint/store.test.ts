@@ -43,9 +43,12 @@ function stateOf(instance: number, bytes: number): Buffer {
 function checkpoint(instance: number, bytes = 100, changes: Partial<NewCheckpoint> = {}): NewCheckpoint {
   return {
     instance,
+    // `chain` is the running checksum of all applied values, which replicas compare to detect divergence.
     chain: instance * 7,
+    // `first_needed` is the oldest log entry that the state machine rereads after a restore.
     first_needed: instance - 1,
     first_retained: instance - 2,
+    // `own_through` is the last instance that the replica applied itself, rather than received in a checkpoint.
     own_through: instance,
     configurations: encodeConfigurations([INITIAL_CONFIGURATION]),
     state: [stateOf(instance, bytes)],
@@ -228,6 +231,7 @@ async function crashedDisk(power_for: number): Promise<{ disk: VolatileFiles; fi
   await appendValues(log, 12);
   const store = new CheckpointStore(log);
   await store.write(GROUP, checkpoint(5, STATE_BYTES[5]));
+  // `settled` waits for the log's pending writes and background maintenance.
   await log.settled();
   disk.power_until = disk.calls + power_for;
   try {

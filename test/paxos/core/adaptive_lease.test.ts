@@ -123,6 +123,7 @@ test('a grant counts only for the length that was both requested and granted', (
     return Math.round(probe.group.leaseLeft(probe.now_ms));
   };
   const { ballot, sent_at_ms } = late;
+  // `chain` is the running checksum of all applied values, which replicas compare to detect divergence.
   const reply = { type: 'heartbeat_reply', ballot, sent_at_ms, granted: true, instance: 0, chain: 0 } as const;
   t.is(leftAfter(replyTo(early)), 285 - 220);
   t.is(leftAfter({ shortened_to_ms: 300, ...reply }), 285);

@@ -98,6 +98,7 @@ test('a replica without an id may fetch and report its progress, but may not vot
     null,
     'no configuration lists its incarnation yet',
   );
+  // `chain` is the running checksum of all applied values, which replicas compare to detect divergence.
   const reply = { type: 'heartbeat_reply', ballot: NO_BALLOT, sent_at_ms: 1, instance: 0, chain: 0 } as const;
   t.is(resolve(REPLACED, learner, messageOf(NO_ID, 1, { ...reply, granted: false })), NEW_ID);
   t.is(resolve(REPLACED, learner, messageOf(NO_ID, 1, { ...reply, granted: true })), null);

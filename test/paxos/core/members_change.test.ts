@@ -40,6 +40,7 @@ class LeaderWithPeers {
       }
       probe.pass(20);
       for (const { ballot, sent_at_ms } of probe.take('heartbeat')) {
+        // `chain` is the running checksum of all applied values, which replicas compare to detect divergence.
         const { applied_through: instance, chain } = probe.group;
         const reply = { ballot, sent_at_ms, granted: true, instance, chain };
         for (const from of alive) probe.receive(from, { type: 'heartbeat_reply', ...reply });

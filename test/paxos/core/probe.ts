@@ -32,6 +32,7 @@ export const EMPTY: Restored = {
   promised: NO_BALLOT,
   longest_grant_ms: 0,
   chosen_through: 0,
+  // `chain` is the running checksum of all applied values, which replicas compare to detect divergence.
   chain: 0,
   configurations: [configurationOf([1, 2, 3])],
   entries: [],

@@ -16,6 +16,7 @@ export class ScriptNode {
   readonly disk = new Map<string, LogWrite>();
   /** The checkpoint that precedes the first log entry, and the commands that were applied up to that checkpoint. */
   base: { readonly snapshot: Snapshot; readonly applied: readonly string[] } = {
+    // `chain` is the running checksum of all applied values, which replicas compare to detect divergence.
     snapshot: { through: 0, chain: 0, configurations: [configurationOf([1, 2, 3])], retained_from: 1 },
     applied: [],
   };

@@ -6,6 +6,7 @@ import test from 'ava';
 import { acceptAt, ballotOf, configurationOf, EMPTY, Probe } from './probe.js';
 
 const next = ballotOf(1, 3);
+// `chain` is the running checksum of all applied values, which replicas compare to detect divergence.
 const snapshot = { through: 100, chain: 77, configurations: [configurationOf([1, 2, 3])], retained_from: 101 };
 
 test('answers a fetch of trimmed instances with a snapshot', (t) => {

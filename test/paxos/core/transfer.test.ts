@@ -16,6 +16,7 @@ function master(): { probe: Probe; ballot: number; applied: (from: number, insta
   probe.receive(2, { type: 'accepted', ballot: ballotFrom(ballot), instances: [1] });
   probe.grant();
   const applied = (from: number, instance: number): void => {
+    // `chain` is the running checksum of all applied values, which replicas compare to detect divergence.
     const chain = instance === 1 ? probe.group.chain : 0;
     const reply = { ballot: ballotFrom(ballot), sent_at_ms: probe.now_ms, granted: true, instance, chain };
     probe.receive(from, { type: 'heartbeat_reply', ...reply });

@@ -61,6 +61,7 @@ test('rejects empty or oversized checkpoint parts, and checksums wider than 32 b
   t.is(validateMessage(2, part(PART_BYTES)), null);
   for (const bytes of [0, PART_BYTES + 1]) t.is(validateMessage(2, part(bytes)), `a part of ${bytes} bytes`);
   const sizes = { configurations_bytes: 1, state_bytes: 1, retention_bytes: 1 };
+  // `chain` is the running checksum of all applied values, which replicas compare to detect divergence.
   const head = { instance: 5, checksum: 1, chain: 1, first_needed: 3, state_checksum: 1, ...sizes };
   t.is(validateMessage(2, { type: 'snapshot_offer', head }), null);
   for (const field of ['checksum', 'chain', 'state_checksum']) {

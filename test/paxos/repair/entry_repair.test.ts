@@ -111,9 +111,12 @@ test('a suspended group keeps its promise and starts at its checkpoint', async (
   t.like(before.core, { promised: 514, longest_grant_ms: 300, chosen_through: 0, entries: [], retained_from: 1 });
   await checkpoints.write(GROUP, {
     instance: 25,
+    // `chain` is the running checksum of all applied values, which replicas compare to detect divergence.
     chain: 7,
+    // `first_needed` is the oldest log entry that the state machine rereads after a restore.
     first_needed: 24,
     first_retained: 20,
+    // `own_through` is the last instance that the replica applied itself, rather than received in a checkpoint.
     own_through: 25,
     configurations: encodeConfigurations([INITIAL_CONFIGURATION]),
     state: [Buffer.from('state')],

@@ -1,7 +1,7 @@
 /**
  * `Backfill` fetches from peers the log entries that a received checkpoint needs but the local log lacks (the gap). In
- * a checkpoint, `own_through` is the last instance that the replica applied itself; its later entries may hold values
- * that were never chosen.
+ * a checkpoint, `own_through` is the last instance that the replica applied itself, rather than received in that
+ * checkpoint. The replica's own log entries after `own_through` may hold values that were never chosen.
  */
 import test, { type ExecutionContext } from 'ava';
 import { PhxError } from '../../../src/ts/errors.js';
@@ -61,7 +61,9 @@ class Replica {
     await append(log, ...own);
     await new CheckpointStore(log).write(GROUP, {
       instance: 10,
+      // `chain` is the running checksum of all applied values, which replicas compare to detect divergence.
       chain: 0,
+      // `first_needed` is the oldest log entry that the state machine rereads after a restore.
       first_needed: 2,
       first_retained: 2,
       own_through: 3,

@@ -19,6 +19,7 @@ const head = fc
   .record({
     instance: u53.map((instance) => instance + 1),
     checksum: u32,
+    // `chain` is the running checksum of all applied values, which replicas compare to detect divergence.
     chain: u32,
     back: fc.nat(1_000),
     configurations_bytes: size,

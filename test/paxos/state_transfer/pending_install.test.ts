@@ -55,6 +55,7 @@ class Replica {
       log,
       group: GROUP,
       core: this,
+      // `first_needed` is the oldest log entry that the state machine rereads after a restore.
       first_needed: 3,
       instance: CHECKPOINT_INSTANCE,
       monotonic_ms: () => 0,

@@ -84,6 +84,7 @@ class Pair {
         appliedThrough: () => this.applied,
         prepare: async (_group, { instance }) => {
           await this.suspension;
+          // `own_through` is the last instance that the replica applied itself, rather than received in a checkpoint.
           return instance > this.applied ? { own_through: this.applied } : null;
         },
         cancelInstall: () => this.can_cancel,
@@ -132,7 +133,9 @@ class Pair {
   checkpoint(instance: number, bytes = STATE_BYTES): Promise<CheckpointRecord> {
     return this.store.write(GROUP, {
       instance,
+      // `chain` is the running checksum of all applied values, which replicas compare to detect divergence.
       chain: 7,
+      // `first_needed` is the oldest log entry that the state machine rereads after a restore.
       first_needed: instance - 5,
       first_retained: instance - 50,
       own_through: instance,

@@ -68,7 +68,9 @@ function text(bytes: Uint8Array): string {
 function checkpoint(changes: Partial<NewCheckpoint> = {}): NewCheckpoint {
   return {
     instance: 3,
+    // `chain` is the running checksum of all applied values, which replicas compare to detect divergence.
     chain: 0,
+    // `first_needed` is the oldest log entry that the state machine rereads after a restore.
     first_needed: 2,
     first_retained: 2,
     own_through: 3,

@@ -23,6 +23,7 @@ const head = fc
   .record({
     instance: number,
     checksum: number,
+    // `chain` is the running checksum of all applied values, which replicas compare to detect divergence.
     chain: number,
     first_needed: number,
     state_checksum: number,

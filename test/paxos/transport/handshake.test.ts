@@ -9,7 +9,11 @@ import { reportOf } from './sockets.js';
 
 const hello = { cluster: 'test/store/1', from: 2, to: 1, groups: 3, replicas: 3, report: reportOf(2) };
 
-/** The exact JSON of `hello` and of its report on the wire. */
+/**
+ * The exact JSON of `hello` and of its report on the wire. The keys are those of release 0.1.0: `birth` is the
+ * incarnation (a random id of the replica's data), `start` the boot count, `run` the boot id, and `position` a counter
+ * of durable votes. `agreed` lists the initial members that the replica agreed to, and `formed` the final ones.
+ */
 const REPORT_FIELDS =
   '"birth":"0000000000000002","start":1,"run":"0000000000000002","position":0,' +
   '"agreed":null,"formed":null,"member":null';

@@ -99,6 +99,7 @@ test('does not retry an unknown outcome on a store without deduplication', async
   t.deepEqual(storedTexts(), ['a']);
 });
 
+// `settled_below` is a producer's promise never to resend a lower sequence number to the queue.
 test('settled_below stays at the lowest sequence number whose call has not ended', async (t) => {
   const { producer, stores } = await startProducer(t, { timeout_ms: 60_000 });
   const first = await producer.enqueue(item('first'));

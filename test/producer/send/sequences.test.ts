@@ -67,6 +67,7 @@ function countForgotten({ adds }: FakeStore, queue_id = 0): number {
       const runs = request.sequence_runs.map(({ first, items }) => ({ first: Number(first), items }));
       return sequences.take(
         queue_id,
+        // `settled_below` is a producer's promise never to resend a lower sequence number to the queue.
         { producer: 'p', settled_below: Number(request.settled_below), runs },
         1,
         (_, items) => {

@@ -287,6 +287,7 @@ test('refuses requests beyond requests_max as overload', async (t) => {
   const second = await open(t, server);
   first.send(request('store/Get', ''));
   await held.called(1);
+  // `requests_in_work` counts the requests in flight.
   t.is(server.stats().requests_in_work, 1);
   second.send(request('store/Get', ''));
   await assertRefused(t, second, RetCode.PROPOSE_FAST_REJECT);

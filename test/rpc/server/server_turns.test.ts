@@ -49,6 +49,7 @@ test('releases a queued request whose client disconnects', async (t) => {
   flood.close();
   // A graceful close waits for every request that has started.
   await server.close(60_000);
+  // `requests_in_work` counts the requests in flight.
   t.is(server.stats().requests_in_work, 0);
   t.is(server.stats().buffered_bytes, 0);
 });

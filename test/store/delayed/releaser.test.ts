@@ -15,6 +15,7 @@ test('releases the due items of several queues in one instance', async (t) => {
   const log = new MemoryLog(machine, 1, TEST_REPLICAS);
   const items = [{ due_ms: 10, sequence: 0, item: encode('QItem', testItem('a')) }];
   for (const queue_id of QUEUES) {
+    // `settled_below` is a producer's promise never to resend a lower sequence number to the queue.
     await log.propose(0, encodeDelay({ time_ms: 1, queue_id, producer: null, settled_below: 0, items }));
   }
   const before = log.appliedThrough(0);

@@ -60,6 +60,7 @@ test('DELAY and the ADD that appends due items round-trip, and truncated command
     { due_ms: 2 ** 50, sequence: 7, item: Buffer.from('one') },
     { due_ms: 0, sequence: 0, item: Buffer.alloc(0) },
   ];
+  // `settled_below` is a producer's promise never to resend a lower sequence number to the queue.
   const delay = { time_ms: 2 ** 41, queue_id: 1999, producer: '0123456789abcdef', settled_below: 3, items };
   const bytes = Buffer.concat(encodeDelay(delay));
   t.deepEqual(decodeCommand(bytes), { kind: CommandKind.delay, ...delay });
@@ -96,6 +97,7 @@ test('appends a delayed item once even if its release is proposed repeatedly', (
   t.like(apply(encodeRelease(2, [1, 2], addBody(3, [first, second])))[0], { items: 1 });
   t.like(apply(encodeRelease(2, [1, 2], addBody(3, [first, second])))[0], { items: 0 });
   t.deepEqual([machine.lastCursor(1), machine.features(1).delayed.count], [2, 0]);
+  // The queue's `ledger` holds the count and digest of its appended items, for reconciliation.
   t.is(machine.ensureQueue(3).ledger.appended.items, 2);
 });
 

@@ -35,6 +35,7 @@ class Fixture {
   acknowledge(queue_id: number, prev: number): void {
     const cursor = this.cursors.get(`${queue_id}:1`) ?? { prev: 0, replicated_prev: 0 };
     this.cursors.set(`${queue_id}:1`, { ...cursor, prev });
+    // Schedule the replication of the new cursor.
     this.sync.mark(0, queue_id, 1);
   }
 

@@ -42,6 +42,7 @@ test('computes the digest of a reply with small and large items', (t) => {
   const sizes = [70_000, 10, 200_000, 65_536];
   const stored = sizes.map((size, i) => ({ cursor: i + 1, bytes: encode('QItem', testItem('x'.repeat(size))) }));
   const { window, values } = windowOf(stored);
+  // `WalkedItems` holds the cursors and checksums of the items that a Get has scanned.
   const [walked, digest, expected] = [new WalkedItems(), new RunningDigest(), new RunningDigest()];
   walkFrame(window, values, frameItems(window, values), walked);
   t.is(walked.takeInto(digest, Number.POSITIVE_INFINITY), sizes.length);

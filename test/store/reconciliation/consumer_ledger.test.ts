@@ -27,6 +27,7 @@ class Queue implements AppendDigests {
 
   walk(start: number, items: number, fault: (items: Item[]) => Item[] = (same) => same): Walk {
     const cursors = this.cursors.filter((cursor) => cursor > Math.max(start, this.known_from)).slice(0, items);
+    // `WalkedItems` holds the cursors and checksums of the items that a Get has scanned.
     const walked = new WalkedItems();
     for (const { cursor, checksum } of fault(cursors.map((each) => ({ cursor: each, checksum: checksumOf(each) })))) {
       walked.push(cursor, checksum, cursor % 2 === 0);

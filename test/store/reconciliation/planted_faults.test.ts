@@ -145,6 +145,8 @@ test.serial('without a fault, the append and delivery digests match on all repli
     const [group] = report.queue?.consumer_groups ?? [];
     t.is(report.queue?.items, 100);
     t.is(group?.digest, report.queue?.digest);
+    // `tallies` are the consumer group's counters. `passed_over` counts the items that were filtered out, not
+    // delivered.
     t.like(group?.tallies, { delivered: 100, passed_over: 0 });
   }
   const { code, lines } = await tool(setup);

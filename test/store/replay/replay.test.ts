@@ -158,6 +158,7 @@ fullTest('reports skipped items when a replica with less history takes over duri
   await caller.add(QUEUE, ['g']);
   await cluster.until('the replica that retains all items leads', async () => {
     if ((await tool(setup, { cursor: 1 })).some((line) => line.endsWith('rewound from cursor 6 to 1'))) return true;
+    // `handOver(1)` transfers the leadership of every Paxos group to replica 1.
     await caller.handOver(1);
     return false;
   });

@@ -106,6 +106,8 @@ test('a follower deletes and counts the items that the master has expired', asyn
   await master.pass(HOLD_S);
   const follower = await master.successor();
   const never_consumed = [{ queue_id: QUEUE, consumer_group: 2 }];
+  // `trimmed_items` counts all deleted items. `dropped_items` counts those among them that expired unacknowledged,
+  // because a consumer group never polled.
   t.like(retain(follower.context()), { trimmed_items: 8, dropped_items: 8, never_consumed });
 });
 
@@ -187,6 +189,7 @@ test('in a cluster, every replica keeps the items of a stuck consumer and delete
     const dropped = [0, 1, 2].map((replica) => cluster.metric(replica, 'phxqueue_store_dropped_unconsumed_items'));
     return Math.min(...(await Promise.all(dropped))) > 0;
   });
+  // `handOver` asks every master to transfer its leadership to another replica.
   await caller.handOver();
   t.deepEqual((await caller.getAll(0)).items, [[1n, 'in flight']]);
 });

@@ -1,6 +1,9 @@
 /**
  * Tests which items a store deletes. Unacknowledged items are always kept. Acknowledged items are kept as history, for
  * replays, within limits on Paxos instances, age and bytes.
+ *
+ * In the result of a retention run, `trimmed_items` counts all deleted items. `dropped_items` counts those among them
+ * that expired unacknowledged, because a consumer group never polled.
  */
 import test from 'ava';
 import { NO_HISTORY, type RetentionLimits, retain } from '../../../src/ts/store/retention/retention.js';
@@ -94,16 +97,20 @@ test('keeps the items of a queue without consumer groups, and reports the queue'
   t.like(store.retain(NO_HISTORY, []), { first: 1, unclaimed_queues: [QUEUE] });
 });
 
+// A `Timeline` samples the appends of a Paxos group, so that retention can convert an age or size limit to the first
+// instance to keep. Sampling may make that instance too early, but never too late.
 test('a timeline stays small and accurate over many appends', (t) => {
   const timeline = new Timeline();
+  // Instance i is appended at second i and has 100 bytes.
   for (let i = 1; i <= 50_000; i += 1) timeline.note(i, i * 1_000, 100);
   t.true(timeline.samples <= 8_192);
   for (const seconds of [5_000, 30_000, 49_000]) {
     const first = timeline.firstAfter(seconds * 1_000);
-    t.true(first <= seconds + 1, 'the range includes every newer item');
-    t.true(first > seconds - 0.03 * 50_000, 'the range includes older items for at most 3% of the span');
+    t.true(first <= seconds + 1, 'every item newer than the given time is kept');
+    t.true(first > seconds - 0.03 * 50_000, 'the older items that are also kept are under 3% of all 50,000');
   }
   t.is(timeline.firstAfter(0), 0);
+  // `firstOfNewest(n)` is the instance at which the newest n bytes begin, or 0 if there are fewer bytes in all.
   t.is(timeline.firstOfNewest(50_000 * 100 + 1), 0);
   const first = timeline.firstOfNewest(10_000 * 100);
   t.true(first <= 40_001 && first > 39_960);

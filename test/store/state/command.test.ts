@@ -43,6 +43,8 @@ test('CURSORS with delivery digests, AUDIT and REPLAY round-trip, and truncated 
     unaccounted: 7,
     mismatches: 2 ** 40,
   };
+  // A mark holds the digest (`items`, `a`, `b`) and the counters of the items delivered up to `cursor`. `epoch` numbers
+  // the restarts of that digest, such as after a replay.
   const mark = { epoch: 3, cursor: 2 ** 52, items: 2 ** 51, a: -1, b: 2 ** 31 - 1, counters };
   const updates = [{ queue_id: 7, consumer_group: 64, prev: 2 ** 52, mark }];
   const marked = Buffer.concat(encodeCursors(updates));

@@ -56,6 +56,7 @@ type Step =
       readonly producer: bigint;
       readonly first: number;
       readonly items: number;
+      // `settled_below` is a producer's promise never to resend a lower sequence number to the queue.
       readonly settled_below: number;
     }
   | { readonly type: 'replay'; readonly queue: number; readonly identity: string; readonly share: number }
@@ -148,6 +149,8 @@ function encodedStep(step: Step, items: number): Uint8Array[] {
       return encodeAudit(0, []);
     case 'replay': {
       const target = Math.floor(step.share * items);
+      // A replay restarts the digest of the delivered items. `point` is the digest from which it restarts, and `epoch`
+      // numbers these restarts.
       const point = { items: target, a: 5, b: -5 };
       const entry = { queue_id: step.queue, consumer_group: 1, target, through: items, epoch: 2 + (items % 3), point };
       return encodeReplay(step.identity, [entry]);
@@ -290,6 +293,7 @@ test('a state machine restored from a checkpoint equals one that applied every c
       if (whole.machine.features(GROUP).delayed.count > 0) with_delayed += 1;
       const { first } = decodeRetention(retentionOf(whole.machine));
       if (first !== null && first.cursor > 1) partly_trimmed += 1;
+      // The section `left_out` lists the duplicates, which are in the log but were not appended to a queue.
       if (sectionsOf(retentionOf(whole.machine)).has('left_out')) with_duplicates += 1;
       const second = restored(whole);
       t.deepEqual(observe(second.machine), observe(whole.machine));

@@ -84,15 +84,15 @@ function marksAfterRemoval(files: LogFiles): LogFiles {
 }
 
 function spareTakenWithoutSync(files: LogFiles): LogFiles {
-  let taken = false;
+  let spare_renamed = false;
   return withOverrides(files, {
     rename: async (from, to, rename) => {
       await rename();
-      taken = from.endsWith('.seg.new') && to.endsWith('.seg');
+      spare_renamed = from.endsWith('.seg.new') && to.endsWith('.seg');
     },
     syncFolder: (syncFolder) => {
-      const skip = taken;
-      taken = false;
+      const skip = spare_renamed;
+      spare_renamed = false;
       return skip ? noop() : syncFolder();
     },
   });

@@ -146,6 +146,7 @@ async function checkImage(disk: SimDisk, point: CrashPoint, settings: HarnessOpt
 async function useOnce(harness: Harness): Promise<void> {
   await openUndamaged(harness);
   await harness.append(entrySpec(POST_CRASH_GROUP, harness.history.next, 700), stateSpec(POST_CRASH_GROUP, 0));
+  // `settled` waits for the log's pending writes and background maintenance.
   await harness.log.settled();
 }
 

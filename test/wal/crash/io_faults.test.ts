@@ -68,6 +68,7 @@ async function work(harness: Harness, seen: { low_on_space: boolean }): Promise<
       // The first round truncates more segments at once than are kept for reuse, so that some are deleted.
       if (base === 0 ? number === 11 : number % 4 === 0) harness.truncate(1, instance - 1);
       if (number % 5 === 0) harness.passTime();
+      // `settled` waits for the log's pending writes and background maintenance.
       await harness.log.settled();
       if (harness.log.low_on_space) {
         seen.low_on_space = true;

@@ -87,20 +87,20 @@ const CHUNKS = 1000;
 async function snapshot(harness: Harness): Promise<void> {
   await harness.open();
   let instance = 0;
-  for (let taken = 1; taken <= 3; taken++) {
+  for (let checkpoint = 1; checkpoint <= 3; checkpoint++) {
     const appended: Promise<void>[] = [];
     for (let number = 0; number < 4; number++)
       appended.push(harness.append(entrySpec(1, ++instance, 400), stateSpec(1, 0)));
     const through = instance;
-    const chunks = [0, 1, 2].map((chunk) => harness.append(entrySpec(CHUNKS, 100 * taken + chunk, 1300)));
+    const chunks = [0, 1, 2].map((chunk) => harness.append(entrySpec(CHUNKS, 100 * checkpoint + chunk, 1300)));
     // Appends continue during the checkpoint.
     appended.push(harness.append(entrySpec(1, ++instance, 200)));
     await Promise.all(chunks);
     await harness.append(stateSpec(1, 5, 100));
-    harness.truncate(CHUNKS, 100 * taken);
+    harness.truncate(CHUNKS, 100 * checkpoint);
     harness.truncate(1, through);
     await Promise.all(appended);
-    if (taken === 2) harness.passTime();
+    if (checkpoint === 2) harness.passTime();
   }
   await harness.log.settled();
   await harness.close();

@@ -44,6 +44,7 @@ async function write(log: LogEngine): Promise<void> {
   await append(log, entry(2, 5, 'x'.repeat(3333)));
   await append(log, entry(1, 1, 'the first entry, again'), entry(1, 3, 'seven b'));
   await append(log, entry(2, 6, 'y'.repeat(500)));
+  // `settled` waits for the log's pending writes and background maintenance.
   await log.settled();
   await log.close();
 }

@@ -33,6 +33,7 @@ async function closedLog(t: ExecutionContext, engine: EngineName, segment_bytes:
   for (let instance = 1; instance <= 4; instance++) {
     await append(log, entry(1, instance, Buffer.alloc(1500, instance)), state(1, 0, String(instance)));
   }
+  // `settled` waits for the log's pending writes and background maintenance.
   await log.settled();
   await log.close();
   return filesOf(folder);

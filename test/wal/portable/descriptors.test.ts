@@ -36,6 +36,7 @@ async function fill(log: LogEngine, first: number, last: number): Promise<void> 
   for (let instance = first; instance <= last; instance++) {
     await append(log, entry(1, instance, Buffer.alloc(1200, instance)));
   }
+  // `settled` waits for the log's pending writes and background maintenance.
   await log.settled();
 }
 
