@@ -38,7 +38,7 @@ await runSubject(
 
 interface Load {
   readonly name: string;
-  /** 0 for an open loop. */
+  /** Items in flight; 0 for an open loop, which sends at a fixed rate. */
   readonly concurrency: number;
   readonly payload_bytes: number;
   /** Items per request. */
@@ -65,7 +65,7 @@ function loadsOf(options: Options, payload_bytes: number): Load[] {
     ...options.numbers('concurrency').map((callers) => {
       return { name: 'single', concurrency: callers, payload_bytes, items: 1, connections: callers };
     }),
-    // One request carries the whole window, and the next request waits for its reply.
+    // A window is a number of items in flight. One request carries them all, and the next request waits for its reply.
     ...options.numbers('window').map((items) => {
       return { name: 'window', concurrency: items, payload_bytes, items, connections: 1 };
     }),
@@ -98,7 +98,10 @@ function measureLoad(options: Options, { concurrency, payload_bytes, items, conn
   });
 }
 
-/** Starts the three servers, and calls `use` with the port of the leader. */
+/**
+ * Starts the three servers, and calls `use` with the port of the leader. If `grows`, the servers append to their files
+ * instead of overwriting preallocated blocks.
+ */
 function withServers<T>(
   request_bytes: number,
   grows: boolean,

@@ -22,8 +22,8 @@ import { UsageWatch } from './common/usage.js';
 
 const ITEMS_PER_ADD_MAX = 1_000;
 /** Two consumer groups read the same backlog: the first through the consumer, the second with raw Gets. */
-const CONSUMED = 1;
-const FETCHED = 2;
+const HANDLER_GROUP = 1;
+const RAW_GET_GROUP = 2;
 
 interface Work {
   readonly cluster: LocalCluster;
@@ -62,8 +62,8 @@ async function measure(options: Options): Promise<Row[]> {
         groups: options.number('groups'),
         watched: options.flag('turns'),
         consumers: 1,
-        consumer_groups: [CONSUMED, FETCHED],
-        topic: { consumer_ignore_consumer_group_ids: [FETCHED], batch_limit: options.number('batch') },
+        consumer_groups: [HANDLER_GROUP, RAW_GET_GROUP],
+        topic: { consumer_ignore_consumer_group_ids: [RAW_GET_GROUP], batch_limit: options.number('batch') },
       };
       await withProfiledCluster(options.flag('profile'), shape, async (cluster, count) => {
         const queues = new Queues(cluster, { queues: options.number('queues'), payload_bytes });
@@ -76,7 +76,7 @@ async function measure(options: Options): Promise<Row[]> {
           progress(`dequeue: ${engine}, ${payload_bytes} B, raw Gets`);
           rows.push(await fetchAll(work, options.number('batch')));
           progress(`dequeue: ${engine}, ${payload_bytes} B, through the consumer`);
-          rows.push(options.flag('profile') ? await consumeHere(work) : await consumeInWorkers(work));
+          rows.push(options.flag('profile') ? await consumeInThisProcess(work) : await consumeInWorkers(work));
         } finally {
           await queues.close();
         }
@@ -92,7 +92,7 @@ async function warmUp({ queues, count }: Work, limit: number, seconds: number): 
   const read = async (queue: number): Promise<void> => {
     let at = START_POSITION;
     while (performance.now() < until_ms) {
-      const response = await queues.get(queue, FETCHED, limit, at);
+      const response = await queues.get(queue, RAW_GET_GROUP, limit, at);
       if (response === null) continue;
       count.items += response.items.length;
       at = response.items.length === 0 ? START_POSITION : { prev: WIRE_CURSOR_NONE, next: response.next_cursor_id };
@@ -110,7 +110,7 @@ async function fetchAll({ cluster, queues, count, engine, payload_bytes }: Work,
     let at = START_POSITION;
     for (let got = 0; ; ) {
       const began_ms = performance.now();
-      const response = await queues.get(queue, FETCHED, limit, at);
+      const response = await queues.get(queue, RAW_GET_GROUP, limit, at);
       if (response === null) {
         failed += 1;
         continue;
@@ -164,7 +164,7 @@ async function handlerCounts(folder: string): Promise<HandlerCounts[]> {
   return Promise.all(files.map(async (file) => JSON.parse(await readFile(join(folder, file), 'utf8'))));
 }
 
-async function consumeHere({ cluster, queues, count, engine, payload_bytes }: Work): Promise<Row> {
+async function consumeInThisProcess({ cluster, queues, count, engine, payload_bytes }: Work): Promise<Row> {
   let handled = 0;
   const all = queues.added;
   let onAll: () => void = () => undefined;

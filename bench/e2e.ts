@@ -1,7 +1,7 @@
 /**
  * `npm run bench -- e2e`: the latency from enqueue to handler. Three replicas run as processes; producer and consumer
  * run in this process. Case `window` is a closed loop, `500/s` an open loop at that rate, and `load 0.5` an open loop
- * at that share of the best window's rate.
+ * at that share of the highest rate that a `window` case reached.
  */
 import type { LocalCluster } from '../harness/local_cluster.js';
 import { type CallStats, type MeasuredCalls, measureClosedLoop, measureOpenLoop } from './common/calls.js';
@@ -64,7 +64,7 @@ async function measureSize(
 ): Promise<Omit<Row, 'subject' | 'engine' | 'payload_bytes'>[]> {
   const items = options.number('batch');
   const pipeline = await Pipeline.open(cluster, payload_bytes);
-  const passAt = async (name: string, concurrency: number, load: Load) => {
+  const measureCase = async (name: string, concurrency: number, load: Load) => {
     progress(`e2e: ${engine}, ${payload_bytes} B, ${name}`);
     let acknowledged = new LatencyHistogram();
     const metrics = await load({
@@ -88,10 +88,10 @@ async function measureSize(
   };
   try {
     const seconds = options.number('warm-up');
-    await passAt('warm-up', 0, (calls) => measureClosedLoop({ ...calls, callers: WARM_UP_CALLERS, seconds }));
+    await measureCase('warm-up', 0, (calls) => measureClosedLoop({ ...calls, callers: WARM_UP_CALLERS, seconds }));
     const rows = [];
     for (const callers of options.numbers('window').filter((window) => window > 0)) {
-      rows.push(await passAt('window', callers, (calls) => measureClosedLoop({ ...calls, callers })));
+      rows.push(await measureCase('window', callers, (calls) => measureClosedLoop({ ...calls, callers })));
     }
     const most_per_s = Math.max(0, ...rows.map(({ items_per_s }) => items_per_s));
     const load = options.number('load');
@@ -100,7 +100,7 @@ async function measureSize(
       { name: `load ${load}`, items_per_s: load * most_per_s },
     ];
     for (const { name, items_per_s } of rates.filter((rate) => rate.items_per_s > 0)) {
-      rows.push(await passAt(name, 0, (calls) => measureOpenLoop({ ...calls, calls_per_s: items_per_s / items })));
+      rows.push(await measureCase(name, 0, (calls) => measureOpenLoop({ ...calls, calls_per_s: items_per_s / items })));
     }
     return rows;
   } finally {

@@ -20,7 +20,7 @@ import { watchedStores } from './common/servers.js';
 /** The load during the warm-up. */
 const WARM_UP = { callers: 100, payload_bytes: 100 };
 
-/** With large items, a full window exceeds the producer's default limit. */
+/** With large items, the enqueues in flight would exceed the producer's default `pending_bytes_max`. */
 const PENDING_BYTES_MAX = 1024 * 1024 * 1024;
 
 interface Work {
@@ -74,8 +74,8 @@ async function warmUp(options: Options, work: Work): Promise<void> {
   const ways = [false, true];
   const seconds = options.number('warm-up') / ways.length;
   progress(`enqueue: ${work.engine}, warm-up`);
-  for (const in_window of ways) {
-    await enqueueAt(options, work, in_window, (calls) => measureClosedLoop({ ...calls, callers, seconds }));
+  for (const uses_producer of ways) {
+    await enqueueAt(options, work, uses_producer, (calls) => measureClosedLoop({ ...calls, callers, seconds }));
   }
 }
 
@@ -110,12 +110,12 @@ async function measureSize(options: Options, work: Work): Promise<Row[]> {
 async function enqueueAt(
   options: Options,
   work: Work,
-  in_window: boolean,
+  uses_producer: boolean,
   measureCalls: (calls: MeasuredCalls) => Promise<CallStats>,
 ): Promise<CallStats> {
   const { cluster, payload_bytes } = work;
   const items = options.number('batch');
-  const client = in_window ? await producerOf(options, work, items) : adderOf(options, work, items);
+  const client = uses_producer ? await producerOf(options, work, items) : rawAddClientOf(options, work, items);
   try {
     return await measureCalls({
       seconds: options.number('seconds'),
@@ -135,7 +135,7 @@ interface Client {
   readonly close: () => Promise<void>;
 }
 
-function adderOf(options: Options, { cluster, count, payload_bytes }: Work, items: number): Client {
+function rawAddClientOf(options: Options, { cluster, count, payload_bytes }: Work, items: number): Client {
   const queues = options.number('queues');
   const callers = new BareCallers(cluster, (caller) => ({ queue_id: caller % queues, items, payload_bytes }));
   const enqueue = async (caller: number): Promise<boolean> => {

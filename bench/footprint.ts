@@ -1,7 +1,7 @@
 /**
  * `npm run bench -- footprint`: the memory use and write amplification of a store. Raw Adds alternate with raw Gets.
- * Case `memory` adds 100-byte items and leaves some unread. Case `written` measures once the log is reusing its
- * segments.
+ * Case `memory` adds 100-byte items and leaves some unread. Case `written` measures the bytes written, once the log
+ * is reusing its segments.
  */
 import { setTimeout } from 'node:timers/promises';
 import type { LocalCluster } from '../harness/local_cluster.js';
@@ -19,14 +19,18 @@ const ITEMS_PER_GET = 1_000;
 /** The most payload bytes and items of one Add. */
 const ADD_BYTES = 100 * 1024;
 const ITEMS_PER_ADD_MAX = 1_000;
-const TURNS = 20;
+/** The items are added in this many rounds, each followed by reads. */
+const ROUNDS = 20;
 /** Memory counts as settled after this long without a drop. Stores release free memory every ten seconds. */
 const SETTLED_AFTER_S = 12;
-const SETTLES_S_MAX = 60;
+const SETTLE_WAIT_S_MAX = 60;
 const MIB = 1024 * 1024;
 /** The item size of the `memory` case. Payloads stay in the log, so only their index entries take memory. */
 const MEMORY_PAYLOAD_BYTES = 100;
-/** Written once as a warm-up and once measured. It is several times what the log retains with `SHORT_HISTORY`. */
+/**
+ * The payload that case `written` adds twice: as a warm-up, and then measured. It is several times what the log retains
+ * with `SHORT_HISTORY`.
+ */
 const WRITTEN_BYTES = 256 * 1024 * 1024;
 /** Retains no acknowledged items and checkpoints every second, so that the log soon reuses its segments. */
 const SHORT_HISTORY = { store_paxos_hold_log_count: 0, store_make_cp_interval_s: 1 };
@@ -67,7 +71,7 @@ interface Amounts {
   readonly unread: number;
   readonly topic: Readonly<Record<string, number>>;
   /** Whether to also report the stores' memory after the load has ended. */
-  readonly settles: boolean;
+  readonly reports_idle_memory: boolean;
 }
 
 async function measureMemory(options: Options, engine: Engine): Promise<Row> {
@@ -79,7 +83,7 @@ async function measureMemory(options: Options, engine: Engine): Promise<Row> {
     items,
     unread,
     topic: {},
-    settles: true,
+    reports_idle_memory: true,
   });
 }
 
@@ -92,7 +96,7 @@ async function measureWritten(options: Options, engine: Engine, payload_bytes: n
     items,
     unread: 0,
     topic: SHORT_HISTORY,
-    settles: false,
+    reports_idle_memory: false,
   });
 }
 
@@ -100,7 +104,7 @@ async function measureAmounts(
   options: Options,
   engine: Engine,
   name: string,
-  { payload_bytes, warm_up_items, items, unread, topic, settles }: Amounts,
+  { payload_bytes, warm_up_items, items, unread, topic, reports_idle_memory }: Amounts,
 ): Promise<Row> {
   const queues_count = options.number('queues');
   const shape = { engine, queues: queues_count, groups: options.number('groups'), topic };
@@ -109,26 +113,26 @@ async function measureAmounts(
     const readers = Array.from({ length: queues_count }, (_, queue) => {
       return new Reader(queues, queue, CONSUMER_GROUP, ITEMS_PER_GET);
     });
-    const turns = async (added: number, left: number): Promise<void> => {
-      for (let turn = 0; turn < TURNS; turn += 1) {
-        await queues.add(added / TURNS, itemsPerAdd(payload_bytes));
+    const addAndRead = async (added: number, left: number): Promise<void> => {
+      for (let round = 0; round < ROUNDS; round += 1) {
+        await queues.add(added / ROUNDS, itemsPerAdd(payload_bytes));
         await Promise.all(
           readers.map((reader, queue) => readUntil(reader, queues.addedTo(queue) - left / queues_count)),
         );
       }
     };
     try {
-      if (warm_up_items > 0) await turns(warm_up_items, unread);
+      if (warm_up_items > 0) await addAndRead(warm_up_items, unread);
       const before = queues.added;
       const watch = await UsageWatch.start(watchedStores(cluster));
       const began_ms = performance.now();
-      await turns(items, unread);
+      await addAndRead(items, unread);
       const elapsed_s = (performance.now() - began_ms) / 1_000;
       const added = queues.added - before;
       const cost = await watch.cost(added, payload_bytes);
       const about = { subject: 'footprint', engine, case: name, payload_bytes, concurrency: queues_count };
       const row = { ...about, items_per_s: added / elapsed_s, ...NO_LATENCIES, ...cost, failed: 0 };
-      return settles ? { ...row, details: { settled_rss_mib: await settledRssMib(cluster) } } : row;
+      return reports_idle_memory ? { ...row, details: { settled_rss_mib: await settledRssMib(cluster) } } : row;
     } finally {
       await queues.close();
     }
@@ -138,7 +142,7 @@ async function measureAmounts(
 /** Waits until the resident memory of the largest store stops falling, and returns it. */
 async function settledRssMib(cluster: LocalCluster): Promise<number> {
   let least_mib = Number.POSITIVE_INFINITY;
-  for (let [elapsed_s, since_s] = [0, 0]; elapsed_s < SETTLES_S_MAX && since_s < SETTLED_AFTER_S; elapsed_s += 1) {
+  for (let [elapsed_s, since_s] = [0, 0]; elapsed_s < SETTLE_WAIT_S_MAX && since_s < SETTLED_AFTER_S; elapsed_s += 1) {
     const usages = await Promise.all(cluster.stores.map(({ pid }) => usageOf(pid)));
     const most_mib = Math.max(...usages.map((usage) => usage?.rss_bytes ?? 0)) / MIB;
     since_s = most_mib < least_mib - 1 ? 0 : since_s + 1;

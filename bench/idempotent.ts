@@ -82,7 +82,7 @@ async function main(): Promise<void> {
     }
     return result;
   });
-  printTable(['', 'items/s', 'CPU of the stores, µs an item', 'CPU of the producer'], rows);
+  printTable(['', 'items/s', 'CPU of the stores, µs per item', 'CPU of the producer'], rows);
 }
 
 if (values.help) console.log(USAGE);

@@ -11,7 +11,7 @@ import { NO_COST, NO_LATENCIES, type Row } from './common/row.js';
 import { consumerOf, withCluster } from './common/servers.js';
 import { usageOf } from './common/usage.js';
 
-/** After this time, every Paxos group is at its preferred leader, and the consumer treats its queues as idle. */
+/** After this time, each Paxos group is led by its preferred replica, and the consumer treats its queues as idle. */
 const SETTLE_MS = 120_000;
 const MIB = 1024 * 1024;
 

@@ -16,7 +16,7 @@ import { runSubject } from './common/report.js';
 import type { Row } from './common/row.js';
 import { watchedLocks, withCluster } from './common/servers.js';
 import type { WatchedServer } from './common/usage.js';
-import { FILLERS, fillWithKeys } from './lock/keys.js';
+import { FILL_CONCURRENCY, fillWithKeys } from './lock/keys.js';
 
 const LEASE_MS = 60_000n;
 const TIMEOUT_MS = 30_000;
@@ -45,7 +45,7 @@ async function measure(options: Options): Promise<Row[]> {
   const [groups, keys] = [options.number('groups'), options.number('keys')];
   for (const engine of options.engines) {
     await withCluster({ engine, stores: 1, locks: 3, groups }, async (cluster) => {
-      const rpc = new RpcClient({ socket_timeout_ms: TIMEOUT_MS, connections_max: FILLERS });
+      const rpc = new RpcClient({ socket_timeout_ms: TIMEOUT_MS, connections_max: FILL_CONCURRENCY });
       const addrs = cluster.locks.map((_, lock) => cluster.lockAddress(lock));
       const calls = new LockCalls(new MasterClient(rpc), { topic_id: TOPIC_ID, lock_id: 1, addrs });
       try {
@@ -82,7 +82,7 @@ async function measureClients(engine: Engine, calls: LockCalls, load: Load): Pro
   const { label, clients, seconds, servers } = load;
   const versions = new Map<number, bigint>();
   const held = (client: number): string => `held ${label} ${client}`;
-  /** Resolves to the new version, 0 if it was refused. */
+  /** Acquires or renews a lock. Resolves to its new version, or to 0 if the server refused. */
   const put = async (lock_key: string, version: bigint): Promise<bigint> => {
     const lock = { lock_key, client_id: 'bench', version, lease_time_ms: LEASE_MS };
     const written = await calls.acquireLock(lock, LIMITS);

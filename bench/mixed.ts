@@ -36,8 +36,14 @@ async function measure(options: Options): Promise<Row[]> {
   for (const engine of options.engines) {
     for (const payload_bytes of options.numbers('size')) {
       for (const callers of options.numbers('window')) {
-        const one = await passAll(options, { engine, payload_bytes, callers, groups: 1 });
-        const several = await passAll(options, { engine, payload_bytes, callers, groups: options.number('groups') });
+        const one = await measureCase(options, { engine, payload_bytes, callers, groups: 1 });
+        const several = await measureCase(options, {
+          engine,
+          payload_bytes,
+          callers,
+          groups: options.number('groups'),
+        });
+        // The throughput with several Paxos groups, as a share of the throughput with one.
         const of_one_group = (several.items_per_s ?? 0) / (one.items_per_s ?? 0);
         rows.push(one, { ...several, details: { of_one_group } });
       }
@@ -53,7 +59,7 @@ interface Load {
   readonly groups: number;
 }
 
-async function passAll(options: Options, { engine, payload_bytes, callers, groups }: Load): Promise<Row> {
+async function measureCase(options: Options, { engine, payload_bytes, callers, groups }: Load): Promise<Row> {
   const name = groups === 1 ? '1 group' : `${groups} groups`;
   progress(`mixed: ${engine}, ${payload_bytes} B, ${name}`);
   const [items, queues] = [options.number('batch'), options.number('queues')];

@@ -23,7 +23,10 @@ const MIB = 1024 * 1024;
 const MINUTES_MIN = 30;
 const MINUTE_MS = 60_000;
 const SAMPLES_PER_MINUTE = 60;
-/** The peak rate is averaged over this many intervals, because a shared machine cannot sustain its best seconds. */
+/**
+ * The peak rate is averaged over this many intervals, because a shared machine cannot sustain the rate of its fastest
+ * few seconds.
+ */
 const PEAK_MINUTES = 3;
 
 await runSubject(
@@ -127,6 +130,7 @@ async function sampleUntil(cluster: LocalCluster, until_ms: number): Promise<Omi
   const yardsticks_us: number[] = [];
   do {
     await delay(pause_ms);
+    // Time a fixed CPU workload, which shows whether the machine itself has slowed down.
     yardsticks_us.push(timeYardstick());
     for (const [store, { pid }] of cluster.stores.entries()) {
       const [usage, files, disk_bytes] = await Promise.all([

@@ -99,7 +99,7 @@ async function run(
 ): Promise<Omit<Row, 'subject' | 'engine' | 'case'>> {
   const seconds = options.number('seconds');
   const concurrency = options.number('concurrency');
-  // Idle time, in which the groups move to their preferred masters. These moves are not counted.
+  // Idle time, in which leadership moves to each group's preferred replica. These master changes are not counted.
   await delay(1_000 * options.number('warm-up'));
   const load = await KeyedLoad.open(sdk, cluster);
   return withCleanup(

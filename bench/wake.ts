@@ -16,7 +16,7 @@ import { withCluster } from './common/servers.js';
 const PAUSE_MS = 100;
 /** After this time, the consumer treats its queues as idle, and polls many of them in one request. */
 const IDLE_AFTER_MS = 6_000;
-/** The callers of the warm-up, and the items of each. In production, even idle queues are on warm servers. */
+/** The warm-up's callers, and the items that each sends. In production, even idle queues are on warm servers. */
 const WARM_UP = { callers: 100, items: 200 };
 const BLOCK = Buffer.alloc(4096, 'w');
 
@@ -83,7 +83,7 @@ async function warmUp(pipeline: Pipeline): Promise<void> {
   await delay(IDLE_AFTER_MS);
 }
 
-/** Times a raw write and sync. One is taken before each item, to reveal disk stalls. */
+/** Times a raw write and sync. It runs before each item, to reveal disk stalls. */
 async function sync(disk: FileHandle): Promise<number> {
   const began_ms = performance.now();
   await disk.write(BLOCK, 0, BLOCK.length, 0);

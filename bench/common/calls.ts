@@ -8,7 +8,7 @@ import { LatencyHistogram } from './latencies.js';
 import type { Cost, Latencies } from './row.js';
 import { UsageWatch, type WatchedServer } from './usage.js';
 
-/** An unmeasured warm-up precedes each measurement. It lasts this share of it, and at least `WARM_UP_MIN_MS`. */
+/** The unmeasured warm-up lasts this share of the measurement that follows it, and at least `WARM_UP_MIN_MS`. */
 const WARM_UP_SHARE = 0.2;
 const WARM_UP_MIN_MS = 300;
 /** The normal lateness of a timer, which does not count as latency. */
@@ -48,7 +48,7 @@ export function measureClosedLoop(options: MeasuredCalls & { readonly callers: n
 
 /** Measures an open loop. Latency counts from when a call was due, even if this process started it late. */
 export function measureOpenLoop(options: MeasuredCalls & { readonly calls_per_s: number }): Promise<CallStats> {
-  return measured(options, (call, signal) => begin(options.calls_per_s, signal, call));
+  return measured(options, (call, signal) => startAtRate(options.calls_per_s, signal, call));
 }
 
 /** Starts calls at a rate until `signal` fires or a call rejects. Settles when all started calls have ended. */
@@ -58,7 +58,7 @@ export async function paced(
   call: (number: number, due_ms: number) => Promise<unknown>,
 ): Promise<void> {
   const failed = new AbortController();
-  await begin(calls_per_s, AbortSignal.any([signal, failed.signal]), (number, due_ms, onEnd) => {
+  await startAtRate(calls_per_s, AbortSignal.any([signal, failed.signal]), (number, due_ms, onEnd) => {
     call(number, due_ms)
       .catch((error: unknown) => failed.abort(error))
       .then(onEnd);
@@ -70,7 +70,7 @@ export async function paced(
  * Like `paced`, for calls that report their end through a callback. It only counts the calls in flight: a Set of
  * thousands would keep ended calls alive, and V8's minor collections would have to copy them.
  */
-async function begin(calls_per_s: number, signal: AbortSignal, call: Call): Promise<void> {
+async function startAtRate(calls_per_s: number, signal: AbortSignal, call: Call): Promise<void> {
   const from_ms = performance.now();
   let running = 0;
   let onLastEnd = (): void => undefined;
@@ -102,13 +102,13 @@ async function measured(
 ): Promise<CallStats> {
   const times = new LatencyHistogram();
   let failed = 0;
-  let counts = false;
+  let is_measuring = false;
   const end = new AbortController();
   const errors: unknown[] = [];
   const running = load((caller, began_ms, onEnd) => {
     const onAnswer = (done: boolean): void => {
       if (done) {
-        if (counts) times.record(performance.now() - began_ms);
+        if (is_measuring) times.record(performance.now() - began_ms);
         onEnd();
       } else {
         failed += 1;
@@ -126,9 +126,9 @@ async function measured(
   const watch = await UsageWatch.start(servers);
   onStart?.();
   const from_ms = performance.now();
-  counts = true;
+  is_measuring = true;
   await delay(seconds * 1_000);
-  counts = false;
+  is_measuring = false;
   const elapsed_s = (performance.now() - from_ms) / 1_000;
   const done = times.count * items;
   const cost = await watch.cost(done, payload_bytes);

@@ -10,7 +10,7 @@ import { type ClusterSpec, consumerOf } from './servers.js';
  */
 export const PIPELINE_SPEC: ClusterSpec = { consumers: 1, queue_info: { sleep_us_on_get_size_too_small: 0 } };
 
-/** The most items between producer and handler. The pipeline rejects further items. */
+/** The maximum number of items that are enqueued but not yet handled. The pipeline rejects further items. */
 const UNHANDLED_MAX = 100_000;
 
 /** Runs a producer and a consumer in this process, and tracks each item from `enqueue` to its handler. */
@@ -18,9 +18,9 @@ export class Pipeline {
   readonly #producer: Producer;
   readonly #consumer: Consumer;
   readonly #buffer: Buffer;
-  /** The callbacks of the items that are not handled yet, by uin. */
+  /** The callbacks of the items that are not handled yet, by uin (the ordering key, which is unique here). */
   readonly #waiting = new Map<bigint, () => void>();
-  #last = 0n;
+  #last_uin = 0n;
 
   /** Resolves once a first item has been handled, which proves that the consumer is running. */
   static async open(cluster: LocalCluster, payload_bytes: number): Promise<Pipeline> {
@@ -56,8 +56,8 @@ export class Pipeline {
    */
   async pass(onAcknowledged?: () => void): Promise<boolean> {
     if (this.is_full) return false;
-    this.#last += 1n;
-    const uin = this.#last;
+    this.#last_uin += 1n;
+    const uin = this.#last_uin;
     const handled = new Promise<void>((resolve) => this.#waiting.set(uin, resolve));
     try {
       await this.#producer.enqueue(this.#itemOf(uin));
@@ -79,7 +79,7 @@ export class Pipeline {
 
   async #passSeveral(items: number, onAcknowledged?: () => void): Promise<boolean> {
     if (this.is_full) return false;
-    const uins = Array.from({ length: items }, () => ++this.#last);
+    const uins = Array.from({ length: items }, () => ++this.#last_uin);
     const handled = uins.map((uin) => new Promise<void>((resolve) => this.#waiting.set(uin, resolve)));
     try {
       const results = await this.#producer.enqueueAll(uins.map((uin) => this.#itemOf(uin)));

@@ -10,6 +10,7 @@ import { withFolder } from './cleanup.js';
 import { fixed, printHeading, printTable } from './output.js';
 import { type ClusterSpec, withCluster } from './servers.js';
 
+/** How many of the most expensive modules and functions are printed. */
 const LINES = 12;
 const OWN_URL = /\/(?:dist\/src\/ts|src\/ts|dist)\/(.+)\.js$/;
 const PACKAGE_URL = /\/node_modules\/((?:@[^/]+\/)?[^/]+)\//;
@@ -25,7 +26,7 @@ interface CallFrame {
 export interface CpuProfile {
   readonly nodes: readonly { readonly id: number; readonly callFrame: CallFrame }[];
   readonly samples?: readonly number[] | undefined;
-  /** Microseconds that each sample stands for. */
+  /** The duration of each sample in microseconds. */
   readonly timeDeltas?: readonly number[] | undefined;
 }
 

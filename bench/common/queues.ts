@@ -24,7 +24,9 @@ interface QueuesOptions {
 
 /** The cursors that a reader sends with its next Get. */
 export interface Position {
+  /** The Get acknowledges the items up to this cursor. */
   readonly prev: bigint;
+  /** The Get returns the items after this cursor. */
   readonly next: bigint;
 }
 

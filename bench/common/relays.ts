@@ -10,8 +10,8 @@ import type { LocalCluster } from '../../harness/local_cluster.js';
 /** Forwards the traffic of one connection. `replica` is the index of the replica that is being called. */
 export type Relay = (caller: Socket, callee: Socket, replica: number) => void;
 
-const identityOf = (replica: number): string => `127.0.1.${replica + 1}`;
-const listenerOf = (replica: number): string => `127.0.2.${replica + 1}`;
+const relayIpOf = (replica: number): string => `127.0.1.${replica + 1}`;
+const serverIpOf = (replica: number): string => `127.0.2.${replica + 1}`;
 
 /**
  * Rewrites the addresses of the stores or lock servers of a prepared cluster, so that their Paxos traffic passes
@@ -23,9 +23,9 @@ export async function relayPeers(cluster: LocalCluster, service: 'store' | 'lock
   const replicas = service === 'store' ? cluster.stores : cluster.locks;
   for (const replica of replicas.keys()) {
     const { ip, port, paxos_port } = service === 'store' ? cluster.storeAddress(replica) : cluster.lockAddress(replica);
-    const addresses = `BindIP = ${identityOf(replica)}\nListenIP = ${listenerOf(replica)}`;
+    const addresses = `BindIP = ${relayIpOf(replica)}\nListenIP = ${serverIpOf(replica)}`;
     await edit(join(etc, `${service}_server.${replica}.conf`), `BindIP = ${ip}`, addresses);
-    await edit(join(etc, `${service}config.conf`), `"ip": "${ip}"`, `"ip": "${identityOf(replica)}"`);
+    await edit(join(etc, `${service}config.conf`), `"ip": "${ip}"`, `"ip": "${relayIpOf(replica)}"`);
     relays.push(await listen(replica, port, forward), await listen(replica, paxos_port, relay));
   }
   return relays;
@@ -33,9 +33,9 @@ export async function relayPeers(cluster: LocalCluster, service: 'store' | 'lock
 
 function listen(replica: number, port: number, relay: Relay): Promise<Server> {
   const server = createServer({ noDelay: true }, (caller) => {
-    relay(caller, connect({ host: listenerOf(replica), port, noDelay: true }), replica);
+    relay(caller, connect({ host: serverIpOf(replica), port, noDelay: true }), replica);
   });
-  return new Promise((resolve) => server.listen(port, identityOf(replica), () => resolve(server)));
+  return new Promise((resolve) => server.listen(port, relayIpOf(replica), () => resolve(server)));
 }
 
 function forward(caller: Socket, callee: Socket): void {

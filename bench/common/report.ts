@@ -18,11 +18,13 @@ const EXIT_USAGE = 2;
 /** The content of the `--json` file. */
 export interface Report {
   readonly version: number;
+  /** The name of the benchmark. */
   readonly subject: string;
   readonly machine: { readonly node: string; readonly processors: number; readonly processor: string };
   readonly options: Readonly<Record<string, string>>;
   /** Why the native engine was skipped; empty if it is available. */
   readonly skipped: string;
+  /** The hardware baselines. */
   readonly raw: RawLimits;
   readonly rows: readonly Row[];
   readonly targets: readonly GoalResult[];

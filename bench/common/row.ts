@@ -14,14 +14,18 @@ export interface Cost {
   readonly client_cpu_s_per_million: number | null;
   readonly store_rss_mib: number | null;
   readonly client_rss_mib: number | null;
+  /** The most CPU time that a store spent in one event-loop turn, and in one callback. */
   readonly store_turn_ms: number | null;
   readonly store_callback_ms: number | null;
+  /** Write amplification: the bytes that one replica wrote to its log per byte of payload. */
   readonly written_per_payload_byte: number | null;
+  /** The share of CPU time that the host of this virtual machine withheld (steal time). */
   readonly stolen_percent: number | null;
 }
 
 /** The results of one case of a benchmark. */
 export interface Row extends Latencies, Cost {
+  /** The name of the benchmark. */
   readonly subject: string;
   readonly engine: Engine;
   /** The name of the workload within the benchmark. */

@@ -9,11 +9,12 @@ type Limits = Readonly<Record<string, number>>;
 /** The limits that one workload should meet. */
 export interface Goal {
   readonly name: string;
+  /** The name of the benchmark, and of the workload within it. */
   readonly subject: string;
   readonly case: string;
-  /** The matching case of the `bare` benchmark, if its name differs. */
+  /** The matching case of the `bare` benchmark, which measures the machine's ceiling. The default is `case`. */
   readonly bare_case?: string;
-  /** The default is 100. */
+  /** The item size. The default is 100. */
   readonly payload_bytes?: number;
   /** If omitted, the goal applies at any concurrency. */
   readonly concurrency?: number;

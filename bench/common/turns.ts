@@ -6,7 +6,7 @@ import type { Cost } from './row.js';
 /** The Node.js options that make a server record its turns. */
 export const WATCH_TURNS: readonly string[] = ['--import', new URL('./turn_watch.js', import.meta.url).href];
 
-/** The longest turn and the longest callback in the period that ended at `at_ms`. */
+/** The CPU time of the longest event-loop turn and of the longest callback in the period that ended at `at_ms`. */
 export interface Turn {
   readonly at_ms: number;
   readonly turn_ms: number;

@@ -9,7 +9,7 @@ import { progress } from '../common/output.js';
 import { NO_COST, NO_LATENCIES, type Row } from '../common/row.js';
 
 /** The number of calls in flight while the keys are set. */
-export const FILLERS = 256;
+export const FILL_CONCURRENCY = 256;
 const FOREVER = UINT64_MAX;
 const ANY_VERSION = UINT64_MAX;
 const TIMEOUT_MS = 30_000;
@@ -45,15 +45,21 @@ export async function fillWithKeys({
       await untilSet(() => calls.setString(info, { timeout_ms: TIMEOUT_MS }));
     }
   };
-  await Promise.all(Array.from({ length: FILLERS }, filler));
+  await Promise.all(Array.from({ length: FILL_CONCURRENCY }, filler));
   const filled_s = (performance.now() - began_ms) / 1_000;
   const peak_rss_mib = await peakMib(cluster);
-  const gone =
+  const after_fill =
     lease_s === 0
       ? { restart_ms: await restart(cluster), peak_rss_after_mib: await peakMib(cluster) }
       : { forgotten_s: await expiryDelay(cluster, groups, began_ms + (filled_s + lease_s) * 1_000) };
-  const about = { case: 'keys', payload_bytes: 0, concurrency: FILLERS, items_per_s: keys / filled_s, failed: 0 };
-  return { ...about, ...NO_LATENCIES, ...NO_COST, details: { peak_rss_mib, ...gone } };
+  const about = {
+    case: 'keys',
+    payload_bytes: 0,
+    concurrency: FILL_CONCURRENCY,
+    items_per_s: keys / filled_s,
+    failed: 0,
+  };
+  return { ...about, ...NO_LATENCIES, ...NO_COST, details: { peak_rss_mib, ...after_fill } };
 }
 
 /** Retries `set` after retryable errors. Setting a key twice is harmless here. */
@@ -77,15 +83,15 @@ async function peakMib(cluster: LocalCluster): Promise<number> {
   return Math.max(...(await Promise.all(peaks)));
 }
 
-/** Waits until the servers have deleted all keys. Returns the seconds since `over_ms`, when the last lease expired. */
-async function expiryDelay(cluster: LocalCluster, groups: number, over_ms: number): Promise<number> {
+/** Waits until all keys are deleted. Returns the seconds since `expired_ms`, when the last lease expired. */
+async function expiryDelay(cluster: LocalCluster, groups: number, expired_ms: number): Promise<number> {
   const keysOf = async (lock: number): Promise<number> => {
     const names = Array.from({ length: groups }, (_, group) => `phxqueue_lock_keys{group="${group}"}`);
     const keys = await Promise.all(names.map((name) => cluster.lockMetric(lock, name)));
     return keys.reduce<number>((sum, each) => sum + (each ?? 0), 0);
   };
   for (const lock of cluster.locks.keys()) while ((await keysOf(lock)) > 0) await delay(POLL_MS);
-  return (performance.now() - over_ms) / 1_000;
+  return (performance.now() - expired_ms) / 1_000;
 }
 
 /** Kills and restarts the master. Returns the milliseconds until it is ready. */

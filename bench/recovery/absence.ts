@@ -17,12 +17,17 @@ import { until } from '../common/until.js';
 
 const CONSUMER_GROUP = 1;
 const ITEMS_PER_GET = 2_000;
-/** Added to each Paxos group after the acknowledgements. A store writes a checkpoint only after enough new data. */
+/**
+ * This much payload is added to each Paxos group after the acknowledgements, because a store writes a checkpoint only
+ * after triggers_checkpoint new data.
+ */
 const NEWEST_BYTES = 9 * 2 ** 20;
 /**
- * Retains no log for lagging replicas and checkpoints every second, so acknowledged items arrive only as a checkpoint.
+ * Retains no log for lagging replicas and checkpoints every second. The returning replica therefore receives a
+ * checkpoint in place of the acknowledged items.
  */
 const SHORT_HISTORY = { store_paxos_hold_log_count: 0, store_make_cp_interval_s: 1 };
+/** Truncation counts as finished when the start of the logs has not moved for this long. */
 const SETTLED_MS = 3_000;
 const MB = 1e6;
 
@@ -45,9 +50,9 @@ export async function measureAbsence(options: Options, engine: Engine): Promise<
   const smallest_group_share = Math.max(1, Math.floor(queues_count / groups)) / queues_count;
   for (const payload_bytes of options.numbers('size')) {
     const newest = Math.min(items, Math.ceil(NEWEST_BYTES / smallest_group_share / payload_bytes));
-    const enough = items >= 2 * newest;
+    const triggers_checkpoint = items >= 2 * newest;
     // Fewer items would not trigger a checkpoint.
-    for (const { name, share } of enough ? ACKNOWLEDGED : ACKNOWLEDGED.slice(0, 1)) {
+    for (const { name, share } of triggers_checkpoint ? ACKNOWLEDGED : ACKNOWLEDGED.slice(0, 1)) {
       progress(`recovery: ${engine}, ${payload_bytes} B, a replica is away, ${name}`);
       const add = (what: string, recovered: Recovered): void => {
         const about = { subject: 'recovery', engine, case: `${what}, ${name}`, payload_bytes, concurrency: 0 };
@@ -57,7 +62,7 @@ export async function measureAbsence(options: Options, engine: Engine): Promise<
         const queues = new Queues(cluster, { queues: queues_count, payload_bytes });
         try {
           const away = (await cluster.master()) === 2 ? 1 : 2;
-          await miss(cluster, queues, away, { items, newest, batch, groups, share });
+          await addWhileStopped(cluster, queues, away, { items, newest, batch, groups, share });
           add('catch up', await catchUp(cluster, queues, away, options));
           add('restart', await restart(cluster, queues, away, options));
         } finally {
@@ -79,7 +84,7 @@ interface Missed {
 }
 
 /** Stops the store `away`, adds items, and acknowledges `share` of the older ones. */
-async function miss(
+async function addWhileStopped(
   cluster: LocalCluster,
   queues: Queues,
   away: number,
@@ -97,7 +102,7 @@ async function miss(
   };
   if (share > 0) await Promise.all(all.map(acknowledgeShare));
   await queues.add(newest, batch);
-  if (share > 0) await truncated(cluster);
+  if (share > 0) await waitForTruncation(cluster);
 }
 
 async function acknowledge(reader: Reader, through: bigint): Promise<void> {
@@ -108,7 +113,10 @@ async function acknowledge(reader: Reader, through: bigint): Promise<void> {
   }
 }
 
-/** Starts the store and waits until it has caught up. Times count from its start; the rate from when it listens. */
+/**
+ * Starts the store and waits until it has caught up. Durations count from the start of the process, and the rate from
+ * the moment when the store first answers.
+ */
 async function catchUp(cluster: LocalCluster, queues: Queues, away: number, options: Options): Promise<Recovered> {
   const end = new AbortController();
   let times_ms: number[] = [];
@@ -160,7 +168,7 @@ async function turnsUntilNow(pids: readonly (number | null)[], since_ms: number)
 }
 
 /** Waits until the running stores stop truncating their logs. It checks only the first Paxos group. */
-async function truncated(cluster: LocalCluster): Promise<void> {
+async function waitForTruncation(cluster: LocalCluster): Promise<void> {
   const began_ms = performance.now();
   const first = (): Promise<(number | null)[]> => {
     const name = 'phxqueue_paxos_first_retained_instance{group="0"}';

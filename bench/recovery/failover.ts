@@ -18,7 +18,7 @@ import { withCluster } from '../common/servers.js';
 /** The pause between two probes, and after a failed enqueue. */
 const PROBE_PAUSE_MS = 2;
 /** Time with all stores up between two kills. */
-const CALM_MS = 500;
+const BETWEEN_KILLS_MS = 500;
 
 const PROBE_ITEM = encodeItem(Buffer.from('probe'), 0n);
 
@@ -78,6 +78,7 @@ class Prober {
   }
 }
 
+/** How long Adds and Gets were unavailable during one failover. */
 interface Gap {
   readonly add_ms: number;
   readonly get_ms: number;
@@ -133,7 +134,7 @@ async function measure(
   const gaps: Gap[] = [];
   try {
     for (let kill = 0; kill < kills; kill++) {
-      await delay(CALM_MS);
+      await delay(BETWEEN_KILLS_MS);
       const leader = await cluster.master();
       gaps.push(await gapOf(cluster, leader, adds, gets));
       cluster.stores[leader]?.start();

@@ -9,7 +9,7 @@ const WIDTH = 860;
 const LABELS_WIDTH = 300;
 const VALUES_WIDTH = 150;
 const BAR_HEIGHT = 13;
-const WORK_GAP = 12;
+const WORKLOAD_GAP = 12;
 const TOP = 42;
 /** Bars are cut off at this multiple of the goal. The label still shows the full value. */
 const RATIO_MAX = 2;
@@ -40,7 +40,7 @@ export function chartOf(rows: readonly Row[]): string {
       parts.push(text(LABELS_WIDTH + width + 5, y + BAR_HEIGHT - 4, `${whole(items_per_s)}/s ${name}`, 'start'));
       y += BAR_HEIGHT;
     }
-    y += WORK_GAP;
+    y += WORKLOAD_GAP;
   }
   const goal_x = LABELS_WIDTH + scale;
   const line = `<line x1="${goal_x}" y1="${TOP - 6}" x2="${goal_x}" y2="${y}" stroke="#c0392b" stroke-dasharray="4 3"/>`;

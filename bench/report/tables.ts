@@ -15,7 +15,7 @@ export function withTables(page: string, report: Report): string {
   const [from, to] = [page.indexOf(BEGIN), page.indexOf(END)];
   assert(from !== -1 && from < to, 'the page contains both markers');
   const { machine, raw, rows } = report;
-  // Recomputed, because a report that `--from` loads may name its goals differently.
+  // Recompute `report.targets`, because an older report that `--from` loads may name its goals differently.
   const targets = goalResults(rows);
   const about = [
     `Measured on ${machine.processors} × ${machine.processor}, Node ${machine.node}. Hardware baselines of the same run:`,

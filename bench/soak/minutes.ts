@@ -3,17 +3,17 @@
 /** The samples of one interval: a minute, or a thirtieth of a run that is shorter than 30 minutes. */
 export interface Minute {
   readonly items_per_s: number;
-  /** The minimum of each store, as is `fds`. */
+  /** For each store, its lowest resident memory and its lowest number of open files in the interval. */
   readonly rss_mib: readonly number[];
   readonly fds: readonly number[];
   /** The maximum size of each store's data folder. */
   readonly disk_mib: readonly number[];
-  /** The median result of `timeYardstick`. */
+  /** The median duration of a fixed CPU workload, which shows the speed of the machine itself. */
   readonly yardstick_us: number;
 }
 
 /** This first share of a run is ignored, because memory and disk use are still growing to their steady state. */
-const SETTLED_SHARE = 1 / 3;
+const IGNORED_SHARE = 1 / 3;
 
 /** The drift in the last two thirds of a soak. 0 means flat. */
 export type Drift = Readonly<
@@ -22,7 +22,7 @@ export type Drift = Readonly<
 
 /** Computes the drift. Each growth value is that of the store that grew most. */
 export function driftOf(minutes: readonly Minute[]): Drift {
-  const settled = minutes.slice(Math.floor(minutes.length * SETTLED_SHARE));
+  const settled = minutes.slice(Math.floor(minutes.length * IGNORED_SHARE));
   const rates = settled.map(({ items_per_s }) => items_per_s);
   const mean = meanOf(rates);
   const most = (key: 'rss_mib' | 'fds' | 'disk_mib'): number => {

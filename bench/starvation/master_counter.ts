@@ -13,7 +13,7 @@ interface Status {
 /** Samples `/status` of all stores and lock servers. */
 export class MasterCounter {
   readonly #cluster: LocalCluster;
-  /** The highest ballot that was seen to lead, by service and group. */
+  /** The highest ballot that a leader has reported, by service and Paxos group. */
   readonly #ballots = new Map<string, number>();
   readonly #changes = { store: 0, lock: 0 };
   #election_rounds = 0;
@@ -39,7 +39,7 @@ export class MasterCounter {
     }
   }
 
-  /** The counts so far. Sampling can miss a short-lived master, but not its election round. */
+  /** The counts so far. Sampling can miss a short-lived master, but later ballots still include its election round. */
   async metrics(): Promise<Record<string, number>> {
     const logs = await Promise.all(this.#cluster.stores.map((_, index) => this.#cluster.storeLog(index)));
     return {

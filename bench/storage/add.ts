@@ -31,6 +31,7 @@ interface AddRow {
   readonly items: number;
   readonly bytes: number;
   readonly items_per_s: number;
+  /** The time for which the event loop was busy. */
   readonly loop_ns_per_item: number;
   /** The part of `loop_ns_per_item` that scans the body, measured separately in a plain loop. */
   readonly parse_ns_per_item: number;
@@ -57,7 +58,7 @@ export async function runAdd(options: Options, folder: string): Promise<AddRepor
   const [seconds, rounds] = [options.number('seconds'), options.number('rounds')];
   return Processes.with(folder, engines, options.text('profile-folder'), async (processes) => {
     progress('add: preparing the logs');
-    await processes.openPrimed(options.bytes('segment_mib'));
+    await processes.openLogsInSteadyState(options.bytes('segment_mib'));
     const rows: AddRow[] = [];
     const cells: AddCell[] = [];
     for (const shape of SHAPES) {
@@ -68,7 +69,7 @@ export async function runAdd(options: Options, folder: string): Promise<AddRepor
         return { ...(await one.ask({ task: 'add', ...shape, seconds }, APPEND_KEYS)), parse_item_ns: item_ns };
       });
       for (const engine of engines) rows.push(rowOf(engine, shape, medians(measured.get(engine) ?? [], ADD_KEYS)));
-      cells.push({ ...shape, portable_over_native: savingOf(engines, measured) });
+      cells.push({ ...shape, portable_over_native: portableOverNative(engines, measured) });
     }
     await processes.close();
     const report = { rows, cells, targets: targetsOf(rows, cells) };
@@ -90,7 +91,7 @@ function rowOf(engine: EngineName, shape: (typeof SHAPES)[number], metrics: Metr
   };
 }
 
-function savingOf(engines: readonly EngineName[], measured: Rounds<AddKey>): number | null {
+function portableOverNative(engines: readonly EngineName[], measured: Rounds<AddKey>): number | null {
   if (engines.length < 2) return null;
   return medianRatio(column(measured, 'portable', 'loop_ns'), column(measured, 'native', 'loop_ns'));
 }
@@ -107,7 +108,7 @@ function targetsOf(rows: readonly AddRow[], cells: readonly AddCell[]): Target[]
     .map((row) => ({ where: shapeOf(row), value: row.loop_ns_per_item }));
   return [
     atLeast('native >= 8x less event-loop time than portable, 50 x 100 B', 8, savings(50)),
-    atMost('native <= 70 ns of the event loop an item, 50 x 100 B', 70, own, 0),
+    atMost('native <= 70 ns of event-loop time per item, 50 x 100 B', 70, own, 0),
     atLeast('native >= 1.0x portable with one item a request', 1, savings(1)),
   ];
 }

@@ -1,4 +1,8 @@
-/** Section `appends`: the throughput, latency and event-loop cost of durable appends. */
+/**
+ * Section `appends`: the throughput, latency and event-loop cost of durable appends. The log engines `native` and
+ * `portable` are compared with two baselines. `growing` is the portable engine on files that are not preallocated.
+ * `limit` is the disk's limit: a plain loop of writes and syncs. A cell is one pair of entry size and concurrency.
+ */
 
 import type { Options } from '../common/options.js';
 import {
@@ -20,6 +24,7 @@ import { column, inRounds, mediansOf, Processes, type Rounds } from './rounds.js
 interface AppendRow extends Metrics<AppendKey> {
   readonly subject: Subject;
   readonly bytes: number;
+  /** The number of appends in flight. */
   readonly outstanding: number;
 }
 
@@ -31,6 +36,7 @@ interface AppendCell {
   readonly limit_of: Subject;
   readonly limit_appends_per_s: number;
   readonly limit_p50_us: number;
+  /** `a_over_b` is the rate of a divided by that of b, unless the name says `loop` (event-loop time) or `p50`. */
   readonly native_over_growing: number | null;
   readonly native_over_portable: number | null;
   readonly native_loop_over_portable: number | null;
@@ -48,6 +54,7 @@ interface AppendsReport {
 interface Measured {
   readonly bytes: number;
   readonly outstanding: number;
+  /** The subject whose batch size the `limit` loop copies: the native engine, if it runs. */
   readonly lead: Subject;
   readonly rounds: Rounds<AppendKey>;
   readonly limit: readonly Metrics<LimitKey>[];
@@ -58,7 +65,7 @@ export async function runAppends(options: Options, folder: string): Promise<Appe
   const subjects: Subject[] = [...options.engines, 'growing'];
   return Processes.with(folder, [...subjects, 'limit'], options.text('profile-folder'), async (processes) => {
     progress('appends: preparing the logs');
-    await processes.openPrimed(options.bytes('segment_mib'));
+    await processes.openLogsInSteadyState(options.bytes('segment_mib'));
     const rows: AppendRow[] = [];
     const cells: AppendCell[] = [];
     for (const bytes of options.numbers('size')) {
@@ -137,12 +144,12 @@ function targetsOf(cells: readonly AppendCell[]): Target[] {
       valuesOf((cell) => cell.native_over_growing),
     ),
     atLeast(
-      'native >= 1.0x the same layout',
+      'native >= 1.0x portable',
       1,
       valuesOf((cell) => cell.native_over_portable),
     ),
     atMost(
-      'native < 1.0x the event-loop time of the same layout',
+      'native < 1.0x the event-loop time of portable',
       0.999,
       valuesOf((cell) => cell.native_loop_over_portable),
     ),
@@ -171,7 +178,8 @@ function whereOf({ bytes, outstanding }: { readonly bytes: number; readonly outs
 
 function print({ rows, cells, targets }: AppendsReport): void {
   printHeading(
-    'Durable appends, closed loop. growing: the portable engine on files that grow. Loop: event loop per append.',
+    'Durable appends in a closed loop. growing: the portable engine on files that grow. ' +
+      'loop ns: event-loop time per append.',
   );
   printTable(
     [

@@ -84,12 +84,12 @@ class ClosedLoop {
     this.#options.start((error) => {
       const now_ms = performance.now();
       if (this.#phase === 'measured' && began_ms >= this.#from_ms) this.#latencies.record(now_ms - began_ms);
-      if (now_ms >= this.#until_ms) this.#turn(now_ms);
+      if (now_ms >= this.#until_ms) this.#enterNextPhase(now_ms);
       this.#next(error);
     });
   }
 
-  #turn(now_ms: number): void {
+  #enterNextPhase(now_ms: number): void {
     if (this.#phase === 'ending') return;
     this.#options.mark?.();
     if (this.#phase === 'measured') {

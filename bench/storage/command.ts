@@ -18,12 +18,14 @@ export interface OpenOptions {
 /** A request to a worker process. */
 export type Command =
   | ({ readonly task: 'open' } & OpenOptions)
+  // Writes until the log truncates and reuses its segments.
   | { readonly task: 'prime' }
   | { readonly task: 'appends'; readonly bytes: number; readonly outstanding: number; readonly seconds: number }
   | { readonly task: 'limit'; readonly batch_bytes: number; readonly seconds: number }
   | { readonly task: 'add'; readonly items: number; readonly bytes: number; readonly seconds: number }
   | { readonly task: 'parse'; readonly items: number; readonly bytes: number; readonly seconds: number }
   | { readonly task: 'fill'; readonly records: number; readonly bytes: number }
+  // Reads ranges of `entries` entries at random positions.
   | { readonly task: 'ranges'; readonly records: number; readonly entries: number; readonly seconds: number }
   | { readonly task: 'memory' }
   | { readonly task: 'close' };

@@ -32,6 +32,9 @@ interface RecoveryRow {
 
 interface ReadRow {
   readonly engine: EngineName;
+  /**
+   * The duration of one read of `RANGE_ENTRIES` entries. `single` reads one entry; `loop` counts event-loop time only.
+   */
   readonly range_us: number;
   readonly range_loop_us: number;
   readonly single_us: number;

@@ -14,7 +14,7 @@ export class GrowingFiles implements LogFiles {
     return path.endsWith('.seg.new') ? new GrowingFile(file) : file;
   }
 
-  /** Empties a retired segment when the engine opens it for reuse. */
+  /** Empties a retired segment (one whose entries were all truncated) when the engine opens it for reuse. */
   async open(path: string): Promise<LogFile> {
     return path.endsWith('.seg.old') ? new GrowingFile(await this.#files.create(path, 0)) : this.#files.open(path);
   }
@@ -47,19 +47,19 @@ export class GrowingFiles implements LogFiles {
 /** Drops the writes that precede the segment header, which are the zeros of the preallocation. */
 class GrowingFile implements LogFile {
   readonly #file: LogFile;
-  #begun = false;
+  #has_header = false;
 
   constructor(file: LogFile) {
     this.#file = file;
   }
 
   async write(buffers: readonly Uint8Array[], position: number): Promise<void> {
-    if (position === 0 && buffers[0]?.length === SEGMENT_HEADER_BYTES) this.#begun = true;
-    if (this.#begun) await this.#file.write(buffers, position);
+    if (position === 0 && buffers[0]?.length === SEGMENT_HEADER_BYTES) this.#has_header = true;
+    if (this.#has_header) await this.#file.write(buffers, position);
   }
 
   async sync(): Promise<void> {
-    if (this.#begun) await this.#file.sync();
+    if (this.#has_header) await this.#file.sync();
   }
 
   size(): Promise<number> {

@@ -32,16 +32,16 @@ export class LoopClock {
 
 /** Processor time of this thread since it began; NaN where there is no /proc. */
 export function threadCpuNs(): number {
-  if (schedule_file === null) return Number.NaN;
-  const bytes = readSync(schedule_file, schedule, 0, schedule.length, 0);
-  return Number(schedule.toString('latin1', 0, bytes).split(' ')[0]);
+  if (schedstat_file === null) return Number.NaN;
+  const bytes = readSync(schedstat_file, schedstat_buffer, 0, schedstat_buffer.length, 0);
+  return Number(schedstat_buffer.toString('latin1', 0, bytes).split(' ')[0]);
 }
 
-const schedule = Buffer.alloc(128);
+const schedstat_buffer = Buffer.alloc(128);
 /** Stays open, because turn_watch.ts reads it every 2 ms. */
-const schedule_file = openedSchedule();
+const schedstat_file = openSchedstat();
 
-function openedSchedule(): number | null {
+function openSchedstat(): number | null {
   try {
     return openSync('/proc/thread-self/schedstat', 'r');
   } catch {

@@ -1,4 +1,7 @@
-/** Measures the subjects in alternating rounds, so that drift in the machine's speed affects all of them equally. */
+/**
+ * Measures the subjects (the log engines and their baselines) in alternating rounds, so that drift in the machine's
+ * speed affects all of them equally.
+ */
 import { mkdir } from 'node:fs/promises';
 import { join } from 'node:path';
 import { assert } from '../../src/ts/errors.js';
@@ -73,8 +76,8 @@ export class Processes {
     return found;
   }
 
-  /** Opens a log for each subject, and brings it to its steady state. */
-  async openPrimed(segment_bytes: number): Promise<void> {
+  /** Opens a log for each subject, and writes to it until it truncates and reuses its segments. */
+  async openLogsInSteadyState(segment_bytes: number): Promise<void> {
     for (const [subject, one] of this.#bySubject) {
       const folder = join(this.#folder, subject);
       await mkdir(folder);

@@ -16,7 +16,9 @@ const GROUP = 1;
 /** The log retains the last half segment. Older entries are truncated in steps, so that segments are reused. */
 const KEPT_SEGMENTS = 1 / 2;
 const TRUNCATE_STEP_SEGMENTS = 1 / 32;
-/** After this many segments, the log has its spare and retired files, and is in its steady state. */
+/**
+ * After this many segments, the log is in its steady state: it has prepared spare segments and reuses truncated ones.
+ */
 const PRIME_SEGMENTS = 3.5;
 const PRIME_STEP_SEGMENTS = 1 / 32;
 const FILL_RECORDS = 1024;
@@ -148,6 +150,7 @@ export class LogUnderTest {
   ): Promise<Metrics<AppendKey>> {
     const kept = Math.ceil((this.#segment_bytes * KEPT_SEGMENTS) / record_bytes) + outstanding;
     const step = Math.ceil((this.#segment_bytes * TRUNCATE_STEP_SEGMENTS) / record_bytes);
+    // The log's statistics at the start and at the end of the measurement.
     const marks: LogStats[] = [];
     const start = (done: Done): void => {
       append(done);

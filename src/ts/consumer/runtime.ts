@@ -76,7 +76,10 @@ export interface RuntimeOptions {
   readonly onHung: OnHung;
 }
 
-/** A served queue, with the properties whose change requires a restart of its loop. */
+/**
+ * A served queue, with the properties whose change requires a restart of its loop. `taken_over_by` is this consumer's
+ * address while it serves the queue in place of an owner that has stopped polling.
+ */
 interface Served extends Pick<AssignedQueue, 'taken_over_by'> {
   readonly queue: ServedQueue;
   readonly locked: boolean;
@@ -226,6 +229,7 @@ export class ConsumerRuntime {
     return { route: { topic_id: info.topic_id, store_id, queue_id, addrs }, request: { taken_over_by, ...request } };
   }
 
+  /** `isolation` runs items alone that are suspected of having crashed an earlier process. */
   #makeDelivery(queue: AssignedQueue, fence_token: bigint, isolation: Isolation): Delivery {
     const fenced = { ...queue, fence_token };
     const { settings, onHung, logger } = this.#options;

@@ -37,6 +37,7 @@ const STORED_KEY_BYTES_MAX = 2 * KEY_BYTES_MAX;
 /** When a command was proposed, and by which process. */
 export interface Stamp {
   readonly time_ms: number;
+  /** The random id of the proposer's process. */
   readonly stamped_by: number;
 }
 

@@ -167,6 +167,7 @@ export class LockTable {
   }
 }
 
+/** With `exact`, a missing key has version 0. Without it, a missing key matches any expected version. */
 function meetsCondition({ expected, exact }: Condition, found: LockRecord | undefined): boolean {
   if (expected === null) return true;
   if (found === undefined) return !exact || expected === 0;

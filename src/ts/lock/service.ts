@@ -51,6 +51,7 @@ export interface LockServiceOptions {
 
 /** The fields that all write requests share. */
 interface WriteRequest extends Destination {
+  /** If true, a missing key has version 0. Otherwise a missing key matches any expected version. */
   readonly exact: boolean;
 }
 

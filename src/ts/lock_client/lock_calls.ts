@@ -106,6 +106,7 @@ export class LockCalls {
   }
 
   async setString(info: StringInfo, limits: CallLimits): Promise<WriteResult> {
+    // Every write sets `exact`, so that a missing key compares as version 0 instead of matching any expected version.
     const string_info = { ...info, key: wireKey(info.key) };
     const encodeFor = (target: Addr): Uint8Array =>
       encode('SetStringRequest', { string_info, exact: true, ...this.#destination(target) });

@@ -54,7 +54,7 @@ export interface StateMachine {
 
   /**
    * Completes a restore by atomically switching to the restored state. `apply` continues after the snapshot. Throws
-   * LOG_CORRUPT if the reindexed data does not match the snapshot's counts.
+   * LOG_CORRUPT if `reindex` did not supply exactly the data that the checkpoint lists as retained.
    */
   restored(group: number): void;
 }
@@ -84,7 +84,10 @@ export interface ReplicatedLog {
   readonly self: number;
   readonly replicas: readonly Replica[];
   readonly groups: number;
-  /** On an initial member: the feature level that a new cluster's groups reach automatically after bootstrap. */
+  /**
+   * The feature level to which the groups of a new cluster are raised automatically after bootstrap. Only the replicas
+   * that bootstrapped the cluster know it; on a replica that joined later it is 0.
+   */
   readonly initial_level?: number;
 
   /** The current mastership. For a consistent read, check it before the read and again after computing the reply. */

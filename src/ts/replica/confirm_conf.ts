@@ -7,7 +7,7 @@
 import { connect } from 'node:net';
 import type { Logger } from '../common/logger.js';
 import { problemLine } from '../config/report.js';
-import { withUsableAdmin } from '../config/server/optional_admin.js';
+import { withoutUnavailableAdminPort } from '../config/server/optional_admin.js';
 import type { ReplicaConf } from '../config/server/server_conf.js';
 import { plainLine } from '../config/syntax/ini.js';
 import type { Identity } from '../paxos/bootstrap/identity.js';
@@ -37,7 +37,7 @@ export async function confirmConf(
   const warn = (line: string): void => logger.warn(line);
   // The server logs the warnings of the global configuration when it loads that again.
   const cluster = (): Cluster => findCluster(conf, () => undefined);
-  return withUsableAdmin(await withPeerGroups(conf, groups_key, cluster, logger), warn);
+  return withoutUnavailableAdminPort(await withPeerGroups(conf, groups_key, cluster, logger), warn);
 }
 
 /**

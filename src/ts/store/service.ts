@@ -243,7 +243,7 @@ export class StoreService {
       onAcknowledged,
       onJumped: (queue, consumer_group, from, to) => this.#jumped(queue, consumer_group, from, to),
       onDelivered: (queue, consumer_group, start, read) => {
-        reconciler.handedOut(queue, consumer_group, start, read, report);
+        reconciler.recordDelivery(queue, consumer_group, start, read, report);
         report = null;
       },
       markOf: (queue, consumer_group) => reconciler.markOf(queue, consumer_group),

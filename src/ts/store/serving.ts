@@ -231,6 +231,7 @@ export class StoreServing implements Serving {
     const { retention } = this.#options;
     this.#absent_groups.recordPolls(this.#retentionContext()).catch(fail);
     if (retention.isDueEarly(machine)) this.#trim();
+    // Recount the stranded items: those that a consumer group left unread when it was removed from the configuration.
     this.#stranded.review().then(() => retention.reportStranded(machine, this.#stranded), fail);
   }
 

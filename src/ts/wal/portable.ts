@@ -104,6 +104,7 @@ class PortableLog implements LogEngine, MaintainedLog {
   readonly spares: SpareSegments;
   readonly marks: Marks;
   readonly missing: readonly number[];
+  /** Whether the log's marks file was lost, now or at an earlier opening. */
   readonly marks_lost: boolean;
   /** Id of the segment being written. All earlier segments are sealed. */
   active: number;

@@ -91,6 +91,7 @@ function parseReplica({ addresses, ids }: Target, text: string): number {
 }
 
 async function callMembers(target: Target, role: number, replica: number, timeout_ms: number): Promise<MembersReply[]> {
+  // `place` is the released name for a replica number, on the wire and in the `--json` output.
   const request = encode('MembersRequest', { wanted: role, place: replica, ...target.ids });
   const replies = await target.callAll('Members', request, timeout_ms);
   return replies.map(({ address, body, reason }, index) => {
@@ -151,7 +152,7 @@ function summarizeRound(replies: readonly MembersReply[], { replica, role }: Rol
   const details = (outcome: number): string[] => [...new Set(withOutcome(outcome).map(({ detail }) => detail))].sort();
   const done = new Set(withOutcome(OUTCOME.done).map(({ group_id }) => group_id)).size;
   const leaderless = groups - new Set(results.map(({ group_id }) => group_id)).size;
-  // A new voter must also confirm that it is able to vote.
+  // A new voter must also confirm that it is able to vote. `obstacle` is the wire name for its not-ready reason.
   const subject_reply = replies.find((reply) => reply.replica === replica);
   const not_ready_reason = role === 'voter' ? (subject_reply?.response?.obstacle ?? subject_reply?.reason ?? '') : '';
   return {

@@ -1,4 +1,7 @@
-/** Combines the replicas' responses to the method `Members` into one view of the membership. */
+/**
+ * Combines the replicas' responses to the method `Members` into one view of the membership. The responses keep the wire
+ * names of release 0.1.0: `place` is a replica number, and `obstacle` is the reason why a replica is not ready.
+ */
 import type { GroupMembers, MembersResponse } from '../../protocol/messages.js';
 
 /** The outcome of a `Members` call to one replica. */

@@ -20,6 +20,7 @@ export const STATUS_COMMAND = defineSubcommand(
     const { replicas, masters } = await fetchStatus(target);
     if (values.json) {
       const pages = replicas.map(({ replica, address, page, error }) => ({
+        // The released JSON key for a replica number is `place`.
         place: replica,
         address,
         page,

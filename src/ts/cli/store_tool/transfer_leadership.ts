@@ -50,6 +50,7 @@ export const TRANSFER_LEADERSHIP_COMMAND = defineSubcommand(
       if (replica === null || (replica >= 1 && replica <= addresses.length)) continue;
       throw new UsageError(`replica ${replica} does not exist: store ${ids.store_id} has 1 to ${addresses.length}`);
     }
+    // `HandOver` is the wire name for a leadership transfer, and `place` for the number of the target replica.
     const request = encode('HandOverRequest', { group_ids: group === null ? [] : [group], place: to ?? 0, ...ids });
     const sources = addresses.filter((_, index) => from === null || index + 1 === from);
     const replies = await Promise.all(

@@ -42,6 +42,7 @@ function explainValue(value: Uint8Array): unknown {
     const members = membership.members.map(({ id, role, incarnation, host, port, site }) => ({
       id,
       role,
+      // `birth` is the released key for the incarnation, the random id of the member's data folder.
       birth: incarnation,
       host,
       port,

@@ -11,7 +11,7 @@ import { problemLine } from '../report.js';
 import type { AdminSettings, SchedulerConf } from './server_conf.js';
 
 /** Returns `conf`, but with `admin` set to null if the admin port is `optional` and its address is unavailable. */
-export async function withUsableAdmin<Conf extends SchedulerConf & { readonly paxos_port?: number }>(
+export async function withoutUnavailableAdminPort<Conf extends SchedulerConf & { readonly paxos_port?: number }>(
   conf: Conf,
   warn: (line: string) => void,
 ): Promise<Conf> {

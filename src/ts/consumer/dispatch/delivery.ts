@@ -49,6 +49,7 @@ export interface DeliveryOptions {
   /** Runs the handler of the items. Never rejects. */
   readonly handle: (items: readonly QItem[], signal: AbortSignal) => Promise<Handled>;
   readonly forward: ForwardFailed;
+  /** Decides which items must run alone, because they are suspected of having crashed an earlier process. */
   readonly isolation: Isolation;
   readonly logger: Logger;
   readonly onHung: OnHung;
@@ -78,7 +79,7 @@ export class Delivery {
   readonly #give_up = withoutListenerLimit(new AbortController());
   /** Number of items that are in a handler or are being forwarded after a failure. */
   #active_items = 0;
-  #overran = false;
+  #overran_grace = false;
   #onIdle: (() => void)[] = [];
 
   constructor(queue: AssignedQueue, options: DeliveryOptions) {
@@ -90,7 +91,7 @@ export class Delivery {
 
   /** Whether the grace period of `stop` ended while items were still in a handler or being forwarded. */
   get overran(): boolean {
-    return this.#overran;
+    return this.#overran_grace;
   }
 
   /** Whether the concurrency limit is reached. */
@@ -147,7 +148,7 @@ export class Delivery {
   async stop(grace_ms: number): Promise<void> {
     this.#halt.abort();
     const timer = startTimer(() => {
-      this.#overran ||= this.#active_items > 0;
+      this.#overran_grace ||= this.#active_items > 0;
       this.#give_up.abort();
     }, grace_ms);
     await new Promise<void>((resolve) => {

@@ -72,7 +72,7 @@ export class Isolation {
 
   /** Whether an item must run alone now. */
   isSuspect(cursor_id: bigint): boolean {
-    return this.#crashes.length > 0 && (this.isSearching(cursor_id) || this.#isolatedCrashes(cursor_id) > 0);
+    return this.#crashes.length > 0 && (this.isUnresolvedSuspect(cursor_id) || this.#isolatedCrashes(cursor_id) > 0);
   }
 
   /** Whether an item killed the process so often that its handler must not get it again from this queue. */
@@ -90,7 +90,8 @@ export class Isolation {
     const drain_until_ms = this.#now_ms() + DRAIN_MS;
     const needsIsolation = (): boolean =>
       !signal.aborted &&
-      (this.isSearching(cursor_id) || (this.#isolatedCrashes(cursor_id) > 0 && this.#now_ms() < drain_until_ms));
+      (this.isUnresolvedSuspect(cursor_id) ||
+        (this.#isolatedCrashes(cursor_id) > 0 && this.#now_ms() < drain_until_ms));
     while (!signal.aborted) {
       const isolated = await this.#gate.enter(needsIsolation);
       const may_run = !isolated || (await this.#announce(cursor_id));
@@ -123,7 +124,7 @@ export class Isolation {
    * Whether an item is a suspect while the cause of the crashes is still unknown. The search for the cause ends when
    * any queue finds a poison item, or when the isolation time is over.
    */
-  isSearching(cursor_id: bigint): boolean {
+  isUnresolvedSuspect(cursor_id: bigint): boolean {
     if (this.#crashes.length < SUSPECT_CRASHES) return false;
     if (this.#gate.poison_items !== this.#poison_items_before || this.#now_ms() >= this.#until_ms) return false;
     return this.crashesOf(cursor_id) >= SUSPECT_CRASHES;

@@ -229,7 +229,7 @@ export class PullLoop implements ServedQueue {
     const fetched = comparable(this.#next_cursor_id);
     // A new master may have moved the fetch cursor back to before the suspects. They can be acknowledged only after
     // they are fetched again, so fetching pauses only if `first <= fetched`.
-    if (first !== null && first <= fetched && this.#options.session.isolation.isSearching(first)) return 0;
+    if (first !== null && first <= fetched && this.#options.session.isolation.isUnresolvedSuspect(first)) return 0;
     return this.#window.capacityAfter(fetched);
   }
 
@@ -447,11 +447,13 @@ export class PullLoop implements ServedQueue {
   /** Acknowledges the finished items and ends the session, so that the store does not take this stop for a crash. */
   async #acknowledgeLast(): Promise<void> {
     const { topic_id } = this.#options.topic.topic;
-    const { may_hold } = this.#options.session;
+    const { may_hold_session } = this.#options.session;
     const session_state = this.#options.stopIsCrash?.() === true ? SessionState.SERVING : SessionState.LEAVING;
     const request = { ...this.#makeGet(topic_id, 0, 0), session_state };
     const acknowledged = this.#finished_cursor_id;
-    if (!may_hold && (acknowledged === WIRE_CURSOR_NONE || acknowledged === this.#acknowledged_cursor_id)) return;
+    // Skip the Get if the store cannot have a session of this process to end, and nothing new is to be acknowledged.
+    if (!may_hold_session && (acknowledged === WIRE_CURSOR_NONE || acknowledged === this.#acknowledged_cursor_id))
+      return;
     const { ret, response } = await this.#options.get(request, AbortSignal.timeout(LAST_ACK_MS));
     this.#logGet(topic_id, ret, response);
   }
@@ -515,10 +517,11 @@ export class PullLoop implements ServedQueue {
 }
 
 /**
- * Returns the pauses after a Get that returned items. A small result adds a pause, so that the next batch is larger.
- * The time that the Get waited at the store has already served that purpose. That much of the pause is therefore
- * interruptible: it only gives the handlers time to finish before the next Get acknowledges their items, and ends as
- * soon as they have finished. The rest of the pause is fixed.
+ * Returns the pauses after a Get that returned items. A small result adds a batching pause, in which more items can
+ * accumulate at the store. Items could also accumulate during the `elapsed_ms` that the Get took, so up to `elapsed_ms`
+ * of the batching pause is returned as `interruptible_us`. An interruptible pause ends as soon as the handlers have
+ * finished, so that the next Get can acknowledge their items. `fixed_us` is always slept in full: it is
+ * `sleep_us_per_get` plus the remainder of the batching pause.
  */
 function pausesAfterItems(
   queue_info: QueueInfo,

@@ -27,6 +27,7 @@ export interface CrashBackup {
 
 /** Tracks whether this process serves a queue or stands by, whether the store answers, and which item runs alone. */
 export class QueueSession {
+  /** Runs items alone that are suspected of having crashed an earlier process. */
   readonly isolation = new Isolation((cursor_id) => this.#announce(cursor_id));
   /** Called when a suspect item must be announced to the store with a Get (see dispatch/isolation.ts). */
   onAnnounce: (() => void) | null = null;
@@ -72,7 +73,7 @@ export class QueueSession {
    * Whether the store may count this process as the session's holder. That includes an unanswered Get, with which the
    * store may have granted the session.
    */
-  get may_hold(): boolean {
+  get may_hold_session(): boolean {
     return (
       this.serving || (this.#unanswered_since_ms !== null && this.#last_ret === RetCode.OK && !this.#is_unsupported)
     );

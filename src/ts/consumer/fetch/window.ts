@@ -38,7 +38,7 @@ export class Window {
   readonly #limits: WindowLimits;
   /** Ascending by cursor. */
   readonly #entries: Entry[] = [];
-  #fetches = 0;
+  #fetch_count = 0;
   #items = 0;
   #bytes = 0;
 
@@ -78,7 +78,7 @@ export class Window {
 
   /** Adds the items of a fetch. Returns those that were not already in flight, in order. */
   add(items: readonly QItem[]): QItem[] {
-    this.#fetches += 1;
+    this.#fetch_count += 1;
     return items.filter((item) => this.#add(item));
   }
 
@@ -114,11 +114,11 @@ export class Window {
     const index = this.#indexOf(cursor);
     const found = this.#entries[index];
     if (found?.cursor !== cursor) {
-      const entry = { cursor, fetch: this.#fetches, items: 1, bytes: buffer.length, outcomes: NO_OUTCOMES };
+      const entry = { cursor, fetch: this.#fetch_count, items: 1, bytes: buffer.length, outcomes: NO_OUTCOMES };
       // Only an item that is redelivered after a rewind belongs before the end.
       if (found === undefined) this.#entries.push(entry);
       else this.#entries.splice(index, 0, entry);
-    } else if (found.fetch === this.#fetches) {
+    } else if (found.fetch === this.#fetch_count) {
       found.items += 1;
       found.bytes += buffer.length;
     } else return false;

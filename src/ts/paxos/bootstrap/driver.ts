@@ -25,6 +25,7 @@ interface BootstrapDriverOptions {
   readonly log: LogEngine;
   readonly progress: DurableProgress;
   readonly runtime: Pick<Runtime, 'seed' | 'after'>;
+  /** Lets a new cluster bootstrap with only a majority of its replicas. */
   readonly form_with_majority: boolean;
   /** The highest feature level that this replica supports. */
   readonly level_max: number;

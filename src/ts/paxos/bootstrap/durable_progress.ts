@@ -15,7 +15,7 @@ export class DurableProgress {
   readonly #chosen_through: readonly number[];
   /** Each group's current contribution to the sum. */
   readonly #counted: number[];
-  readonly #touched = new Set<number>();
+  readonly #groups_to_recount = new Set<number>();
   #sum = 0;
 
   /**
@@ -26,23 +26,23 @@ export class DurableProgress {
     this.#log = log;
     this.#chosen_through = chosen_through;
     this.#counted = chosen_through.map(() => 0);
-    for (const group of chosen_through.keys()) this.#touched.add(group);
+    for (const group of chosen_through.keys()) this.#groups_to_recount.add(group);
   }
 
   /** Notes that a write of the group became durable, so that the next read of `value` recounts the group. */
   touch(group: number): void {
-    this.#touched.add(group);
+    this.#groups_to_recount.add(group);
   }
 
   get value(): number {
-    for (const group of this.#touched) {
+    for (const group of this.#groups_to_recount) {
       const highest = Math.max(this.#chosen_through[group] ?? 0, this.#log.bounds(group)?.last ?? 0);
       const before = this.#counted[group] ?? 0;
       const now = Math.max(before, highest + roundOf(promisedIn(this.#log, group)));
       this.#counted[group] = now;
       this.#sum += now - before;
     }
-    this.#touched.clear();
+    this.#groups_to_recount.clear();
     return this.#sum;
   }
 }

@@ -68,7 +68,7 @@ export class BootstrapMachine {
   #last_record = 0;
   #outputs: BootstrapOutput[] = [];
   #pending_replies: PendingReply[] = [];
-  #own_changed = false;
+  #own_state_changed = false;
   #peers_changed = false;
   /** The latest report of each peer, by replica number. */
   readonly #reports = new Map<number, NodeReport>();
@@ -78,7 +78,7 @@ export class BootstrapMachine {
   #replicas: number;
   /** The number of voters according to the Paxos groups, or null while unknown. */
   #voters: number | null = null;
-  #with_majority = false;
+  #may_bootstrap_with_majority = false;
   #progress = 0;
   #voting = false;
 
@@ -95,7 +95,7 @@ export class BootstrapMachine {
   step(input: BootstrapInput): BootstrapOutput[] {
     switch (input.type) {
       case 'start':
-        this.#own_changed = true;
+        this.#own_state_changed = true;
         break;
       case 'hello':
         this.#onHello(input.hello_id, input.replica, input.report);
@@ -126,7 +126,7 @@ export class BootstrapMachine {
         this.#replicas = input.replicas;
         break;
       case 'form_with_majority':
-        this.#with_majority = true;
+        this.#may_bootstrap_with_majority = true;
         break;
       case 'durable':
         this.#onDurable(input.record);
@@ -304,7 +304,7 @@ export class BootstrapMachine {
       member_ids: null,
     };
     this.#join_progress = NO_JOIN_PROGRESS;
-    this.#own_changed = true;
+    this.#own_state_changed = true;
     this.#progress = 0;
     this.#accepted_by.clear();
     if (this.#voting) this.#outputs.push({ type: 'revoke_vote' });
@@ -365,7 +365,7 @@ export class BootstrapMachine {
     const { replica } = this.#config;
     const member_id = initial_members[replica - 1] === this.#own.incarnation ? replica : null;
     this.#own = { ...this.#own, initial_members, member_id };
-    this.#own_changed = true;
+    this.#own_state_changed = true;
   }
 
   #tryAgree(): void {
@@ -375,7 +375,7 @@ export class BootstrapMachine {
       .filter((list) => list !== null);
     if (!present.includes(null) && proposals.every((list) => sameMembers(list, present))) {
       this.#agree(present);
-    } else if (this.#with_majority) {
+    } else if (this.#may_bootstrap_with_majority) {
       const proposed = this.#bestProposal(present, proposals);
       if (proposed !== null) this.#agree(proposed);
       else if (proposals.length === 0 && countKnown(present) >= majorityOf(present.length)) this.#agree(present);
@@ -386,7 +386,7 @@ export class BootstrapMachine {
     assert(this.#own.agreed_members === null, 'an incarnation agrees only once');
     const initial_level = this.#commonLevelOf(agreed_members);
     this.#own = { ...this.#own, agreed_members, ...(initial_level > 0 && { initial_level }) };
-    this.#own_changed = true;
+    this.#own_state_changed = true;
   }
 
   /**
@@ -424,7 +424,7 @@ export class BootstrapMachine {
   #tryBootstrap(agreed: InitialMembers): void {
     const missing = this.#missingAgreements(agreed).length;
     const has_majority = countKnown(agreed) - missing >= majorityOf(agreed.length);
-    if (missing === 0 || (this.#with_majority && has_majority)) this.#setInitialMembers(agreed);
+    if (missing === 0 || (this.#may_bootstrap_with_majority && has_majority)) this.#setInitialMembers(agreed);
   }
 
   /** The peers on a list that have not reported their agreement to it. */
@@ -458,7 +458,7 @@ export class BootstrapMachine {
     if (member_ids.length === 0 || member_ids.length < this.#join_progress.ids.length) return;
     if (this.#witnesses().length < this.#quorum - 1) return;
     this.#own = { ...this.#own, member_id: Math.min(...member_ids), member_ids };
-    this.#own_changed = true;
+    this.#own_state_changed = true;
     this.#accepted_by.clear();
   }
 
@@ -475,11 +475,11 @@ export class BootstrapMachine {
   #write(): void {
     const is_awaited = this.#pending_replies.some(({ record }) => record > this.#last_record);
     const is_idle = this.#writes_in_flight.length === 0;
-    if (this.#own_changed || (this.#peers_changed && (is_awaited || is_idle) && this.#durable !== null)) {
+    if (this.#own_state_changed || (this.#peers_changed && (is_awaited || is_idle) && this.#durable !== null)) {
       this.#last_record += 1;
       this.#writes_in_flight.push({ record: this.#last_record, own: this.#own });
       this.#outputs.push({ type: 'write', record: this.#last_record, own: this.#own, peers: this.#memory.list() });
-      this.#own_changed = false;
+      this.#own_state_changed = false;
       this.#peers_changed = false;
     }
     if (this.#writes_in_flight.length === 0) this.#sendReplies(Number.POSITIVE_INFINITY);

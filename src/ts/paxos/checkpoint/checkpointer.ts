@@ -152,6 +152,8 @@ export class Checkpointer {
     const retention = stateMachine.retention(group);
     this.#progressOf(group).bytes = 0;
     const state = await snapshot;
+    // `own_through` is the last instance that this replica applied itself, which here is all that the checkpoint
+    // covers.
     const position = { instance, chain, first_needed, first_retained, own_through: instance };
     await store.write(group, { configurations: encodeConfigurations(configurations), state, retention, ...position });
     paxos_events.checkpoint.publish({ group, instance });

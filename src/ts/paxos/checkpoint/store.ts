@@ -20,9 +20,11 @@ const READ_BYTES = 4 * 1024 * 1024;
 /** A checkpoint to write. Its bytes must not change until the write completes. */
 export interface NewCheckpoint {
   readonly instance: number;
+  /** The running checksum of all values up to `instance`. */
   readonly chain: number;
   readonly first_needed: number;
   readonly first_retained: number;
+  /** The last instance that this replica applied itself. A checkpoint from a peer may cover later instances too. */
   readonly own_through: number;
   readonly configurations: readonly Uint8Array[];
   readonly state: readonly Uint8Array[];

@@ -208,6 +208,7 @@ function shortenRestartWait(state: GroupState, lease_ms: number): void {
 /** Replies to a heartbeat with a grant of `granted_ms`, or with none if that is 0. */
 function answerHeartbeat(state: GroupState, request: LeaseRequest, granted_ms: number): void {
   const { leader, ballot, sent_at_ms, applied_through } = request;
+  // `chain` is the running checksum of all values up to `instance`. The leader compares it to detect divergence.
   const { instance, chain } = linkFor(state, applied_through);
   const reply = { type: 'heartbeat_reply', ballot, sent_at_ms, granted: granted_ms > 0, instance, chain } as const;
   const isShortened = granted_ms > 0 && granted_ms < request.lease_ms;

@@ -55,6 +55,7 @@ export function applyChosen(state: GroupState): void {
       for (const proposal of pending.proposals) state.refuse(proposal, 'NOT_MASTER');
     }
     state.applied_through = instance;
+    // Extend the running checksum of the applied values, by which replicas detect divergence.
     state.chain.add(instance, value);
     state.dropEntry(instance);
     // The leader may have learned from a peer that an instance it is re-proposing was already chosen.

@@ -9,6 +9,7 @@ import type { Snapshot } from './types.js';
 
 /** Marks all instances up to `snapshot.through` as chosen and applied. */
 export function onSnapshotInstalled(state: GroupState, snapshot: Snapshot): void {
+  // `chain` is the running checksum of all values up to `through`.
   const { through, chain, configurations, retained_from } = snapshot;
   if (through <= state.applied_through) return;
   // A higher ballot may have chosen values in the snapshot. If this leader went on to announce a commit index that

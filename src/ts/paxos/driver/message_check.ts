@@ -60,6 +60,7 @@ function leaseProblem(lease_ms: number): string | null {
 
 /** The decoder has already validated the sizes. */
 function headProblem({ chain, checksum, state_checksum }: CheckpointHead): string | null {
+  // `chain` is a checksum too: the running checksum of all values that the checkpoint covers.
   return Math.max(chain, checksum, state_checksum) < 2 ** 32 ? null : 'a checksum of more than 32 bits';
 }
 

@@ -43,6 +43,7 @@ const EMPTY_GROUP = {
   longest_grant_ms: 0,
   chosen_through: 0,
   retained_from: 1,
+  // The running checksum of the applied values.
   chain: 0,
   entries: [],
 } as const;

@@ -118,7 +118,10 @@ export function replacementStep(newest: Configuration, joiner: Joiner): MembersC
   return { type: 'replace', id: predecessor.id, by: joined };
 }
 
-/** Returns the change that makes a joiner a learner, or null if its replica has run out of member ids. */
+/**
+ * Returns the change that makes a joiner a learner. Returns null if its replica has run out of member ids: every join
+ * takes a new id, and the ids of one replica number last for about 4,000 joins.
+ */
 export function addAsLearner(newest: Configuration, { replica, incarnation }: Joiner): MembersChange | null {
   const id = nextFreeId(replica.id, newest);
   if (id === null) return null;

@@ -194,6 +194,8 @@ export function nextStep(newest: Configuration, replica: number, target: TargetR
   if (learner?.incarnation === joiner.incarnation)
     return { type: 'change', change: { type: 'promote', id: learner.id } };
   const change = addAsLearner(newest, joiner);
+  // Every join takes a new member id, and a Paxos group never reuses one. The ids of one replica number last for about
+  // 4,000 joins (core/member_ids.ts). Retrying cannot help, so the request is refused instead of waiting.
   if (change === null) return { type: 'refused', reason: `replica ${replica} has run out of member ids` };
   return { type: 'change', change };
 }

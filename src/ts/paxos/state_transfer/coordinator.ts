@@ -348,6 +348,7 @@ export class StateTransfer {
     const { checkpoint, gap } = await this.#options.restored.restoreCheckpoint(group);
     if (gap !== null) return { gap };
     assert(checkpoint !== null, 'the installed checkpoint is in the log');
+    // `chain` is the running checksum of all values up to the checkpoint's instance.
     const { instance: through, chain, first_needed: retained_from } = checkpoint.record;
     const configurations = decodeConfigurations(checkpoint.payload.configurations);
     const snapshot = { through, chain, configurations, retained_from };

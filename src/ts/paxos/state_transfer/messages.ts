@@ -38,6 +38,7 @@ export function isSnapshotMessage(message: { readonly type: string }): message i
 export function encodeSnapshotMessage(message: SnapshotMessage): Uint8Array[] {
   switch (message.type) {
     case 'snapshot_offer': {
+      // `chain` is the running checksum of all values up to `instance`.
       const { instance, checksum, chain, first_needed, state_checksum } = message.head;
       const { configurations_bytes, state_bytes, retention_bytes } = message.head;
       const sizes = [configurations_bytes, state_bytes, retention_bytes];

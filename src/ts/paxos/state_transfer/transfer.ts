@@ -395,6 +395,7 @@ export class SnapshotReceiver {
         this.#forget(download);
         return;
       }
+      // `chain` is the running checksum of all values up to `instance`.
       const { instance, chain, first_needed } = head;
       await store.write(group, {
         instance,

@@ -106,6 +106,7 @@ export function encodeMessage(envelope: GroupMessage): Uint8Array[] {
         .f64(message.sent_at_ms)
         .f64(message.lease_ms);
       break;
+    // In this message and in `diverged`, `chain` is the running checksum of all values up to `instance`.
     case 'heartbeat_reply':
       fields
         .u64(message.ballot)

@@ -87,6 +87,7 @@ export class Sequences {
 
   /** Returns the idempotence fields of an Add whose items have these numbers. */
   sequencing(route_key: string, sequences: readonly number[]): Sequencing {
+    // No lower sequence number will be sent to this queue again, so the store may forget those numbers.
     const settled_below = this.#queues.get(route_key)?.lowest ?? 0;
     return { producer_id: this.producer_id, settled_below, sequences };
   }

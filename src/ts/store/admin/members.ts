@@ -51,6 +51,7 @@ export class MembersService {
     if (wanted === undefined) return { result: RetCode.RANGE_ADDR, body: EMPTY_BODY };
     const node = this.#node;
     if (node === null) return { result: RetCode.NO_MASTER, body: EMPTY_BODY };
+    // `place` is the wire name for the number of the replica whose role is to change.
     const outcomes =
       wanted === null ? new Map<number, ReconfigureOutcome>() : await changeRole(node, request.place, wanted);
     if (outcomes === null) return { result: RetCode.PROPOSE_FAST_REJECT, body: EMPTY_BODY };
@@ -72,6 +73,11 @@ async function changeRole(
   }
 }
 
+/**
+ * Builds the reply. Some fields keep the wire names of release 0.1.0: `place` is a replica number, `places` the number
+ * of configured replicas, `birth` a member's incarnation (the random id of its data folder), `obstacle` the reason why
+ * this replica is not ready, and `mismatch` how its configuration differs from the membership.
+ */
 function responseOf(node: PaxosNode, outcomes: ReadonlyMap<number, ReconfigureOutcome>): Init<MembersResponse> {
   const { membership } = node;
   const groups = membership.newest.map(({ chosen_at, members }, group_id) => {

@@ -61,7 +61,10 @@ export class OperatorService {
     }
   }
 
-  /** Transfers the Paxos groups one by one, so that only one of them is unavailable at a time. */
+  /**
+   * Transfers the Paxos groups one by one, so that only one of them is unavailable at a time. `place` is the wire name
+   * for the number of the target replica.
+   */
   async #transfer(node: Leadership, { group_ids, place: replica }: HandOverRequest): Promise<RpcAnswer> {
     const all = Array.from({ length: node.groups }, (_, group) => group);
     const wanted = group_ids.length === 0 ? all : all.filter((group) => group_ids.includes(group));

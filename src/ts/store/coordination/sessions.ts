@@ -140,6 +140,7 @@ function contestedMs(session: Session, now_ms: number): number {
  * begun or ended: the lock service or takeovers.ts has then already chosen its sender as the queue's consumer.
  */
 function preempts(request: SessionRequest, holder: SessionRequest): boolean {
+  // `taken_over_by` is the sender's address if it serves the queue in place of the owner, and empty otherwise.
   return request.fence_token > holder.fence_token || request.taken_over_by !== holder.taken_over_by;
 }
 

@@ -35,6 +35,7 @@ export interface DelayCommand {
   readonly queue_id: number;
   /** The producer id as 16 hexadecimal digits, or null if the items have no sequence numbers. */
   readonly producer: string | null;
+  /** The producer will not send a lower sequence number to this queue again. */
   readonly settled_below: number;
   readonly items: readonly ItemToDelay[];
 }

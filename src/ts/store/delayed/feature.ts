@@ -33,6 +33,7 @@ export const DELAY_FEATURE: Feature<GroupDelayed, DelayCommand> = {
 };
 
 function applyDelay(command: DelayCommand, group: GroupState, machine: StoreStateMachine): DelayResult {
+  // `settled_below` is a promise that the producer will not send a lower sequence number to this queue again.
   const { queue_id, producer, settled_below, items, time_ms } = command;
   const { delayed, sequences } = group.features;
   machine.queueIn(group, queue_id);

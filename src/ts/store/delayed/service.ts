@@ -31,6 +31,7 @@ export interface DelayDependencies {
 /** The result of a successful Add of delayed items. */
 export interface DelayedAdd extends DelayResult {
   readonly code: typeof RetCode.OK;
+  /** Whether the Add carried sequence numbers for deduplication. */
   readonly sequenced: boolean;
 }
 
@@ -44,6 +45,7 @@ export async function delayItems(
 ): Promise<DelayedAdd | Refusal | null> {
   const { view, log, machine, hasSpace, gate, now_ms } = dependencies;
   const request = decode('AddRequest', body);
+  // `settled_below` is a promise that the producer will not send a lower sequence number to this queue again.
   const { queue_id, delayed_items, producer_id, settled_below } = request;
   if (delayed_items.length === 0) return null;
   const time_ms = now_ms();

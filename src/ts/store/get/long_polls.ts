@@ -4,7 +4,7 @@ import type { RpcCaller } from '../../rpc/server/connection.js';
 const WAIT_MAX_MS = 30_000;
 /** Maximum number of concurrent long polls. Further Gets are answered at once. */
 const WAITS_MAX = 10_000;
-/** Interval of the check that this replica still leads the Paxos groups with long polls. */
+/** How often this replica checks that it still leads each Paxos group in which a long poll is waiting. */
 const MASTERSHIP_CHECK_MS = 50;
 
 /** Options of {@link LongPolls}. */

@@ -51,7 +51,7 @@ export class QueueIndex {
   #last_cursor: number;
   #trimmed_through = 0;
   #digest_known_from: number;
-  #digest_restarts = false;
+  #digest_restart_pending = false;
 
   /** `trimmed_through` is the cursor of the newest item that has already been trimmed, or 0 if there is none. */
   constructor(trimmed_through = 0) {
@@ -167,7 +167,7 @@ export class QueueIndex {
   /** Declares that the digest restarts after the newest item. The next entry starts a new chunk. */
   restartDigest(): void {
     this.#digest_known_from = this.#last_cursor;
-    this.#digest_restarts = true;
+    this.#digest_restart_pending = true;
   }
 
   /**
@@ -242,7 +242,7 @@ export class QueueIndex {
 
   #tailFor(cursor: number, instance: number, before: Digest): Chunk {
     const tail = this.#chunks.at(-1);
-    if (tail !== undefined && !this.#digest_restarts && fits(tail, cursor, instance)) {
+    if (tail !== undefined && !this.#digest_restart_pending && fits(tail, cursor, instance)) {
       const capacity = tail.columns.cursors.length;
       if (tail.count < capacity) return tail;
       if (tail.count < ENTRIES_PER_CHUNK_MAX) {
@@ -256,7 +256,7 @@ export class QueueIndex {
     if (tail !== undefined) tail.columns = narrowed(columns, tail.count);
     const digest = new RunningDigest(before);
     const chunk = { cursor_base: cursor, instance_base: instance, columns, head: 0, count: 0, digest };
-    this.#digest_restarts = false;
+    this.#digest_restart_pending = false;
     this.#chunks.push(chunk);
     return chunk;
   }

@@ -26,6 +26,7 @@ export class QueueLedger implements AppendDigests {
     this.#hasStarted = hasStarted;
   }
 
+  /** The lowest cursor for which `digestAt` can return a digest; infinite until the ledger has started. */
   get known_from(): number {
     return this.#hasStarted() ? Math.max(this.since, this.#index.digestKnownFrom) : Number.POSITIVE_INFINITY;
   }

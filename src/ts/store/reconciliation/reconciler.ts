@@ -93,7 +93,7 @@ export class Reconciler {
   }
 
   /** Records the reply to a Get. Call it synchronously with the update of the consumer group's cursors. */
-  handedOut(
+  recordDelivery(
     queue: QueueState,
     consumer_group: number,
     start: CursorPair,
@@ -101,6 +101,7 @@ export class Reconciler {
     report: HandledCounts | null,
   ): void {
     const ledger = queue.ledger.group(consumer_group);
+    // The range of cursors that the Get scanned. `read.walked` has every item in it, whether delivered or skipped.
     const walk = { start: Math.max(start.next, start.prev), end: read.end.next, items: read.walked };
     const difference = ledger.commit(walk, read.end.prev, queue.ledger, report);
     if (difference === null) return;

@@ -27,12 +27,16 @@ export const NO_HISTORY: RetentionLimits = { hold_instances: 0, hold_s: 0, hold_
 
 /** The result of one retention run. */
 export interface RetentionResult {
+  /** All items that the run removed from the queue indexes, including the `dropped_items`. */
   readonly trimmed_items: number;
   /** Queues that keep everything because no consumer group is configured for them. */
   readonly unclaimed_queues: readonly number[];
   /** The consumer groups that have never acknowledged an item of a non-empty queue. */
   readonly never_consumed: readonly { readonly queue_id: number; readonly consumer_group: number }[];
-  /** Trimmed items that had expired for an absent consumer group, which is one that has never polled. */
+  /**
+   * The trimmed items that a consumer group never received: they had expired for an absent consumer group, which is one
+   * that has never polled.
+   */
   readonly dropped_items: number;
 }
 
@@ -77,6 +81,7 @@ export function retain(context: RetentionContext): RetentionResult {
     result.trimmed_items += dropped + queue.index.trim(through, 0);
   }
   for (const group of new Set([...context.machine.queues()].map((queue) => queue.group))) {
+    // A group's timeline samples when its instances were appended, and how many item bytes they hold.
     context.machine.group(group).timeline.forgetBefore(context.machine.firstNeeded(group));
   }
   return { unclaimed_queues, never_consumed, ...result };
@@ -89,7 +94,9 @@ function historyFrom(group: number, context: RetentionContext): number {
   const timeline = machine.group(group).timeline;
   const by_count = appliedThrough(group) + 1 - limits.hold_instances;
   const by_age = limits.hold_s === 0 ? 0 : timeline.firstAfter(now_ms - limits.hold_s * 1_000);
-  return Math.max(by_count, by_age, timeline.firstOfNewest(limits.hold_bytes));
+  // The instance at which the newest `hold_bytes` bytes of items begin.
+  const by_size = timeline.firstOfNewest(limits.hold_bytes);
+  return Math.max(by_count, by_age, by_size);
 }
 
 /**

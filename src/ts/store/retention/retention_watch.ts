@@ -24,6 +24,7 @@ export function retentionLimits(topic: Topic, groups: number): RetentionLimits {
 /** Runs retention, logs the conditions that need an operator's attention, and exports the retention metrics. */
 export class RetentionWatch {
   readonly #logger: Logger;
+  /** `trimmed_items` counts all removed items, and `dropped_items` those among them that expired unconsumed. */
   #last: RetentionResult = { trimmed_items: 0, unclaimed_queues: [], never_consumed: [], dropped_items: 0 };
   #logged_unconsumed = '';
   #logged_stranded = '';

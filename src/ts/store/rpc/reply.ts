@@ -26,7 +26,10 @@ const ITEM_TAG = 0x0a;
 const CURSOR_TAG = [0xa8, 0x06] as const;
 const CURSOR_TAG_BYTES = 2;
 
-/** Encodes the reply to an Add. `cursors` lists the cursor of every item, and is null if they are consecutive. */
+/**
+ * Encodes the reply to an Add. `cursors` lists the cursor of every item, and is null if they are consecutive.
+ * `sequenced` confirms that the store checked the Add's sequence numbers for duplicates.
+ */
 export function addReply(
   first_cursor: number | null,
   cursors: readonly number[] | null = null,

@@ -59,6 +59,7 @@ export class GroupRestore {
     }
     visitLoggedItems(commands, ({ queue_id, offset, item_bytes, checksum, timestamp_ms }) => {
       if (skipped.has(instance, offset)) return;
+      // Rebuild the timeline: the append times and sizes by which retention limits the history.
       this.state.timeline.note(instance, timestamp_ms, item_bytes);
       const oldest = first_cursors.get(queue_id) ?? Number.POSITIVE_INFINITY;
       if (cursor >= oldest) {

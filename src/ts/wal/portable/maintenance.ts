@@ -34,6 +34,7 @@ export interface MaintainedLog {
   readonly marks: Marks;
   /** Ids of lost segments. The marks keep listing them, so that the loss is reported each time the log is opened. */
   readonly missing: readonly number[];
+  /** Whether the log's marks file was lost, now or at an earlier opening. */
   readonly marks_lost: boolean;
   /** The segment being written. */
   readonly active: number;
