@@ -19,7 +19,7 @@ const CONSUMER_GROUP = 1;
 const ITEMS_PER_GET = 2_000;
 /**
  * This much payload is added to each Paxos group after the acknowledgements, because a store writes a checkpoint only
- * after triggers_checkpoint new data.
+ * after enough new data.
  */
 const NEWEST_BYTES = 9 * 2 ** 20;
 /**
