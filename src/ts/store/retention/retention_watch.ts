@@ -37,7 +37,9 @@ export class RetentionWatch {
     this.#logger = logger;
     this.#dropped_stranded = new Counter({
       name: 'phxqueue_store_dropped_stranded_items_total',
-      help: 'Unacknowledged items given up because their consumer group was removed from their queue',
+      help:
+        'Unacknowledged items that the store stopped keeping for a consumer group, because that group had ' +
+        'unsubscribed from their pub and a day had passed or the disk was full',
       registers: [registry],
     });
     const gauge = (name: string, help: string, read: () => number): void => {
@@ -50,12 +52,14 @@ export class RetentionWatch {
     );
     gauge(
       'phxqueue_store_never_consumed',
-      'Pairs of a non-empty queue and a configured consumer group that has never acknowledged an item in it',
+      'Configured consumer groups that have never acknowledged an item of a non-empty queue, whether or not ' +
+        'they have polled it; counted once per queue',
       () => this.#last.never_consumed.length,
     );
     gauge(
       'phxqueue_store_dropped_unconsumed_items',
-      'Items deleted since this process started because they expired for a consumer group that never polled',
+      'Items deleted because they were older than store_unconsumed_hold_s and were kept only for a consumer ' +
+        'group that has never polled the store',
       () => this.#dropped_items,
     );
     mirrorAsCounter(registry, 'phxqueue_store_dropped_unconsumed_items');
