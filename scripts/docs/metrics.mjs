@@ -22,7 +22,8 @@ const INTRODUCTION = `# Metrics
 
 Every server serves Prometheus metrics at \`/metrics\` on its admin port. To get the producer's metrics, an application
 passes its prom-client registry to \`producerMetrics(registry)\` from \`phxqueue/metrics\`; they cover all producers of the
-process. [Monitoring](../operations/monitoring.md) says what to alert on.
+process. [Monitoring](../operations/monitoring.md) says what to alert on. The [glossary](../glossary.md) defines terms
+such as item (a message), Add and Get (the requests that append and fetch items) and instance (a position in a Paxos log).
 
 - Counters and histograms (\`_bucket\`, \`_sum\`, \`_count\`) count from the start of the process.
 - Every label has a bounded set of values. \`group\` is a Paxos group. \`queue\`, \`consumer_group\` and \`store\` come from the

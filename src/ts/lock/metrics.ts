@@ -11,7 +11,7 @@ export class LockMetrics {
     this.#metrics = metrics;
     this.#purged = new Counter({
       name: 'phxqueue_lock_purged_total',
-      help: 'Expired records that were purged from memory',
+      help: 'Keys that were deleted from memory after their lease had expired',
       registers: [metrics.registry],
     });
   }
@@ -23,11 +23,11 @@ export class LockMetrics {
   /** Registers the gauges that describe each Paxos group's key-value table. */
   observe(groups: number, tableOf: (group: number) => LockTable): void {
     for (const [name, help, read] of [
-      ['phxqueue_lock_keys', 'Keys in memory, including expired ones that are not yet purged', 'size'],
-      ['phxqueue_lock_leases', 'Keys in memory that have a finite lease', 'leases'],
-      ['phxqueue_lock_state_bytes', 'Bytes of the keys and values in a checkpoint', 'bytes'],
-      ['phxqueue_lock_version', 'Version of the newest write', 'counter'],
-      ['phxqueue_lock_time_ms', 'Replicated time of the Paxos group', 'time_ms'],
+      ['phxqueue_lock_keys', 'Locks and values in memory, including expired ones that are not yet deleted', 'size'],
+      ['phxqueue_lock_leases', 'Locks and values in memory that have an expiry time', 'leases'],
+      ['phxqueue_lock_state_bytes', 'Bytes that the keys and values would take in a checkpoint', 'bytes'],
+      ['phxqueue_lock_version', 'Version number that the Paxos group gave to its newest write', 'counter'],
+      ['phxqueue_lock_time_ms', 'Time on the replicated clock by which leases expire', 'time_ms'],
     ] as const) {
       this.#metrics.gauge(name, help, ['group'], (set) => {
         for (let group = 0; group < groups; group += 1) set(tableOf(group)[read], String(group));

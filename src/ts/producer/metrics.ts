@@ -13,7 +13,7 @@ export function producerMetrics(registry: Registry): () => void {
   const registers = [registry];
   const items = new Counter({
     name: 'phxqueue_producer_items_total',
-    help: 'Items of finished calls, by result: enqueued, failed, or refused before sending',
+    help: 'Items of finished enqueue calls, by result: enqueued, failed, or refused before sending',
     labelNames: ['result'],
     registers,
   });
@@ -25,7 +25,7 @@ export function producerMetrics(registry: Registry): () => void {
   });
   const adds = new Counter({
     name: 'phxqueue_producer_adds_total',
-    help: 'Adds sent to stores, by result; a redirected Add counts once',
+    help: 'Adds sent to stores, by result; an Add that is redirected to the master counts once',
     labelNames: ['result'],
     registers,
   });
@@ -37,7 +37,7 @@ export function producerMetrics(registry: Registry): () => void {
   });
   const retried = new Counter({
     name: 'phxqueue_producer_retried_items_total',
-    help: 'Items that were retried',
+    help: 'Items that were resent after a failed Add',
     registers,
   });
   const recordAdd = (result: number, elapsed_ms: number): void => {

@@ -86,7 +86,12 @@ export class ReplicaMetrics {
     });
     const transfers = `phxqueue_${service}_leadership_transfers_total`;
     this.#transfers = [
-      { name: transfers, help: 'Attempts of the leader balancer to transfer a Paxos group, by reason and result' },
+      {
+        name: transfers,
+        help:
+          'Attempts to transfer the leadership of a Paxos group to another replica, by result and reason: home ' +
+          '(the other replica is preferred as leader), rate (this replica leads too many groups) or disk_full',
+      },
       { name: `phxqueue_${service}_hand_overs_total`, help: `Deprecated: use ${transfers}` },
     ].map(({ name, help }) => new Counter({ name, help, labelNames: ['reason', 'result'], registers }));
     this.#observeEvents(registers);
@@ -111,7 +116,7 @@ export class ReplicaMetrics {
     };
     const proposal_s = histogram(
       'phxqueue_paxos_proposal_seconds',
-      'Time from a proposal until this replica applied or rejected it',
+      'Time from proposing a command until this replica applied it or the proposal failed',
       LATENCY_BUCKETS_S,
     );
     const append_s = histogram(
@@ -121,7 +126,7 @@ export class ReplicaMetrics {
     );
     const append_records = histogram(
       'phxqueue_log_append_batch_records',
-      'Records per append to the log',
+      'Number of records in each append to the write-ahead log',
       [1, 2, 5, 10, 20, 50, 100, 200, 500, 1000],
     );
     this.#unsubscribes.push(
@@ -185,7 +190,7 @@ export class ReplicaMetrics {
     );
     perGroup(
       `phxqueue_${this.#service}_master_replica`,
-      'Replica that leads the Paxos group, 0 if unknown',
+      'Number of the replica that leads the Paxos group, counted from 1 in the configured address list; 0 if unknown',
       (group) => {
         const mastership = node.mastership(group);
         if (mastership.role === 'follower') return mastership.master;
@@ -194,7 +199,7 @@ export class ReplicaMetrics {
     );
     perGroup(
       'phxqueue_paxos_chosen_instance',
-      'End of the contiguous prefix of instances that are known to be chosen',
+      'Instance (log position) up to which this replica knows all entries to be chosen (committed)',
       (group) => node.status(group).chosen_through,
     );
     perGroup('phxqueue_paxos_applied_instance', 'Highest instance that this replica has applied', (group) =>
@@ -202,7 +207,7 @@ export class ReplicaMetrics {
     );
     perGroup(
       'phxqueue_paxos_checkpoint_instance',
-      'Instance of the newest checkpoint, 0 if there is none',
+      'Last instance that the newest checkpoint covers; 0 if there is no checkpoint',
       (group) => node.status(group).checkpoint,
     );
     perGroup(
@@ -219,7 +224,8 @@ export class ReplicaMetrics {
     perGroup('phxqueue_paxos_stands_still', 'Deprecated: use phxqueue_paxos_suspended', suspended);
     perGroup(
       'phxqueue_paxos_fetches',
-      '1 while this replica fetches the entries that a received checkpoint needs; the Paxos group keeps running',
+      "1 while this replica, to catch up from a peer's checkpoint, fetches the log entries that the " +
+        'checkpoint refers to; the Paxos group is not suspended meanwhile',
       (group) => (node.status(group).fetches ? 1 : 0),
     );
     perGroup(
@@ -229,7 +235,7 @@ export class ReplicaMetrics {
     );
     perGroup(
       'phxqueue_paxos_waiting_proposals',
-      'Proposals that wait for a free slot in the pipeline',
+      'Proposals that wait because the leader already has the maximum number of instances in flight',
       (group) => node.status(group).waiting,
     );
   }
@@ -237,46 +243,78 @@ export class ReplicaMetrics {
   #observeLog({ log, isQuarantined }: ReplicaParts): void {
     const quarantined = (): number => (isQuarantined() ? 1 : 0);
     for (const [name, help, read] of [
-      ['phxqueue_log_segments', 'Segment files', () => log.stats().segments],
+      ['phxqueue_log_segments', 'Segment files of the write-ahead log', () => log.stats().segments],
       ['phxqueue_log_disk_bytes', 'Bytes of all files of the log', () => log.stats().disk_bytes],
-      ['phxqueue_log_live_bytes', 'Bytes of the records that are still needed', () => log.stats().live_bytes],
+      ['phxqueue_log_live_bytes', 'Bytes of the log records that are still needed', () => log.stats().live_bytes],
       [
         'phxqueue_log_rewritten_bytes',
-        'Bytes of records moved out of sparse segments since the start',
+        'Bytes of still needed records that compaction has copied out of mostly obsolete segment files since ' +
+          'the start of the process',
         () => log.stats().rewritten_bytes,
       ],
       [
         'phxqueue_log_low_on_space',
-        '1 while the disk has no space for another segment; new data is refused if a majority of the disks is full',
+        '1 while the disk has no space for another segment file; new data is refused if this holds for a ' +
+          'majority of the replicas',
         () => (log.low_on_space ? 1 : 0),
       ],
-      ['phxqueue_log_quarantined', '1 while a damaged log is quarantined in the data folder', quarantined],
+      [
+        'phxqueue_log_quarantined',
+        '1 while the data folder holds a damaged log that was moved out of use',
+        quarantined,
+      ],
       ['phxqueue_log_set_aside', 'Deprecated: use phxqueue_log_quarantined', quarantined],
-      ['phxqueue_log_index_bytes', 'Memory used by the log index', () => log.stats().index_bytes],
-      ['phxqueue_log_appended_records', 'Records appended since the start', () => log.stats().appended_records],
-      ['phxqueue_log_appended_bytes', 'Bytes appended since the start', () => log.stats().appended_bytes],
+      [
+        'phxqueue_log_index_bytes',
+        'Memory used by the index that locates entries in the segment files',
+        () => log.stats().index_bytes,
+      ],
+      [
+        'phxqueue_log_appended_records',
+        'Records appended to the write-ahead log since the start of the process',
+        () => log.stats().appended_records,
+      ],
+      [
+        'phxqueue_log_appended_bytes',
+        'Bytes appended to the write-ahead log since the start of the process',
+        () => log.stats().appended_bytes,
+      ],
       [
         'phxqueue_log_written_bytes',
-        'Bytes written to disk since the start, including segment preallocation',
+        'Bytes that the log has written to disk since the start of the process, including the zeros that fill ' +
+          'new segment files',
         () => log.stats().written_bytes,
       ],
-      ['phxqueue_log_syncs', 'Syncs since the start', () => log.stats().syncs],
+      [
+        'phxqueue_log_syncs',
+        'Syncs of the write-ahead log to disk since the start of the process',
+        () => log.stats().syncs,
+      ],
     ] as const) {
       this.gauge(name, help, [], (set) => set(read()));
     }
   }
 
   #observePeers(node: PaxosNode): void {
-    this.gauge('phxqueue_paxos_feature_level', 'Lowest feature level of any Paxos group', [], (set) =>
-      set(Math.min(...node.upgrade.levels)),
+    this.gauge(
+      'phxqueue_paxos_feature_level',
+      'Lowest feature level of any Paxos group; the level says which replicated commands are enabled, and ' +
+        'rises after an upgrade',
+      [],
+      (set) => set(Math.min(...node.upgrade.levels)),
     );
     this.gauge('phxqueue_paxos_feature_level_max', 'Highest feature level that this release supports', [], (set) =>
       set(node.upgrade.level_max),
     );
-    this.gauge('phxqueue_paxos_votes', '1 if this replica has a vote', [], (set) => set(node.votes ? 1 : 0));
+    this.gauge(
+      'phxqueue_paxos_votes',
+      '1 if this replica votes in Paxos, 0 while it has yet to join or rejoin as a voter',
+      [],
+      (set) => set(node.votes ? 1 : 0),
+    );
     this.gauge(
       'phxqueue_paxos_members_mismatch',
-      "1 while the configured replicas differ from the Paxos groups' membership",
+      '1 while the replicas in the configuration file differ from the members that the Paxos groups have agreed on',
       [],
       (set) => set(node.membership.config_drift === '' ? 0 : 1),
     );
@@ -290,9 +328,17 @@ export class ReplicaMetrics {
     );
     for (const [name, help, read] of [
       ['phxqueue_paxos_connected_peers', 'Replicas that this one is connected to', 'connected_peers'],
-      ['phxqueue_paxos_sent_bytes', 'Bytes sent to other replicas since the start', 'sent_bytes'],
-      ['phxqueue_paxos_received_bytes', 'Bytes received from other replicas since the start', 'received_bytes'],
-      ['phxqueue_paxos_dropped_messages', 'Messages that could not be sent since the start', 'dropped_messages'],
+      ['phxqueue_paxos_sent_bytes', 'Bytes sent to other replicas since the start of the process', 'sent_bytes'],
+      [
+        'phxqueue_paxos_received_bytes',
+        'Bytes received from other replicas since the start of the process',
+        'received_bytes',
+      ],
+      [
+        'phxqueue_paxos_dropped_messages',
+        'Messages to other replicas that could not be sent since the start of the process',
+        'dropped_messages',
+      ],
     ] as const) {
       this.gauge(name, help, [], (set) => set(node.router.stats()[read]));
     }
@@ -303,10 +349,18 @@ export class ReplicaMetrics {
       ['phxqueue_rpc_connections', 'Open client connections', 'connections'],
       ['phxqueue_rpc_requests_in_flight', 'Requests that are being processed', 'requests_in_work'],
       ['phxqueue_rpc_requests_in_work', 'Deprecated: use phxqueue_rpc_requests_in_flight', 'requests_in_work'],
-      ['phxqueue_rpc_buffered_bytes', 'Bytes held for requests and replies', 'buffered_bytes'],
-      ['phxqueue_rpc_overloads', 'Connections and requests refused because of overload since the start', 'overloads'],
-      ['phxqueue_rpc_oversized', 'Requests refused for their size since the start', 'oversized'],
-      ['phxqueue_rpc_malformed', 'Malformed requests since the start', 'malformed'],
+      ['phxqueue_rpc_buffered_bytes', 'Bytes of requests and replies that are buffered in memory', 'buffered_bytes'],
+      [
+        'phxqueue_rpc_overloads',
+        'Connections and requests refused because of overload since the start of the process',
+        'overloads',
+      ],
+      [
+        'phxqueue_rpc_oversized',
+        'Requests refused because they were too large since the start of the process',
+        'oversized',
+      ],
+      ['phxqueue_rpc_malformed', 'Malformed requests received since the start of the process', 'malformed'],
     ] as const) {
       this.gauge(name, help, [], (set) => set(rpc.stats()[read]));
     }

@@ -37,9 +37,15 @@ export class SchedulerMetrics {
       registers,
     });
     this.#elections = counter('elections_total', 'Times that this scheduler became leader');
-    this.#rounds = counter('rounds_total', 'Balancing rounds');
-    this.#deaths = counter('consumer_deaths_total', 'Consumers that were declared dead');
-    this.#reweighed = counter('reweighed_total', 'Weight changes of live consumers');
+    this.#rounds = counter('rounds_total', "Times that the scheduler recomputed the weights of a topic's consumers");
+    this.#deaths = counter(
+      'consumer_deaths_total',
+      'Times that a consumer was declared dead because it had stopped reporting its load',
+    );
+    this.#reweighed = counter(
+      'reweighed_total',
+      'Times that the weight of a live consumer, and so its share of the queues, was changed',
+    );
     const gauge = (name: string, help: string, read: (now: SchedulerStats) => number): void => {
       new Gauge({
         name: `phxqueue_scheduler_${name}`,

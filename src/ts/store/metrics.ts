@@ -41,11 +41,23 @@ export class StoreMetrics {
       this.replica.counter(name, help, [], (set) => set(read()));
     counter('phxqueue_store_items_added_total', 'Items appended by successful Adds', () => added.items);
     counter('phxqueue_store_item_bytes_added_total', 'Bytes of the appended items', () => added.bytes);
-    counter('phxqueue_store_items_deduplicated_total', 'Items that Adds skipped as duplicates', () => added.repeated);
+    counter(
+      'phxqueue_store_items_deduplicated_total',
+      'Items that a producer resent and that were not appended a second time',
+      () => added.repeated,
+    );
     counter('phxqueue_store_items_delivered_total', 'Items delivered by Gets', () => delivered.items);
     counter('phxqueue_store_item_bytes_delivered_total', 'Bytes of the delivered items', () => delivered.bytes);
-    counter('phxqueue_store_items_skipped_total', 'Items filtered out by a mask or skip rule', () => delivered.skipped);
-    counter('phxqueue_store_cursor_jumps_total', 'Gets whose next items were already deleted', () => this.#jumps);
+    counter(
+      'phxqueue_store_items_skipped_total',
+      'Items that Gets left out because they were addressed to other consumer groups or matched a rule in skip_infos',
+      () => delivered.skipped,
+    );
+    counter(
+      'phxqueue_store_cursor_jumps_total',
+      'Gets that skipped ahead because the items after their cursor were already deleted',
+      () => this.#jumps,
+    );
     counter(
       'phxqueue_store_items_repeated_total',
       'Deprecated: use phxqueue_store_items_deduplicated_total',
@@ -95,7 +107,7 @@ export class StoreMetrics {
   #observeSites({ node, view }: MetricSources): void {
     this.replica.gauge(
       'phxqueue_store_site_sent_bytes',
-      'Bytes sent to the replicas of a site since this process started',
+      'Bytes sent to other replicas since the start of the process, by their configured site (location)',
       ['site'],
       (set) => {
         for (const [site, bytes] of sentBySite(node.router.stats(), node.replicas, view())) set(bytes, site);
@@ -109,7 +121,8 @@ export class StoreMetrics {
     });
     this.replica.gauge(
       'phxqueue_store_backlog_items',
-      'Items of a queue that a consumer group has not acknowledged; accurate on the master',
+      'Items of a queue that a consumer group has not acknowledged; read it on the master, because other ' +
+        'replicas learn of acknowledgements later',
       ['queue', 'consumer_group'],
       (set) => {
         for (const { queue_id, consumer_group_id, items } of backlogs(machine, view(), stranded)) {
@@ -119,7 +132,8 @@ export class StoreMetrics {
     );
     this.replica.gauge(
       'phxqueue_store_stranded_items',
-      'Unacknowledged items of a queue whose consumer group is no longer configured for it',
+      'Items of a queue that are still unacknowledged by a consumer group that is no longer configured to ' +
+        'read the queue',
       ['queue'],
       (set) => {
         for (const queue of machine.queues()) {
@@ -136,18 +150,29 @@ export class StoreMetrics {
     gauge('phxqueue_store_dead_letter_bytes', 'Memory used by dead letters', () =>
       machine.sum(({ dead_letters }) => dead_letters.bytes),
     );
-    gauge('phxqueue_store_delayed_items', 'Delayed items that are not in their queue yet', () =>
-      machine.sum(({ delayed }) => delayed.count),
+    gauge(
+      'phxqueue_store_delayed_items',
+      'Items with a delivery time that the store has not appended to their queue yet',
+      () => machine.sum(({ delayed }) => delayed.count),
     );
     gauge('phxqueue_store_delayed_bytes', 'Memory used by delayed items', () =>
       machine.sum(({ delayed }) => delayed.bytes),
     );
-    this.replica.gauge('phxqueue_store_index_bytes', 'Memory used by the queue indexes', [], (set) => {
-      let bytes = 0;
-      for (const { index } of machine.queues()) bytes += index.memoryBytes;
-      set(bytes);
-    });
-    gauge('phxqueue_store_cursors_waiting', 'Acknowledged cursors not yet replicated', () => cursor_sync.waiting);
+    this.replica.gauge(
+      'phxqueue_store_index_bytes',
+      'Memory used by the indexes that locate the items of each queue in the log',
+      [],
+      (set) => {
+        let bytes = 0;
+        for (const { index } of machine.queues()) bytes += index.memoryBytes;
+        set(bytes);
+      },
+    );
+    gauge(
+      'phxqueue_store_cursors_waiting',
+      'Cursors (offsets) of consumer groups whose latest acknowledgement this master has not replicated yet',
+      () => cursor_sync.waiting,
+    );
     gauge('phxqueue_store_gets_waiting', 'Gets that are long-polling for items', () => long_polls.waiting);
   }
 }

@@ -24,7 +24,7 @@ export function consumerMetrics(consumer: Consumer, registry: Registry): void {
   addCounter('dead_letters', totals, registers);
   new Gauge({
     name: 'phxqueue_consumer_queue_lag_seconds',
-    help: 'Age of the newest item when it was fetched; 0 if the queue was empty.',
+    help: 'Age of the most recently fetched item of a queue at the time of its fetch; 0 if the queue was empty.',
     labelNames: ['consumer_group', 'store', 'queue'],
     registers,
     collect() {
@@ -47,7 +47,10 @@ export function consumerMetrics(consumer: Consumer, registry: Registry): void {
   });
   new Gauge({
     name: 'phxqueue_consumer_stalled_queues',
-    help: 'Queues that fetch nothing: unserved (server failure), standby (another process serves) or blocked (slow item).',
+    help:
+      'Assigned queues from which the consumer fetches nothing, by reason: unserved (requests to the store or ' +
+      'lock servers fail), standby (another process serves the queue) or blocked (an unfinished item holds up ' +
+      'the queue).',
     labelNames: ['reason'],
     registers,
     collect() {
@@ -57,7 +60,7 @@ export function consumerMetrics(consumer: Consumer, registry: Registry): void {
   });
   new Gauge({
     name: 'phxqueue_consumer_in_flight_items',
-    help: 'Items that are fetched but cannot be acknowledged yet.',
+    help: 'Fetched items that cannot be acknowledged yet, because they or earlier items are unfinished.',
     registers,
     collect() {
       this.set(consumer.progress.reduce((sum, { in_flight }) => sum + in_flight, 0));

@@ -12,19 +12,28 @@ export function observeRepair(metrics: ReplicaMetrics, repair: LogRepair, { back
   assert(background_repair !== null, "a server's Paxos node must have background repair");
   metrics.counter(
     'phxqueue_log_repairs_total',
-    'Repairs of the log, by the source of the correct bytes',
+    'Repairs of damage in the log, by the source of the correct bytes: checksum, page_cache, memory or peer',
     ['source'],
     (set) => {
       for (const [source, count] of Object.entries(repair.repairs)) set(count, source);
     },
   );
-  metrics.counter('phxqueue_log_scrub_passes_total', 'Completed passes of the scrubber over the log', [], (set) =>
-    set(background_repair.stats.passes),
+  metrics.counter(
+    'phxqueue_log_scrub_passes_total',
+    'Completed passes of the scrubber, which reads the log in the background to find damage',
+    [],
+    (set) => set(background_repair.stats.passes),
   );
-  metrics.counter('phxqueue_log_scrub_bytes_total', 'Bytes that the scrubber has read', [], (set) =>
-    set(background_repair.stats.read_bytes),
+  metrics.counter(
+    'phxqueue_log_scrub_bytes_total',
+    'Bytes of the log that were read in the background to find damage',
+    [],
+    (set) => set(background_repair.stats.read_bytes),
   );
-  metrics.gauge('phxqueue_log_unrepaired_damage', 'Damaged regions that the scrubber could not repair yet', [], (set) =>
-    set(background_repair.stats.unrepaired),
+  metrics.gauge(
+    'phxqueue_log_unrepaired_damage',
+    'Damaged regions of the log that were found but are not repaired yet',
+    [],
+    (set) => set(background_repair.stats.unrepaired),
   );
 }

@@ -11,7 +11,9 @@ export function observeReconciliation(registry: Registry, machine: StoreStateMac
   const registers = [registry];
   const findings: Counter<'kind'> = new Counter({
     name: 'phxqueue_store_reconciliation_findings_total',
-    help: 'Mismatches between appended and delivered items that this replica has found since it started, by kind',
+    help:
+      'Mismatches that this replica has found in reconciliation, the continuous check that delivered items ' +
+      'equal appended items and that replicas agree, by kind of check',
     labelNames: ['kind'],
     registers,
     collect: () => {
@@ -24,22 +26,26 @@ export function observeReconciliation(registry: Registry, machine: StoreStateMac
   };
   gauge(
     'phxqueue_store_reconciliation_mismatches',
-    'Mismatches that masters have found over the life of the store, as known to this replica',
+    'Mismatches between appended and delivered items that any master has ever found; the count is ' +
+      'replicated and never reset',
     () => totalsOf(machine.queues()).mismatches,
   );
   gauge(
     'phxqueue_store_reconciliation_unaccounted_items',
-    'Items that consumer groups passed without being tracked, because a limit dropped them or tracking was interrupted',
+    'Items whose delivery reconciliation could not check, because a retention limit deleted them first or ' +
+      'because their acknowledgement came without a checksum of the delivered items',
     () => totalsOf(machine.queues()).unaccounted,
   );
   gauge(
     'phxqueue_store_reconciliation_rounds',
-    'Reconciliation rounds completed since the start',
+    'Rounds of the reconciliation checks completed since the start of the process; the count keeps rising ' +
+      'on a healthy replica',
     () => reconciler.rounds,
   );
   gauge(
     'phxqueue_store_reconciliation_compared_queues',
-    "Queue digests compared with the master's since the start",
+    "Times since the start of the process that this replica compared the count and hash of a queue's items " +
+      "with the master's",
     () => machine.audit_results.compared,
   );
 }
