@@ -1,4 +1,8 @@
-/** Changes the membership of a running store with `store_tool_main members`. */
+/**
+ * Changes the membership of a running store with `store_tool_main members`. A `ledger` records which items the store
+ * acknowledged and which were delivered, and `ledger.balance()` returns its totals. `assertBalanced` asserts that every
+ * acknowledged item was delivered, in the order of its key.
+ */
 import { execFile } from 'node:child_process';
 import { rm } from 'node:fs/promises';
 import { resolve } from 'node:path';

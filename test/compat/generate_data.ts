@@ -25,9 +25,9 @@ const FOREVER = NO_CURSOR;
 type Phase = (typeof PHASES)[number];
 
 /**
- * Environment of a server whose wall clock starts in another year. An item can be delayed by a year at most, so only a
- * false clock can create a delayed item that is overdue, and another that is not yet due, on whatever day the tests
- * run.
+ * Returns the environment for a server whose `Date.now` is shifted to the start of `year`. The fixture needs one
+ * delayed item that is overdue and one that is not yet due, on whatever day the tests run. An item can be delayed by a
+ * year at most, so the server's clock must be shifted to create them.
  */
 function inYear(year: number): object {
   return preload(`const now = Date.now; Date.now = () => now() + ${Date.UTC(year, 0) - Date.now()};`);
@@ -82,6 +82,8 @@ async function writeStorePhase(stores: readonly Server[], phase: Phase): Promise
     await succeed(stores, 'Add', { queue_id, items });
   }
   await addDelayed(stores, `${phase} delayed`, first ? DAY_MS : 2 * DAY_MS);
+  // An entry of FENCES names a queue, a consumer group and a fencing token, so these Gets also make the store record
+  // the token.
   await consume(stores, FENCES[first ? 0 : 1] ?? {}, 3);
   await consume(stores, { queue_id: 0, consumer_group_id: 1 }, 2);
   await consume(stores, { queue_id: first ? 1 : 2, consumer_group_id: 2 }, 2);
@@ -93,8 +95,9 @@ async function writeStorePhase(stores: readonly Server[], phase: Phase): Promise
   type Letters = { letters: { letter_id: string; reason: string }[] };
   const { letters } = await succeed<Letters>([master], 'DeadLetters', { limit: 100 });
   await succeed(stores, 'DropDeadLetter', { letter_id: letters.find(({ reason }) => reason === 'dropped')?.letter_id });
-  // The filler items took the cursors 1 to 9 of this Paxos group, so queue 0 starts at cursor 10. Each replay therefore
-  // moves one consumer group back to an item of queue 0.
+  // The queues of a Paxos group share one cursor sequence. Filler items took the cursors 1 to 9 in the Paxos group of
+  // queue 0, so that queue starts at cursor 10. Each replay therefore moves one consumer group back to an item of queue
+  // 0.
   const replay = first ? { cursor: 11, consumer_group_ids: [2] } : { cursor: 12, consumer_group_ids: [1] };
   const { replayed } = await callJson<{ replayed: unknown[] }>(master, 'Replay', { pub_ids: [1], ...replay });
   assert(replayed.length > 0);
@@ -166,7 +169,8 @@ async function writeLockPhase(locks: readonly Server[], phase: Phase): Promise<v
   };
   for (const name of ['plain', 'overwritten', 'deleted', 'größe']) await set(name, Buffer.from(`${phase} ${name}`));
   await set('binary', Buffer.from([0, 255, 128, 10]));
-  // Leases run on replicated time, which does not advance while the servers are down.
+  // Leases expire by a clock that is kept in the Paxos log and stops while the servers are down. This one-day lease is
+  // therefore still valid whenever the tests open the fixture.
   await set('leased', Buffer.from('for a day'), DAY_MS);
   await set('overwritten', Buffer.from('second value'));
   await succeed(locks, 'DeleteString', { string_key_info: { key: `${phase}/deleted`, version: ANY_VERSION } });

@@ -8,6 +8,7 @@ import {
   toWire,
 } from '../../src/ts/lock/command.js';
 
+/** Every command carries the random id of the process that proposed it (`stamped_by`) and the time of the proposal. */
 const stamp = { stamped_by: 0xfedc_ba98, time_ms: 2 ** 40 + 1 };
 
 const COMMANDS: readonly LockCommand[] = [
@@ -50,7 +51,7 @@ test('the encoding of commands is stable', (t) => {
   );
 });
 
-test('an unknown command stops the process', (t) => {
+test('decoding throws for an unknown or truncated command', (t) => {
   const [bytes] = encodeCommand({ kind: CommandKind.time, ...stamp });
   for (const [at, value] of [
     [0, 37],

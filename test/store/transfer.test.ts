@@ -38,6 +38,7 @@ function commandsIn(value: Uint8Array): Command[] {
 
 function restored(log: LogEngine, store: CheckpointStore, machine: StoreStateMachine): Promise<RestoredGroup> {
   return restoreGroup(log, store, GROUP, INITIAL_GROUP_STATE, {
+    // `retention` is the part of a checkpoint that says which items the replica still retains.
     restore: (snapshot, retention) => machine.restore(GROUP, snapshot, retention),
     reindex: (instance, value) => machine.reindex(GROUP, instance, commandsIn(value)),
     restored: () => machine.restored(GROUP),
@@ -50,6 +51,7 @@ async function fill(log: LogEngine, machine: StoreStateMachine, checkpointer: Ch
   for (let instance = 1; instance <= INSTANCES; instance += 1) {
     const items = Array.from({ length: instance % 4 }, (_, i) => testItem(`${instance} ${i}`));
     const adds = [3, 8].map((queue_id) => encodeAdd(1, addBody(queue_id, items)));
+    // `prev` is the consumer group's acknowledged cursor.
     const updates = [3, 8].map((queue_id) => ({ queue_id, consumer_group: 1, prev: Math.max(1, 3 * instance - 50) }));
     const value = batchValue(BALLOT, instance < 2 ? adds : [...adds, encodeCursors(updates)]);
     await append(
@@ -71,6 +73,7 @@ test('an empty replica receives a checkpoint and its entries, and reaches the sa
     stateMachine: machine,
     groups: 1,
     isSuspended: () => false,
+    // The `held_*` options limit the log entries that are kept only for lagging replicas.
     options: { instances_min: 1, bytes_min: 1, held_instances_max: 3, held_bytes_max: 2 ** 40 },
     // `chain` is the running checksum of all applied values, which replicas compare to detect divergence.
     group: () => ({ applied_through: INSTANCES, chain: 0, configurations: [INITIAL_CONFIGURATION] }),

@@ -2,6 +2,10 @@
  * The building blocks of the schemas. A field converts a raw value from a configuration file to a typed value. It sends
  * every problem to the reporter and, unless the reporter throws, continues with the default.
  *
+ * The reporter's `error` makes the configuration unusable. A `strictError` is an error for `checkConfig` but only a
+ * warning at run time. A `cppProblem` is input that is valid here, but that the original C++ PhxQueue refuses or
+ * misreads.
+ *
  * scripts/docs/configuration.mjs derives the documented types and ranges from the `fix` texts of the errors in this
  * file, so rewording one can change docs/reference/configuration.md.
  */

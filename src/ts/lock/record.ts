@@ -5,7 +5,10 @@ export interface LockRecord {
   readonly value: string;
   readonly version: number;
   readonly lease_ms: number;
-  /** The expiry time on the Paxos group's clock. Infinity if the key never expires. */
+  /**
+   * When the key expires, or Infinity if it never does. This is not wall-clock time: it is compared with the highest
+   * timestamp among the commands that the key's Paxos group has applied (see `GroupClock`).
+   */
   readonly expires_ms: number;
   /** True if the key was acquired with AcquireLock. `value` is then the holder's client id. */
   readonly is_lock: boolean;

@@ -1,6 +1,6 @@
 /**
  * Decides which of a topic's consumers are alive, and what weight each gets. Consumers periodically report their load.
- * A consumer's weight determines its share of the queues.
+ * A consumer's weight determines its share of the queues. Configuration files and the wire protocol call it `scale`.
  */
 import type { ConsumerConfig, Topic } from '../config/schema.js';
 import { type Endpoint, encodeAddr } from '../protocol/address.js';
@@ -127,6 +127,7 @@ export class Balance {
     const member = this.#members.get(encodeAddr({ ip: addr.ip, port: addr.port }));
     if (member === undefined) return false;
     const { scheduler_load_sticky, scheduler_load_use_proc_used_ratio } = this.#settings;
+    // The consumer's load follows its moving average only once the two differ by more than `scheduler_load_sticky`.
     member.load.add(loadOf(load, scheduler_load_use_proc_used_ratio), scheduler_load_sticky);
     member.reported_ms = now_ms;
     this.#ready ||= [...this.#members.values()].every(({ reported_ms }) => reported_ms !== null);
@@ -182,7 +183,10 @@ export class Balance {
     return { alive: [...this.#members.values()].filter(({ alive }) => alive).length, all: this.#members.size };
   }
 
-  /** How long a consumer counts as alive without a report. */
+  /**
+   * How long a consumer counts as alive without a report: the configured timeout (`scheduler_hash_keep_time_s`), but at
+   * least REPORTS_MISSED report intervals (`scheduler_get_scale_interval_s`).
+   */
   get #keep_ms(): number {
     const { scheduler_hash_keep_time_s, scheduler_get_scale_interval_s } = this.#settings;
     return Math.max(scheduler_hash_keep_time_s, REPORTS_MISSED * scheduler_get_scale_interval_s) * 1_000;

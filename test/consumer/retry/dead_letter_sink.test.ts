@@ -34,7 +34,7 @@ function cursorsIn({ path }: DeadLetterFile): (string | null)[] {
   });
 }
 
-test('writes only the dead letters that the store has no capacity for to the file', async (t) => {
+test('writes a dead letter to the file only if it does not fit in the store', async (t) => {
   const { global_config_path } = await deploy(t);
   const files = loadGlobalConfig(global_config_path).requireTopic('test', { file: '', key: '' });
   const file = fileOf(t);

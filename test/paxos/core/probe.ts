@@ -181,6 +181,8 @@ export class Probe {
       case 'members': {
         const { chosen_at, from, members } = effect.configuration;
         const names = members.map(({ id, role }) => (role === 'voter' ? `${id}` : `(${id})`));
+        // For example "1 2 (4) chosen at 5 from 9": voters 1 and 2 and learner 4, chosen at instance 5 and in effect
+        // from instance 9.
         this.members.push(`${names.join(' ')} chosen at ${chosen_at} from ${from}`);
         if (effect.proposal !== null) this.answered.push(effect.proposal);
         break;
@@ -192,6 +194,7 @@ export class Probe {
         this.transfers.push(`to ${effect.to}`);
         break;
       case 'stepped_down':
+        // `to` is the intended successor. `missing` counts the chosen values that the leader could not fetch from it.
         this.transfers.push(`stepped down for ${effect.to}, missing ${effect.missing}`);
         break;
       case 'chain_mismatch':

@@ -1,3 +1,6 @@
+// A long poll is a Get with `wait_ms` that waits for items. `fixture.get` resolves to the result of a Get or to its
+// refusal; `fixture.got` throws on a refusal. Of a consumer group's two cursors, `prev` is the last acknowledged item
+// and `next` is the last delivered item.
 import { setImmediate as turn } from 'node:timers/promises';
 import test from 'ava';
 import { PhxError } from '../../../src/ts/errors.js';
@@ -180,7 +183,9 @@ test('Gets are answered at once if long polls are disabled', async (t) => {
   t.is((await fixture.got({ wait_ms: WAIT_MS })).items, 0);
 });
 
-test('an item with a future atime ends a long poll once its append time is due', async (t) => {
+// An item's `atime` (seconds) and `atime_ms` are its producer's timestamp. In a Get, they are the time of the newest
+// item to deliver, and that limit advances while the Get waits. Here the limit starts 50 ms before the append time.
+test('a long poll delivers an item by its append time if its producer timestamp is in the future', async (t) => {
   const fixture = new GetFixture();
   let now_ms = 0;
   fixture.now_ms = () => now_ms;

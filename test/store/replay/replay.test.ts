@@ -55,7 +55,10 @@ async function retainedItems(cluster: StoreCluster, replica: number): Promise<nu
   return queues.find(({ queue }) => queue === QUEUE)?.items ?? 0;
 }
 
-/** Runs the `replay` command until it succeeds, and returns its output. */
+/**
+ * Runs the store tool's `replay` command until it succeeds, and returns its output lines. An empty `request` only asks
+ * for the progress of earlier replays.
+ */
 async function tool({ cluster, client }: Setup, request: ReplayOptions['request']): Promise<string[]> {
   let lines: string[] = [];
   await cluster.until('the tool is answered', async () => {
@@ -65,7 +68,10 @@ async function tool({ cluster, client }: Setup, request: ReplayOptions['request'
   return lines;
 }
 
-/** Asserts that reconciliation finds no mismatch and no untracked items. */
+/**
+ * Asserts that reconciliation, the store's comparison of delivered with appended items, is clean: it found no mismatch,
+ * and no consumer group moved past items without that comparison ("not tracked").
+ */
 async function clean(t: ExecutionContext, { cluster, client }: Setup): Promise<void> {
   const lines: string[] = [];
   const print = (line: string): void => void lines.push(line);
@@ -137,6 +143,8 @@ fullTest('a replay by time redelivers the items added since then, only to the se
 fullTest('reports skipped items when a replica with less history takes over during a replay', async (t) => {
   const setup = await setUp(t, FREQUENT_TRIMS);
   const { caller, client, cluster } = setup;
+  // Reconciliation starts in a Paxos group when the group applies its first AUDIT command, which the master proposes.
+  // `not_begun` counts the Paxos groups that have not applied one yet.
   await cluster.until('every Paxos group has applied its first AUDIT', async () => {
     const reports = cluster.addresses.map((address) =>
       callJson<ReconciliationReport>(client, address, 'Reconcile', ''),
@@ -158,7 +166,8 @@ fullTest('reports skipped items when a replica with less history takes over duri
   await caller.add(QUEUE, ['g']);
   await cluster.until('the replica that retains all items leads', async () => {
     if ((await tool(setup, { cursor: 1 })).some((line) => line.endsWith('rewound from cursor 6 to 1'))) return true;
-    // `handOver(1)` transfers the leadership of every Paxos group to replica 1.
+    // Make `cluster.store(0)` the master of every Paxos group. `handOver` takes a 1-based replica number, whereas
+    // `store` takes a 0-based index.
     await caller.handOver(1);
     return false;
   });

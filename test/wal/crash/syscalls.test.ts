@@ -40,7 +40,9 @@ const KINDS: readonly Kind[] = [
 class Series {
   readonly folder: string;
   runs = 0;
+  /** The number of runs that got as far as the chosen system call, so that the fault was injected. */
   reached = 0;
+  /** The numbers of the appends that the appenders reported as durable. */
   private readonly reported: number[] = [];
   private next = 1;
   private readonly t: ExecutionContext;
@@ -72,6 +74,7 @@ class Series {
     cpSync(this.folder, copy, { recursive: true, filter: (path) => !path.includes('lock-') });
     const log = await open(t, reader, copy, { segment_bytes: SEGMENT_BYTES });
     t.deepEqual(log.recovery.corrupt, [], what);
+    // The log keeps two copies of its metadata in the marks file. A crash may tear one, which does not count as damage.
     t.is(log.recovery.damaged_marks, 0, what);
     const found = new Set<number>();
     for (let group = 0; group < APPENDER_GROUPS; group++) {
@@ -83,7 +86,8 @@ class Series {
     const last = this.reported.at(-1) ?? 0;
     const missing = this.reported.filter((number) => number >= last - APPENDER_KEPT && !found.has(number));
     t.deepEqual(missing, [], `${what}, read by ${reader}`);
-    // Appends are atomic, so the two state slots match the two newest entries.
+    // Append n writes entry n and also stores n in a state record, an overwritable value at slot n % 2 of group 9.
+    // Appends are atomic, so the two slots must hold the numbers of the two newest entries.
     const states = [0, 1].map((slot) => Number(text(log.state(9, slot)) ?? 0));
     const newest = Math.max(0, ...found);
     t.is(Math.max(...states), newest, what);

@@ -20,7 +20,7 @@ export const STATUS_COMMAND = defineSubcommand(
     const { replicas, masters } = await fetchStatus(target);
     if (values.json) {
       const pages = replicas.map(({ replica, address, page, error }) => ({
-        // The released JSON key for a replica number is `place`.
+        // The JSON key for the replica number is `place`, a name kept for compatibility.
         place: replica,
         address,
         page,

@@ -42,7 +42,8 @@ function explainValue(value: Uint8Array): unknown {
     const members = membership.members.map(({ id, role, incarnation, host, port, site }) => ({
       id,
       role,
-      // `birth` is the released key for the incarnation, the random id of the member's data folder.
+      // The key `birth`, a name kept for compatibility, holds the incarnation: the random id of the member's data
+      // folder.
       birth: incarnation,
       host,
       port,

@@ -8,12 +8,18 @@ import type { Incarnation, InitialMembers, NodeReport } from './node_report.js';
 /** Why an incarnation was created. These strings are stored on disk. */
 export type Origin =
   | 'empty' // The data folder was empty.
-  | 'votes' // The folder has votes, but predates node records. Its replica counts as an initial member.
+  // The folder has Paxos state but no `OwnRecord`, because it was written before such records existed. Its replica
+  // counts as an initial member.
+  | 'votes'
   | 'old' // A peer found the folder to be stale.
   | 'replaced' // A Paxos group has replaced or removed the previous incarnation.
   | 'damage'; // The log was corrupt. The replica may join a cluster, but never bootstraps one.
 
-/** The durable record of a replica about itself. `NodeReport` describes the shared fields. */
+/**
+ * The durable record of a replica about itself. `agreed_members` is the proposed list of initial members that the
+ * replica has agreed to. `initial_members` is the final list, known once the cluster has bootstrapped. `NodeReport`
+ * describes these and the other shared fields.
+ */
 export interface OwnRecord
   extends Pick<NodeReport, 'incarnation' | 'boot_count' | 'agreed_members' | 'initial_members' | 'member_id'> {
   readonly origin: Origin;
@@ -44,7 +50,10 @@ export interface BootstrapConfig {
   readonly nameOf: (replica: number) => string;
 }
 
-/** How far the latest configurations of the Paxos groups have admitted a joining incarnation. */
+/**
+ * The progress of an incarnation that joins an existing cluster. Each Paxos group adds it first as a learner and then
+ * as a voter. The fields describe each group's latest membership.
+ */
 export interface JoinProgress {
   /** The incarnation's voter id in each group, or null where it is not a voter. */
   readonly ids: readonly (number | null)[];
@@ -89,7 +98,7 @@ export type BootstrapInput =
   | { readonly type: 'configured'; readonly replicas: number }
   /** An operator allows a majority of the replicas to bootstrap the cluster. */
   | { readonly type: 'form_with_majority' }
-  /** All writes up to and including number `record` are durable. */
+  /** All `write` outputs up to and including the one with the sequence number `record` are durable. */
   | { readonly type: 'durable'; readonly record: number };
 
 /** The decision about a peer's report. `stale` means that the peer's data folder is an outdated copy. */
@@ -99,7 +108,10 @@ export type HelloDecision =
 
 /** An effect that the caller of `BootstrapMachine.step` must perform. */
 export type BootstrapOutput =
-  /** Write `own` and `peers` in one append, then step `durable`. Writes are numbered from 1 and complete in order. */
+  /**
+   * Write `own` and `peers` in one log append. Once it is durable, pass a `durable` input with the same `record` to
+   * `step`. `record` is the write's sequence number, starting at 1. Writes complete in order.
+   */
   | { readonly type: 'write'; readonly record: number; readonly own: OwnRecord; readonly peers: readonly KnownPeer[] }
   | { readonly type: 'reply'; readonly hello_id: number; readonly decision: HelloDecision }
   /** Close the connection that delivered the current input. */

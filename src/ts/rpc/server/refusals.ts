@@ -12,6 +12,7 @@ export interface Refusal {
   readonly reason?: string;
 }
 
+// BROKEN is the RPC layer's general failure code, -1. The next two refusals leave the connection open.
 export const NO_SUCH_METHOD: Refusal = { status: 404, result: TransportResult.BROKEN };
 export const NOT_A_POST: Refusal = { status: 405, result: TransportResult.BROKEN };
 export const UNSUPPORTED_EXPECT: Refusal = { status: 417, result: TransportResult.BAD_REQUEST };

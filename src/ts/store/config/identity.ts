@@ -1,4 +1,7 @@
-/** Finds out which replica of which store a server is, from its own file and the global configuration. */
+/**
+ * Determines a store server's store id and replica number. It takes the address from the server's configuration file
+ * and looks it up among the stores that the global configuration lists.
+ */
 import { type GlobalConfig, loadGlobalConfig, type TopicFiles } from '../../config/global_config.js';
 import { configError } from '../../config/report.js';
 import { findStore, ownStore } from '../../config/server/own_address.js';

@@ -23,7 +23,10 @@ export interface CursorSyncOptions {
   readonly log: Pick<ReplicatedLog, 'mastership' | 'propose'>;
   /** Returns a consumer group's acknowledged cursor and its replicated cursor. */
   readonly readCursor: (queue_id: number, consumer_group: number) => { prev: number; replicated_prev: number };
-  /** Returns the reconciliation digest of the items that a consumer group received up to its acknowledged cursor. */
+  /**
+   * Returns a consumer group's delivery mark: the reconciliation digest of the items that it received up to its
+   * acknowledged cursor. The digest is replicated with the cursor. It is unrelated to the method `CursorSync.mark`.
+   */
   readonly markOf?: (queue_id: number, consumer_group: number) => DeliveryMark;
   readonly interval_ms: number;
   readonly timers: Timers;
@@ -63,7 +66,7 @@ export class CursorSync {
     return waiting;
   }
 
-  /** Schedules the replication of a consumer group's acknowledged cursor. */
+  /** Marks a consumer group's acknowledged cursor as dirty, which schedules its replication. */
   mark(group: number, queue_id: number, consumer_group: number): void {
     if (this.#closed) return;
     let cursors = this.#dirty.get(group);
