@@ -26,7 +26,7 @@ export interface ConsumedItem {
   readonly client_id: string;
   /** Number of earlier deliveries that failed. */
   readonly count: number;
-  /** The item's offset in its queue. */
+  /** The item's position in its queue, which increases with gaps. */
   readonly cursor_id: bigint;
   /** When the item was enqueued, in Unix milliseconds by the producer's clock. */
   readonly enqueued_at_ms: number;
@@ -60,7 +60,7 @@ export interface DeliveryContext {
 
 /** The context of a single-item handler. */
 export interface HandlerContext extends DeliveryContext {
-  /** The item's offset in its queue. */
+  /** The item's position in its queue, which increases with gaps. */
   readonly cursor_id: bigint;
   /** 1 for the first delivery, 2 for the first retry, and so on. A delivery during which the process crashed counts. */
   readonly attempt: number;
