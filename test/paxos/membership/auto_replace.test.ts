@@ -140,5 +140,5 @@ test('warns once when a replica has run out of member ids', (t) => {
   });
   for (let now_ms = 0; now_ms < 3_000; now_ms += 20) replacer.tick(now_ms);
   t.is(lines.length, 1);
-  t.regex(lines[0] ?? '', /run out of member ids group=0 replica=3$/);
+  t.regex(lines[0] ?? '', /run out of member ids in this Paxos group group=0 replica=3$/);
 });
