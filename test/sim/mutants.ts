@@ -358,6 +358,7 @@ export const MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'the scrubber mistakes the end of the log for a hole',
+    test_file: 'test/wal/repair/scrubber.test.js',
     changes: [
       {
         file: 'wal/repair/log_repair.js',
