@@ -12,21 +12,20 @@ const full = process.argv.includes('--full');
 const unit = process.argv.includes('--unit');
 const test_env = { ...process.env, ...(full ? { PHXQUEUE_TEST_FULL: '1' } : {}) };
 
-/** The tests of `npm run test:unit`: folders of logic that starts no server. */
+/** The tests of `npm run test:unit`: logic that needs no server, without the slow property tests. */
 const UNIT_TESTS = [
   'layers',
   'common/!(disk)',
-  'protocol/*',
-  'config/syntax/*',
-  'rpc/server/http/*',
-  'wal/format/*',
+  'protocol/!(add_request|get_response|item_writer)',
+  'rpc/server/http/http_reader',
+  'wal/format/!(marks)',
   'paxos/{core,storage}/*',
   'paxos/bootstrap/{machine,node_records}',
-  'store/{add,queue,state,dedup,fences}/*',
+  'store/{add,queue,state,dedup}/!(add_check|queue_index|snapshot)',
   'store/{dead_letters,delayed}/state',
-  'producer/routing/*',
-  'consumer/dispatch/{delivery,lanes}',
-  'lock/{command,lock_table,snapshot}',
+  'producer/routing/selector',
+  'consumer/dispatch/lanes',
+  'lock/{command,lock_table}',
   'scheduler/{balance,weights}',
 ].map((pattern) => `dist/test/${pattern}.test.js`);
 
