@@ -9,10 +9,12 @@ export const MUTANTS: readonly Mutant[] = [
   ...CORE_MUTANTS,
   {
     name: 'a leader that transfers the leadership keeps its lease',
+    seeds: { sim_core: 1 },
     changes: [{ file: 'paxos/core/lease.js', from: 'stepDown(state);', to: '' }],
   },
   {
     name: 'the ballot of a take_over message is not checked',
+    seeds: { sim_core: 1 },
     changes: [
       {
         file: 'paxos/core/transfer.js',
@@ -24,10 +26,12 @@ export const MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a new configuration takes effect at once',
+    seeds: { sim_core: 7 },
     changes: [{ file: 'paxos/core/members.js', from: 'from: instance + MEMBERS_DELAY', to: 'from: instance + 1' }],
   },
   {
     name: 'phase 1 counts only the newest configuration',
+    seeds: { sim_core: 1 },
     changes: [
       {
         file: 'paxos/core/members.js',
@@ -43,6 +47,7 @@ export const MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'acceptances of learners count',
+    seeds: { sim_core: 1 },
     changes: [
       {
         file: 'paxos/core/leader.js',
@@ -53,6 +58,7 @@ export const MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'the newest configuration decides all instances',
+    seeds: { sim_core: 5 },
     changes: [
       {
         file: 'paxos/core/leader.js',
@@ -63,6 +69,7 @@ export const MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a leader does not ask new members for their promises',
+    seeds: { sim_core: 98 },
     changes: [
       {
         file: 'paxos/core/members_change.js',
@@ -78,10 +85,12 @@ export const MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'checksum chains are not compared',
+    seeds: { sim_core: 65 },
     changes: [{ file: 'paxos/core/divergence.js', from: 'if (own === theirs.chain) {', to: 'if (true) {' }],
   },
   {
     name: 'a snapshot does not drop the entries that it covers',
+    seeds: { sim_core: 1 },
     changes: [
       {
         file: 'paxos/core/snapshot.js',
@@ -92,6 +101,7 @@ export const MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a longer lease is granted before its length is on disk',
+    seeds: { sim_core: 1 },
     changes: [
       {
         file: 'paxos/core/acceptor.js',
@@ -102,18 +112,22 @@ export const MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'the length on disk is lowered while a longer grant is active',
+    seeds: { sim_core: 2 },
     changes: [{ file: 'paxos/core/acceptor.js', from: 'if (state.grant.until_ms <= until_ms)', to: 'if (true)' }],
   },
   {
     name: 'longer leases are still granted after the length on disk was lowered',
+    seeds: { sim_core: 1 },
     changes: [{ file: 'paxos/core/acceptor.js', from: 'state.longest_grant_ms = lease_ms;', to: '' }],
   },
   {
     name: 'a shortened grant counts in full',
+    seeds: { sim_core: 11 },
     changes: [{ file: 'paxos/core/lease.js', from: 'message.shortened_to_ms ?? requested_ms', to: 'requested_ms' }],
   },
   {
     name: 'a grant counts with the length of a later heartbeat',
+    seeds: { sim_core: 17 },
     changes: [
       {
         file: 'paxos/core/lease.js',
@@ -124,10 +138,12 @@ export const MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a longer lease has no extra margin for clock drift',
+    seeds: { sim_core: 9 },
     changes: [{ file: 'paxos/core/lease_length.js', from: 'DRIFT_MAX = 0.1', to: 'DRIFT_MAX = 0' }],
   },
   {
     name: 'a non-voting replica votes',
+    seeds: { sim_core: 10 },
     changes: [{ file: 'paxos/core/state.js', from: 'this.voting = config.voting;', to: 'this.voting = true;' }],
   },
 ];

@@ -10,7 +10,7 @@ const NO_ASSERTION: Change = {
 export const CORE_MUTANTS: readonly Mutant[] = [
   {
     name: 'an acceptance is sent before it is durable',
-    seeds: { sim: 28 },
+    seeds: { sim: 28, sim_core: 32 },
     changes: [
       {
         file: 'paxos/core/acceptor.js',
@@ -21,7 +21,7 @@ export const CORE_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a promise is sent before it is durable',
-    seeds: { sim: 3 },
+    seeds: { sim: 3, sim_core: 218 },
     changes: [
       {
         file: 'paxos/core/acceptor.js',
@@ -33,7 +33,7 @@ export const CORE_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'ballots below the promise are accepted',
-    seeds: { sim: 2 },
+    seeds: { sim: 2, sim_core: 21 },
     changes: [
       {
         file: 'paxos/core/acceptor.js',
@@ -45,7 +45,7 @@ export const CORE_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a promise omits the accepted values',
-    seeds: { sim: 1 },
+    seeds: { sim: 1, sim_core: 2 },
     changes: [
       {
         file: 'paxos/core/acceptor.js',
@@ -56,7 +56,7 @@ export const CORE_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a promise omits the first value above the commit index',
-    seeds: { sim: 1 },
+    seeds: { sim: 1, sim_core: 1 },
     changes: [
       {
         file: 'paxos/core/acceptor.js',
@@ -67,12 +67,12 @@ export const CORE_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'the value of the lowest ballot is proposed again',
-    seeds: { sim: 3 },
+    seeds: { sim: 3, sim_core: 21 },
     changes: [{ file: 'paxos/core/leader.js', from: 'entry.ballot > rival.ballot', to: 'entry.ballot < rival.ballot' }],
   },
   {
     name: 'accepted values are replaced by no-ops',
-    seeds: { sim: 1 },
+    seeds: { sim: 1, sim_core: 1 },
     changes: [
       {
         file: 'paxos/core/leader.js',
@@ -83,7 +83,7 @@ export const CORE_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a minority counts as a quorum',
-    seeds: { sim: 2 },
+    seeds: { sim: 2, sim_core: 1 },
     changes: [
       {
         file: 'paxos/core/members.js',
@@ -94,12 +94,12 @@ export const CORE_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a restart forgets the promise',
-    seeds: { sim: 5 },
+    seeds: { sim: 5, sim_core: 54 },
     changes: [{ file: 'paxos/core/state.js', from: 'this.promised = restored.promised;', to: 'this.promised = 0;' }],
   },
   {
     name: 'a grant does not block votes for other candidates',
-    seeds: { sim: 2 },
+    seeds: { sim: 2, sim_core: 1 },
     changes: [
       {
         file: 'paxos/core/acceptor.js',
@@ -110,12 +110,12 @@ export const CORE_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a restart forgets the grants',
-    seeds: { sim: 10 },
+    seeds: { sim: 10, sim_core: 1 },
     changes: [{ file: 'paxos/core/state.js', from: 'until_ms: now_ms + wait_ms', to: 'until_ms: now_ms - 1' }],
   },
   {
     name: 'the lease is measured from the reply instead of the heartbeat',
-    seeds: { sim: 147 },
+    seeds: { sim: 147, sim_core: 1 },
     changes: [
       {
         file: 'paxos/core/lease.js',
@@ -126,22 +126,22 @@ export const CORE_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a lease survives a clock jump',
-    seeds: { sim: 61 },
+    seeds: { sim: 61, sim_core: 9 },
     changes: [{ file: 'paxos/core/lease.js', from: 'leader.granted.clear();', to: '' }],
   },
   {
     name: 'grants for heartbeats sent before a clock jump count',
-    seeds: { sim: 151 },
+    seeds: { sim: 151, sim_core: 7 },
     changes: [{ file: 'paxos/core/state.js', from: 'if (sent_at_ms <= leader.clock_jumped_at_ms)', to: 'if (false)' }],
   },
   {
     name: 'a new master serves before it has applied the values of earlier leaders',
-    seeds: { sim: 1 },
+    seeds: { sim: 1, sim_core: 1 },
     changes: [{ file: 'paxos/core/group.js', from: 'this.applied_through >= state.role.barrier', to: 'true' }],
   },
   {
     name: 'a commit index covers values of any ballot',
-    seeds: { sim: 2 },
+    seeds: { sim: 2, sim_core: 1 },
     changes: [
       {
         file: 'paxos/core/learner.js',
@@ -152,17 +152,17 @@ export const CORE_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'values are applied before they are durable locally',
-    seeds: { sim: 1 },
+    seeds: { sim: 1, sim_core: 1 },
     changes: [{ file: 'paxos/core/learner.js', from: 'if (!entry.durable)\n            return;', to: '' }],
   },
   {
     name: 'a proposer mistakes any value at its instance for its own',
-    seeds: { sim: 2 },
+    seeds: { sim: 2, sim_core: 1 },
     changes: [{ file: 'paxos/core/learner.js', from: 'pending.origin === originOf(value)', to: 'true' }],
   },
   {
     name: 'chosen instances are skipped',
-    seeds: { sim: 5 },
+    seeds: { sim: 5, sim_core: 7 },
     changes: [
       {
         file: 'paxos/core/learner.js',
