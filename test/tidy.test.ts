@@ -1,6 +1,5 @@
-import { execFileSync } from 'node:child_process';
 import { readFileSync } from 'node:fs';
-import test from 'ava';
+import { checkoutTest, trackedPaths } from './support/checkout.js';
 
 const LINE_MAX = 140;
 const TEXT = /\.(?:ts|mjs|rs|md|json|toml|proto|conf|sh|yml)$|^bin\/|^\.ci\//;
@@ -15,8 +14,7 @@ interface TrackedFile {
 }
 
 function trackedFiles(): TrackedFile[] {
-  const paths = execFileSync('git', ['ls-files'], { encoding: 'utf8' }).trim().split('\n');
-  return paths
+  return trackedPaths()
     .filter((path) => TEXT.test(path))
     .map((path) => ({ path, lines: readFileSync(path, 'utf8').split('\n') }));
 }
@@ -27,18 +25,7 @@ function offences(files: readonly TrackedFile[], isOffence: (line: string) => bo
   );
 }
 
-const isCheckout = (() => {
-  try {
-    execFileSync('git', ['rev-parse'], { stdio: 'ignore' });
-    return true;
-  } catch {
-    return false;
-  }
-})();
-// Only git can list the project's files, so these tests need a checkout.
-const tidy = isCheckout ? test : test.skip;
-
-tidy('lines are wrapped', (t) => {
+checkoutTest('lines are wrapped', (t) => {
   const files = trackedFiles().filter(({ path }) => !UNWRAPPED.test(path));
   t.true(files.length > 50);
   t.deepEqual(
@@ -47,7 +34,7 @@ tidy('lines are wrapped', (t) => {
   );
 });
 
-tidy('no file has an unfinished-work marker or a machine-specific path', (t) => {
+checkoutTest('no file has an unfinished-work marker or a machine-specific path', (t) => {
   const files = trackedFiles().filter(({ path }) => !path.startsWith('test/fixtures/'));
   t.deepEqual(
     offences(files, (line) => UNFINISHED.test(line)),
@@ -59,6 +46,6 @@ tidy('no file has an unfinished-work marker or a machine-specific path', (t) => 
   );
 });
 
-tidy('the lock file names no registry', (t) => {
+checkoutTest('the lock file names no registry', (t) => {
   t.notRegex(readFileSync('package-lock.json', 'utf8'), /"resolved"/);
 });

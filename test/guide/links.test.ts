@@ -1,8 +1,8 @@
 /** Checks that links between Markdown pages, and documentation paths named in source files, lead somewhere. */
-import { execFileSync } from 'node:child_process';
 import { existsSync, readFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import test from 'ava';
+import { checkoutTest, trackedPaths } from '../support/checkout.js';
 
 const SOURCE = /\.(?:ts|mjs|js|rs|proto|json|toml|conf|sh|yml|template)$|^bin\/|^\.ci\//;
 const DOC_PATH = /\bdocs\/[\w/-]+\.md(?:#[\w-]+)?/g;
@@ -47,15 +47,7 @@ function resolves(page: string, link: string): boolean {
   return anchor === undefined || !path.endsWith('.md') || anchorsOf(readFileSync(path, 'utf8')).has(anchor);
 }
 
-/** Lists the files that Git tracks, except for fixtures. The list is empty outside a Git checkout. */
-function trackedFiles(): string[] {
-  if (!existsSync('.git')) return [];
-  const paths = execFileSync('git', ['ls-files'], { encoding: 'utf8' }).trim().split('\n');
-  return paths.filter((path) => !path.startsWith('test/fixtures/') && existsSync(path));
-}
-
-const files = trackedFiles();
-const checkoutTest = files.length > 0 ? test : test.skip;
+const projectFiles = () => trackedPaths().filter((path) => !path.startsWith('test/fixtures/'));
 
 test('finds relative links and heading anchors outside code', (t) => {
   const page = '# A `b_c`, d\n## Same\n## Same\n```\n# no [x](no.md)\n```\n[`a`](a.md#b) `[x](no.md)` [c](https://c)';
@@ -70,7 +62,7 @@ test('detects a missing file and a missing anchor', (t) => {
 });
 
 checkoutTest('every relative Markdown link leads to an existing file and heading', (t) => {
-  const broken = files
+  const broken = projectFiles()
     .filter((path) => path.endsWith('.md'))
     .flatMap((page) =>
       linksOf(readFileSync(page, 'utf8'))
@@ -81,7 +73,7 @@ checkoutTest('every relative Markdown link leads to an existing file and heading
 });
 
 checkoutTest('every documentation path in a source file exists', (t) => {
-  const broken = files
+  const broken = projectFiles()
     .filter((path) => SOURCE.test(path))
     .flatMap((path) =>
       (readFileSync(path, 'utf8').match(DOC_PATH) ?? [])

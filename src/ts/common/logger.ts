@@ -38,6 +38,13 @@ export function lineLogger(write: (level: LogLevel, line: string) => void): Logg
 /** Discards every line. */
 export const SILENT_LOGGER: Logger = lineLogger(() => undefined);
 
+/** Converts bigints and errors to strings. JSON readers would round a bigint, and pino would write an error as `{}`. */
+export function withPlainValues(fields: Readonly<Record<string, unknown>>): Record<string, unknown> {
+  const plain = (value: unknown): unknown =>
+    typeof value === 'bigint' || value instanceof Error ? String(value) : value;
+  return Object.fromEntries(Object.entries(fields).map(([key, value]) => [key, plain(value)]));
+}
+
 function formatValue(value: unknown): string {
   const text = isStructured(value) ? JSON.stringify(value, stringifyBigint) : String(value);
   return text === '' || /\s/.test(text) ? JSON.stringify(text) : text;

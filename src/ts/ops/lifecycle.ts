@@ -9,7 +9,7 @@ import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import type { Registry } from 'prom-client';
 import type { Logger } from '../common/logger.js';
-import { assert, errorMessage, PhxError } from '../errors.js';
+import { assert, errorMessage, errorStack, PhxError } from '../errors.js';
 import type { Condition } from './admin.js';
 import { type LogOptions, type OpenLog, openLogger } from './logger.js';
 import { processMetrics } from './metrics.js';
@@ -174,8 +174,7 @@ class ServerProcess<Conf extends LifecycleConf> {
 
   #fail(error: unknown): void {
     // A PhxError explains itself. Any other error is a bug, so include its stack.
-    const text =
-      error instanceof PhxError ? error.message : error instanceof Error ? (error.stack ?? '') : String(error);
+    const text = error instanceof PhxError ? error.message : errorStack(error);
     this.#log?.logger.fatal(text);
     printError(this.#program.name, text);
     reportToParent({ failed: text });

@@ -7,7 +7,7 @@ import { mkdir } from 'node:fs/promises';
 import { join } from 'node:path';
 import pino from 'pino';
 import pretty from 'pino-pretty';
-import { formatLine } from '../common/logger.js';
+import { formatLine, withPlainValues } from '../common/logger.js';
 import { errorMessage, PhxError } from '../errors.js';
 import { LogFile } from './log_file.js';
 
@@ -73,11 +73,4 @@ export async function openLogger(options: LogOptions): Promise<OpenLog> {
     options.json ? file : readable,
   );
   return { logger, path, close: () => file.close() };
-}
-
-/** Converts bigints and errors to strings. JSON readers would round a bigint, and pino would write an error as `{}`. */
-function withPlainValues(fields: Record<string, unknown>): Record<string, unknown> {
-  const plain = (value: unknown): unknown =>
-    typeof value === 'bigint' || value instanceof Error ? String(value) : value;
-  return Object.fromEntries(Object.entries(fields).map(([key, value]) => [key, plain(value)]));
 }

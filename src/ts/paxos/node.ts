@@ -2,7 +2,7 @@
  * This folder implements a replicated log with Multi-Paxos. Services see only replicated_log.ts. core/ is the protocol
  * as a pure state machine, and this file connects it to the disk, the network and the clock.
  */
-import { assert, PhxError } from '../errors.js';
+import { assert, PhxError, toError } from '../errors.js';
 import { BootstrapDriver } from './bootstrap/driver.js';
 import { DurableProgress } from './bootstrap/durable_progress.js';
 import { initialMemberCount, NODE_GROUP } from './bootstrap/node_records.js';
@@ -476,7 +476,7 @@ export class PaxosNode implements ReplicatedLog {
   #fail(error: unknown): void {
     if (this.#closed) return;
     void this.close();
-    this.#options.onFailure(error instanceof Error ? error : new Error(String(error)));
+    this.#options.onFailure(toError(error));
   }
 
   /** Schedules `#endTurn` to run after all I/O that is ready has been handled. */

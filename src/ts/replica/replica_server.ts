@@ -7,7 +7,7 @@ import { resolve } from 'node:path';
 import { performance } from 'node:perf_hooks';
 import type { LogFields, Logger } from '../common/logger.js';
 import type { ReplicaConf } from '../config/server/server_conf.js';
-import { PhxError } from '../errors.js';
+import { errorStack, PhxError } from '../errors.js';
 import { AdminServer, type Condition } from '../ops/admin.js';
 import { claimFolder, type Identity } from '../paxos/bootstrap/identity.js';
 import type { CheckpointOptions } from '../paxos/checkpoint/checkpointer.js';
@@ -426,5 +426,5 @@ export class ReplicaServer<Machine extends StateMachine> {
 
 function describeFailure(error: unknown): string {
   if (error instanceof PhxError) return `${error.code}: ${error.message}`;
-  return error instanceof Error ? (error.stack ?? error.message) : String(error);
+  return errorStack(error);
 }

@@ -1,4 +1,4 @@
-import { PhxError } from '../../errors.js';
+import { errorStack, PhxError } from '../../errors.js';
 import type { BatchHandler, BatchHandlers, Handler, Handlers } from '../handler.js';
 
 /** The handlers that a consumer's modules export. */
@@ -29,7 +29,7 @@ async function importModule(url: string): Promise<unknown> {
   try {
     return await import(url);
   } catch (cause) {
-    const reason = cause instanceof Error ? (cause.stack ?? cause.message) : String(cause);
+    const reason = errorStack(cause);
     throw new PhxError('CONFIG', `${url} cannot be loaded: ${reason}`, { cause });
   }
 }

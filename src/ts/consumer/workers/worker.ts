@@ -1,8 +1,8 @@
 /** The entry point of a worker process. It serves the queues that its parent assigns, and exits with the parent. */
-import type { LogFields, Logger, LogLevel, LogMethod } from '../../common/logger.js';
+import { type LogFields, type Logger, type LogLevel, type LogMethod, withPlainValues } from '../../common/logger.js';
 import { loadGlobalConfig, type TopicFiles } from '../../config/global_config.js';
 import type { Topic } from '../../config/schema.js';
-import { PhxError } from '../../errors.js';
+import { errorStack, PhxError } from '../../errors.js';
 import { consumer_events } from '../events.js';
 import type { CrashBackup } from '../fetch/session.js';
 import { ConsumerRuntime } from '../runtime.js';
@@ -38,15 +38,8 @@ function send(message: FromWorker, onSent: () => void = () => undefined): void {
 function relay(level: LogLevel): LogMethod {
   return (first: LogFields | string, message: string = ''): void => {
     if (typeof first === 'string') send({ kind: 'log', level, message: first });
-    else send({ kind: 'log', level, message, fields: jsonFields(first) });
+    else send({ kind: 'log', level, message, fields: withPlainValues(first) });
   };
-}
-
-/** Converts bigints and errors, which JSON cannot carry, to strings. */
-function jsonFields(fields: LogFields): LogFields {
-  const plain = (value: unknown): unknown =>
-    typeof value === 'bigint' || value instanceof Error ? String(value) : value;
-  return Object.fromEntries(Object.entries(fields).map(([key, value]) => [key, plain(value)]));
 }
 
 async function start({ index, settings, config, queues, crashes }: Start): Promise<void> {
@@ -133,8 +126,7 @@ function stop(grace_ms: number, out_of_memory = false): void {
 
 /** Reports a failed start and exits. The parent logs the reason and starts another worker. */
 function fail(error: unknown): void {
-  const reason =
-    error instanceof PhxError ? error.message : error instanceof Error ? String(error.stack) : String(error);
+  const reason = error instanceof PhxError ? error.message : errorStack(error);
   send({ kind: 'failed', reason }, () => process.exit(1));
 }
 

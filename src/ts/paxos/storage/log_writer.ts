@@ -1,4 +1,4 @@
-import { PhxError } from '../../errors.js';
+import { PhxError, toError } from '../../errors.js';
 import type { LogEngine, LogRecord } from '../../wal/engine.js';
 import { recordBytes } from '../../wal/format/format.js';
 import { paxos_events } from '../events.js';
@@ -101,7 +101,7 @@ export class LogWriter {
         });
       } catch (error) {
         if (error instanceof PhxError && TRANSIENT_CODES.has(error.code)) return;
-        this.#fail(error instanceof Error ? error : new Error(String(error)));
+        this.#fail(toError(error));
         return;
       }
       this.#batches.shift();

@@ -3,7 +3,7 @@
  * the marks file, which lists the segments and records how far the log is durable. A record is live until it is
  * superseded or truncated. A segment is dead if it has no live records, and sparse if it has few.
  */
-import { AssertionError } from '../../errors.js';
+import { AssertionError, toError } from '../../errors.js';
 import { type LogRecord, RecordKind } from '../engine.js';
 import { isLackOfDescriptors, isLackOfSpace, type LogFiles } from '../files.js';
 import { recordBytes } from '../format/format.js';
@@ -316,7 +316,7 @@ export class Maintenance {
 
 function rethrowAssertion(error: unknown): Error {
   if (error instanceof AssertionError) throw error;
-  return error instanceof Error ? error : new Error(String(error));
+  return toError(error);
 }
 
 /** Whether the segment's file may be unlinked. If it has readers, it is first pinned open so that they can finish. */
