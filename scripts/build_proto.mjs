@@ -1,4 +1,4 @@
-// Generates src/ts/protocol/generated/ from proto/comm.proto and proto/rpc/:
+// Generates src/ts/protocol/generated/ from the messages in proto/ and proto/rpc/:
 //
 //   phxqueue.js, phxqueue.d.ts   the static codecs of protobufjs
 //   types.ts                     an interface and the field tags of each message, with the comments of the .proto files
@@ -13,7 +13,8 @@ import pbts from 'protobufjs-cli/pbts.js';
 
 const root = fileURLToPath(new URL('..', import.meta.url));
 const proto_folder = join(root, 'proto');
-const sources = ['store', 'scheduler', 'lock'].map((service) => join(proto_folder, 'rpc', `${service}.proto`));
+const inFolder = (name) => join(proto_folder, `${name}.proto`);
+const sources = ['rpc/store', 'rpc/scheduler', 'rpc/lock', 'queue_commands'].map(inFolder);
 const target_folder = join(root, 'src/ts/protocol/generated');
 
 const OUTPUTS = ['phxqueue.js', 'phxqueue.d.ts', 'types.ts', 'schemas.ts'];
@@ -27,8 +28,10 @@ const PBJS_OPTIONS = [
 const SCALAR_TYPES = new Map([
   ['bool', 'boolean'],
   ['bytes', 'Uint8Array'],
+  ['double', 'number'],
   ['fixed64', 'bigint'],
   ['int32', 'number'],
+  ['int64', 'number'],
   ['sint32', 'number'],
   ['string', 'string'],
   ['uint32', 'number'],
@@ -37,7 +40,7 @@ const SCALAR_TYPES = new Map([
 
 /** Generates the code if it is missing or older than its inputs. Returns whether it did. */
 export async function buildProto() {
-  const inputs = [...sources, join(proto_folder, 'comm.proto'), fileURLToPath(import.meta.url)];
+  const inputs = [...sources, inFolder('comm'), inFolder('queues'), fileURLToPath(import.meta.url)];
   const changed_ms = Math.max(...(await Promise.all(inputs.map(changedAt))));
   const built_ms = Math.min(...(await Promise.all(OUTPUTS.map((name) => changedAt(join(target_folder, name))))));
   if (built_ms > changed_ms) return false;
@@ -83,7 +86,8 @@ function describeField(field) {
   if (scalar === undefined || field.map || (scalar === 'bigint' && repeated)) {
     throw new Error(`${field.fullName}: unsupported field type; extend this script and src/ts/protocol/messages.ts`);
   }
-  return { type: repeated ? `${scalar}[]` : scalar, kind: scalar === 'bigint' ? "'u64'" : "'same'" };
+  const kind = scalar === 'bigint' ? 'u64' : field.type === 'int64' ? 'i64' : 'same';
+  return { type: repeated ? `${scalar}[]` : scalar, kind: `'${kind}'` };
 }
 
 /** Returns the tag that precedes a field on the wire: the field number times 8, plus the wire type. */
@@ -132,8 +136,8 @@ import type protobuf from 'protobufjs/minimal.js';
 import { ${[...packages].join(', ')} } from '#proto';
 import type { MessageName } from './types.js';
 
-/** How a field is converted for protobufjs: not at all, between bigint and Long, or as one or many sub-messages. */
-type FieldKind = 'same' | 'u64' | { readonly one: MessageName } | { readonly list: MessageName };
+/** How a field is converted for protobufjs: not at all, as a bigint, as one or many numbers, or as sub-messages. */
+type FieldKind = 'same' | 'u64' | 'i64' | { readonly one: MessageName } | { readonly list: MessageName };
 
 interface MessageSchema {
   readonly codec: { encode(message: object): { finish(): Uint8Array }; decode(reader: protobuf.Reader): object };

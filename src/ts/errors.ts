@@ -27,6 +27,7 @@ export type ErrorCode =
   | 'RPC_TIMEOUT' // no reply in time; the outcome is unknown
   | 'RPC_RESULT' // the server replied with a non-zero return code
   | 'UNSUPPORTED' // the server does not support the request
+  | 'QUEUE' // an operation on a named queue failed; the error's `reason` says why
   | 'HANDLER_DEADLINE' // a consumer's handler exceeded its deadline
   | 'ABORTED' // the caller's AbortSignal fired
   | 'CLOSED'; // the component was closed

@@ -1,4 +1,5 @@
 /** Consistency checks across the keys and files of a topic. The schemas check each value on its own. */
+import { isValidName, pubIdOfName } from '../protocol/queues/settings.js';
 import type { ConfigLocation, Reporter } from './report.js';
 import { isScheduler } from './server/own_address.js';
 import { isUnsetIp, namedScheduler, servesPub, type TopicFiles } from './topic.js';
@@ -94,6 +95,11 @@ function checkPubs({ topic, stores }: TopicFiles, at: LocateKey, report: Reporte
   if (topic.pubs.length === 0) report.strictError(at('pubs'), 'there is no pub, so nothing can be enqueued', 'add one');
   for (const [i, pub] of topic.pubs.entries()) {
     const key = `pubs[${i}]`;
+    const is_taken = topic.pubs.findIndex(({ name }) => name === pub.name) < i || pubIdOfName(pub.name) !== null;
+    if (pub.name !== '' && (is_taken || !isValidName(pub.name))) {
+      const fix = 'give the pub its own name of 1 to 80 letters, digits, ".", "_" or "-", other than pub-N';
+      report.strictError(at(`${key}.name`), 'is not a valid queue name, or is given twice', fix);
+    }
     if (pub.queue_info_ids.length === 0) {
       report.error(at(`${key}.queue_info_ids`), 'is empty, so items have nowhere to go', 'name a queue_info');
     }

@@ -126,8 +126,8 @@ const TOPIC = message({
   store_hold_bytes: size('bytes', 268_435_456, { min: 0 }),
   store_unconsumed_hold_s: duration('s', 0, { min: 0 }),
   // Extensions: a store's memory for dead letters and for delayed items, over all Paxos groups. Checkpoints contain the
-  // dead letters and the delayed items, so the two maximums together must stay below the checkpoint limit of 256 MiB
-  // per Paxos group.
+  // dead letters and the delayed items, so the two maximums together must stay below 256 MiB per Paxos group, the
+  // largest checkpoint that release 0.1.0 reads.
   store_dead_letter_bytes: size('bytes', 67_108_864, { min: 0, max: 100_000_000 }),
   store_delayed_bytes: size('bytes', 67_108_864, { min: 0, max: 100_000_000 }),
 
@@ -209,7 +209,13 @@ const QUEUE_INFO = message({
   count: int32(1, { min: -1 }),
 });
 
-const PUB = message({ pub_id: ID, queue_info_ids: list(int32()), consumer_group_ids: list(GROUP_ID) });
+const PUB = message({
+  pub_id: ID,
+  queue_info_ids: list(int32()),
+  consumer_group_ids: list(GROUP_ID),
+  // Extension: the name under which the pub appears among the named queues. Empty means `pub-N`.
+  name: text(),
+});
 
 const CONSUMER_GROUP = message({
   consumer_group_id: required(GROUP_ID),

@@ -11,7 +11,7 @@ export const BODY_BYTES_MAX = VALUE_BYTES_MAX + 64 * 1024;
 /**
  * Once the keys and values stored in a Paxos group exceed this size, the server refuses writes that add a key or
  * lengthen a value. Writes that were already proposed (at most 97 MiB) are still applied. The sum of both sizes must
- * therefore fit in one checkpoint, whose limit is CHECKPOINT_BYTES_MAX (256 MiB).
+ * therefore fit in 256 MiB, the largest checkpoint that release 0.1.0 reads.
  */
 export const STATE_BYTES_MAX = 144 * 1024 * 1024;
 /** Bytes of log that a server retains for lagging replicas, across all its Paxos groups. */

@@ -1,8 +1,8 @@
 import { assert } from '../errors.js';
 import type { Command, StateMachine } from '../paxos/replicated_log.js';
 import { murmurHash64A } from '../protocol/hash.js';
+import { GroupClock, type MonotonicClock } from '../replica/group_clock.js';
 import { decodeCommand } from './command.js';
-import { GroupClock, type MonotonicClock } from './group_clock.js';
 import { LockTable, type WriteResult } from './lock_table.js';
 import { decodeSnapshot, encodeSnapshot } from './snapshot.js';
 

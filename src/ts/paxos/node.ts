@@ -304,6 +304,14 @@ export class PaxosNode implements ReplicatedLog {
     }
   }
 
+  /**
+   * Makes the next `checkpoint` free all of a group's log that the state machine does not need, even if the group is
+   * idle. A replica that lags behind then has to receive the checkpoint.
+   */
+  compact(group: number): void {
+    this.#local_groups.checkpointer.compact(group);
+  }
+
   status(group: number): GroupStatus {
     const record = this.#local_groups.checkpoints.record(group);
     const transfer = this.#state_transfer.statusOf(group);

@@ -1,9 +1,9 @@
 /** Validates and encodes the items that applications enqueue. */
 import type { NamesOf } from '../common/option_check.js';
 import type { TopicConfig } from '../config/topic.js';
-import { itemHash, murmurHash64A } from '../protocol/hash.js';
+import { itemHash, uinOfKey } from '../protocol/hash.js';
 import { writeItem } from '../protocol/item_writer.js';
-import { UINT64_MAX } from '../protocol/limits.js';
+import { DELAY_MS_MAX, UINT64_MAX } from '../protocol/limits.js';
 import { encode } from '../protocol/messages.js';
 import { RetCode } from '../protocol/ret_code.js';
 import type { Due } from '../store_client/add_body.js';
@@ -15,8 +15,6 @@ const INT32_MAX = 2 ** 31 - 1;
 const CLIENT_ID_CHARACTERS_MAX = 1_024;
 
 const NO_COOKIES = new Uint8Array();
-/** The longest allowed delay: 366 days. */
-const DELAY_MS_MAX = 366 * 24 * 3_600_000;
 
 /** An item to enqueue: its fields, plus either a `buffer` or an `object` as the payload. */
 export type EnqueueItem = ItemFields & (BufferContent | ObjectContent);
@@ -171,9 +169,7 @@ function uinOf({ uin, key }: ItemFields): bigint {
   if (key === undefined) return checkUin(uin ?? 0n);
   if (uin !== undefined) throw new EnqueueError(RetCode.ARG, 'set either uin or key, not both');
   if (typeof key !== 'string' || key === '') throw invalidField('key', 'a non-empty string', key);
-  const hash = murmurHash64A(Buffer.from(key, 'utf8'), 0n);
-  // A uin of 0 means "no key".
-  return hash === 0n ? 1n : hash;
+  return uinOfKey(key);
 }
 
 function checkUin(uin: bigint | number): bigint {

@@ -29,6 +29,11 @@ export function murmurHash64A(bytes: Uint8Array, seed: bigint): bigint {
   return finish(hash);
 }
 
+/** The `uin` of a textual ordering key. It is never 0, which means "no key". */
+export function uinOfKey(key: string): bigint {
+  return murmurHash64A(Buffer.from(key, 'utf8'), 0n) || 1n;
+}
+
 /** MurmurHash64A of a little-endian int32. */
 export function hashInt32(value: number, seed: bigint): bigint {
   const hash = u64(seed ^ u64(4n * MULTIPLIER));

@@ -13,3 +13,5 @@ export const GETS_MAX = 64;
  * this value.
  */
 export const CONNECT_TIMEOUT_MS = 200;
+/** The longest delay of a message: 366 days. */
+export const DELAY_MS_MAX = 366 * 24 * 3_600_000;

@@ -82,6 +82,8 @@ export const RetCode = {
   PAXOS_RUN_NODE: -10901,
   PAXOS_GET_INSTANCE_VALUE: -10902,
   PAXOS_VALUE_PARSE: -10903,
+  /** A method of named queues failed for the reason in its reply. The C++ original lacks this code. */
+  QUEUE: -20001,
 } as const;
 
 /** One of the codes in `RetCode`. */

@@ -66,6 +66,8 @@ export interface ServiceParts<Machine extends StateMachine> {
    */
   readonly propose_timeout_ms: number;
   readonly body_bytes_max: number;
+  /** Replaces `body_bytes_max` for the methods that it names. */
+  readonly body_bytes_max_by_method?: Readonly<Record<string, number>>;
   readonly methods: Readonly<Record<string, RpcMethod>>;
   readonly metrics: ReplicaMetrics;
   /** The RPC method that is refused while a majority of the disks is full. Used as a log field. */
@@ -232,13 +234,14 @@ export class ReplicaServer<Machine extends StateMachine> {
   }
 
   async #listen(): Promise<RpcServer> {
-    const { service, cluster, conf, methods, body_bytes_max } = this.#parts;
+    const { service, cluster, conf, methods, body_bytes_max, body_bytes_max_by_method } = this.#parts;
     const { server } = conf;
     const rpc = await RpcServer.listen({
       host: server.listen_ip,
       port: server.port,
       service,
       methods: { Upgrade: (body) => answerUpgrade(body, cluster, this.#running?.node ?? null), ...methods },
+      body_bytes_max_by_method,
       limits: {
         body_bytes_max,
         requests_max: server.requests_max,

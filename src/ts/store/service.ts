@@ -81,6 +81,8 @@ export interface Replication {
   readonly onAcknowledged: (group: number, queue_id: number, consumer_group: number) => void;
   readonly checkAdd: AddChecker;
   readonly reconciler: Reconciler;
+  /** Checks the lease groups that have changed, and adds any mismatch to the findings of `reconciler`. */
+  readonly reconcileLeases: () => void;
   readonly replayer: Replayer;
   /** Whether the disks of a Paxos group have space for new items. */
   readonly hasSpace: (group: number) => boolean;
@@ -118,7 +120,8 @@ export class StoreService {
       this.#dispatch('Peek', () => decode('GetRequest', body), this.#peek),
     Replay: this.#jsonMethod('Replay', (json, { replayer }) => answerReplay(json, replayer)),
     ResetFences: this.#jsonMethod('ResetFences', (json, { log, machine }) => answerReset(json, log, machine)),
-    Reconcile: this.#jsonMethod('Reconcile', async (queue, { log, machine, reconciler }) => {
+    Reconcile: this.#jsonMethod('Reconcile', async (queue, { log, machine, reconciler, reconcileLeases }) => {
+      reconcileLeases();
       await reconciler.run();
       return reconciliationReport(log, machine, reconciler, queue === '' ? null : Number(queue));
     }),

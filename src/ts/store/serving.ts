@@ -1,10 +1,12 @@
 import { performance } from 'node:perf_hooks';
 import { getHeapStatistics } from 'node:v8';
+import { PROCESS_ENVIRONMENT } from '../common/environment.js';
 import type { Logger } from '../common/logger.js';
 import type { ServerSettings } from '../config/server/server_conf.js';
 import { PeriodicGc } from '../ops/periodic_gc.js';
 import { repeat } from '../ops/repeat.js';
 import type { Running, Serving } from '../replica/replica_server.js';
+import { RpcClient } from '../rpc/client/client.js';
 import { loadNative } from '../wal/native_binding.js';
 import { checkAddPortably, nativeAddChecker } from './add/add_check.js';
 import { ProposeGate } from './add/propose_gate.js';
@@ -18,6 +20,8 @@ import { backlogs } from './get/backlogs.js';
 import { CursorSync, PROCESS_TIMERS } from './get/cursor_sync.js';
 import { LongPolls, waitLimits } from './get/long_polls.js';
 import type { StoreMetrics } from './metrics.js';
+import { observeNamedQueues } from './named_queues/metrics.js';
+import { NamedQueues } from './named_queues/named_queues.js';
 import { Reconciler } from './reconciliation/reconciler.js';
 import { Replayer } from './replay/replayer.js';
 import { AbsentGroups } from './retention/absent_groups.js';
@@ -49,10 +53,13 @@ export interface ServingOptions {
 
 /**
  * The background work of a store whose log is recovered: cursor replication, reconciliation, replays, the release of
- * delayed items, and retention. The constructor starts all of it.
+ * delayed items, retention, and the upkeep of named queues. The constructor starts all of it.
  */
 export class StoreServing implements Serving {
   readonly replication: Replication;
+  readonly named_queues: NamedQueues;
+  /** Calls other stores, and other replicas of this one, on behalf of named queues. */
+  readonly #rpc = new RpcClient();
   readonly #options: ServingOptions;
   readonly #running: Running<StoreStateMachine>;
   readonly #cursor_sync: CursorSync;
@@ -127,6 +134,7 @@ export class StoreServing implements Serving {
       long_polls: this.#long_polls,
       onAcknowledged: (group, queue_id, consumer_group) => this.#cursor_sync.mark(group, queue_id, consumer_group),
       reconciler: this.#reconciler,
+      reconcileLeases: () => this.named_queues.reconcile(),
       replayer: this.#replayer,
       checkAdd: (log.engine === 'native' ? nativeAddChecker() : null) ?? checkAddPortably,
       hasSpace,
@@ -138,6 +146,28 @@ export class StoreServing implements Serving {
         extensionMs: (group) => node.status(group).timeout_extension_ms,
       }),
     };
+    const { admitRetry, transferLeadership, gate } = this.replication;
+    this.named_queues = new NamedQueues({
+      log: node,
+      machine,
+      view: () => configuration.queue_view,
+      environment: PROCESS_ENVIRONMENT,
+      rpc: this.#rpc,
+      logger,
+      findings: this.#reconciler.findings,
+      gate,
+      wait_limits: waitLimits(options.server.requests_max, options.server.socket_timeout_ms),
+      hasSpace,
+      admitReserve: admitRetry,
+      compact: (group) => node.compact(group),
+      transferLeadership,
+      onFatal: fail,
+    });
+    machine.onAppended = (queue_id) => {
+      this.#long_polls.appended(queue_id);
+      this.named_queues.itemsAppended(queue_id);
+    };
+    observeNamedQueues(options.metrics.replica, this.named_queues);
   }
 
   /** Rate-limited, because the other replica's log may be corrupt too, and leadership would bounce between them. */
@@ -168,6 +198,7 @@ export class StoreServing implements Serving {
 
   release(): void {
     this.#long_polls.close();
+    this.named_queues.endWatches();
   }
 
   async stop(graceful: boolean): Promise<void> {
@@ -176,8 +207,11 @@ export class StoreServing implements Serving {
     this.#replayer.stop();
     this.#releaser.stop();
     this.#stranded.stop();
+    this.named_queues.stop();
+    const rpc_closed = this.#rpc.close();
     if (graceful) await this.#cursor_sync.close();
     else this.#cursor_sync.abandon();
+    await rpc_closed;
   }
 
   #createCursorSync(): CursorSync {
@@ -196,14 +230,11 @@ export class StoreServing implements Serving {
   }
 
   #createLongPolls(): LongPolls {
-    const { node, machine } = this.#running;
     const { requests_max, socket_timeout_ms } = this.#options.server;
-    const long_polls = new LongPolls({
-      leads: (group) => node.mastership(group).role === 'master',
+    return new LongPolls({
+      leads: (group) => this.#running.node.mastership(group).role === 'master',
       ...waitLimits(requests_max, socket_timeout_ms),
     });
-    machine.onAppended = (queue_id) => long_polls.appended(queue_id);
-    return long_polls;
   }
 
   /** Returns null with the portable log engine, because starting a garbage collection needs the native addon. */

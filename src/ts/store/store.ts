@@ -14,6 +14,7 @@ import { StoreConfiguration } from './config/configuration.js';
 import { type ResolvedReplica, resolveReplica } from './config/identity.js';
 import { addBodyBytesMax, coreOptions } from './config/paxos_options.js';
 import { StoreMetrics } from './metrics.js';
+import { QueueService, SEND_BODY_BYTES_MAX } from './named_queues/service.js';
 import { indexedItems, RetentionWatch } from './retention/retention_watch.js';
 import { StoreService } from './service.js';
 import { StoreServing } from './serving.js';
@@ -45,6 +46,7 @@ export class Store {
   readonly #resolved: ResolvedReplica;
   readonly #configuration: StoreConfiguration;
   readonly #service: StoreService;
+  readonly #queues: QueueService;
   readonly #metrics: StoreMetrics;
   readonly #members: MembersService;
   readonly #operators: OperatorService;
@@ -70,6 +72,7 @@ export class Store {
     const view = () => this.#configuration.view;
     configMetrics(this.#metrics.registry, () => this.#configuration.state);
     this.#service = new StoreService({ view: view(), metrics: this.#metrics, logger });
+    this.#queues = new QueueService((...call) => this.#metrics.replica.answered(...call));
     this.#operators = new OperatorService({
       view,
       status: () => ({ health: this.health(), ready: this.ready(), ...this.#replica?.status() }),
@@ -98,8 +101,10 @@ export class Store {
             return configuration.topic.store_paxos_propose_timeout_ms;
           },
           body_bytes_max: addBodyBytesMax(configuration.topic.items_byte_size_limit),
+          body_bytes_max_by_method: { Send: SEND_BODY_BYTES_MAX },
           methods: {
             ...this.#service.methods,
+            ...this.#queues.methods,
             ...this.#operators.methods,
             Members: (body) => this.#members.answer(body),
           },
@@ -183,6 +188,7 @@ export class Store {
     const { node, leader_transfers } = running;
     this.#operators.serve({ groups: node.groups, mastership: (group) => node.mastership(group), leader_transfers });
     this.#service.serve(serving.replication);
+    this.#queues.serve(serving.named_queues);
     return serving;
   }
 

@@ -19,6 +19,7 @@ test('the first byte must arrive within the request timeout, and restarts that t
     const onRequest = (request: ArrivedRequest): void => void arrived.push(request);
     const spares = new SpareBuffers();
     return new RequestReader({
+      bodyBytesMax: () => RPC_LIMITS_DEFAULT.body_bytes_max,
       connection,
       limits,
       budget,

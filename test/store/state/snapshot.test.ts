@@ -398,10 +398,10 @@ test('a checkpoint preserves fences', (t) => {
   const machine = new StoreStateMachine(GROUPS);
   const fences = [{ queue_id: GROUP, consumer_group: 2, token: 2 ** 40 }];
   machine.apply(GROUP, 1, [{ bytes: Buffer.concat(encodeFence(fences)), offset: 0 }]);
-  const [snapshot] = machine.snapshot(GROUP);
+  const snapshot = Buffer.concat(machine.snapshot(GROUP));
   const [retention] = machine.retention(GROUP);
   const restored = new StoreStateMachine(GROUPS);
-  restored.restore(GROUP, snapshot ?? Buffer.alloc(0), retention ?? Buffer.alloc(0));
+  restored.restore(GROUP, snapshot, retention ?? Buffer.alloc(0));
   restored.restored(GROUP);
   t.deepEqual(restored.features(GROUP).fences.list(), fences);
 });

@@ -9,6 +9,7 @@ import { commandsOf, isAcceptable, membershipOf, originOf } from '../../paxos/co
 import { decodeLevelRecord } from '../../paxos/features/levels.js';
 import { entryOf, stateOf } from '../../paxos/storage/records.js';
 import { scanAddRequest, scanItem } from '../../protocol/add_request.js';
+import { decode } from '../../protocol/messages.js';
 import type { DeliveryMark } from '../../store/reconciliation/consumer_ledger.js';
 import { CommandKind, commandError, decodeCommand } from '../../store/state/command.js';
 
@@ -103,6 +104,12 @@ function explainCommand(bytes: Uint8Array): unknown {
       const items = command.items.map(({ due_ms, item }) => ({ due_ms, item: explainItem(item) }));
       return { type: 'delay', time_ms: command.time_ms, queue_id: command.queue_id, items };
     }
+    case CommandKind.catalog:
+      return { type: 'catalog', ...printable(decode('CatalogCommand', command.body)) };
+    case CommandKind.partition: {
+      const { clock_ms, wall_ms, body } = command;
+      return { type: 'partition', clock_ms, wall_ms, ...printable(decode('PartitionCommand', body)) };
+    }
     case CommandKind.add: {
       const { timestamp_ms, body, released } = command;
       const { topic_id, store_id, queue_id, items: spans } = scanAddRequest(body);
@@ -112,6 +119,17 @@ function explainCommand(bytes: Uint8Array): unknown {
       return { type: 'add', timestamp_ms, topic_id, store_id, queue_id, items, released: released ?? undefined };
     }
   }
+}
+
+/** Prints a protobuf message with the field names of its definition. Bytes become their count, and bigints strings. */
+function printable(message: object): object {
+  const convert = (value: unknown): unknown => {
+    if (value instanceof Uint8Array) return { bytes: value.length };
+    if (Array.isArray(value)) return value.map(convert);
+    if (typeof value === 'bigint') return String(value);
+    return typeof value === 'object' && value !== null ? printable(value) : value;
+  };
+  return Object.fromEntries(Object.entries(message).map(([name, value]) => [name, convert(value)]));
 }
 
 /** Decodes a consumer group's reconciliation data up to a cursor. `a` and `b` are the digest of its items. */

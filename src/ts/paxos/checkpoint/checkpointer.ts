@@ -70,6 +70,8 @@ export class Checkpointer {
   readonly #progress: GroupProgress[];
   /** Groups that need a new checkpoint even if it frees nothing. */
   readonly #forced = new Set<number>();
+  /** Groups whose next checkpoint retains no entries for lagging replicas. */
+  readonly #compacting = new Set<number>();
   #running: Promise<number> | null = null;
   #closed = false;
 
@@ -87,6 +89,12 @@ export class Checkpointer {
   /** Makes a checkpoint of the group due, because its current checkpoint is damaged. */
   force(group: number): void {
     this.#forced.add(group);
+  }
+
+  /** Makes a checkpoint of the group due that frees every entry that the state machine does not need. */
+  compact(group: number): void {
+    this.#forced.add(group);
+    this.#compacting.add(group);
   }
 
   /**
@@ -112,6 +120,7 @@ export class Checkpointer {
       try {
         await this.#write(group);
         this.#forced.delete(group);
+        this.#compacting.delete(group);
         written += 1;
       } catch (error) {
         if (!isOutOfCapacity(error)) throw error;
@@ -162,7 +171,7 @@ export class Checkpointer {
   /** The lowest instance to retain. When disk space is low, nothing is retained for lagging replicas. */
   #firstRetained(group: number, first_needed: number): number {
     const { options, store, log } = this.#deps;
-    if (log.low_on_space) return first_needed;
+    if (log.low_on_space || this.#compacting.has(group)) return first_needed;
     const { applied_through } = this.#deps.group(group);
     const held = Math.max(
       applied_through + 1 - options.held_instances_max,

@@ -11,8 +11,8 @@ import { crc32 } from '../../wal/format/checksum.js';
 export const SLOT_CHECKPOINT = 2;
 /** Bytes of one chunk; only the last one is shorter. */
 export const CHUNK_BYTES = 1024 * 1024;
-/** Maximum size of a payload, which has to fit into memory. */
-export const CHECKPOINT_BYTES_MAX = 256 * 1024 * 1024;
+/** Maximum size of a payload, which has to fit into memory. Below feature level 2, services stay within 256 MiB. */
+export const CHECKPOINT_BYTES_MAX = 1024 * 1024 * 1024;
 /** The first shadow group number. Paxos groups have lower numbers. */
 export const SHADOW_GROUP_FIRST = 2 ** 31;
 

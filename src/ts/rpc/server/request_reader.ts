@@ -25,6 +25,8 @@ export interface RequestReaderOptions {
   readonly budget: ByteBudget;
   /** The buffer pool for request bodies. */
   readonly spares: SpareBuffers;
+  /** The maximum size of a request's body. */
+  readonly bodyBytesMax: (head: RequestHead) => number;
   /** The refusal for a body that is too large. */
   readonly oversize: Refusal;
   /** Called when a request's head has arrived. Returns a refusal, or null to accept the request. */
@@ -116,8 +118,8 @@ export class RequestReader implements RequestListener {
 
   onBody(piece: Uint8Array): void {
     if (this.#stopped || this.#refusal !== null) return;
-    const { limits, oversize, budget } = this.#options;
-    if (this.#body.length + piece.length > limits.body_bytes_max) this.#refuse(oversize);
+    const { bodyBytesMax, oversize, budget } = this.#options;
+    if (this.#body.length + piece.length > bodyBytesMax(this.#head ?? NO_HEAD)) this.#refuse(oversize);
     else if (!budget.reserve(piece.length)) this.#refuse(OVERLOAD);
     else this.#body.add(piece, this.#head?.body_bytes ?? null);
   }

@@ -66,6 +66,8 @@ export interface RpcServerOptions {
   readonly service: RpcService;
   readonly methods: Readonly<Record<string, RpcMethod>>;
   readonly limits?: Partial<RpcLimits>;
+  /** Replaces `limits.body_bytes_max` for the methods that it names. */
+  readonly body_bytes_max_by_method?: Readonly<Record<string, number>> | undefined;
   /** The return code for a body that is too large. By default SIZE_TOO_LARGE. */
   readonly oversize_result?: number;
   readonly logger: Logger;
@@ -92,6 +94,8 @@ export class RpcServer {
   readonly #server: Server;
   readonly #limits: RpcLimits;
   readonly #routes: ReadonlyMap<string, RpcMethod>;
+  /** The exceptions to `limits.body_bytes_max`, by path. */
+  readonly #body_limits: ReadonlyMap<string, number>;
   readonly #oversize: Refusal;
   readonly #log: ThrottledLogger;
   readonly #onBug: (error: unknown) => void;
@@ -114,6 +118,8 @@ export class RpcServer {
     this.#limits = { ...RPC_LIMITS_DEFAULT, ...options.limits };
     const methods = Object.entries({ PHXEcho: echo, ...options.methods });
     this.#routes = new Map(methods.map(([name, method]) => [rpcPath(options.service, name), method]));
+    const body_limits = Object.entries(options.body_bytes_max_by_method ?? {});
+    this.#body_limits = new Map(body_limits.map(([name, bytes]) => [rpcPath(options.service, name), bytes]));
     this.#oversize = { status: 200, result: options.oversize_result ?? RetCode.SIZE_TOO_LARGE };
     this.#log = new ThrottledLogger(options.logger);
     this.#onBug = options.onBug ?? throwUncaught;
@@ -237,6 +243,7 @@ export class RpcServer {
       limits: this.#limits,
       budget: this.#budget,
       spares: this.#spares,
+      bodyBytesMax: ({ target }) => this.#bodyBytesMax(target),
       oversize: this.#oversize,
       validateHead: (head) => this.#validateHead(connection, head),
       onRequest: (request) => this.#turns.take(request),
@@ -284,7 +291,11 @@ export class RpcServer {
     if (!this.#routes.has(target)) return NO_SUCH_METHOD;
     if (method !== 'POST') return NOT_A_POST;
     if (!awaits_continue && fields.has('expect')) return UNSUPPORTED_EXPECT;
-    return (body_bytes ?? 0) > this.#limits.body_bytes_max ? this.#oversize : null;
+    return (body_bytes ?? 0) > this.#bodyBytesMax(target) ? this.#oversize : null;
+  }
+
+  #bodyBytesMax(path: string): number {
+    return this.#body_limits.get(path) ?? this.#limits.body_bytes_max;
   }
 
   #begin(request: ArrivedRequest): void {
@@ -300,7 +311,8 @@ export class RpcServer {
       this.#countOverload(refusal.closes === true ? 'connection' : 'request');
     } else if (refusal.result === this.#oversize.result) {
       this.#oversized += 1;
-      this.#log.warn('oversize', { body_bytes_max: this.#limits.body_bytes_max }, 'refused an oversized request');
+      const body_bytes_max = this.#bodyBytesMax(request.head.target);
+      this.#log.warn('oversize', { body_bytes_max }, 'refused an oversized request');
     } else {
       const { status, reason } = refusal;
       const { method, target: path } = request.head;

@@ -13,6 +13,7 @@ import {
 } from '../../replica/leadership/preferred_leader.js';
 import { ConfiguredView } from './configured_view.js';
 import { checkpointOptions } from './paxos_options.js';
+import { type QueueView, queueView } from './queue_view.js';
 import type { StoreView } from './store_view.js';
 
 const STORES: ListedSets<StoreConfig> = {
@@ -41,6 +42,7 @@ export class StoreConfiguration {
   readonly #options: StoreConfigurationOptions;
   readonly #replica: ReplicaConfiguration<StoreConfig>;
   #view: StoreView;
+  #queue_view: QueueView | null = null;
   #mastership: MastershipRules;
 
   constructor(options: StoreConfigurationOptions) {
@@ -51,6 +53,7 @@ export class StoreConfiguration {
       fixedKeys,
       onChange: () => {
         this.#view = this.#buildView();
+        this.#queue_view = null;
         this.#mastership = this.#buildMastership();
         options.onChange();
       },
@@ -65,6 +68,12 @@ export class StoreConfiguration {
 
   get view(): StoreView {
     return this.#view;
+  }
+
+  /** The settings that named queues use. */
+  get queue_view(): QueueView {
+    this.#queue_view ??= queueView(this.#replica.files, this.#view);
+    return this.#queue_view;
   }
 
   /** The replicas of the store. */

@@ -116,6 +116,15 @@ export class GroupSequences {
     return taken;
   }
 
+  /**
+   * Returns a function that looks up a producer's sequence numbers without changing the state. It gives the cursor of a
+   * duplicate, `CURSOR_NONE` for a settled item, and undefined for a new item.
+   */
+  lookup(queue_id: number, producer: string): (sequence: number) => number | undefined {
+    const state = this.#producers.get(keyOf(queue_id, producer));
+    return (sequence) => (state === undefined ? undefined : knownCursor(state, sequence));
+  }
+
   encode(): Uint8Array {
     if (this.#time_ms === 0) return new Uint8Array(0);
     const writer = new SectionWriter(

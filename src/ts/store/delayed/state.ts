@@ -3,8 +3,9 @@
  *
  *   count u32 | newest number u64 | count x (number u64, queue_id i32, due_ms u64, bytes u32, the item as a QItem)
  */
+
+import { DueHeap } from '../queue/due_heap.js';
 import { SectionReader, SectionWriter } from '../queue/sections.js';
-import { DueHeap } from './due_heap.js';
 
 const HEADER_BYTES = 12;
 const ENTRY_BYTES = 24;

@@ -19,23 +19,32 @@ const NAME_BYTES_MAX = 255;
 /** The content of each section by its name. */
 export type Sections = ReadonlyMap<string, Uint8Array>;
 
+/** The content of a section, whole or as parts that are concatenated. */
+export type SectionContent = Uint8Array | readonly Uint8Array[];
+
 /** Encodes the sections, omitting empty ones. */
-export function encodeSections(sections: Sections): Uint8Array {
+export function encodeSections(sections: ReadonlyMap<string, SectionContent>): Uint8Array {
+  return Buffer.concat(sectionParts(sections));
+}
+
+/** Like `encodeSections`, but returns parts that refer to the contents, so that a large section is not copied. */
+export function sectionParts(sections: ReadonlyMap<string, SectionContent>): Uint8Array[] {
   const present = [...sections].filter(([, content]) => content.length > 0);
   present.sort(([a], [b]) => (a < b ? -1 : 1));
   const head = Buffer.alloc(VERSION_BYTES + COUNT_BYTES);
   head.writeUInt16LE(VERSION, 0);
   head.writeUInt32LE(present.length, VERSION_BYTES);
-  const parts: Uint8Array[] = [head];
-  for (const [name, content] of present) {
+  const encoded = present.flatMap(([name, content]) => {
     assert(name.length > 0 && name.length <= NAME_BYTES_MAX, 'a section name has 1 to 255 bytes');
+    const parts = content instanceof Uint8Array ? [content] : content;
+    const bytes = parts.reduce((sum, part) => sum + part.length, 0);
     const header = Buffer.alloc(1 + name.length + COUNT_BYTES);
     header.writeUInt8(name.length, 0);
     header.write(name, 1, 'ascii');
-    header.writeUInt32LE(content.length, 1 + name.length);
-    parts.push(header, content);
-  }
-  return Buffer.concat(parts);
+    header.writeUInt32LE(bytes, 1 + name.length);
+    return [header, ...parts];
+  });
+  return [head, ...encoded];
 }
 
 /**
@@ -73,6 +82,8 @@ export class SectionWriter {
   #bytes: Uint8Array;
   #view: DataView;
   #at = 0;
+  /** The parts given to `attach`, each with the offset in the buffer at which it belongs. */
+  readonly #attached: { readonly at: number; readonly part: Uint8Array }[] = [];
 
   constructor(bytes: number) {
     this.#bytes = new Uint8Array(bytes);
@@ -98,6 +109,31 @@ export class SectionWriter {
   finish(count: number): Uint8Array {
     this.#view.setUint32(0, count, true);
     return this.#bytes.subarray(0, this.#at);
+  }
+
+  /** Inserts bytes that will not change, without copying them. Only `parts` returns them. */
+  attach(part: Uint8Array): this {
+    if (part.length > 0) this.#attached.push({ at: this.#at, part });
+    return this;
+  }
+
+  /** Returns the content, with the attached parts in their places. */
+  parts(): Uint8Array[] {
+    const parts: Uint8Array[] = [];
+    let start = 0;
+    for (const { at, part } of this.#attached) {
+      if (at > start) parts.push(this.#bytes.subarray(start, at));
+      parts.push(part);
+      start = at;
+    }
+    parts.push(this.#bytes.subarray(start, this.#at));
+    return parts;
+  }
+
+  /** Writes a length as a u32 and then the bytes. Unlike the other methods, it reserves its own capacity. */
+  sized(bytes: Uint8Array): this {
+    this.reserve(COUNT_BYTES + bytes.length);
+    return this.u32(bytes.length).raw(bytes);
   }
 
   i32(value: number): this {
@@ -139,6 +175,11 @@ export class SectionReader {
   bytes(length: number): Uint8Array {
     const at = this.#advance(length);
     return new Uint8Array(this.#view.buffer, this.#view.byteOffset + at, length);
+  }
+
+  /** Returns a view of bytes that `SectionWriter.sized` wrote. */
+  sized(): Uint8Array {
+    return this.bytes(this.u32());
   }
 
   u8(): number {

@@ -12,8 +12,9 @@ const FINDINGS_MAX = 1_000;
  *   index        the queue index differs from the appended items
  *   divergence   this replica and the master appended different items
  *   replicated   the items that the master delivered differ from those that this replica appended
+ *   settlement   the messages that entered a lease group differ from those that it settled or still holds
  */
-export type FindingKind = 'delivery' | 'handling' | 'index' | 'divergence' | 'replicated';
+export type FindingKind = 'delivery' | 'handling' | 'index' | 'divergence' | 'replicated' | 'settlement';
 
 /** A mismatch that reconciliation has found. */
 export interface Finding {
@@ -35,6 +36,7 @@ const MEANING: Readonly<Record<FindingKind, string>> = {
   index: 'the index does not hold what was added',
   divergence: 'this replica and the master applied different items',
   replicated: "what the master handed out is not what this replica's queue holds",
+  settlement: 'the messages that entered a lease group differ from those that it settled or still holds',
 };
 
 /** The findings of this replica since it started, without duplicates. */

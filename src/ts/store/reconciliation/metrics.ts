@@ -4,7 +4,7 @@ import type { FindingKind } from './findings.js';
 import type { Reconciler } from './reconciler.js';
 import { totalsOf } from './report.js';
 
-const KINDS: readonly FindingKind[] = ['delivery', 'handling', 'index', 'divergence', 'replicated'];
+const KINDS: readonly FindingKind[] = ['delivery', 'handling', 'index', 'divergence', 'replicated', 'settlement'];
 
 /** Registers the reconciliation metrics. */
 export function observeReconciliation(registry: Registry, machine: StoreStateMachine, reconciler: Reconciler): void {

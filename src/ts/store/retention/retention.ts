@@ -125,11 +125,12 @@ export function isUnconsumed(
   return replicated_prev === replays.expiredThrough(queue_id, consumer_group);
 }
 
-/** The cursor up to which a queue's items are needed neither by `groups`, nor as history, nor as stranded items. */
+/** The cursor up to which a queue's items are needed by no cursor group or lease group, and are not history. */
 function trimThrough(queue: QueueState, groups: readonly number[], context: RetentionContext): number {
   return Math.min(
     ...groups.map((group) => queue.cursors.of(group).replicated_prev),
     context.stranded?.trimLimit(queue) ?? Number.POSITIVE_INFINITY,
+    context.machine.features(queue.group).partitions.copiedThrough(queue.queue_id),
     queue.index.lastCursorBefore(historyFrom(queue.group, context)),
   );
 }

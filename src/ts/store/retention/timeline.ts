@@ -51,6 +51,12 @@ export class Timeline {
     return this.#samples.findLast((sample) => this.#bytes - sample.bytes >= bytes)?.instance ?? 0;
   }
 
+  /** The size of the appends from `instance` on, rounded up to a sample. 0 for Infinity. */
+  bytesFrom(instance: number): number {
+    if (instance === Number.POSITIVE_INFINITY) return 0;
+    return this.#bytes - (this.#samples.findLast((sample) => sample.instance <= instance)?.bytes ?? 0);
+  }
+
   /** Drops the samples that no query about `instance` or later instances needs. */
   forgetBefore(instance: number): void {
     const at = this.#samples.findLastIndex((sample) => sample.instance <= instance);

@@ -12,9 +12,11 @@
  * A replica stops at an unknown kind or version, because skipping a command would make it diverge from the others.
  */
 import { assert } from '../../errors.js';
+import { CATALOG_KIND } from '../catalog/feature.js';
 import { BURY_KIND, DROP_KIND } from '../dead_letters/command.js';
 import { DELAY_KIND } from '../delayed/command.js';
 import { FENCE_KIND } from '../fences/command.js';
+import { PARTITION_KIND } from '../leases/command.js';
 import { AUDIT_KIND } from '../reconciliation/command.js';
 import type { DeliveryMark } from '../reconciliation/consumer_ledger.js';
 import { decodeMark, encodeMark, MARK_BYTES } from '../reconciliation/mark_bytes.js';
@@ -35,6 +37,8 @@ export const CommandKind = {
   drop: DROP_KIND,
   fence: FENCE_KIND,
   delay: DELAY_KIND,
+  partition: PARTITION_KIND,
+  catalog: CATALOG_KIND,
 } as const;
 const COMMAND_VERSION = 1;
 const SEQUENCED_ADD_VERSION = 2;

@@ -2,7 +2,7 @@
  * The interface between the state machine and its features, such as dead letters and delayed items. A new feature
  * implements it and is listed in features.ts.
  */
-import type { Sections } from '../queue/sections.js';
+import type { SectionContent, Sections } from '../queue/sections.js';
 import type { GroupState } from './group_state.js';
 import type { StoreStateMachine } from './state_machine.js';
 
@@ -20,8 +20,11 @@ export interface CommandFormat<Command> {
 
 /** A command format together with the command's effect on the replicated state. */
 export interface CommandHandler<Command> extends CommandFormat<Command> {
-  /** Must be deterministic. The proposer's `propose` call resolves to the return value. */
-  apply(command: Command, group: GroupState, machine: StoreStateMachine, instance: number): unknown;
+  /**
+   * Must be deterministic. The proposer's `propose` call resolves to the return value. `offset` is that of the command
+   * in the value of the instance.
+   */
+  apply(command: Command, group: GroupState, machine: StoreStateMachine, instance: number, offset: number): unknown;
 }
 
 /** A part of the replicated state of each Paxos group, with the commands that change it and its snapshot sections. */
@@ -37,7 +40,7 @@ export interface Feature<State, Command = never> {
    * The encoder of each snapshot section, by section name. An empty section is not written. A section must stay empty
    * until the feature has been used, because older releases refuse sections that they do not know.
    */
-  readonly sections: Readonly<Record<string, (group: GroupState) => Uint8Array>>;
+  readonly sections: Readonly<Record<string, (group: GroupState) => SectionContent>>;
   /** Builds the state from a snapshot. Returns the initial state if its sections are absent. Throws LOG_CORRUPT. */
   decode(sections: Sections): State;
   /** Called after a restored checkpoint has replaced the state of a Paxos group. */

@@ -1,8 +1,10 @@
 /** The registry of features. Command dispatch, snapshots and `GroupState` are all derived from this one table. */
+import { CATALOG_FEATURE } from '../catalog/feature.js';
 import { DEAD_LETTERS_FEATURE } from '../dead_letters/feature.js';
 import { DEDUP_FEATURE } from '../dedup/feature.js';
 import { DELAY_FEATURE } from '../delayed/feature.js';
 import { FENCES_FEATURE } from '../fences/feature.js';
+import { PARTITIONS_FEATURE } from '../leases/feature.js';
 import type { Sections } from '../queue/sections.js';
 import { AUDIT_FEATURE } from '../reconciliation/feature.js';
 import { REPLAY_FEATURE } from '../replay/feature.js';
@@ -15,6 +17,8 @@ export const FEATURES = {
   dead_letters: DEAD_LETTERS_FEATURE,
   fences: FENCES_FEATURE,
   delayed: DELAY_FEATURE,
+  catalog: CATALOG_FEATURE,
+  partitions: PARTITIONS_FEATURE,
 };
 
 type Features = typeof FEATURES;

@@ -49,7 +49,9 @@ export class GroupRestore {
   /** Adds the retained items of one instance to the indexes. Instances must come in ascending order without gaps. */
   reindex(instance: number, commands: readonly Command[]): void {
     const { first, first_cursors, skipped } = this.#retention;
-    if (first === null || instance < first.instance) return;
+    const has_items = first !== null && instance >= first.instance;
+    if (this.state.features.partitions.count > 0) this.#noteOtherBytes(instance, commands, has_items);
+    if (!has_items) return;
     let cursor = this.#next_cursor ?? first.cursor;
     if (this.#next_cursor === null) {
       // The first retained item may be in the middle of its instance: count back to the instance's first cursor.
@@ -78,6 +80,17 @@ export class GroupRestore {
       cursor += 1;
     });
     this.#next_cursor = cursor;
+  }
+
+  /** Adds to the timeline the log space that `reindex` does not count item by item. Carrying forward depends on it. */
+  #noteOtherBytes(instance: number, commands: readonly Command[], has_items: boolean): void {
+    for (const { bytes } of commands) {
+      const command = decodeCommand(bytes);
+      if (command.kind === CommandKind.partition) this.state.timeline.note(instance, command.wall_ms, bytes.length);
+      else if (command.kind === CommandKind.add && !has_items) {
+        this.state.timeline.note(instance, command.timestamp_ms, bytes.length);
+      }
+    }
   }
 
   /** Checks that every item was found, and returns the complete state. */

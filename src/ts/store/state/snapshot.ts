@@ -17,7 +17,14 @@ import { SkippedItems } from '../dedup/duplicates.js';
 import { CONSUMER_GROUP_MAX, CURSOR_NONE, type QueueCursors } from '../queue/cursors.js';
 import type { Digest } from '../queue/digest.js';
 import type { IndexEntry } from '../queue/queue_index.js';
-import { decodeSections, encodeSections, SectionReader, SectionWriter } from '../queue/sections.js';
+import {
+  decodeSections,
+  encodeSections,
+  type SectionContent,
+  SectionReader,
+  SectionWriter,
+  sectionParts,
+} from '../queue/sections.js';
 import { decodeDigests, encodeDigests } from '../reconciliation/section.js';
 import { decodeFeatures, FEATURES, type FeatureStates } from './features.js';
 import type { GroupState } from './group_state.js';
@@ -65,10 +72,11 @@ export interface GroupRetention {
  * Encodes the replicated state of a Paxos group. This blocks the event loop, so the section "queues" is written without
  * allocating for each queue or cursor.
  */
-export function encodeSnapshot(group: GroupState): Uint8Array {
-  const sections = new Map([['queues', encodeQueues(group.sortedQueues(), group.last_cursor)]]);
+export function encodeSnapshot(group: GroupState): Uint8Array[] {
+  const sections = new Map<string, SectionContent>();
+  sections.set('queues', encodeQueues(group.sortedQueues(), group.last_cursor));
   for (const [name, encode] of FEATURE_SECTIONS) sections.set(name, encode(group));
-  return encodeSections(sections);
+  return sectionParts(sections);
 }
 
 function encodeQueues(queues: readonly QueueState[], last_cursor: number): Uint8Array {

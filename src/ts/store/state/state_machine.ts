@@ -10,6 +10,7 @@ import { assert } from '../../errors.js';
 import type { Command, StateMachine } from '../../paxos/replicated_log.js';
 import { type ItemRanges, scanAddRequest } from '../../protocol/add_request.js';
 import { scanAddSequences } from '../../protocol/add_sequences.js';
+import type { PartitionListener } from '../leases/feature.js';
 import { CURSOR_NONE, type QueueCursors } from '../queue/cursors.js';
 import { itemChecksum, viewOf } from '../queue/item_checksum.js';
 import { groupOfQueue } from '../queue/paxos_group.js';
@@ -56,6 +57,8 @@ export class StoreStateMachine implements StateMachine {
   onAppended: (queue_id: number) => void = () => undefined;
   /** Called when a Paxos group gains delayed items, from a command or from a checkpoint. Must not throw. */
   onDelayed: (group: number) => void = () => undefined;
+  /** Set once the store serves named queues. */
+  partition_listener: PartitionListener | null = null;
   /** Memory reserved for the delayed items that this replica is proposing. Not replicated. */
   proposed_delay_bytes = 0;
   /** Not replicated, and not reset by restoring a checkpoint. */
@@ -76,16 +79,21 @@ export class StoreStateMachine implements StateMachine {
   }
 
   snapshot(group: number): Uint8Array[] {
-    return [encodeSnapshot(this.group(group))];
+    return encodeSnapshot(this.group(group));
   }
 
   retention(group: number): Uint8Array[] {
     const state = this.group(group);
-    state.skipped.trim(this.firstNeeded(group));
+    state.skipped.trim(this.firstItemInstance(group));
     return [encodeRetention(state)];
   }
 
   firstNeeded(group: number): number {
+    return Math.min(this.firstItemInstance(group), this.features(group).partitions.firstNeeded());
+  }
+
+  /** The instance of the oldest retained item of any pub, or Infinity if there is none. */
+  firstItemInstance(group: number): number {
     return firstItem(this.group(group).queues)?.instance ?? Number.POSITIVE_INFINITY;
   }
 
@@ -169,7 +177,7 @@ export class StoreStateMachine implements StateMachine {
     const command = decodeCommand(bytes);
     if (command.kind === CommandKind.add) return this.#add(group, instance, offset + command.body_offset, command);
     if (command.kind === CommandKind.cursors) return this.#raiseCursors(group, command);
-    return FEATURE_HANDLERS.get(command.kind)?.apply(command, group, this, instance) ?? null;
+    return FEATURE_HANDLERS.get(command.kind)?.apply(command, group, this, instance, offset) ?? null;
   }
 
   /** `body_offset` is the offset of the Add request in the value of the instance. */

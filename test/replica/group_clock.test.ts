@@ -1,6 +1,6 @@
 /** Tests the clock by which a lock server times leases. The "replicated time" is the newest reading in the log. */
 import test from 'ava';
-import { GroupClock } from '../../src/ts/lock/group_clock.js';
+import { GroupClock } from '../../src/ts/replica/group_clock.js';
 
 const SELF = 1;
 const OTHER = 2;

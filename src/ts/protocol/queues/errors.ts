@@ -1,0 +1,66 @@
+import { PhxError } from '../../errors.js';
+
+/** Each reason for which an operation on a named queue can fail, and whether the same call may succeed later. */
+const RETRYABLE = {
+  invalid_argument: false,
+  queue_not_found: false,
+  group_not_found: false,
+  message_not_found: false,
+  queue_exists: false,
+  queue_in_use: false,
+  defined_in_files: false,
+  invalid_receipt: false,
+  lease_lost: false,
+  sequence_settled: false,
+  message_too_large: false,
+  request_too_large: false,
+  too_many_queues: false,
+  too_many_partitions: false,
+  too_many_groups: false,
+  upgrade_required: false,
+  wrong_store: false,
+  no_catalog: false,
+  queue_full: true,
+  dedup_table_full: true,
+  store_full: true,
+  overloaded: true,
+  unavailable: true,
+} as const;
+
+/** The stable identifier of a {@link QueueError}. docs/reference/errors.md explains each one. */
+export type QueueErrorReason = keyof typeof RETRYABLE;
+
+/** A failed operation on a named queue. Unless `outcome_unknown` is set, the operation changed nothing. */
+export class QueueError extends PhxError {
+  readonly reason: QueueErrorReason;
+  /** Whether the operation may have taken effect, or may still do so. */
+  readonly outcome_unknown: boolean;
+
+  constructor(reason: QueueErrorReason, detail: string, outcome_unknown = false) {
+    super('QUEUE', detail, { retryable: RETRYABLE[reason] });
+    this.name = 'QueueError';
+    this.reason = reason;
+    this.outcome_unknown = outcome_unknown;
+  }
+}
+
+/** Whether this release knows a reason that a store has sent. */
+export function isKnownReason(reason: string): reason is QueueErrorReason {
+  return Object.hasOwn(RETRYABLE, reason);
+}
+
+/** Whether a caught value is a {@link QueueError} with one of these reasons. */
+export function hasReason(error: unknown, ...reasons: readonly QueueErrorReason[]): error is QueueError {
+  return error instanceof QueueError && reasons.includes(error.reason);
+}
+
+/** Throws `invalid_argument` with this detail unless the condition holds. */
+export function checkArgument(condition: boolean, detail: string): asserts condition {
+  if (!condition) throw new QueueError('invalid_argument', detail);
+}
+
+/** Throws `invalid_argument` unless `value` is an integer from `min` to `max`. */
+export function checkInteger(name: string, value: number, min: number, max = Number.MAX_SAFE_INTEGER): void {
+  if (Number.isInteger(value) && value >= min && value <= max) return;
+  throw new QueueError('invalid_argument', `${name} must be an integer from ${min} to ${max}, but is ${value}`);
+}

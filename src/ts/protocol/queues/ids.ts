@@ -1,0 +1,60 @@
+/**
+ * The textual forms of message ids and receipts. Applications treat both as opaque.
+ *
+ * A message id is a UUID of version 8. It holds the queue's random 48-bit nonce, the partition's 12-bit index and the
+ * message's number in the partition. The nonce keeps the ids of different queues and clusters apart.
+ */
+import type { QueueEntry } from '../messages.js';
+
+/** Identifies a message within its queue. */
+export interface MessageAddress {
+  /** The position of the partition among the queue's partitions. */
+  readonly index: number;
+  /** The number of the message in its partition. */
+  readonly id: number;
+}
+
+/** Identifies one delivery of a message. */
+export interface Receipt extends MessageAddress {
+  readonly group_id: number;
+  readonly lease: number;
+}
+
+const RADIX = 36;
+const MESSAGE_ID = /^([0-9a-f]{8})-([0-9a-f]{4})-8([0-9a-f]{3})-8([0-9a-f]{3})-([0-9a-f]{12})$/;
+const RECEIPT = /^[0-9a-z]{1,11}(?:\.[0-9a-z]{1,11}){5}$/;
+
+/** Returns the id by which applications know a message. */
+export function formatMessageId({ nonce }: QueueEntry, { index, id }: MessageAddress): string {
+  const [queue, number] = [hex(nonce, 12), hex(id, 15)];
+  return `${queue.slice(0, 8)}-${queue.slice(8)}-8${hex(index, 3)}-8${number.slice(0, 3)}-${number.slice(3)}`;
+}
+
+/** Returns null unless `text` is the id of a message of this queue. */
+export function parseMessageId(queue: QueueEntry, text: string): MessageAddress | null {
+  const match = MESSAGE_ID.exec(text.toLowerCase());
+  if (match === null) return null;
+  const numberAt = (...groups: number[]): number => Number.parseInt(groups.map((group) => match[group]).join(''), 16);
+  const [index, id] = [numberAt(3), numberAt(4, 5)];
+  const is_valid = numberAt(1, 2) === queue.nonce && index < queue.partitions.length && Number.isSafeInteger(id);
+  return is_valid && id > 0 ? { index, id } : null;
+}
+
+/** Returns the receipt that a worker presents to settle a delivery. */
+export function formatReceipt({ cluster_id, queue_uid }: QueueEntry, { group_id, index, id, lease }: Receipt): string {
+  return [cluster_id, queue_uid, group_id, index, id, lease].map((number) => number.toString(RADIX)).join('.');
+}
+
+/** Returns null unless `text` is a receipt from this queue of this cluster. */
+export function parseReceipt(queue: QueueEntry, text: string): Receipt | null {
+  if (!RECEIPT.test(text)) return null;
+  const numbers = text.split('.').map((part) => Number.parseInt(part, RADIX));
+  const [cluster_id, queue_uid, group_id = 0, index = 0, id = 0, lease = 0] = numbers;
+  if (cluster_id !== queue.cluster_id || queue_uid !== queue.queue_uid) return null;
+  const is_valid = numbers.every(Number.isSafeInteger) && group_id < 2 ** 32 && index < queue.partitions.length;
+  return is_valid && Math.min(group_id, id, lease) > 0 ? { group_id, index, id, lease } : null;
+}
+
+function hex(number: number, digits: number): string {
+  return number.toString(16).padStart(digits, '0');
+}

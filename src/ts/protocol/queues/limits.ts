@@ -1,0 +1,75 @@
+/** The limits of named queues that both stores and clients check. docs/reference/named-queues.md lists all limits. */
+import { DELAY_MS_MAX } from '../limits.js';
+import type { Init, QueueMessage } from '../messages.js';
+import { checkArgument, checkInteger, QueueError } from './errors.js';
+
+const KIB = 1024;
+const MIB = 1024 * KIB;
+
+/** The number of the first partition of a named queue. Lower numbers belong to the queues of pubs. */
+export const FIRST_PARTITION_NUMBER = 2 ** 30;
+/** Maximum number of partitions of a named queue. */
+export const PARTITIONS_MAX = 64;
+/** Maximum number of partitions of a pub that has lease groups. */
+export const PUB_PARTITIONS_MAX = 4_096;
+/** Maximum number of lease groups of a queue. */
+export const GROUPS_MAX = 32;
+/** Maximum size of a key, a `dedup_id` or a request id. */
+export const KEY_BYTES_MAX = 256;
+/** Maximum size of the body of a message. */
+export const BODY_BYTES_MAX = MIB;
+/** Maximum size of the headers of a message. */
+export const HEADERS_BYTES_MAX = 64 * KIB;
+/** Maximum number of messages or receipts in one request or reply. */
+export const BATCH_MESSAGES_MAX = 1_000;
+/** Maximum size of the messages in one request or reply. A reply always has space for one message. */
+export const BATCH_BYTES_MAX = 8 * MIB;
+/** Maximum size of the error text of a nack. */
+export const REASON_BYTES_MAX = KIB;
+/** The longest wait of a receive. */
+export const WAIT_MS_MAX = 60_000;
+/** The longest lease: 12 hours. */
+export const LEASE_MS_MAX = 12 * 3_600_000;
+
+/** Each header counts with this overhead, which bounds the number of headers. */
+const HEADER_OVERHEAD_BYTES = 8;
+const UNPAIRED_SURROGATE = /\p{Surrogate}/u;
+
+/** Throws `invalid_argument` unless `text` fits the limit on keys and is valid Unicode. */
+export function checkKey(name: string, text: string): void {
+  if (text === '') return;
+  checkArgument(Buffer.byteLength(text) <= KEY_BYTES_MAX, `${name} must not exceed ${KEY_BYTES_MAX} bytes`);
+  // UTF-8 encodes every unpaired surrogate alike, which would make different texts equal.
+  checkArgument(!UNPAIRED_SURROGATE.test(text), `${name} must be valid Unicode`);
+}
+
+/** Checks a message against the limits, and returns its size. Throws QueueError. */
+export function checkMessage(message: Init<QueueMessage>): number {
+  const { body, key = '', dedup_id = '', headers = [], delay_ms = -1, deliver_at_ms = 0 } = message;
+  checkKey('key', key);
+  checkKey('dedup_id', dedup_id);
+  if (delay_ms !== -1) checkInteger('delay_ms', delay_ms, 0, DELAY_MS_MAX);
+  checkInteger('deliver_at_ms', deliver_at_ms, 0);
+  checkArgument(delay_ms === -1 || deliver_at_ms === 0, 'set either delay_ms or deliver_at_ms, not both');
+  const body_bytes = body?.length ?? 0;
+  let header_bytes = 0;
+  for (const { name = '', type = '', value } of headers) {
+    checkArgument(name !== '', 'every header needs a name');
+    header_bytes += HEADER_OVERHEAD_BYTES + Buffer.byteLength(name) + Buffer.byteLength(type) + (value?.length ?? 0);
+  }
+  checkSize('the body', body_bytes, BODY_BYTES_MAX);
+  checkSize('the headers', header_bytes, HEADERS_BYTES_MAX);
+  return body_bytes + header_bytes;
+}
+
+/** Throws `request_too_large` if a request has too many messages or receipts, or too many bytes of messages. */
+export function checkBatch(count: number, bytes = 0): void {
+  if (count <= BATCH_MESSAGES_MAX && bytes <= BATCH_BYTES_MAX) return;
+  const limit = `${BATCH_MESSAGES_MAX} messages and ${BATCH_BYTES_MAX} bytes`;
+  throw new QueueError('request_too_large', `a request may have at most ${limit}: split it`);
+}
+
+function checkSize(part: string, bytes: number, bytes_max: number): void {
+  if (bytes <= bytes_max) return;
+  throw new QueueError('message_too_large', `${part} of a message may have ${bytes_max} bytes, but has ${bytes}`);
+}

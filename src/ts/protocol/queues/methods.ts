@@ -1,0 +1,56 @@
+/**
+ * This folder holds the parts of named queues that stores and their clients share: methods, errors, limits, settings
+ * and ids. This file lists the RPC methods. proto/queues.proto documents their messages.
+ */
+import type { Init, Messages } from '../messages.js';
+
+/** The request and response message of each method. */
+export const QUEUE_METHODS = {
+  CreateQueue: ['QueueRequest', 'QueueResponse'],
+  GetQueue: ['QueueRequest', 'QueueResponse'],
+  UpdateQueue: ['QueueRequest', 'QueueResponse'],
+  DeleteQueue: ['QueueRequest', 'QueueResponse'],
+  ListQueues: ['ListQueuesRequest', 'ListQueuesResponse'],
+  PutGroup: ['GroupRequest', 'QueueResponse'],
+  PauseGroup: ['GroupRequest', 'QueueResponse'],
+  DeleteGroup: ['GroupRequest', 'QueueResponse'],
+  Send: ['SendRequest', 'SendResponse'],
+  Lease: ['LeaseRequest', 'LeaseResponse'],
+  Watch: ['WatchRequest', 'WatchResponse'],
+  Settle: ['SettleRequest', 'SettleResponse'],
+  ReplayGroup: ['ReplayGroupRequest', 'CountResponse'],
+  PurgeGroup: ['PurgeRequest', 'CountResponse'],
+  RedriveMessages: ['DeadMessagesRequest', 'DeadMessagesResponse'],
+  DropMessages: ['DeadMessagesRequest', 'DeadMessagesResponse'],
+  CancelMessage: ['MessageRequest', 'CountResponse'],
+  FindMessage: ['MessageRequest', 'MessagesResponse'],
+  ListMessages: ['ListMessagesRequest', 'MessagesResponse'],
+  GetStats: ['TargetRequest', 'PartitionStats'],
+  InstallPartition: ['InstallRequest', 'CountResponse'],
+  ClosePartition: ['TargetRequest', 'CountResponse'],
+  TakeRate: ['TakeRateRequest', 'TakeRateResponse'],
+} as const;
+
+/** The name of an RPC method of named queues. */
+export type QueueMethod = keyof typeof QUEUE_METHODS;
+
+/** The decoded request of a method. */
+export type RequestOf<Method extends QueueMethod> = Messages[(typeof QUEUE_METHODS)[Method][0]];
+
+/** The decoded response of a method. */
+export type ResponseOf<Method extends QueueMethod> = Messages[(typeof QUEUE_METHODS)[Method][1]];
+
+/** The fields of a request that a caller supplies besides its target. */
+export type ArgumentsOf<Method extends QueueMethod> = Init<Omit<RequestOf<Method>, 'target'>>;
+
+/** The values of `QueueEntry.state`. */
+export const EntryState = { READY: 0, CREATING: 1, UPDATING: 2, DELETING: 3 } as const;
+
+/** The values of `Settlement.action`. */
+export const SettleAction = { ACK: 1, NACK: 2, EXTEND: 3, RELEASE: 4 } as const;
+
+/** The states by which messages can be listed. */
+export const LISTED_STATES = ['ready', 'in_flight', 'delayed', 'dead'] as const;
+
+/** The state of a message in one group. A settled message is kept only for replays or for other groups. */
+export type MessageState = (typeof LISTED_STATES)[number] | 'settled';

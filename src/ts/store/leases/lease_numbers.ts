@@ -1,0 +1,63 @@
+import { SettleAction } from '../../protocol/queues/methods.js';
+import type { SectionReader, SectionWriter } from '../queue/sections.js';
+import { ENDED_LEASES_MAX } from './limits.js';
+
+/** The ending of a lease that its worker did not settle. Other endings are the `SettleAction` that the worker chose. */
+export const LOST = 0;
+
+/**
+ * Issues the lease numbers of one group, and remembers how leases ended, so that a repeated ack, nack or release gets
+ * the same answer as the first. Most leases are acknowledged, so only the other endings are stored.
+ */
+export class LeaseNumbers {
+  #last = 0;
+  /** The endings of lower leases are forgotten. They count as lost, so that an ack never succeeds by mistake. */
+  #known_from = 1;
+  /** By lease number, oldest first. */
+  readonly #endings = new Map<number, number>();
+
+  /** The number of leases issued. */
+  get issued(): number {
+    return this.#last;
+  }
+
+  /** The number of stored endings. */
+  get size(): number {
+    return this.#endings.size;
+  }
+
+  issue(): number {
+    this.#last += 1;
+    return this.#last;
+  }
+
+  /** Records that a lease ended without an ack. */
+  end(lease: number, ending: number): void {
+    this.#endings.set(lease, ending);
+    if (this.#endings.size <= ENDED_LEASES_MAX) return;
+    // Evict many at once, because finding the first entry of a Map takes longer with every earlier deletion.
+    for (const oldest of this.#endings.keys()) {
+      if (this.#endings.size <= ENDED_LEASES_MAX / 2) break;
+      this.#endings.delete(oldest);
+      this.#known_from = Math.max(this.#known_from, oldest + 1);
+    }
+  }
+
+  /** How a lease that is no longer open has ended. */
+  endingOf(lease: number): number {
+    return this.#endings.get(lease) ?? (lease >= this.#known_from && lease <= this.#last ? SettleAction.ACK : LOST);
+  }
+
+  /** Writes `last u64 | known_from u64 | count u32 | count x (lease u64, ending u32)`. */
+  encode(writer: SectionWriter): void {
+    writer.reserve(20 + 12 * this.size);
+    writer.u64(this.#last).u64(this.#known_from).u32(this.size);
+    for (const [lease, ending] of this.#endings) writer.u64(lease).u32(ending);
+  }
+
+  decode(reader: SectionReader): void {
+    this.#last = reader.u64();
+    this.#known_from = reader.u64();
+    for (let left = reader.u32(); left > 0; left -= 1) this.#endings.set(reader.u64(), reader.u32());
+  }
+}

@@ -1,0 +1,182 @@
+import type { Environment } from '../../common/environment.js';
+import type { Logger } from '../../common/logger.js';
+import { PhxError } from '../../errors.js';
+import type { ReplicatedLog } from '../../paxos/replicated_log.js';
+import type { Init, PartitionCommand, QueueTarget } from '../../protocol/messages.js';
+import { checkArgument, QueueError } from '../../protocol/queues/errors.js';
+import { RetCode } from '../../protocol/ret_code.js';
+import { GroupClock } from '../../replica/group_clock.js';
+import { checkMaster, proposalRefusal, type Refusal, refusal } from '../../replica/leadership/mastership.js';
+import type { RpcClient } from '../../rpc/client/client.js';
+import type { ProposeGate } from '../add/propose_gate.js';
+import type { QueueView } from '../config/queue_view.js';
+import { encodePartitionCommand, NAMED_QUEUES_LEVEL, type Times } from '../leases/command.js';
+import type { PartitionResults } from '../leases/feature.js';
+import type { Partition } from '../leases/partition.js';
+import type { GroupPartitions } from '../leases/state.js';
+import { groupOfQueue } from '../queue/paxos_group.js';
+import type { Findings } from '../reconciliation/findings.js';
+import type { StoreStateMachine } from '../state/state_machine.js';
+
+/** The parts of a store that named queues use. The simulator supplies its own. */
+export interface NamedQueuesOptions {
+  readonly log: ReplicatedLog;
+  readonly machine: StoreStateMachine;
+  readonly view: () => QueueView;
+  readonly environment: Environment;
+  /** Calls other stores, and other replicas of this one. */
+  readonly rpc: Pick<RpcClient, 'call'>;
+  readonly logger: Logger;
+  readonly findings: Pick<Findings, 'add'>;
+  readonly gate: ProposeGate;
+  /** The maximum number and duration of concurrent watches. */
+  readonly wait_limits: { readonly waits_max: number; readonly wait_max_ms: number };
+  /**
+   * A smaller amount of unneeded log is not worth carrying records forward or writing an extra checkpoint.
+   * @default 8 MiB
+   */
+  readonly garbage_bytes_min?: number;
+  /** Whether the disks of a Paxos group have space for new messages. */
+  readonly hasSpace: (group: number) => boolean;
+  /** Whether a write of this size fits, if necessary in the reserve of a full disk. */
+  readonly admitReserve: (group: number, bytes: number) => boolean;
+  /** Makes the next checkpoint of a Paxos group free all of the log that is not needed. */
+  readonly compact: (group: number) => void;
+  /** Tries to transfer the leadership of a Paxos group whose log is damaged. */
+  readonly transferLeadership: (group: number) => void;
+  /** Receives unexpected errors, which are bugs. Must stop the process. */
+  readonly onFatal: (error: unknown) => void;
+}
+
+/** Ends a request with one of the return codes that all store methods share, such as NOT_MASTER. */
+export class RefusalError extends PhxError {
+  readonly refusal: Refusal;
+
+  constructor(refused: Refusal) {
+    super('RPC_RESULT', `the request was refused with return code ${refused.code}`, { retryable: true });
+    this.refusal = refused;
+  }
+}
+
+/** The partition that a command is for, and the group if it concerns one. */
+export type CommandTarget = Pick<QueueTarget, 'queue_uid' | 'queue_id'> & { readonly group_id?: number };
+
+/** Gives the parts of the named queue service access to the replicated state, its clocks and its log. */
+export class QueueContext {
+  readonly options: NamedQueuesOptions;
+  /** Set when the store stops, to end the background work. */
+  is_stopped = false;
+  readonly #process_id: number;
+  readonly #clocks = new Map<number, GroupClock>();
+
+  constructor(options: NamedQueuesOptions) {
+    this.options = options;
+    this.#process_id = options.environment.random() % 2 ** 32;
+    for (let group = 0; group < options.log.groups; group += 1) this.resetClock(group);
+  }
+
+  /** The current partitions of a Paxos group. Fetch them again after an `await`: a checkpoint may replace them. */
+  state(group: number): GroupPartitions {
+    return this.options.machine.features(group).partitions;
+  }
+
+  /** The Paxos group of a partition. */
+  groupOf({ queue_id }: Pick<QueueTarget, 'queue_id'>): number {
+    return groupOfQueue(queue_id, this.options.log.groups);
+  }
+
+  /** The current state of a partition, or undefined if it does not exist. */
+  find(target: CommandTarget): Partition | undefined {
+    return this.state(this.groupOf(target)).find(target.queue_uid, target.queue_id);
+  }
+
+  leads(group: number): boolean {
+    return !this.is_stopped && this.options.log.mastership(group).role === 'master';
+  }
+
+  /** Restarts the clock of a Paxos group from its replicated time. */
+  resetClock(group: number): void {
+    const clock = new GroupClock(() => this.options.environment.monotonic_ms(), this.#process_id);
+    clock.restored(this.state(group).clock_ms);
+    this.#clocks.set(group, clock);
+  }
+
+  /** Keeps the clock of a Paxos group in step with the process that proposed a command. */
+  commandApplied(group: number, stamped_by: number): void {
+    this.#clocks.get(group)?.applied(this.state(group).clock_ms, stamped_by);
+  }
+
+  /**
+   * The current times of a Paxos group. Its wall time never goes back: while the local clock is behind it, it advances
+   * at half speed, so that delays still end and the local clock catches up.
+   */
+  now(group: number): Times {
+    const state = this.state(group);
+    const clock_ms = Math.max(this.#clocks.get(group)?.now_ms() ?? 0, state.clock_ms);
+    const wall_ms_min = state.wall_ms + (clock_ms - state.clock_ms) / 2;
+    return { clock_ms, wall_ms: Math.floor(Math.max(this.options.environment.wall_ms(), wall_ms_min)) };
+  }
+
+  /** Checks that a request is addressed to this store. Throws QueueError. */
+  checkTarget(target: QueueTarget | undefined): QueueTarget {
+    checkArgument(target !== undefined && target.queue_id >= 0, 'the request needs a target');
+    const { topic_id, store_id } = this.options.view();
+    if (store_id === null) throw new RefusalError(refusal(RetCode.RANGE_ADDR));
+    if (target.topic_id === topic_id && target.store_id === store_id) return target;
+    const problem = `this is store ${store_id} of topic ${topic_id}, not ${target.store_id} of ${target.topic_id}`;
+    throw new QueueError('wrong_store', `${problem}: compare the configuration of client and store`);
+  }
+
+  /** Throws RefusalError unless this replica is the master of a Paxos group. */
+  checkMaster(group: number): void {
+    const refused = checkMaster(this.options.view(), this.options.log, group);
+    if (refused !== null) throw new RefusalError(refused);
+  }
+
+  /** Returns the partition that a request is for. Throws unless this replica is its master. */
+  partition(target: QueueTarget): Partition {
+    const group = this.groupOf(target);
+    this.checkMaster(group);
+    this.state(group).checkCluster(target.cluster_id);
+    return this.state(group).get(target.queue_uid, target.queue_id);
+  }
+
+  /** Replicates an operation on a partition, and resolves to its result. Rejects with QueueError or RefusalError. */
+  async apply<Operation extends keyof PartitionResults>(
+    target: CommandTarget,
+    operation: Operation,
+    fields: Init<PartitionCommand[Operation]>,
+  ): Promise<PartitionResults[Operation]> {
+    const { queue_uid, queue_id, group_id } = target;
+    const group = this.groupOf(target);
+    const stamp = { stamped_by: this.#process_id, ...this.now(group) };
+    const command = encodePartitionCommand(stamp, { queue_uid, queue_id, group_id, [operation]: fields });
+    const result = await this.propose(group, command);
+    if (result instanceof QueueError) throw result;
+    return result as PartitionResults[Operation];
+  }
+
+  /** Replicates an encoded command of named queues, and resolves to its result. */
+  async propose(group: number, command: readonly Uint8Array[]): Promise<unknown> {
+    const { log, view } = this.options;
+    try {
+      return (await log.propose(group, command, NAMED_QUEUES_LEVEL)).result;
+    } catch (error) {
+      if (!(error instanceof PhxError)) throw error;
+      if (error.code !== 'UNSUPPORTED') {
+        throw new RefusalError(proposalRefusal(error, () => checkMaster(view(), log, group)));
+      }
+      // A new cluster raises its level by itself, shortly after its first election.
+      if ((log.initial_level ?? 0) >= NAMED_QUEUES_LEVEL) throw new RefusalError(refusal(RetCode.NO_MASTER));
+      throw new QueueError(
+        'upgrade_required',
+        `store ${view().store_id} cannot hold named queues yet: ${error.message}`,
+      );
+    }
+  }
+}
+
+/** The target of a command for a partition. */
+export function targetOf({ queue, queue_id }: Partition, group_id = 0): Required<CommandTarget> {
+  return { queue_uid: queue.queue_uid, queue_id, group_id };
+}

@@ -1,0 +1,94 @@
+import { DELAY_MS_MAX } from '../../protocol/limits.js';
+import type { Init, LeaseRequest, LeaseResponse, QueueTarget, Settlement } from '../../protocol/messages.js';
+import { checkArgument, checkInteger, QueueError } from '../../protocol/queues/errors.js';
+import {
+  BATCH_MESSAGES_MAX,
+  checkBatch,
+  checkKey,
+  LEASE_MS_MAX,
+  REASON_BYTES_MAX,
+} from '../../protocol/queues/limits.js';
+import { SettleAction } from '../../protocol/queues/methods.js';
+import { digestOf, digestText } from '../leases/digests.js';
+import type { Grant } from '../leases/grant.js';
+import type { QueueContext } from './context.js';
+import type { RateLimits } from './rate_limits.js';
+import type { RecordReader } from './record_reader.js';
+import type { Watches } from './watches.js';
+
+/** Distinguishes a dead letter that was rejected from one whose last lease expired, which has no stored reason. */
+const DEFAULT_REASON = Buffer.from('the worker rejected the message');
+
+/** The Lease and Settle methods. Both answer only after their command is durable. */
+export class Leasing {
+  readonly #context: QueueContext;
+  readonly #reader: RecordReader;
+  readonly #rates: RateLimits;
+  readonly #watches: Watches;
+
+  constructor(context: QueueContext, reader: RecordReader, rates: RateLimits, watches: Watches) {
+    this.#context = context;
+    this.#reader = reader;
+    this.#rates = rates;
+    this.#watches = watches;
+  }
+
+  async lease(target: QueueTarget, request: LeaseRequest): Promise<Init<LeaseResponse>> {
+    checkInteger('max', request.max, 0, BATCH_MESSAGES_MAX);
+    checkInteger('per_key', request.per_key, 0, BATCH_MESSAGES_MAX);
+    checkInteger('lease_ms', request.lease_ms, 0, LEASE_MS_MAX);
+    checkKey('request_id', request.request_id);
+    const grants = await this.#grant(target, request).finally(() => this.#watches.leaseFinished(target));
+    const records = await this.#reader.read(target.queue_id, grants).catch((error: unknown) => {
+      // The leases exist, and repeating the request returns them.
+      throw error instanceof QueueError ? new QueueError(error.reason, error.message, true) : error;
+    });
+    const messages = grants.map(({ id, lease, attempt, isolate, first_received_at_ms }, index) => {
+      return { id, lease, attempt, isolate, first_received_at_ms, message: records[index] };
+    });
+    return { messages, available: this.#watches.available(target) };
+  }
+
+  async settle(target: QueueTarget, settlement: Settlement | undefined): Promise<{ applied: boolean[] }> {
+    checkArgument(settlement !== undefined, 'the request needs a settlement');
+    const { action, ids, leases, duration_ms, dead } = settlement;
+    checkInteger('action', action, SettleAction.ACK, SettleAction.RELEASE);
+    checkBatch(ids.length);
+    checkArgument(leases.length === ids.length, 'the request needs one lease number for each id');
+    for (const number of [...ids, ...leases]) checkInteger('each id and lease number', number, 1);
+    const is_nack = action === SettleAction.NACK;
+    if (duration_ms !== -1) {
+      if (is_nack) checkInteger('delay_ms', duration_ms, 0, DELAY_MS_MAX);
+      else checkInteger('lease_ms', duration_ms, 1, LEASE_MS_MAX);
+    }
+    checkInteger('the size of the reason', settlement.reason.length, 0, REASON_BYTES_MAX);
+    this.#context.partition(target).group(target.group_id);
+    if (ids.length === 0) return { applied: [] };
+    const reason = settlement.reason.length > 0 ? settlement.reason : DEFAULT_REASON;
+    const command = is_nack
+      ? {
+          settlement: { action, ids, leases, duration_ms, reason, dead },
+          jitter_seed: this.#context.options.environment.random() % 2 ** 32,
+        }
+      : { settlement: { action, ids, leases, duration_ms: duration_ms === -1 ? undefined : duration_ms } };
+    return { applied: await this.#context.apply(target, 'settle', command) };
+  }
+
+  /** Proposes a lease only if it can have an effect, so that polling an empty queue writes nothing. */
+  async #grant(target: QueueTarget, { max, per_key, lease_ms, request_id }: LeaseRequest): Promise<readonly Grant[]> {
+    const partition = this.#context.partition(target);
+    const group = partition.group(target.group_id);
+    const request_digest = request_id === '' ? new Uint8Array(0) : digestOf(request_id);
+    const propose = (count: number): Promise<readonly Grant[]> =>
+      this.#context.apply(target, 'lease', { max: count, per_key, lease_ms, request_digest });
+    if (group.unsettled.leasedBy(digestText(request_digest)).length > 0) return propose(0);
+    const wanted = Math.min(max, this.#watches.available(target));
+    if (wanted === 0) return [];
+    if (group.settings.rate_per_s === 0) return propose(max);
+    const tokens = await this.#rates.take(partition, group, wanted);
+    if (tokens === 0) return [];
+    const grants = await propose(tokens);
+    this.#rates.giveBack(group, tokens - grants.length);
+    return grants;
+  }
+}

@@ -1,0 +1,197 @@
+/**
+ * This folder serves named queues (docs/internals/named-queues.md). It turns requests into the commands of leases/ and
+ * catalog/, and does the background work of a master. Nothing here is replicated. This file assembles the parts.
+ */
+import { QueueConnection } from '../../store_client/queues/connection.js';
+import type { PartitionListener } from '../leases/feature.js';
+import type { MessageSum } from '../leases/message_ref.js';
+import type { Partition } from '../leases/partition.js';
+import type { Digest } from '../queue/digest.js';
+import { sameDigest } from '../queue/digest.js';
+import { adminMethods } from './admin_methods.js';
+import { CatalogMaster } from './catalog_master.js';
+import { catalogMethods } from './catalog_methods.js';
+import { Compactor } from './compactor.js';
+import { type NamedQueuesOptions, QueueContext } from './context.js';
+import { Forwarder } from './forwarder.js';
+import { Leasing } from './leasing.js';
+import { PubCopier } from './pub_copier.js';
+import { RateLimits } from './rate_limits.js';
+import { RecordReader } from './record_reader.js';
+import { send } from './send.js';
+import type { Handlers } from './service.js';
+import { Ticker } from './ticker.js';
+import { Watches } from './watches.js';
+
+/** How often a replica that holds named queues looks for Paxos groups whose master it has become. */
+const MASTERSHIP_POLL_MS = 100;
+/** The interval of the sweep, which finds the work that no command or timer has started. */
+const SWEEP_MS = 1_000;
+
+/** The named queues of one replica of a store. The constructor starts their background work. */
+export class NamedQueues implements PartitionListener {
+  readonly context: QueueContext;
+  readonly handlers: Handlers;
+  readonly watches: Watches;
+  readonly #connection: QueueConnection;
+  readonly #rates: RateLimits;
+  readonly #catalog: CatalogMaster;
+  readonly #ticker: Ticker;
+  readonly #compactor: Compactor;
+  readonly #forwarder: Forwarder;
+  readonly #copier: PubCopier;
+  /** The Paxos groups that this replica led at the last poll. */
+  readonly #led = new Set<number>();
+  /** The partitions and queues that commands have changed since the last call of `#react`. */
+  readonly #changed = new Set<Partition>();
+  readonly #changed_queues = new Set<number>();
+  /** The partitions that have changed since they were last reconciled. */
+  readonly #unreconciled = new Set<Partition>();
+  #next_sweep_ms = 0;
+  #cancelPoll: () => void = () => undefined;
+
+  constructor(options: NamedQueuesOptions) {
+    const { rpc, view, environment, machine } = options;
+    const context = new QueueContext(options);
+    const connection = new QueueConnection({ rpc, topology: view, environment });
+    const reader = new RecordReader(context);
+    const rates = new RateLimits(context, connection);
+    const watches = new Watches(context, rates);
+    const leasing = new Leasing(context, reader, rates, watches);
+    this.context = context;
+    this.watches = watches;
+    this.#connection = connection;
+    this.#rates = rates;
+    this.#catalog = new CatalogMaster(context, connection);
+    this.#ticker = new Ticker(context);
+    this.#compactor = new Compactor(context, reader);
+    this.#forwarder = new Forwarder(context, connection, reader);
+    this.#copier = new PubCopier(context);
+    this.handlers = {
+      Send: (target, request) => send(context, target, request),
+      Lease: (target, request) => leasing.lease(target, request),
+      Settle: (target, { settlement }) => leasing.settle(target, settlement),
+      Watch: (target, request, caller) => watches.watch(target, request, caller),
+      TakeRate(target, { wanted }) {
+        const partition = context.partition(target);
+        return rates.takeFromBucket(partition, partition.group(target.group_id), wanted);
+      },
+      ...catalogMethods(context, this.#catalog),
+      ...adminMethods(context, reader),
+    };
+    machine.partition_listener = this;
+    for (let group = 0; group < options.log.groups; group += 1) this.restored(group);
+    this.#poll();
+  }
+
+  applied(group: number, stamped_by: number, queue_uid: number, queue_id: number): void {
+    this.context.commandApplied(group, stamped_by);
+    this.#noteChange(queue_uid, this.context.state(group).find(queue_uid, queue_id));
+  }
+
+  restored(group: number): void {
+    this.context.resetClock(group);
+    for (const partition of this.context.state(group).values()) this.#unreconciled.add(partition);
+  }
+
+  /** Called after an Add has been applied to the queue of a pub. */
+  itemsAppended(queue_id: number): void {
+    for (const partition of this.context.state(this.context.groupOf({ queue_id })).ofPubs()) {
+      if (partition.queue_id === queue_id) this.#noteChange(partition.queue.queue_uid, partition);
+    }
+  }
+
+  /** Checks for each changed lease group that every message that entered it is settled or still in its tables. */
+  reconcile(): void {
+    for (const { queue_id, groups } of this.#unreconciled) {
+      for (const [consumer_group, group] of groups) {
+        const [expected, found] = [toDigest(group.ledger.entered), toDigest(group.accountedFor())];
+        if (sameDigest(expected, found)) continue;
+        const range = { from_cursor: 0, through_cursor: group.next_position };
+        this.context.options.findings.add({ kind: 'settlement', queue_id, consumer_group, expected, found, ...range });
+      }
+    }
+    this.#unreconciled.clear();
+  }
+
+  /** Answers all watches, so that a shutdown need not wait for them. */
+  endWatches(): void {
+    this.watches.close();
+  }
+
+  stop(): void {
+    this.context.is_stopped = true;
+    this.context.options.machine.partition_listener = null;
+    this.#cancelPoll();
+    this.#ticker.stop();
+    this.watches.close();
+    this.#connection.close();
+  }
+
+  /** The reaction is deferred, because the Paxos node must not be called while it applies a command. */
+  #noteChange(queue_uid: number, partition: Partition | undefined): void {
+    if (this.#changed_queues.size === 0) {
+      Promise.resolve()
+        .then(() => this.#react())
+        .catch(this.context.options.onFatal);
+    }
+    this.#changed_queues.add(queue_uid);
+    if (partition !== undefined) this.#changed.add(partition);
+  }
+
+  #react(): void {
+    const [partitions, queue_uids] = [[...this.#changed], [...this.#changed_queues]];
+    this.#changed.clear();
+    this.#changed_queues.clear();
+    for (const partition of partitions) {
+      this.#unreconciled.add(partition);
+      const group = this.context.groupOf(partition);
+      if (!this.context.leads(group)) continue;
+      this.#ticker.changed(group, partition);
+      this.#forwarder.check(partition);
+      this.#copier.check(partition);
+    }
+    for (const queue_uid of queue_uids) this.watches.changed(queue_uid);
+  }
+
+  #poll(): void {
+    const { environment, log, onFatal } = this.context.options;
+    const groups = Array.from({ length: log.groups }, (_, group) => group);
+    const used = groups.filter((group) => this.context.state(group).wall_ms > 0);
+    const is_sweep = environment.monotonic_ms() >= this.#next_sweep_ms;
+    if (is_sweep) this.#next_sweep_ms = environment.monotonic_ms() + SWEEP_MS;
+    this.#cancelPoll = environment.after(used.length > 0 ? MASTERSHIP_POLL_MS : SWEEP_MS, () => this.#poll());
+    try {
+      const gained = groups.filter((group) => this.#hasBecomeMaster(group));
+      for (const group of gained) this.#rates.becameMaster(group);
+      for (const group of used) if (is_sweep || gained.includes(group)) this.#sweep(group);
+      // A lease that lapsed between two polls can hide a change from the watches, so the sweep checks them too.
+      if (is_sweep || gained.length > 0) this.watches.recheck();
+      if (!is_sweep) return;
+      this.#catalog.sweep();
+      this.reconcile();
+    } catch (error) {
+      onFatal(error);
+    }
+  }
+
+  #hasBecomeMaster(group: number): boolean {
+    const was_master = this.#led.delete(group);
+    if (this.context.leads(group)) this.#led.add(group);
+    return !was_master && this.#led.has(group);
+  }
+
+  #sweep(group: number): void {
+    this.#compactor.sweep(group);
+    if (!this.#led.has(group)) return;
+    this.#ticker.sweep(group);
+    for (const partition of this.context.state(group).values()) {
+      this.#forwarder.check(partition);
+      this.#copier.check(partition);
+    }
+  }
+}
+
+function toDigest({ count, bytes, digest }: MessageSum): Digest {
+  return { items: count, a: digest, b: bytes | 0 };
+}

@@ -1,0 +1,184 @@
+import type { GroupEntry, QueueEntry, QueueResponse, QueueSettings } from '../../protocol/messages.js';
+import { checkArgument, checkInteger, hasReason, QueueError } from '../../protocol/queues/errors.js';
+import { BATCH_MESSAGES_MAX } from '../../protocol/queues/limits.js';
+import {
+  checkName,
+  checkOverrides,
+  checkSettings,
+  type GroupSettings,
+  toPatch,
+} from '../../protocol/queues/settings.js';
+import type { CallOptions, QueueConnection } from './connection.js';
+
+/** The settings of a new queue, and its groups. */
+export interface NewQueueSettings extends Partial<QueueSettings> {
+  /** @default ['default'] */
+  readonly groups?: readonly string[];
+}
+
+/** The settings that a group overrides, and where a new group starts. */
+export interface NewGroupSettings extends Partial<GroupSettings> {
+  /** @default 'earliest' */
+  readonly start?: 'earliest' | 'latest';
+}
+
+/** A queue after a change, and whether the change created the queue or the group. */
+export interface ChangedQueue {
+  readonly queue: QueueEntry;
+  readonly created: boolean;
+}
+
+/** A lease group and its queue. */
+export interface GroupOfQueue {
+  readonly queue: QueueEntry;
+  readonly group_id: number;
+}
+
+/** How long the entry of a pub is used without asking again, because a pub gains partitions when its files change. */
+const PUB_CACHE_MS = 5_000;
+const CACHED_QUEUES_MAX = 10_000;
+const PAGE_SIZE = 100;
+
+/** Reads and changes the catalog of queues and groups, and caches the entries that other operations need. */
+export class CatalogClient {
+  readonly #connection: QueueConnection;
+  /** By the name that the caller used, oldest first. Ids and partitions are reliable, but settings may be stale. */
+  readonly #cache = new Map<string, { readonly queue: QueueEntry; readonly until_ms: number }>();
+
+  constructor(connection: QueueConnection) {
+    this.#connection = connection;
+  }
+
+  /** Creates a queue. It succeeds if the queue exists and has the given settings and groups. */
+  async createQueue(name: string, settings: NewQueueSettings = {}, options?: CallOptions): Promise<ChangedQueue> {
+    const { groups, ...values } = settings;
+    checkName('queue', name);
+    checkSettings(values);
+    const request = { name, settings: toPatch(values), groups, has_groups: groups !== undefined };
+    return this.#remember(name, await this.#connection.callCatalog('CreateQueue', request, options));
+  }
+
+  /** Reads the current entry of a queue. */
+  async getQueue(name: string, options?: CallOptions): Promise<QueueEntry> {
+    checkName('queue', name);
+    try {
+      return this.#remember(name, await this.#connection.callCatalog('GetQueue', { name }, options)).queue;
+    } catch (error) {
+      if (hasReason(error, 'queue_not_found')) this.#cache.delete(name);
+      throw error instanceof QueueError ? new QueueError(error.reason, error.message) : error;
+    }
+  }
+
+  /** Changes the given settings of a queue. */
+  async updateQueue(name: string, settings: Partial<QueueSettings>, options?: CallOptions): Promise<QueueEntry> {
+    checkSettings(settings);
+    const request = { name, settings: toPatch(settings) };
+    return this.#remember(name, await this.#connection.callCatalog('UpdateQueue', request, options)).queue;
+  }
+
+  /** Deletes a queue with all of its messages. */
+  async deleteQueue(name: string, options?: CallOptions): Promise<void> {
+    const { queue_uid } = await this.getQueue(name, options);
+    await this.#connection.callCatalog('DeleteQueue', { name }, options, { queue_uid }).catch(ignoreMissing);
+    this.#cache.delete(name);
+  }
+
+  /** Reads a page of the queues, sorted by name. `next` is the `after` of the next page, or '' on the last page. */
+  async listQueues(
+    { after = '', limit = PAGE_SIZE }: { readonly after?: string; readonly limit?: number } = {},
+    options?: CallOptions,
+  ): Promise<{ queues: QueueEntry[]; next: string }> {
+    checkInteger('limit', limit, 1, BATCH_MESSAGES_MAX);
+    const { queues, next } = await this.#connection.callCatalog('ListQueues', { after, limit }, options);
+    return { queues, next };
+  }
+
+  /** Creates a group, or replaces the settings that an existing one overrides. */
+  async putGroup(
+    queue: string,
+    name: string,
+    settings: NewGroupSettings = {},
+    options?: CallOptions,
+  ): Promise<ChangedQueue> {
+    const { start = 'earliest', ...overrides } = settings;
+    checkArgument(start === 'earliest' || start === 'latest', 'start must be "earliest" or "latest"');
+    checkOverrides(overrides);
+    const group = { name, starts_at_latest: start === 'latest', overrides: toPatch(overrides) };
+    return this.#remember(queue, await this.#connection.callCatalog('PutGroup', { queue, group }, options));
+  }
+
+  /** Stops or resumes the deliveries to a group. Its workers can still settle the messages that they hold. */
+  async setPaused(queue: string, name: string, paused: boolean, options?: CallOptions): Promise<QueueEntry> {
+    const request = { queue, group: { name, paused } };
+    return this.#remember(queue, await this.#connection.callCatalog('PauseGroup', request, options)).queue;
+  }
+
+  /** Deletes a group with its leases and dead letters. */
+  async deleteGroup(queue: string, name: string, options?: CallOptions): Promise<void> {
+    const entry = await this.getQueue(queue, options);
+    const expected = { queue_uid: entry.queue_uid, group_id: leaseGroup(entry, name).group_id };
+    await this.#connection
+      .callCatalog('DeleteGroup', { queue, group: { name } }, options, expected)
+      .catch(ignoreMissing);
+    this.#cache.delete(queue);
+  }
+
+  /**
+   * Runs an operation with the entry of a queue. If the cached entry turns out to be stale, the operation runs once more
+   * with the current one. It must fail with one of the three reasons below in that case.
+   */
+  async withQueue<Result>(
+    name: string,
+    options: CallOptions | undefined,
+    run: (queue: QueueEntry) => Promise<Result>,
+  ): Promise<Result> {
+    const cached = this.#cache.get(name);
+    if (cached !== undefined && cached.until_ms > this.#connection.environment.monotonic_ms()) {
+      try {
+        return await run(cached.queue);
+      } catch (error) {
+        if (!hasReason(error, 'queue_not_found', 'group_not_found', 'message_not_found')) throw error;
+        const queue = await this.getQueue(name, options);
+        if (queue.queue_uid === cached.queue.queue_uid && queue.version === cached.queue.version) throw error;
+        return run(queue);
+      }
+    }
+    return run(await this.getQueue(name, options));
+  }
+
+  /** Like `withQueue`, for an operation on a lease group. */
+  withGroup<Result>(
+    name: string,
+    group: string,
+    options: CallOptions | undefined,
+    run: (target: GroupOfQueue) => Promise<Result>,
+  ): Promise<Result> {
+    return this.withQueue(name, options, async (queue) => run({ queue, group_id: leaseGroup(queue, group).group_id }));
+  }
+
+  #remember(name: string, { queue, created }: QueueResponse): ChangedQueue {
+    if (queue === undefined) throw new QueueError('unavailable', 'the reply of the catalog has no queue', true);
+    const now_ms = this.#connection.environment.monotonic_ms();
+    this.#cache.delete(name);
+    this.#cache.set(name, { queue, until_ms: queue.pub_id === 0 ? Number.POSITIVE_INFINITY : now_ms + PUB_CACHE_MS });
+    const [oldest] = this.#cache.size > CACHED_QUEUES_MAX ? this.#cache.keys() : [];
+    if (oldest !== undefined) this.#cache.delete(oldest);
+    return { queue, created };
+  }
+}
+
+function leaseGroup(queue: QueueEntry, name: string): GroupEntry {
+  checkName('group', name);
+  const group = queue.groups.find((each) => each.name === name);
+  if (group === undefined) {
+    throw new QueueError('group_not_found', `queue "${queue.name}" has no group "${name}": create it first`);
+  }
+  if (!group.uses_cursors) return group;
+  const remedy = 'use a Consumer for it, or create a lease group';
+  throw new QueueError('defined_in_files', `group "${name}" of "${queue.name}" consumes by cursor: ${remedy}`);
+}
+
+/** The queue or group existed when the deletion began, so an earlier attempt or another caller has deleted it. */
+function ignoreMissing(error: unknown): void {
+  if (!hasReason(error, 'queue_not_found', 'group_not_found')) throw error;
+}

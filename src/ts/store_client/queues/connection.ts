@@ -1,0 +1,220 @@
+import { Backoff } from '../../common/backoff.js';
+import { type Environment, sleep } from '../../common/environment.js';
+import { PhxError } from '../../errors.js';
+import { type Addr, decode, encode, type QueueEntry, type QueueTarget } from '../../protocol/messages.js';
+import { hasReason, isKnownReason, QueueError } from '../../protocol/queues/errors.js';
+import { type ArgumentsOf, QUEUE_METHODS, type QueueMethod, type ResponseOf } from '../../protocol/queues/methods.js';
+import { RetCode, retCodeName, TransportResult } from '../../protocol/ret_code.js';
+import type { RpcReply } from '../../rpc/client/call.js';
+import type { RpcClient } from '../../rpc/client/client.js';
+import { isWrongReplica, MasterClient } from '../../rpc/client/master_client.js';
+
+/** A store of the topic. */
+export interface StoreEntry {
+  readonly store_id: number;
+  readonly addrs: readonly Addr[];
+  /** The weight with which the store gets new partitions. */
+  readonly scale: number;
+}
+
+/** The stores that hold named queues. */
+export interface Topology {
+  readonly topic_id: number;
+  readonly stores: readonly StoreEntry[];
+}
+
+/** Options of one operation. */
+export interface CallOptions {
+  /**
+   * How long the operation is retried while a store is unavailable or overloaded.
+   * @default 30000
+   */
+  readonly timeout_ms?: number | undefined;
+  readonly signal?: AbortSignal | undefined;
+}
+
+/** A partition of a queue, and a group if the method concerns one. */
+export interface PartitionTarget {
+  readonly queue: QueueEntry;
+  readonly index: number;
+  readonly group_id?: number;
+}
+
+/** Dependencies of {@link QueueConnection}. */
+export interface ConnectionOptions {
+  readonly rpc: Pick<RpcClient, 'call'>;
+  readonly topology: () => Topology;
+  readonly environment: Environment;
+}
+
+const TIMEOUT_MS = 30_000;
+/** The time limit of one attempt, after which another replica is tried. A change of the catalog has several steps. */
+const PARTITION_ATTEMPT_MS = 3_000;
+const CATALOG_ATTEMPT_MS = 10_000;
+const RETRY_BACKOFF = { first_ms: 10, longest_ms: 200 };
+
+/**
+ * Calls the methods of named queues on the right master, and retries them through failovers. Every method is safe to
+ * repeat. A call rejects with QueueError, or with PhxError ABORTED or CLOSED.
+ */
+export class QueueConnection {
+  readonly environment: Environment;
+  readonly topology: () => Topology;
+  readonly #masters: MasterClient;
+  /** The store that holds the catalog, once it is known. A catalog never moves. */
+  #catalog_store: number | null = null;
+  #is_closed = false;
+
+  constructor({ rpc, topology, environment }: ConnectionOptions) {
+    this.environment = environment;
+    this.topology = topology;
+    this.#masters = new MasterClient(rpc, { now_ms: () => environment.monotonic_ms(), random: () => this.#random() });
+  }
+
+  get is_closed(): boolean {
+    return this.#is_closed;
+  }
+
+  /** Stops the retries of all calls. The owner of the RPC client closes it. */
+  close(): void {
+    this.#is_closed = true;
+  }
+
+  /** The `target` field of a request for a partition. */
+  targetOf({ queue, index, group_id = 0 }: PartitionTarget): QueueTarget {
+    const { queue_uid, cluster_id, partitions } = queue;
+    const { store_id = 0, queue_id = 0 } = partitions[index] ?? {};
+    return { topic_id: this.topology().topic_id, store_id, queue_id, queue_uid, cluster_id, group_id };
+  }
+
+  /** Calls the master of a partition. */
+  callPartition<Method extends QueueMethod>(
+    method: Method,
+    partition: PartitionTarget,
+    fields: ArgumentsOf<Method>,
+    options: CallOptions = {},
+  ): Promise<ResponseOf<Method>> {
+    return this.#call(method, this.targetOf(partition), fields, options, PARTITION_ATTEMPT_MS);
+  }
+
+  /** Calls the master of the catalog. `expected` makes the call fail if the queue or group has been replaced. */
+  async callCatalog<Method extends QueueMethod>(
+    method: Method,
+    fields: ArgumentsOf<Method>,
+    options: CallOptions = {},
+    expected: Partial<Pick<QueueTarget, 'queue_uid' | 'group_id'>> = {},
+  ): Promise<ResponseOf<Method>> {
+    const call = async (): Promise<ResponseOf<Method>> => {
+      const { store_id } = await this.findCatalog(options);
+      const is_read = method === 'GetQueue' || method === 'ListQueues';
+      const target = { ...this.#catalogTarget(store_id), ...expected };
+      return this.#call(method, target, fields, options, is_read ? PARTITION_ATTEMPT_MS : CATALOG_ATTEMPT_MS);
+    };
+    // Another store may have created the catalog since the search.
+    return call().catch((error: unknown) => (hasReason(error, 'no_catalog') ? call() : Promise.reject(error)));
+  }
+
+  /** Finds the store that holds the catalog. If all stores answer that they have none, it is the one with the lowest id. */
+  async findCatalog(options: CallOptions): Promise<{ store_id: number }> {
+    const ids = this.topology().stores.map(({ store_id }) => store_id);
+    if (this.#catalog_store !== null || ids.length <= 1) return { store_id: this.#catalog_store ?? ids[0] ?? 0 };
+    const ask = async (store_id: number): Promise<number> => {
+      const target = this.#catalogTarget(store_id);
+      const { has_catalog } = await this.#call('ListQueues', target, { limit: 0 }, options, PARTITION_ATTEMPT_MS);
+      if (!has_catalog) throw new QueueError('no_catalog', `store ${store_id} has no catalog`);
+      return store_id;
+    };
+    try {
+      this.#catalog_store = await Promise.any(ids.map(ask));
+      return { store_id: this.#catalog_store };
+    } catch (error) {
+      const failures: unknown[] = error instanceof AggregateError ? error.errors : [error];
+      for (const failure of failures) if (!hasReason(failure, 'no_catalog')) throw withKnownOutcome(failure);
+      return { store_id: Math.min(...ids) };
+    }
+  }
+
+  #catalogTarget(store_id: number): QueueTarget {
+    return { topic_id: this.topology().topic_id, store_id, queue_id: 0, queue_uid: 0, cluster_id: 0, group_id: 0 };
+  }
+
+  async #call<Method extends QueueMethod>(
+    method: Method,
+    target: QueueTarget,
+    fields: ArgumentsOf<Method>,
+    { timeout_ms = TIMEOUT_MS, signal }: CallOptions,
+    attempt_ms: number,
+  ): Promise<ResponseOf<Method>> {
+    const [request_name, response_name] = QUEUE_METHODS[method];
+    const body = encode(request_name, { target, ...(fields as object) });
+    const until_ms = this.environment.monotonic_ms() + timeout_ms;
+    let backoff: Backoff | undefined;
+    let outcome_unknown = false;
+    for (;;) {
+      if (this.#is_closed) throw new PhxError('CLOSED', 'the queue client is closed');
+      const left_ms = Math.max(1, Math.ceil(until_ms - this.environment.monotonic_ms()));
+      const outcome = await this.#attempt(method, target, body, Math.min(attempt_ms, left_ms), signal);
+      if (!(outcome instanceof QueueError)) return decode(response_name, outcome) as ResponseOf<Method>;
+      outcome_unknown ||= outcome.outcome_unknown;
+      backoff ??= new Backoff(RETRY_BACKOFF, () => this.#random());
+      const wait_ms = backoff.next();
+      const is_transient = outcome.reason === 'unavailable' || outcome.reason === 'overloaded';
+      if (!is_transient || this.environment.monotonic_ms() + wait_ms >= until_ms) {
+        throw new QueueError(outcome.reason, outcome.message, outcome_unknown);
+      }
+      await sleep(this.environment, wait_ms);
+    }
+  }
+
+  /** Resolves to the body of a successful reply, or to the failure. */
+  async #attempt(
+    method: QueueMethod,
+    { store_id, queue_id }: QueueTarget,
+    body: Uint8Array,
+    timeout_ms: number,
+    signal: AbortSignal | undefined,
+  ): Promise<Uint8Array | QueueError> {
+    const candidates = this.topology().stores.find((store) => store.store_id === store_id)?.addrs ?? [];
+    if (candidates.length === 0) return new QueueError('wrong_store', `the configuration lists no store ${store_id}`);
+    try {
+      const reply = await this.#masters.call({
+        route: `${store_id}:${queue_id}`,
+        candidates,
+        service: 'store',
+        method,
+        // The caller retries, because it must know whether an earlier attempt may have taken effect.
+        idempotent: false,
+        encodeFor: () => body,
+        redirectOf: (failure) => decode('QueueFailure', failure).redirect_addr ?? null,
+        signal,
+        timeout_ms,
+      });
+      return reply.result === RetCode.OK ? reply.body : failureOf(reply, store_id);
+    } catch (error) {
+      if (!(error instanceof PhxError) || error.code === 'ABORTED' || error.code === 'CLOSED') throw error;
+      return new QueueError('unavailable', error.message, error.code !== 'RPC_CONNECT');
+    }
+  }
+
+  #random(): number {
+    return this.environment.random() / 2 ** 48;
+  }
+}
+
+/** A failed search for the catalog has changed nothing, whatever happened to its requests. */
+function withKnownOutcome(error: unknown): unknown {
+  return error instanceof QueueError ? new QueueError(error.reason, error.message) : error;
+}
+
+function failureOf({ result, body }: RpcReply, store_id: number): QueueError {
+  if (result === RetCode.QUEUE) {
+    const { reason, detail, outcome_unknown } = decode('QueueFailure', body);
+    return new QueueError(isKnownReason(reason) ? reason : 'invalid_argument', detail, outcome_unknown);
+  }
+  const detail = `store ${store_id} replied ${retCodeName(result)}`;
+  if (result === RetCode.PROPOSE_FAST_REJECT) return new QueueError('overloaded', `store ${store_id} is overloaded`);
+  if (result === RetCode.SIZE_TOO_LARGE) return new QueueError('request_too_large', detail);
+  if (result === TransportResult.BAD_REQUEST) return new QueueError('invalid_argument', detail);
+  const hint = result === RetCode.SYS ? ', as a release without named queues does' : '';
+  return new QueueError('unavailable', detail + hint, !isWrongReplica(result) && result !== RetCode.RANGE_ADDR);
+}

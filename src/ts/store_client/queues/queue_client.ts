@@ -1,0 +1,75 @@
+/**
+ * This folder holds the client of named queues: it finds the catalog and the masters of partitions, and hides failovers.
+ * Stores use its connection to call each other.
+ */
+import { type Environment, PROCESS_ENVIRONMENT } from '../../common/environment.js';
+import { RpcClient } from '../../rpc/client/client.js';
+import { AdminClient } from './admin_client.js';
+import { CatalogClient } from './catalog_client.js';
+import { QueueConnection, type Topology } from './connection.js';
+import { type ReceivedMessage, type ReceiveOptions, Receiver } from './receiver.js';
+import { type OutgoingMessage, Sender, type SendOptions, type SendResult } from './sender.js';
+import { Settler } from './settler.js';
+
+/** Each watch occupies a connection, so watches get their own, larger pool. */
+const WATCH_CONNECTIONS_MAX = 16_384;
+
+/** Options of {@link QueueClient}. */
+export interface QueueClientOptions {
+  /** Returns the current stores. It is called for every request. */
+  readonly topology: () => Topology;
+  /**
+   * Replaces the network. The caller closes it.
+   * @default connections that the client owns
+   */
+  readonly rpc?: Pick<RpcClient, 'call'>;
+  /** @default the real clocks and timers */
+  readonly environment?: Environment;
+}
+
+/** A client of named queues. Its operations reject with QueueError, or with PhxError ABORTED or CLOSED. */
+export class QueueClient {
+  /** Creates, changes and deletes queues and groups. */
+  readonly catalog: CatalogClient;
+  /** Acknowledges, rejects, extends and releases received messages. */
+  readonly leases: Settler;
+  /** Counts, lists, replays and removes messages and dead letters. */
+  readonly admin: AdminClient;
+  readonly #connection: QueueConnection;
+  readonly #sender: Sender;
+  readonly #receiver: Receiver;
+  readonly #own_clients: RpcClient[] = [];
+
+  constructor({ topology, rpc, environment = PROCESS_ENVIRONMENT }: QueueClientOptions) {
+    const connect = (connections_max?: number): Pick<RpcClient, 'call'> => {
+      if (rpc !== undefined) return rpc;
+      const client = new RpcClient({ connections_max });
+      this.#own_clients.push(client);
+      return client;
+    };
+    const connection = new QueueConnection({ rpc: connect(), topology, environment });
+    this.#connection = connection;
+    this.catalog = new CatalogClient(connection);
+    this.leases = new Settler(connection, this.catalog);
+    this.admin = new AdminClient(connection, this.catalog);
+    this.#sender = new Sender(connection, this.catalog);
+    this.#receiver = new Receiver(connection, this.catalog, connect(WATCH_CONNECTIONS_MAX));
+  }
+
+  /** Sends messages, and resolves to the outcome of each once it is durable. */
+  send(queue: string, messages: readonly OutgoingMessage[], options?: SendOptions): Promise<SendResult[]> {
+    return this.#sender.send(queue, messages, options);
+  }
+
+  /** Leases messages, and waits for some if `wait_ms` is set. */
+  receive(queue: string, options?: ReceiveOptions): Promise<ReceivedMessage[]> {
+    return this.#receiver.receive(queue, options);
+  }
+
+  /** Makes the operations in progress reject with PhxError CLOSED, and closes the connections. */
+  async close(): Promise<void> {
+    this.#connection.close();
+    this.#receiver.close();
+    await Promise.all(this.#own_clients.map((client) => client.close()));
+  }
+}

@@ -1,0 +1,144 @@
+import { sleep } from '../../common/environment.js';
+import { PhxError } from '../../errors.js';
+import { type Addr, decode, encode } from '../../protocol/messages.js';
+import { RetCode } from '../../protocol/ret_code.js';
+import type { RpcClient } from '../../rpc/client/client.js';
+import type { GroupOfQueue } from './catalog_client.js';
+import type { QueueConnection } from './connection.js';
+
+/** The duration of one watch, and the extra time after which an unanswered one counts as failed. */
+const WATCH_MS = 30_000;
+const WATCH_GRACE_MS = 5_000;
+/** The pause after a watch has failed. */
+const RETRY_MS = 250;
+
+/** One receive that waits for messages. */
+export interface Wait {
+  /** The most messages that it will lease. */
+  readonly max: number;
+  /** When it began and when it ends, by the monotonic clock. */
+  readonly since_ms: number;
+  readonly until_ms: number;
+  readonly signal: AbortSignal | undefined;
+}
+
+interface Waiter extends Wait {
+  readonly wake: (index: number | null) => void;
+}
+
+/**
+ * Tells the receives of one group which partition to lease from, longest-waiting first. While any of them waits, every
+ * replica of the queue's stores holds one watch for all of them.
+ */
+export class Readiness {
+  readonly #connection: QueueConnection;
+  readonly #rpc: Pick<RpcClient, 'call'>;
+  readonly #target: GroupOfQueue;
+  /** The messages that each partition is believed to have, by index. The partition whose turn is next comes first. */
+  readonly #available = new Map<number, number>();
+  readonly #waiters: Waiter[] = [];
+  /** The replicas that hold a watch, as "ip:port". */
+  readonly #watching = new Set<string>();
+
+  constructor(connection: QueueConnection, rpc: Pick<RpcClient, 'call'>, target: GroupOfQueue) {
+    this.#connection = connection;
+    this.#rpc = rpc;
+    this.#target = target;
+  }
+
+  /** Whether no receive waits and no watch is in progress. */
+  get is_idle(): boolean {
+    return this.#waiters.length === 0 && this.#watching.size === 0;
+  }
+
+  /** Resolves to the index of a partition that probably has messages, or to null if the wait ends first. */
+  next(wait: Wait): Promise<number | null> {
+    const { environment } = this.#connection;
+    const left_ms = wait.until_ms - environment.monotonic_ms();
+    if (left_ms <= 0 || wait.signal?.aborted === true) return Promise.resolve(null);
+    return new Promise((resolve) => {
+      const giveUp = (): void => wake(null);
+      const wake = (index: number | null): void => {
+        this.#waiters.splice(this.#waiters.indexOf(waiter), 1);
+        cancelTimer();
+        wait.signal?.removeEventListener('abort', giveUp);
+        resolve(index);
+      };
+      const waiter = { wake, ...wait };
+      const cancelTimer = environment.after(left_ms, giveUp);
+      wait.signal?.addEventListener('abort', giveUp);
+      this.#waiters.splice(this.#waiters.findLastIndex(({ since_ms }) => since_ms <= wait.since_ms) + 1, 0, waiter);
+      this.#dispatch();
+    });
+  }
+
+  /** Records how many messages a partition has reported. */
+  report(index: number, available: number): void {
+    if (available > 0) this.#available.set(index, available);
+    else this.#available.delete(index);
+    this.#dispatch();
+  }
+
+  /** Ends all waits. */
+  close(): void {
+    for (const { wake } of [...this.#waiters]) wake(null);
+  }
+
+  #dispatch(): void {
+    for (let waiter = this.#waiters[0]; waiter !== undefined; waiter = this.#waiters[0]) {
+      const [first] = this.#available;
+      if (first === undefined) {
+        this.#watchAll();
+        return;
+      }
+      const [index, available] = first;
+      this.#available.delete(index);
+      if (available > waiter.max) this.#available.set(index, available - waiter.max);
+      waiter.wake(index);
+    }
+  }
+
+  #watchAll(): void {
+    if (this.#connection.is_closed) return;
+    const { partitions } = this.#target.queue;
+    for (const { store_id, addrs } of this.#connection.topology().stores) {
+      const unwatched = addrs.filter(({ ip, port }) => !this.#watching.has(`${ip}:${port}`));
+      if (unwatched.length === 0) continue;
+      const indexes = [...partitions.keys()].filter((index) => partitions[index]?.store_id === store_id);
+      if (indexes.length > 0) for (const addr of unwatched) void this.#watch(addr, indexes);
+    }
+  }
+
+  async #watch(addr: Addr, indexes: readonly number[]): Promise<void> {
+    const key = `${addr.ip}:${addr.port}`;
+    this.#watching.add(key);
+    const available = await this.#call(addr, indexes);
+    if (available === null && !this.#connection.is_closed) await sleep(this.#connection.environment, RETRY_MS);
+    this.#watching.delete(key);
+    for (const [at, index] of indexes.entries()) {
+      const count = available?.[at] ?? 0;
+      if (count > 0) this.#available.set(index, count);
+    }
+    this.#dispatch();
+  }
+
+  /** Resolves to null if the watch fails. A receive learns the reason when it leases at the end of its wait. */
+  async #call(addr: Addr, indexes: readonly number[]): Promise<readonly number[] | null> {
+    const { queue, group_id } = this.#target;
+    const now_ms = this.#connection.environment.monotonic_ms();
+    const request = encode('WatchRequest', {
+      target: this.#connection.targetOf({ queue, index: indexes[0] ?? 0, group_id }),
+      queue_ids: indexes.map((index) => queue.partitions[index]?.queue_id ?? 0),
+      wait_ms: WATCH_MS,
+      waited_ms: Math.floor(now_ms - (this.#waiters[0]?.since_ms ?? now_ms)),
+    });
+    try {
+      const options = { timeout_ms: WATCH_MS + WATCH_GRACE_MS };
+      const { result, body } = await this.#rpc.call(addr, 'store', 'Watch', request, options);
+      return result === RetCode.OK ? decode('WatchResponse', body).available : null;
+    } catch (error) {
+      if (error instanceof PhxError) return null;
+      throw error;
+    }
+  }
+}

@@ -1,0 +1,141 @@
+import { DELAY_MS_MAX } from '../../protocol/limits.js';
+import type { Init, QueueEntry, Settlement } from '../../protocol/messages.js';
+import { checkInteger, QueueError } from '../../protocol/queues/errors.js';
+import { parseReceipt, type Receipt } from '../../protocol/queues/ids.js';
+import { checkBatch, LEASE_MS_MAX, REASON_BYTES_MAX } from '../../protocol/queues/limits.js';
+import { SettleAction } from '../../protocol/queues/methods.js';
+import type { CatalogClient } from './catalog_client.js';
+import type { CallOptions, QueueConnection } from './connection.js';
+
+/** Options of a nack. */
+export interface NackOptions extends CallOptions {
+  /**
+   * The wait before the retry.
+   * @default the group's backoff
+   */
+  readonly delay_ms?: number;
+  /** The error, which a dead letter keeps. It is cut to 1 KiB. */
+  readonly reason?: string;
+  /**
+   * Makes the messages dead letters without using their remaining attempts.
+   * @default false
+   */
+  readonly dead?: boolean;
+}
+
+/** Options of an extension. */
+export interface ExtendOptions extends CallOptions {
+  /**
+   * The new duration of the leases, from now.
+   * @default the group's setting
+   */
+  readonly lease_ms?: number;
+}
+
+/** For each receipt, null if the action took effect, and otherwise the reason. */
+export type SettleResults = (QueueError | null)[];
+
+type Action = Init<Omit<Settlement, 'ids' | 'leases'>>;
+
+/** Settles and extends leases. Each action is durable before it is answered, and repeating it is harmless. */
+export class Settler {
+  readonly #connection: QueueConnection;
+  readonly #catalog: CatalogClient;
+
+  constructor(connection: QueueConnection, catalog: CatalogClient) {
+    this.#connection = connection;
+    this.#catalog = catalog;
+  }
+
+  /** Removes messages from their group. It succeeds after the deadline too, until the message is leased again. */
+  ack(queue: string, receipts: readonly string[], options?: CallOptions): Promise<SettleResults> {
+    return this.#settle(queue, receipts, { action: SettleAction.ACK }, options);
+  }
+
+  /** Reports that messages have failed. They are retried, or become dead letters after their last attempt. */
+  async nack(queue: string, receipts: readonly string[], options: NackOptions = {}): Promise<SettleResults> {
+    const { delay_ms, reason = '', dead } = options;
+    if (delay_ms !== undefined) checkInteger('delay_ms', delay_ms, 0, DELAY_MS_MAX);
+    const bytes = Buffer.alloc(REASON_BYTES_MAX);
+    // `write` never splits a character.
+    const action = {
+      action: SettleAction.NACK,
+      duration_ms: delay_ms,
+      reason: bytes.subarray(0, bytes.write(reason)),
+      dead,
+    };
+    return this.#settle(queue, receipts, action, options);
+  }
+
+  /** Moves the deadlines of leases. */
+  async extend(queue: string, receipts: readonly string[], options: ExtendOptions = {}): Promise<SettleResults> {
+    const { lease_ms } = options;
+    if (lease_ms !== undefined) checkInteger('lease_ms', lease_ms, 1, LEASE_MS_MAX);
+    return this.#settle(queue, receipts, { action: SettleAction.EXTEND, duration_ms: lease_ms }, options);
+  }
+
+  /** Gives messages back without counting an attempt. */
+  release(queue: string, receipts: readonly string[], options?: CallOptions): Promise<SettleResults> {
+    return this.#settle(queue, receipts, { action: SettleAction.RELEASE }, options);
+  }
+
+  async #settle(name: string, texts: readonly string[], action: Action, options?: CallOptions): Promise<SettleResults> {
+    checkBatch(texts.length);
+    let queue = await this.#catalog.withQueue(name, options, async (entry) => entry);
+    let receipts = texts.map((text) => parseReceipt(queue, text));
+    if (receipts.includes(null)) {
+      // The cached entry may be that of an earlier queue with the same name.
+      queue = await this.#catalog.getQueue(name, options);
+      receipts = texts.map((text) => parseReceipt(queue, text));
+    }
+    const results: SettleResults = texts.map(() => null);
+    const parts = new Map<string, [position: number, receipt: Receipt][]>();
+    for (const [position, receipt] of receipts.entries()) {
+      if (receipt === null) {
+        results[position] = new QueueError('invalid_receipt', `this is not a receipt of queue "${name}"`);
+        continue;
+      }
+      const key = `${receipt.index}/${receipt.group_id}`;
+      const part = parts.get(key);
+      if (part === undefined) parts.set(key, [[position, receipt]]);
+      else part.push([position, receipt]);
+    }
+    const calls = Array.from(parts.values(), async (part) => {
+      const own = part.map(([, receipt]) => receipt);
+      const outcomes = await this.#call(queue, own, action, options);
+      for (const [at, [position]] of part.entries()) results[position] = outcomes[at] ?? null;
+    });
+    await Promise.all(calls);
+    return results;
+  }
+
+  /** Settles receipts of one partition and group. */
+  async #call(
+    queue: QueueEntry,
+    receipts: readonly Receipt[],
+    action: Action,
+    options?: CallOptions,
+  ): Promise<SettleResults> {
+    const { index = 0, group_id = 0 } = receipts[0] ?? {};
+    const settlement = { ids: receipts.map(({ id }) => id), leases: receipts.map(({ lease }) => lease), ...action };
+    try {
+      const { applied } = await this.#connection.callPartition(
+        'Settle',
+        { queue, index, group_id },
+        { settlement },
+        options,
+      );
+      return receipts.map((_, at) => (applied[at] === true ? null : leaseLost()));
+    } catch (error) {
+      if (!(error instanceof QueueError)) throw error;
+      return receipts.map(() => error);
+    }
+  }
+}
+
+function leaseLost(): QueueError {
+  return new QueueError(
+    'lease_lost',
+    'the lease has ended, and the message may be delivered again: stop working on it',
+  );
+}
