@@ -28,6 +28,9 @@ such as item (a message), Add and Get (the requests that append and fetch items)
 - Counters and histograms (\`_bucket\`, \`_sum\`, \`_count\`) count from the start of the process.
 - Every label has a bounded set of values. \`group\` is a Paxos group. \`queue\`, \`consumer_group\` and \`store\` come from the
   configuration. \`method\`, \`result\` and \`reason\` are fixed names.
+- The metrics of [named queues](named-queues.md#counts-and-listings), \`phxqueue_queue_*\` and \`phxqueue_group_*\`, differ in two
+  ways. Their \`queue\` and \`group\` are the names of a queue (\`pub-N\` for a pub) and a lease group. Their counters are
+  replicated, and count from the creation of that queue or lease group.
 - Deprecated names are still served, for existing dashboards. Some of them are gauges that only ever rise; use their
   \`_total\` counters with \`rate()\`.
 - Servers also export the standard \`process_*\` and \`nodejs_*\` metrics. \`nodejs_eventloop_lag_*\` measures how late a 100 ms
