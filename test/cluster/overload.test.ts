@@ -3,9 +3,9 @@
  * master must keep its memory bounded, stay master and store every Add that it acknowledges.
  */
 import { readFile } from 'node:fs/promises';
-import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
-import test from 'ava';
+import test, { type ExecutionContext } from 'ava';
+import type { LocalCluster } from '../../harness/local_cluster.js';
 import { RetCode } from '../../src/ts/protocol/ret_code.js';
 import { addBody, testItem } from '../store/requests.js';
 import { RawConnection, request } from '../support/raw_connection.js';
@@ -21,6 +21,8 @@ const OVERLOAD_FACTOR = 10;
 /** The RPC server may hold 256 MiB of request bodies. The rest is for the program and uncollected garbage. */
 const RSS_MAX_MIB = 700;
 const SAMPLE_MS = 250;
+/** The longest delay of a store's event loop since the previous scrape of its metrics. */
+const LAG_METRIC = 'nodejs_eventloop_lag_max_seconds';
 
 test('under a tenfold overload, the master keeps its lease, bounds its memory and loses no Add', async (t) => {
   const { cluster } = await prepare(t, {
@@ -39,6 +41,7 @@ test('under a tenfold overload, the master keeps its lease, bounds its memory an
   const flood = new Flood(port, add, CONNECTIONS);
   t.teardown(() => flood.stop());
   const rss_mib: number[] = [];
+  await Promise.all(cluster.stores.map((_, store) => cluster.metric(store, LAG_METRIC)));
   flood.start(OVERLOAD_FACTOR * sustainable_per_s);
   const refused = (): boolean => flood.results.has(String(RetCode.PROPOSE_FAST_REJECT));
   const started_ms = performance.now();
@@ -50,13 +53,7 @@ test('under a tenfold overload, the master keeps its lease, bounds its memory an
   }
   flood.stop();
   const answers = Object.fromEntries(flood.results);
-  const log = await readFile(join(cluster.folder, 'log', `store.${master}`, 'store_main.INFO'), 'utf8');
-  t.log(
-    log
-      .split('\n')
-      .filter((line) => /MASTERSTAT/.test(line))
-      .slice(-12),
-  );
+  await logMastership(t, cluster);
   t.log({ sustainable_per_s, offered: flood.offered, answers, rss_max_mib: Math.max(...rss_mib) });
 
   t.true(Math.max(...rss_mib) < RSS_MAX_MIB);
@@ -68,6 +65,22 @@ test('under a tenfold overload, the master keeps its lease, bounds its memory an
   const stored = await cluster.metric(master, 'phxqueue_store_queue_items{queue="0"}');
   t.true((stored ?? 0) >= (flood.results.get('0') ?? 0), 'every acknowledged item is stored');
 });
+
+/**
+ * Logs the evidence that explains a lost mastership. A stalled disk or a clock jump leaves a log line. A lag of the
+ * event loop on the master alone points to the server. If the lightly loaded followers lag too, suspect the machine.
+ */
+async function logMastership(t: ExecutionContext, cluster: LocalCluster): Promise<void> {
+  for (const store of cluster.stores.keys()) {
+    const lag_max_s = await cluster.metric(store, LAG_METRIC);
+    const lines = (await cluster.storeLog(store)).split('\n');
+    t.log({
+      store,
+      lag_max_s,
+      log: lines.filter((line) => /MASTERSTAT|stepped down|clock jumped/.test(line)).slice(-12),
+    });
+  }
+}
 
 /** Returns the Adds per second that clients achieve when they wait for each reply. */
 async function measureThroughput(port: number, add: Buffer): Promise<number> {
