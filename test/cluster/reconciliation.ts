@@ -1,7 +1,7 @@
 /** Ends a fault test by checking the stores' own reconciliation: every appended item must have been delivered. */
 import { setTimeout as delay } from 'node:timers/promises';
 import type { ExecutionContext } from 'ava';
-import { TOPIC_QUEUES } from '../../harness/local_cluster.js';
+import { type LocalCluster, TOPIC_QUEUES } from '../../harness/local_cluster.js';
 import { fetchReconciliationReport, reconcile } from '../../src/ts/cli/store_tool/reconcile.js';
 import type { Addr } from '../../src/ts/protocol/messages.js';
 import { RpcClient } from '../../src/ts/rpc/client/client.js';
@@ -31,6 +31,12 @@ export async function assertReconciled(
   acknowledged: number,
 ): Promise<void> {
   await assertBalanced(t, ledger, acknowledged);
+  const items = await assertReplicasAgree(t, cluster);
+  t.true(items >= acknowledged, `${items} items in the queues`);
+}
+
+/** Asserts that the reconciliation of every replica is clean. Returns the number of items in the queues of pubs. */
+export async function assertReplicasAgree(t: ExecutionContext, cluster: LocalCluster): Promise<number> {
   const client = new RpcClient();
   try {
     let items = 0;
@@ -41,7 +47,7 @@ export async function assertReconciled(
         replicas.map((replica) => cluster.storeAddress(replica)),
       );
     }
-    t.true(items >= acknowledged, `${items} items in the queues`);
+    return items;
   } finally {
     await client.close();
   }
