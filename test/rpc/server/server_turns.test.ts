@@ -33,6 +33,42 @@ test('with a turn limit of 0, replies to all requests of all connections in orde
   t.is(server.stats().overloads, 0);
 });
 
+test('reads from flooding connections a few at a time, and not from all of them in one turn', async (t) => {
+  const [clients, batch_size] = [20, 10];
+  /** The number of requests that the server had read when it started each request. */
+  const read_counts: number[] = [];
+  const server = await RpcServer.listen({
+    host: '127.0.0.1',
+    port: 0,
+    service: 'store',
+    methods: {
+      Get: async () => {
+        read_counts.push(server.stats().requests);
+        return { result: RetCode.OK, body: [] };
+      },
+    },
+    logger: SILENT_LOGGER,
+    limits: { turn_ms_max: 0 },
+  });
+  t.teardown(() => server.close(0));
+  const connections = await Promise.all(Array.from({ length: clients }, () => RawConnection.open(server.port)));
+  const get = request('store/Get', '');
+  await Promise.all(connections.map((connection) => connection.exchange(get)));
+  read_counts.length = 0;
+  const batch = Buffer.concat(new Array(batch_size).fill(get));
+  await Promise.all(
+    connections.map(async (connection) => {
+      await connection.exchange(batch);
+      // The server has paused this connection, so the second batch waits in the socket.
+      connection.send(batch);
+      for (let replies = 1; replies < 2 * batch_size; replies += 1) await connection.reply();
+      connection.close();
+    }),
+  );
+  const read_at_once = Math.max(...read_counts.slice(1).map((count, index) => count - (read_counts[index] ?? 0)));
+  t.true(read_at_once < (clients * batch_size) / 2, `the server read ${read_at_once} requests at once`);
+});
+
 test('releases a queued request whose client disconnects', async (t) => {
   const server = await RpcServer.listen({
     host: '127.0.0.1',

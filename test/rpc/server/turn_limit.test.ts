@@ -13,7 +13,7 @@ function fixture(): { limit: TurnLimit<number>; events: string[]; turn: () => vo
       events.push(`begin ${work}`);
     },
     pause: (work) => events.push(`pause ${work}`),
-    resume: () => events.push('resume'),
+    resume: (work) => events.push(`resume ${work}`),
     nextTurn: (callback) => turns.push(callback),
     now_ms: () => now_ms,
   });
@@ -32,16 +32,16 @@ test('work that fits into the turn starts at once', (t) => {
   t.deepEqual(events, ['begin 1', 'begin 2', 'begin 3', 'turn', 'begin 4']);
 });
 
-test('excess work starts in order in later turns, and reading resumes when the queue is empty', (t) => {
+test('excess work starts in order in later turns, and each source resumes when its work has started', (t) => {
   const { limit, events, turn } = fixture();
   for (const work of [1, 2, 3, 4, 5, 6, 7]) limit.take(work);
   t.deepEqual(events.splice(0), ['begin 1', 'begin 2', 'begin 3', 'pause 4', 'pause 5', 'pause 6', 'pause 7']);
   turn();
-  t.deepEqual(events.splice(0), ['turn', 'begin 4', 'begin 5', 'begin 6']);
+  t.deepEqual(events.splice(0), ['turn', 'begin 4', 'resume 4', 'begin 5', 'resume 5', 'begin 6', 'resume 6']);
   limit.take(8);
   t.deepEqual(events.splice(0), ['pause 8'], 'new work does not overtake queued work');
   turn();
-  t.deepEqual(events.splice(0), ['turn', 'begin 7', 'begin 8', 'resume']);
+  t.deepEqual(events.splice(0), ['turn', 'begin 7', 'resume 7', 'begin 8', 'resume 8']);
   turn();
   limit.take(9);
   t.deepEqual(events.splice(0), ['turn', 'begin 9']);

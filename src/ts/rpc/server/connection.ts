@@ -38,8 +38,8 @@ export class Connection implements RpcCaller {
   #slots: ReplySlot[] = [];
   /** The size of the reply bodies that have not been written to the socket yet. */
   #held_bytes = 0;
-  /** Reading is paused because the server has reached its time limit for starting requests in this event loop turn. */
-  #paused = false;
+  /** The number of requests that wait for a later event loop turn. Reading is paused while there are any. */
+  #pauses = 0;
   /** Reading is paused because the client does not read its replies, or has too many pending. */
   #backpressured = false;
   /** The client has finished sending. A half-close and a full close look the same until a write fails. */
@@ -82,15 +82,15 @@ export class Connection implements RpcCaller {
     return this.#slots.length;
   }
 
-  /** Stops reading until `resume`. */
+  /** Stops reading until `resume` has been called as often as `pause`. */
   pause(): void {
-    this.#paused = true;
+    this.#pauses += 1;
     this.#socket.pause();
   }
 
   resume(): void {
-    this.#paused = false;
-    if (!this.#backpressured) this.#socket.resume();
+    this.#pauses -= 1;
+    if (this.#pauses === 0 && !this.#backpressured) this.#socket.resume();
   }
 
   /** Reserves the slot for the reply to the next request. */
@@ -153,7 +153,7 @@ export class Connection implements RpcCaller {
   #releaseBackpressure(): void {
     if (!this.#backpressured || this.#isFull()) return;
     this.#backpressured = false;
-    if (!this.#paused) this.#socket.resume();
+    if (this.#pauses === 0) this.#socket.resume();
   }
 
   #isFull(): boolean {

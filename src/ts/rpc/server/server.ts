@@ -105,7 +105,6 @@ export class RpcServer {
   readonly #connections = new Map<Connection, RequestReader>();
   readonly #turns: TurnLimit<ArrivedRequest>;
   /** The connections that stay paused until all queued requests have started. */
-  readonly #paused = new Set<Connection>();
   #requests_in_flight = 0;
   #requests = 0;
   #overloads = 0;
@@ -129,8 +128,10 @@ export class RpcServer {
     this.#turns = new TurnLimit({
       turn_ms_max,
       begin: (request) => this.#begin(request),
-      pause: ({ connection }) => this.#pause(connection),
-      resume: () => this.#resume(),
+      // Only connections with a queued request are paused: pausing thousands of idle ones would itself take longer than
+      // `turn_ms_max`.
+      pause: ({ connection }) => connection.pause(),
+      resume: ({ connection }) => connection.resume(),
     });
     this.#server = createServer({ noDelay: true, allowHalfOpen: true }, (socket) => this.#onConnection(socket));
     this.#server.maxConnections = 2 * connections_max;
@@ -265,20 +266,6 @@ export class RpcServer {
   #checkDeadlines(): void {
     const now_ms = performance.now();
     for (const reader of this.#connections.values()) reader.checkDeadline(now_ms);
-  }
-
-  /**
-   * Only connections with a queued request are paused: pausing thousands of idle ones would itself take longer than
-   * `turn_ms_max`.
-   */
-  #pause(connection: Connection): void {
-    connection.pause();
-    this.#paused.add(connection);
-  }
-
-  #resume(): void {
-    for (const connection of this.#paused) connection.resume();
-    this.#paused.clear();
   }
 
   /** Counts a request and checks its head. Returns a refusal, or null to accept it. */

@@ -5,8 +5,8 @@ export interface TurnLimitOptions<Work> {
   readonly begin: (work: Work) => void;
   /** Called for each piece of work that is queued. It should stop reading from the source of that work. */
   readonly pause: (work: Work) => void;
-  /** Called when the queue has become empty. */
-  readonly resume: () => void;
+  /** Called for each piece of queued work once it has started. It undoes one call of `pause`. */
+  readonly resume: (work: Work) => void;
   /** Schedules a callback after pending I/O. By default `setImmediate`. */
   readonly nextTurn?: (callback: () => void) => void;
   /** Monotonic clock. */
@@ -20,6 +20,9 @@ export interface TurnLimitOptions<Work> {
  * longer than a master's lease, which would expire unrenewed. Each turn therefore spends only `turn_ms_max` on starting
  * requests. Further requests are queued and their sockets are paused, which lets timers and traffic between replicas
  * run. The queue holds at most one read's worth of requests per socket.
+ *
+ * Each socket resumes as soon as its own requests have started. If all sockets resumed together, the next turn would
+ * read and parse the backlog of every one of them, which no time limit covers.
  */
 export class TurnLimit<Work> {
   readonly #options: TurnLimitOptions<Work>;
@@ -62,9 +65,9 @@ export class TurnLimit<Work> {
       if (begun > 0 && this.#isTurnUsedUp()) break;
       begun += 1;
       this.#options.begin(work);
+      this.#options.resume(work);
     }
     this.#waiting = this.#waiting.slice(begun);
-    if (this.#waiting.length === 0) this.#options.resume();
   }
 
   #isTurnUsedUp(): boolean {
