@@ -174,6 +174,26 @@ export const GOALS: readonly Goal[] = [
     at_least: { of_one_group: 0.7 },
   },
   {
+    name: 'throughput of other keys beside a blocked key',
+    subject: 'queues',
+    case: '50,000 behind a blocked key',
+    at_least: { throughput_ratio: 0.8 },
+  },
+  {
+    name: 'cost per message at ten times the backlog',
+    subject: 'queues',
+    case: 'backlog of 1,000,000',
+    at_most: { store_cpu_ratio: 1.5 },
+  },
+  ...['1,000 idle queues', '1,000 idle queues with workers'].map((name) => {
+    return { name, subject: 'queues', case: name, at_most: { cpu_percent: 5, store_rss_mib: 150 } };
+  }),
+  { name: 'memory of leases in flight', subject: 'queues', case: '100,000 leases', at_most: { added_rss_mib: 50 } },
+  ...['1,000,000 delayed messages', '1,000,000 dead letters'].map((name) => {
+    const at_most = { store_rss_mib: 300, peak_rss_mib: 300, restart_peak_rss_mib: 300 };
+    return { name, subject: 'queues', case: name, payload_bytes: 1_024, at_most };
+  }),
+  {
     name: 'soak',
     subject: 'soak',
     case: 'soak',

@@ -41,6 +41,12 @@ export async function usageOf(pid: number | null): Promise<Usage | null> {
   }
 }
 
+/** Returns the most resident memory that a running process has had since it started. */
+export async function peakRssBytes(pid: number | null): Promise<number> {
+  const status = await readFile(`/proc/${pid}/status`, 'utf8');
+  return Number(/^VmHWM:\s+(\d+) kB$/m.exec(status)?.[1]) * 1024;
+}
+
 /** A sample of a server's cumulative usage. */
 interface UsageSample {
   readonly cpu_s: number;
