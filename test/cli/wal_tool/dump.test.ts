@@ -48,7 +48,7 @@ test('--decode decodes the records of a store, and marks everything else as unkn
   const write = (instance: number, value: Uint8Array) => {
     return recordOf(0, { type: 'entry', instance, ballot, chosen_through: instance - 1, value });
   };
-  const foreign = [Buffer.from([9, 1, 0])];
+  const foreign = [Buffer.from([200, 1, 0])];
   const newer = noopValue(ballot);
   newer[0] = 7;
   const broken = encodeAdd(1, Buffer.from([0xff, 0xff, 0xff]));
@@ -70,7 +70,7 @@ test('--decode decodes the records of a store, and marks everything else as unkn
   t.like(commands[0].items[0], { topic_id: 1000, pub_id: 1, handle_id: 2, uin: '7', atime_ms: 5, count: 0 });
   t.is(commands[0].items[1].pub_id, 4);
   t.deepEqual(commands[1], { type: 'cursors', updates });
-  t.regex(commands[2].unknown, /command of kind 9 version 1 is unknown here/);
+  t.regex(commands[2].unknown, /command of kind 200 version 1 is unknown here/);
   t.is(typeof commands[3].unknown, 'string');
   t.deepEqual(decoded[3].value, { type: 'noop', origin: explained_ballot, commands: [] });
   t.regex(decoded[4].value.unknown, /value of unknown kind 7/);
