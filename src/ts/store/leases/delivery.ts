@@ -10,8 +10,9 @@ export type DeliveryState = (typeof DeliveryState)[keyof typeof DeliveryState];
 export interface LeaseBatch {
   /** The digest of the request id, one character per byte. */
   readonly request: string;
-  /** A delivery still belongs to the batch only if its `batch` field points here. */
-  readonly deliveries: Delivery[];
+  /** Up to half of these have left the batch. A delivery still belongs to it only if its `batch` field points here. */
+  deliveries: Delivery[];
+  /** The number of deliveries that still belong to the batch. */
   in_flight: number;
 }
 

@@ -145,7 +145,8 @@ function removeDeadLetters(
   { redrive, ids, before }: DeadLetterCommand,
   now: CommandContext,
 ): number {
-  const selected = [...new Set(ids)].flatMap((id) => group.dead.withId(id)).filter((ref) => ref.position >= before);
+  // The loop adds the dead letters below `before`, so they are left out here.
+  const selected = group.dead.withIds(ids).filter((ref) => ref.position >= before);
   for (const ref of group.dead.from(0)) {
     if (ref.position >= before || selected.length >= STEP_MESSAGES_MAX) break;
     selected.push(ref);

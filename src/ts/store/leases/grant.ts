@@ -44,6 +44,7 @@ export function grantLeases(
     (granted_by_key.get(key_hash) ?? command.per_key) < command.per_key;
   let bytes = 0;
   let taken = 0;
+  // The successor by key of the message that was leased last, or the message that was just taken from the backlog.
   let follower: Delivery | null | undefined;
   while (grants.length < command.max) {
     const delivery: Delivery | undefined = follower && mayFollow(follower) ? follower : unsettled.ready.first;

@@ -62,8 +62,16 @@ export class LeaseGroup {
 
   /** When the oldest message that is not settled became ready, or Infinity if there is none. */
   get oldest_ms(): number {
-    const [oldest = this.peek()] = this.unsettled.values();
-    return oldest?.time_ms ?? Number.POSITIVE_INFINITY;
+    const [taken] = this.unsettled.values();
+    // After a replay, the backlog can be older than a redriven message that the group has already taken.
+    return Math.min(taken?.time_ms ?? Number.POSITIVE_INFINITY, this.peek()?.time_ms ?? Number.POSITIVE_INFINITY);
+  }
+
+  /** The group has settled all of the partition's messages before this position. This scans the unsettled messages. */
+  settledBefore(): number {
+    let lowest = this.next_position;
+    for (const { position } of this.unsettled.values()) lowest = Math.min(lowest, position);
+    return lowest;
   }
 
   /** Whether `take` may be called. `has_space` is false once the Paxos group's state has reached its limit. */
@@ -103,7 +111,8 @@ export class LeaseGroup {
 
   /** Removes an unsettled message. A lease that it still has counts as lost, unless the outcome is an ack. */
   settle(delivery: Delivery, outcome: Outcome): void {
-    if (outcome !== 'acknowledged') this.endLease(delivery);
+    if (outcome === 'acknowledged') this.leases.acknowledge(delivery.lease);
+    else this.endLease(delivery);
     this.unsettled.remove(delivery);
     this.ledger.settle(delivery, outcome);
   }
@@ -126,15 +135,16 @@ export class LeaseGroup {
   }
 
   /**
-   * Rewinds the backlog to a position, and returns the number of messages that this adds to it. Unsettled messages from
-   * that position on lose their leases, because each key must restart from its earliest replayed message.
+   * Rewinds the backlog to a position, and returns the number of messages that this adds to it. Replayed messages
+   * that are unsettled lose their leases, because each key must restart from its earliest replayed message.
    */
   rewind(position: number): number {
     if (position >= this.next_position) return 0;
     const { messages } = this.#source;
-    for (const delivery of this.unsettled.values()) {
-      const is_replayed = delivery.position >= position && messages.get(delivery.position) !== undefined;
-      if (is_replayed) this.settle(delivery, 'superseded');
+    // The search is by id, because a redriven message has a later position in the group than in the partition.
+    for (const ref of messages.withIds(Array.from(this.unsettled.values(), ({ id }) => id))) {
+      const delivery = this.unsettled.get(ref.id);
+      if (delivery !== undefined && ref.position >= position) this.settle(delivery, 'superseded');
     }
     const replayed = messages.sumBefore(this.next_position).merge(messages.sumBefore(position), -1);
     this.ledger.entered.merge(replayed);

@@ -7,7 +7,8 @@ export const LOST = 0;
 
 /**
  * Issues the lease numbers of one group, and remembers how leases ended, so that a repeated ack, nack or release gets
- * the same answer as the first. Most leases are acknowledged, so only the other endings are stored.
+ * the same answer as the first. Most leases are acknowledged, so a recent lease without a stored ending counts as
+ * acknowledged.
  */
 export class LeaseNumbers {
   #last = 0;
@@ -31,7 +32,12 @@ export class LeaseNumbers {
     return this.#last;
   }
 
-  /** Records that a lease ended without an ack. */
+  /** Records an ack. It takes space only if the lease has outlasted the endings of later ones. */
+  acknowledge(lease: number): void {
+    if (lease < this.#known_from) this.end(lease, SettleAction.ACK);
+  }
+
+  /** Stores how a lease ended. */
   end(lease: number, ending: number): void {
     this.#endings.set(lease, ending);
     if (this.#endings.size <= ENDED_LEASES_MAX) return;

@@ -75,13 +75,23 @@ export class MessageTable implements Relocatable {
     }
   }
 
-  /** The references to a message. Ids roughly follow positions, so the search skips most chunks. */
+  /** The references to a message. */
   withId(id: number): MessageRef[] {
+    return this.withIds([id]);
+  }
+
+  /**
+   * The references to some messages, in the order of their positions. The search reads each chunk at most once. Ids
+   * usually follow positions, and then it skips most chunks.
+   */
+  withIds(ids: readonly number[]): MessageRef[] {
+    const wanted = new Set(ids);
+    const sorted = Float64Array.from(ids).sort();
     const found: MessageRef[] = [];
     for (const chunk of this.#chunks) {
-      if (id < chunk.id_min || id > chunk.id_max) continue;
+      if (firstAtLeast(sorted, chunk.id_min) > chunk.id_max) continue;
       for (let index = 0; index < chunk.count; index += 1) {
-        if (chunk.field(index, RefField.id) === id) found.push(chunk.at(index));
+        if (wanted.has(chunk.field(index, RefField.id))) found.push(chunk.at(index));
       }
     }
     return found;
@@ -91,9 +101,9 @@ export class MessageTable implements Relocatable {
   sumBefore(position: number): MessageSum {
     const sum = new MessageSum();
     for (const chunk of this.#chunks) {
-      const end = lastOf(chunk, RefField.position) < position ? null : indexWith(chunk, RefField.position, position);
-      if (end === null) sum.merge(chunk.sum);
+      if (lastOf(chunk, RefField.position) < position) sum.merge(chunk.sum);
       else {
+        const end = indexWith(chunk, RefField.position, position);
         for (let index = 0; index < end; index += 1) sum.add(chunk.at(index));
         break;
       }
@@ -183,6 +193,18 @@ export class MessageTable implements Relocatable {
     }
     return low;
   }
+}
+
+/** The first of some ascending numbers that reaches `value`, or Infinity if none does. */
+function firstAtLeast(sorted: Float64Array, value: number): number {
+  let low = 0;
+  let high = sorted.length;
+  while (low < high) {
+    const middle = (low + high) >>> 1;
+    if ((sorted[middle] ?? 0) < value) low = middle + 1;
+    else high = middle;
+  }
+  return sorted[low] ?? Number.POSITIVE_INFINITY;
 }
 
 function lastOf(chunk: RefChunk, field: number): number {

@@ -41,6 +41,8 @@ export class Partition implements MessageSource {
   /** The number of messages that expired while the queue had no group. */
   expired = 0;
   #last_position = 0;
+  /** The `history_end` while the queue has no group: its last groups had settled all messages before this position. */
+  #groupless_history_end = 0;
 
   constructor(queue_id: number, { queue, index }: PartitionConfig) {
     assert(queue !== undefined, 'the configuration of a partition has its queue');
@@ -61,14 +63,14 @@ export class Partition implements MessageSource {
 
   /** The size that counts against `max_bytes`: the delayed messages, and those that the slowest group has not settled. */
   get unconsumed_bytes(): number {
-    let bytes = this.groups.size === 0 ? this.messages.sum.bytes : 0;
+    let bytes = this.groups.size === 0 ? this.messages.sumFrom(this.history_end).bytes : 0;
     for (const { ledger } of this.groups.values()) bytes = Math.max(bytes, ledger.open_bytes);
     return bytes + this.delayed.table.sum.bytes;
   }
 
-  /** The messages before this position are history: every group has taken them. A queue without groups has none. */
+  /** The messages before this position are history: every group has taken them. */
   get history_end(): number {
-    let end = this.groups.size === 0 ? 0 : Number.POSITIVE_INFINITY;
+    let end = this.groups.size === 0 ? this.#groupless_history_end : Number.POSITIVE_INFINITY;
     for (const { next_position } of this.groups.values()) end = Math.min(end, next_position);
     return end;
   }
@@ -97,6 +99,9 @@ export class Partition implements MessageSource {
     this.queue = queue;
     this.settings = settingsOf(queue);
     const earlier = new Map(this.groups);
+    if (queue.groups.length === 0 && earlier.size > 0) {
+      this.#groupless_history_end = Math.min(...Array.from(earlier.values(), (group) => group.settledBefore()));
+    }
     this.groups.clear();
     for (const entry of queue.groups) {
       const settings = settingsOf(queue, entry);
@@ -167,14 +172,16 @@ export class Partition implements MessageSource {
   }
 
   /**
-   * Writes `queue_id i32 | PartitionConfig | last position, copied_through, sent, expired: 4 x u64 | sources u32 |
-   * sources x (name, sequence u64)`, and then the messages, the delayed messages, the `dedup_id`s and each group.
+   * Writes `queue_id i32 | PartitionConfig | last position, copied_through, sent, expired, end of the history without
+   * groups: 5 x u64 | sources u32 | sources x (name, sequence u64)`, and then the messages, the delayed messages, the
+   * `dedup_id`s and each group.
    */
   encode(writer: SectionWriter): void {
     writer.reserve(4);
     writer.i32(this.queue_id).sized(encode('PartitionConfig', { queue: this.queue, index: this.index }));
-    writer.reserve(36);
-    writer.u64(this.#last_position).u64(this.copied_through).u64(this.sent).u64(this.expired).u32(this.sources.size);
+    writer.reserve(44);
+    writer.u64(this.#last_position).u64(this.copied_through).u64(this.sent).u64(this.expired);
+    writer.u64(this.#groupless_history_end).u32(this.sources.size);
     for (const [name, sequence] of this.sources) {
       writer.sized(Buffer.from(name)).reserve(8);
       writer.u64(sequence);
@@ -189,6 +196,7 @@ export class Partition implements MessageSource {
     partition.copied_through = reader.u64();
     partition.sent = reader.u64();
     partition.expired = reader.u64();
+    partition.#groupless_history_end = reader.u64();
     for (let left = reader.u32(); left > 0; left -= 1) {
       partition.sources.set(Buffer.from(reader.sized()).toString(), reader.u64());
     }

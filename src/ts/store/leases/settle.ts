@@ -1,6 +1,7 @@
 /**
  * The ends of leases: ack, nack, release, extension and expiry. The in-flight messages of a key are always the first of
  * its list and come from one receive. When one of them fails, the later ones are withdrawn, which keeps the key in order.
+ * The later messages of a key are called the followers of an earlier one.
  */
 import type { QueueSettings, Settlement } from '../../protocol/messages.js';
 import { SettleAction } from '../../protocol/queues/methods.js';
@@ -20,7 +21,7 @@ export function settleLeases(group: LeaseGroup, settlement: Settlement, seed: nu
   return ids.map((id, index) => {
     const lease = leases[index] ?? 0;
     const delivery = group.unsettled.get(id);
-    if (delivery?.lease !== lease) return group.leases.endingOf(lease) === action;
+    if (delivery?.lease !== lease || lease === 0) return group.leases.endingOf(lease) === action;
     if (action === SettleAction.ACK) return acknowledge(group, delivery);
     if (delivery.state !== DeliveryState.IN_FLIGHT) return false;
     if (action === SettleAction.EXTEND) {
@@ -54,8 +55,8 @@ export function endDueTimers(group: LeaseGroup, now: CommandContext): void {
   for (let left = STEP_MESSAGES_MAX; left > 0 && group.next_due_ms <= now.clock_ms; left -= 1) {
     const leased = unsettled.in_flight.first;
     if (leased === undefined || leased.due_ms > now.clock_ms) {
-      const rested = unsettled.backoff.first;
-      if (rested !== undefined) unsettled.setState(rested, DeliveryState.WAITING);
+      const retried = unsettled.backoff.first;
+      if (retried !== undefined) unsettled.setState(retried, DeliveryState.WAITING);
       continue;
     }
     withdrawFollowers(group, leased);
@@ -93,6 +94,7 @@ function isExhausted({ settings }: LeaseGroup, { attempts }: Delivery): boolean 
   return settings.max_attempts > 0 && attempts >= settings.max_attempts;
 }
 
+/** The followers keep their lease numbers, so that a late ack can still succeed. `revokeFollowers` ends that. */
 function withdrawFollowers(group: LeaseGroup, delivery: Delivery): void {
   for (let next = delivery.next; next?.state === DeliveryState.IN_FLIGHT; next = next.next) withdraw(group, next);
 }

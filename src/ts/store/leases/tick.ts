@@ -13,7 +13,7 @@ export type Expired = ReadonlyMap<string, number>;
 
 /** Applies a tick. Each step is bounded, so work may remain due afterwards. -1 means no limit on history. */
 export function tick(partition: Partition, history_bytes_max: number, now: CommandContext): Expired {
-  const { settings, messages, groups } = partition;
+  const { settings, groups } = partition;
   const expired = new Map<string, number>();
   const expired_through_ms = expiredThrough(partition, now);
   partition.releaseDue(now.wall_ms);
@@ -23,12 +23,10 @@ export function tick(partition: Partition, history_bytes_max: number, now: Comma
     const count = settings.retention_ms === 0 ? 0 : group.expire(expired_through_ms);
     if (count > 0) expired.set(group.entry.name, count);
   }
-  if (groups.size > 0) trimHistory(partition, history_bytes_max, now.wall_ms);
-  else {
-    const before = messages.count;
-    messages.removeBefore(messages.firstSince(expired_through_ms + 1)?.position ?? Number.POSITIVE_INFINITY);
-    partition.expired += before - messages.count;
-    if (before > messages.count) expired.set('', before - messages.count);
+  trimHistory(partition, history_bytes_max, now.wall_ms);
+  if (groups.size === 0) {
+    const count = expireWithoutGroups(partition, expired_through_ms);
+    if (count > 0) expired.set('', count);
   }
   return expired;
 }
@@ -46,7 +44,7 @@ export function hasExpiredData(partition: Partition, now: Times): boolean {
   if (dedup.oldest_ms <= now.wall_ms - settings.dedup_window_ms) return true;
   const { first } = messages;
   if (first !== undefined) {
-    if (groups.size === 0) return first.time_ms <= expiredThrough(partition, now);
+    if (groups.size === 0 && first.time_ms <= expiredThrough(partition, now)) return true;
     if (first.position < partition.history_end && first.time_ms <= now.wall_ms - settings.history_ms) return true;
   }
   if (settings.retention_ms === 0) return false;
@@ -65,6 +63,16 @@ export function historyBytes(partition: Partition): number {
 
 function expiredThrough({ settings }: Partition, { wall_ms }: Times): number {
   return settings.retention_ms === 0 ? Number.NEGATIVE_INFINITY : wall_ms - settings.retention_ms;
+}
+
+/** Removes the messages that became ready at or before `through_ms`, and returns how many of them were unconsumed. */
+function expireWithoutGroups(partition: Partition, through_ms: number): number {
+  const { messages, history_end } = partition;
+  const before = messages.sumFrom(history_end).count;
+  messages.removeBefore(messages.firstSince(through_ms + 1)?.position ?? Number.POSITIVE_INFINITY);
+  const count = before - messages.sumFrom(history_end).count;
+  partition.expired += count;
+  return count;
 }
 
 function trimHistory(partition: Partition, bytes_max: number, wall_ms: number): void {

@@ -6,7 +6,7 @@ import { type MessageRef, MessageSum, REF_BYTES, readRef, writeRef } from './mes
 import type { RecordCopy, Relocatable } from './message_table.js';
 
 /** The size of the fields that follow the reference in an encoded delivery, with the request digest. */
-const STATE_BYTES = 36 + DIGEST_BYTES;
+const DELIVERY_BYTES_MAX = 36 + DIGEST_BYTES;
 
 /**
  * The messages that a group has taken from its backlog and has not settled yet. The messages of one key form a list in
@@ -95,10 +95,11 @@ export class Unsettled implements Relocatable {
     delivery.batch = batch;
   }
 
-  /** The messages that the request with this digest leased, and that are still in flight. */
+  /** The messages that the request with this digest leased, and that are still in flight, in their original order. */
   leasedBy(request: string): Delivery[] {
     const batch = this.#batches.get(request);
-    return batch?.deliveries.filter((delivery) => delivery.batch === batch) ?? [];
+    // A restored batch is in the order of the snapshot. Sorting makes all replicas agree.
+    return batch === undefined ? [] : membersOf(batch).sort((one, other) => one.lease - other.lease);
   }
 
   firstInstance(): number {
@@ -130,7 +131,7 @@ export class Unsettled implements Relocatable {
       writeRef(view, at, delivery);
       at += REF_BYTES;
     }
-    writer.reserve(4 + this.count * STATE_BYTES);
+    writer.reserve(4 + this.count * DELIVERY_BYTES_MAX);
     writer.u32(this.count).attach(refs);
     for (const { state, expiries, due_ms, lease, first_received_ms, batch } of this.values()) {
       const request = batch?.request ?? '';
@@ -165,5 +166,10 @@ export class Unsettled implements Relocatable {
     delivery.batch = null;
     batch.in_flight -= 1;
     if (batch.in_flight === 0) this.#batches.delete(batch.request);
+    else if (batch.deliveries.length > 2 * batch.in_flight) batch.deliveries = membersOf(batch);
   }
+}
+
+function membersOf(batch: LeaseBatch): Delivery[] {
+  return batch.deliveries.filter((delivery) => delivery.batch === batch);
 }
