@@ -166,6 +166,35 @@ test('when disk space is low, checkpoints at once and retains nothing for laggin
   t.is(await rig.checkpointer.run(), 1);
 });
 
+test('compact makes one checkpoint of an idle group that retains nothing for lagging replicas', async (t) => {
+  const rig = await Rig.start(t, { held_instances_max: 1_000 });
+  await rig.apply(0, 5);
+  rig.at(0).first_needed = 4;
+  rig.checkpointer.compact(0);
+  rig.refusal = new PhxError('LOG_FULL', 'the disk is full', { retryable: true });
+  t.is(await rig.checkpointer.run(), 0, 'a full disk only postpones the checkpoint');
+  rig.refusal = null;
+  t.is(await rig.checkpointer.run(), 1);
+  t.deepEqual(rig.log.bounds(0), { first: 4, last: 5 });
+  t.is(await rig.checkpointer.run(), 0);
+  await rig.apply(0, 30);
+  rig.at(0).first_needed = 25;
+  t.is(await rig.checkpointer.run(), 1);
+  t.like(rig.store.record(0), { first_needed: 25, first_retained: 4 });
+});
+
+test('a call of compact while a checkpoint is being written makes another one due', async (t) => {
+  const rig = await Rig.start(t, { held_instances_max: 1_000 });
+  await rig.apply(0, 20);
+  rig.at(0).first_needed = 10;
+  const running = rig.checkpointer.run();
+  rig.at(0).first_needed = 20;
+  rig.checkpointer.compact(0);
+  t.is(await running, 1);
+  t.is(await rig.checkpointer.run(), 1);
+  t.deepEqual(rig.log.bounds(0), { first: 20, last: 20 });
+});
+
 test('rejects when the log has failed', async (t) => {
   const rig = await Rig.start(t);
   await rig.apply(0, 30);

@@ -70,7 +70,7 @@ export class Checkpointer {
   readonly #progress: GroupProgress[];
   /** Groups that need a new checkpoint even if it frees nothing. */
   readonly #forced = new Set<number>();
-  /** Groups whose next checkpoint retains no entries for lagging replicas. */
+  /** Groups that need a new checkpoint that retains no entries for lagging replicas. */
   readonly #compacting = new Set<number>();
   #running: Promise<number> | null = null;
   #closed = false;
@@ -93,7 +93,6 @@ export class Checkpointer {
 
   /** Makes a checkpoint of the group due that frees every entry that the state machine does not need. */
   compact(group: number): void {
-    this.#forced.add(group);
     this.#compacting.add(group);
   }
 
@@ -117,13 +116,15 @@ export class Checkpointer {
     let written = 0;
     for (let group = 0; group < this.#deps.groups && !this.#closed; group += 1) {
       if (!this.#isDue(group)) continue;
+      // The request is taken before the write, because one that arrives meanwhile needs a later checkpoint.
+      const is_compacting = this.#compacting.delete(group);
       try {
-        await this.#write(group);
+        await this.#write(group, is_compacting);
         this.#forced.delete(group);
-        this.#compacting.delete(group);
         written += 1;
       } catch (error) {
         if (!isOutOfCapacity(error)) throw error;
+        if (is_compacting) this.#compacting.add(group);
       }
     }
     return written;
@@ -132,7 +133,7 @@ export class Checkpointer {
   #isDue(group: number): boolean {
     const { options, store, stateMachine, log } = this.#deps;
     if (this.#deps.isSuspended(group)) return false;
-    if (this.#forced.has(group)) return true;
+    if (this.#forced.has(group) || this.#compacting.has(group)) return true;
     const { applied_through } = this.#deps.group(group);
     const last = store.record(group);
     const first_needed = Math.min(stateMachine.firstNeeded(group), applied_through + 1);
@@ -151,12 +152,12 @@ export class Checkpointer {
     return log.low_on_space || (has_grown && frees_enough);
   }
 
-  async #write(group: number): Promise<void> {
+  async #write(group: number, is_compacting: boolean): Promise<void> {
     const { store, stateMachine } = this.#deps;
     // Capture these synchronously, so that the snapshot, the retention state and the instance match.
     const { applied_through: instance, chain, configurations } = this.#deps.group(group);
     const first_needed = Math.min(stateMachine.firstNeeded(group), instance + 1);
-    const first_retained = this.#firstRetained(group, first_needed);
+    const first_retained = is_compacting ? first_needed : this.#firstRetained(group, first_needed);
     const snapshot = stateMachine.snapshot(group);
     const retention = stateMachine.retention(group);
     this.#progressOf(group).bytes = 0;
@@ -171,7 +172,7 @@ export class Checkpointer {
   /** The lowest instance to retain. When disk space is low, nothing is retained for lagging replicas. */
   #firstRetained(group: number, first_needed: number): number {
     const { options, store, log } = this.#deps;
-    if (log.low_on_space || this.#compacting.has(group)) return first_needed;
+    if (log.low_on_space) return first_needed;
     const { applied_through } = this.#deps.group(group);
     const held = Math.max(
       applied_through + 1 - options.held_instances_max,
