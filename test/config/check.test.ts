@@ -327,3 +327,21 @@ for (const [sample, from, to, note] of [
     t.regex(strict.err.join(), note);
   });
 }
+
+test('the name of a pub must be a valid queue name that no other pub has', (t) => {
+  const errorsFor = (...names: string[]) => {
+    const pubs = names.map((name, index) => ({
+      pub_id: index + 1,
+      name,
+      queue_info_ids: [1],
+      consumer_group_ids: [1],
+    }));
+    return checkTopicFile(t, { pubs }).errors.map((line) => line.split(': ')[1]);
+  };
+  t.deepEqual(errorsFor('payments', '', ''), []);
+  t.deepEqual(errorsFor('payments', 'payments', 'pub-1', 'two words'), [
+    'pubs[1].name',
+    'pubs[2].name',
+    'pubs[3].name',
+  ]);
+});

@@ -53,8 +53,9 @@ export class CatalogMaster {
 
   /** Makes a change, and resolves once all partitions have it. `decide` is one of the functions of changes.ts. */
   async change(name: string, decide: (directory: Directory) => QueueEntry): Promise<Change> {
-    if (this.#waiting >= WAITING_CHANGES_MAX)
+    if (this.#waiting >= WAITING_CHANGES_MAX) {
       throw new QueueError('overloaded', 'too many changes of queues are waiting');
+    }
     const stored = this.directory().stored(name);
     // The name is free for a new queue only after the old one is gone.
     if (stored?.state === EntryState.DELETING) await this.#finish(stored);
@@ -128,7 +129,9 @@ export class CatalogMaster {
   async #install(queue: QueueEntry): Promise<void> {
     const is_deleting = queue.state === EntryState.DELETING;
     const settings = { ...settingsOf(queue), tags: [] };
+    // Each partition keeps the entry in its replicated state, so it gets only what it needs.
     const summary = { ...queue, state: EntryState.READY, settings, partitions: queue.partitions.slice(0, 1) };
+    // The concurrent calls of `work` share this iterator.
     const indexes = queue.partitions.keys();
     const work = async (): Promise<void> => {
       for (const index of indexes) {
