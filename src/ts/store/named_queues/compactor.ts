@@ -3,6 +3,7 @@ import type { CarriedRecord } from '../../protocol/messages.js';
 import { type MessageRef, MessageSum, movedRef } from '../leases/message_ref.js';
 import type { Partition } from '../leases/partition.js';
 import { logBytes } from '../leases/tick.js';
+import type { Timeline } from '../retention/timeline.js';
 import { BackgroundTasks } from './background.js';
 import { type QueueContext, targetOf } from './context.js';
 import type { RecordReader } from './record_reader.js';
@@ -21,6 +22,16 @@ interface OldRecord extends Pick<CarriedRecord, 'table' | 'group_id'> {
   readonly ref: MessageRef;
 }
 
+/** What the last sweep saw of the log of a Paxos group. The sizes are counted as in its `Timeline`. */
+interface LogSizes {
+  /** All appends so far. */
+  readonly total_bytes: number;
+  /** The appends that extra checkpoints have freed. */
+  readonly freed_bytes: number;
+  /** The largest size of the needed part of the log since the last extra checkpoint. */
+  readonly peak_bytes: number;
+}
+
 /**
  * Keeps the log of each Paxos group in proportion to the messages that it holds. The log can be truncated only at its
  * start, so one old message would keep everything after it. When most of the log is no longer needed, the master
@@ -31,8 +42,8 @@ export class Compactor {
   readonly #reader: RecordReader;
   readonly #tasks: BackgroundTasks;
   readonly #garbage_bytes_min: number;
-  /** By Paxos group: the largest size of the needed part of the log since the last extra checkpoint. */
-  readonly #peak_bytes = new Map<number, number>();
+  /** A checkpoint from a peer replaces the timeline of a Paxos group, and with it these sizes. */
+  readonly #sizes = new WeakMap<Timeline, LogSizes>();
   /** The number of Paxos groups that are carrying records forward. */
   #carrying = 0;
 
@@ -45,31 +56,57 @@ export class Compactor {
 
   /** Checks the log of a Paxos group. Every replica calls this periodically. */
   sweep(group: number): void {
-    const { machine, view, log, hasSpace, compact } = this.#context.options;
-    const state = this.#context.state(group);
+    const { machine, compact } = this.#context.options;
     const { timeline } = machine.group(group);
-    const [first_record, first_item] = [state.firstNeeded(), machine.firstItemInstance(group)];
-    timeline.forgetBefore(Math.min(first_record, first_item));
-    const span_bytes = timeline.bytesFrom(Math.min(first_record, first_item));
-    // Ordinary checkpoints wait for new traffic, which may never come after a queue was deleted or drained.
-    const peak_bytes = Math.max(span_bytes, this.#peak_bytes.get(group) ?? 0);
-    const has_shrunk = peak_bytes - span_bytes >= Math.max(this.#garbage_bytes_min, span_bytes);
-    this.#peak_bytes.set(group, has_shrunk ? span_bytes : peak_bytes);
-    if (has_shrunk) compact(group);
-    // Items of pubs are not carried forward, so nothing can be freed while the oldest data is theirs.
-    if (first_item <= first_record || !this.#context.leads(group)) return;
-    const stored = new MessageSum();
-    for (const partition of state.values()) for (const { refs } of partition.tables()) stored.merge(refs.sum);
-    const history_bytes_max = hasSpace(group) ? view().history_bytes_max / log.groups : 0;
-    const slack_bytes = Math.max(this.#garbage_bytes_min, history_bytes_max);
-    if (span_bytes <= 2 * logBytes(stored) + slack_bytes) return;
-    const before = Math.min(first_item, timeline.firstOfNewest(logBytes(stored) + slack_bytes / 2));
+    const first_record = this.#context.state(group).firstNeeded();
+    const first_item = machine.firstItemInstance(group);
+    const first_needed = Math.min(first_record, first_item);
+    timeline.forgetBefore(first_needed);
+    if (this.#needsCheckpoint(timeline, timeline.bytesFrom(first_needed))) compact(group);
+    if (!this.#context.leads(group)) return;
+    // Items of pubs are not carried forward, so nothing after the oldest of them can be freed.
+    const before = Math.min(first_item, this.#carryBefore(group, timeline, first_record));
     if (before > first_record) this.#tasks.start(group, () => this.#carryForward(group, before));
+  }
+
+  /**
+   * Whether an extra checkpoint would free at least half of the log. Ordinary checkpoints wait for new traffic, which may
+   * never come after a queue was deleted or drained. Under steady traffic they suffice, and they keep some of the log
+   * for lagging replicas. So an extra one is written only if the needed part has shrunk or the Paxos group is idle.
+   */
+  #needsCheckpoint(timeline: Timeline, needed_bytes: number): boolean {
+    const total_bytes = timeline.bytes;
+    const last = this.#sizes.get(timeline) ?? { total_bytes, freed_bytes: 0, peak_bytes: 0 };
+    const is_idle = total_bytes === last.total_bytes;
+    const peak_bytes = Math.max(needed_bytes, is_idle ? total_bytes - last.freed_bytes : last.peak_bytes);
+    const is_due = peak_bytes - needed_bytes >= Math.max(this.#garbage_bytes_min, needed_bytes);
+    const freed_bytes = is_due ? total_bytes - needed_bytes : last.freed_bytes;
+    this.#sizes.set(timeline, { total_bytes, freed_bytes, peak_bytes: is_due ? needed_bytes : peak_bytes });
+    return is_due;
+  }
+
+  /**
+   * The instance below which records should be carried forward, or 0 if none should. The log may grow to twice the size
+   * of its records plus some slack, so that carrying forward writes less than the traffic that causes it.
+   */
+  #carryBefore(group: number, timeline: Timeline, first_record: number): number {
+    const { view, log, hasSpace } = this.#context.options;
+    const stored = new MessageSum();
+    for (const partition of this.#context.state(group).values()) {
+      for (const { refs } of partition.tables()) stored.merge(refs.sum);
+    }
+    const has_space = hasSpace(group);
+    const slack_bytes = Math.max(this.#garbage_bytes_min, has_space ? view().history_bytes_max / log.groups : 0);
+    if (timeline.bytesFrom(first_record) <= 2 * logBytes(stored) + slack_bytes) return 0;
+    const before = timeline.firstOfNewest(logBytes(stored) + slack_bytes / 2);
+    // The reserve of a full disk may not hold all of those records, so they are moved in steps that each free some log.
+    return has_space ? before : Math.min(before, timeline.instanceAfter(first_record, this.#garbage_bytes_min));
   }
 
   /** Moves all records that lie in instances below `before`. */
   async #carryForward(group: number, before: number): Promise<void> {
-    const { environment, admitReserve } = this.#context.options;
+    const { environment, hasSpace, admitReserve } = this.#context.options;
+    const had_space = hasSpace(group);
     this.#carrying += 1;
     try {
       for (const target of Array.from(this.#context.state(group).values(), (each) => targetOf(each))) {
@@ -78,8 +115,8 @@ export class Compactor {
           if (old.length === 0) break;
           const refs = old.map(({ ref }) => ref);
           const bytes = refs.reduce((sum, { length }) => sum + length, 0);
-          // On a full disk, carrying forward may be the only way to free space.
-          if (!admitReserve(group, bytes)) return;
+          // If the disk has filled up meanwhile, the next sweep continues in steps.
+          if (had_space ? !hasSpace(group) : !admitReserve(group, bytes)) return;
           const contents = await this.#reader.read(target.queue_id, refs);
           const records = old.map(({ table, group_id, ref: { position, id } }, index) => {
             return { table, group_id, position, id, record: contents[index] };

@@ -28,6 +28,11 @@ export class Timeline {
     return this.#samples.length;
   }
 
+  /** The size of all recorded appends. */
+  get bytes(): number {
+    return this.#bytes;
+  }
+
   /** Records an append. `instance` must not decrease. A timestamp that goes backwards counts as the newest one seen. */
   note(instance: number, timestamp_ms: number, bytes: number): void {
     this.#newest_ms = Math.max(this.#newest_ms, timestamp_ms);
@@ -55,6 +60,13 @@ export class Timeline {
   bytesFrom(instance: number): number {
     if (instance === Number.POSITIVE_INFINITY) return 0;
     return this.#bytes - (this.#samples.findLast((sample) => sample.instance <= instance)?.bytes ?? 0);
+  }
+
+  /** The first sampled instance that lies at least `bytes` after `instance`, or Infinity if there is none. */
+  instanceAfter(instance: number, bytes: number): number {
+    const end = this.#bytes - this.bytesFrom(instance) + bytes;
+    const found = this.#samples.find((sample) => sample.instance > instance && sample.bytes >= end);
+    return found?.instance ?? Number.POSITIVE_INFINITY;
   }
 
   /** Drops the samples that no query about `instance` or later instances needs. */
