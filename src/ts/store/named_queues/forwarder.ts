@@ -44,16 +44,21 @@ export class Forwarder {
 
   async #forwardAll(target: Required<CommandTarget>): Promise<void> {
     let destination: QueueEntry | undefined;
+    // The target stores a batch whole or not at all. Batches start small, so that they fit in whatever space it has.
+    let batch_size = 1;
     while (this.#context.leads(this.#context.groupOf(target))) {
       const partition = this.#context.find(target);
       const group = partition?.groups.get(target.group_id);
       const name = partition?.settings.dead_letter_queue ?? '';
       if (partition === undefined || group === undefined || name === '' || group.dead.count === 0) return;
-      if (destination?.name === name) await this.#forward(partition, group, destination);
-      else destination = await this.#resolve(name);
+      if (destination?.name === name) {
+        await this.#forward(partition, group, destination, batch_size);
+        batch_size = Math.min(2 * batch_size, BATCH_MESSAGES_MAX);
+      } else destination = await this.#resolve(name);
     }
   }
 
+  /** Looks up the target. A missing one is an error of its own, so that it is not taken for a deletion of the source. */
   async #resolve(name: string): Promise<QueueEntry> {
     const { queue } = await this.#connection.callCatalog('GetQueue', { name }, CALL_OPTIONS).catch((error: unknown) => {
       if (hasReason(error, 'queue_not_found')) return { queue: undefined };
@@ -63,10 +68,10 @@ export class Forwarder {
     return queue;
   }
 
-  /** Moves the oldest dead letters of a group. */
-  async #forward(partition: Partition, group: LeaseGroup, queue: QueueEntry): Promise<void> {
+  /** Moves up to `count` of the oldest dead letters of a group to `queue`. */
+  async #forward(partition: Partition, group: LeaseGroup, queue: QueueEntry, count: number): Promise<void> {
     const { group_id } = group.entry;
-    const batch = oldestDeadLetters(group);
+    const batch = oldestDeadLetters(group, count);
     const sends = new Map<number, { messages: Init<QueueMessage>[]; sequences: number[] }>();
     for (const [at, stored] of (await describe(this.#reader, partition, batch, batch.length)).entries()) {
       const { id = 0, reason, attempts, message = new Uint8Array(0) } = stored;
@@ -79,6 +84,7 @@ export class Forwarder {
         attempts,
         sent_at_ms,
       };
+      // A repetition must reach the same partition, which is the one that can recognize it.
       const index = key === '' ? id % queue.partitions.length : partitionOfKey(queue, key);
       const send = sends.get(index) ?? { messages: [], sequences: [] };
       sends.set(index, send);
@@ -98,13 +104,12 @@ function sourceName({ queue, index }: Partition, group_id: number): string {
   return `${queue.queue_uid}/${index}/${group_id}`;
 }
 
-/** A batch is small, so that a target with a size limit can accept it. */
-function oldestDeadLetters(group: LeaseGroup): Found[] {
+function oldestDeadLetters(group: LeaseGroup, count: number): Found[] {
   const batch: Found[] = [];
   let bytes = 0;
   for (const ref of group.dead.from(0)) {
     bytes += ref.length;
-    if (batch.length === BATCH_MESSAGES_MAX || (batch.length > 0 && bytes > BODY_BYTES_MAX)) break;
+    if (batch.length === count || (batch.length > 0 && bytes > BODY_BYTES_MAX)) break;
     batch.push({ ref, state: 'dead', group });
   }
   return batch;
