@@ -81,7 +81,7 @@ export interface Replication {
   readonly onAcknowledged: (group: number, queue_id: number, consumer_group: number) => void;
   readonly checkAdd: AddChecker;
   readonly reconciler: Reconciler;
-  /** Checks the lease groups that have changed, and adds any mismatch to the findings of `reconciler`. */
+  /** Checks all lease groups, and adds any mismatch to the findings of `reconciler`. */
   readonly reconcileLeases: () => void;
   readonly replayer: Replayer;
   /** Whether the disks of a Paxos group have space for new items. */

@@ -105,6 +105,7 @@ export class StoreServing implements Serving {
       machine,
       view,
       isDiskFull: () => log.low_on_space,
+      isCopied: (queue_id) => this.named_queues.copiesAllOf(queue_id),
       now_ms,
       onDropped: (...dropped) => options.retention.strandedDropped(...dropped),
     });

@@ -35,11 +35,19 @@ const GROUP_METRICS: readonly (readonly [Kind, string, keyof GroupStats, string]
 /** Registers the metrics. */
 export function observeNamedQueues(metrics: ReplicaMetrics, { context, watches }: NamedQueues): void {
   const paxos_groups = Array.from({ length: context.options.log.groups }, (_, group) => group);
-  const allStats = (): (readonly [Partition, PartitionStats])[] =>
-    paxos_groups.flatMap((group) => {
+  let snapshot: (readonly [Partition, PartitionStats])[] | null = null;
+  // A scrape reads all metrics in one synchronous step, so they share one pass over the partitions.
+  const allStats = (): (readonly [Partition, PartitionStats])[] => {
+    if (snapshot !== null) return snapshot;
+    queueMicrotask(() => {
+      snapshot = null;
+    });
+    snapshot = paxos_groups.flatMap((group) => {
       const { wall_ms } = context.now(group);
       return Array.from(context.state(group).values(), (each) => [each, partitionStats(each, wall_ms)] as const);
     });
+    return snapshot;
+  };
   for (const [kind, name, field, help] of QUEUE_METRICS) {
     metrics[kind](`phxqueue_queue_${name}`, help, ['queue'], (set) => {
       const sums = new Map<string, number>();

@@ -45,7 +45,7 @@ export class NamedQueues implements PartitionListener {
   /** The partitions and queues that commands have changed since the last call of `#react`. */
   readonly #changed = new Set<Partition>();
   readonly #changed_queues = new Set<number>();
-  /** The partitions that have changed since they were last reconciled. */
+  /** The partitions that have changed since the last sweep. */
   readonly #unreconciled = new Set<Partition>();
   #next_sweep_ms = 0;
   #cancelPoll: () => void = () => undefined;
@@ -101,17 +101,16 @@ export class NamedQueues implements PartitionListener {
     }
   }
 
-  /** Checks for each changed lease group that every message that entered it is settled or still in its tables. */
+  /** Whether lease groups get copies of all items of a pub's queue. Such a queue needs no cursor group. */
+  copiesAllOf(queue_id: number): boolean {
+    return this.#copier.copiesAllOf(queue_id);
+  }
+
+  /** Reconciles all lease groups. The sweep reconciles only those that have changed. */
   reconcile(): void {
-    for (const { queue_id, groups } of this.#unreconciled) {
-      for (const [consumer_group, group] of groups) {
-        const [expected, found] = [toDigest(group.ledger.entered), toDigest(group.accountedFor())];
-        if (sameDigest(expected, found)) continue;
-        const range = { from_cursor: 0, through_cursor: group.next_position };
-        this.context.options.findings.add({ kind: 'settlement', queue_id, consumer_group, expected, found, ...range });
-      }
+    for (let group = 0; group < this.context.options.log.groups; group += 1) {
+      this.#reconcile(this.context.state(group).values());
     }
-    this.#unreconciled.clear();
   }
 
   /** Answers all watches, so that a shutdown need not wait for them. */
@@ -157,37 +156,54 @@ export class NamedQueues implements PartitionListener {
   #poll(): void {
     const { environment, log, onFatal } = this.context.options;
     const groups = Array.from({ length: log.groups }, (_, group) => group);
+    // The time of a Paxos group is 0 until its first command for a partition.
     const used = groups.filter((group) => this.context.state(group).wall_ms > 0);
     const is_sweep = environment.monotonic_ms() >= this.#next_sweep_ms;
     if (is_sweep) this.#next_sweep_ms = environment.monotonic_ms() + SWEEP_MS;
     this.#cancelPoll = environment.after(used.length > 0 ? MASTERSHIP_POLL_MS : SWEEP_MS, () => this.#poll());
     try {
-      const gained = groups.filter((group) => this.#hasBecomeMaster(group));
-      for (const group of gained) this.#rates.becameMaster(group);
-      for (const group of used) if (is_sweep || gained.includes(group)) this.#sweep(group);
-      // A lease that lapsed between two polls can hide a change from the watches, so the sweep checks them too.
+      const gained = this.#updateMastership(groups);
+      this.#sweep(used.filter((group) => is_sweep || gained.includes(group)));
+      // A change is hidden from the watches if it happens while this replica briefly is not master.
       if (is_sweep || gained.length > 0) this.watches.recheck();
       if (!is_sweep) return;
       this.#catalog.sweep();
-      this.reconcile();
+      this.#reconcile(this.#unreconciled);
+      this.#unreconciled.clear();
     } catch (error) {
       onFatal(error);
     }
   }
 
-  #hasBecomeMaster(group: number): boolean {
-    const was_master = this.#led.delete(group);
-    if (this.context.leads(group)) this.#led.add(group);
-    return !was_master && this.#led.has(group);
+  /** Returns the Paxos groups whose master this replica has become since the last poll. */
+  #updateMastership(groups: readonly number[]): number[] {
+    const changed = groups.filter((group) => this.context.leads(group) !== this.#led.has(group));
+    for (const group of changed) {
+      if (!this.#led.delete(group)) this.#led.add(group);
+      this.#rates.mastershipChanged(group, this.#led.has(group));
+    }
+    return changed.filter((group) => this.#led.has(group));
   }
 
-  #sweep(group: number): void {
-    this.#compactor.sweep(group);
-    if (!this.#led.has(group)) return;
-    this.#ticker.sweep(group);
-    for (const partition of this.context.state(group).values()) {
+  #sweep(groups: readonly number[]): void {
+    for (const group of groups) this.#compactor.sweep(group);
+    const led = groups.filter((group) => this.#led.has(group));
+    this.#ticker.sweep(led);
+    for (const partition of led.flatMap((group) => [...this.context.state(group).values()])) {
       this.#forwarder.check(partition);
       this.#copier.check(partition);
+    }
+  }
+
+  /** Checks that every message that entered a lease group is settled or still in the group's tables. */
+  #reconcile(partitions: Iterable<Partition>): void {
+    for (const { queue_id, groups } of partitions) {
+      for (const [consumer_group, group] of groups) {
+        const [expected, found] = [toDigest(group.ledger.entered), toDigest(group.accountedFor())];
+        if (sameDigest(expected, found)) continue;
+        const range = { from_cursor: 0, through_cursor: group.next_position };
+        this.context.options.findings.add({ kind: 'settlement', queue_id, consumer_group, expected, found, ...range });
+      }
     }
   }
 }

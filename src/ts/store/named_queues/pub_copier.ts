@@ -1,3 +1,4 @@
+import { PhxError } from '../../errors.js';
 import { decode, type Init, type QItem, type QueueMessage, type SentMessage } from '../../protocol/messages.js';
 import { BATCH_MESSAGES_MAX, BODY_BYTES_MAX } from '../../protocol/queues/limits.js';
 import type { Partition } from '../leases/partition.js';
@@ -26,6 +27,16 @@ export class PubCopier {
     this.#tasks.start(`${partition.queue.name}/${partition.queue_id}`, () => this.#copyAll(target));
   }
 
+  /** Whether lease groups get copies of the items of every pub that sends to a queue of this store. */
+  copiesAllOf(queue_id: number): boolean {
+    const partitions = [...this.#context.state(this.#context.groupOf({ queue_id })).ofPubs()];
+    const copied = partitions.filter((each) => each.queue_id === queue_id).map(({ queue }) => queue.pub_id);
+    if (copied.length === 0) return false;
+    const { pubs, store_id } = this.#context.options.view();
+    const others = pubs.filter(({ pub_id }) => !copied.includes(pub_id)).flatMap((pub) => pub.partitions);
+    return !others.some((each) => each.store_id === store_id && each.queue_id === queue_id);
+  }
+
   #indexWithNewItems({ queue_id, copied_through }: Partition): QueueIndex | undefined {
     const index = this.#context.options.machine.queue(queue_id)?.index;
     return index !== undefined && index.lastCursor > copied_through ? index : undefined;
@@ -51,13 +62,25 @@ export class PubCopier {
     let current: { readonly instance: number; readonly value: Uint8Array } | undefined;
     for (const { cursor, instance, offset, item_bytes } of entries) {
       if (current?.instance !== instance) {
-        current = { instance, value: await this.#context.options.log.value(group, instance) };
+        current = { instance, value: await this.#value(group, instance) };
       }
       const item = decode('QItem', current.value.subarray(offset, offset + item_bytes));
       if (item.pub_id !== partition.queue.pub_id || isRepetition(item)) continue;
       messages.push(prepare(partition, toMessage(item), cursor));
     }
     return messages;
+  }
+
+  async #value(group: number, instance: number): Promise<Uint8Array> {
+    const { log, machine, transferLeadership } = this.#context.options;
+    try {
+      return await log.value(group, instance);
+    } catch (error) {
+      // Another replica may have an intact log. An instance that is no longer needed was merely truncated.
+      const is_unreadable = error instanceof PhxError && error.code === 'LOG_CORRUPT';
+      if (is_unreadable && instance >= machine.firstItemInstance(group)) transferLeadership(group);
+      throw error;
+    }
   }
 }
 
@@ -72,11 +95,15 @@ function nextEntries(index: QueueIndex, after: number): IndexEntry[] {
   return entries;
 }
 
-/** Whether an item is a retry or a redriven dead letter of a cursor group. A redrive narrows the mask and resets the time. */
+/**
+ * Whether an item is a retry or a redriven dead letter of a cursor group. A redriven item is addressed to a single
+ * consumer group and has the time of its redrive, while its `meta` keeps the time at which it was sent.
+ */
 function isRepetition({ count, meta, consumer_group_ids, atime, atime_ms }: QItem): boolean {
   if (count > 0 || meta === undefined) return count > 0;
-  const is_later = meta.atime !== 0n && (atime !== meta.atime || atime_ms !== meta.atime_ms);
-  return is_later && consumer_group_ids !== meta.consumer_group_ids;
+  const has_new_time = meta.atime !== 0n && (atime !== meta.atime || atime_ms !== meta.atime_ms);
+  const is_for_one_group = (consumer_group_ids & (consumer_group_ids - 1n)) === 0n;
+  return has_new_time && is_for_one_group;
 }
 
 function toMessage({ buffer, buffer_type, meta, atime, atime_ms }: QItem): Init<QueueMessage> {

@@ -8,6 +8,10 @@ import type { QueueContext } from './context.js';
 /** Tokens that a partition took but could not use stay valid for this long. */
 const SPARE_TOKENS_MS = 1_000;
 const TAKE_TIMEOUT_MS = 1_000;
+/** A partition without tokens asks again after at most this long, so that a raised limit takes effect soon. */
+const THROTTLE_MS_MAX = 1_000;
+/** Without a random addition to each wait, the first partition would get every token, because it needs no call. */
+const JITTER_MS = 20;
 
 /** A group's use of its rate limit in one partition. */
 interface Allowance {
@@ -36,9 +40,10 @@ export class RateLimits {
     this.#connection = connection;
   }
 
-  /** Empties the buckets of a Paxos group whose master this replica has just become. */
-  becameMaster(paxos_group: number): void {
-    this.#leading_since_ms.set(paxos_group, this.#now_ms());
+  /** Empties the buckets of a Paxos group whose leadership this replica has just gained or lost. */
+  mastershipChanged(paxos_group: number, is_master: boolean): void {
+    if (is_master) this.#leading_since_ms.set(paxos_group, this.#now_ms());
+    else this.#leading_since_ms.delete(paxos_group);
     for (const { groups } of this.#context.state(paxos_group).values()) {
       for (const group of groups.values()) this.#allowances.delete(group);
     }
@@ -65,8 +70,8 @@ export class RateLimits {
       index === 0
         ? this.takeFromBucket(partition, group, wanted)
         : await this.#connection.callPartition('TakeRate', target, { wanted }, { timeout_ms: TAKE_TIMEOUT_MS });
-    // The cap lets a raised limit take effect soon.
-    allowance.throttled_until_ms = this.#now_ms() + Math.min(wait_ms, SPARE_TOKENS_MS);
+    const jitter_ms = wait_ms === 0 ? 0 : this.#context.options.environment.random() % JITTER_MS;
+    allowance.throttled_until_ms = this.#now_ms() + Math.min(wait_ms, THROTTLE_MS_MAX) + jitter_ms;
     return granted;
   }
 
@@ -86,6 +91,8 @@ export class RateLimits {
     const now_ms = this.#now_ms();
     const since_ms = this.#leading_since_ms.get(this.#context.groupOf(partition)) ?? now_ms;
     allowance.bucket ??= new TokenBucket(limit_per_min, since_ms);
+    // A bucket adopts a new rate only after a call, and would otherwise pay out all that it saved under a higher one.
+    allowance.bucket.take(0, limit_per_min, now_ms);
     return allowance.bucket.take(wanted, limit_per_min, now_ms);
   }
 

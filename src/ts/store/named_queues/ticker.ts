@@ -1,6 +1,7 @@
+import { hasReason } from '../../protocol/queues/errors.js';
 import type { Times } from '../leases/command.js';
 import type { Partition } from '../leases/partition.js';
-import { hasExpiredData, historyBytes, timeToNextTimer } from '../leases/tick.js';
+import { type Expired, hasExpiredData, historyBytes, timeToNextTimer } from '../leases/tick.js';
 import { BackgroundTasks } from './background.js';
 import { type QueueContext, targetOf } from './context.js';
 
@@ -31,8 +32,8 @@ export class Ticker {
   readonly #tasks: BackgroundTasks;
   /** By Paxos group; `at_ms` is on the local monotonic clock. */
   readonly #timers = new Map<number, { readonly at_ms: number; readonly cancel: () => void }>();
-  /** The Paxos groups whose next round also checks retention and history. */
-  readonly #sweeps = new Set<number>();
+  /** The Paxos groups whose next round also checks retention and history, each with its `history_share`. */
+  readonly #sweeps = new Map<number, number>();
 
   constructor(context: QueueContext) {
     this.#context = context;
@@ -44,9 +45,18 @@ export class Ticker {
     this.#arm(group, timeToNextTimer(partition, this.#context.now(group)));
   }
 
-  sweep(group: number): void {
-    this.#sweeps.add(group);
-    this.#start(group);
+  /** Starts the periodic check of some Paxos groups that this replica leads. */
+  sweep(groups: readonly number[]): void {
+    if (groups.length === 0) return;
+    const { view, log, hasSpace } = this.#context.options;
+    // Every replica holds all partitions of its store, so each master arrives at the same share.
+    const states = Array.from({ length: log.groups }, (_, group) => this.#context.state(group));
+    const sizes = states.flatMap((state) => Array.from(state.values(), historyBytes));
+    const history_share = fairShare(sizes, view().history_bytes_max);
+    for (const group of groups) {
+      this.#sweeps.set(group, hasSpace(group) ? history_share : 0);
+      this.#start(group);
+    }
   }
 
   stop(): void {
@@ -75,7 +85,9 @@ export class Ticker {
     const context = this.#context;
     let sweep: Sweep | null = null;
     while (context.leads(group)) {
-      if (this.#sweeps.delete(group)) sweep = this.#planSweep(group);
+      const history_share = this.#sweeps.get(group);
+      if (history_share !== undefined) sweep = this.#planSweep(group, history_share);
+      this.#sweeps.delete(group);
       const now = context.now(group);
       const partitions = [...context.state(group).values()];
       const waits = partitions.map((each) => timeToNextTimer(each, now));
@@ -92,14 +104,12 @@ export class Ticker {
     }
   }
 
-  #planSweep(group: number): Sweep {
-    const { view, log, hasSpace } = this.#context.options;
+  #planSweep(group: number, history_share: number): Sweep {
     const now = this.#context.now(group);
     const state = this.#context.state(group);
     const partitions = [...state.values()];
-    const sizes = partitions.map(historyBytes);
-    const history_share = fairShare(sizes, hasSpace(group) ? view().history_bytes_max / log.groups : 0);
-    const stale = partitions.filter((each, index) => (sizes[index] ?? 0) > history_share || hasExpiredData(each, now));
+    const stale = partitions.filter((each) => historyBytes(each) > history_share || hasExpiredData(each, now));
+    // A tick of any one partition replicates the clock of the whole Paxos group.
     if (now.clock_ms - state.clock_ms >= CLOCK_REPLICATION_MS) stale.push(...partitions.filter(usesClock).slice(0, 1));
     return { now, history_share, stale: new Set(stale) };
   }
@@ -107,7 +117,8 @@ export class Ticker {
   async #tick(partition: Partition, sweep: Sweep | null): Promise<void> {
     const share = sweep?.stale.has(partition) === true ? sweep.history_share : Number.POSITIVE_INFINITY;
     const history_bytes_max = Number.isFinite(share) ? share : undefined;
-    const expired = await this.#context.apply(targetOf(partition), 'tick', { history_bytes_max });
+    const ticked = this.#context.apply(targetOf(partition), 'tick', { history_bytes_max });
+    const expired = await ticked.catch(ignoreDeletion);
     for (const [group, messages] of expired) {
       const fields = { queue: partition.queue.name, group: group || undefined, messages };
       this.#context.options.logger.warn(fields, 'unconsumed messages expired after retention_ms');
@@ -117,6 +128,12 @@ export class Ticker {
     const is_oversized = historyBytes(partition) > share + HISTORY_MARGIN_BYTES;
     if (!is_oversized && !hasExpiredData(partition, sweep.now)) sweep.stale.delete(partition);
   }
+}
+
+/** The deletion of one queue must not end the round, because other queues wait for its timer. */
+function ignoreDeletion(error: unknown): Expired {
+  if (!hasReason(error, 'queue_not_found')) throw error;
+  return new Map();
 }
 
 /** The largest whole share such that the sizes, each capped at that share, fit in `total`. Infinity if they all fit. */
@@ -130,6 +147,7 @@ export function fairShare(sizes: readonly number[], total: number): number {
   return Number.POSITIVE_INFINITY;
 }
 
+/** Whether a lease or a backoff is running. */
 function usesClock({ groups }: Partition): boolean {
   return [...groups.values()].some(({ next_due_ms }) => Number.isFinite(next_due_ms));
 }

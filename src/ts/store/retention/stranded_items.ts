@@ -47,6 +47,8 @@ export interface StrandedItemsOptions {
   /** The current configuration. A reload returns a new object. */
   readonly view: () => View;
   readonly isDiskFull: () => boolean;
+  /** Whether lease groups get copies of all items of a queue, which then needs no consumer group. Default: never. */
+  readonly isCopied?: (queue_id: number) => boolean;
   /** Monotonic clock. */
   readonly now_ms: () => number;
   /** Called when unacknowledged items stop being kept for a consumer group. */
@@ -129,7 +131,7 @@ export class StrandedItems {
     const view = this.#options.view();
     const watch = this.#watches.get(queue_id);
     if (watch?.queue !== queue || watch.view !== view) return CURSOR_NONE;
-    if (view.groupsOf(queue_id).length === 0 && !knowsReaders(watch)) return CURSOR_NONE;
+    if (view.groupsOf(queue_id).length === 0 && !this.#knowsReaders(watch)) return CURSOR_NONE;
     const limits = [...watch.former.values()].map((former) =>
       itemsOf(former) > 0 ? former.cursor : former.scanned_through,
     );
@@ -149,7 +151,11 @@ export class StrandedItems {
     const largest = Math.max(0, ...this.backlogs(queue).map(({ items }) => items));
     if (largest > 0 || this.#options.view().groupsOf(queue.queue_id).length > 0) return largest;
     const watch = this.#watches.get(queue.queue_id);
-    return watch !== undefined && knowsReaders(watch) ? 0 : queue.index.items;
+    return watch !== undefined && this.#knowsReaders(watch) ? 0 : queue.index.items;
+  }
+
+  #knowsReaders({ queue, knows_all_groups, former }: QueueWatch): boolean {
+    return (knows_all_groups && former.size > 0) || this.#options.isCopied?.(queue.queue_id) === true;
   }
 
   async #reviewAll(): Promise<void> {
@@ -328,10 +334,6 @@ export class StrandedItems {
 
 function itemsOf({ subscribed_items, unsubscribed_items }: FormerGroup): number {
   return subscribed_items + unsubscribed_items;
-}
-
-function knowsReaders({ knows_all_groups, former }: QueueWatch): boolean {
-  return knows_all_groups && former.size > 0;
 }
 
 /** Whether items after the group's cursor are already deleted, which means that it left the queue long ago. */
