@@ -1,13 +1,18 @@
 /** Runs a campaign: a range of seeds, spread over several worker processes. */
 import { type ChildProcess, fork } from 'node:child_process';
 import { fileURLToPath } from 'node:url';
-import type { Job, Report } from './worker.js';
+import type { Job, Report } from './jobs.js';
 
 /** Seeds that are multiples of this number run twice, on any worker. Both runs must produce the same trace. */
 export const REPLAY_EVERY = 50;
 
 /** The seeds to run, and callbacks for their results. */
 export interface CampaignOptions {
+  /**
+   * The module of the worker processes, which chooses the scenario.
+   * @default worker.ts of this folder
+   */
+  readonly worker?: URL;
   readonly from: number;
   readonly count: number;
   readonly faults_ms: number;
@@ -74,7 +79,7 @@ class Campaign {
   }
 
   async #work(): Promise<void> {
-    const child = fork(fileURLToPath(new URL('worker.js', import.meta.url)));
+    const child = fork(fileURLToPath(this.#options.worker ?? new URL('worker.js', import.meta.url)));
     try {
       for (let job = this.#jobs.shift(); job !== undefined; job = this.#jobs.shift()) {
         const report = await runJob(child, job);

@@ -1,6 +1,8 @@
 /** Safety invariants of the replicated log. A violation includes the simulated time; the runner adds the seed. */
 import { NO_BALLOT } from '../../src/ts/paxos/core/ballot.js';
 import { commandsOf, originOf } from '../../src/ts/paxos/core/value.js';
+import { decodeLevelRecord } from '../../src/ts/paxos/features/levels.js';
+import type { Command } from '../../src/ts/paxos/replicated_log.js';
 import { CommandKind, decodeCommand } from '../../src/ts/store/state/command.js';
 
 /** Thrown when an invariant is broken. */
@@ -37,7 +39,7 @@ export class Checker {
   isChosen(instance: number, value: Uint8Array): boolean {
     const origin = this.#origins.get(instance);
     const isNoop = this.#commands.get(instance)?.length === 0 && origin === NO_BALLOT;
-    return origin === undefined || (isNoop ? commandsOf(value).length === 0 : origin === originOf(value));
+    return origin === undefined || (isNoop ? !hasServiceCommand(value) : origin === originOf(value));
   }
 
   get acknowledged(): number {
@@ -45,13 +47,13 @@ export class Checker {
   }
 
   /** Checks that replicas apply instances without gaps, and all apply the same value at each instance. */
-  applied(replica: number, instance: number, previous: number, value: Uint8Array): void {
+  applied(replica: number, instance: number, previous: number, value: Uint8Array, commands: readonly Command[]): void {
     this.#require(instance === previous + 1, `replica ${replica} applied ${instance} after ${previous}`);
     const origin = originOf(value);
     const known = this.#origins.get(instance);
     if (known === undefined) {
       this.#origins.set(instance, origin);
-      this.#commands.set(instance, idsIn(value));
+      this.#commands.set(instance, idsIn(commands));
       return;
     }
     this.#require(known === origin, `instance ${instance} has two values: from ballot ${known} and from ${origin}`);
@@ -105,11 +107,18 @@ export class Checker {
   }
 }
 
-/** Returns the proposal ids in a value. The workload stores each id in the timestamp of an ADD command. */
-function idsIn(value: Uint8Array): number[] {
+/** The state machine never sees the record of a feature level, so a value with nothing else looks like a no-op. */
+function hasServiceCommand(value: Uint8Array): boolean {
+  return commandsOf(value).some(
+    ({ offset, length }) => decodeLevelRecord(value.subarray(offset, offset + length)) === null,
+  );
+}
+
+/** Returns the proposal ids of a value. The workload stores each id in the timestamp of an ADD command. */
+function idsIn(commands: readonly Command[]): number[] {
   const ids: number[] = [];
-  for (const { offset, length } of commandsOf(value)) {
-    const command = decodeCommand(value.subarray(offset, offset + length));
+  for (const { bytes } of commands) {
+    const command = decodeCommand(bytes);
     if (command.kind === CommandKind.add) ids.push(command.timestamp_ms);
   }
   return ids;

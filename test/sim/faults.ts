@@ -89,6 +89,10 @@ export interface Load {
 export interface Plan {
   readonly replicas: number;
   readonly groups: number;
+  /** The highest feature level that the replicas support. */
+  readonly level_max: number;
+  /** The wall clocks of the machines start at most this much after `WALL_START_MS`. */
+  readonly wall_spread_ms: number;
   readonly core: CoreOptions;
   readonly limits: NodeLimits;
   readonly checkpoints: CheckpointOptions;
@@ -97,6 +101,9 @@ export interface Plan {
   readonly faults: Faults;
   readonly load: Load;
 }
+
+/** The earliest reading of a wall clock at the start of a run. */
+export const WALL_START_MS = 1e12;
 
 const NEVER = Number.POSITIVE_INFINITY;
 
@@ -107,6 +114,8 @@ export function drawPlan(random: Random): Plan {
   return {
     replicas: random.pick([3, 3, 3, 5]),
     groups: random.pick([1, 1, 2]),
+    level_max: 0,
+    wall_spread_ms: 1e12,
     core: {
       ...DEFAULT_CORE_OPTIONS,
       lease_ms,

@@ -9,6 +9,7 @@ import type { NodeReport } from '../../src/ts/paxos/bootstrap/node_report.js';
 import type { Replica as Address } from '../../src/ts/paxos/replicated_log.js';
 import { SimDisk } from '../wal/sim_disk.js';
 import { damage } from './damage.js';
+import { WALL_START_MS } from './faults.js';
 import type { FileOperation } from './files.js';
 import { afterPowerCut } from './power_cut.js';
 import { Replica } from './replica.js';
@@ -94,7 +95,7 @@ export class Machine {
     this.replicas = replicas;
     this.#rate = 1 + random.between(-plan.faults.drift, plan.faults.drift);
     this.#monotonic_offset_ms = random.between(0, 1e6);
-    this.#wall_offset_ms = random.between(1e12, 2e12);
+    this.#wall_offset_ms = random.between(WALL_START_MS, WALL_START_MS + plan.wall_spread_ms);
   }
 
   monotonic_ms(): number {

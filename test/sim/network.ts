@@ -136,6 +136,10 @@ export class SimNetwork {
     this.#blocked.add(linkOf(from, to));
   }
 
+  isBlocked(from: number, to: number): boolean {
+    return this.#blocked.has(linkOf(from, to));
+  }
+
   unblock(from: number, to: number): void {
     this.#blocked.delete(linkOf(from, to));
   }

@@ -1,4 +1,5 @@
 /** Runs the production log, Paxos node and state machine on a simulated machine. */
+import type { Environment } from '../../src/ts/common/environment.js';
 import { lineLogger } from '../../src/ts/common/logger.js';
 import { PhxError } from '../../src/ts/errors.js';
 import { logIdentity } from '../../src/ts/paxos/bootstrap/identity.js';
@@ -23,6 +24,7 @@ import { Violation } from './checker.js';
 import { type FailureCode, type FileOperation, type FilesHost, TimedFiles } from './files.js';
 import type { Machine } from './machine.js';
 import type { Endpoint } from './network.js';
+import type { Service } from './scenario.js';
 import { SyntheticWriter } from './synthetic_records.js';
 import type { Timeline } from './timeline.js';
 import { CONSUMER_GROUPS } from './workload.js';
@@ -66,6 +68,7 @@ export class Replica implements Endpoint, FilesHost, StateMachine {
   #disk_failed = false;
   #stopping = false;
   #synthetic: SyntheticWriter | null = null;
+  #service: Service | null = null;
   #rewritten_bytes = 0;
   /** The entries that this replica accepted and applied, and whose log records were then erased. */
   #erased_votes: { readonly group: number; readonly vote: StoredEntry }[] = [];
@@ -185,6 +188,7 @@ export class Replica implements Endpoint, FilesHost, StateMachine {
         scrub: plan.scrub,
         stateMachine: this,
         core: plan.core,
+        level_max: plan.level_max,
         checkpoints: plan.checkpoints,
         propose_timeout_ms: PROPOSE_TIMEOUT_MS,
         logger: lineLogger((level, line) =>
@@ -199,6 +203,7 @@ export class Replica implements Endpoint, FilesHost, StateMachine {
       this.#started(log);
       this.#appendSynthetic(synthetic, log);
       this.#makeCheckpoints(node);
+      this.#service = this.#world.application?.serve?.(this, node, this.#environment()) ?? null;
     } catch (error) {
       this.#startFailed(error);
     }
@@ -216,6 +221,7 @@ export class Replica implements Endpoint, FilesHost, StateMachine {
   kill(): void {
     this.alive = false;
     this.#files.kill();
+    this.#service?.killed();
   }
 
   /** Shuts the process down gracefully. */
@@ -224,6 +230,7 @@ export class Replica implements Endpoint, FilesHost, StateMachine {
     if (!this.alive) return;
     this.#stopping = true;
     this.#synthetic?.stop();
+    this.#service?.stop();
     try {
       await this.node?.close();
       await this.log?.close();
@@ -304,9 +311,10 @@ export class Replica implements Endpoint, FilesHost, StateMachine {
   apply(group: number, instance: number, commands: readonly Command[]): readonly unknown[] {
     if (!this.alive) return commands.map(() => null);
     const value = enclosingValue(commands);
-    this.#world.checker(group).applied(this.id, instance, this.appliedThrough(group), value);
+    this.#world.checker(group).applied(this.id, instance, this.appliedThrough(group), value, commands);
     this.#applied[group] = instance;
     const results = this.store.apply(group, instance, commands);
+    this.#world.application?.applied?.(this, group, instance, commands);
     const { role, ballot } = this.node?.status(group) ?? { role: '', ballot: 0 };
     if (role === 'leader' && commands.length > 0 && originOf(value) !== ballot) {
       this.#world.sometimes('a leader applies a value from another ballot');
@@ -377,6 +385,15 @@ export class Replica implements Endpoint, FilesHost, StateMachine {
         if (!this.alive) await new Promise(() => undefined);
         return network.connect(this, options);
       },
+    };
+  }
+
+  #environment(): Environment {
+    return {
+      monotonic_ms: () => this.#machine.monotonic_ms(),
+      wall_ms: () => this.#machine.wall_ms(),
+      after: (delay_ms, run) => this.#later(delay_ms, run),
+      random: () => this.#world.random.integer(0, 2 ** 48 - 2),
     };
   }
 

@@ -5,34 +5,29 @@
  */
 import { entryOf } from '../../src/ts/paxos/storage/records.js';
 import { Violation } from './checker.js';
-import type { Plan } from './faults.js';
 import { Machine } from './machine.js';
 import { Nemesis } from './nemesis.js';
 import { Operator } from './operator.js';
 import type { Replica } from './replica.js';
+import type { Application, Counts, Scenario } from './scenario.js';
 import { stateHash } from './state_check.js';
 import { Workload } from './workload.js';
 import { World } from './world.js';
 
 /** Parameters of one run. */
-export interface SimulationOptions {
+export interface SimulationOptions extends Scenario {
   readonly seed: number;
   /** Length of the phase with faults. */
   readonly faults_ms: number;
   readonly trace?: (line: string) => void;
-  /** Adjusts the plan drawn from the seed. */
-  readonly adjustPlan?: (drawn: Plan) => Plan;
 }
 
 /** Stats of a run that passed. `reached` counts how often each rare path was taken. */
-export interface SimulationResult {
+export interface SimulationResult extends Counts {
   readonly seed: number;
   readonly trace_hash: string;
   readonly events: number;
   readonly simulated_ms: number;
-  readonly proposed: number;
-  readonly acknowledged: number;
-  readonly reads: number;
   readonly reached: ReadonlyMap<string, number>;
 }
 
@@ -43,10 +38,10 @@ const LOG_READ_BYTES = 1024 * 1024;
 export class Simulation {
   readonly #world: World;
   readonly #nemesis: Nemesis;
-  readonly #workload: Workload;
+  readonly #application: Application;
   readonly #faults_ms: number;
 
-  constructor({ seed, faults_ms, trace, adjustPlan }: SimulationOptions) {
+  constructor({ seed, faults_ms, trace, adjustPlan, createApplication }: SimulationOptions) {
     const world = new World(seed, trace ?? null, adjustPlan);
     this.#world = world;
     this.#faults_ms = faults_ms;
@@ -54,7 +49,8 @@ export class Simulation {
     const addresses = ids.map((id) => ({ id, host: `machine-${id}`, paxos_port: 1 }));
     world.machines = ids.map((id) => new Machine(world, id, addresses));
     this.#nemesis = new Nemesis(world);
-    this.#workload = new Workload(world, this.#nemesis);
+    this.#application = createApplication?.(world, this.#nemesis) ?? new Workload(world, this.#nemesis);
+    world.application = this.#application;
   }
 
   /** Runs the fault phase and the healing phase. Rejects with a Violation if an invariant is broken. */
@@ -71,23 +67,18 @@ export class Simulation {
   async #run(): Promise<SimulationResult> {
     const world = this.#world;
     for (const machine of world.machines) machine.start();
-    this.#workload.start();
+    this.#application.start();
     this.#nemesis.start();
     new Operator(world).start();
     await this.#advance(this.#faults_ms);
     await this.#converge();
-    const sum = (key: 'proposed' | 'acknowledged' | 'reads'): number => {
-      return world.checkers.reduce((total, checker) => total + checker[key], 0);
-    };
     return {
       seed: world.seed,
       trace_hash: world.traceHash(),
       events: world.timeline.events,
       simulated_ms: world.timeline.now_ms,
-      proposed: sum('proposed'),
-      acknowledged: sum('acknowledged'),
-      reads: sum('reads'),
       reached: world.reached,
+      ...this.#application.counts(),
     };
   }
 
@@ -119,8 +110,8 @@ export class Simulation {
   }
 
   /**
-   * Heals all faults. Every replica must then become ready and apply the same instances, and new proposals must
-   * succeed.
+   * Heals all faults. Every replica must then become ready and apply the same instances, and the application must
+   * finish its work.
    */
   async #converge(): Promise<void> {
     const world = this.#world;
@@ -128,21 +119,23 @@ export class Simulation {
     world.healing = true;
     world.network.heal();
     for (const machine of world.machines) machine.heal();
-    const healed = world.checkers.map(({ acknowledged }) => acknowledged);
+    this.#application.heal();
     const converged = (): boolean => {
+      if (this.#application.unfinished() !== null) return false;
       const replicas = this.#replicas();
       if (!world.machines.every(({ is_scrubbed }) => is_scrubbed)) return false;
       if (replicas.length < world.machines.length || !replicas.every(({ awake, ready }) => awake && ready))
         return false;
-      return world.checkers.every((checker, group) => {
+      return world.checkers.every((_, group) => {
         const applied = new Set(replicas.map((replica) => replica.appliedThrough(group)));
-        const progress = checker.acknowledged > (healed[group] ?? 0);
-        return applied.size === 1 && progress && replicas.some((replica) => replica.isMaster(group));
+        return applied.size === 1 && replicas.some((replica) => replica.isMaster(group));
       });
     };
     await this.#advance(CONVERGE_MS, converged);
+    this.#application.finish?.(converged());
     if (!converged()) {
       const states = world.machines.map(({ id, process: replica }) => `${id}: ${describe(replica, world)}`);
+      states.push(this.#application.unfinished() ?? 'the clients have finished');
       throw new Violation(world.timeline.now_ms, `no convergence within ${CONVERGE_MS} ms (${states.join('; ')})`);
     }
     await this.#compare();

@@ -4,6 +4,7 @@ import { encodeAdd, encodeCursors } from '../../src/ts/store/state/command.js';
 import type { AddResult } from '../../src/ts/store/state/state_machine.js';
 import type { Nemesis } from './nemesis.js';
 import type { Replica } from './replica.js';
+import type { Application, Counts } from './scenario.js';
 import type { World } from './world.js';
 
 const QUEUES_PER_GROUP = 3;
@@ -16,10 +17,12 @@ const KNOW_MASTER = 0.8;
 const CURSORS_MEAN_MS = 300;
 
 /** Adds items, acknowledges them and reads values at random times, and passes the results to the checkers. */
-export class Workload {
+export class Workload implements Application {
   readonly #world: World;
   readonly #nemesis: Nemesis;
   #proposals = 0;
+  /** By Paxos group: the number of proposals that had been acknowledged when the faults ended. */
+  #healed: readonly number[] = [];
 
   constructor(world: World, nemesis: Nemesis) {
     this.#world = world;
@@ -46,6 +49,20 @@ export class Workload {
       () => load.read_mean_ms,
       () => this.#readValue(),
     );
+  }
+
+  heal(): void {
+    this.#healed = this.#world.checkers.map(({ acknowledged }) => acknowledged);
+  }
+
+  unfinished(): string | null {
+    const stuck = this.#world.checkers.some(({ acknowledged }, group) => acknowledged <= (this.#healed[group] ?? 0));
+    return stuck ? 'a group has acknowledged no proposal since healing' : null;
+  }
+
+  counts(): Counts {
+    const sum = (key: keyof Counts): number => this.#world.checkers.reduce((total, checker) => total + checker[key], 0);
+    return { proposed: sum('proposed'), acknowledged: sum('acknowledged'), reads: sum('reads') };
   }
 
   #repeat(mean_ms: () => number, act: () => void): void {

@@ -6,6 +6,7 @@ import { drawPlan, type Plan } from './faults.js';
 import type { Machine } from './machine.js';
 import { SimNetwork } from './network.js';
 import { Random } from './random.js';
+import type { Application, Scenario } from './scenario.js';
 import { CursorCheck } from './state_check.js';
 import { Timeline } from './timeline.js';
 
@@ -29,6 +30,7 @@ export class World {
   /** The first failure of the run. */
   failure: Error | null = null;
   machines: readonly Machine[] = [];
+  application: Application | null = null;
   /** True in the second phase, when no new faults are injected. */
   healing = false;
   readonly #hash: Hash = createHash('sha256');
@@ -39,12 +41,12 @@ export class World {
   constructor(
     seed: number,
     onTrace: ((line: string) => void) | null,
-    adjustPlan: (drawn: Plan) => Plan = (drawn) => drawn,
+    adjustPlan: Scenario['adjustPlan'] = (drawn) => drawn,
   ) {
     this.seed = seed;
     this.#onTrace = onTrace;
     this.random = new Random(seed);
-    this.plan = adjustPlan(drawPlan(this.random));
+    this.plan = adjustPlan(drawPlan(this.random), this.random);
     this.network = new SimNetwork(this.timeline, this.random, this.plan.faults, (line) => this.trace(line));
     const groups = Array.from({ length: this.plan.groups }, (_, group) => group);
     const now = (): number => this.timeline.now_ms;
@@ -104,6 +106,11 @@ export class World {
     this.#unhashed += text;
     if (this.#unhashed.length > UNHASHED_MAX) this.#hashTrace();
     this.#onTrace?.(text);
+  }
+
+  /** Shows a line in the trace, but leaves it out of the hash, because it may differ between two runs of a seed. */
+  remark(line: string): void {
+    this.#onTrace?.(`${this.timeline.now_ms.toFixed(3)} ${line}`);
   }
 
   traceHash(): string {

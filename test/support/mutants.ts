@@ -18,7 +18,7 @@ export interface Change {
 }
 
 /** The simulators, by their folder in test/. */
-export type SimulatorName = 'sim' | 'sim_core';
+export type SimulatorName = 'sim' | 'sim_core' | 'sim_queues';
 
 /** A deliberate bug. */
 export interface Mutant {
@@ -26,6 +26,8 @@ export interface Mutant {
   readonly changes: readonly Change[];
   /** For each simulator, a seed that is known to catch the bug. Other seeds are tried only if this seed misses it. */
   readonly seeds?: Partial<Record<SimulatorName, number>>;
+  /** The failure that the simulator must report. By default, any failure counts. */
+  readonly violation?: RegExp;
   /** The compiled test file that must fail instead, for a bug that random faults trigger too rarely. */
   readonly test_file?: string;
 }
@@ -61,6 +63,7 @@ export function testMutants(simulator: SimulatorName, mutants: readonly Mutant[]
       const known = seed === undefined ? null : failureOf(simulate(folder, simulator, seed, 1));
       const failure = known ?? failureOf(simulate(folder, simulator, 1, seeds_max));
       t.not(failure, null, `not caught within ${seeds_max} seeds or ${TIMEOUT_MS / 60_000} minutes`);
+      if (mutant.violation !== undefined) t.regex(failure ?? '', mutant.violation);
       t.log(known ?? `record this seed with the mutant: ${failure}`);
     });
   }
