@@ -1,0 +1,50 @@
+/** Adapts the plan of the simulator of whole replicas to short runs with named queues. */
+import { NAMED_QUEUES_LEVEL } from '../../src/ts/store/leases/command.js';
+import type { Faults, Plan } from '../sim/faults.js';
+import type { Random } from '../sim/random.js';
+
+const KIB = 1_024;
+
+/** The faults that strike at intervals. */
+const PERIODIC = [
+  'partition_mean_ms',
+  'duel_mean_ms',
+  'clog_mean_ms',
+  'crash_mean_ms',
+  'clean_restart_mean_ms',
+  'pause_mean_ms',
+  'sleep_mean_ms',
+  'clock_set_mean_ms',
+  'slow_disk_mean_ms',
+  'full_disk_mean_ms',
+  'bit_flip_mean_ms',
+  'erased_sector_mean_ms',
+  'members_mean_ms',
+] as const;
+
+/** Keeps every kind of fault, but makes faults more frequent and outages shorter. */
+export function adjustPlan(drawn: Plan, random: Random): Plan {
+  const density = random.pick([1, 2, 3]);
+  const intervals = Object.fromEntries(PERIODIC.map((name) => [name, drawn.faults[name] / density]));
+  const latency_ms = Math.min(5, drawn.faults.latencyBetween(1, 2));
+  const faults: Faults = {
+    ...drawn.faults,
+    ...intervals,
+    latencyBetween: () => latency_ms,
+    long_down_mean_ms: random.pick([300, 300, 2_000]),
+  };
+  return {
+    ...drawn,
+    groups: random.pick([1, 2, 2]),
+    level_max: NAMED_QUEUES_LEVEL,
+    // Clocks that are years apart would end every `dedup_window_ms` at the first failover.
+    wall_spread_ms: random.pick([10, 2_000]),
+    // One command may carry all old records of a partition forward, and must fit into a segment.
+    core: { ...drawn.core, command_bytes_max: 96 * KIB, accepted_ahead_bytes_max: 256 * KIB },
+    segment_bytes: 128 * KIB,
+    limits: { ...drawn.limits, part_bytes_max: random.pick([KIB, 16 * KIB]) },
+    scrub: { ...drawn.scrub, pause_ms_max: 1_000 },
+    faults,
+    load: { ...drawn.load, synthetic_mean_ms: 1_000, checkpoint_mean_ms: random.pick([500, 2_000]) },
+  };
+}

@@ -1,0 +1,104 @@
+/**
+ * This folder holds the simulator of named queues. It runs the production service on the replicas of ../sim, under all
+ * of their faults, and production clients on a faulty RPC network. The clients record what they observe (history.ts).
+ * After healing, a client drains all queues, and checker.ts judges the record. This file assembles the parts.
+ */
+import type { Environment } from '../../src/ts/common/environment.js';
+import type { PaxosNode } from '../../src/ts/paxos/node.js';
+import type { Command } from '../../src/ts/paxos/replicated_log.js';
+import { Violation } from '../sim/checker.js';
+import { WALL_START_MS } from '../sim/faults.js';
+import type { Nemesis } from '../sim/nemesis.js';
+import type { Replica } from '../sim/replica.js';
+import type { Application, Counts, Scenario, Service } from '../sim/scenario.js';
+import type { World } from '../sim/world.js';
+import { administer, createQueues } from './administrator.js';
+import { brokenRules } from './checker.js';
+import { Clients } from './clients.js';
+import { consume } from './consumers.js';
+import { Drain } from './drain.js';
+import { History } from './history.js';
+import { adjustPlan } from './plan.js';
+import { drawQueues } from './queues.js';
+import { ReplicaCheck } from './replica_check.js';
+import { SimRpc } from './rpc.js';
+import { produce } from './senders.js';
+import { drawServerSettings, Server, type ServerSettings } from './server.js';
+
+/** The default length of the phase with faults. */
+export const FAULTS_S = 8;
+/** The module of a campaign's worker processes. */
+export const WORKER = new URL('worker.js', import.meta.url);
+
+/** Runs named queues in a `Simulation`. */
+export const QUEUES_SCENARIO: Scenario = {
+  adjustPlan,
+  createApplication: (world, nemesis) => new QueueApplication(world, nemesis),
+};
+
+const SENDERS = 2;
+const ADMINISTRATORS = 2;
+
+class QueueApplication implements Application {
+  readonly #world: World;
+  readonly #rpc: SimRpc;
+  readonly #history: History;
+  readonly #clients: Clients;
+  readonly #settings: ServerSettings;
+  readonly #replicas: ReplicaCheck;
+  readonly #drain = new Drain();
+
+  constructor(world: World, nemesis: Nemesis) {
+    this.#world = world;
+    this.#rpc = new SimRpc(world, nemesis);
+    this.#history = new History(world, drawQueues(world.random));
+    this.#clients = new Clients(world, this.#rpc, this.#history);
+    this.#settings = drawServerSettings(world.random);
+    this.#replicas = new ReplicaCheck(world);
+  }
+
+  start(): void {
+    const clients = this.#clients;
+    const consumers = this.#world.random.integer(3, 5);
+    clients.run('setup', async (client) => {
+      await createQueues(client);
+      for (let count = 0; count < SENDERS; count += 1) clients.keepRunning('sender', produce);
+      for (let count = 0; count < consumers; count += 1) clients.keepRunning('worker', consume);
+      for (let count = 0; count < ADMINISTRATORS; count += 1) clients.keepRunning('admin', administer);
+    });
+  }
+
+  serve(replica: Replica, node: PaxosNode, environment: Environment): Service {
+    return new Server(this.#world, this.#rpc, this.#settings, { replica, node, environment });
+  }
+
+  applied(replica: Replica, group: number, instance: number, commands: readonly Command[]): void {
+    this.#replicas.applied(replica, group, instance, commands);
+  }
+
+  heal(): void {
+    const { machines, timeline } = this.#world;
+    // A clock that stayed behind would keep the drain waiting for a `deliver_at_ms`.
+    for (const machine of machines) {
+      machine.setWallClock(Math.max(0, WALL_START_MS + timeline.now_ms - machine.wall_ms()));
+    }
+    this.#clients.killAll();
+    this.#clients.run('drain', (client) => this.#drain.run(client));
+  }
+
+  unfinished(): string | null {
+    return this.#drain.unfinished ?? this.#replicas.unfinished();
+  }
+
+  finish(has_converged: boolean): void {
+    const broken = brokenRules(this.#history, this.#drain.unfinished === null ? this.#drain.survivors : null);
+    if (broken.length > 0) throw new Violation(this.#world.timeline.now_ms, broken.join('; '));
+    if (has_converged) this.#replicas.finish();
+  }
+
+  counts(): Counts {
+    const { sent, stored, deliveries } = this.#history;
+    const acknowledged = [...stored.values()].filter(({ acknowledged_ms }) => Number.isFinite(acknowledged_ms)).length;
+    return { proposed: sent.length, acknowledged, reads: deliveries.length };
+  }
+}

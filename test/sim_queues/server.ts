@@ -1,0 +1,104 @@
+/** Runs the production service of named queues in the process of a simulated replica. */
+import type { Environment } from '../../src/ts/common/environment.js';
+import { lineLogger } from '../../src/ts/common/logger.js';
+import type { PaxosNode } from '../../src/ts/paxos/node.js';
+import { ProposeGate } from '../../src/ts/store/add/propose_gate.js';
+import type { QueueView } from '../../src/ts/store/config/queue_view.js';
+import { NamedQueues } from '../../src/ts/store/named_queues/named_queues.js';
+import { QueueService } from '../../src/ts/store/named_queues/service.js';
+import { describeFinding } from '../../src/ts/store/reconciliation/findings.js';
+import type { Random } from '../sim/random.js';
+import type { Replica } from '../sim/replica.js';
+import type { Service } from '../sim/scenario.js';
+import type { World } from '../sim/world.js';
+import type { Listener, SimRpc } from './rpc.js';
+
+/** The configuration that all replicas of a run share. */
+export interface ServerSettings extends Pick<QueueView, 'history_bytes_max' | 'propose_wait_threshold_ms'> {
+  readonly garbage_bytes_min: number;
+  readonly wait_limits: { readonly waits_max: number; readonly wait_max_ms: number };
+}
+
+/** The parts of a replica's process that the service runs on. */
+export interface Host {
+  readonly replica: Replica;
+  readonly node: PaxosNode;
+  readonly environment: Environment;
+}
+
+/** Draws limits that are small enough for a short run to trim history, carry records forward and truncate the log. */
+export function drawServerSettings(random: Random): ServerSettings {
+  return {
+    history_bytes_max: random.pick([0, 2_000, 20_000]),
+    garbage_bytes_min: random.pick([200, 2_000]),
+    propose_wait_threshold_ms: random.pick([0, 200]),
+    wait_limits: { waits_max: random.pick([4, 100, 100]), wait_max_ms: random.pick([2_000, 30_000]) },
+  };
+}
+
+/** The named queues of one process. It wires them up as the store does. */
+export class Server implements Service, Listener {
+  readonly name: string;
+  readonly replica_id: number;
+  readonly methods: Listener['methods'];
+  readonly #replica: Replica;
+  readonly #rpc: SimRpc;
+  readonly #queues: NamedQueues;
+
+  constructor(world: World, rpc: SimRpc, settings: ServerSettings, { replica, node, environment }: Host) {
+    this.name = `replica ${replica.id}`;
+    this.replica_id = replica.id;
+    this.#replica = replica;
+    this.#rpc = rpc;
+    const addressOf: QueueView['addressOf'] = ({ id }) => rpc.topology.stores[0]?.addrs[id - 1] ?? null;
+    const view: QueueView = { store_id: 1, pubs: [], addressOf, ...rpc.topology, ...settings };
+    const onFatal = (cause: unknown): void => {
+      if (replica.alive) world.report(new Error(`the named queues of ${this.name} failed`, { cause }));
+    };
+    this.#queues = new NamedQueues({
+      log: node,
+      machine: replica.store,
+      view: () => view,
+      environment,
+      rpc: rpc.clientOf(this),
+      // The real clock throttles these lines.
+      logger: lineLogger((_level, line) => world.remark(`${replica.id} logs: ${line}`)),
+      findings: { add: (finding) => world.violation(`${this.name} has a finding: ${describeFinding(finding)}`) },
+      gate: new ProposeGate({ groups: node.groups, now_ms: () => environment.monotonic_ms() }),
+      wait_limits: settings.wait_limits,
+      garbage_bytes_min: settings.garbage_bytes_min,
+      hasSpace: (group) =>
+        node.router.hasSpace(group) || (replica.log?.low_on_space !== true && !replica.isMaster(group)),
+      admitReserve: () => true,
+      compact: (group) => {
+        world.sometimes('a shrunken log gets an extra checkpoint');
+        node.compact(group);
+      },
+      transferLeadership: (group) => {
+        world.sometimes('a master cannot read a message');
+        node.leader_transfers.transfer(group, null).catch(onFatal);
+      },
+      onFatal,
+    });
+    const service = new QueueService();
+    service.serve(this.#queues);
+    this.methods = service.methods;
+    rpc.listen(this);
+  }
+
+  get alive(): boolean {
+    return this.#replica.alive;
+  }
+
+  deliver(run: () => void): void {
+    this.#replica.deliver(run);
+  }
+
+  stop(): void {
+    this.#queues.stop();
+  }
+
+  killed(): void {
+    this.#rpc.died(this);
+  }
+}
