@@ -162,6 +162,11 @@ export class SimNetwork {
     this.unblockAll();
   }
 
+  /** Injects faults again after `heal`. */
+  resumeFaults(): void {
+    this.#healthy = false;
+  }
+
   #unclog(from: number, to: number): void {
     const packets = this.#clogs.get(linkOf(from, to))?.packets ?? [];
     this.#clogs.delete(linkOf(from, to));

@@ -19,6 +19,8 @@ export interface Scenario {
 /** The clients of a run, the service that answers them, and their checks. */
 export interface Application {
   start(): void;
+  /** If present, faults begin only once this returns true, so that a short run is not spent on its setup. */
+  isPrepared?(): boolean;
   /** Called when a replica's node has started. `environment` has the clocks and timers of its process. */
   serve?(replica: Replica, node: PaxosNode, environment: Environment): Service;
   /** Called when a replica has applied an instance, also while it replays its log. */

@@ -68,6 +68,7 @@ export class Simulation {
     const world = this.#world;
     for (const machine of world.machines) machine.start();
     this.#application.start();
+    if (this.#application.isPrepared?.() === false) await this.#prepare();
     this.#nemesis.start();
     new Operator(world).start();
     await this.#advance(this.#faults_ms);
@@ -80,6 +81,19 @@ export class Simulation {
       reached: world.reached,
       ...this.#application.counts(),
     };
+  }
+
+  /** Runs without faults until the application is prepared. */
+  async #prepare(): Promise<void> {
+    const world = this.#world;
+    const isPrepared = (): boolean => this.#application.isPrepared?.() === true;
+    world.healing = true;
+    world.network.heal();
+    await this.#advance(CONVERGE_MS, isPrepared);
+    if (!isPrepared()) throw new Violation(world.timeline.now_ms, `the setup took more than ${CONVERGE_MS} ms`);
+    world.trace('faults begin');
+    world.healing = false;
+    world.network.resumeFaults();
   }
 
   /** Advances simulated time, and checks the invariants after each event. */

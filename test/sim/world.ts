@@ -31,7 +31,7 @@ export class World {
   failure: Error | null = null;
   machines: readonly Machine[] = [];
   application: Application | null = null;
-  /** True in the second phase, when no new faults are injected. */
+  /** True before and after the phase with faults. */
   healing = false;
   readonly #hash: Hash = createHash('sha256');
   #unhashed = '';
