@@ -126,6 +126,7 @@ export class Clients {
   readonly #history: History;
   readonly #crash_mean_ms: number;
   readonly #started: Client[] = [];
+  #has_stopped = false;
 
   constructor(world: World, rpc: SimRpc, history: History) {
     this.#world = world;
@@ -146,8 +147,8 @@ export class Clients {
 
   /** Runs a program until the faults end. Its process crashes at random times, and a new one replaces it. */
   keepRunning(role: string, program: Program): void {
-    const { timeline, random, healing } = this.#world;
-    if (healing) return;
+    const { timeline, random } = this.#world;
+    if (this.#has_stopped) return;
     const client = this.run(role, program);
     timeline.after(random.wait(this.#crash_mean_ms), () => {
       if (client.alive) this.#world.sometimes(`a client crashes: ${role}`);
@@ -156,7 +157,9 @@ export class Clients {
     });
   }
 
+  /** Kills all processes, and restarts none of them. */
   killAll(): void {
+    this.#has_stopped = true;
     for (const client of this.#started) client.kill();
   }
 }

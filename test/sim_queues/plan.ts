@@ -4,10 +4,11 @@ import type { Faults, Plan } from '../sim/faults.js';
 import type { Random } from '../sim/random.js';
 
 const KIB = 1_024;
+/** Keeps a failover shorter than many leases of messages, so that those leases must survive it. */
+const LEADER_LEASE_MS = 300;
 
 /** The faults that strike at intervals. */
 const PERIODIC = [
-  'partition_mean_ms',
   'duel_mean_ms',
   'clog_mean_ms',
   'crash_mean_ms',
@@ -22,25 +23,36 @@ const PERIODIC = [
   'members_mean_ms',
 ] as const;
 
-/** Keeps every kind of fault, but makes faults more frequent and outages shorter. */
+/** Keeps every kind of fault, but shortens the outages, so that a short run sees several failovers and load between them. */
 export function adjustPlan(drawn: Plan, random: Random): Plan {
-  const density = random.pick([1, 2, 3]);
+  const density = random.pick([1, 1, 2]);
   const intervals = Object.fromEntries(PERIODIC.map((name) => [name, drawn.faults[name] / density]));
   const latency_ms = Math.min(5, drawn.faults.latencyBetween(1, 2));
   const faults: Faults = {
     ...drawn.faults,
     ...intervals,
+    // A partition lasts until the next one, so a long interval would cut the replicas off for the whole run.
+    partition_mean_ms: drawn.faults.partition_mean_ms / 8,
+    drop: drawn.faults.drop / 2,
     latencyBetween: () => latency_ms,
-    long_down_mean_ms: random.pick([300, 300, 2_000]),
+    long_down_mean_ms: random.pick([100, 300, 1_500]),
   };
   return {
     ...drawn,
+    replicas: random.chance(0.1) ? 5 : 3,
     groups: random.pick([1, 2, 2]),
     level_max: NAMED_QUEUES_LEVEL,
     // Clocks that are years apart would end every `dedup_window_ms` at the first failover.
     wall_spread_ms: random.pick([10, 2_000]),
-    // One command may carry all old records of a partition forward, and must fit into a segment.
-    core: { ...drawn.core, command_bytes_max: 96 * KIB, accepted_ahead_bytes_max: 256 * KIB },
+    core: {
+      ...drawn.core,
+      lease_ms: LEADER_LEASE_MS,
+      lease_margin_ms: LEADER_LEASE_MS / 20,
+      heartbeat_ms: LEADER_LEASE_MS / 3,
+      // One command may carry all old records of a partition forward, and must fit into a segment.
+      command_bytes_max: 96 * KIB,
+      accepted_ahead_bytes_max: 256 * KIB,
+    },
     segment_bytes: 128 * KIB,
     limits: { ...drawn.limits, part_bytes_max: random.pick([KIB, 16 * KIB]) },
     scrub: { ...drawn.scrub, pause_ms_max: 1_000 },

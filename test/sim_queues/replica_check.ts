@@ -4,12 +4,14 @@ import type { Command } from '../../src/ts/paxos/replicated_log.js';
 import { decode } from '../../src/ts/protocol/messages.js';
 import { CATALOG_GROUP } from '../../src/ts/store/catalog/feature.js';
 import { PARTITION_FORMAT } from '../../src/ts/store/leases/command.js';
+import { TableId } from '../../src/ts/store/leases/message_table.js';
 import { Violation } from '../sim/checker.js';
 import type { Replica } from '../sim/replica.js';
 import type { World } from '../sim/world.js';
 
 /** The snapshots are compared at every instance that is a multiple of this number, and at the end. */
 const COMPARE_EVERY = 32;
+const TABLE_NAMES = new Map<number, string>(Object.entries(TableId).map(([name, id]) => [id, name.toLowerCase()]));
 
 /** Compares the states of the replicas, and checks that the catalog and the partitions agree. */
 export class ReplicaCheck {
@@ -29,7 +31,7 @@ export class ReplicaCheck {
       if (bytes[0] !== PARTITION_FORMAT.kind) continue;
       const { carry } = decode('PartitionCommand', PARTITION_FORMAT.decode(Buffer.from(bytes)).body);
       for (const { table } of carry?.records ?? [])
-        this.#world.sometimes(`a record of table ${table} is carried forward`);
+        this.#world.sometimes(`a record is carried forward: ${TABLE_NAMES.get(table)}`);
     }
   }
 

@@ -26,7 +26,7 @@ import { produce } from './senders.js';
 import { drawServerSettings, Server, type ServerSettings } from './server.js';
 
 /** The default length of the phase with faults. */
-export const FAULTS_S = 8;
+export const FAULTS_S = 6;
 /** The module of a campaign's worker processes. */
 export const WORKER = new URL('worker.js', import.meta.url);
 
@@ -38,6 +38,8 @@ export const QUEUES_SCENARIO: Scenario = {
 
 const SENDERS = 2;
 const ADMINISTRATORS = 2;
+/** Probability that the faults also strike the bootstrap and the creation of the queues, which often leaves no load. */
+const EARLY_FAULTS_CHANCE = 0.1;
 
 class QueueApplication implements Application {
   readonly #world: World;
@@ -47,6 +49,7 @@ class QueueApplication implements Application {
   readonly #settings: ServerSettings;
   readonly #replicas: ReplicaCheck;
   readonly #drain = new Drain();
+  #is_prepared: boolean;
 
   constructor(world: World, nemesis: Nemesis) {
     this.#world = world;
@@ -55,6 +58,7 @@ class QueueApplication implements Application {
     this.#clients = new Clients(world, this.#rpc, this.#history);
     this.#settings = drawServerSettings(world.random);
     this.#replicas = new ReplicaCheck(world);
+    this.#is_prepared = world.random.chance(EARLY_FAULTS_CHANCE);
   }
 
   start(): void {
@@ -62,10 +66,15 @@ class QueueApplication implements Application {
     const consumers = this.#world.random.integer(3, 5);
     clients.run('setup', async (client) => {
       await createQueues(client);
+      this.#is_prepared = true;
       for (let count = 0; count < SENDERS; count += 1) clients.keepRunning('sender', produce);
       for (let count = 0; count < consumers; count += 1) clients.keepRunning('worker', consume);
       for (let count = 0; count < ADMINISTRATORS; count += 1) clients.keepRunning('admin', administer);
     });
+  }
+
+  isPrepared(): boolean {
+    return this.#is_prepared;
   }
 
   serve(replica: Replica, node: PaxosNode, environment: Environment): Service {

@@ -4,25 +4,31 @@ import type { Client } from './clients.js';
 import type { Sent } from './history.js';
 import { anyQueue, type QueueSpec } from './queues.js';
 
-const SEND_MEAN_MS = 150;
+const SEND_MEAN_MS = 220;
 /** Probability that a send repeats a recent message of any sender, with the same `dedup_id`. */
 const RESEND_CHANCE = 0.2;
 const RECENT_MESSAGES = 8;
 /** How often a sender with its own sequence numbers tries one send. */
 const TRIES_MAX = 3;
+const OVERLAPPING_SENDS = 2;
 
 /** Sends messages. It either overlaps its sends, or numbers them itself and repeats them. */
 export async function produce(client: Client): Promise<void> {
+  if (client.world.random.chance(0.5)) return sendRepeatedly(client, BigInt(client.environment.random() + 1));
+  await Promise.all(Array.from({ length: OVERLAPPING_SENDS }, () => sendRepeatedly(client, null)));
+}
+
+/** `id` is the producer id, or null if the client numbers the messages. */
+async function sendRepeatedly(client: Client, id: bigint | null): Promise<void> {
   const { world, history } = client;
   const { random } = world;
-  const id = random.chance(0.5) ? BigInt(client.environment.random() + 1) : null;
   let first_sequence = 1;
   while (client.alive) {
     await client.sleep(random.wait(SEND_MEAN_MS));
     const queue = anyQueue(history.queues, random);
     const messages = drawMessages(client, queue);
     if (id === null) {
-      send(client, queue, messages, undefined).catch((error: unknown) => world.report(error));
+      await send(client, queue, messages, undefined);
       continue;
     }
     const producer = { id, first_sequence, settled_below: first_sequence };
