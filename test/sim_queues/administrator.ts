@@ -166,5 +166,6 @@ async function intervene(
   if (result === null) return;
   if (client.doubts === doubts) intervention.ended_ms = history.now_ms;
   client.trace(`has finished the ${kind}: ${result}`);
-  if (result !== 0) world.sometimes(`an administrator succeeds: ${kind}${kind === 'delete' && group ? ' group' : ''}`);
+  const label = kind === 'delete' ? `delete ${group === null ? 'queue' : 'group'}` : kind;
+  if (result !== 0) world.sometimes(`an administrator succeeds: ${label}`);
 }

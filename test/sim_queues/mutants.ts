@@ -1,0 +1,106 @@
+/** Deliberate bugs in named queues. The simulator must catch each one, and must name the rule that it breaks. */
+import type { Mutant } from '../support/mutants.js';
+
+export const MUTANTS: readonly Mutant[] = [
+  {
+    name: 'an expired lease counts as acknowledged',
+    violation: /lost message:/,
+    seeds: { sim_queues: 1 },
+    changes: [
+      {
+        file: 'store/leases/settle.js',
+        from: 'unsettled.setState(leased, DeliveryState.WAITING);',
+        to: "group.settle(leased, 'acknowledged');",
+      },
+    ],
+  },
+  {
+    name: 'an extension does not move the deadline',
+    violation: /two leases of a message:/,
+    seeds: { sim_queues: 1 },
+    changes: [{ file: 'store/leases/settle.js', from: 'now.clock_ms + lease_ms', to: 'delivery.due_ms' }],
+  },
+  {
+    name: 'the clock of a new master is ahead, which ends the running leases',
+    violation: /two leases of a message:/,
+    seeds: { sim_queues: 1 },
+    changes: [
+      {
+        file: 'store/named_queues/context.js',
+        from: 'applied(this.state(group).clock_ms, stamped_by)',
+        to: 'applied(this.state(group).clock_ms + 1000, stamped_by)',
+      },
+    ],
+  },
+  {
+    name: 'a message may follow one of its key that another receive holds',
+    violation: /two leases of a key:/,
+    seeds: { sim_queues: 1 },
+    changes: [{ file: 'store/leases/grant.js', from: '?? command.per_key)', to: '?? 0)' }],
+  },
+  {
+    name: 'a message that waits for a retry does not block its key',
+    violation: /key out of order:/,
+    seeds: { sim_queues: 1 },
+    changes: [
+      {
+        file: 'store/leases/grant.js',
+        from: 'state === DeliveryState.WAITING &&',
+        to: `state === DeliveryState.WAITING && previous?.state === DeliveryState.BACKOFF ||
+          state === DeliveryState.WAITING &&`,
+      },
+    ],
+  },
+  {
+    name: 'a late ack is answered but not applied',
+    violation: /acknowledged message returned:/,
+    seeds: { sim_queues: 1 },
+    changes: [
+      {
+        file: 'store/leases/settle.js',
+        from: 'return acknowledge(group, delivery);',
+        to: 'return delivery.state !== DeliveryState.IN_FLIGHT || acknowledge(group, delivery);',
+      },
+    ],
+  },
+  {
+    name: 'a dedup_id is compared only with those of the same send',
+    violation: /dedup_id stored twice:/,
+    seeds: { sim_queues: 1 },
+    changes: [
+      { file: 'store/leases/append.js', from: 'dedup.find(digest, wall_ms - settings.dedup_window_ms) ?? ', to: '' },
+    ],
+  },
+  {
+    name: "a partition ignores the producer's sequence numbers",
+    violation: /retried send stored twice:/,
+    seeds: { sim_queues: 1 },
+    changes: [{ file: 'store/leases/append.js', from: 'cursorOf?.(sequence)', to: 'undefined' }],
+  },
+  {
+    name: 'a dead-letter queue forgets what its sources have forwarded',
+    violation: /dead letter stored twice:/,
+    seeds: { sim_queues: 1 },
+    changes: [{ file: 'store/leases/append.js', from: 'partition.sources.get(send.source)', to: 'undefined' }],
+  },
+  {
+    name: 'a receipt of an earlier delivery settles a later one',
+    violation: /stale receipt accepted:/,
+    seeds: { sim_queues: 1 },
+    changes: [{ file: 'store/leases/settle.js', from: 'delivery?.lease !== lease', to: '!delivery?.lease' }],
+  },
+  {
+    name: 'a message survives the expiry of its last lease',
+    violation: /too many attempts:/,
+    seeds: { sim_queues: 1 },
+    changes: [{ file: 'store/leases/settle.js', from: 'isExhausted(group, leased)', to: 'false' }],
+  },
+  {
+    name: 'a restored checkpoint forgets when messages were first received',
+    violation: /has a different snapshot/,
+    seeds: { sim_queues: 1 },
+    changes: [
+      { file: 'store/leases/unsettled.js', from: 'delivery.first_received_ms = reader.u64();', to: 'reader.u64();' },
+    ],
+  },
+];
