@@ -1,7 +1,8 @@
 /**
  * The snapshot section "catalog":
  *
- *   version u64 | cluster id u64 | last queue uid u32 | stores u32 | stores x (store id i32, last partition number i32) |
+ *   version u64 | cluster id u64 | last queue uid u32 | stores u32 |
+ *   stores x (store id i32, last partition number i32) |
  *   queues u32 | queues x (bytes u32, a QueueEntry of proto/queues.proto)
  */
 import { type CatalogCommand, decode, encode, type QueueEntry } from '../../protocol/messages.js';

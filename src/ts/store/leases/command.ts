@@ -34,7 +34,7 @@ export interface CommandContext extends Times {
   locate(field: Uint8Array): RecordLocation;
 }
 
-/** A command whose header is decoded. The body stays encoded, because a restore rereads many commands and needs none. */
+/** A command whose header is decoded. The body stays encoded, because a restore needs only the headers. */
 export interface StampedCommand extends Stamp {
   readonly kind: typeof PARTITION_KIND;
   readonly body: Uint8Array;

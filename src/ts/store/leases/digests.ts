@@ -1,4 +1,4 @@
-/** The fixed-size stand-ins for keys, `dedup_id`s and request ids in the replicated state. The master computes them. */
+/** The hashes that represent keys, `dedup_id`s and request ids in the replicated state. The master computes them. */
 import { hash } from 'node:crypto';
 
 /** Size of the digest of a `dedup_id` or a request id. */
@@ -15,8 +15,8 @@ export function digestText(digest: Uint8Array): string {
 }
 
 /**
- * A 53-bit hash of an ordering key, seeded with the queue's nonce. It is 0 only for the empty key. Two keys that collide
- * are delivered as if they were one key, which is slower but keeps the order of each.
+ * A 53-bit hash of an ordering key, seeded with the queue's nonce. It is 0 only for the empty key. Two keys that
+ * collide are delivered as if they were one key, which is slower but keeps the order of each.
  */
 export function keyHash(key: string, nonce: number): number {
   if (key === '') return 0;

@@ -26,7 +26,7 @@ import { endDueTimers, settleLeases } from './settle.js';
 import { GroupPartitions } from './state.js';
 import { type Expired, tick } from './tick.js';
 
-/** The result that the proposer receives, by the field of its `PartitionCommand`. A refused command gives a QueueError. */
+/** What the proposer receives for each operation of a `PartitionCommand`. A refused command gives a QueueError. */
 export interface PartitionResults {
   readonly install: null;
   readonly close: null;

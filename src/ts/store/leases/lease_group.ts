@@ -18,8 +18,8 @@ export interface MessageSource {
 
 /**
  * The progress of one consumer group through one partition. A message is first in the backlog, then unsettled, and
- * finally either gone or a dead letter. The backlog consists of the partition's messages from `next_position` on, and of
- * the group's redriven messages. grant.ts and settle.ts change the states of the unsettled messages.
+ * finally either gone or a dead letter. The backlog consists of the partition's messages from `next_position` on, and
+ * of the group's redriven messages. grant.ts and settle.ts change the states of the unsettled messages.
  */
 export class LeaseGroup {
   entry: GroupEntry;

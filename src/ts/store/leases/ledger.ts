@@ -1,7 +1,7 @@
 import type { SectionReader, SectionWriter } from '../queue/sections.js';
 import { type MessageRef, MessageSum } from './message_ref.js';
 
-/** The ways in which a message leaves a group, in their snapshot order. A superseded delivery is repeated by a replay. */
+/** How a message leaves a group, in snapshot order. `superseded` means that another copy of it is delivered instead. */
 const OUTCOMES = ['acknowledged', 'dead_lettered', 'expired', 'discarded', 'superseded'] as const;
 
 /** The way in which a message left a group. */

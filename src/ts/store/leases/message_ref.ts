@@ -26,7 +26,7 @@ export interface MessageRef extends RecordLocation {
 /** Size of an encoded {@link MessageRef}. */
 export const REF_BYTES = 56;
 
-/** The byte offset of each field of an encoded {@link MessageRef}. The first five are f64, and the rest have 32 bits. */
+/** The byte offset of each field of an encoded {@link MessageRef}. The first five are f64, and the rest 32-bit. */
 export const RefField = {
   position: 0,
   id: 8,

@@ -61,7 +61,7 @@ export class Partition implements MessageSource {
     return bytes + (this.dedup.count + this.sources.size) * dedup_id;
   }
 
-  /** The size that counts against `max_bytes`: the delayed messages, and those that the slowest group has not settled. */
+  /** The size that counts against `max_bytes`: delayed messages, and those that the slowest group has not settled. */
   get unconsumed_bytes(): number {
     let bytes = this.groups.size === 0 ? this.messages.sumFrom(this.history_end).bytes : 0;
     for (const { ledger } of this.groups.values()) bytes = Math.max(bytes, ledger.open_bytes);

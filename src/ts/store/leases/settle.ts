@@ -1,7 +1,7 @@
 /**
  * The ends of leases: ack, nack, release, extension and expiry. The in-flight messages of a key are always the first of
- * its list and come from one receive. When one of them fails, the later ones are withdrawn, which keeps the key in order.
- * The later messages of a key are called the followers of an earlier one.
+ * its list and come from one receive. When one of them fails, the later ones are withdrawn, which keeps the key in
+ * order. The later messages of a key are called the followers of an earlier one.
  */
 import type { QueueSettings, Settlement } from '../../protocol/messages.js';
 import { SettleAction } from '../../protocol/queues/methods.js';
