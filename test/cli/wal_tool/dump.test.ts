@@ -5,6 +5,8 @@ import test from 'ava';
 import { ballotFrom } from '../../../src/ts/paxos/core/ballot.js';
 import { batchValue, noopValue } from '../../../src/ts/paxos/core/value.js';
 import { recordOf } from '../../../src/ts/paxos/storage/records.js';
+import { encodeCatalogCommand } from '../../../src/ts/store/catalog/feature.js';
+import { encodePartitionCommand } from '../../../src/ts/store/leases/command.js';
 import { encodeAdd, encodeCursors } from '../../../src/ts/store/state/command.js';
 import { addBody, testItem } from '../../store/requests.js';
 import { entry, state } from '../../wal/fixture.js';
@@ -78,6 +80,24 @@ test('--decode decodes the records of a store, and marks everything else as unkn
   t.regex(decoded[6].unknown, /entry 5 is too short: 5 bytes/);
   t.is(decoded[7].unknown, 'not in the format of a Paxos entry');
   t.is(decoded[8].unknown, 'state slot 9');
+});
+
+test('--decode decodes the commands of named queues, and prints only the size of a message', async (t) => {
+  const ballot = ballotFrom(5 * 65536 + 2);
+  const stamp = { clock_ms: 12, wall_ms: 1_700_000_000_123, stamped_by: 7 };
+  const send = { messages: [{ record: Buffer.from('secret'), sequence: 3 }], producer_id: 2n ** 64n - 1n };
+  const value = batchValue(ballot, [
+    encodeCatalogCommand({ based_on: 4, queue: { name: 'emails', groups: [{ group_id: 1, name: 'default' }] } }),
+    encodePartitionCommand(stamp, { queue_uid: 5, queue_id: 2 ** 30, send }),
+    [...encodePartitionCommand(stamp, {}), Uint8Array.of(0xff)],
+  ]);
+  const record = recordOf(0, { type: 'entry', instance: 1, ballot, chosen_through: 0, value });
+  const [{ decoded }] = await dumpRecords(await closedLog(t, [[record]]), '--decode');
+  const [catalog, partition, broken] = decoded.value.commands;
+  t.like(catalog, { type: 'catalog', based_on: 4, queue: { name: 'emails', groups: [{ name: 'default' }] } });
+  t.like(partition, { type: 'partition', clock_ms: 12, wall_ms: 1_700_000_000_123, queue_uid: 5, queue_id: 2 ** 30 });
+  t.like(partition.send, { producer_id: '18446744073709551615', messages: [{ record: { bytes: 6 }, sequence: 3 }] });
+  t.regex(broken.unknown, /cannot decode 1 bytes as PartitionCommand/);
 });
 
 test('a closed pipe ends the dump without an error, and a slow reader loses nothing', async (t) => {

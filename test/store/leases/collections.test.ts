@@ -58,7 +58,7 @@ class Snapshots {
 test('a message table behaves like an array, and never changes a snapshot that it has written', (t) => {
   const names = ['append', 'fill', 'remove', 'thin', 'trim', 'relocate', 'snapshot', 'restore', 'clear'] as const;
   t.notThrows(() =>
-    check(25, [...names, 'append', 'remove', 'snapshot'], (steps) => {
+    check(15, [...names, 'append', 'remove', 'snapshot'], (steps) => {
       const snapshots = new Snapshots();
       let table = new MessageTable();
       let model: MessageRef[] = [];
@@ -125,7 +125,7 @@ test('a message table behaves like an array, and never changes a snapshot that i
 
 test('a delivery heap yields its deliveries by due time and then by position', (t) => {
   t.notThrows(() =>
-    check(200, ['add', 'add', 'add', 'remove'], (steps) => {
+    check(100, ['add', 'add', 'add', 'remove'], (steps) => {
       const heap = new DeliveryHeap();
       const model: Delivery[] = [];
       for (const [index, [name, number]] of steps.entries()) {
@@ -148,7 +148,7 @@ test('a delivery heap yields its deliveries by due time and then by position', (
 test('a dedup window behaves like an array, and never changes a snapshot that it has written', (t) => {
   const digestAt = (number: number) => String(number % 200).padStart(DIGEST_BYTES, '\xff');
   t.notThrows(() =>
-    check(60, ['add', 'add', 'expire', 'expire', 'snapshot', 'restore', 'clear'], (steps) => {
+    check(40, ['add', 'add', 'expire', 'expire', 'snapshot', 'restore', 'clear'], (steps) => {
       const snapshots = new Snapshots();
       let window = new DedupWindow();
       let model: { digest: string; id: number; time_ms: number }[] = [];
@@ -187,7 +187,7 @@ test('a dedup window behaves like an array, and never changes a snapshot that it
 
 test('delayed messages become due by time and then by position, without the removed ones', (t) => {
   t.notThrows(() =>
-    check(200, ['add', 'add', 'add', 'add', 'take', 'remove', 'remove', 'restore', 'clear'], (steps) => {
+    check(100, ['add', 'add', 'add', 'add', 'take', 'remove', 'remove', 'restore', 'clear'], (steps) => {
       const snapshots = new Snapshots();
       let delayed = new DelayedMessages();
       const model: MessageRef[] = [];

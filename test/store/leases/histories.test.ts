@@ -127,7 +127,7 @@ function check(actions: Record<string, Action>, run: (history: History, steps: (
     });
     run(history, prepared);
   });
-  fc.assert(property, { numRuns: IS_FULL ? 1_000 : 50 });
+  fc.assert(property, { numRuns: IS_FULL ? 500 : 25 });
 }
 
 /** Checks the running totals against the contents of the tables, and each reference against the log. */

@@ -27,7 +27,7 @@ test('expires the unsettled messages and the backlog of each group after retenti
   t.like(queue.counts(), { expired: 4, dead: 1 });
 });
 
-test('counts retention_ms from the end of a delay, and anew after a redrive', (t) => {
+test('counts retention_ms from the end of a delay, and again after a redrive', (t) => {
   const queue = new TestQueue({ retention_ms: 1_000 });
   queue.send(['redriven', { body: 'delayed', delay_ms: 5_000 }]);
   queue.nack(queue.receive(), { dead: true });
