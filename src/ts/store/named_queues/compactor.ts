@@ -70,9 +70,9 @@ export class Compactor {
   }
 
   /**
-   * Whether an extra checkpoint would free at least half of the log. Ordinary checkpoints wait for new traffic, which may
-   * never come after a queue was deleted or drained. Under steady traffic they suffice, and they keep some of the log
-   * for lagging replicas. So an extra one is written only if the needed part has shrunk or the Paxos group is idle.
+   * Whether an extra checkpoint would free at least half of the log. Ordinary checkpoints wait for new traffic, which
+   * may never come after a queue was deleted or drained. Under steady traffic they suffice, and they keep some log for
+   * lagging replicas. So an extra one is written only if the needed part has shrunk or the Paxos group is idle.
    */
   #needsCheckpoint(timeline: Timeline, needed_bytes: number): boolean {
     const total_bytes = timeline.bytes;

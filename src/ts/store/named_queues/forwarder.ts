@@ -58,7 +58,7 @@ export class Forwarder {
     }
   }
 
-  /** Looks up the target. A missing one is an error of its own, so that it is not taken for a deletion of the source. */
+  /** Looks up the target. A missing one gives `unavailable`, because `queue_not_found` would not be logged. */
   async #resolve(name: string): Promise<QueueEntry> {
     const { queue } = await this.#connection.callCatalog('GetQueue', { name }, CALL_OPTIONS).catch((error: unknown) => {
       if (hasReason(error, 'queue_not_found')) return { queue: undefined };

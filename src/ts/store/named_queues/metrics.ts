@@ -36,7 +36,7 @@ const GROUP_METRICS: readonly (readonly [Kind, string, keyof GroupStats, string]
 export function observeNamedQueues(metrics: ReplicaMetrics, { context, watches }: NamedQueues): void {
   const paxos_groups = Array.from({ length: context.options.log.groups }, (_, group) => group);
   let snapshot: (readonly [Partition, PartitionStats])[] | null = null;
-  // A scrape reads all metrics in one synchronous step, so they share one pass over the partitions.
+  // A scrape reads all metrics in one synchronous step, so the counts are computed once for all of them.
   const allStats = (): (readonly [Partition, PartitionStats])[] => {
     if (snapshot !== null) return snapshot;
     queueMicrotask(() => {

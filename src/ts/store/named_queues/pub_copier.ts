@@ -8,8 +8,8 @@ import { type CommandTarget, type QueueContext, targetOf } from './context.js';
 import { prepare, proposeSend } from './send.js';
 
 /**
- * Feeds the lease groups of pubs. The master copies each new item of a pub's queue into that queue's partition, where it
- * becomes a message like any other. Retention keeps an item until it has been copied.
+ * Feeds the lease groups of pubs. The master copies each new item of a pub's queue into that queue's partition, where
+ * it becomes a message like any other. Retention keeps an item until it has been copied.
  */
 export class PubCopier {
   readonly #context: QueueContext;

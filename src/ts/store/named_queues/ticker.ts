@@ -1,5 +1,6 @@
 import { hasReason } from '../../protocol/queues/errors.js';
 import type { Times } from '../leases/command.js';
+import { SEND_STATE_BYTES_MAX } from '../leases/limits.js';
 import type { Partition } from '../leases/partition.js';
 import { type Expired, hasExpiredData, historyBytes, timeToNextTimer } from '../leases/tick.js';
 import { BackgroundTasks } from './background.js';
@@ -13,6 +14,8 @@ const CLOCK_REPLICATION_MS = 5_000;
 const TIMER_MS_MAX = 2_000;
 /** A sweep repeats its tick while a partition's history exceeds its share by more than this. */
 const HISTORY_MARGIN_BYTES = 8 * 1024 * 1024;
+/** While the state of a Paxos group is larger, each sweep halves its history, so that history never blocks sends. */
+const CROWDED_STATE_BYTES = 0.75 * SEND_STATE_BYTES_MAX;
 
 /** The work that one periodic check of a Paxos group has found. */
 interface Sweep {
@@ -104,11 +107,15 @@ export class Ticker {
     }
   }
 
-  #planSweep(group: number, history_share: number): Sweep {
+  #planSweep(group: number, store_share: number): Sweep {
     const now = this.#context.now(group);
     const state = this.#context.state(group);
     const partitions = [...state.values()];
-    const stale = partitions.filter((each) => historyBytes(each) > history_share || hasExpiredData(each, now));
+    const sizes = partitions.map(historyBytes);
+    const half_bytes = sizes.reduce((sum, size) => sum + size, 0) / 2;
+    const is_crowded = state.state_bytes > CROWDED_STATE_BYTES;
+    const history_share = is_crowded ? Math.min(store_share, fairShare(sizes, half_bytes)) : store_share;
+    const stale = partitions.filter((each, index) => (sizes[index] ?? 0) > history_share || hasExpiredData(each, now));
     // A tick of any one partition replicates the clock of the whole Paxos group.
     if (now.clock_ms - state.clock_ms >= CLOCK_REPLICATION_MS) stale.push(...partitions.filter(usesClock).slice(0, 1));
     return { now, history_share, stale: new Set(stale) };

@@ -82,7 +82,7 @@ test('nothing is carried forward while an older item of a pub holds the log', as
   t.is(store.log.count('carry'), 0);
 });
 
-test('on a full disk, the reserve is spent on the oldest records of all queues, so that it frees some log', async (t) => {
+test('the reserve of a full disk goes to the oldest records of all queues, so that it frees some log', async (t) => {
   const { clock, store, client, run } = startVirtual(t);
   for (const name of ['first', 'second', 'deleted']) await run(client.catalog.createQueue(name));
   for (let round = 0; round < 5; round += 1) {

@@ -1,4 +1,5 @@
 import test from 'ava';
+import { SEND_STATE_BYTES_MAX } from '../../../../src/ts/store/leases/limits.js';
 import { historyBytes } from '../../../../src/ts/store/leases/tick.js';
 import { targetOf } from '../../../../src/ts/store/named_queues/context.js';
 import { fairShare } from '../../../../src/ts/store/named_queues/ticker.js';
@@ -171,4 +172,15 @@ test('fairShare caps only the sizes that exceed an equal share of what the small
   t.is(fairShare([10, 20, 70], 100), Number.POSITIVE_INFINITY);
   t.is(fairShare([500, 9, 60], 100), 45);
   t.is(fairShare([0, 5], 0), 0);
+});
+
+test('history gives way before the state of a Paxos group is so large that sends are refused', async (t) => {
+  const { cluster, clock, store, client, run } = startVirtual(t);
+  cluster.history_bytes_max = 2 ** 40;
+  await run(client.catalog.createQueue('jobs'));
+  await run(passThrough(client, 'jobs', 0.5));
+  // This stands for millions of messages.
+  store.state.state_bytes += 0.9 * SEND_STATE_BYTES_MAX;
+  await clock.advance(1_000);
+  t.is(store.partition('jobs').messages.count, 4);
 });
