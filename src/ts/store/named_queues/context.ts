@@ -113,7 +113,8 @@ export class QueueContext {
   now(group: number): Times {
     const state = this.state(group);
     const clock_ms = Math.max(this.#clocks.get(group)?.now_ms() ?? 0, state.clock_ms);
-    const wall_ms_min = state.wall_ms + (clock_ms - state.clock_ms) / 2;
+    // Halving the difference instead would round down to 0 if a command came every millisecond.
+    const wall_ms_min = state.wall_ms + Math.floor(clock_ms / 2) - Math.floor(state.clock_ms / 2);
     return { clock_ms, wall_ms: Math.floor(Math.max(this.options.environment.wall_ms(), wall_ms_min)) };
   }
 

@@ -97,6 +97,16 @@ test('after the wall clock jumps back, a delay takes at most twice as long', asy
   t.deepEqual(bodiesOf(await run(client.receive('jobs', { max: 2 }))), ['before', 'after']);
 });
 
+test('a wall clock that has jumped back does not freeze delays under a command every millisecond', async (t) => {
+  const { clock, store, client, run } = startVirtual(t);
+  await run(client.catalog.createQueue('jobs'));
+  await run(sendAll(client, 'jobs', message('a', { delay_ms: 100 })));
+  clock.wall_offset_ms -= HOUR_MS;
+  const partition = store.partition('jobs');
+  for (let count = 0; count < 250; count += 1) await run(store.queues.context.apply(targetOf(partition), 'tick', {}));
+  t.is(partition.delayed.table.count, 0);
+});
+
 test('a wall clock that jumps ahead ends delays, but not leases', async (t) => {
   const { clock, client, run } = startVirtual(t);
   await run(client.catalog.createQueue('jobs'));
