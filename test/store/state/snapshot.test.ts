@@ -8,6 +8,7 @@ import test from 'ava';
 import fc from 'fast-check';
 import type { Command } from '../../../src/ts/paxos/replicated_log.js';
 import { encode } from '../../../src/ts/protocol/messages.js';
+import { Catalog } from '../../../src/ts/store/catalog/state.js';
 import { encodeBury, encodeDrop } from '../../../src/ts/store/dead_letters/command.js';
 import { GroupDeadLetters } from '../../../src/ts/store/dead_letters/state.js';
 import { GroupSequences } from '../../../src/ts/store/dedup/state.js';
@@ -15,6 +16,7 @@ import { encodeDelay } from '../../../src/ts/store/delayed/command.js';
 import { GroupDelayed } from '../../../src/ts/store/delayed/state.js';
 import { encodeFence } from '../../../src/ts/store/fences/command.js';
 import { GroupFences } from '../../../src/ts/store/fences/state.js';
+import { GroupPartitions } from '../../../src/ts/store/leases/state.js';
 import { CURSOR_NONE } from '../../../src/ts/store/queue/cursors.js';
 import type { QueueIndex } from '../../../src/ts/store/queue/queue_index.js';
 import { decodeSections, encodeSections } from '../../../src/ts/store/queue/sections.js';
@@ -390,6 +392,8 @@ test('an empty Paxos group needs no log and has an empty checkpoint', (t) => {
       dead_letters: new GroupDeadLetters(),
       delayed: new GroupDelayed(),
       fences: new GroupFences(),
+      partitions: new GroupPartitions(),
+      catalog: new Catalog(),
     },
   });
 });
