@@ -34,6 +34,28 @@ export const QUEUE_METHODS = {
 /** The name of an RPC method of named queues. */
 export type QueueMethod = keyof typeof QUEUE_METHODS;
 
+/** The methods that change no replicated state, so that the outcome of a failed call is never in doubt. */
+export const READ_METHODS: ReadonlySet<QueueMethod> = new Set([
+  'GetQueue',
+  'ListQueues',
+  'Watch',
+  'FindMessage',
+  'ListMessages',
+  'GetStats',
+  'TakeRate',
+]);
+
+/**
+ * The methods that act on whatever messages a group has at the time. A client must not repeat one after a request that
+ * may have been executed: the earlier request could arrive last, and affect messages sent after the call had succeeded.
+ */
+export const UNREPEATABLE_METHODS: ReadonlySet<QueueMethod> = new Set([
+  'ReplayGroup',
+  'PurgeGroup',
+  'RedriveMessages',
+  'DropMessages',
+]);
+
 /** The decoded request of a method. */
 export type RequestOf<Method extends QueueMethod> = Messages[(typeof QUEUE_METHODS)[Method][0]];
 

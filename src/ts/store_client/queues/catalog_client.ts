@@ -38,6 +38,8 @@ export interface GroupOfQueue {
 const PUB_CACHE_MS = 5_000;
 const CACHED_QUEUES_MAX = 10_000;
 const PAGE_SIZE = 100;
+/** The failures that a stale entry can cause. `wrong_store` arises if the whole cluster has been replaced. */
+const STALE_REASONS = ['queue_not_found', 'group_not_found', 'message_not_found', 'wrong_store'] as const;
 
 /** Reads and changes the catalog of queues and groups, and caches the entries that other operations need. */
 export class CatalogClient {
@@ -65,12 +67,13 @@ export class CatalogClient {
       return this.#remember(name, await this.#connection.callCatalog('GetQueue', { name }, options)).queue;
     } catch (error) {
       if (hasReason(error, 'queue_not_found')) this.#cache.delete(name);
-      throw error instanceof QueueError ? new QueueError(error.reason, error.message) : error;
+      throw error;
     }
   }
 
   /** Changes the given settings of a queue. */
   async updateQueue(name: string, settings: Partial<QueueSettings>, options?: CallOptions): Promise<QueueEntry> {
+    checkName('queue', name);
     checkSettings(settings);
     const request = { name, settings: toPatch(settings) };
     return this.#remember(name, await this.#connection.callCatalog('UpdateQueue', request, options)).queue;
@@ -101,6 +104,7 @@ export class CatalogClient {
     options?: CallOptions,
   ): Promise<ChangedQueue> {
     const { start = 'earliest', ...overrides } = settings;
+    checkName('queue', queue);
     checkArgument(start === 'earliest' || start === 'latest', 'start must be "earliest" or "latest"');
     checkOverrides(overrides);
     const group = { name, starts_at_latest: start === 'latest', overrides: toPatch(overrides) };
@@ -109,6 +113,7 @@ export class CatalogClient {
 
   /** Stops or resumes the deliveries to a group. Its workers can still settle the messages that they hold. */
   async setPaused(queue: string, name: string, paused: boolean, options?: CallOptions): Promise<QueueEntry> {
+    checkName('queue', queue);
     const request = { queue, group: { name, paused } };
     return this.#remember(queue, await this.#connection.callCatalog('PauseGroup', request, options)).queue;
   }
@@ -125,7 +130,7 @@ export class CatalogClient {
 
   /**
    * Runs an operation with the entry of a queue. If the cached entry turns out to be stale, the operation runs once more
-   * with the current one. It must fail with one of the three reasons below in that case.
+   * with the current one. It must fail with one of `STALE_REASONS` in that case.
    */
   async withQueue<Result>(
     name: string,
@@ -137,9 +142,9 @@ export class CatalogClient {
       try {
         return await run(cached.queue);
       } catch (error) {
-        if (!hasReason(error, 'queue_not_found', 'group_not_found', 'message_not_found')) throw error;
+        if (!hasReason(error, ...STALE_REASONS)) throw error;
         const queue = await this.getQueue(name, options);
-        if (queue.queue_uid === cached.queue.queue_uid && queue.version === cached.queue.version) throw error;
+        if (isSameVersion(queue, cached.queue)) throw error;
         return run(queue);
       }
     }
@@ -156,6 +161,11 @@ export class CatalogClient {
     return this.withQueue(name, options, async (queue) => run({ queue, group_id: leaseGroup(queue, group).group_id }));
   }
 
+  /** Makes the next operation on a queue read its entry again. */
+  forget(name: string): void {
+    this.#cache.delete(name);
+  }
+
   #remember(name: string, { queue, created }: QueueResponse): ChangedQueue {
     if (queue === undefined) throw new QueueError('unavailable', 'the reply of the catalog has no queue', true);
     const now_ms = this.#connection.environment.monotonic_ms();
@@ -165,6 +175,10 @@ export class CatalogClient {
     if (oldest !== undefined) this.#cache.delete(oldest);
     return { queue, created };
   }
+}
+
+function isSameVersion(one: QueueEntry, other: QueueEntry): boolean {
+  return one.cluster_id === other.cluster_id && one.queue_uid === other.queue_uid && one.version === other.version;
 }
 
 function leaseGroup(queue: QueueEntry, name: string): GroupEntry {

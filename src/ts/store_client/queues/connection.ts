@@ -2,8 +2,15 @@ import { Backoff } from '../../common/backoff.js';
 import { type Environment, sleep } from '../../common/environment.js';
 import { PhxError } from '../../errors.js';
 import { type Addr, decode, encode, type QueueEntry, type QueueTarget } from '../../protocol/messages.js';
-import { hasReason, isKnownReason, QueueError } from '../../protocol/queues/errors.js';
-import { type ArgumentsOf, QUEUE_METHODS, type QueueMethod, type ResponseOf } from '../../protocol/queues/methods.js';
+import { checkArgument, hasReason, isKnownReason, QueueError } from '../../protocol/queues/errors.js';
+import {
+  type ArgumentsOf,
+  QUEUE_METHODS,
+  type QueueMethod,
+  READ_METHODS,
+  type ResponseOf,
+  UNREPEATABLE_METHODS,
+} from '../../protocol/queues/methods.js';
 import { RetCode, retCodeName, TransportResult } from '../../protocol/ret_code.js';
 import type { RpcReply } from '../../rpc/client/call.js';
 import type { RpcClient } from '../../rpc/client/client.js';
@@ -33,6 +40,15 @@ export interface CallOptions {
   readonly signal?: AbortSignal | undefined;
 }
 
+/** Options of one call to a partition. */
+export interface PartitionCallOptions extends CallOptions {
+  /**
+   * Lets the signal end the call only while it is certain that the call has had no effect.
+   * @default false
+   */
+  readonly needs_outcome?: boolean;
+}
+
 /** A partition of a queue, and a group if the method concerns one. */
 export interface PartitionTarget {
   readonly queue: QueueEntry;
@@ -47,15 +63,17 @@ export interface ConnectionOptions {
   readonly environment: Environment;
 }
 
-const TIMEOUT_MS = 30_000;
-/** The time limit of one attempt, after which another replica is tried. A change of the catalog has several steps. */
-const PARTITION_ATTEMPT_MS = 3_000;
-const CATALOG_ATTEMPT_MS = 10_000;
+/** The default of `CallOptions.timeout_ms`. */
+export const TIMEOUT_MS = 30_000;
+/** The time limit of an attempt, after which another replica is tried. Later attempts of a slow call get twice as long. */
+const ATTEMPT_MS = 3_000;
+/** The same for a change of the catalog, which has several steps, and for a call that cannot be repeated. */
+const LONG_ATTEMPT_MS = 10_000;
 const RETRY_BACKOFF = { first_ms: 10, longest_ms: 200 };
 
 /**
- * Calls the methods of named queues on the right master, and retries them through failovers. Every method is safe to
- * repeat. A call rejects with QueueError, or with PhxError ABORTED or CLOSED.
+ * Calls the methods of named queues on the right master, and retries them through failovers as far as that is safe.
+ * A call rejects with QueueError, or with PhxError ABORTED or CLOSED.
  */
 export class QueueConnection {
   readonly environment: Environment;
@@ -92,9 +110,10 @@ export class QueueConnection {
     method: Method,
     partition: PartitionTarget,
     fields: ArgumentsOf<Method>,
-    options: CallOptions = {},
+    options: PartitionCallOptions = {},
   ): Promise<ResponseOf<Method>> {
-    return this.#call(method, this.targetOf(partition), fields, options, PARTITION_ATTEMPT_MS);
+    const attempt_ms = UNREPEATABLE_METHODS.has(method) ? LONG_ATTEMPT_MS : ATTEMPT_MS;
+    return this.#call(method, this.targetOf(partition), fields, options, attempt_ms);
   }
 
   /** Calls the master of the catalog. `expected` makes the call fail if the queue or group has been replaced. */
@@ -106,9 +125,8 @@ export class QueueConnection {
   ): Promise<ResponseOf<Method>> {
     const call = async (): Promise<ResponseOf<Method>> => {
       const { store_id } = await this.findCatalog(options);
-      const is_read = method === 'GetQueue' || method === 'ListQueues';
       const target = { ...this.#catalogTarget(store_id), ...expected };
-      return this.#call(method, target, fields, options, is_read ? PARTITION_ATTEMPT_MS : CATALOG_ATTEMPT_MS);
+      return this.#call(method, target, fields, options, READ_METHODS.has(method) ? ATTEMPT_MS : LONG_ATTEMPT_MS);
     };
     // Another store may have created the catalog since the search.
     return call().catch((error: unknown) => (hasReason(error, 'no_catalog') ? call() : Promise.reject(error)));
@@ -120,7 +138,7 @@ export class QueueConnection {
     if (this.#catalog_store !== null || ids.length <= 1) return { store_id: this.#catalog_store ?? ids[0] ?? 0 };
     const ask = async (store_id: number): Promise<number> => {
       const target = this.#catalogTarget(store_id);
-      const { has_catalog } = await this.#call('ListQueues', target, { limit: 0 }, options, PARTITION_ATTEMPT_MS);
+      const { has_catalog } = await this.#call('ListQueues', target, { limit: 0 }, options, ATTEMPT_MS);
       if (!has_catalog) throw new QueueError('no_catalog', `store ${store_id} has no catalog`);
       return store_id;
     };
@@ -129,7 +147,7 @@ export class QueueConnection {
       return { store_id: this.#catalog_store };
     } catch (error) {
       const failures: unknown[] = error instanceof AggregateError ? error.errors : [error];
-      for (const failure of failures) if (!hasReason(failure, 'no_catalog')) throw withKnownOutcome(failure);
+      for (const failure of failures) if (!hasReason(failure, 'no_catalog')) throw failure;
       return { store_id: Math.min(...ids) };
     }
   }
@@ -142,24 +160,34 @@ export class QueueConnection {
     method: Method,
     target: QueueTarget,
     fields: ArgumentsOf<Method>,
-    { timeout_ms = TIMEOUT_MS, signal }: CallOptions,
-    attempt_ms: number,
+    { timeout_ms = TIMEOUT_MS, signal, needs_outcome = false }: PartitionCallOptions,
+    first_attempt_ms: number,
   ): Promise<ResponseOf<Method>> {
+    checkArgument(timeout_ms >= 0, 'timeout_ms must be a number of at least 0');
     const [request_name, response_name] = QUEUE_METHODS[method];
     const body = encode(request_name, { target, ...(fields as object) });
     const until_ms = this.environment.monotonic_ms() + timeout_ms;
     let backoff: Backoff | undefined;
+    let attempt_ms = first_attempt_ms;
     let outcome_unknown = false;
     for (;;) {
       if (this.#is_closed) throw new PhxError('CLOSED', 'the queue client is closed');
-      const left_ms = Math.max(1, Math.ceil(until_ms - this.environment.monotonic_ms()));
-      const outcome = await this.#attempt(method, target, body, Math.min(attempt_ms, left_ms), signal);
+      if (signal?.aborted === true && !(needs_outcome && outcome_unknown)) {
+        throw new PhxError('ABORTED', `the ${method} call was aborted`);
+      }
+      const began_ms = this.environment.monotonic_ms();
+      const limit_ms = Math.min(attempt_ms, Math.max(1, Math.ceil(until_ms - began_ms)));
+      const outcome = await this.#attempt(method, target, body, limit_ms, needs_outcome ? undefined : signal);
       if (!(outcome instanceof QueueError)) return decode(response_name, outcome) as ResponseOf<Method>;
-      outcome_unknown ||= outcome.outcome_unknown;
+      outcome_unknown ||= outcome.outcome_unknown && !READ_METHODS.has(method);
+      const now_ms = this.environment.monotonic_ms();
+      // A timer may fire one millisecond early.
+      if (now_ms - began_ms >= attempt_ms - 1) attempt_ms = 2 * first_attempt_ms;
       backoff ??= new Backoff(RETRY_BACKOFF, () => this.#random());
       const wait_ms = backoff.next();
       const is_transient = outcome.reason === 'unavailable' || outcome.reason === 'overloaded';
-      if (!is_transient || this.environment.monotonic_ms() + wait_ms >= until_ms) {
+      const is_safe = !(outcome_unknown && UNREPEATABLE_METHODS.has(method));
+      if (!is_transient || !is_safe || now_ms + wait_ms >= until_ms) {
         throw new QueueError(outcome.reason, outcome.message, outcome_unknown);
       }
       await sleep(this.environment, wait_ms);
@@ -199,11 +227,6 @@ export class QueueConnection {
   #random(): number {
     return this.environment.random() / 2 ** 48;
   }
-}
-
-/** A failed search for the catalog has changed nothing, whatever happened to its requests. */
-function withKnownOutcome(error: unknown): unknown {
-  return error instanceof QueueError ? new QueueError(error.reason, error.message) : error;
 }
 
 function failureOf({ result, body }: RpcReply, store_id: number): QueueError {

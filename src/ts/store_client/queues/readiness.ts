@@ -1,3 +1,4 @@
+import { setMaxListeners } from 'node:events';
 import { sleep } from '../../common/environment.js';
 import { PhxError } from '../../errors.js';
 import { type Addr, decode, encode } from '../../protocol/messages.js';
@@ -11,6 +12,8 @@ const WATCH_MS = 30_000;
 const WATCH_GRACE_MS = 5_000;
 /** The pause after a watch has failed. */
 const RETRY_MS = 250;
+/** While some partitions have a backlog, the replicas are asked this often about the others. */
+const REFRESH_MS = 100;
 
 /** One receive that waits for messages. */
 export interface Wait {
@@ -39,11 +42,15 @@ export class Readiness {
   readonly #waiters: Waiter[] = [];
   /** The replicas that hold a watch, as "ip:port". */
   readonly #watching = new Set<string>();
+  readonly #closing = new AbortController();
+  #refresh_at_ms = 0;
 
   constructor(connection: QueueConnection, rpc: Pick<RpcClient, 'call'>, target: GroupOfQueue) {
     this.#connection = connection;
     this.#rpc = rpc;
     this.#target = target;
+    // The watch on each replica listens to the signal, and Node.js warns about more than ten listeners.
+    setMaxListeners(0, this.#closing.signal);
   }
 
   /** Whether no receive waits and no watch is in progress. */
@@ -55,7 +62,7 @@ export class Readiness {
   next(wait: Wait): Promise<number | null> {
     const { environment } = this.#connection;
     const left_ms = wait.until_ms - environment.monotonic_ms();
-    if (left_ms <= 0 || wait.signal?.aborted === true) return Promise.resolve(null);
+    if (left_ms <= 0 || wait.signal?.aborted === true || this.#connection.is_closed) return Promise.resolve(null);
     return new Promise((resolve) => {
       const giveUp = (): void => wake(null);
       const wake = (index: number | null): void => {
@@ -79,8 +86,9 @@ export class Readiness {
     this.#dispatch();
   }
 
-  /** Ends all waits. */
+  /** Ends all waits and watches. */
   close(): void {
+    this.#closing.abort();
     for (const { wake } of [...this.#waiters]) wake(null);
   }
 
@@ -91,6 +99,7 @@ export class Readiness {
         this.#watchAll();
         return;
       }
+      if (this.#isRefreshDue()) this.#watchAll();
       const [index, available] = first;
       this.#available.delete(index);
       if (available > waiter.max) this.#available.set(index, available - waiter.max);
@@ -98,8 +107,15 @@ export class Readiness {
     }
   }
 
+  /** Without a refresh, a partition that always has messages would hide the others from the receives. */
+  #isRefreshDue(): boolean {
+    const has_others = this.#available.size < this.#target.queue.partitions.length;
+    return has_others && this.#connection.environment.monotonic_ms() >= this.#refresh_at_ms;
+  }
+
   #watchAll(): void {
     if (this.#connection.is_closed) return;
+    this.#refresh_at_ms = this.#connection.environment.monotonic_ms() + REFRESH_MS;
     const { partitions } = this.#target.queue;
     for (const { store_id, addrs } of this.#connection.topology().stores) {
       const unwatched = addrs.filter(({ ip, port }) => !this.#watching.has(`${ip}:${port}`));
@@ -133,7 +149,7 @@ export class Readiness {
       waited_ms: Math.floor(now_ms - (this.#waiters[0]?.since_ms ?? now_ms)),
     });
     try {
-      const options = { timeout_ms: WATCH_MS + WATCH_GRACE_MS };
+      const options = { timeout_ms: WATCH_MS + WATCH_GRACE_MS, signal: this.#closing.signal };
       const { result, body } = await this.#rpc.call(addr, 'store', 'Watch', request, options);
       return result === RetCode.OK ? decode('WatchResponse', body).available : null;
     } catch (error) {

@@ -124,7 +124,7 @@ export class Receiver {
     });
   }
 
-  /** Ends all waits. */
+  /** Ends all waits and watches. */
   close(): void {
     for (const readiness of this.#readiness.values()) readiness.close();
   }
@@ -143,19 +143,19 @@ export class Receiver {
     return [];
   }
 
-  /** The call itself is never aborted, because its leases would then be lost until they expire. */
+  /** An abort waits for a call that may have leased messages, because they would stay leased until they expire. */
   async #lease(target: GroupOfQueue, index: number, request: Request, options: CallOptions): Promise<Leased> {
     const { signal, timeout_ms } = options;
     const { queue, group_id } = target;
     const partition = { queue, index, group_id };
-    throwIfAborted(signal);
-    const { messages, available } = await this.#connection.callPartition('Lease', partition, request, { timeout_ms });
+    const call_options = { timeout_ms, signal, needs_outcome: true };
+    const { messages, available } = await this.#connection.callPartition('Lease', partition, request, call_options);
     if (signal?.aborted === true && messages.length > 0) {
       const [ids, leases] = [messages.map(({ id }) => id), messages.map(({ lease }) => lease)];
       const settlement = { action: SettleAction.RELEASE, ids, leases };
       await this.#connection.callPartition('Settle', partition, { settlement }, { timeout_ms });
     }
-    throwIfAborted(signal);
+    if (signal?.aborted === true) throw new PhxError('ABORTED', 'the receive was aborted');
     const received = messages.map(({ id, lease, attempt, isolate, first_received_at_ms, message }) => {
       const receipt = formatReceipt(queue, { group_id, index, id, lease });
       return { receipt, attempt, isolate, first_received_at_ms, ...toMessage(queue, { index, id }, message) };
@@ -164,7 +164,8 @@ export class Receiver {
   }
 
   #readinessOf(target: GroupOfQueue): Readiness {
-    const key = `${target.queue.queue_uid}/${target.group_id}/${target.queue.partitions.length}`;
+    const { cluster_id, queue_uid, partitions } = target.queue;
+    const key = `${cluster_id}/${queue_uid}/${target.group_id}/${partitions.length}`;
     const known = this.#readiness.get(key);
     if (known !== undefined) return known;
     if (this.#readiness.size >= this.#cleanup_at) {
@@ -182,8 +183,4 @@ export function toMessage(queue: QueueEntry, address: MessageAddress, record: Ui
   const { body, key, headers, dedup_id, sent_at_ms, origin, buffer_type } = decode('QueueMessage', record);
   const id = formatMessageId(queue, address);
   return { id, sequence_number: address.id, body, key, headers, dedup_id, sent_at_ms, origin, buffer_type };
-}
-
-function throwIfAborted(signal: AbortSignal | undefined): void {
-  if (signal?.aborted === true) throw new PhxError('ABORTED', 'the receive was aborted');
 }

@@ -1,10 +1,11 @@
-import type { Init, QueueEntry, QueueMessage } from '../../protocol/messages.js';
-import { checkArgument, checkInteger, hasReason, QueueError } from '../../protocol/queues/errors.js';
+import type { Init, QueueEntry, QueueMessage, SendResponse } from '../../protocol/messages.js';
+import { checkArgument, checkInteger, QueueError } from '../../protocol/queues/errors.js';
 import { formatMessageId } from '../../protocol/queues/ids.js';
 import { checkBatch, checkMessage } from '../../protocol/queues/limits.js';
 import type { CatalogClient } from './catalog_client.js';
 import type { CallOptions, QueueConnection } from './connection.js';
 import { partitionOf } from './partitioning.js';
+import { type Numbering, SendWindow } from './send_window.js';
 
 /** A message to send. */
 export type OutgoingMessage = Init<Omit<QueueMessage, 'sent_at_ms' | 'origin' | 'buffer_type'>>;
@@ -28,16 +29,18 @@ export interface SendOptions extends CallOptions {
   readonly producer?: ProducerSequence | undefined;
 }
 
-/** The outcome for one message. The messages of one partition succeed or fail together. */
+/**
+ * The outcome for one message. The messages of one partition succeed or fail together. `duplicate` means that the
+ * message's `dedup_id` or the caller's sequence number was already stored, possibly by an attempt of the same call.
+ */
 export type SendResult =
   | { readonly id: string; readonly duplicate: boolean; readonly error?: undefined }
   | { readonly error: QueueError };
 
-/** The messages of a send that go to one partition. */
+/** The messages of a send that go to one partition, and their positions in the send. */
 interface Part {
   readonly positions: number[];
   readonly messages: OutgoingMessage[];
-  readonly sequences: number[];
 }
 
 /** Sends messages to named queues. The order of a key holds within one call, and between calls that do not overlap. */
@@ -45,9 +48,12 @@ export class Sender {
   readonly #connection: QueueConnection;
   readonly #catalog: CatalogClient;
   readonly #producer_id: bigint;
-  #next_sequence = 1;
-  /** The first sequence numbers of the sends in progress, ascending, by queue name. */
-  readonly #open = new Map<string, Set<number>>();
+  /** The number of messages so far, which spreads those without a key over the partitions. */
+  #count = 0;
+  /** No window has used this sequence number or a higher one, so a new window can start here. */
+  #unused_sequence = 1;
+  /** The windows of the partitions with sends in progress, by "store id:partition number". */
+  readonly #windows = new Map<string, SendWindow>();
 
   constructor(connection: QueueConnection, catalog: CatalogClient) {
     const { environment } = connection;
@@ -58,70 +64,81 @@ export class Sender {
 
   /** Resolves to the outcome of each message. Rejects, and sends nothing, if a message is invalid or there is no queue. */
   async send(name: string, messages: readonly OutgoingMessage[], options: SendOptions = {}): Promise<SendResult[]> {
+    const { producer } = options;
     const bytes = messages.reduce((sum, message) => sum + checkMessage(message), 0);
     checkBatch(messages.length, bytes);
-    if (options.producer !== undefined) return this.#send(name, messages, checkProducer(options.producer), options);
-    const first_sequence = this.#next_sequence;
-    this.#next_sequence += Math.max(1, messages.length);
-    const open = this.#open.get(name) ?? new Set<number>();
-    this.#open.set(name, open.add(first_sequence));
-    try {
-      const [settled_below = first_sequence] = open;
-      return await this.#send(name, messages, { id: this.#producer_id, first_sequence, settled_below }, options);
-    } finally {
-      open.delete(first_sequence);
-      if (open.size === 0) this.#open.delete(name);
-    }
-  }
-
-  #send(
-    name: string,
-    messages: readonly OutgoingMessage[],
-    producer: ProducerSequence,
-    options: CallOptions,
-  ): Promise<SendResult[]> {
-    const { id: producer_id, settled_below } = producer;
+    if (producer !== undefined) checkProducer(producer);
+    const first_number = producer?.first_sequence ?? this.#count + 1;
+    this.#count += messages.length;
     return this.#catalog.withQueue(name, options, async (queue) => {
-      if (queue.pub_id !== 0)
+      if (queue.pub_id !== 0) {
         throw new QueueError('defined_in_files', `"${name}" is a pub: send to it with a Producer`);
+      }
       const results = new Array<SendResult>(messages.length);
-      const calls = Array.from(split(queue, messages, producer), async ([index, { positions, ...part }]) => {
+      const parts = split(queue, messages, producer?.id ?? this.#producer_id, first_number);
+      const calls = Array.from(parts, async ([index, part]) => {
         try {
-          const request = { producer_id, settled_below, ...part };
-          const { ids, duplicates } = await this.#connection.callPartition('Send', { queue, index }, request, options);
-          for (const [at, position] of positions.entries()) {
+          const { ids, duplicates } = await this.#sendPart(queue, index, part, options);
+          for (const [at, position] of part.positions.entries()) {
+            // The client's own retry is no duplicate from the caller's point of view.
+            const is_identified = producer !== undefined || Boolean(part.messages[at]?.dedup_id);
             const id = formatMessageId(queue, { index, id: ids[at] ?? 0 });
-            results[position] = { id, duplicate: duplicates[at] === true };
+            results[position] = { id, duplicate: is_identified && duplicates[at] === true };
           }
         } catch (error) {
-          if (!(error instanceof QueueError) || hasReason(error, 'queue_not_found')) throw error;
-          for (const position of positions) results[position] = { error };
+          if (!(error instanceof QueueError) || error.reason === 'queue_not_found') throw error;
+          // The send cannot start again with a fresh entry, because other partitions may have stored their parts.
+          if (error.reason === 'wrong_store') this.#catalog.forget(name);
+          for (const position of part.positions) results[position] = { error };
         }
       });
       await Promise.all(calls);
       return results;
     });
   }
+
+  async #sendPart(queue: QueueEntry, index: number, part: Part, options: SendOptions): Promise<SendResponse> {
+    const { messages, positions } = part;
+    const { producer } = options;
+    const producer_id = producer?.id ?? this.#producer_id;
+    const call = (numbering: Numbering, call_options: CallOptions): Promise<SendResponse> =>
+      this.#connection.callPartition('Send', { queue, index }, { messages, producer_id, ...numbering }, call_options);
+    if (producer !== undefined) {
+      const sequences = positions.map((position) => producer.first_sequence + position);
+      return call({ sequences, settled_below: producer.settled_below }, options);
+    }
+    const key = `${queue.partitions[index]?.store_id}:${queue.partitions[index]?.queue_id}`;
+    const window = this.#windows.get(key) ?? new SendWindow(this.#connection.environment, this.#unused_sequence);
+    this.#windows.set(key, window);
+    this.#unused_sequence += messages.length;
+    try {
+      return await window.run(messages.length, options, call);
+    } finally {
+      if (window.is_idle && this.#windows.get(key) === window) this.#windows.delete(key);
+    }
+  }
 }
 
-function split(queue: QueueEntry, messages: readonly OutgoingMessage[], producer: ProducerSequence): Map<number, Part> {
+/** Groups the messages by the index of their partition. The messages are numbered from `first_number` on. */
+function split(
+  queue: QueueEntry,
+  messages: readonly OutgoingMessage[],
+  producer_id: bigint,
+  first_number: number,
+): Map<number, Part> {
   const parts = new Map<number, Part>();
   for (const [position, message] of messages.entries()) {
-    const sequence = producer.first_sequence + position;
-    const index = partitionOf(queue, message, producer.id, sequence);
-    const part = parts.get(index) ?? { positions: [], messages: [], sequences: [] };
+    const index = partitionOf(queue, message, producer_id, first_number + position);
+    const part = parts.get(index) ?? { positions: [], messages: [] };
     parts.set(index, part);
     part.positions.push(position);
     part.messages.push(message);
-    part.sequences.push(sequence);
   }
   return parts;
 }
 
-function checkProducer(producer: ProducerSequence): ProducerSequence {
-  const { id, first_sequence, settled_below } = producer;
+function checkProducer({ id, first_sequence, settled_below }: ProducerSequence): void {
   checkArgument(id > 0n && id === BigInt.asUintN(64, id), 'the producer id must be from 1 to 2^64 - 1');
   checkInteger('first_sequence', first_sequence, 1, 2 ** 52);
   checkInteger('settled_below', settled_below, 0, first_sequence);
-  return producer;
 }

@@ -82,11 +82,11 @@ export class Settler {
   async #settle(name: string, texts: readonly string[], action: Action, options?: CallOptions): Promise<SettleResults> {
     checkBatch(texts.length);
     let queue = await this.#catalog.withQueue(name, options, async (entry) => entry);
-    let receipts = texts.map((text) => parseReceipt(queue, text));
+    let receipts = parseReceipts(queue, texts);
     if (receipts.includes(null)) {
-      // The cached entry may be that of an earlier queue with the same name.
+      // The cached entry may be that of an earlier queue with the same name, or may lack a new group.
       queue = await this.#catalog.getQueue(name, options);
-      receipts = texts.map((text) => parseReceipt(queue, text));
+      receipts = parseReceipts(queue, texts);
     }
     const results: SettleResults = texts.map(() => null);
     const parts = new Map<string, [position: number, receipt: Receipt][]>();
@@ -131,6 +131,14 @@ export class Settler {
       return receipts.map(() => error);
     }
   }
+}
+
+/** Gives null for a group that the queue has never had, which a store would take for one that is being created. */
+function parseReceipts(queue: QueueEntry, texts: readonly string[]): (Receipt | null)[] {
+  return texts.map((text) => {
+    const receipt = parseReceipt(queue, text);
+    return receipt !== null && receipt.group_id <= queue.last_group_id ? receipt : null;
+  });
 }
 
 function leaseLost(): QueueError {

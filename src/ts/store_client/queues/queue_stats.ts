@@ -1,0 +1,52 @@
+/** Adds up the counts of a queue's partitions. */
+import type { GroupEntry, GroupStats, PartitionStats, QueueEntry } from '../../protocol/messages.js';
+import type { CallOptions, QueueConnection } from './connection.js';
+import { eachPartition } from './each_partition.js';
+
+/** The counts of a group over all partitions. A cursor group of a pub has only `ready`. */
+export type GroupCounts = Omit<GroupStats, 'group_id'> & Pick<GroupEntry, 'name' | 'paused'>;
+
+/** A queue and its counts over all partitions. */
+export interface QueueStats extends Omit<PartitionStats, 'groups'> {
+  readonly queue: QueueEntry;
+  readonly groups: readonly GroupCounts[];
+}
+
+const SUMMED = [
+  'ready',
+  'in_flight',
+  'delayed',
+  'dead',
+  'received',
+  'acknowledged',
+  'dead_lettered',
+  'expired',
+  'discarded',
+] as const;
+
+/** Reads the counts of a queue from the masters of its partitions. */
+export async function readStats(
+  connection: QueueConnection,
+  queue: QueueEntry,
+  options?: CallOptions,
+): Promise<QueueStats> {
+  const read = (entry: QueueEntry): Promise<PartitionStats[]> =>
+    eachPartition(entry, (index) => connection.callPartition('GetStats', { queue: entry, index }, {}, options));
+  // Without its uid, a pub's partition reports the queue that the cursor groups read.
+  const of_cursors = queue.pub_id === 0 ? [] : await read({ ...queue, queue_uid: 0 });
+  const of_leases = queue.queue_uid === 0 ? [] : await read(queue);
+  const groups = queue.groups.map((group) => groupCounts(group, group.uses_cursors ? of_cursors : of_leases));
+  const sent = sum(queue.pub_id === 0 ? of_leases : of_cursors, 'sent');
+  return { queue, groups, sent, bytes: sum(of_leases, 'bytes'), expired: sum(of_leases, 'expired') };
+}
+
+function sum<Field extends string>(parts: readonly Record<Field, number>[], field: Field): number {
+  return parts.reduce((total, part) => total + part[field], 0);
+}
+
+function groupCounts({ group_id, name, paused }: GroupEntry, partitions: readonly PartitionStats[]): GroupCounts {
+  const parts = partitions.flatMap(({ groups }) => groups.filter((each) => each.group_id === group_id));
+  const sums = Object.fromEntries(SUMMED.map((field) => [field, sum(parts, field)]));
+  const oldest_ready_age_ms = Math.max(0, ...parts.map((part) => part.oldest_ready_age_ms));
+  return { name, paused, oldest_ready_age_ms, ...(sums as Record<(typeof SUMMED)[number], number>) };
+}
