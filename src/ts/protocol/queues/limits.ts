@@ -30,9 +30,9 @@ export const REASON_BYTES_MAX = KIB;
 export const WAIT_MS_MAX = 60_000;
 /** The longest lease: 12 hours. */
 export const LEASE_MS_MAX = 12 * 3_600_000;
-
 /** Each header counts with this overhead, which bounds the number of headers. */
-const HEADER_OVERHEAD_BYTES = 8;
+export const HEADER_OVERHEAD_BYTES = 8;
+
 const UNPAIRED_SURROGATE = /\p{Surrogate}/u;
 
 /** Throws `invalid_argument` unless `text` fits the limit on keys and is valid Unicode. */

@@ -82,12 +82,15 @@ export function deleteQueue({ catalog }: Directory, entry: QueueEntry): QueueEnt
 
 /** Creates a group, or replaces the overrides of an existing one. */
 export function putGroup(directory: Directory, entry: QueueEntry, group: GroupEntry): QueueEntry {
-  const { name, starts_at_latest, overrides } = group;
+  const { name, starts_at_latest } = group;
   checkLeaseGroupName(entry, name);
-  checkOverrides(fromPatch(overrides));
+  const listed = fromPatch(group.overrides);
+  checkOverrides(listed);
+  // The request's patch may hold further values, which nothing has checked.
+  const overrides = { values: { ...DEFAULT_SETTINGS, ...listed }, fields: Object.keys(listed) };
   const existing = entry.groups.find((each) => each.name === name);
   if (existing !== undefined) {
-    const is_same = isDeepStrictEqual(fromPatch(existing.overrides), fromPatch(overrides));
+    const is_same = isDeepStrictEqual(fromPatch(existing.overrides), listed);
     return is_same ? entry : withGroup(entry, { ...existing, overrides });
   }
   if (entry.queue_uid === 0) checkPubCapacity(directory.catalog, 1, entry.partitions.length, entry.partitions.length);
@@ -180,6 +183,16 @@ function checkDeadLetterQueue(directory: Directory, source: string, name: string
   checkArgument(name !== source, 'a queue cannot be its own dead_letter_queue');
   const target = directory.show(name);
   checkArgument(target?.pub_id === 0, `the dead_letter_queue "${name}" must be an existing named queue`);
+  // In a cycle, a message that always fails would never come to rest.
+  const passed = new Set<string>();
+  for (let next = name; next !== '' && !passed.has(next); next = deadLetterQueueOf(directory, next)) {
+    checkArgument(next !== source, `the dead letters of "${name}" already move to "${source}", which would be a cycle`);
+    passed.add(next);
+  }
+}
+
+function deadLetterQueueOf(directory: Directory, name: string): string {
+  return directory.find(name)?.settings?.dead_letter_queue ?? '';
 }
 
 function checkCapacity(catalog: Catalog, queues: number, partitions: number): void {

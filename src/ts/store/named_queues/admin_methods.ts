@@ -88,7 +88,8 @@ function checkConfig(target: QueueTarget, config: PartitionConfig | undefined): 
   checkArgument(config !== undefined && queue?.settings !== undefined, 'the request needs a queue with settings');
   const { queue_uid, cluster_id, pub_id, groups, partitions } = queue;
   checkArgument(queue_uid === target.queue_uid && cluster_id === target.cluster_id, 'the queue must match the target');
-  checkArgument((pub_id === 0) === target.queue_id >= FIRST_PARTITION_NUMBER, 'the partition number is out of range');
+  // The files may give the queue of a pub any number.
+  checkArgument(pub_id !== 0 || target.queue_id >= FIRST_PARTITION_NUMBER, 'the partition number is out of range');
   checkArgument(partitions.length === 1, 'the queue must list only its first partition');
   checkName('queue', queue.name);
   checkSettings(queue.settings);

@@ -83,7 +83,7 @@ export async function findMessage(
   const [delayed] = partition.delayed.table.withId(id);
   const [shared] = partition.messages.withId(id);
   const groups = partition.groups.size === 0 ? [undefined] : [...partition.groups.values()];
-  const states = groups.map((group) => ({ group, ...stateIn(group, id, delayed, shared) }));
+  const states = groups.map((group) => ({ group, ...stateIn(partition, group, id, delayed, shared) }));
   const any = shared ?? states.find(({ ref }) => ref !== undefined)?.ref;
   if (any === undefined) throw messageNotFound(partition);
   const found = states.map(({ group, state, ref = movedRef(any, 0, 0) }) => ({ group, state, ref }));
@@ -96,6 +96,7 @@ export function messageNotFound({ queue }: Partition): QueueError {
 }
 
 function stateIn(
+  partition: Partition,
   group: LeaseGroup | undefined,
   id: number,
   delayed: MessageRef | undefined,
@@ -104,7 +105,7 @@ function stateIn(
   if (delayed !== undefined) return { state: 'delayed', ref: delayed };
   const delivery = group?.unsettled.get(id);
   if (delivery !== undefined) return { state: STATE_OF_DELIVERY[delivery.state], ref: delivery };
-  const is_in_backlog = shared !== undefined && shared.position >= (group?.next_position ?? 0);
+  const is_in_backlog = shared !== undefined && shared.position >= (group?.next_position ?? partition.history_end);
   const waiting = is_in_backlog ? shared : group?.redriven.withId(id)[0];
   if (waiting !== undefined) return { state: 'ready', ref: waiting };
   const dead = group?.dead.withId(id).at(-1);
@@ -124,7 +125,7 @@ function sourcesOf(
     .sort((one, other) => one.position - other.position);
   if (state === 'in_flight') return [unsettled];
   if (state === 'delayed') return [unsettled, partition.delayed.table.from(from)];
-  const backlog = partition.messages.from(Math.max(from, group?.next_position ?? 0));
+  const backlog = partition.messages.from(Math.max(from, group?.next_position ?? partition.history_end));
   return [unsettled, backlog, group?.redriven.from(from) ?? []];
 }
 

@@ -10,7 +10,7 @@ import {
   type SendResponse,
   type SentMessage,
 } from '../../protocol/messages.js';
-import { checkArgument, checkInteger, QueueError } from '../../protocol/queues/errors.js';
+import { checkArgument, checkInteger, hasReason, QueueError } from '../../protocol/queues/errors.js';
 import { checkBatch, checkKey, checkMessage } from '../../protocol/queues/limits.js';
 import { RetCode } from '../../protocol/ret_code.js';
 import { refusal } from '../../replica/leadership/mastership.js';
@@ -37,7 +37,13 @@ export async function send(context: QueueContext, target: QueueTarget, request: 
     const { body, key, headers, origin, buffer_type } = message;
     return prepare(partition, { body, key, headers, origin, buffer_type, sent_at_ms: wall_ms }, sequence);
   });
-  return proposeSend(context, partition, { messages: prepared, producer_id, settled_below, source, copied_through: 0 });
+  const command = { messages: prepared, producer_id, settled_below, source, copied_through: 0 };
+  try {
+    return await proposeSend(context, partition, command);
+  } catch (error) {
+    if (source === '' && hasReason(error, 'queue_full')) checkFitsEmptyPartition(partition, prepared);
+    throw error;
+  }
 }
 
 /** Turns a message into the part of a send command that stores it without delay or deduplication. */
@@ -57,14 +63,23 @@ export async function proposeSend(
   // The replicas check again. This check keeps the bodies of refused sends out of the log.
   checkSend(context.state(group), partition, command, context.now(group).wall_ms);
   if (!hasSpace(group)) throw new QueueError('store_full', 'the disks of the store are full: free some space');
-  if (gate.isStuck(group, view().propose_wait_threshold_ms))
+  if (gate.isStuck(group, view().propose_wait_threshold_ms)) {
     throw new RefusalError(refusal(RetCode.PROPOSE_FAST_REJECT));
+  }
   const proposal = gate.begin(group);
   try {
     return await context.apply(targetOf(partition), 'send', command);
   } finally {
     gate.end(group, proposal);
   }
+}
+
+/** `queue_full` invites a retry, which could never succeed for such a message. */
+function checkFitsEmptyPartition({ queue, settings }: Partition, messages: readonly SentMessage[]): void {
+  const share = Math.floor(settings.max_bytes / settings.partitions);
+  if (settings.max_bytes === 0 || messages.every(({ record }) => record.length <= share)) return;
+  const problem = `a message exceeds the ${share} bytes that a partition of queue "${queue.name}" may hold`;
+  throw new QueueError('message_too_large', `${problem}: raise max_bytes`);
 }
 
 function prepareNew(partition: Partition, message: QueueMessage, sequence: number, wall_ms: number): SentMessage {

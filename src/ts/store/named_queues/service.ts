@@ -6,6 +6,7 @@ import type { RpcCaller } from '../../rpc/server/connection.js';
 import type { RpcAnswer, RpcMethod } from '../../rpc/server/server.js';
 import { RefusalError } from './context.js';
 import type { NamedQueues } from './named_queues.js';
+import { checkRequestSize } from './request_size.js';
 
 /** The largest body of a Send request. It has space for the largest item of a pub, as a forwarded dead letter. */
 export const SEND_BODY_BYTES_MAX = 18 * 1024 * 1024;
@@ -58,6 +59,7 @@ export class QueueService {
 
   async #handle<Method extends QueueMethod>(method: Method, body: Uint8Array, caller: RpcCaller): Promise<RpcAnswer> {
     const [request_name, response_name] = QUEUE_METHODS[method];
+    checkRequestSize(method, body);
     const request = decode(request_name, body) as RequestOf<Method>;
     if (this.#queues === null) return { result: RetCode.NO_MASTER, body: [] };
     const { context, handlers } = this.#queues;
