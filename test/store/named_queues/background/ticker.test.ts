@@ -184,7 +184,7 @@ test('fairShare caps only the sizes that exceed an equal share of what the small
   t.is(fairShare([0, 5], 0), 0);
 });
 
-test('history gives way before the state of a Paxos group is so large that sends are refused', async (t) => {
+test('history is trimmed before the state of a Paxos group is so large that sends are refused', async (t) => {
   const { cluster, clock, store, client, run } = startVirtual(t);
   cluster.history_bytes_max = 2 ** 40;
   await run(client.catalog.createQueue('jobs'));
