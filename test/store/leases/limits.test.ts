@@ -9,6 +9,7 @@ import {
   STEP_MESSAGES_MAX,
   UNSETTLED_MAX,
 } from '../../../src/ts/store/leases/limits.js';
+import { fullTest } from '../../support/tiers.js';
 import { bodies, keyed, LEASE_MS, type Message, refusalOf, TestQueue } from './fixture.js';
 
 /** A queue with `count` copies of a message. It has no second replica, which would be too slow. */
@@ -19,7 +20,7 @@ function largeQueue(count: number, message: Message = { body: 'm' }, settings = 
   return queue;
 }
 
-test('serves other keys behind a blocked key until UNSETTLED_MAX, and again once there is space', (t) => {
+fullTest('serves other keys behind a blocked key until UNSETTLED_MAX, and again once there is space', (t) => {
   const queue = largeQueue(UNSETTLED_MAX - 1, { body: 'a', key: 'a' });
   queue.send(keyed('b1', 'c1'));
   const leased = Array.from({ length: UNSETTLED_MAX / STEP_MESSAGES_MAX }, (_, round) => {
@@ -33,7 +34,7 @@ test('serves other keys behind a blocked key until UNSETTLED_MAX, and again once
   t.deepEqual(bodies(queue.receive()), ['c1']);
 });
 
-test('refuses new dedup_ids at DEDUP_IDS_MAX, and forgets none early', (t) => {
+fullTest('refuses new dedup_ids at DEDUP_IDS_MAX, and forgets none early', (t) => {
   const queue = largeQueue(0, undefined, { dedup_window_ms: 1_000 });
   const send = (...ids: string[]) => queue.send(ids.map((dedup_id) => ({ body: 'm', dedup_id })));
   send('oldest');
