@@ -2,6 +2,7 @@ import test from 'ava';
 import { PhxError } from '../../../src/ts/errors.js';
 import type { ListOptions } from '../../../src/ts/store_client/queues/admin_client.js';
 import type { QueueClient } from '../../../src/ts/store_client/queues/queue_client.js';
+import { fullTest } from '../../support/tiers.js';
 import { until } from '../../support/waiting.js';
 import { bodiesOf, message, receiptsOf, receiveAll, sendAll } from './fixture.js';
 import { assertRefused, connectThrough, HOUR_MS, loseFirstReply, numbered, shareStore } from './shared_store.js';

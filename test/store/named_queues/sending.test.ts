@@ -2,6 +2,7 @@ import { randomBytes } from 'node:crypto';
 import test from 'ava';
 import { PhxError } from '../../../src/ts/errors.js';
 import { BATCH_MESSAGES_MAX, BODY_BYTES_MAX } from '../../../src/ts/protocol/queues/limits.js';
+import { fullTest } from '../../support/tiers.js';
 import { bodiesOf, message, receiptsOf, receiveAll, sendAll } from './fixture.js';
 import {
   assertRefused,
@@ -141,7 +142,7 @@ test('another client can repeat a send with the same producer numbers, until the
   t.like(await store.client.admin.stats(name), { sent: 200 });
 });
 
-test.serial('a send succeeds although 17,000 later messages of its client try to overtake it', async (t) => {
+fullTest('a send succeeds although 17,000 later messages of its client try to overtake it', async (t) => {
   const name = await store.newQueue();
   const overtaken = latch();
   let [started, finished] = [0, 0];
