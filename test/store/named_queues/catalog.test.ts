@@ -1,6 +1,10 @@
+import { writeFile } from 'node:fs/promises';
+import { join } from 'node:path';
 import test from 'ava';
+import { freePorts } from '../../../harness/free_ports.js';
+import { STORE_ID } from '../requests.js';
 import { DEFAULT_SETTINGS, settingsOf } from '../../../src/ts/protocol/queues/settings.js';
-import { bodiesOf, message, receiptsOf, receiveAll, sendAll } from './fixture.js';
+import { bodiesOf, message, receiptsOf, receiveAll, sendAll, startQueues } from './fixture.js';
 import { assertRefused, connectThrough, HOUR_MS, loseFirstReply, numbered, shareStore } from './shared_store.js';
 
 const store = shareStore();
@@ -201,4 +205,22 @@ test('changes of the catalog succeed although their first reply is lost', async 
   t.deepEqual((await store.client.catalog.getQueue('lossy')).groups, []);
   await losing('DeleteQueue').deleteQueue('lossy');
   await assertRefused(t, store.client.catalog.getQueue('lossy'), 'queue_not_found');
+});
+
+test('a queue can be deleted while its creation waits for a store that is down', async (t) => {
+  const { cluster } = await startQueues(t, { groups: 1 });
+  const { catalog } = connectThrough(t, cluster);
+  await catalog.createQueue('first');
+  const [port, paxos_port] = await freePorts(2);
+  const stores = [
+    { store_id: STORE_ID, addrs: cluster.addresses, scale: 100, pub_ids: [1] },
+    { store_id: STORE_ID + 1, addrs: [{ ip: '127.0.0.1', port, paxos_port }], scale: 100, pub_ids: [1] },
+  ];
+  await writeFile(join(cluster.folder, 'store.conf'), JSON.stringify({ stores }));
+  await cluster.until('the store has reloaded', async () => (await catalog.getQueue('pub-1')).partitions.length === 20);
+  const [once, recorded] = [{ timeout_ms: 0 }, { message: /the change is recorded/ }];
+  await t.throwsAsync(catalog.createQueue('stuck', { partitions: 2 }, once), recorded);
+  await assertRefused(t, catalog.getQueue('stuck'), 'queue_not_found');
+  await t.throwsAsync(catalog.deleteQueue('stuck', once), recorded);
+  await assertRefused(t, catalog.deleteQueue('stuck'), 'queue_not_found');
 });

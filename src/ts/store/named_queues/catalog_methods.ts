@@ -43,8 +43,9 @@ export function catalogMethods(context: QueueContext, master: CatalogMaster): Pi
       const change = await master.change(name, (directory) => changes.createQueue(directory, view().stores, queue));
       return reply(change, change.before === undefined && change.after.pub_id === 0);
     },
-    GetQueue(_target, { name }) {
-      const queue = master.directory().show(name);
+    GetQueue(_target, { name, include_creating }) {
+      const directory = master.directory();
+      const queue = directory.show(name) ?? (include_creating ? directory.find(name) : undefined);
       if (queue === undefined) throw queueNotFound(name);
       return { queue };
     },

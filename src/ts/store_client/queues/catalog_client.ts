@@ -79,9 +79,12 @@ export class CatalogClient {
     return this.#remember(name, await this.#connection.callCatalog('UpdateQueue', request, options)).queue;
   }
 
-  /** Deletes a queue with all of its messages. */
+  /** Deletes a queue with all of its messages, also one whose creation has not finished. */
   async deleteQueue(name: string, options?: CallOptions): Promise<void> {
-    const { queue_uid } = await this.getQueue(name, options);
+    checkName('queue', name);
+    // With the id, a repeated request cannot delete a later queue of the same name.
+    const { queue } = await this.#connection.callCatalog('GetQueue', { name, include_creating: true }, options);
+    const queue_uid = queue?.queue_uid ?? 0;
     await this.#connection.callCatalog('DeleteQueue', { name }, options, { queue_uid }).catch(ignoreMissing);
     this.#cache.delete(name);
   }
