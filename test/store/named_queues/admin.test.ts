@@ -179,7 +179,7 @@ test('dead letters are redriven and dropped by id or all at once', async (t) => 
   t.like(await store.countsOf(name), { ready: 5, dead: 0 });
 });
 
-test.serial(
+fullTest(
   'a bulk redrive takes several steps for 11,000 dead letters, and reports a failure between them',
   async (t) => {
     const { client } = store;

@@ -2,8 +2,8 @@ import { writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import test from 'ava';
 import { freePorts } from '../../../harness/free_ports.js';
-import { STORE_ID } from '../requests.js';
 import { DEFAULT_SETTINGS, settingsOf } from '../../../src/ts/protocol/queues/settings.js';
+import { STORE_ID } from '../requests.js';
 import { bodiesOf, message, receiptsOf, receiveAll, sendAll, startQueues } from './fixture.js';
 import { assertRefused, connectThrough, HOUR_MS, loseFirstReply, numbered, shareStore } from './shared_store.js';
 
@@ -223,4 +223,11 @@ test('a queue can be deleted while its creation waits for a store that is down',
   await assertRefused(t, catalog.getQueue('stuck'), 'queue_not_found');
   await t.throwsAsync(catalog.deleteQueue('stuck', once), recorded);
   await assertRefused(t, catalog.deleteQueue('stuck'), 'queue_not_found');
+});
+
+test("a pub can have a lease group although its queue's number is in the range of partitions", async (t) => {
+  const layout = { queue_infos: [{ queue_info_id: 1, ranges: [String(2 ** 30)] }] };
+  const { client } = await startQueues(t, { groups: 1, layout });
+  await client.catalog.putGroup('pub-1', 'g');
+  t.deepEqual(await client.receive('pub-1', { group: 'g' }), []);
 });
