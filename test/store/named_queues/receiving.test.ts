@@ -130,7 +130,7 @@ test('one call settles receipts of several partitions and groups, and rejects fo
 });
 
 for (const is_lost of [false, true]) {
-  test(`a receive that is aborted while its reply is ${is_lost ? 'lost' : 'under way'} costs no attempt`, async (t) => {
+  test(`a receive that is aborted while its reply is ${is_lost ? 'lost' : 'in flight'} costs no attempt`, async (t) => {
     const name = await store.newQueue();
     await sendAll(store.client, name, message('a'));
     const abort = new AbortController();
