@@ -157,7 +157,8 @@ export class StoreServing implements Serving {
       logger,
       findings: this.#reconciler.findings,
       gate,
-      wait_limits: waitLimits(options.server.requests_max, options.server.socket_timeout_ms),
+      // Long polls may take half of the server's requests, so watches get a quarter and leave the rest to other calls.
+      wait_limits: waitLimits(options.server.requests_max / 2, options.server.socket_timeout_ms),
       hasSpace,
       admitReserve: admitRetry,
       compact: (group) => node.compact(group),

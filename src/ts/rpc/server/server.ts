@@ -104,7 +104,6 @@ export class RpcServer {
   readonly #spares = new SpareBuffers();
   readonly #connections = new Map<Connection, RequestReader>();
   readonly #turns: TurnLimit<ArrivedRequest>;
-  /** The connections that stay paused until all queued requests have started. */
   #requests_in_flight = 0;
   #requests = 0;
   #overloads = 0;

@@ -26,6 +26,8 @@ export const QUEUES_MAX = 10_000;
 /** Maximum number of partitions of all queues together. */
 export const TOTAL_PARTITIONS_MAX = 20_000;
 const LAST_PARTITION_NUMBER = 2 ** 31 - 1;
+/** The fractional parts of its multiples cover the range from 0 to 1 evenly. */
+const GOLDEN_RATIO = (1 + Math.sqrt(5)) / 2;
 
 /** The arguments of a new queue. */
 export interface NewQueue {
@@ -213,22 +215,24 @@ function checkPubCapacity(catalog: Catalog, queues: number, added: number, total
 }
 
 /**
- * Gives each partition to the store that has had the fewest for its `scale`. A store's partitions get consecutive
- * numbers, which spreads them over its Paxos groups.
+ * Spreads the partitions of a new queue over the stores by `scale`. Each store owns a part of the range from 0 to 1, and
+ * the partitions are evenly spaced points in that range. Their offset changes with each queue, so that small queues are
+ * spread too. A store's partitions get consecutive numbers, which spreads them over its Paxos groups.
  */
 function placePartitions(catalog: Catalog, stores: readonly StoreEntry[], count: number): PartitionAddress[] {
-  const loads = stores.map(({ store_id, scale }) => {
-    const next = (catalog.last_partitions.get(store_id) ?? FIRST_PARTITION_NUMBER - 1) + 1;
-    // A store with scale 0 is used only if all stores have that scale.
-    return { store_id, next, weight: Math.max(scale, Number.EPSILON) };
+  const has_scales = stores.some(({ scale }) => scale > 0);
+  let total = 0;
+  const ranges = stores.map(({ store_id, scale }) => {
+    total += has_scales ? scale : 1;
+    return { store_id, end: total, last: catalog.last_partitions.get(store_id) ?? FIRST_PARTITION_NUMBER - 1 };
   });
-  const share = ({ next, weight }: (typeof loads)[number]): number => (next + 1 - FIRST_PARTITION_NUMBER) / weight;
-  return Array.from({ length: count }, () => {
-    const load = loads.reduce((best, each) => (share(each) < share(best) ? each : best));
-    if (load.next > LAST_PARTITION_NUMBER) {
-      throw new QueueError('too_many_partitions', `store ${load.store_id} has used all of its partition numbers`);
+  const offset = (catalog.last_queue_uid * GOLDEN_RATIO) % 1;
+  return Array.from({ length: count }, (_, index) => {
+    const range = ranges.find(({ end }) => ((index + offset) / count) * total < end);
+    if (range === undefined || range.last === LAST_PARTITION_NUMBER) {
+      throw new QueueError('too_many_partitions', 'no store has a partition number left');
     }
-    load.next += 1;
-    return { store_id: load.store_id, queue_id: load.next - 1 };
+    range.last += 1;
+    return { store_id: range.store_id, queue_id: range.last };
   });
 }

@@ -72,14 +72,23 @@ test('partitions are spread over the stores by scale', async (t) => {
   cluster.addStore(2, 300);
   cluster.addStore(3, 0);
   await run(client.catalog.createQueue('wide', { partitions: 8 }));
-  for (const name of ['a', 'b', 'c', 'd']) await run(client.catalog.createQueue(name));
-  t.deepEqual(
-    cluster.stores.map(({ state }) => state.count),
-    [3, 9, 0],
-  );
+  const counts = () => cluster.stores.map(({ state }) => state.count);
+  t.deepEqual(counts(), [2, 6, 0]);
+  for (let number = 0; number < 40; number += 1) await run(client.catalog.createQueue(`single-${number}`));
+  const [light = 0, , unused] = counts();
+  t.true(Math.abs(light - 48 / 4) <= 1, `the store with a quarter of the weight has ${light} of 48 partitions`);
+  t.is(unused, 0);
   const keys = Array.from({ length: 40 }, (_, index) => `key ${index}`);
   await run(sendAll(client, 'wide', ...keys.map((key) => message(key, { key }))));
   t.deepEqual(bodiesOf(await run(receiveAll(client, 'wide', keys.length))).sort(), keys.toSorted());
+});
+
+test('a queue that is created after a store was added is still spread over all stores', async (t) => {
+  const { cluster, store, client, run } = startVirtual(t);
+  await run(client.catalog.createQueue('old', { partitions: 16 }));
+  const added = cluster.addStore(2);
+  await run(cluster.connect().catalog.createQueue('new', { partitions: 8 }));
+  t.deepEqual([store.state.count, added.state.count], [20, 4]);
 });
 
 test('the catalog stays in its store when a store with a lower id is added', async (t) => {
