@@ -37,7 +37,7 @@ export class Drain {
     this.unfinished = null;
   }
 
-  /** Makes one pass over a queue, and resolves to true if the queue is empty or gone. */
+  /** Tries once to drain a queue, and resolves to true if it is empty or gone. */
   async #drain(client: Client, queue: QueueSpec): Promise<boolean> {
     const { catalog, admin } = client.queues;
     const missing = (error: unknown): Promise<undefined> =>

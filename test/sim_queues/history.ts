@@ -120,7 +120,7 @@ export class History {
     return this.world.timeline.now_ms;
   }
 
-  /** Records that a rule is broken. The run goes on, so that its report names every broken rule. */
+  /** Records that a rule is broken. The run continues, so that its report names every broken rule. */
   violate(rule: string, detail: string): void {
     if (!this.violations.has(rule)) this.violations.set(rule, detail);
   }
@@ -139,7 +139,7 @@ export class History {
   /** Records a message that the store has returned, and compares it with the one that was sent. */
   observe(queue: QueueSpec, { id, body, key, headers, origin }: Message): Stored {
     const sent = this.sent[Number.parseInt(Buffer.from(body).toString('latin1'), 10)];
-    if (sent === undefined) throw new Error(`queue ${queue.name} returned message ${id}, which nobody has sent`);
+    if (sent === undefined) throw new Error(`queue ${queue.name} returned message ${id}, which no sender has sent`);
     const { content } = sent;
     const texts = (list: OutgoingMessage['headers'] = []): string =>
       list.map(({ name, value = [] }) => `${name}=${[...value]}`).join();

@@ -14,6 +14,8 @@ const LATENCY_MEAN_MS = 1;
 const TIMEOUT_MS = 5_000;
 /** Probability that the caller notices a loss at once, as a reset connection. Otherwise the call times out. */
 const RESET_CHANCE = 0.85;
+/** Replicas call each other rarely, so their requests are duplicated this many times as often. */
+const REPLICA_DUPLICATE_FACTOR = 6;
 /** The successful replies to these methods promise durability. */
 const DURABLE_METHODS = new Set(['Send', 'Lease', 'Settle']);
 
@@ -136,7 +138,8 @@ export class SimRpc {
     const world = this.#world;
     const { from, to, method, body } = call;
     this.#transmit(call, from.replica_id, to, () => this.#arrive(call));
-    if (method === 'Watch' || !world.strikes(this.#faults.duplicate)) return;
+    const chance = this.#faults.duplicate * (from.replica_id === null ? 1 : REPLICA_DUPLICATE_FACTOR);
+    if (method === 'Watch' || !world.strikes(chance)) return;
     from.onDoubt?.();
     world.sometimes('a request arrives twice');
     const copy = new Call(from, to, method, body, () => undefined);
