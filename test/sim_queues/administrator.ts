@@ -162,7 +162,8 @@ async function intervene(
   const intervention = { began_ms: history.now_ms, ended_ms: NEVER, ...scope };
   history.interventions.push(intervention);
   client.trace(`begins to ${kind} ${ids ?? 'everything'} in ${queue.name}/${group ?? 'all groups'}`);
-  const result = await client.attempt(queue, group, run(), 'message_not_found');
+  const expected = kind === 'redrive' && queue.name === 'forwarding' ? 'queue_in_use' : 'message_not_found';
+  const result = await client.attempt(queue, group, run(), expected);
   if (result === null) return;
   if (client.doubts === doubts) intervention.ended_ms = history.now_ms;
   client.trace(`has finished the ${kind}: ${result}`);

@@ -285,6 +285,7 @@ export class StoreServing implements Serving {
       machine,
       groupsOf: (queue_id) => view.groupsOf(queue_id),
       stranded: this.#stranded,
+      held_queues: this.named_queues.queuesAwaitingPartition(),
       limits: retentionLimits(topic, node.groups),
       appliedThrough: (group) => node.appliedThrough(group),
       now_ms: Date.now(),

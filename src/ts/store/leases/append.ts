@@ -5,7 +5,7 @@ import type { GroupSequences } from '../dedup/state.js';
 import { CURSOR_NONE } from '../queue/cursors.js';
 import type { CommandContext } from './command.js';
 import { digestText } from './digests.js';
-import { DEDUP_IDS_MAX, SEND_STATE_BYTES_MAX } from './limits.js';
+import { DEDUP_IDS_MAX, SEND_STATE_BYTES_MAX, STATE_BYTES_MAX } from './limits.js';
 import type { Partition } from './partition.js';
 
 /** The part of a Paxos group's state that a send needs besides its partition. */
@@ -96,7 +96,8 @@ export function checkSend(
     const problem = `a partition of queue "${queue.name}" already remembers ${DEDUP_IDS_MAX} dedup ids`;
     throw new QueueError('dedup_table_full', `${problem}: wait, or shorten dedup_window_ms`);
   }
-  if (state.state_bytes >= SEND_STATE_BYTES_MAX) {
+  // Forwarding a dead letter frees at least as much state as it adds, so it may continue when sends are refused.
+  if (state.state_bytes >= (send.source === '' ? SEND_STATE_BYTES_MAX : STATE_BYTES_MAX)) {
     const problem = `the Paxos group of queue "${queue.name}" holds the maximum number of messages`;
     throw new QueueError('store_full', `${problem}: consume messages, or drop dead letters`);
   }

@@ -34,6 +34,8 @@ export class Partition implements MessageSource {
   readonly groups = new Map<number, LeaseGroup>();
   /** For each group that forwards its dead letters to this partition, the highest sequence number that it has sent. */
   readonly sources = new Map<string, number>();
+  /** For a pub: the items up to this cursor were there before a first group that started at the latest. */
+  copied_after = 0;
   /** For a pub: all items up to this cursor have been copied into the partition or skipped. */
   copied_through = 0;
   /** The number of messages ever stored. */
@@ -173,15 +175,15 @@ export class Partition implements MessageSource {
 
   /**
    * Writes `queue_id i32 | PartitionConfig | last position, copied_through, sent, expired, end of the history without
-   * groups: 5 x u64 | sources u32 | sources x (name, sequence u64)`, and then the messages, the delayed messages, the
-   * `dedup_id`s and each group.
+   * groups, copied_after: 6 x u64 | sources u32 | sources x (name, sequence u64)`, and then the messages, the delayed
+   * messages, the `dedup_id`s and each group.
    */
   encode(writer: SectionWriter): void {
     writer.reserve(4);
     writer.i32(this.queue_id).sized(encode('PartitionConfig', { queue: this.queue, index: this.index }));
-    writer.reserve(44);
+    writer.reserve(52);
     writer.u64(this.#last_position).u64(this.copied_through).u64(this.sent).u64(this.expired);
-    writer.u64(this.#groupless_history_end).u32(this.sources.size);
+    writer.u64(this.#groupless_history_end).u64(this.copied_after).u32(this.sources.size);
     for (const [name, sequence] of this.sources) {
       writer.sized(Buffer.from(name)).reserve(8);
       writer.u64(sequence);
@@ -197,6 +199,7 @@ export class Partition implements MessageSource {
     partition.sent = reader.u64();
     partition.expired = reader.u64();
     partition.#groupless_history_end = reader.u64();
+    partition.copied_after = reader.u64();
     for (let left = reader.u32(); left > 0; left -= 1) {
       partition.sources.set(Buffer.from(reader.sized()).toString(), reader.u64());
     }

@@ -85,7 +85,8 @@ export class GroupPartitions implements Times, SendState {
       return;
     }
     const partition = new Partition(queue_id, config);
-    if (queue.groups.every(({ starts_at_latest }) => starts_at_latest)) partition.copied_through = last_cursor;
+    if (queue.groups.every(({ starts_at_latest }) => starts_at_latest)) partition.copied_after = last_cursor;
+    partition.copied_through = partition.copied_after;
     this.#add(partition);
   }
 

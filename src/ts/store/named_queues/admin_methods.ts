@@ -5,7 +5,7 @@ import type {
   PartitionConfig,
   QueueTarget,
 } from '../../protocol/messages.js';
-import { checkArgument, checkInteger } from '../../protocol/queues/errors.js';
+import { checkArgument, checkInteger, QueueError } from '../../protocol/queues/errors.js';
 import { checkBatch, FIRST_PARTITION_NUMBER, GROUPS_MAX, PUB_PARTITIONS_MAX } from '../../protocol/queues/limits.js';
 import { checkName, checkOverrides, checkSettings, fromPatch } from '../../protocol/queues/settings.js';
 import { STEP_MESSAGES_MAX } from '../leases/limits.js';
@@ -77,6 +77,12 @@ async function removeDeadLetters(
   checkInteger('before', request.before, 0);
   const partition = context.partition(target);
   if (partition.group(target.group_id).dead.count === 0) return { count: 0, next: 0 };
+  const { dead_letter_queue } = partition.settings;
+  // The dead letter may already have a copy there, and a redrive would leave the message in both queues.
+  if (redrive && dead_letter_queue !== '') {
+    const detail = `the dead letters are moving to queue "${dead_letter_queue}": receive them there`;
+    throw new QueueError('queue_in_use', detail);
+  }
   const before = all ? request.before || partition.end_position : 0;
   const count = await context.apply(target, 'dead_letters', { redrive, ids, before });
   return { count, next: count === STEP_MESSAGES_MAX ? before : 0 };

@@ -19,12 +19,17 @@ import type { Watches } from './watches.js';
 /** Distinguishes a dead letter that was rejected from one whose last lease expired, which has no stored reason. */
 const DEFAULT_REASON = Buffer.from('the worker rejected the message');
 
+/** Maximum number of unfinished or failed leases of rate-limited groups that a replica remembers. */
+const RATE_LIMITED_ATTEMPTS_MAX = 10_000;
+
 /** The Lease and Settle methods. Both answer only after their command is durable. */
 export class Leasing {
   readonly #context: QueueContext;
   readonly #reader: RecordReader;
   readonly #rates: RateLimits;
   readonly #watches: Watches;
+  /** The leases of rate-limited groups that are in progress or have failed, by partition and request id. */
+  readonly #rate_limited = new Map<string, Promise<unknown>>();
 
   constructor(context: QueueContext, reader: RecordReader, rates: RateLimits, watches: Watches) {
     this.#context = context;
@@ -83,12 +88,29 @@ export class Leasing {
       this.#context.apply(target, 'lease', { max: count, per_key, lease_ms, request_digest });
     if (group.unsettled.leasedBy(digestText(request_digest)).length > 0) return propose(0);
     const wanted = Math.min(max, this.#watches.available(target));
+    const is_limited = group.settings.rate_per_s > 0;
+    if (!is_limited) return wanted === 0 ? [] : propose(max);
+    // An earlier attempt may have taken the tokens. Its leases would expire unseen if this one returned nothing.
+    const attempt = `${target.queue_id} ${request_id}`;
+    const earlier = this.#rate_limited.get(attempt);
+    if (earlier !== undefined) {
+      await earlier.catch(() => undefined);
+      const repeated = await propose(0);
+      this.#rate_limited.delete(attempt);
+      if (repeated.length > 0) return repeated;
+    }
     if (wanted === 0) return [];
-    if (group.settings.rate_per_s === 0) return propose(max);
-    const tokens = await this.#rates.take(partition, group, wanted);
-    if (tokens === 0) return [];
-    const grants = await propose(tokens);
-    this.#rates.giveBack(group, tokens - grants.length);
+    const granting = this.#rates.take(partition, group, wanted).then(async (tokens) => {
+      const grants = tokens === 0 ? [] : await propose(tokens);
+      this.#rates.giveBack(group, tokens - grants.length);
+      return grants;
+    });
+    if (request_id === '') return granting;
+    this.#rate_limited.set(attempt, granting);
+    const [oldest] = this.#rate_limited.size > RATE_LIMITED_ATTEMPTS_MAX ? this.#rate_limited.keys() : [];
+    if (oldest !== undefined) this.#rate_limited.delete(oldest);
+    const grants = await granting;
+    this.#rate_limited.delete(attempt);
     return grants;
   }
 }

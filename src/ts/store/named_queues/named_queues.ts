@@ -106,6 +106,11 @@ export class NamedQueues implements PartitionListener {
     return this.#copier.copiesAllOf(queue_id);
   }
 
+  /** The queues of pubs whose items retention must keep, because lease groups need them but cannot copy them yet. */
+  queuesAwaitingPartition(): ReadonlySet<number> {
+    return this.#copier.queuesAwaitingPartition();
+  }
+
   /** Reconciles all lease groups. The sweep reconciles only those that have changed. */
   reconcile(): void {
     for (let group = 0; group < this.context.options.log.groups; group += 1) {

@@ -27,14 +27,35 @@ export class PubCopier {
     this.#tasks.start(`${partition.queue.name}/${partition.queue_id}`, () => this.#copyAll(target));
   }
 
-  /** Whether lease groups get copies of the items of every pub that sends to a queue of this store. */
+  /** Whether lease groups get copies of all kept items of every pub that sends to a queue of this store. */
   copiesAllOf(queue_id: number): boolean {
     const partitions = [...this.#context.state(this.#context.groupOf({ queue_id })).ofPubs()];
-    const copied = partitions.filter((each) => each.queue_id === queue_id).map(({ queue }) => queue.pub_id);
+    const first_cursor = this.#context.options.machine.queue(queue_id)?.index.firstCursor ?? Number.POSITIVE_INFINITY;
+    const copied = partitions
+      .filter((each) => each.queue_id === queue_id && each.copied_after < first_cursor)
+      .map(({ queue }) => queue.pub_id);
     if (copied.length === 0) return false;
     const { pubs, store_id } = this.#context.options.view();
     const others = pubs.filter(({ pub_id }) => !copied.includes(pub_id)).flatMap((pub) => pub.partitions);
     return !others.some((each) => each.store_id === store_id && each.queue_id === queue_id);
+  }
+
+  /** The queues in this store that the files give to a pub with lease groups, and that have no partition yet. */
+  queuesAwaitingPartition(): Set<number> {
+    const { log, view } = this.#context.options;
+    const uids = new Map<number, number>();
+    for (let group = 0; group < log.groups; group += 1) {
+      for (const { queue } of this.#context.state(group).ofPubs()) uids.set(queue.pub_id, queue.queue_uid);
+    }
+    const awaiting = new Set<number>();
+    for (const { pub_id, partitions } of view().pubs) {
+      const queue_uid = uids.get(pub_id);
+      if (queue_uid === undefined) continue;
+      for (const { store_id, queue_id } of partitions) {
+        if (store_id === view().store_id && !this.#context.find({ queue_uid, queue_id })) awaiting.add(queue_id);
+      }
+    }
+    return awaiting;
   }
 
   #indexWithNewItems({ queue_id, copied_through }: Partition): QueueIndex | undefined {

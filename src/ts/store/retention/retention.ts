@@ -50,6 +50,8 @@ export interface RetentionContext {
    * are kept only in queues that have no consumer group left.
    */
   readonly stranded?: Pick<StrandedItems, 'trimLimit' | 'count'>;
+  /** Queues from which nothing may be deleted for now. */
+  readonly held_queues?: ReadonlySet<number>;
   readonly limits: RetentionLimits;
   /** Highest applied instance of a Paxos group. */
   readonly appliedThrough: (group: number) => number;
@@ -127,6 +129,7 @@ export function isUnconsumed(
 
 /** The cursor up to which a queue's items are needed by no cursor group or lease group, and are not history. */
 function trimThrough(queue: QueueState, groups: readonly number[], context: RetentionContext): number {
+  if (context.held_queues?.has(queue.queue_id) === true) return CURSOR_NONE;
   return Math.min(
     ...groups.map((group) => queue.cursors.of(group).replicated_prev),
     context.stranded?.trimLimit(queue) ?? Number.POSITIVE_INFINITY,

@@ -1,4 +1,5 @@
 import test, { type ExecutionContext } from 'ava';
+import { SEND_STATE_BYTES_MAX } from '../../../../src/ts/store/leases/limits.js';
 import type { NewQueueSettings } from '../../../../src/ts/store_client/queues/catalog_client.js';
 import { bodiesOf, message, receiptsOf, receiveAll, sendAll } from '../fixture.js';
 import { startVirtual } from './virtual_store.js';
@@ -107,4 +108,22 @@ test('the dead letters of a queue that was created again are not taken for repet
   await reject();
   await clock.advance(1_000);
   t.is(await stored(), 2 * BODIES.length);
+});
+
+test('a dead letter cannot be redriven while its copy may be in the dead_letter_queue', async (t) => {
+  const { client, run, source, reject, deadLetters } = await withDeadLetterQueue(t);
+  source.log.refuse('dead_letters');
+  await reject([message('a')]);
+  const error = await t.throwsAsync(run(client.admin.redrive('jobs', 'default', { all: true }, { timeout_ms: 100 })));
+  t.like(error, { reason: 'queue_in_use', outcome_unknown: false });
+  t.is(deadLetters(), 1);
+});
+
+test('dead letters are forwarded to a Paxos group that refuses other sends for its size', async (t) => {
+  const { source, target, reject, untilForwarded, stored } = await withDeadLetterQueue(t);
+  t.not(source.state.count * target.state.count, 0, 'the queues are in different stores');
+  target.state.state_bytes = SEND_STATE_BYTES_MAX;
+  await reject([message('a')]);
+  await untilForwarded();
+  t.is(await stored(), 1);
 });

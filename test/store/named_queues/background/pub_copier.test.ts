@@ -1,4 +1,5 @@
 import test, { type ExecutionContext } from 'ava';
+import { NO_HISTORY, retain } from '../../../../src/ts/store/retention/retention.js';
 import { encodeCursors } from '../../../../src/ts/store/state/command.js';
 import { testItem } from '../../requests.js';
 import { trimAll } from '../../trim_all.js';
@@ -127,4 +128,32 @@ test('deleting the last lease group stops the copying and releases the items', a
   t.like(await run(client.catalog.getQueue('pub-1')), { queue_uid: 0, groups: [{ name: 'group-1' }] });
   await run(client.catalog.putGroup('pub-1', 'workers'));
   t.deepEqual(await drain(), ['b']);
+});
+
+test('a queue does not count as copied while it holds items from before a group that started at the latest', async (t) => {
+  const { cluster, store, client, run, consumeAndTrim } = withPubs(t);
+  cluster.pubs = [pub(1, [0])];
+  await store.add(0, testItem('never received'));
+  await run(client.catalog.putGroup('pub-1', 'workers', { start: 'latest' }));
+  store.checkpoint();
+  store.restart();
+  t.false(store.queues.copiesAllOf(0));
+  await consumeAndTrim();
+  t.true(store.queues.copiesAllOf(0));
+});
+
+test('retention keeps the items of an added queue until its partition is installed', async (t) => {
+  const { cluster, clock, store, client, run, drain } = withPubs(t);
+  await run(client.catalog.putGroup('pub-1', 'workers'));
+  store.log.refuse('install');
+  cluster.pubs = [pub(1, [0, 1])];
+  await store.add(1, testItem('a'));
+  await run(store.log.propose(0, encodeCursors([{ queue_id: 1, consumer_group: 1, prev: 1 }])));
+  const { machine, log, queues } = store;
+  const context = { machine, groupsOf: () => [1], limits: NO_HISTORY, now_ms: clock.wall_ms(), low_on_space: false };
+  retain({ appliedThrough: () => log.appliedThrough(0), held_queues: queues.queuesAwaitingPartition(), ...context });
+  log.refuse(null);
+  await clock.advance(10_000);
+  t.deepEqual(await drain(), ['a']);
+  t.is(queues.queuesAwaitingPartition().size, 0);
 });

@@ -1,4 +1,5 @@
 import test, { type ExecutionContext } from 'ava';
+import { sleep } from '../../../../src/ts/common/environment.js';
 import { partitionOfKey } from '../../../../src/ts/store_client/queues/partitioning.js';
 import { message, receiveAll, sendAll } from '../fixture.js';
 import { startVirtual } from './virtual_store.js';
@@ -93,4 +94,14 @@ test('a replica that becomes master again has no tokens from the time when anoth
   await clock.advance(5_000);
   store.log.role = () => ({ role: 'master' });
   t.is(await receiveNow(), 0);
+});
+
+test('a retried receive gets its leases if the slow first attempt has taken all tokens', async (t) => {
+  const { clock, store, client, run } = await withBacklog(t, 1);
+  store.log.intercept = (operation) => (operation === 'lease' ? sleep(clock, 100) : undefined);
+  const first = client.receive('jobs', { request_id: 'same' });
+  await clock.advance(20);
+  const second = await run(client.receive('jobs', { request_id: 'same' }));
+  t.is(second.length, 1);
+  t.deepEqual(second, await run(first));
 });
