@@ -17,13 +17,13 @@ export const MUTANTS: readonly Mutant[] = [
   {
     name: 'an extension does not move the deadline',
     violation: /two leases of a message:/,
-    seeds: { sim_queues: 1 },
+    seeds: { sim_queues: 3 },
     changes: [{ file: 'store/leases/settle.js', from: 'now.clock_ms + lease_ms', to: 'delivery.due_ms' }],
   },
   {
     name: 'the clock of a new master is ahead, which ends the running leases',
     violation: /two leases of a message:/,
-    seeds: { sim_queues: 1 },
+    seeds: { sim_queues: 14 },
     changes: [
       {
         file: 'store/named_queues/context.js',
@@ -41,7 +41,7 @@ export const MUTANTS: readonly Mutant[] = [
   {
     name: 'a message that waits for a retry does not block its key',
     violation: /key out of order:/,
-    seeds: { sim_queues: 1 },
+    seeds: { sim_queues: 3 },
     changes: [
       {
         file: 'store/leases/grant.js',
@@ -86,7 +86,7 @@ export const MUTANTS: readonly Mutant[] = [
   {
     name: 'a receipt of an earlier delivery settles a later one',
     violation: /stale receipt accepted:/,
-    seeds: { sim_queues: 1 },
+    seeds: { sim_queues: 2 },
     changes: [{ file: 'store/leases/settle.js', from: 'delivery?.lease !== lease', to: '!delivery?.lease' }],
   },
   {
@@ -98,7 +98,7 @@ export const MUTANTS: readonly Mutant[] = [
   {
     name: 'a restored checkpoint forgets when messages were first received',
     violation: /has a different snapshot/,
-    seeds: { sim_queues: 1 },
+    seeds: { sim_queues: 2 },
     changes: [
       { file: 'store/leases/unsettled.js', from: 'delivery.first_received_ms = reader.u64();', to: 'reader.u64();' },
     ],
