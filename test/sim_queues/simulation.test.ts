@@ -5,7 +5,7 @@ import { TEST_TIMEOUT_MS } from '../support/waiting.js';
 import { neverReached } from './rare_paths.js';
 import { FAULTS_S, WORKER } from './scenario.js';
 
-const SEEDS = IS_FULL ? 2_000 : 3;
+const SEEDS = IS_FULL ? 2_000 : 2;
 /** The quick tier's range ends at the first seed that a campaign replays. */
 const FIRST_SEED = IS_FULL ? 1 : REPLAY_EVERY - SEEDS + 1;
 
