@@ -7,7 +7,7 @@ import type { Engine, Options } from '../common/options.js';
 import { progress, whole } from '../common/output.js';
 import { NO_COST, NO_LATENCIES, type Row } from '../common/row.js';
 import { usageOf } from '../common/usage.js';
-import { inBatches, Load, PAYLOAD_BYTES, scaled, withStore } from './load.js';
+import { CALL, inBatches, Load, PAYLOAD_BYTES, scaled, withStore } from './load.js';
 
 const QUEUES = 1_000;
 /** The stores first rest for this multiple of `--seconds`, in which they spread the masters over the replicas. */
@@ -28,8 +28,8 @@ export function measureIdle(options: Options, engine: Engine): Promise<Row[]> {
       const load = await Load.create(store, `idle-${number}`);
       await load.send(1);
       // This receive does not wait, so it leaves no watch behind.
-      const receipts = (await store.client.receive(load.queue)).map(({ receipt }) => receipt);
-      await store.client.leases.ack(load.queue, receipts);
+      const receipts = (await store.client.receive(load.queue, CALL)).map(({ receipt }) => receipt);
+      await store.client.leases.ack(load.queue, receipts, CALL);
       await load.expect({});
       loads.push(load);
     });
@@ -41,7 +41,7 @@ export function measureIdle(options: Options, engine: Engine): Promise<Row[]> {
       const signal = AbortSignal.any([stop.signal]);
       try {
         for (;;) {
-          const messages = await store.client.receive(queue, { wait_ms: WAIT_MS_MAX, signal });
+          const messages = await store.client.receive(queue, { wait_ms: WAIT_MS_MAX, signal, ...CALL });
           assert(messages.length === 0, 'an idle queue has no messages');
         }
       } catch (error) {

@@ -9,7 +9,7 @@ import type { SettleResults } from '../../src/ts/store_client/queues/settler.js'
 import { withCleanup } from '../common/cleanup.js';
 import type { Options } from '../common/options.js';
 import { type ItemCount, withProfiledCluster } from '../common/profile.js';
-import { TOPIC_ID } from '../common/queues.js';
+import { TOPIC_ID, WITHIN_MS } from '../common/queues.js';
 import type { ClusterSpec } from '../common/servers.js';
 
 /** The number of calls that a load keeps in flight. */
@@ -18,6 +18,8 @@ export const CALLERS = 16;
 export const PAYLOAD_BYTES = 100;
 /** A master lease that prevents elections when the load starves the stores of CPU time. */
 export const LONG_MASTER_LEASE_MS = 5_000;
+/** The options of every call. The long timeout lets a run survive a stall of the machine. */
+export const CALL = { timeout_ms: WITHIN_MS };
 /** The number of keys that the messages of `Load.cycle` use in turn. */
 const KEYS = 10_000;
 
@@ -74,7 +76,7 @@ export class Load {
 
   /** Creates a queue with the default settings, except that its leases outlast the benchmark. */
   static async create(store: Store, queue: string, payload_bytes = PAYLOAD_BYTES): Promise<Load> {
-    await store.client.catalog.createQueue(queue, { lease_ms: LEASE_MS_MAX });
+    await store.client.catalog.createQueue(queue, { lease_ms: LEASE_MS_MAX }, CALL);
     return new Load(store, queue, payload_bytes);
   }
 
@@ -88,7 +90,7 @@ export class Load {
   /** Sends messages in one call, and returns their ids. `fieldsOf` gets the number of the message in this load. */
   async send(count: number, fieldsOf: (number: number) => OutgoingMessage = sharedKey): Promise<string[]> {
     const messages = Array.from({ length: count }, () => ({ body: this.#body, ...fieldsOf(this.#sent++) }));
-    return (await this.store.client.send(this.queue, messages)).map((result) => {
+    return (await this.store.client.send(this.queue, messages, CALL)).map((result) => {
       if (result.error !== undefined) throw result.error;
       return result.id;
     });
@@ -97,7 +99,7 @@ export class Load {
   /** Leases `count` messages, and passes the receipts of each reply to `settle`. Without it, they stay in flight. */
   async receive(count: number, settle?: (receipts: string[]) => Promise<SettleResults>): Promise<void> {
     for (let left = count; left > 0; ) {
-      const messages = await this.store.client.receive(this.queue, { max: left, wait_ms: WAIT_MS_MAX });
+      const messages = await this.store.client.receive(this.queue, { max: left, wait_ms: WAIT_MS_MAX, ...CALL });
       assert(messages.length > 0, 'the messages that were sent can be received');
       left -= messages.length;
       for (const error of (await settle?.(messages.map(({ receipt }) => receipt))) ?? []) if (error) throw error;
@@ -109,13 +111,13 @@ export class Load {
     this.store.profiled.items += count;
     return inBatches(count, batch, async (size) => {
       await this.send(size);
-      await this.receive(size, (receipts) => this.store.client.leases.ack(this.queue, receipts));
+      await this.receive(size, (receipts) => this.store.client.leases.ack(this.queue, receipts, CALL));
     });
   }
 
   /** Throws unless the store reports these counts, which shows that a row has measured what its name says. */
   async expect(expected: Partial<Pick<GroupCounts, 'ready' | 'in_flight' | 'delayed' | 'dead'>>): Promise<void> {
-    const [group] = (await this.store.client.admin.stats(this.queue)).groups;
+    const [group] = (await this.store.client.admin.stats(this.queue, CALL)).groups;
     for (const state of ['ready', 'in_flight', 'delayed', 'dead'] as const) {
       const [wanted, found] = [expected[state] ?? 0, group?.[state]];
       if (found !== wanted) throw new Error(`queue ${this.queue} has ${found} ${state} messages, not ${wanted}`);

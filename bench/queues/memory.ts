@@ -9,7 +9,7 @@ import { WITHIN_MS } from '../common/queues.js';
 import { NO_LATENCIES, type Row } from '../common/row.js';
 import { watchedStores } from '../common/servers.js';
 import { peakRssBytes, UsageWatch, usageOf } from '../common/usage.js';
-import { CALLERS, inBatches, Load, PAYLOAD_BYTES, scaled, withStore } from './load.js';
+import { CALL, CALLERS, inBatches, LONG_MASTER_LEASE_MS, Load, PAYLOAD_BYTES, scaled, withStore } from './load.js';
 
 const LEASES = 100_000;
 /** Each receive costs memory of its own while its leases are in flight, so the receives are small. */
@@ -76,6 +76,7 @@ export function measureDelayed(options: Options, engine: Engine): Promise<Row[]>
 /** Measures messages that a worker has rejected for good, with a reason. */
 export function measureDead(options: Options, engine: Engine): Promise<Row[]> {
   const count = scaled(options, STORED_MESSAGES);
+  const rejection = { dead: true, reason: REASON, ...CALL };
   return measureMemory(options, engine, {
     name: 'dead letters',
     count,
@@ -86,7 +87,7 @@ export function measureDead(options: Options, engine: Engine): Promise<Row[]> {
       inBatches(count, options.number('batch'), async (size) => {
         const { leases } = load.store.client;
         await load.send(size, ownKey);
-        await load.receive(size, (receipts) => leases.nack(load.queue, receipts, { dead: true, reason: REASON }));
+        await load.receive(size, (receipts) => leases.nack(load.queue, receipts, rejection));
       }),
   });
 }
@@ -100,7 +101,7 @@ function measureMemory(options: Options, engine: Engine, memory_case: MemoryCase
   const { count, state, payload_bytes, calls, prepare, fill } = memory_case;
   const [name, groups] = [`${whole(count)} ${memory_case.name}`, options.number('groups')];
   progress(`queues: ${engine}, ${name}, on one replica`);
-  return withStore({ engine, stores: 1, groups }, async (store) => {
+  return withStore({ engine, stores: 1, groups, lease_ms: LONG_MASTER_LEASE_MS }, async (store) => {
     const { cluster } = store;
     const [server] = cluster.stores;
     assert(server !== undefined, 'the store has a replica');
@@ -112,6 +113,7 @@ function measureMemory(options: Options, engine: Engine, memory_case: MemoryCase
     const oldest_id = await padLog(load, Math.max(CHECKPOINT_ENTRIES_MIN, calls * CHECKPOINT_GAIN));
     const before_mib = await prepare?.(load).then(restingMib);
 
+    if (before_mib !== undefined) progress(`queues: ${engine}, ${whole(before_mib)} MiB before the ${name}`);
     const [watch, began_ms] = [await UsageWatch.start(watchedStores(cluster)), performance.now()];
     await fill(load);
     const items_per_s = (1_000 * count) / (performance.now() - began_ms);
@@ -121,6 +123,7 @@ function measureMemory(options: Options, engine: Engine, memory_case: MemoryCase
     const peak_rss_mib = (await peakRssBytes(server.pid)) / MIB;
     await load.expect({ [state]: count });
 
+    progress(`queues: ${engine}, ${name}, ${whole(store_rss_mib)} MiB, peak ${whole(peak_rss_mib)} MiB; restarting`);
     await server.kill();
     await cluster.start();
     await load.expect({ [state]: count });
@@ -146,7 +149,7 @@ async function padLog(load: Load, entries: number): Promise<string> {
   const [oldest_id = ''] = await load.send(1, () => ({ delay_ms: DAY_MS }));
   for (let written = 0; written < entries; written += 2) {
     const [id = ''] = await load.send(1);
-    await load.store.client.admin.cancelMessage(load.queue, id);
+    await load.store.client.admin.cancelMessage(load.queue, id, CALL);
   }
   return oldest_id;
 }
@@ -154,7 +157,7 @@ async function padLog(load: Load, entries: number): Promise<string> {
 /** Cancels the message of `padLog`, and waits until a checkpoint covers the current state of the queue. */
 async function causeCheckpoint(load: Load, oldest_id: string, groups: number): Promise<void> {
   const { cluster, client } = load.store;
-  const [partition] = (await client.catalog.getQueue(load.queue)).partitions;
+  const [partition] = (await client.catalog.getQueue(load.queue, CALL)).partitions;
   const group = groupOfQueue(partition?.queue_id ?? 0, groups);
   const read = async (name: string): Promise<number> => {
     const value = await cluster.metric(0, `phxqueue_paxos_${name}{group="${group}"}`);
@@ -162,7 +165,7 @@ async function causeCheckpoint(load: Load, oldest_id: string, groups: number): P
     return value;
   };
   const applied = await read('applied_instance');
-  await client.admin.cancelMessage(load.queue, oldest_id);
+  await client.admin.cancelMessage(load.queue, oldest_id, CALL);
   for (let waited_ms = 0; (await read('checkpoint_instance')) < applied; waited_ms += POLL_MS) {
     if (waited_ms > WITHIN_MS) throw new Error(`the store wrote no checkpoint within ${WITHIN_MS / 1_000} s`);
     await delay(POLL_MS);
