@@ -1,5 +1,5 @@
 import { viewOf } from '../queue/item_checksum.js';
-import type { SectionReader, SectionWriter } from '../queue/sections.js';
+import { type SectionReader, SectionWriter } from '../queue/sections.js';
 import { Delivery, DeliveryHeap, DeliveryState, type LeaseBatch } from './delivery.js';
 import { DIGEST_BYTES, digestText } from './digests.js';
 import { type MessageRef, MessageSum, REF_BYTES, readRef, writeRef } from './message_ref.js';
@@ -126,18 +126,20 @@ export class Unsettled implements Relocatable {
   encode(writer: SectionWriter): void {
     const refs = new Uint8Array(this.count * REF_BYTES);
     const view = viewOf(refs);
+    // In the caller's writer, the next `reserve` would copy these bytes into a buffer of twice their size.
+    const states = new SectionWriter(this.count * DELIVERY_BYTES_MAX);
     let at = 0;
     for (const delivery of this.values()) {
       writeRef(view, at, delivery);
       at += REF_BYTES;
-    }
-    writer.reserve(4 + this.count * DELIVERY_BYTES_MAX);
-    writer.u32(this.count).attach(refs);
-    for (const { state, expiries, due_ms, lease, first_received_ms, batch } of this.values()) {
+      const { state, expiries, due_ms, lease, first_received_ms, batch } = delivery;
       const request = batch?.request ?? '';
-      writer.u32(state).u32(expiries).u64(due_ms).u64(lease).u64(first_received_ms).u32(request.length);
-      if (request !== '') writer.raw(Buffer.from(request, 'latin1'));
+      states.u32(state).u32(expiries).u64(due_ms).u64(lease).u64(first_received_ms).u32(request.length);
+      if (request !== '') states.raw(Buffer.from(request, 'latin1'));
     }
+    writer.reserve(4);
+    writer.u32(this.count).attach(refs);
+    for (const part of states.parts()) writer.attach(part);
   }
 
   /** Fills an empty collection. Throws LOG_CORRUPT. */
