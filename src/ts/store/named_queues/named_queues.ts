@@ -27,6 +27,8 @@ import { Watches } from './watches.js';
 const MASTERSHIP_POLL_MS = 100;
 /** The interval of the sweep, which finds the work that no command or timer has started. */
 const SWEEP_MS = 1_000;
+/** A Paxos group that has applied no command for this many sweeps has its log and times checked this much less often. */
+const IDLE_SWEEPS = 5;
 
 /** The named queues of one replica of a store. The constructor starts their background work. */
 export class NamedQueues implements PartitionListener {
@@ -47,6 +49,8 @@ export class NamedQueues implements PartitionListener {
   readonly #changed_queues = new Set<number>();
   /** The partitions that have changed since the last sweep. */
   readonly #unreconciled = new Set<Partition>();
+  /** By Paxos group: the number of sweeps since its last command. */
+  readonly #idle_sweeps = new Map<number, number>();
   #next_sweep_ms = 0;
   #cancelPoll: () => void = () => undefined;
 
@@ -86,11 +90,13 @@ export class NamedQueues implements PartitionListener {
 
   applied(group: number, stamped_by: number, queue_uid: number, queue_id: number): void {
     this.context.commandApplied(group, stamped_by);
+    this.#idle_sweeps.set(group, 0);
     this.#noteChange(queue_uid, this.context.state(group).find(queue_uid, queue_id));
   }
 
   restored(group: number): void {
     this.context.resetClock(group);
+    this.#idle_sweeps.set(group, 0);
     for (const partition of this.context.state(group).values()) this.#unreconciled.add(partition);
   }
 
@@ -168,6 +174,7 @@ export class NamedQueues implements PartitionListener {
     this.#cancelPoll = environment.after(used.length > 0 ? MASTERSHIP_POLL_MS : SWEEP_MS, () => this.#poll());
     try {
       const gained = this.#updateMastership(groups);
+      for (const group of gained) this.#idle_sweeps.set(group, 0);
       this.#sweep(used.filter((group) => is_sweep || gained.includes(group)));
       // A change is hidden from the watches if it happens while this replica briefly is not master.
       if (is_sweep || gained.length > 0) this.watches.recheck();
@@ -191,9 +198,14 @@ export class NamedQueues implements PartitionListener {
   }
 
   #sweep(groups: readonly number[]): void {
-    for (const group of groups) this.#compactor.sweep(group);
+    const due = groups.filter((group) => {
+      const idle = this.#idle_sweeps.get(group) ?? 0;
+      this.#idle_sweeps.set(group, idle + 1);
+      return idle < IDLE_SWEEPS || idle % IDLE_SWEEPS === 0;
+    });
+    for (const group of due) this.#compactor.sweep(group);
+    this.#ticker.sweep(due.filter((group) => this.#led.has(group)));
     const led = groups.filter((group) => this.#led.has(group));
-    this.#ticker.sweep(led);
     for (const partition of led.flatMap((group) => [...this.context.state(group).values()])) {
       this.#forwarder.check(partition);
       this.#copier.check(partition);

@@ -8,10 +8,10 @@ import { type QueueContext, targetOf } from './context.js';
 
 /** Maximum number of ticks that a Paxos group has in flight. */
 const TICKS_MAX = 256;
-/** While leases or backoffs run, the clock is replicated this often. A restart of all replicas loses at most this. */
+/** While leases or backoffs run, a sweep replicates a clock this old. A restart of all replicas loses the rest. */
 const CLOCK_REPLICATION_MS = 5_000;
 /** The sweep sets the timers that lie further ahead. */
-const TIMER_MS_MAX = 2_000;
+const TIMER_MS_MAX = 10_000;
 /** A sweep repeats its tick while a partition's history exceeds its share by more than this. */
 const HISTORY_MARGIN_BYTES = 8 * 1024 * 1024;
 /** While the state of a Paxos group is larger, each sweep halves its history, so that history never blocks sends. */
