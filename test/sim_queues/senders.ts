@@ -46,7 +46,7 @@ function drawMessages({ world, history, environment }: Client, queue: QueueSpec)
   const batch = sent.length;
   const messages = Array.from({ length: random.pick([1, 1, 2, 3, 6]) }, (): Sent => {
     const serial = sent.length;
-    const delay = random.chance(0.12) ? random.pick([30, 300, 1_500]) : 0;
+    const delay = random.chance(0.12) ? random.pick([30, 300, 1_500, 6_000]) : 0;
     const timing = random.chance(0.3) ? { deliver_at_ms: environment.wall_ms() + delay } : { delay_ms: delay };
     const content: OutgoingMessage = {
       body: Buffer.from(`${serial}:`.padEnd(random.pick([8, 30, 120]), String.fromCharCode(97 + (serial % 26)))),
