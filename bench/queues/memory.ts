@@ -142,8 +142,9 @@ function measureMemory(options: Options, engine: Engine, memory_case: MemoryCase
 }
 
 /**
- * Writes log entries that only one old message keeps alive, and returns that message's id. A log that consists of needed
- * messages gets no checkpoint, so without these entries the rows would not include the memory that a checkpoint takes.
+ * Writes log entries that only one old message keeps alive, and returns that message's id. A log that consists of
+ * needed messages gets no checkpoint, so without these entries the rows would not include the memory that a checkpoint
+ * takes.
  */
 async function padLog(load: Load, entries: number): Promise<string> {
   const [oldest_id = ''] = await load.send(1, () => ({ delay_ms: DAY_MS }));

@@ -1,6 +1,6 @@
 /**
  * The file in which worker processes record what they do. A record is written with one system call before the worker
- * goes on, so it survives kill -9. All workers append to the same file, which orders their records without a clock.
+ * continues, so it survives kill -9. All workers append to the same file, which orders their records without a clock.
  */
 import { closeSync, fstatSync, openSync, readSync, writeSync } from 'node:fs';
 

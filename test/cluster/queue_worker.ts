@@ -40,7 +40,7 @@ const queue = await client.catalog.getQueue(conf.queue, PATIENT);
 const parent = process.ppid;
 
 record('started', []);
-// The parent changes if the test's process dies, and nobody would then stop this worker.
+// The parent changes if the test's process dies, and no other process would stop this worker.
 while (process.ppid === parent) {
   const messages = await client.receive(conf.queue, { per_key: conf.per_key, ...RECEIVE });
   if (messages.length > 0) await work(messages);

@@ -18,7 +18,9 @@ export interface Survivor {
   readonly dead_letters: readonly DeadLetter[];
 }
 
-/** Acknowledges everything. The store's counts only tell it when to stop; the checker decides if anything is missing. */
+/**
+ * Acknowledges everything. The store's counts only tell it when to stop; the checker decides if anything is missing.
+ */
 export class Drain {
   /** What the drain is waiting for, or null once it has finished. */
   unfinished: string | null = 'the drain has not begun';

@@ -23,7 +23,10 @@ const PERIODIC = [
   'members_mean_ms',
 ] as const;
 
-/** Keeps every kind of fault, but shortens the outages, so that a short run sees several failovers and load between them. */
+/**
+ * Keeps every kind of fault, but shortens the outages, so that a short run sees several failovers and load between
+ * them.
+ */
 export function adjustPlan(drawn: Plan, random: Random): Plan {
   const density = random.pick([1, 1, 2]);
   const intervals = Object.fromEntries(PERIODIC.map((name) => [name, drawn.faults[name] / density]));

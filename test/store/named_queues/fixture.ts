@@ -6,7 +6,9 @@ import type { OutgoingMessage } from '../../../src/ts/store_client/queues/sender
 import { STORE_ID, TOPIC_ID } from '../requests.js';
 import { StoreCluster, type StoreClusterOptions } from '../store_fixture.js';
 
-/** Starts a store, by default with one replica and two Paxos groups. The test fails if a replica stops with an error. */
+/**
+ * Starts a store, by default with one replica and two Paxos groups. The test fails if a replica stops with an error.
+ */
 export async function startQueues(t: ExecutionContext, options: Partial<StoreClusterOptions> = {}) {
   const cluster = await StoreCluster.start(t, { replicas: 1, groups: 2, ...options });
   t.teardown(() => {

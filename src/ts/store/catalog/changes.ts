@@ -215,9 +215,9 @@ function checkPubCapacity(catalog: Catalog, queues: number, added: number, total
 }
 
 /**
- * Spreads the partitions of a new queue over the stores by `scale`. Each store owns a part of the range from 0 to 1, and
- * the partitions are evenly spaced points in that range. Their offset changes with each queue, so that small queues are
- * spread too. A store's partitions get consecutive numbers, which spreads them over its Paxos groups.
+ * Spreads the partitions of a new queue over the stores by `scale`. Each store owns a part of the range from 0 to 1,
+ * and the partitions are evenly spaced points in that range. Their offset changes with each queue, so that small queues
+ * are spread too. A store's partitions get consecutive numbers, which spreads them over its Paxos groups.
  */
 function placePartitions(catalog: Catalog, stores: readonly StoreEntry[], count: number): PartitionAddress[] {
   const has_scales = stores.some(({ scale }) => scale > 0);

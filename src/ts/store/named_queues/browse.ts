@@ -129,7 +129,10 @@ function sourcesOf(
   return [unsettled, backlog, group?.redriven.from(from) ?? []];
 }
 
-/** Describes messages for a reply. Reads the reasons of the dead letters, and the records of the first `with_record` messages. */
+/**
+ * Describes messages for a reply. Reads the reasons of the dead letters, and the records of the first `with_record`
+ * messages.
+ */
 export async function describe(
   reader: RecordReader,
   { queue_id }: Partition,

@@ -27,7 +27,9 @@ import { Watches } from './watches.js';
 const MASTERSHIP_POLL_MS = 100;
 /** The interval of the sweep, which finds the work that no command or timer has started. */
 const SWEEP_MS = 1_000;
-/** A Paxos group that has applied no command for this many sweeps has its log and times checked this much less often. */
+/**
+ * A Paxos group that has applied no command for this many sweeps has its log and times checked this much less often.
+ */
 const IDLE_SWEEPS = 5;
 
 /** The named queues of one replica of a store. The constructor starts their background work. */

@@ -29,8 +29,8 @@ interface Line {
 
 /**
  * The Watch method: long polls that end when a group has messages to lease. A watch leases nothing, so a client that
- * disappears costs no attempt. Watchers are woken one at a time, longest-waiting first. Every replica holds watches, but
- * reports only the partitions that it leads, so a watch outlasts a failover.
+ * disappears costs no attempt. Watchers are woken one at a time, longest-waiting first. Every replica holds watches,
+ * but reports only the partitions that it leads, so a watch outlasts a failover.
  */
 export class Watches {
   readonly #context: QueueContext;

@@ -132,8 +132,8 @@ export class CatalogClient {
   }
 
   /**
-   * Runs an operation with the entry of a queue. If the cached entry turns out to be stale, the operation runs once more
-   * with the current one. It must fail with one of `STALE_REASONS` in that case.
+   * Runs an operation with the entry of a queue. If the cached entry turns out to be stale, the operation runs once
+   * more with the current one. It must fail with one of `STALE_REASONS` in that case.
    */
   async withQueue<Result>(
     name: string,

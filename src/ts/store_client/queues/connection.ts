@@ -65,7 +65,9 @@ export interface ConnectionOptions {
 
 /** The default of `CallOptions.timeout_ms`. */
 export const TIMEOUT_MS = 30_000;
-/** The time limit of an attempt, after which another replica is tried. Later attempts of a slow call get twice as long. */
+/**
+ * The time limit of an attempt, after which another replica is tried. Later attempts of a slow call get twice as long.
+ */
 const ATTEMPT_MS = 3_000;
 /** The same for a change of the catalog, which has several steps, and for a call that cannot be repeated. */
 const LONG_ATTEMPT_MS = 10_000;
@@ -132,7 +134,9 @@ export class QueueConnection {
     return call().catch((error: unknown) => (hasReason(error, 'no_catalog') ? call() : Promise.reject(error)));
   }
 
-  /** Finds the store that holds the catalog. If all stores answer that they have none, it is the one with the lowest id. */
+  /**
+   * Finds the store that holds the catalog. If all stores answer that they have none, it is the one with the lowest id.
+   */
   async findCatalog(options: CallOptions): Promise<{ store_id: number }> {
     const ids = this.topology().stores.map(({ store_id }) => store_id);
     if (this.#catalog_store !== null || ids.length <= 1) return { store_id: this.#catalog_store ?? ids[0] ?? 0 };

@@ -1,6 +1,6 @@
 /**
- * This folder holds the client of named queues: it finds the catalog and the masters of partitions, and hides failovers.
- * Stores use its connection to call each other.
+ * This folder holds the client of named queues: it finds the catalog and the masters of partitions, and hides
+ * failovers. Stores use its connection to call each other.
  */
 import { type Environment, PROCESS_ENVIRONMENT } from '../../common/environment.js';
 import { RpcClient } from '../../rpc/client/client.js';

@@ -62,7 +62,9 @@ export class Sender {
     this.#producer_id = BigInt.asUintN(64, (BigInt(environment.random()) << 32n) ^ BigInt(environment.random())) || 1n;
   }
 
-  /** Resolves to the outcome of each message. Rejects, and sends nothing, if a message is invalid or there is no queue. */
+  /**
+   * Resolves to the outcome of each message. Rejects, and sends nothing, if a message is invalid or there is no queue.
+   */
   async send(name: string, messages: readonly OutgoingMessage[], options: SendOptions = {}): Promise<SendResult[]> {
     const { producer } = options;
     const bytes = messages.reduce((sum, message) => sum + checkMessage(message), 0);
