@@ -79,7 +79,7 @@ function countForgotten({ adds }: FakeStore, queue_id = 0): number {
     .reduce((count, taken) => count + (taken.cursor === 0 ? taken.items : 0), 0);
 }
 
-test('retries a hung item before the store forgets its sequence number', async (t) => {
+test.serial('retries a hung item before the store forgets its sequence number', async (t) => {
   const { store, producer } = await startProducer(t, { socket_timeout_ms: 3_000 });
   const { held } = await enqueueHanging(store, producer, {}, 1);
   const newer = await enqueueNewer(producer);
@@ -89,7 +89,7 @@ test('retries a hung item before the store forgets its sequence number', async (
   t.is(countForgotten(store), 0);
 });
 
-test('releases parked items when the hung call is aborted', async (t) => {
+test.serial('releases parked items when the hung call is aborted', async (t) => {
   const { store, producer } = await startProducer(t);
   const aborted = new AbortController();
   const { held } = await enqueueHanging(store, producer, { signal: aborted.signal });
@@ -113,7 +113,7 @@ fullTest('releases parked items when the hung call times out, and close waits fo
   t.is(store.texts(0).length, MANY + 1);
 });
 
-test('a parked item times out without being sent', async (t) => {
+test.serial('a parked item times out without being sent', async (t) => {
   const { store, producer } = await startProducer(t);
   const aborted = new AbortController();
   const { held } = await enqueueHanging(store, producer, { signal: aborted.signal });
@@ -127,7 +127,7 @@ test('a parked item times out without being sent', async (t) => {
   t.false(store.texts(0).includes('late'));
 });
 
-test('a hung item does not hold up other queues', async (t) => {
+test.serial('a hung item does not hold up other queues', async (t) => {
   const { store, producer } = await startProducer(t);
   const aborted = new AbortController();
   const { held } = await enqueueHanging(store, producer, { signal: aborted.signal });
@@ -140,7 +140,7 @@ test('a hung item does not hold up other queues', async (t) => {
   await Promise.all(newer);
 });
 
-test('a call larger than the sequence window does not block itself', async (t) => {
+test.serial('a call larger than the sequence window does not block itself', async (t) => {
   const { store, producer } = await startProducer(t);
   const results = await producer.enqueueAll(Array.from({ length: MANY }, (_, n) => item(`${n}`)));
   t.true(results.every(({ placement }) => placement !== undefined));
