@@ -22,11 +22,18 @@ const SUBSYSTEMS: Readonly<Record<string, string>> = {
   scheduler: 'protocol config rpc ops lock_client',
   producer: 'protocol config rpc store_client',
   consumer: 'protocol config rpc ops store_client lock_client',
-  cli: 'protocol config wal paxos rpc replica store store_client producer consumer',
+  gateway: 'protocol config rpc ops store_client producer',
+  serve: 'protocol config wal paxos rpc ops replica store store_client gateway',
+  sdk: '',
+  cli: 'protocol config wal paxos rpc ops replica store store_client producer consumer gateway serve sdk lock scheduler',
 };
 
-/** A consumer enqueues only to retry, so only these files may import the producer. */
-const RETRY_FILES: readonly string[] = ['consumer/retry/retry.ts', 'consumer/runtime.ts'];
+/** Single files that may import one more subsystem. A consumer enqueues only to retry, and a store may host a gateway. */
+const EXCEPTIONS: Readonly<Record<string, string>> = {
+  'consumer/retry/retry.ts': 'producer',
+  'consumer/runtime.ts': 'producer',
+  'store/main.ts': 'gateway',
+};
 
 /**
  * The sibling folders whose code each sub-folder may import; unlisted sub-folders import none. The files at the top of a
@@ -37,6 +44,10 @@ const SUBFOLDERS: Readonly<Record<string, string>> = {
   'consumer/dispatch': 'retry',
   'consumer/fetch': 'dispatch',
   'consumer/server': 'fetch',
+  'gateway/api': 'auth cluster',
+  'gateway/auth': 'api',
+  'gateway/cluster': 'api',
+  'gateway/sqs': 'api auth',
   'paxos/features': 'core',
   'paxos/checkpoint': 'core',
   'paxos/storage': 'core checkpoint',
@@ -100,7 +111,7 @@ test('subsystems import only the layers below them', (t) => {
   const forbidden = LOCAL_IMPORTS.filter(({ from, to }) => {
     const [[subsystem], [target = to]] = [foldersOf(from), foldersOf(to)];
     if (subsystem === undefined || [subsystem, 'common', 'errors.ts'].includes(target)) return false;
-    if (target === 'producer' && RETRY_FILES.includes(from)) return false;
+    if (EXCEPTIONS[from] === target) return false;
     return !SUBSYSTEMS[subsystem]?.split(' ').includes(target);
   });
   t.deepEqual(forbidden, []);
