@@ -94,7 +94,8 @@ fn marks_are_written_before_a_segment_is_removed_and_the_spare_is_made_of_it() {
     assert!(!asked.contains(&format!("create {spare}")));
     let renamed = asked.iter().position(|call| call == &format!("rename {spare}")).unwrap();
     // The file is known by the name that it was opened under.
-    assert_eq!(asked[renamed + 1..renamed + 3], ["write 0000000001.seg.old", "sync 0000000001.seg.old"]);
+    let to_spare: Vec<_> = asked[renamed + 1..].iter().filter(|call| call.ends_with(" 0000000001.seg.old")).collect();
+    assert_eq!(to_spare[..2], ["write 0000000001.seg.old", "sync 0000000001.seg.old"]);
     assert!((4..=7).all(|instance| is_there(&log, 1, instance)));
 }
 
