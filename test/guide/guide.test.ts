@@ -1,11 +1,11 @@
 /**
- * Checks the examples in the README and the user docs. The tests extract the programs and JSON settings from the pages,
+ * Checks the examples for the deployment from files. The tests extract the programs and JSON settings from the pages,
  * compile them with the documented tsconfig.json, and run them in an application folder against real stores.
  * test/lock_client/guide.test.ts runs the lock example.
  */
 import { type ChildProcess, execFile, spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { mkdirSync, readdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs';
+import { mkdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { promisify } from 'node:util';
 import test, { type ExecutionContext } from 'ava';
@@ -27,9 +27,8 @@ const EXAMPLE_PORT = 8003;
 /** Long enough that a master keeps its lease on an overloaded machine. */
 const LEASE_MS = 4_000;
 const PAGES = [
-  'README.md',
-  'docs/getting-started.md',
-  ...readdirSync('docs/guide').map((name) => `docs/guide/${name}`),
+  'docs/from-files.md',
+  ...['producing', 'consuming', 'retries-and-dead-letters', 'locks', 'events'].map((name) => `docs/guide/${name}.md`),
 ];
 const docs = PAGES.map((path) => readFileSync(path, 'utf8')).join('\n');
 
@@ -119,7 +118,7 @@ async function application(t: ExecutionContext, cluster_folder: string, port: nu
   return folder;
 }
 
-test.serial('all examples compile, and the getting-started programs print the documented output', async (t) => {
+test.serial('all examples compile, and the first producer and consumer print the documented output', async (t) => {
   const topic = { ...LENIENT_PROPOSE_LIMITS, ...NO_LEADER_BALANCING };
   const { cluster } = await prepare(t, { consumers: 1, lease_ms: LEASE_MS, topic });
   for (const store of cluster.stores) store.start();
@@ -175,9 +174,9 @@ fullTest('all producer and consumer examples work against a cluster with the doc
   writeFileSync(join(folder, 'letters.jsonl'), `${JSON.stringify({ ...line, buffer_base64 })}\n`);
   const file = run('enqueue_file.js', 'letters.jsonl');
   t.is(await file.exitCode(), 0, file.output);
-  const readme_example = run('example.js');
-  await readme_example.prints('42n paid 3.50', '9n paid from a file', 'unpaid');
-  t.is(await readme_example.stop(), 0);
+  const second_consumer = run('consumer.js');
+  await second_consumer.prints('9: paid from a file', 'unpaid');
+  t.is(await second_consumer.stop(), 0);
 
   const orders = run('orders.js');
   t.is(await orders.exitCode(), 0, orders.output);
