@@ -1,4 +1,4 @@
-// Generates the command-line reference from the programs' command tables.
+// Generates the command-line reference from the commander tree of `phxqueue` and the other programs' command tables.
 
 export const path = 'docs/reference/cli.md';
 
@@ -22,6 +22,9 @@ const INTRODUCTION = `# Command-line reference
 The programs are in \`bin/\`. Each prints its part of this page with \`--help\`. Relative paths are resolved against the
 working directory. The [glossary](../glossary.md) defines terms such as pub, uin, cursor and master.`;
 
+const CONVENTIONS = `Durations are written \`500ms\`, \`30s\`, \`10m\`, \`2h\` or \`7d\`. The exit status is 0 when the command is done, 1
+when it failed, and 2 after wrong usage. The [guide](../guide/cli.md) shows the commands at work.`;
+
 const load = (module) => import(`../../dist/src/ts/${module}.js`);
 
 /** Returns the whole page. */
@@ -34,9 +37,47 @@ export async function render() {
     .map(serverCommand)
     .map((each) => ({ ...each, description: `${each.summary}\n\n${each.description}` }));
   const programs = [...servers, ...tools.map(({ COMMAND }) => COMMAND)];
-  const rows = programs.map(({ name, summary }) => [link(name, name), summary]);
-  const blocks = [INTRODUCTION, table('Program', rows), ...programs.flatMap((program) => section(help, program))];
+  const phxqueue = (await load('cli/phxqueue/program')).createProgram();
+  const listed = [{ name: phxqueue.name(), summary: phxqueue.description() }, ...programs];
+  const rows = listed.map(({ name, summary }) => [link(name, name), summary]);
+  const blocks = [
+    INTRODUCTION,
+    table('Program', rows),
+    ...commanderSection(await load('cli/phxqueue/command'), phxqueue),
+    ...programs.flatMap((program) => section(help, program)),
+  ];
   return `${blocks.join('\n\n')}\n`;
+}
+
+/** Returns the Markdown blocks of a `phxqueue` command and its subcommands. The client options stand once, at the top. */
+function commanderSection(definitions, command, parent_name = null) {
+  const { CLIENT_HEADING, examplesOf } = definitions;
+  const help = command.createHelp();
+  const name = parent_name === null ? command.name() : `${parent_name} ${command.name()}`;
+  const isShared = (option) => option.helpGroupHeading === CLIENT_HEADING;
+  const optionRow = (option) => [`\`${option.flags}\``, help.optionDescription(option)];
+  const options = command.options.filter(({ hidden }) => !hidden);
+  const subcommands = help.visibleCommands(command).filter((each) => command.commands.includes(each));
+  const tables = {
+    Command: subcommands.map((each) => [link(each.name(), `${name} ${each.name()}`), help.subcommandDescription(each)]),
+    Argument: help.visibleArguments(command).map((each) => [`\`${each.name()}\``, help.argumentDescription(each)]),
+    Option: options.filter((option) => !isShared(option)).map(optionRow),
+  };
+  const sharedOptions = (each) => [...each.options.filter(isShared), ...each.commands.flatMap(sharedOptions)];
+  const shared_rows = [...new Map(sharedOptions(command).map(optionRow))];
+  return [
+    `${parent_name === null ? '##' : '###'} ${name}`,
+    codeBlock('text', [help.commandUsage(command)]),
+    ...command
+      .description()
+      .split(/\n\s*\n/)
+      .map(reflow),
+    ...Object.entries(tables).flatMap(([title, rows]) => (rows.length === 0 ? [] : table(title, rows))),
+    ...(options.some(isShared) ? ['The command also takes the [client options](#client-options).'] : []),
+    codeBlock('sh', examplesOf(command)),
+    ...(parent_name === null ? [CONVENTIONS, '### Client options', table('Option', shared_rows)] : []),
+    ...subcommands.flatMap((subcommand) => commanderSection(definitions, subcommand, name)),
+  ];
 }
 
 /** Returns the Markdown blocks of a command and its subcommands. A subcommand omits the options of its parent. */
@@ -65,8 +106,12 @@ function section(help, command, parent = null) {
 }
 
 function table(title, rows) {
-  const lines = rows.map(([term, description]) => `| ${term} | ${reflow(description)} |`);
+  const lines = rows.map(([term, description]) => `| ${cell(term)} | ${cell(reflow(description))} |`);
   return [`| ${title} | Description |`, '|---|---|', ...lines].join('\n');
+}
+
+function cell(text) {
+  return text.replace(/(?<!\\)\|/g, '\\|');
 }
 
 /** Joins the lines of a paragraph, and turns paths of other pages into links. */

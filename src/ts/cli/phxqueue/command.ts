@@ -1,0 +1,70 @@
+/** Defines commands, so that each has a summary and examples, and every client command has the same options. */
+import { type Command, Option } from 'commander';
+import { assert } from '../../errors.js';
+
+/** The address on which `phxqueue serve` listens by default. */
+export const DEFAULT_URL = 'http://127.0.0.1:7400';
+/** The heading of the options that all client commands share. */
+export const CLIENT_HEADING = 'Connection and output:';
+
+/** The help of a command. */
+export interface CommandHelp {
+  /** One sentence, for the parent's list of commands. */
+  readonly summary: string;
+  /** Follows the summary in the command's own help. Lines are joined, and an empty line separates paragraphs. */
+  readonly details?: string;
+  /** Whole shell commands. */
+  readonly examples: readonly [string, ...string[]];
+}
+
+/** The values of the options that `addClientCommand` adds. */
+export interface ClientOptions {
+  readonly url: string;
+  readonly apiKey?: string;
+  readonly apiKeyFile?: string;
+  readonly caFile?: string;
+  readonly json?: boolean;
+}
+
+const examples_by_command = new WeakMap<Command, readonly string[]>();
+
+/** Adds a subcommand and returns it. */
+export function addCommand(parent: Command, name: string, { summary, details = '', examples }: CommandHelp): Command {
+  const paragraphs = [summary, ...details.split(/\n\s*\n/)].map((text) => text.trim().replace(/\s+/g, ' '));
+  const command = parent.command(name).summary(summary).description(paragraphs.join('\n\n').trim());
+  return addExamples(command, examples);
+}
+
+/** Adds a subcommand that calls the HTTP API and returns it. Its action receives `ClientOptions`. */
+export function addClientCommand(parent: Command, name: string, help: CommandHelp): Command {
+  const command = addCommand(parent, name, help);
+  const options = [
+    new Option('--url <url>', "The server's URL, or several separated by commas.")
+      .env('PHXQUEUE_URL')
+      .default(DEFAULT_URL, DEFAULT_URL),
+    new Option('--api-key <key>', 'The API key. Other users can read this flag with `ps`.').env('PHXQUEUE_API_KEY'),
+    new Option('--api-key-file <file>', 'Read the API key from a file.').env('PHXQUEUE_API_KEY_FILE'),
+    new Option('--ca-file <file>', 'Trust this PEM certificate authority for https URLs.').env('PHXQUEUE_CA_FILE'),
+    new Option('--json', 'Print JSON for scripts.'),
+  ];
+  for (const option of options) command.addOption(option.helpGroup(CLIENT_HEADING));
+  return command;
+}
+
+/** Returns a subcommand that an earlier file has added. */
+export function findCommand(parent: Command, name: string): Command {
+  const command = parent.commands.find((each) => each.name() === name);
+  assert(command !== undefined, `the command ${name} must be registered before its subcommands`);
+  return command;
+}
+
+/** Appends examples to a command's help. */
+export function addExamples(command: Command, examples: readonly string[]): Command {
+  examples_by_command.set(command, examples);
+  return command.addHelpText('after', `\nExamples:\n${examples.map((line) => `  ${line}`).join('\n')}`);
+}
+
+/** Returns the examples in a command's help. */
+export function examplesOf(command: Command): readonly string[] {
+  return examples_by_command.get(command) ?? [];
+}

@@ -1,0 +1,83 @@
+/** Prints results to standard output, and notes and progress to standard error. */
+import { formatTable } from '../table.js';
+
+/** Control characters, and those that reorder or break the text around them. */
+const UNPRINTABLE = /[\p{Cc}\u2028-\u202e\u2066-\u2069]/gu;
+const SHORT_ESCAPES: Readonly<Record<string, string>> = { '\n': '\\n', '\r': '\\r', '\t': '\\t' };
+const PROGRESS_TERMINAL_MS = 100;
+const PROGRESS_LOG_MS = 5_000;
+const CLEAR_LINE = '\r\u001b[K';
+
+/** A value in a table. Null and undefined print as "-". */
+export type Cell = string | number | null | undefined;
+
+/** Escapes control characters, so that text from a message or a server cannot send commands to the terminal. */
+export function printable(text: string): string {
+  return text.replace(
+    UNPRINTABLE,
+    (character) => SHORT_ESCAPES[character] ?? `\\u${character.charCodeAt(0).toString(16).padStart(4, '0')}`,
+  );
+}
+
+/** Prints a line to standard output. */
+export function print(line = ''): void {
+  process.stdout.write(`${line}\n`);
+}
+
+/** Prints a line to standard error. */
+export function printError(line: string): void {
+  process.stderr.write(`${line}\n`);
+}
+
+/** Resolves once the operating system has accepted the data for standard output, and rejects if it has not. */
+export function write(data: string | Uint8Array): Promise<void> {
+  return new Promise((resolve, reject) => {
+    process.stdout.write(data, (error) => (error ? reject(error) : resolve()));
+  });
+}
+
+/** Returns a value as one line of JSON. `JSON.stringify` alone leaves some control characters unescaped. */
+export function jsonLine(value: unknown): string {
+  return `${printable(JSON.stringify(value))}\n`;
+}
+
+/** Prints `value` as one line of JSON with `--json`, and otherwise calls `printForPeople`. */
+export function printResult(options: { readonly json?: boolean }, value: unknown, printForPeople: () => void): void {
+  if (options.json) process.stdout.write(jsonLine(value));
+  else printForPeople();
+}
+
+/** Prints a table with escaped cells. The first `left_columns` columns are left-aligned, the rest right-aligned. */
+export function printTable(
+  header: readonly string[],
+  rows: readonly (readonly Cell[])[],
+  left_columns = header.length,
+): void {
+  const cells = rows.map((row) => row.map((cell) => printable(String(cell ?? '-'))));
+  print(formatTable(header, cells, left_columns).join('\n'));
+}
+
+/** Prints one name and its escaped value per line. */
+export function printFields(fields: readonly (readonly [name: string, value: Cell])[]): void {
+  const width = Math.max(...fields.map(([name]) => printable(name).length));
+  for (const [name, value] of fields) print(`${printable(name).padEnd(width)}  ${printable(String(value ?? '-'))}`);
+}
+
+/** Runs long work that reports its progress: on one line that a terminal redraws, and otherwise every 5 seconds. */
+export async function withProgress<T>(work: (report: (text: string) => void) => Promise<T>): Promise<T> {
+  const { isTTY, columns } = process.stderr;
+  let shown_ms = isTTY ? Number.NEGATIVE_INFINITY : performance.now();
+  let is_drawn = false;
+  try {
+    return await work((text) => {
+      if (performance.now() - shown_ms < (isTTY ? PROGRESS_TERMINAL_MS : PROGRESS_LOG_MS)) return;
+      shown_ms = performance.now();
+      is_drawn = isTTY;
+      // A line that wraps cannot be redrawn.
+      if (isTTY) process.stderr.write(CLEAR_LINE + printable(text).slice(0, (columns || 80) - 1));
+      else printError(printable(text));
+    });
+  } finally {
+    if (is_drawn) process.stderr.write(CLEAR_LINE);
+  }
+}

@@ -1,0 +1,55 @@
+/** Assembles the commands of `phxqueue`. A command's file imports server code only inside its action. */
+import { readFileSync } from 'node:fs';
+import { Command } from 'commander';
+import { addExamples } from './command.js';
+
+/** The files in commands/ under their headings in the help. A file that adds subcommands follows their parent. */
+const SECTIONS: Readonly<Record<string, readonly { register(program: Command): void }[]>> = {
+  'Run a server:': [
+    // One node, or the API alone.
+  ],
+  'Work with queues:': [
+    // Clients of the HTTP API.
+  ],
+  'Operate a cluster:': [
+    // The parent of the cluster's subcommands.
+    await import('./commands/cluster.js'),
+  ],
+  'Secure a cluster:': [
+    // API keys and certificates.
+  ],
+  'Run a deployment from configuration files:': [
+    // The same servers as bin/*_main.
+    await import('./commands/file_servers.js'),
+  ],
+};
+
+/** Returns the command tree. It throws a `CommanderError` where commander would end the process. */
+export function createProgram(): Command {
+  // Subcommands inherit the settings that the program has when they are added.
+  const program = new Command('phxqueue')
+    .description('A replicated message queue with synchronous flush, order per key and at-least-once delivery.')
+    .exitOverride()
+    .enablePositionalOptions()
+    .showHelpAfterError('Add --help for the usage and examples.')
+    .helpOption('-h, --help', 'Print this help.')
+    .helpCommand(false)
+    .version(packageVersion(), '-v, --version', 'Print the version.');
+  for (const [heading, files] of Object.entries(SECTIONS)) {
+    program.commandsGroup(heading);
+    for (const { register } of files) register(program);
+  }
+  program.commandsGroup('Help:').helpCommand('help [command]', 'Print the help of a command.');
+  addExamples(program, [
+    'phxqueue serve',
+    'phxqueue queue create emails',
+    `phxqueue send emails '{"to":"ada@example.com"}' --key user-42`,
+    'phxqueue receive emails --follow',
+  ]);
+  return program.addHelpText('after', '\nExit status: 0 done, 1 failed, 2 wrong usage.');
+}
+
+function packageVersion(): string {
+  // The path is relative to dist/src/ts/cli/phxqueue/.
+  return JSON.parse(readFileSync(new URL('../../../../../package.json', import.meta.url), 'utf8')).version;
+}
