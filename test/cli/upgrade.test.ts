@@ -3,11 +3,11 @@
 import { join } from 'node:path';
 import test from 'ava';
 import { storeTool } from '../../src/ts/cli/store_tool.js';
-import { upgrade } from '../../src/ts/cli/upgrade.js';
 import { PhxError } from '../../src/ts/errors.js';
 import { decode, encode } from '../../src/ts/protocol/messages.js';
 import { RetCode, TransportResult } from '../../src/ts/protocol/ret_code.js';
 import { answerUpgrade } from '../../src/ts/replica/upgrade_method.js';
+import { upgrade } from '../../src/ts/store_client/operator/upgrade.js';
 import { StoreCluster } from '../store/store_fixture.js';
 import { fullTest } from '../support/tiers.js';
 

@@ -9,8 +9,9 @@ import { type Addr, decode, encode } from '../protocol/messages.js';
 import { RetCode, retCodeName } from '../protocol/ret_code.js';
 import { RpcClient } from '../rpc/client/client.js';
 import { MasterClient } from '../rpc/client/master_client.js';
+import { upgrade } from '../store_client/operator/upgrade.js';
 import { printWarnings } from './options.js';
-import { printUpgradeResult, UPGRADE_OPTIONS, upgrade } from './upgrade.js';
+import { printUpgradeResult, UPGRADE_OPTIONS } from './upgrade.js';
 
 /** The command table of `lock_tool_main`. */
 export const COMMAND = defineCommand({

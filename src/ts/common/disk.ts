@@ -1,4 +1,5 @@
 /** File system helpers that the write-ahead log, the servers and the consumer share. */
+import { statfsSync } from 'node:fs';
 import { open, realpath, stat } from 'node:fs/promises';
 import { constants } from 'node:os';
 import { dirname } from 'node:path';
@@ -10,6 +11,16 @@ const UNSYNCABLE_CODES: readonly unknown[] = ['EACCES', 'EPERM', 'EROFS', 'EINVA
 export function isDiskFull(error: unknown): boolean {
   const code = systemCode(error);
   return code === 'ENOSPC' || code === 'EDQUOT';
+}
+
+/** The size of the file system that holds a folder, and the space left for this user. Null if they cannot be read. */
+export function diskSpace(folder: string): { free_bytes: number; total_bytes: number } | null {
+  try {
+    const { bavail, blocks, bsize } = statfsSync(folder);
+    return { free_bytes: bavail * bsize, total_bytes: blocks * bsize };
+  } catch {
+    return null;
+  }
 }
 
 /** The name of a system error, such as `ENOENT`; undefined for any other value. */

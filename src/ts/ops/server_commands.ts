@@ -1,5 +1,5 @@
 /** The command lines of the four servers. */
-import { readFileSync } from 'node:fs';
+
 import {
   CONSOLE_OUTPUT,
   defineCommand,
@@ -10,6 +10,7 @@ import {
   reportFailure,
   UsageError,
 } from '../common/command_line.js';
+import { packageVersion } from '../common/version.js';
 
 /**
  * A second signal within this time counts as a repeat of the first: npm and other wrappers forward the Ctrl-C that the
@@ -129,9 +130,4 @@ export function parseServerArguments(server: ServerDescription, argv: readonly s
     process.exitCode = reportFailure(command, error, CONSOLE_OUTPUT);
     return null;
   }
-}
-
-function packageVersion(): string {
-  // The path is relative to dist/src/ts/ops/.
-  return JSON.parse(readFileSync(new URL('../../../../package.json', import.meta.url), 'utf8')).version;
 }

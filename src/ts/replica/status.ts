@@ -1,4 +1,5 @@
 /** Builds the part of `/status` that stores and lock servers share. Scripts depend on the keys. */
+import { packageVersion } from '../common/version.js';
 import type { ConfigState } from '../config/watch.js';
 import type { PaxosNode } from '../paxos/node.js';
 import type { LogEngine } from '../wal/engine.js';
@@ -34,6 +35,7 @@ function groupStatuses(node: PaxosNode) {
 export function replicaStatus(node: PaxosNode, log: LogEngine): Readonly<Record<string, unknown>> {
   const { connected_peers, sent_bytes, received_bytes, dropped_messages } = node.router.stats();
   return {
+    version: packageVersion(),
     replica: node.self,
     replicas: node.replicas,
     votes: node.votes,

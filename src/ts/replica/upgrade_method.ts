@@ -7,36 +7,11 @@ import { PhxError } from '../errors.js';
 import { isCount } from '../paxos/bootstrap/node_report.js';
 import type { PaxosNode } from '../paxos/node.js';
 import { decode, encode } from '../protocol/messages.js';
+import type { ClusterId, UpgradeRequest, UpgradeResponse } from '../protocol/operator.js';
 import { RetCode } from '../protocol/ret_code.js';
 import type { RpcAnswer } from '../rpc/server/server.js';
 
-/** Identifies the replicas of one store or one lock. */
-export interface ClusterId {
-  readonly topic_id: number;
-  /** The `store_id` or `lock_id`. */
-  readonly id: number;
-}
-
-/**
- * Asks a replica to raise the feature level of the Paxos groups that it leads to `level`. Level 0 only asks for the
- * current state.
- */
-export interface UpgradeRequest extends ClusterId {
-  readonly level: number;
-}
-
-/** A replica's state after an `UpgradeRequest`. */
-export interface UpgradeResponse {
-  readonly replica: number;
-  /** The highest feature level that the replica supports. */
-  readonly level_max: number;
-  /** The feature level of each Paxos group, as far as the replica has applied its log. */
-  readonly levels: readonly number[];
-  /** The replica numbers of all members. */
-  readonly members: readonly number[];
-  /** The reasons why the replica refuses to raise the level; empty if it does not refuse. */
-  readonly refusals: readonly string[];
-}
+export type { ClusterId };
 
 /** Answers an `Upgrade` call. `node` is null while the replica reads its log. Throws PROTOBUF_PARSE for a malformed request. */
 export async function answerUpgrade(

@@ -56,6 +56,7 @@ async function validRequests() {
     FindMessage: { target, id: 1 },
     ListMessages: { target, state: 'ready', limit: 2 },
     GetStats: { target },
+    GetTotals: { target },
     TakeRate: { target, wanted: 1 },
     InstallPartition: { target, config: { queue: { ...queue, version: queue.version + 1 }, index: 0 } },
     ClosePartition: { target },

@@ -5,12 +5,12 @@
 import { readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import test, { type ExecutionContext } from 'ava';
-import { callJson } from '../../../src/ts/cli/store_tool/json_call.js';
 import { reconcile } from '../../../src/ts/cli/store_tool/reconcile.js';
 import { type ReplayOptions, replay } from '../../../src/ts/cli/store_tool/replay.js';
 import { RpcClient } from '../../../src/ts/rpc/client/client.js';
 import type { ReconciliationReport } from '../../../src/ts/store/reconciliation/report.js';
 import type { QueueDepth } from '../../../src/ts/store/status.js';
+import { callJson } from '../../../src/ts/store_client/operator/replica_call.js';
 import { NO_LEADER_BALANCING } from '../../cluster/fixture.js';
 import { fullTest } from '../../support/tiers.js';
 import { Caller } from '../caller.js';

@@ -1,6 +1,6 @@
 import { decode, encode } from '../../protocol/messages.js';
+import { callReplica } from '../../store_client/operator/replica_call.js';
 import { defineSubcommand, EXIT_FAILED, EXIT_OK } from './command.js';
-import { callReplica } from './replica_call.js';
 
 const TIMEOUT_MS = 3_000;
 

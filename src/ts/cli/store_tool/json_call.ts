@@ -1,26 +1,6 @@
-/** Calls the store methods whose request and response are JSON inside a protobuf StringValue. */
-import { PhxError } from '../../errors.js';
-import { type Addr, decode, encode } from '../../protocol/messages.js';
-import { type Client, callReplica, formatAddress } from './replica_call.js';
-
-const TIMEOUT_MS = 5_000;
-
-/** Resolves to the parsed response, which is not validated, or to the reason why the call failed. */
-export async function callJson<Response extends object>(
-  client: Client,
-  addr: Addr,
-  method: string,
-  value: string,
-  timeout_ms: number = TIMEOUT_MS,
-): Promise<Response | string> {
-  const { body, reason } = await callReplica(client, addr, method, encode('StringValue', { value }), timeout_ms);
-  try {
-    return body === null ? reason : JSON.parse(decode('StringValue', body).value);
-  } catch (error) {
-    if (error instanceof PhxError) return error.message;
-    throw error;
-  }
-}
+/** Sends a JSON request to the masters of all Paxos groups of a store. */
+import type { Addr } from '../../protocol/messages.js';
+import { type Client, callJson, formatAddress } from '../../store_client/operator/replica_call.js';
 
 /** The fields with which a replica reports the Paxos groups that it applied a request to. */
 interface MasterResponse {

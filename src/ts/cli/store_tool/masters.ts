@@ -1,7 +1,7 @@
 import { groupList } from '../../replica/leadership/master_watch.js';
+import { fetchStatus, groupsLedBy } from '../../store_client/operator/status.js';
 import { formatTable } from '../table.js';
 import { defineSubcommand, EXIT_FAILED, EXIT_OK } from './command.js';
-import { fetchStatus, groupsLedBy } from './status_view.js';
 
 /** `store_tool_main masters`: prints the master of each Paxos group. */
 export const MASTERS_COMMAND = defineSubcommand(

@@ -1,10 +1,10 @@
 import { setTimeout as delay } from 'node:timers/promises';
 import { type CommandOutput, parseChoice, UsageError } from '../../common/command_line.js';
 import { decode, encode } from '../../protocol/messages.js';
+import { formatAddress } from '../../store_client/operator/replica_call.js';
 import { formatTable } from '../table.js';
 import { defineSubcommand, EXIT_FAILED, EXIT_OK } from './command.js';
 import { type MembersReply, type MembersView, membersJson, membersView, newestGroups } from './members_view.js';
-import { formatAddress } from './replica_call.js';
 import type { Target } from './target.js';
 
 /** The values of `MembersRequest.wanted` and `GroupMembers.outcome` in proto/rpc/store.proto. */

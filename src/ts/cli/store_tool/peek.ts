@@ -1,9 +1,9 @@
 import { WIRE_CURSOR_NONE } from '../../protocol/limits.js';
 import { type Addr, decode, encode, type GetResponse, type QItem } from '../../protocol/messages.js';
 import { RetCode } from '../../protocol/ret_code.js';
+import { callReplica, type Reply } from '../../store_client/operator/replica_call.js';
+import { fetchStatus } from '../../store_client/operator/status.js';
 import { defineSubcommand, EXIT_FAILED, EXIT_OK } from './command.js';
-import { callReplica, type Reply } from './replica_call.js';
-import { fetchStatus } from './status_view.js';
 import type { Target } from './target.js';
 
 const TIMEOUT_MS = 5_000;

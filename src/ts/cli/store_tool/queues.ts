@@ -1,7 +1,7 @@
 import { groupList } from '../../replica/leadership/master_watch.js';
+import { fetchStatus, groupsLedBy } from '../../store_client/operator/status.js';
 import { formatTable } from '../table.js';
 import { defineSubcommand, EXIT_FAILED, EXIT_OK } from './command.js';
-import { fetchStatus, groupsLedBy } from './status_view.js';
 
 /** `store_tool_main queues`: prints the depth of each queue and the lag of each consumer group. */
 export const QUEUES_COMMAND = defineSubcommand(

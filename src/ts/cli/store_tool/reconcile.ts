@@ -1,8 +1,9 @@
 import type { Addr } from '../../protocol/messages.js';
+import { isClean } from '../../protocol/operator.js';
 import type { ReconciliationReport, ReportedQueue } from '../../store/reconciliation/report.js';
+import { type Client, callJson, formatAddress } from '../../store_client/operator/replica_call.js';
 import { defineSubcommand, EXIT_FAILED, EXIT_OK, IGNORED_JSON_OPTION } from './command.js';
-import { callJson, type ReplicaSet } from './json_call.js';
-import { type Client, formatAddress } from './replica_call.js';
+import type { ReplicaSet } from './json_call.js';
 
 /** The exit code if a replica did not answer and the others found no difference. */
 const EXIT_UNKNOWN = 3;
@@ -54,12 +55,11 @@ export async function reconcile({ client, addresses, queue_id, known = 0, print 
   const reports = await Promise.all(
     addresses.map(async (addr) => ({ addr, report: await fetchReconciliationReport(client, addr, queue_id) })),
   );
-  const isClean = ({ findings, mismatches }: ReconciliationReport) => findings.length === 0 && mismatches <= known;
   for (const { addr, report } of reports) {
-    const lines = typeof report === 'string' ? [report] : describeReport(report, isClean(report));
+    const lines = typeof report === 'string' ? [report] : describeReport(report, isClean(report, known));
     for (const line of lines) print(`${formatAddress(addr)}: ${line}`);
   }
-  if (reports.some(({ report }) => typeof report !== 'string' && !isClean(report))) {
+  if (reports.some(({ report }) => typeof report !== 'string' && !isClean(report, known))) {
     print('NOT CLEAN');
     return EXIT_FAILED;
   }

@@ -1,6 +1,6 @@
+import { fetchStatus, groupsLedBy } from '../../store_client/operator/status.js';
 import { formatTable } from '../table.js';
 import { defineSubcommand, EXIT_FAILED, EXIT_OK } from './command.js';
-import { fetchStatus, groupsLedBy } from './status_view.js';
 
 /** `store_tool_main status`: prints the health of each replica. */
 export const STATUS_COMMAND = defineSubcommand(

@@ -3,8 +3,8 @@ import { type CommandOutput, UsageError } from '../../common/command_line.js';
 import { loadGlobalConfig } from '../../config/global_config.js';
 import type { Addr } from '../../protocol/messages.js';
 import { RpcClient } from '../../rpc/client/client.js';
+import { callReplica, type Reply } from '../../store_client/operator/replica_call.js';
 import { printWarnings } from '../options.js';
-import { callReplica, type Reply } from './replica_call.js';
 
 /** The values of the options that select the store. */
 interface Selection {

@@ -1,8 +1,8 @@
 import { UsageError } from '../../common/command_line.js';
 import { decode, encode } from '../../protocol/messages.js';
 import { groupList } from '../../replica/leadership/master_watch.js';
+import { callReplica } from '../../store_client/operator/replica_call.js';
 import { defineSubcommand, EXIT_FAILED, EXIT_OK } from './command.js';
-import { callReplica } from './replica_call.js';
 
 /** The transfer of one group takes a few round trips, or two lease periods if it fails. */
 const TIMEOUT_MS = 120_000;

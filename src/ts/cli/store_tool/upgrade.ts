@@ -1,4 +1,5 @@
-import { printUpgradeResult, UPGRADE_OPTIONS, upgrade } from '../upgrade.js';
+import { upgrade } from '../../store_client/operator/upgrade.js';
+import { printUpgradeResult, UPGRADE_OPTIONS } from '../upgrade.js';
 import { defineSubcommand, EXIT_FAILED, EXIT_OK } from './command.js';
 
 /**

@@ -26,6 +26,7 @@ export const QUEUE_METHODS = {
   FindMessage: ['MessageRequest', 'MessagesResponse'],
   ListMessages: ['ListMessagesRequest', 'MessagesResponse'],
   GetStats: ['TargetRequest', 'PartitionStats'],
+  GetTotals: ['TargetRequest', 'TotalsResponse'],
   InstallPartition: ['InstallRequest', 'CountResponse'],
   ClosePartition: ['TargetRequest', 'CountResponse'],
   TakeRate: ['TakeRateRequest', 'TakeRateResponse'],
@@ -42,6 +43,7 @@ export const READ_METHODS: ReadonlySet<QueueMethod> = new Set([
   'FindMessage',
   'ListMessages',
   'GetStats',
+  'GetTotals',
   'TakeRate',
 ]);
 

@@ -16,7 +16,10 @@ import type { RecordReader } from './record_reader.js';
 import type { Handlers } from './service.js';
 import { cursorStats, partitionStats } from './stats.js';
 
-type AdminMethod = Exclude<keyof Handlers, CatalogMethod | 'Send' | 'Lease' | 'Watch' | 'Settle' | 'TakeRate'>;
+type AdminMethod = Exclude<
+  keyof Handlers,
+  CatalogMethod | 'Send' | 'Lease' | 'Watch' | 'Settle' | 'TakeRate' | 'GetTotals'
+>;
 
 /** Builds the handlers of these methods. */
 export function adminMethods(context: QueueContext, reader: RecordReader): Pick<Handlers, AdminMethod> {

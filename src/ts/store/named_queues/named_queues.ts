@@ -21,6 +21,7 @@ import { RecordReader } from './record_reader.js';
 import { send } from './send.js';
 import type { Handlers } from './service.js';
 import { Ticker } from './ticker.js';
+import { ledTotals } from './totals.js';
 import { Watches } from './watches.js';
 
 /** How often a replica that holds named queues looks for Paxos groups whose master it has become. */
@@ -78,6 +79,7 @@ export class NamedQueues implements PartitionListener {
       Lease: (target, request) => leasing.lease(target, request),
       Settle: (target, { settlement }) => leasing.settle(target, settlement),
       Watch: (target, request, caller) => watches.watch(target, request, caller),
+      GetTotals: () => ledTotals(context, watches),
       TakeRate(target, { wanted }) {
         const partition = context.partition(target);
         return rates.takeFromBucket(partition, partition.group(target.group_id), wanted);

@@ -19,7 +19,8 @@ export function cursorStats(queue: QueueState | undefined, group_ids: readonly n
   return { sent: queue?.added_items, groups };
 }
 
-function groupStats(partition: Partition, group: LeaseGroup, wall_ms: number): GroupStats {
+/** The counts of one lease group in a partition. */
+export function groupStats(partition: Partition, group: LeaseGroup, wall_ms: number): GroupStats {
   const { ready, blocked, in_flight, backoff } = group.unsettled;
   const { acknowledged, dead_lettered, expired, discarded } = group.ledger.outcomes;
   const ready_times = [ready.first, blocked.first, group.peek()].map((ref) => ref?.time_ms ?? wall_ms);

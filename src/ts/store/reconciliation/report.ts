@@ -4,6 +4,7 @@
  * the same hash of the items that a consumer group received.
  */
 import type { ReplicatedLog } from '../../paxos/replicated_log.js';
+import type { ReconciliationSummary } from '../../protocol/operator.js';
 import { formatDigest } from '../queue/digest.js';
 import type { QueueState, StoreStateMachine } from '../state/state_machine.js';
 import type { DeliveryCounts } from './consumer_ledger.js';
@@ -45,20 +46,7 @@ export interface ReportedQueue {
 }
 
 /** The reconciliation status of one replica. */
-export interface ReconciliationReport {
-  readonly replica: number;
-  /** True if this replica has found nothing since it started, and no master has ever recorded a mismatch. */
-  readonly clean: boolean;
-  /** Number of mismatches that masters have found over the life of the store. */
-  readonly mismatches: number;
-  /** Number of items that consumer groups passed without being tracked. */
-  readonly unaccounted: number;
-  /** Number of queue digests compared with the master's since this process started. */
-  readonly compared: number;
-  /** Number of check rounds since this process started. */
-  readonly rounds: number;
-  /** Number of Paxos groups that have not applied their first AUDIT command, which starts the digests. */
-  readonly not_begun: number;
+export interface ReconciliationReport extends ReconciliationSummary {
   readonly findings: readonly ReportedFinding[];
   /** The requested queue, or null if none was requested or it is unused. */
   readonly queue: ReportedQueue | null;

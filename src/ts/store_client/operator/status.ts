@@ -3,13 +3,21 @@
  * view.
  */
 import { PhxError } from '../../errors.js';
-import { decode, encode } from '../../protocol/messages.js';
-import type { Target } from './target.js';
+import { type Addr, decode, encode } from '../../protocol/messages.js';
+import { type Client, callReplica } from './replica_call.js';
 
 const TIMEOUT_MS = 5_000;
 
+/** One store, and a client for its replicas. */
+export interface StoreTarget {
+  readonly client: Client;
+  readonly ids: { readonly topic_id: number; readonly store_id: number };
+  /** Replica N has the address at index N - 1. */
+  readonly addresses: readonly Addr[];
+}
+
 /** The status of one replica. A replica that did not answer has a null `page`, and empty values in the other fields. */
-interface ReplicaStatus extends ReturnType<typeof parsePage> {
+export interface ReplicaStatus extends ReturnType<typeof parsePage> {
   readonly replica: number;
   readonly address: string;
   /** The whole status page. */
@@ -19,7 +27,7 @@ interface ReplicaStatus extends ReturnType<typeof parsePage> {
 }
 
 /** The combined status of a store. */
-interface StoreStatus {
+export interface StoreStatus {
   readonly replicas: readonly ReplicaStatus[];
   /** For each Paxos group, the replica that reports itself as the master, or null. Empty if no replica answered. */
   readonly masters: readonly (number | null)[];
@@ -30,8 +38,12 @@ interface StoreStatus {
 }
 
 /** Calls the method `Status` on all replicas. */
-export async function fetchStatus(target: Target): Promise<StoreStatus> {
-  const replies = await target.callAll('Status', encode('StatusRequest', target.ids), TIMEOUT_MS);
+export async function fetchStatus(
+  { client, ids, addresses }: StoreTarget,
+  timeout_ms: number = TIMEOUT_MS,
+): Promise<StoreStatus> {
+  const request = encode('StatusRequest', ids);
+  const replies = await Promise.all(addresses.map((addr) => callReplica(client, addr, 'Status', request, timeout_ms)));
   const replicas = replies.map(({ address, body, reason }, index): ReplicaStatus => {
     const page: unknown = body && JSON.parse(decode('StatusResponse', body).json);
     return { replica: index + 1, address, page, error: reason, ...parsePage(page ?? {}) };
@@ -57,13 +69,38 @@ export function groupsLedBy(masters: StoreStatus['masters'], replica: number | n
 function parsePage(page: unknown) {
   const fields = asObject(page);
   const ready = asObject(fields['ready']);
+  const log = asObject(fields['log']);
+  const disk = asObject(fields['disk'] ?? undefined);
+  const groups = asArray(fields['groups']).map(parseGroup);
   return {
     ready: ready['ok'] === true,
     not_ready_reason: typeof ready['reason'] === 'string' ? ready['reason'] : '',
     votes: fields['votes'] === true,
     connected_peers: asNumber(fields['connected_peers']) ?? 0,
-    known_masters: asArray(fields['groups']).map((group) => asNumber(asObject(group)['master'])),
+    known_masters: groups.map(({ master }) => master),
+    groups,
     queues: asArray(fields['queues']).map(parseQueue),
+    /** Null for release 0.1.0, which reports no version. */
+    version: typeof fields['version'] === 'string' ? fields['version'] : null,
+    feature_level: asNumber(fields['feature_level']) ?? 0,
+    feature_level_max: asNumber(fields['feature_level_max']) ?? 0,
+    engine: typeof log['engine'] === 'string' ? log['engine'] : null,
+    log_bytes: asNumber(log['disk_bytes']),
+    free_bytes: asNumber(disk['free_bytes']),
+    total_bytes: asNumber(disk['total_bytes']),
+    low_on_space: log['low_on_space'] === true,
+  };
+}
+
+function parseGroup(value: unknown) {
+  const fields = asObject(value);
+  return {
+    master: asNumber(fields['master']),
+    chosen_instance: asNumber(fields['chosen_instance']) ?? 0,
+    applied_instance: asNumber(fields['applied_instance']) ?? 0,
+    members: asArray(fields['members'])
+      .map(asObject)
+      .map((member) => ({ replica: asNumber(member['place']) ?? 0, votes: member['role'] === 'voter' })),
   };
 }
 

@@ -1,13 +1,15 @@
 /**
- * Calls one replica of a store. Some calls legitimately take minutes, so the timeout alone cannot detect a frozen
- * replica in good time. The tool therefore probes the replica with echo requests while a call is in flight.
+ * This folder holds the client side of the operator methods, which `store_tool_main` and the gateway share. This file
+ * calls one replica of a store. Some calls legitimately take minutes, so the timeout alone cannot detect a frozen
+ * replica in good time. The caller therefore probes the replica with echo requests while a call is in flight.
  */
 import { setTimeout as delay } from 'node:timers/promises';
 import { PhxError } from '../../errors.js';
-import { type Addr, encode } from '../../protocol/messages.js';
+import { type Addr, decode, encode } from '../../protocol/messages.js';
 import { RetCode, retCodeName } from '../../protocol/ret_code.js';
 import type { RpcClient } from '../../rpc/client/client.js';
 
+const JSON_TIMEOUT_MS = 5_000;
 const PROBE_INTERVAL_MS = 1_000;
 /** A replica that does not echo a probe within this time counts as frozen. */
 const PROBE_TIMEOUT_MS = 4_000;
@@ -19,7 +21,7 @@ const REFUSAL_ADVICE: ReadonlyMap<number, string> = new Map([
   [RetCode.PROPOSE_FAST_REJECT, 'it is busy; try again'],
 ]);
 
-/** The part of `RpcClient` that the tool uses. */
+/** The part of `RpcClient` that these calls use. */
 export type Client = Pick<RpcClient, 'call'>;
 
 /** The outcome of a call. */
@@ -62,6 +64,26 @@ export async function callReplica(
     return { address, body: null, reason: error.message, result: null };
   } finally {
     call_ended.abort();
+  }
+}
+
+/**
+ * Calls a method whose request and response are JSON inside a protobuf StringValue. Resolves to the parsed response,
+ * which is not validated, or to the reason why the call failed.
+ */
+export async function callJson<Response extends object>(
+  client: Client,
+  addr: Addr,
+  method: string,
+  value: string,
+  timeout_ms: number = JSON_TIMEOUT_MS,
+): Promise<Response | string> {
+  const { body, reason } = await callReplica(client, addr, method, encode('StringValue', { value }), timeout_ms);
+  try {
+    return body === null ? reason : JSON.parse(decode('StringValue', body).value);
+  } catch (error) {
+    if (error instanceof PhxError) return error.message;
+    throw error;
   }
 }
 
