@@ -201,9 +201,9 @@ const failures: readonly [string, Record<string, unknown>, RegExp][] = [
     /ranges\[0\]: too many queues/,
   ],
   [
-    'a host name',
-    topicFiles({ 'store.conf': { stores: [{ store_id: 1, addrs: [{ ...address, ip: 'localhost' }] }] } }),
-    /^store\.conf: stores\[0\]\.addrs\[0\]\.ip: "localhost" is not an IPv4 address/,
+    'an incomplete IPv4 address',
+    topicFiles({ 'store.conf': { stores: [{ store_id: 1, addrs: [{ ...address, ip: '10.0.1' }] }] } }),
+    /^store\.conf: stores\[0\]\.addrs\[0\]\.ip: "10\.0\.1" is not an IP address or a host name/,
   ],
   [
     'a port out of range',

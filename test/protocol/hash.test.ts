@@ -73,8 +73,8 @@ test('encodes an address as the C++ original does', (t) => {
   t.is(encodeAddr({ ip: '255.255.255.255', port: 65535, paxos_port: 65535 }), UINT64_MAX);
 });
 
-test('rejects an address that is not dotted IPv4', (t) => {
-  for (const ip of ['localhost', '::1', '', '1.2.3', '1.2.3.256']) {
-    t.throws(() => encodeAddr({ ip, port: 1 }), { code: 'CONFIG' });
-  }
+test('encodes a host name or an IPv6 address by a hash that never changes', (t) => {
+  t.is(encodeAddr({ ip: 'store1.example.com', port: 5100, paxos_port: 5101 }), 16660599519651907687n);
+  t.is(encodeAddr({ ip: '::1', port: 8001 }), 17001834379741899753n);
+  t.not(encodeAddr({ ip: '::1', port: 8002 }), encodeAddr({ ip: '::1', port: 8001 }));
 });

@@ -19,6 +19,10 @@ const POLL_MS = 10;
 export interface StoreClusterOptions {
   readonly replicas: number;
   readonly groups?: number;
+  /** The host of each replica; 127.0.0.1 by default. */
+  readonly hosts?: readonly string[];
+  /** Whether each replica carries RPC and Paxos on one port. */
+  readonly shares_port?: boolean;
   /** Additional topic settings. */
   readonly topic?: Readonly<Record<string, unknown>>;
   /** Replaces `queue_infos`, `pubs` or `consumer_groups` of the topic's file. */
@@ -54,9 +58,9 @@ export class StoreCluster {
     const folder = await mkdtemp(join(tmpdir(), 'phxqueue-store-'));
     const ports = await freePorts(2 * options.replicas);
     const addresses = Array.from({ length: options.replicas }, (_, i) => ({
-      ip: HOST,
+      ip: options.hosts?.[i] ?? HOST,
       port: ports[2 * i] ?? 0,
-      paxos_port: ports[2 * i + 1] ?? 0,
+      paxos_port: ports[options.shares_port === true ? 2 * i : 2 * i + 1] ?? 0,
     }));
     const cluster = new StoreCluster(folder, addresses);
     t.teardown(async () => {

@@ -226,7 +226,7 @@ function listenersOf({ info, stores, locks, scheduler }: TopicFiles): Listener[]
       addrs.flatMap((addr, j) => {
         const at = `${key === 'scheduler' ? key : `${key}[${i}]`}.addrs[${j}]`;
         return (['port', 'paxos_port'] as const)
-          .filter((port) => addr[port] > 0)
+          .filter((port) => addr[port] > 0 && (port === 'port' || addr.paxos_port !== addr.port))
           .map((port) => ({ service, endpoint: `${addr.ip}:${addr[port]}`, location: { file, key: `${at}.${port}` } }));
       }),
     ),

@@ -11,6 +11,7 @@
  */
 import { isIPv4 } from 'node:net';
 import { nearestName } from '../common/nearest.js';
+import { canonicalHost } from '../common/net/address.js';
 import { UINT64_MAX } from '../protocol/limits.js';
 import type { ConfigLocation, Reporter } from './report.js';
 import { PERCENT_UNITS, sizeUnits, timeUnits, type Units, wholeNumberOf } from './syntax/quantity.js';
@@ -191,26 +192,31 @@ export function choice<const Word extends string>(words: readonly Word[], fallba
 }
 
 /**
- * A dotted IPv4 address. A host name is not allowed, because clients compute their consistent hash rings from the
- * address's four bytes.
+ * A host name or an IP address that identifies a server. It is read in its canonical form, because servers find their
+ * own entries, and clients compute their hash rings, from this text.
  */
-export function ipv4(fallback = ''): Field<string> {
+export function address(fallback = ''): Field<string> {
   return {
     absent: () => fallback,
     read: (value, at) => {
-      if (typeof value === 'string' && isIPv4(value)) return value;
-      at.report.error(at, `${show(value)} is not an IPv4 address`, 'give four numbers from 0 to 255, such as 10.0.0.1');
-      return fallback;
+      const found = typeof value === 'string' ? canonicalHost(value) : null;
+      if (found === null) {
+        const fix = 'give one without a port, such as 10.0.0.1, fd00::1 or store1.example.com';
+        at.report.error(at, `${show(value)} is not an IP address or a host name`, fix);
+      } else if (!isIPv4(found)) {
+        at.report.cppProblem?.(at, 'is not an IPv4 address, which the C++ original needs', 'give one such as 10.0.0.1');
+      }
+      return found ?? fallback;
     },
   };
 }
 
-/** A host name or an IP address. */
+/** A host name or an IP address to listen on. */
 export function host(): Field<string> {
   return {
     absent: () => '',
     read: (value, at) => {
-      if (typeof value === 'string' && /^[\w.:%[\]-]+$/.test(value)) return value;
+      if (typeof value === 'string' && /^[\w.:%[\]-]+$/.test(value)) return canonicalHost(value) ?? value;
       at.report.error(at, `${show(value)} is not an address`, 'give one IP address or host name');
       return '';
     },

@@ -5,11 +5,11 @@
  */
 import { WIRE_CURSOR_NONE } from '../protocol/limits.js';
 import {
+  address,
   duration,
   type Field,
   flag,
   int32,
-  ipv4,
   list,
   message,
   name,
@@ -38,7 +38,7 @@ const GROUP_ID = int32(0, { min: 1, max: CONSUMER_GROUP_ID_MAX });
 const ID_OR_ANY = int32(-1, { min: -1 });
 const positive = (fallback: number) => int32(fallback, { min: 1 });
 
-const ADDR = message({ ip: required(ipv4()), port: required(port()), paxos_port: port({ min: 0 }) });
+const ADDR = message({ ip: required(address()), port: required(port()), paxos_port: port({ min: 0 }) });
 
 const TOPIC_INFO = message({
   topic_id: ID,
@@ -65,7 +65,7 @@ const SCALE: Field<number> = {
   },
 };
 const STORE_ADDR = message({
-  ip: required(ipv4()),
+  ip: required(address()),
   port: required(port()),
   paxos_port: port({ min: 0 }),
   site: text(),

@@ -207,6 +207,7 @@ export class PaxosNode implements ReplicatedLog {
         identity,
         replicas: node.membership.address_book,
         listen_host: options.listen_host,
+        shared_listener: options.shared_listener,
         logger: options.logger,
         handshake_handler: node.#peer_levels,
         receive: (from, received) => {

@@ -1,5 +1,6 @@
 /** Options and limits of a Paxos node. */
 import type { Logger } from '../common/logger.js';
+import type { Listener } from '../common/net/listener.js';
 import type { LogEngine } from '../wal/engine.js';
 import type { LogRepair } from '../wal/repair/log_repair.js';
 import type { ScrubOptions } from '../wal/repair/scrubber.js';
@@ -38,6 +39,8 @@ export interface PaxosNodeOptions {
   readonly identity: Identity;
   readonly replicas: readonly Replica[];
   readonly listen_host: string;
+  /** The listener of a port that also serves RPC. Without it, the node listens on its Paxos port. */
+  readonly shared_listener?: Listener | undefined;
   readonly log: LogEngine;
   /**
    * Access to the files of `log`. Without it the node neither checks them for damage in the background (scrubbing) nor

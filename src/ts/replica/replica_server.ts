@@ -6,7 +6,7 @@
 import { resolve } from 'node:path';
 import { performance } from 'node:perf_hooks';
 import type { LogFields, Logger } from '../common/logger.js';
-import type { ReplicaConf } from '../config/server/server_conf.js';
+import { type ReplicaConf, sharesPort } from '../config/server/server_conf.js';
 import { errorStack, PhxError } from '../errors.js';
 import { AdminServer, type Condition } from '../ops/admin.js';
 import { claimFolder, type Identity } from '../paxos/bootstrap/identity.js';
@@ -239,6 +239,7 @@ export class ReplicaServer<Machine extends StateMachine> {
     const rpc = await RpcServer.listen({
       host: server.listen_ip,
       port: server.port,
+      shares_port: sharesPort(conf),
       service,
       methods: { Upgrade: (body) => answerUpgrade(body, cluster, this.#running?.node ?? null), ...methods },
       body_bytes_max_by_method,
@@ -294,6 +295,7 @@ export class ReplicaServer<Machine extends StateMachine> {
       identity,
       replicas,
       listen_host: conf.server.listen_ip,
+      shared_listener: sharesPort(conf) ? this.#rpc?.listener : undefined,
       log,
       repair: this.#repair,
       stateMachine: machine,

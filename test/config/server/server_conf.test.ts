@@ -118,9 +118,10 @@ for (const [what, content, message] of [
     'store.conf: Store.NGroup: "0" is out of range; give a number from 1 to 10000',
   ],
   [
-    'a host name as BindIP',
-    minimal.replace('10.0.0.1', 'host'),
-    'store.conf: Server.BindIP: "host" is not an IPv4 address; give four numbers from 0 to 255, such as 10.0.0.1',
+    'a port in BindIP',
+    minimal.replace('10.0.0.1', 'host:80'),
+    'store.conf: Server.BindIP: "host:80" is not an IP address or a host name; ' +
+      'give one without a port, such as 10.0.0.1, fd00::1 or store1.example.com',
   ],
   [
     'an admin section without a port',

@@ -7,14 +7,15 @@
  * settings depend on how that release read them.
  */
 import { resolve } from 'node:path';
+import { isSocketPath } from '../../common/net/address.js';
 import {
+  address,
   choice,
   duration,
   type Field,
   flag,
   host,
   int32,
-  ipv4,
   list,
   message,
   name,
@@ -42,7 +43,10 @@ export interface ServerSettings {
   /** The address that identifies this server in the topic files. */
   readonly bind_ip: string;
   readonly port: number;
-  /** The address to listen on, for clients and for the other replicas. Defaults to `bind_ip`. */
+  /**
+   * The address to listen on, for clients and for the other replicas. Defaults to `bind_ip`. A replica without peers
+   * may give the absolute path of a Unix socket, and then opens no TCP port.
+   */
   readonly listen_ip: string;
   readonly package_name: string;
   readonly connections_max: number;
@@ -101,6 +105,11 @@ export interface ReplicaConf extends SchedulerConf {
   readonly unsafe_no_sync: boolean;
 }
 
+/** Whether one listener of a replica accepts both RPC and Paxos connections. */
+export function sharesPort({ server, paxos_port }: ReplicaConf): boolean {
+  return paxos_port === server.port || isSocketPath(server.listen_ip);
+}
+
 /** A store's file. */
 export type StoreConf = ReplicaConf;
 
@@ -154,7 +163,7 @@ const LOG_FILES_MAX = int32(10, { min: 1, max: 10_000 });
 // sends an Add twice if the server closes a connection just as the producer uses it.
 const COMMON_SECTIONS = {
   Server: message({
-    BindIP: required(ipv4(), 'add the address under which the other files list this server'),
+    BindIP: required(address(), 'add the address under which the other files list this server'),
     Port: required(port(), 'add the port under which the other files list this server'),
     ListenIP: host(),
     PackageName: text(),
@@ -175,7 +184,9 @@ const COMMON_SECTIONS = {
     MaxFileBytes: LOG_BYTES_MAX,
     MaxFiles: LOG_FILES_MAX,
   }),
-  Admin: optional(message({ IP: ipv4(LOOPBACK), Port: required(port({ min: 0 }), 'add it, 0 takes any free port') })),
+  Admin: optional(
+    message({ IP: address(LOOPBACK), Port: required(port({ min: 0 }), 'add it, 0 takes any free port') }),
+  ),
 };
 
 const COMMON_KEYS = {
@@ -208,7 +219,7 @@ export const SCHEDULER_CONF = message({ ...COMMON_SECTIONS, Scheduler: message(C
 /** Schema of a consumer's server file. */
 export const CONSUMER_CONF = message({
   consumer: message({
-    ip: required(ipv4(), 'add the address under which the consumers’ file lists this one'),
+    ip: required(address(), 'add the address under which the consumers’ file lists this one'),
     port: required(port(), 'add the port under which the consumers’ file lists this one'),
     topic: name('name a topic of the global configuration file'),
     // The C++ default is 0, with which a consumer consumes nothing.
@@ -236,7 +247,9 @@ export const CONSUMER_CONF = message({
     max_file_bytes: LOG_BYTES_MAX,
     max_files: LOG_FILES_MAX,
   }),
-  admin: optional(message({ ip: ipv4(LOOPBACK), port: required(port({ min: 0 }), 'add it, 0 takes any free port') })),
+  admin: optional(
+    message({ ip: address(LOOPBACK), port: required(port({ min: 0 }), 'add it, 0 takes any free port') }),
+  ),
 });
 
 /** Reads a store's file. */

@@ -58,8 +58,8 @@ export class Incoming {
     this.#options = options;
   }
 
-  /** Takes ownership of a new connection. */
-  accept(socket: Socket): void {
+  /** Takes ownership of a new connection, from which the listener may have read `first_bytes`. */
+  accept(socket: Socket, first_bytes?: Buffer): void {
     if (this.#pending_connections >= PENDING_CONNECTIONS_MAX) {
       socket.destroy();
       return;
@@ -74,6 +74,7 @@ export class Incoming {
       is_pending = false;
       clearTimeout(deadline);
     };
+    socket.allowHalfOpen = false;
     socket.setKeepAlive(true, KEEP_ALIVE_MS);
     socket.on('error', () => socket.destroy());
     socket.on('close', () => {
@@ -107,6 +108,7 @@ export class Incoming {
       });
     };
     readSocket(socket, (chunk) => onBytes(chunk));
+    if (first_bytes !== undefined) onBytes(first_bytes);
   }
 
   /** Closes every incoming connection, including those that are still in the handshake. */

@@ -7,8 +7,8 @@
  * reply to a hello, and in periodic status messages.
  */
 
-import { createServer, type Server } from 'node:net';
 import type { Logger } from '../../common/logger.js';
+import { Listener } from '../../common/net/listener.js';
 import { PhxError } from '../../errors.js';
 import type { Identity } from '../bootstrap/identity.js';
 import type { NodeReport } from '../bootstrap/node_report.js';
@@ -50,6 +50,8 @@ export interface TransportOptions {
   readonly identity: Identity;
   readonly replicas: readonly Replica[];
   readonly listen_host: string;
+  /** The listener of a port that also serves RPC. Without it, the transport listens on this replica's Paxos port. */
+  readonly shared_listener?: Listener | undefined;
   readonly logger: Logger;
   readonly handshake_handler: HandshakeHandler;
   /** Called for each message that arrives. */
@@ -97,12 +99,11 @@ interface PeerLink {
 /** Listens on this replica's Paxos port, and keeps the connections to all peers open. */
 export class Transport implements Connections {
   readonly #options: TransportOptions;
-  readonly #server: Server;
+  readonly #listener: Listener;
   readonly #incoming: Incoming;
   readonly #peers = new Map<number, PeerLink>();
   #replicas: readonly Replica[];
   readonly #status_timer: NodeJS.Timeout;
-  #closed = false;
 
   private constructor(options: TransportOptions) {
     const { identity, logger, handshake_handler, receive } = options;
@@ -119,10 +120,8 @@ export class Transport implements Connections {
       receive,
       logger,
     });
-    this.#server = createServer({ noDelay: true }, (socket) => {
-      if (this.#closed) socket.destroy();
-      else this.#incoming.accept(socket);
-    });
+    this.#listener = options.shared_listener ?? ownListener(options);
+    this.#listener.handle('paxos', ({ socket, first_bytes }) => this.#incoming.accept(socket, first_bytes));
     for (const peer of options.replicas) {
       if (peer.id !== identity.replica) this.#peers.set(peer.id, this.#linkTo(peer));
     }
@@ -133,7 +132,7 @@ export class Transport implements Connections {
   static async start(options: TransportOptions): Promise<Transport> {
     const transport = new Transport(options);
     try {
-      await transport.#listen();
+      if (options.shared_listener === undefined) await transport.#listener.listen();
     } catch (error) {
       await transport.close();
       throw error;
@@ -201,30 +200,11 @@ export class Transport implements Connections {
   }
 
   async close(): Promise<void> {
-    this.#closed = true;
+    this.#listener.handle('paxos', null);
+    if (this.#options.shared_listener === undefined) this.#listener.close();
     clearInterval(this.#status_timer);
     for (const connection of this.#connections()) connection.close();
     this.#incoming.disconnectAll();
-    await new Promise<void>((resolve) => this.#server.close(() => resolve()));
-  }
-
-  #listen(): Promise<void> {
-    const { identity, replicas, listen_host, logger } = this.#options;
-    const self = replicas.find((replica) => replica.id === identity.replica);
-    if (self === undefined) {
-      throw new PhxError('CONFIG', `replica ${identity.replica} is not in the configuration`);
-    }
-    return new Promise((resolve, reject) => {
-      this.#server.once('error', (error) => {
-        const address = `${listen_host}:${self.paxos_port}`;
-        reject(new PhxError('CONFIG', `cannot listen on paxos port ${address}: ${error.message}`, { cause: error }));
-      });
-      this.#server.listen(self.paxos_port, listen_host, () => {
-        this.#server.removeAllListeners('error');
-        this.#server.on('error', (error) => logger.warn({ error: error.message }, 'error on the Paxos port'));
-        resolve();
-      });
-    });
   }
 
   #linkTo(peer: Replica): PeerLink {
@@ -321,6 +301,13 @@ export class Transport implements Connections {
     const known = replicas.some((replica) => replica.id === hello.from && replica.id !== identity.replica);
     return known ? null : `replica ${hello.from} is not a peer`;
   }
+}
+
+/** Returns the listener for this replica's Paxos port. Throws CONFIG if the replica is not configured. */
+function ownListener({ identity, replicas, listen_host: host, logger }: TransportOptions): Listener {
+  const self = replicas.find((replica) => replica.id === identity.replica);
+  if (self === undefined) throw new PhxError('CONFIG', `replica ${identity.replica} is not in the configuration`);
+  return new Listener({ host, port: self.paxos_port, protocol: 'paxos', purpose: 'paxos port', logger });
 }
 
 function connectionFor(message: PeerMessage): 'control' | 'data' {

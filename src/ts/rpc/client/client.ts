@@ -4,6 +4,7 @@
 // Only the pool is imported. Importing undici's index would install a global dispatcher, which breaks the application's
 // own `fetch`.
 import Pool from 'undici/lib/dispatcher/pool.js';
+import { formatAddress, isSocketPath } from '../../common/net/address.js';
 import { PhxError } from '../../errors.js';
 import { type RpcService, rpcPath } from '../envelope.js';
 import { RpcCall, type RpcReply } from './call.js';
@@ -11,6 +12,7 @@ import { Connector } from './connector.js';
 
 /** The address at which a server accepts calls. */
 export interface RpcAddress {
+  /** A host name, an IP address, or the absolute path of a Unix socket, for which `port` is ignored. */
   readonly ip: string;
   readonly port: number;
 }
@@ -93,11 +95,11 @@ export class RpcClient {
     body: Uint8Array,
     options: RpcCallOptions = {},
   ): Promise<RpcReply> {
-    const where = `${address.ip}:${address.port}`;
+    const where = formatAddress(address.ip, address.port);
     if (this.#closed) return Promise.reject(new PhxError('CLOSED', 'the RPC client is closed'));
     if (options.signal?.aborted === true)
       return Promise.reject(new PhxError('ABORTED', `the call to ${where} was aborted`));
-    const peer = this.#peerOf(address);
+    const peer = this.#peerOf(where, address);
     if (peer.calls >= (this.#options.calls_max ?? CALLS_MAX)) {
       const reason = `too many calls to ${where}: ${peer.calls} are in flight or waiting`;
       return Promise.reject(new PhxError('RPC_CONNECT', reason, { retryable: true }));
@@ -132,12 +134,10 @@ export class RpcClient {
     await Promise.all(this.#closing);
   }
 
-  #peerOf(address: RpcAddress): Peer {
-    const host = address.ip.includes(':') ? `[${address.ip}]` : address.ip;
-    const origin = `http://${host}:${address.port}`;
-    const peer = this.#peers.get(origin) ?? this.#newPeer(origin);
-    this.#peers.delete(origin);
-    this.#peers.set(origin, peer);
+  #peerOf(key: string, address: RpcAddress): Peer {
+    const peer = this.#peers.get(key) ?? this.#newPeer(address);
+    this.#peers.delete(key);
+    this.#peers.set(key, peer);
     const [oldest] = this.#peers;
     if (this.#peers.size > ADDRESSES_MAX && oldest !== undefined) {
       this.#peers.delete(oldest[0]);
@@ -147,9 +147,11 @@ export class RpcClient {
     return peer;
   }
 
-  #newPeer(origin: string): Peer {
-    const connector = new Connector(this.#options.connect_timeout_ms);
-    const pool = new Pool(origin, {
+  #newPeer({ ip, port }: RpcAddress): Peer {
+    const connector = new Connector(ip, port, this.#options.connect_timeout_ms);
+    // The origin supplies only the Host header, which has no room for a path or for the zone of an IPv6 address.
+    const host = isSocketPath(ip) ? 'localhost' : formatAddress(ip.replace(/%.*/, ''), port);
+    const pool = new Pool(`http://${host}`, {
       connections: this.#options.connections_max ?? CONNECTIONS_MAX,
       pipelining: 1,
       keepAliveTimeout: KEEP_ALIVE_MS,

@@ -1,5 +1,6 @@
 import { connect, type Socket } from 'node:net';
 import type { buildConnector } from 'undici';
+import { socketOptions } from '../../common/net/address.js';
 import { startTimer } from '../../common/timers.js';
 import { CONNECT_TIMEOUT_MS } from '../../protocol/limits.js';
 
@@ -14,22 +15,26 @@ const ADAPTIVE_MS_MAX = 5_000;
  * initial 200 ms, while a distant host raises the timeout and is reached on the next attempt.
  */
 export class Connector {
+  readonly #host: string;
+  readonly #port: number;
   readonly #is_adaptive: boolean;
   #timeout_ms: number;
   readonly #connecting = new Set<Socket>();
   #probe: Socket | null = null;
 
   /** `timeout_ms`: a fixed timeout, Infinity for none, or undefined for the adaptive one. */
-  constructor(timeout_ms: number | undefined) {
+  constructor(host: string, port: number, timeout_ms: number | undefined) {
+    this.#host = host;
+    this.#port = port;
     this.#is_adaptive = timeout_ms === undefined;
     this.#timeout_ms = timeout_ms ?? CONNECT_TIMEOUT_MS;
   }
 
   /** The `connect` option of an undici pool. */
-  readonly connect: buildConnector.connector = (options, callback) => {
+  readonly connect: buildConnector.connector = (_options, callback) => {
     const began_ms = performance.now();
     const timeout_ms = this.#timeout_ms;
-    const socket = connect({ host: options.hostname, port: Number(options.port), noDelay: true, keepAlive: true });
+    const socket = connect({ noDelay: true, keepAlive: true, ...socketOptions(this.#host, this.#port) });
     this.#connecting.add(socket);
     /** Returns false if `callback` has already been called. */
     const settle = (): boolean => {

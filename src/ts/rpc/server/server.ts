@@ -10,9 +10,9 @@
  * docs/optimisations.md). A fuzz test compares it with the parser of node:http.
  */
 
-import { createServer, type Server, type Socket } from 'node:net';
 import { setTimeout as delay, setImmediate as nextTurn } from 'node:timers/promises';
 import type { LogFields, Logger } from '../../common/logger.js';
+import { type Accepted, Listener } from '../../common/net/listener.js';
 import { readSocket } from '../../common/socket_reader.js';
 import { ThrottledLogger } from '../../common/throttled_logger.js';
 import { assert, PhxError } from '../../errors.js';
@@ -60,9 +60,12 @@ export type RpcMethod = (body: Uint8Array, caller: RpcCaller) => Promise<RpcAnsw
 
 /** The address, methods and limits of an `RpcServer`. */
 export interface RpcServerOptions {
+  /** A host name, an IP address or the absolute path of a Unix socket. */
   readonly host: string;
   /** 0 chooses any free port. */
   readonly port: number;
+  /** Whether the port also accepts Paxos connections, which `RpcServer.listener` hands to their own handler. */
+  readonly shares_port?: boolean;
   readonly service: RpcService;
   readonly methods: Readonly<Record<string, RpcMethod>>;
   readonly limits?: Partial<RpcLimits>;
@@ -89,9 +92,9 @@ export interface RpcStats {
   readonly malformed: number;
 }
 
-/** Serves the methods of one service on a TCP port. Create it with `RpcServer.listen`. */
+/** Serves the methods of one service on a TCP port or a Unix socket. Create it with `RpcServer.listen`. */
 export class RpcServer {
-  readonly #server: Server;
+  readonly listener: Listener;
   readonly #limits: RpcLimits;
   readonly #routes: ReadonlyMap<string, RpcMethod>;
   /** The exceptions to `limits.body_bytes_max`, by path. */
@@ -104,6 +107,9 @@ export class RpcServer {
   readonly #spares = new SpareBuffers();
   readonly #connections = new Map<Connection, RequestReader>();
   readonly #turns: TurnLimit<ArrivedRequest>;
+  #deadline_timer: NodeJS.Timeout | undefined;
+  /** Called when the last connection has closed. */
+  #onEmpty: (() => void) | null = null;
   #requests_in_flight = 0;
   #requests = 0;
   #overloads = 0;
@@ -121,7 +127,7 @@ export class RpcServer {
     this.#oversize = { status: 200, result: options.oversize_result ?? RetCode.SIZE_TOO_LARGE };
     this.#log = new ThrottledLogger(options.logger);
     this.#onBug = options.onBug ?? throwUncaught;
-    const { request_timeout_ms, idle_timeout_ms, connections_max, turn_ms_max, buffered_bytes_max } = this.#limits;
+    const { idle_timeout_ms, connections_max, turn_ms_max, buffered_bytes_max } = this.#limits;
     this.#reply_heads = new ReplyHeads(idle_timeout_ms);
     this.#budget = new ByteBudget(buffered_bytes_max);
     this.#turns = new TurnLimit({
@@ -132,33 +138,29 @@ export class RpcServer {
       pause: ({ connection }) => connection.pause(),
       resume: ({ connection }) => connection.resume(),
     });
-    this.#server = createServer({ noDelay: true, allowHalfOpen: true }, (socket) => this.#onConnection(socket));
-    this.#server.maxConnections = 2 * connections_max;
-    this.#server.on('drop', () => this.#countOverload('connection'));
-    this.#server.once('listening', () => {
-      const timer = setInterval(() => this.#checkDeadlines(), Math.min(DEADLINE_CHECK_MS, request_timeout_ms));
-      this.#server.once('close', () => clearInterval(timer));
+    this.listener = new Listener({
+      host: options.host,
+      port: options.port,
+      protocol: options.shares_port === true ? 'both' : 'rpc',
+      connections_max: 2 * connections_max,
+      onDrop: () => this.#countOverload('connection'),
+      logger: options.logger,
     });
+    this.listener.handle('rpc', (accepted) => this.#onConnection(accepted));
   }
 
   /** Starts a server. Throws PhxError CONFIG if it cannot listen on the address. */
   static async listen(options: RpcServerOptions): Promise<RpcServer> {
     const server = new RpcServer(options);
-    await new Promise<void>((resolve, reject) => {
-      server.#server.once('error', (cause) => {
-        const where = `${options.host}:${options.port}`;
-        reject(new PhxError('CONFIG', `cannot listen on ${where}: ${cause.message}`, { cause }));
-      });
-      server.#server.listen(options.port, options.host, () => resolve());
-    });
+    await server.listener.listen();
+    const interval_ms = Math.min(DEADLINE_CHECK_MS, server.#limits.request_timeout_ms);
+    server.#deadline_timer = setInterval(() => server.#checkDeadlines(), interval_ms);
     return server;
   }
 
-  /** The port that the server listens on. */
+  /** The port that the server listens on, or 0 on a Unix socket. */
   get port(): number {
-    const address = this.#server.address();
-    assert(address !== null && typeof address === 'object', 'an RPC server listens on a TCP port until it is closed');
-    return address.port;
+    return this.listener.port;
   }
 
   stats(): RpcStats {
@@ -211,32 +213,38 @@ export class RpcServer {
     // accept such connections before it stops listening.
     await nextTurn();
     await nextTurn();
-    const closed = this.#stopListening();
+    this.listener.stopListening();
     await this.quiet(Math.min(CLOSING_QUIET_MS, grace_ms), grace_ms);
+    this.listener.close();
     // Busy connections close after their next reply.
     for (const [connection, reader] of this.#connections) {
       if (connection.pending_replies === 0 && !reader.has_partial_request) connection.end();
     }
-    await closed;
+    await this.#untilEmpty();
     clearTimeout(timer);
   }
 
   async #closeNow(): Promise<void> {
-    const closed = this.#stopListening();
     this.#destroyConnections();
-    await closed;
+    await this.#untilEmpty();
   }
 
-  /** Resolves when all connections have closed. */
-  #stopListening(): Promise<unknown> {
-    return new Promise((resolve) => this.#server.close(resolve));
+  /** Resolves when all RPC connections have closed. Paxos connections on a shared port stay open. */
+  async #untilEmpty(): Promise<void> {
+    if (this.#connections.size > 0) {
+      await new Promise<void>((resolve) => {
+        this.#onEmpty = resolve;
+      });
+    }
+    clearInterval(this.#deadline_timer);
   }
 
   #destroyConnections(): void {
+    this.listener.close();
     for (const connection of this.#connections.keys()) connection.destroy();
   }
 
-  #onConnection(socket: Socket): void {
+  #onConnection({ socket, first_bytes }: Accepted): void {
     const connection = new Connection(socket, this.#connections.size >= this.#limits.connections_max, this.#budget);
     const reader = new RequestReader({
       connection,
@@ -250,16 +258,17 @@ export class RpcServer {
     });
     this.#connections.set(connection, reader);
     socket.setTimeout(this.#limits.idle_timeout_ms, () => socket.destroy());
-    readSocket(socket, (piece) => {
-      reader.read(piece);
-      connection.applyBackpressure();
-    });
-    // A 'close' event follows every error, and cleans up.
-    socket.on('error', () => undefined);
     socket.once('close', () => {
       this.#connections.delete(connection);
       if (reader.abandon()) this.#countMalformed({}, 'connection closed in the middle of a request');
+      if (this.#connections.size === 0) this.#onEmpty?.();
     });
+    const onBytes = (piece: Buffer): void => {
+      reader.read(piece);
+      connection.applyBackpressure();
+    };
+    readSocket(socket, onBytes);
+    if (first_bytes.length > 0) onBytes(first_bytes);
   }
 
   #checkDeadlines(): void {
