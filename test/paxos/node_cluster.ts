@@ -15,6 +15,7 @@ import type { Command, Replica, StateMachine } from '../../src/ts/paxos/replicat
 import { PROCESS_RUNTIME } from '../../src/ts/paxos/runtime.js';
 import type { LogEngine } from '../../src/ts/wal/engine.js';
 import { openLog } from '../../src/ts/wal/open.js';
+import { LogRepair } from '../../src/ts/wal/repair/log_repair.js';
 import { until, untilFound } from '../support/waiting.js';
 import { HOST } from './transport/sockets.js';
 
@@ -81,6 +82,8 @@ export class Cluster {
   limits = DEFAULT_LIMITS;
   /** The highest feature level that a replica supports when it next starts. */
   level_max = 0;
+  /** Whether a replica repairs damage in its log while it runs. */
+  repairs = false;
   /** Lets a test wrap a replica's log. */
   logOf = (_replica: number, log: LogEngine): LogEngine => log;
   /** Offset added to the wall clock of all replicas. */
@@ -109,6 +112,7 @@ export class Cluster {
       const opened = await openLog({ engine: 'portable', folder, identity: logIdentity(identity), ...sized });
       const log = this.logOf(replica, opened);
       const recorder = new Recorder();
+      const logger = lineLogger((level, line) => (level === 'info' ? this.infos : this.warnings).push(line));
       const node = await PaxosNode.start({
         identity,
         replicas: this.replicas.slice(0, this.configured),
@@ -121,9 +125,10 @@ export class Cluster {
         level_max: this.level_max,
         propose_timeout_ms: 20_000,
         runtime: { ...PROCESS_RUNTIME, wall_ms: () => Date.now() + this.wall_ahead_ms },
-        logger: lineLogger((level, line) => (level === 'info' ? this.infos.push(line) : this.warnings.push(line))),
+        logger,
         onNoMaster: () => this.leaderless_reports.push(replica),
         onFailure: (error) => this.failures.push(error),
+        ...(this.repairs ? { repair: new LogRepair({ folder, identity: logIdentity(identity), logger }) } : {}),
       });
       this.running.set(replica, { node, log, recorder });
     }

@@ -45,6 +45,7 @@ const REPAIRS: readonly (readonly [RegExp, string])[] = [
   [/corrected the header/, 'a record header is corrected'],
   [/corrected the record/, 'a record body is corrected'],
   [/with a peer's copy/, 'a running replica fetches a damaged entry'],
+  [/abstaining until/, 'a replica abstains to repair an entry'],
   [/replaced the damaged checkpoint/, 'a damaged checkpoint is replaced'],
   [/covered unreadable bytes/, 'an unreadable range of the log is covered'],
 ];

@@ -112,6 +112,7 @@ export class PaxosNode implements ReplicatedLog {
       logger: options.logger,
       send: (to, group, message) => this.#sendAndSchedule(to, group, message),
       onTruncated: (to, group) => this.#offerCheckpoint(to, group),
+      onDamaged: (group, instance) => this.background_repair?.onDamaged(group, instance),
     });
     this.#writer = new LogWriter(
       log,
@@ -150,7 +151,7 @@ export class PaxosNode implements ReplicatedLog {
       waiting_bytes: () => this.#writer.waiting_bytes,
       isLowOnSpace: () => log.low_on_space,
       deliver: (group, from, message) => {
-        this.background_repair?.receive(group, message);
+        this.background_repair?.receive(group, from, message);
         if (isSnapshotMessage(message)) this.#runOrFail(() => this.#state_transfer.receive(from, group, message));
         else this.#dispatchIfActive(group, { type: 'message', from, message });
       },
@@ -376,6 +377,8 @@ export class PaxosNode implements ReplicatedLog {
       replica: this.self,
       isConnected: (replica) => this.#bootstrap.isConnected(replica),
       send: (to, group, message) => this.#sendAndSchedule(to, group, message),
+      setAbstaining: (group, is_abstaining) =>
+        this.#dispatch(group, { type: 'voting', allowed: !is_abstaining && this.#bootstrap.may_vote }),
       checkpoint: () => this.checkpoint(),
       after: (delay_ms, run) => this.#runtime.after(delay_ms, run),
       onFailure: (error) => this.#fail(error),

@@ -7,6 +7,7 @@ import { lineLogger } from '../../../src/ts/common/logger.js';
 import { PhxError } from '../../../src/ts/errors.js';
 import { DEFAULT_CHECKPOINT_OPTIONS } from '../../../src/ts/paxos/checkpoint/checkpointer.js';
 import { ballotFrom } from '../../../src/ts/paxos/core/ballot.js';
+import { replicaNumberOf } from '../../../src/ts/paxos/core/member_ids.js';
 import { DEFAULT_CORE_OPTIONS } from '../../../src/ts/paxos/core/types.js';
 import { noopValue } from '../../../src/ts/paxos/core/value.js';
 import { LocalGroups } from '../../../src/ts/paxos/driver/recovery.js';
@@ -58,12 +59,14 @@ async function replacerOf(
     repair: new LogRepair({ folder, identity, logger: lineLogger((_level, line) => t.log(line)) }),
     restored,
     replica: 1,
-    send: (_to, group, message) => {
-      if (message.type === 'fetch') replacer.onLearn(group, [{ instance: message.from, ballot: OLD, value: VALUE }]);
+    send: (to, group, message) => {
+      if (message.type === 'fetch')
+        replacer.onLearn(group, to, [{ instance: message.from, ballot: OLD, value: VALUE }]);
     },
     checkpoint: () => restored.checkpointer.run(),
     after: PROCESS_RUNTIME.after,
     isConnected: () => true,
+    setAbstaining: () => t.fail('the replica abstains'),
     ...changes,
   });
   return { log, replacer };
@@ -105,4 +108,21 @@ test('an entry that no peer sends is unavailable, or postponed while a peer is d
   t.is(await all.replacer.replaceEntry(0, 2), 'unavailable');
   const some = await replacerOf(t, 'portable', { isConnected: (replica) => replica !== 3, ...silent });
   t.is(await some.replacer.replaceEntry(0, 2), 'postponed');
+});
+
+test('abstains while a majority of the members lacks the entries, until the last search ends', async (t) => {
+  const changes: boolean[] = [];
+  let lacking = [2];
+  const { replacer } = await replacerOf(t, 'portable', {
+    send: (to, group) => {
+      if (lacking.includes(replicaNumberOf(to))) replacer.onLearn(group, to, []);
+    },
+    after: (_delay_ms, run) => PROCESS_RUNTIME.after(0, run),
+    setAbstaining: (_group, is_abstaining) => changes.push(is_abstaining),
+  });
+  t.is(await replacer.replaceEntry(0, 2), 'unavailable');
+  t.deepEqual(changes, [], 'one peer cannot elect a leader');
+  lacking = [2, 3];
+  await Promise.all([replacer.replaceEntry(0, 1), replacer.replaceEntry(0, 2)]);
+  t.deepEqual(changes, [true, true, false]);
 });

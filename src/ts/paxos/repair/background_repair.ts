@@ -34,8 +34,8 @@ export class BackgroundRepair {
   }
 
   /** Inspects a peer's message, which may answer a fetch for a damaged entry. */
-  receive(group: number, message: PeerMessage): void {
-    if (message.type === 'learn') this.#replacer.onLearn(group, message.entries);
+  receive(group: number, from: number, message: PeerMessage): void {
+    if (message.type === 'learn') this.#replacer.onLearn(group, from, message.entries);
   }
 
   /** Called when a read finds a damaged entry. Replaces it at once, because scrubbing a large log takes hours. */

@@ -1,6 +1,7 @@
 /**
- * Replaces damaged records of a running replica by appending intact ones: applied entries from a peer, state records and
- * checkpoints from memory. The replica keeps voting meanwhile, because its memory still holds all promises and votes.
+ * Replaces damaged records of a running replica by appending intact ones: applied entries from a peer, state records
+ * and checkpoints from memory. The replica may keep voting meanwhile, because its memory still holds all promises and
+ * votes. It abstains only to make its peers choose a damaged entry again (docs/internals/checkpoints.md).
  */
 import { PhxError } from '../../errors.js';
 import { type LogEngine, type LogRecord, RecordKind } from '../../wal/engine.js';
@@ -32,33 +33,50 @@ export interface RecordReplacerOptions {
   /** Whether the replica with this number in the configuration is connected. */
   readonly isConnected: (replica: number) => boolean;
   readonly send: (to: number, group: number, message: Message) => void;
+  /** Stops or resumes this replica's voting in a group. */
+  readonly setAbstaining: (group: number, is_abstaining: boolean) => void;
   /** Writes the checkpoints that are due. */
   readonly checkpoint: () => Promise<unknown>;
   readonly after: (delay_ms: number, run: () => void) => () => void;
 }
 
+/** The search for a peer's copy of one entry. */
+interface Search {
+  readonly group: number;
+  readonly instance: number;
+  /** The members that have replied without entries, as they do when they do not know the instance to be chosen. */
+  readonly lacking: Set<number>;
+  is_abstaining: boolean;
+  /** Ends the wait for the current request. */
+  answer: (entry: AcceptedEntry | null) => void;
+}
+
 /** Gives the scrubber (the log's background check for damage) intact versions of damaged records. */
 export class RecordReplacer implements RecordSource {
   readonly #options: RecordReplacerOptions;
-  /** Both maps are keyed by `keyOf`. */
+  /** Keyed by `keyOf`. */
   readonly #replacements = new Map<string, Promise<Replacement>>();
-  readonly #fetches = new Map<string, (entry: AcceptedEntry | null) => void>();
+  readonly #searches = new Set<Search>();
   #closed = false;
 
   constructor(options: RecordReplacerOptions) {
     this.#options = options;
   }
 
-  /** Completes the pending fetches that these chosen entries from a peer answer. */
-  onLearn(group: number, entries: readonly AcceptedEntry[]): void {
-    if (this.#fetches.size === 0) return;
-    for (const entry of entries) this.#fetches.get(keyOf(group, entry.instance))?.(entry);
+  /** Completes the pending fetches that these chosen entries from member `from` answer. */
+  onLearn(group: number, from: number, entries: readonly AcceptedEntry[]): void {
+    for (const search of this.#searches) {
+      if (search.group !== group) continue;
+      const entry = entries.find(({ instance }) => instance === search.instance);
+      if (entry !== undefined) search.answer(entry);
+      else if (entries.length === 0) search.lacking.add(from);
+    }
   }
 
   /** Cancels pending fetches and prevents further appends. */
   close(): void {
     this.#closed = true;
-    for (const answer of this.#fetches.values()) answer(null);
+    for (const { answer } of this.#searches) answer(null);
   }
 
   replaceEntry(group: number, instance: number): Promise<Replacement> {
@@ -150,32 +168,60 @@ export class RecordReplacer implements RecordSource {
     return recordOf(group, { type: 'entry', instance, ballot: highest, chosen_through: instance - 1, value });
   }
 
+  async #fetch(group: number, instance: number): Promise<AcceptedEntry | 'postponed' | 'unavailable'> {
+    const search: Search = { group, instance, lacking: new Set(), is_abstaining: false, answer: () => undefined };
+    this.#searches.add(search);
+    try {
+      return await this.#askPeers(search);
+    } finally {
+      this.#searches.delete(search);
+      if (search.is_abstaining && !this.#isAbstaining(group)) this.#options.setAbstaining(group, false);
+    }
+  }
+
   /**
    * Asks the other members in turn, for PEER_WAIT_MS at most. If a member was not connected, it may still have a copy,
    * so the result is `postponed` rather than `unavailable`.
    */
-  async #fetch(group: number, instance: number): Promise<AcceptedEntry | 'postponed' | 'unavailable'> {
+  async #askPeers(search: Search): Promise<AcceptedEntry | 'postponed' | 'unavailable'> {
     const { restored, replica, isConnected, send, after } = this.#options;
-    const key = keyOf(group, instance);
+    const { group, instance } = search;
     let were_all_connected = true;
     for (let attempt = 0; attempt < PEER_WAIT_MS / BACKFILL_RETRY_MS && !this.#closed; attempt += 1) {
       const peers = restored.membersToAsk(group).filter((id) => replicaNumberOf(id) !== replica);
       const peer = peers[attempt % peers.length];
       if (peer === undefined) break;
       were_all_connected &&= peers.every((id) => isConnected(replicaNumberOf(id)));
+      if (attempt >= peers.length) this.#abstainIfNeeded(search);
       const entry = await new Promise<AcceptedEntry | null>((resolve) => {
         const answer = (answered: AcceptedEntry | null): void => {
           cancel();
-          this.#fetches.delete(key);
           resolve(answered);
         };
         const cancel = after(BACKFILL_RETRY_MS, () => answer(null));
-        this.#fetches.set(key, answer);
+        search.answer = answer;
         send(peer, group, { type: 'fetch', from: instance, through: instance });
       });
       if (entry !== null) return entry;
     }
     return were_all_connected && !this.#closed ? 'unavailable' : 'postponed';
+  }
+
+  /**
+   * While this replica votes, its commit index makes every leader fetch the entry from it. If it abstains, the others
+   * elect a leader that finds the value among their votes and chooses it again. They must be a majority by themselves.
+   */
+  #abstainIfNeeded(search: Search): void {
+    const { restored, repair, setAbstaining } = this.#options;
+    const { group, instance, lacking } = search;
+    if (search.is_abstaining || !restored.at(group).isQuorum((id) => lacking.has(id))) return;
+    search.is_abstaining = true;
+    repair.logger.warn({ group, instance }, 'log repair: abstaining until the peers have chosen a damaged entry again');
+    setAbstaining(group, true);
+  }
+
+  #isAbstaining(group: number): boolean {
+    return [...this.#searches].some((search) => search.group === group && search.is_abstaining);
   }
 
   /** The state machine holds all that the checkpoint held, so a new checkpoint replaces the damaged one. */

@@ -1,10 +1,10 @@
 import type { Logger } from '../../common/logger.js';
 import { errorMessage } from '../../errors.js';
-import type { LogEngine } from '../../wal/engine.js';
+import type { LogEngine, LogEntry } from '../../wal/engine.js';
 import type { CheckpointStore } from '../checkpoint/store.js';
 import { replicaNumberOf } from '../core/member_ids.js';
 import type { Effect, Message } from '../core/types.js';
-import { entryOf, isKnownChosen } from './records.js';
+import { entryOf, isCorruption, isKnownChosen } from './records.js';
 
 /** Dependencies of a `FetchService`. */
 export interface FetchServiceOptions {
@@ -17,6 +17,8 @@ export interface FetchServiceOptions {
   readonly send: (to: number, group: number, message: Message) => void;
   /** Called when a peer requests entries that have been truncated. */
   readonly onTruncated: (to: number, group: number) => void;
+  /** Called when a peer requests a damaged entry. */
+  readonly onDamaged: (group: number, instance: number) => void;
 }
 
 /** Serves chosen entries from the log to peers that are catching up, with one read at a time per group and peer. */
@@ -35,7 +37,7 @@ export class FetchService {
   }
 
   serve(group: number, { to, from, through }: Effect & { type: 'serve_fetch' }): void {
-    const { log, logger, checkpoints, learn_bytes_max, onTruncated } = this.#options;
+    const { logger, checkpoints, onTruncated, onDamaged } = this.#options;
     const key = `${group} ${to}`;
     if (from < (checkpoints.record(group)?.first_retained ?? 1)) {
       onTruncated(to, group);
@@ -43,8 +45,7 @@ export class FetchService {
     }
     if (this.#serving.has(key)) return;
     this.#serving.add(key);
-    log
-      .readRange(group, from, through, learn_bytes_max)
+    this.#read(group, from, through)
       .then((entries) => {
         const learned = entries.map(({ instance, body }) => entryOf(instance, body));
         const record = checkpoints.record(group);
@@ -57,7 +58,19 @@ export class FetchService {
           { group, from, replica: replicaNumberOf(to), error: errorMessage(error) },
           'cannot serve entries to peer',
         );
+        if (!this.#closed && isCorruption(error)) onDamaged(group, from);
       })
       .finally(() => this.#serving.delete(key));
+  }
+
+  /** Rejects with LOG_CORRUPT only if entry `from` is damaged, so that a peer gets the intact entries before it. */
+  async #read(group: number, from: number, through: number): Promise<LogEntry[]> {
+    const { log, learn_bytes_max } = this.#options;
+    try {
+      return await log.readRange(group, from, through, learn_bytes_max);
+    } catch (error) {
+      if (from === through || !isCorruption(error)) throw error;
+      return log.readRange(group, from, from, learn_bytes_max);
+    }
   }
 }
