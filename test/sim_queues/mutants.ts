@@ -36,12 +36,16 @@ export const MUTANTS: readonly Mutant[] = [
     name: 'a message may follow one of its key that another receive holds',
     violation: /two leases of a key:/,
     seeds: { sim_queues: 1 },
-    changes: [{ file: 'store/leases/grant.js', from: '?? command.per_key)', to: '?? 0)' }],
+    changes: [
+      { file: 'store/leases/grant.js', from: '?? command.per_key)', to: '?? 0)' },
+      // Without this, a single receive would exceed a `per_key` of 1, which breaks another rule.
+      { file: 'store/leases/grant.js', from: 'if (command.per_key > 1)', to: '' },
+    ],
   },
   {
     name: 'a message that waits for a retry does not block its key',
     violation: /key out of order:/,
-    seeds: { sim_queues: 3 },
+    seeds: { sim_queues: 19 },
     changes: [
       {
         file: 'store/leases/grant.js',
@@ -80,7 +84,7 @@ export const MUTANTS: readonly Mutant[] = [
   {
     name: 'a dead-letter queue forgets what its sources have forwarded',
     violation: /dead letter stored twice:/,
-    seeds: { sim_queues: 1 },
+    seeds: { sim_queues: 6 },
     changes: [{ file: 'store/leases/append.js', from: 'partition.sources.get(send.source)', to: 'undefined' }],
   },
   {

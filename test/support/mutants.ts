@@ -60,17 +60,30 @@ export function testMutants(simulator: SimulatorName, mutants: readonly Mutant[]
         return;
       }
       const seed = mutant.seeds?.[simulator];
-      const known = seed === undefined ? null : failureOf(simulate(folder, simulator, seed, 1));
-      const failure = known ?? failureOf(simulate(folder, simulator, 1, seeds_max));
+      const known = seed === undefined ? null : findFailure(folder, simulator, mutant, seed, seed);
+      const failure = known ?? findFailure(folder, simulator, mutant, 1, seeds_max);
       t.not(failure, null, `not caught within ${seeds_max} seeds or ${TIMEOUT_MS / 60_000} minutes`);
-      if (mutant.violation !== undefined) t.regex(failure ?? '', mutant.violation);
       t.log(known ?? `record this seed with the mutant: ${failure}`);
     });
   }
 }
 
-function failureOf({ status, stdout }: SpawnSyncReturns<string>): string | null {
-  return status === 1 ? (/seed \d+ FAILED: .*/.exec(stdout)?.[0] ?? null) : null;
+/** The first failure in a range of seeds that matches the mutant's `violation`. One bug may break several rules. */
+function findFailure(
+  folder: string,
+  simulator: SimulatorName,
+  { violation = /./ }: Mutant,
+  first: number,
+  last: number,
+): string | null {
+  for (let from = first; from <= last; ) {
+    const { status, stdout } = simulate(folder, simulator, from, last - from + 1);
+    const failures = status === 1 ? [...stdout.matchAll(/seed (\d+) FAILED: .*/g)] : [];
+    if (failures.length === 0) break;
+    for (const [failure] of failures) if (violation.test(failure)) return failure;
+    from = Math.max(...failures.map(([, seed]) => Number(seed))) + 1;
+  }
+  return null;
 }
 
 function simulate(folder: string, simulator: SimulatorName, from: number, seeds: number): SpawnSyncReturns<string> {
