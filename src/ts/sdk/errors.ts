@@ -1,0 +1,91 @@
+/** The errors of the SDK. docs/guide/sdk.md lists their codes. */
+
+/** The facts about a failure, besides its code and message. */
+export interface ErrorDetails {
+  readonly retryable?: boolean;
+  readonly outcomeUnknown?: boolean;
+  readonly status?: number | undefined;
+  readonly field?: string | undefined;
+  readonly retryAfterMs?: number | undefined;
+  readonly cause?: unknown;
+}
+
+/** A failed call of a `Client`, `Queue` or `Message`. Switch on its `code`; its message is for people. */
+export class PhxQueueError extends Error {
+  /** A stable name for the failure, such as `queue_not_found`, `lease_lost` or `unreachable`. */
+  readonly code: string;
+  /** Whether the same call may succeed later. */
+  readonly retryable: boolean;
+  /** Whether the call may have taken effect. If this is false, the call changed nothing. */
+  readonly outcomeUnknown: boolean;
+  /** The HTTP status, if a server reported the failure. */
+  readonly status: number | undefined;
+  /** The field of the HTTP request that the server refused, if it named one. */
+  readonly field: string | undefined;
+  /** How long the server asked the client to wait before it tries again. */
+  readonly retryAfterMs: number | undefined;
+
+  constructor(code: string, message: string, details: ErrorDetails = {}) {
+    super(message, details.cause === undefined ? undefined : { cause: details.cause });
+    this.name = 'PhxQueueError';
+    this.code = code;
+    this.retryable = details.retryable ?? false;
+    this.outcomeUnknown = details.outcomeUnknown ?? false;
+    this.status = details.status;
+    this.field = details.field;
+    this.retryAfterMs = details.retryAfterMs;
+  }
+}
+
+/** A handler throws this error to make its message a dead letter at once, without the remaining attempts. */
+export class NonRetryableError extends Error {
+  constructor(message?: string, options?: { cause?: unknown }) {
+    super(message, options);
+    this.name = 'NonRetryableError';
+  }
+}
+
+/** An RFC 9457 problem document of the HTTP API. */
+export interface Problem {
+  readonly code: string;
+  readonly detail?: string;
+  readonly status?: number;
+  readonly retryable?: boolean;
+  readonly outcome_unknown?: boolean;
+  readonly field?: string;
+}
+
+/** These are retryable, but last until someone consumes messages or frees space. The caller should hear of them. */
+const FULL_CODES: ReadonlySet<string> = new Set(['queue_full', 'dedup_table_full', 'store_full']);
+
+/** Converts a problem document. */
+export function fromProblem(problem: Problem, retryAfterMs?: number): PhxQueueError {
+  const { code, detail = code, status, field, retryable = false, outcome_unknown: outcomeUnknown = false } = problem;
+  return new PhxQueueError(code, detail, { retryable, outcomeUnknown, status, field, retryAfterMs });
+}
+
+/** Whether the SDK retries after this failure by itself. */
+export function isTransient({ retryable, code }: { readonly retryable?: boolean; readonly code: string }): boolean {
+  return retryable === true && !FULL_CODES.has(code);
+}
+
+/** Returns the error with the given `outcomeUnknown`. The last attempt of a call does not know of the earlier ones. */
+export function withOutcome(error: PhxQueueError, outcomeUnknown: boolean): PhxQueueError {
+  if (error.outcomeUnknown === outcomeUnknown) return error;
+  return new PhxQueueError(error.code, error.message, { ...error, cause: error.cause, outcomeUnknown });
+}
+
+/** The error for a call whose signal has fired. */
+export function abortError(signal: AbortSignal, outcomeUnknown = false): PhxQueueError {
+  return new PhxQueueError('aborted', 'the call was aborted', { outcomeUnknown, cause: signal.reason });
+}
+
+/** The error for a call on a closed client. */
+export function closedError(outcomeUnknown = false): PhxQueueError {
+  return new PhxQueueError('closed', 'the client is closed', { outcomeUnknown });
+}
+
+/** The error for an argument that the SDK refuses without asking a server. */
+export function argumentError(message: string, cause?: unknown): PhxQueueError {
+  return new PhxQueueError('invalid_argument', message, { cause });
+}

@@ -1,0 +1,111 @@
+import test, { type ExecutionContext } from 'ava';
+import { lineLogger } from '../../../src/ts/common/logger.js';
+import { PhxQueueError } from '../../../src/ts/sdk/errors.js';
+import { Transport, type TransportOptions } from '../../../src/ts/sdk/transport.js';
+import { TEST_TIMEOUT_MS } from '../../support/waiting.js';
+import { type Answer, fakeServer, problem, refusingUrl } from './fake_server.js';
+
+const OK = { body: { ok: true } };
+
+function open(t: ExecutionContext, urls: string | string[], options: TransportOptions = {}) {
+  const transport = new Transport(urls, { timeoutMs: TEST_TIMEOUT_MS, failoverMs: TEST_TIMEOUT_MS, ...options });
+  t.teardown(() => transport.close());
+  return transport;
+}
+
+/** A server that gives these answers in turn, and then OK. */
+function scripted(t: ExecutionContext, ...answers: Answer[]) {
+  return fakeServer(t, () => answers.shift() ?? OK);
+}
+
+test('sends JSON, the query and the API key below the path of the URL', async (t) => {
+  const { url, seen } = await scripted(t);
+  const options = { query: { key: 'a b&c', limit: 5, after: undefined }, body: { text: '🙂' } };
+  t.deepEqual(await open(t, `${url}/mq/`, { apiKey: 'secret' }).request('POST', '/v1/x', options), OK.body);
+  t.like(seen, [
+    { path: '/mq/v1/x?key=a+b%26c&limit=5', headers: { authorization: 'Bearer secret' }, body: options.body },
+  ]);
+});
+
+test('turns a problem document into an error, and leaves a full queue to the caller', async (t) => {
+  const full = { ...problem(429, 'queue_full', { retryable: true }), headers: { 'retry-after': '2' } };
+  const { url } = await scripted(t, problem(400, 'invalid_argument', { field: 'max' }), full);
+  const transport = open(t, url);
+  const invalid = await t.throwsAsync(transport.request('PUT', '/'), { instanceOf: PhxQueueError });
+  t.is(invalid.message, 'detail of invalid_argument');
+  t.like(invalid, { code: 'invalid_argument', status: 400, field: 'max', retryable: false, outcomeUnknown: false });
+  t.like(await t.throwsAsync(transport.request('PUT', '/')), {
+    code: 'queue_full',
+    retryable: true,
+    retryAfterMs: 2000,
+  });
+});
+
+test('fails over from servers that refuse, reset or are unavailable, and stays with the one that answers', async (t) => {
+  const resetting = await scripted(t, 'reset');
+  const closing = await scripted(t, problem(503, 'unavailable', { retryable: true }));
+  const healthy = await scripted(t);
+  const lines: string[] = [];
+  const logger = lineLogger((_, line) => lines.push(line));
+  const transport = open(t, `${await refusingUrl(t)}, ${resetting.url},${closing.url},${healthy.url}`, { logger });
+  for (const _ of [1, 2]) t.deepEqual(await transport.request('GET', '/'), OK.body);
+  t.deepEqual([resetting.seen.length, closing.seen.length, healthy.seen.length], [1, 1, 2]);
+  t.regex(lines[0] ?? '', /server does not answer.*127\.0\.0\.1:\d+ \(connection refused\)/);
+});
+
+test('fails over from a server that accepts connections but hangs', async (t) => {
+  const [hanging, healthy] = [await fakeServer(t, () => 'hang'), await scripted(t)];
+  t.deepEqual(await open(t, [hanging.url, healthy.url], { failoverMs: 50 }).request('GET', '/'), OK.body);
+});
+
+test('repeats an unrepeatable request only if it cannot have taken effect', async (t) => {
+  const { url, seen } = await scripted(t, problem(429, 'overloaded', { retryable: true }), 'reset');
+  const error = await t.throwsAsync(open(t, [await refusingUrl(t), url]).request('POST', '/'));
+  t.like(error, { code: 'unreachable', outcomeUnknown: true });
+  t.is(seen.length, 2);
+});
+
+test('remembers that the outcome of an earlier attempt is unknown', async (t) => {
+  const { url } = await scripted(t, 'reset', problem(404, 'queue_not_found'));
+  const error = await t.throwsAsync(open(t, url).request('POST', '/', { repeatable: true }));
+  t.like(error, { code: 'queue_not_found', outcomeUnknown: true });
+});
+
+test('does not retry before Retry-After has passed', async (t) => {
+  const busy = { ...problem(429, 'overloaded', { retryable: true }), headers: { 'retry-after': '3600' } };
+  const { url, seen } = await scripted(t, busy);
+  t.like(await t.throwsAsync(open(t, url).request('GET', '/')), { code: 'overloaded', retryAfterMs: 3_600_000 });
+  t.is(seen.length, 1);
+});
+
+test('names every server and the remedy when none answers', async (t) => {
+  const { url } = await scripted(t, 'reset');
+  const error = await t.throwsAsync(open(t, [await refusingUrl(t), url]).request('GET', '/', { failFast: true }));
+  t.like(error, { code: 'unreachable', retryable: true, outcomeUnknown: false });
+  t.regex(error.message, /at http:\/\/127.0.0.1:\d+ \(connection refused\), http.* \(socket hang up\).*phxqueue serve/);
+  await t.throwsAsync(open(t, await refusingUrl(t), { timeoutMs: 100 }).request('GET', '/'), { code: 'unreachable' });
+});
+
+test("retries a proxy's 502, and reports other replies that are not the API's", async (t) => {
+  const { url } = await scripted(t, { status: 502, body: '<html>' }, { status: 404, body: '<html>' });
+  await t.throwsAsync(open(t, url).request('GET', '/'), { code: 'bad_reply', message: /HTTP 404.*PhxQueue server\?/ });
+});
+
+test('ends a request when its signal fires or the transport closes', async (t) => {
+  const controller = new AbortController();
+  const { url } = await fakeServer(t, ({ path }) => {
+    if (path === '/abort') controller.abort();
+    else transport.close();
+    return 'hang';
+  });
+  const transport = open(t, url);
+  const aborted = await t.throwsAsync(transport.request('PUT', '/abort', { signal: controller.signal }));
+  t.like(aborted, { code: 'aborted', outcomeUnknown: true });
+  await t.throwsAsync(transport.request('GET', '/close'), { code: 'closed' });
+});
+
+test('refuses malformed URLs and API keys without repeating a secret', (t) => {
+  for (const urls of ['localhost:7400', '', []]) t.throws(() => new Transport(urls), { code: 'invalid_argument' });
+  t.notRegex(t.throws(() => new Transport('http://user:secret@localhost')).message, /secret/);
+  t.notRegex(t.throws(() => new Transport('http://localhost', { apiKey: 'secret\n' })).message, /secret/);
+});
