@@ -40,7 +40,7 @@ const SCALAR_TYPES = new Map([
 
 /** Generates the code if it is missing or older than its inputs. Returns whether it did. */
 export async function buildProto() {
-  const inputs = [...sources, inFolder('comm'), inFolder('queues'), fileURLToPath(import.meta.url)];
+  const inputs = [...sources, ...['comm', 'queues', 'keys'].map(inFolder), fileURLToPath(import.meta.url)];
   const changed_ms = Math.max(...(await Promise.all(inputs.map(changedAt))));
   const built_ms = Math.min(...(await Promise.all(OUTPUTS.map((name) => changedAt(join(target_folder, name))))));
   if (built_ms > changed_ms) return false;

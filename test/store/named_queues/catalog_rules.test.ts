@@ -11,7 +11,12 @@ const storesOf = (...scales: number[]) => scales.map((scale, at) => ({ store_id:
 const create = (directory: Directory, name: string, partitions = 1, stores = storesOf(1)) =>
   createQueue(directory, stores, { name, settings: { partitions }, groups: null });
 const record = ({ catalog }: Directory, entry: QueueEntry, remove = false) =>
-  catalog.apply({ based_on: catalog.version, queue: { ...entry, state: EntryState.READY }, remove });
+  catalog.apply({
+    key_change: undefined,
+    based_on: catalog.version,
+    queue: { ...entry, state: EntryState.READY },
+    remove,
+  });
 const addresses = (count: number) => Array.from({ length: count }, (_, queue_id) => ({ store_id: 1, queue_id }));
 
 test('refuses a queue beyond the maximum number, until one is deleted', (t) => {

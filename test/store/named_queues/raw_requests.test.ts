@@ -3,6 +3,7 @@ import test from 'ava';
 import fc from 'fast-check';
 import { SCHEMAS } from '../../../src/ts/protocol/generated/schemas.js';
 import { decode, encode, type MessageName } from '../../../src/ts/protocol/messages.js';
+import { ADMIN_GRANTS, digestOf, keyIdOf } from '../../../src/ts/protocol/queues/keys.js';
 import { FIRST_PARTITION_NUMBER } from '../../../src/ts/protocol/queues/limits.js';
 import { QUEUE_METHODS, type QueueMethod } from '../../../src/ts/protocol/queues/methods.js';
 import { toPatch } from '../../../src/ts/protocol/queues/settings.js';
@@ -43,6 +44,9 @@ async function validRequests() {
   const settings = toPatch({ lease_ms: 5, max_attempts: 2, rate_per_s: 5, tags: [{ name: 'a', value: 'b' }] });
   const group = { name: 'default', paused: true, overrides: toPatch({ max_attempts: 1 }) };
   const headers = [{ name: 'h', value: Uint8Array.of(1), type: 't' }];
+  const admin = { name: 'admin', digest: new Uint8Array(32), grants: ADMIN_GRANTS };
+  const key = { ...admin, name, digest: digestOf(name), expires_at_ms: 2 ** 45, rate_per_s: 1 };
+  await call('CreateKey', encode('CreateKeyRequest', { target, key: admin, is_first: true }));
   const requests: Record<QueueMethod, object> = {
     Send: { target, messages: [message('a', { key: 'k', headers })], producer_id: 1n, sequences: [1] },
     Lease: { target, max: 1, per_key: 1, lease_ms: 1, request_id: 'r' },
@@ -68,6 +72,9 @@ async function validRequests() {
     PutGroup: { target, queue: name, group },
     PauseGroup: { target, queue: name, group },
     DeleteGroup: { target, queue: name, group },
+    CreateKey: { target, key },
+    RevokeKey: { target, id: keyIdOf(key.digest), revoked_by: keyIdOf(admin.digest) },
+    WatchKeys: { target, revision: 1, wait_ms: 1 },
   };
   return { name, target, requests };
 }

@@ -14,6 +14,9 @@ export const QUEUE_METHODS = {
   PutGroup: ['GroupRequest', 'QueueResponse'],
   PauseGroup: ['GroupRequest', 'QueueResponse'],
   DeleteGroup: ['GroupRequest', 'QueueResponse'],
+  CreateKey: ['CreateKeyRequest', 'CreateKeyResponse'],
+  RevokeKey: ['RevokeKeyRequest', 'CountResponse'],
+  WatchKeys: ['WatchKeysRequest', 'WatchKeysResponse'],
   Send: ['SendRequest', 'SendResponse'],
   Lease: ['LeaseRequest', 'LeaseResponse'],
   Watch: ['WatchRequest', 'WatchResponse'],
@@ -39,6 +42,7 @@ export type QueueMethod = keyof typeof QUEUE_METHODS;
 export const READ_METHODS: ReadonlySet<QueueMethod> = new Set([
   'GetQueue',
   'ListQueues',
+  'WatchKeys',
   'Watch',
   'FindMessage',
   'ListMessages',

@@ -22,10 +22,13 @@ export const LOG_FOLDER = 'log';
 export const NEW_LOG_FOLDER = 'log.new';
 const QUARANTINED_NAME = /^log\.damaged-\d{8}T\d{6}Z$/;
 
-/** Creates the data folder if it is missing. `section` is the .conf section to name in the PhxError CONFIG. */
+/**
+ * Creates the data folder if it is missing, private to its owner. `section` is the .conf section to name in the
+ * PhxError CONFIG.
+ */
 export async function makeDataFolder({ data_dir, file }: ReplicaConf, section: string, logger: Logger): Promise<void> {
   try {
-    const created = await mkdir(data_dir, { recursive: true });
+    const created = await mkdir(data_dir, { recursive: true, mode: 0o700 });
     if (created !== undefined) logger.info({ data_dir: resolve(data_dir) }, 'created the data folder');
   } catch (error) {
     const problem = `${data_dir} cannot be created (${errorMessage(error)})`;

@@ -1,6 +1,7 @@
 /**
- * This folder implements the catalog: the replicated list of queues, groups and settings. It lives in Paxos group 0 of
- * one store. A change is first recorded, then installed in every partition of the queue, and then marked as ready.
+ * This folder implements the catalog: the replicated list of queues, groups, settings and API keys. It lives in Paxos
+ * group 0 of one store. A change of a queue is first recorded, then installed in every partition of the queue, and then
+ * marked as ready.
  *
  *   kind 10 | version 1 | a CatalogCommand of proto/queue_commands.proto
  */
@@ -20,7 +21,7 @@ export interface EncodedCatalogCommand {
   readonly body: Uint8Array;
 }
 
-/** Registers the catalog command, whose result is whether it took effect, and the snapshot section "catalog". */
+/** Registers the catalog command, whose result is whether it took effect, and the catalog's snapshot sections. */
 export const CATALOG_FEATURE: Feature<Catalog, EncodedCatalogCommand> = {
   level: NAMED_QUEUES_LEVEL,
   commands: [
@@ -32,8 +33,11 @@ export const CATALOG_FEATURE: Feature<Catalog, EncodedCatalogCommand> = {
       apply: ({ body }, { features }) => features.catalog.apply(decode('CatalogCommand', body)),
     },
   ],
-  sections: { catalog: ({ features }) => features.catalog.encode() },
-  decode: (sections) => Catalog.decode(sections.get('catalog')),
+  sections: {
+    catalog: ({ features }) => features.catalog.encode(),
+    keys: ({ features }) => features.catalog.keys.encode(),
+  },
+  decode: (sections) => Catalog.decode(sections.get('catalog'), sections.get('keys')),
 };
 
 /** Encodes a catalog command. */

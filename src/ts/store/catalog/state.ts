@@ -8,10 +8,11 @@
 import { type CatalogCommand, decode, encode, type QueueEntry } from '../../protocol/messages.js';
 import { EntryState } from '../../protocol/queues/methods.js';
 import { SectionReader, SectionWriter } from '../queue/sections.js';
+import { KeyTable } from './key_table.js';
 
 /**
- * The replicated list of queues and their groups. It only stores entries: the master decides on each change
- * (changes.ts), and a command takes effect only if the catalog has not changed since that decision.
+ * The replicated list of queues, their groups and the API keys. It only stores entries: the master decides on each
+ * change (changes.ts, key_changes.ts), and a command takes effect only if the catalog has not changed since then.
  */
 export class Catalog {
   /** The number of changes so far. */
@@ -25,6 +26,8 @@ export class Catalog {
   readonly last_partitions = new Map<number, number>();
   /** The names of the entries that are not ready. */
   readonly pending = new Set<string>();
+  /** Saved in a snapshot section of its own. */
+  keys = new KeyTable();
   /** By name. Each entry is kept with its encoding, so that a snapshot need not encode thousands of them. */
   readonly #entries = new Map<string, { readonly entry: QueueEntry; readonly bytes: Uint8Array }>();
 
@@ -42,8 +45,15 @@ export class Catalog {
   }
 
   /** Returns whether the command took effect. */
-  apply({ based_on, queue, remove }: CatalogCommand): boolean {
-    if (based_on !== this.version || queue === undefined) return false;
+  apply({ based_on, queue, remove, key_change }: CatalogCommand): boolean {
+    if (based_on !== this.version) return false;
+    if (key_change?.key !== undefined) {
+      this.version += 1;
+      this.cluster_id = key_change.cluster_id;
+      this.keys.put(key_change.key, key_change.revision);
+      return true;
+    }
+    if (queue === undefined) return false;
     this.version += 1;
     this.cluster_id = queue.cluster_id;
     this.last_queue_uid = Math.max(this.last_queue_uid, queue.queue_uid);
@@ -67,9 +77,10 @@ export class Catalog {
     return writer.parts();
   }
 
-  /** Decodes the section, which may be absent. Throws LOG_CORRUPT. */
-  static decode(section: Uint8Array | undefined): Catalog {
+  /** Decodes the sections "catalog" and "keys", which may be absent. Throws LOG_CORRUPT. */
+  static decode(section: Uint8Array | undefined, keys_section?: Uint8Array): Catalog {
     const catalog = new Catalog();
+    catalog.keys = KeyTable.decode(keys_section);
     if (section === undefined) return catalog;
     const reader = new SectionReader(section, 'snapshot');
     catalog.version = reader.u64();

@@ -12,13 +12,14 @@ import { STEP_MESSAGES_MAX } from '../leases/limits.js';
 import { findMessage, listMessages, messageNotFound } from './browse.js';
 import type { CatalogMethod } from './catalog_methods.js';
 import type { QueueContext } from './context.js';
+import type { KeyMethod } from './key_methods.js';
 import type { RecordReader } from './record_reader.js';
 import type { Handlers } from './service.js';
 import { cursorStats, partitionStats } from './stats.js';
 
 type AdminMethod = Exclude<
   keyof Handlers,
-  CatalogMethod | 'Send' | 'Lease' | 'Watch' | 'Settle' | 'TakeRate' | 'GetTotals'
+  CatalogMethod | KeyMethod | 'Send' | 'Lease' | 'Watch' | 'Settle' | 'TakeRate' | 'GetTotals'
 >;
 
 /** Builds the handlers of these methods. */

@@ -1,5 +1,5 @@
 import { PhxError } from '../../errors.js';
-import type { QueueEntry } from '../../protocol/messages.js';
+import type { CatalogCommand, Init, KeyEntry, QueueEntry } from '../../protocol/messages.js';
 import { QueueError } from '../../protocol/queues/errors.js';
 import { EntryState } from '../../protocol/queues/methods.js';
 import { settingsOf } from '../../protocol/queues/settings.js';
@@ -7,6 +7,7 @@ import type { QueueConnection } from '../../store_client/queues/connection.js';
 import { followFiles } from '../catalog/changes.js';
 import { Directory } from '../catalog/directory.js';
 import { CATALOG_GROUP, encodeCatalogCommand } from '../catalog/feature.js';
+import type { KeyTable } from '../catalog/key_table.js';
 import type { Catalog } from '../catalog/state.js';
 import { BackgroundTasks } from './background.js';
 import type { QueueContext } from './context.js';
@@ -53,9 +54,7 @@ export class CatalogMaster {
 
   /** Makes a change, and resolves once all partitions have it. `decide` is one of the functions of changes.ts. */
   async change(name: string, decide: (directory: Directory) => QueueEntry): Promise<Change> {
-    if (this.#waiting >= WAITING_CHANGES_MAX) {
-      throw new QueueError('overloaded', 'too many changes of queues are waiting');
-    }
+    this.#checkLoad();
     const stored = this.directory().stored(name);
     // The name is free for a new queue only after the old one is gone.
     if (stored?.state === EntryState.DELETING) await this.#finish(stored);
@@ -68,6 +67,24 @@ export class CatalogMaster {
       throw new QueueError(reason, `${problem}: ${error.message}`, true);
     });
     return { before: change.before, after: { ...change.after, state: EntryState.READY } };
+  }
+
+  /**
+   * Stores the key that `decide` returns, and resolves to whether it did. `decide` is one of the functions of
+   * key_changes.ts.
+   */
+  changeKey(decide: (keys: KeyTable, now_ms: number) => KeyEntry | null): Promise<boolean> {
+    this.#checkLoad();
+    return this.#serially(async () => {
+      const { environment } = this.#context.options;
+      const { catalog } = this.directory();
+      const based_on = catalog.version;
+      const key = decide(catalog.keys, Math.floor(environment.wall_ms()));
+      if (key === null) return false;
+      const cluster_id = catalog.cluster_id || (await this.#newClusterId());
+      await this.#write({ based_on, key_change: { key, cluster_id, revision: environment.random() + 1 } });
+      return true;
+    });
   }
 
   /** Finishes interrupted changes, and adds the queues that pubs have gained in the files. */
@@ -91,6 +108,11 @@ export class CatalogMaster {
     return this.#context.options.machine.features(CATALOG_GROUP).catalog;
   }
 
+  #checkLoad(): void {
+    if (this.#waiting < WAITING_CHANGES_MAX) return;
+    throw new QueueError('overloaded', 'too many changes of queues are waiting');
+  }
+
   async #record(name: string, decide: (directory: Directory) => QueueEntry): Promise<Change> {
     const { environment } = this.#context.options;
     const directory = this.directory();
@@ -105,7 +127,7 @@ export class CatalogMaster {
     if (after.queue_uid === 0) {
       Object.assign(after, { queue_uid: last_queue_uid + 1, nonce: environment.random(), created_at_ms: now_ms });
     }
-    await this.#write(version, after, false);
+    await this.#write({ based_on: version, queue: after, remove: false });
     return { before, after };
   }
 
@@ -147,12 +169,13 @@ export class CatalogMaster {
       const current = catalog.get(queue.name);
       // A newer change has its own installation.
       if (current?.version !== queue.version || current.state === EntryState.READY) return;
-      await this.#write(catalog.version, { ...current, state: EntryState.READY }, is_deleting);
+      const ready = { ...current, state: EntryState.READY };
+      await this.#write({ based_on: catalog.version, queue: ready, remove: is_deleting });
     });
   }
 
-  async #write(based_on: number, queue: QueueEntry, remove: boolean): Promise<void> {
-    const is_applied = await this.#context.propose(CATALOG_GROUP, encodeCatalogCommand({ based_on, queue, remove }));
+  async #write(command: Init<CatalogCommand>): Promise<void> {
+    const is_applied = await this.#context.propose(CATALOG_GROUP, encodeCatalogCommand(command));
     // An earlier command, whose proposal had timed out, was chosen after all.
     if (is_applied !== true) throw new QueueError('unavailable', 'the catalog changed during the request');
   }

@@ -14,6 +14,7 @@ import { catalogMethods } from './catalog_methods.js';
 import { Compactor } from './compactor.js';
 import { type NamedQueuesOptions, QueueContext } from './context.js';
 import { Forwarder } from './forwarder.js';
+import { KeyMethods } from './key_methods.js';
 import { Leasing } from './leasing.js';
 import { PubCopier } from './pub_copier.js';
 import { RateLimits } from './rate_limits.js';
@@ -38,7 +39,8 @@ export class NamedQueues implements PartitionListener {
   readonly context: QueueContext;
   readonly handlers: Handlers;
   readonly watches: Watches;
-  readonly #connection: QueueConnection;
+  readonly connection: QueueConnection;
+  readonly #keys: KeyMethods;
   readonly #rates: RateLimits;
   readonly #catalog: CatalogMaster;
   readonly #ticker: Ticker;
@@ -67,9 +69,10 @@ export class NamedQueues implements PartitionListener {
     const leasing = new Leasing(context, reader, rates, watches);
     this.context = context;
     this.watches = watches;
-    this.#connection = connection;
+    this.connection = connection;
     this.#rates = rates;
     this.#catalog = new CatalogMaster(context, connection);
+    this.#keys = new KeyMethods(context, this.#catalog);
     this.#ticker = new Ticker(context);
     this.#compactor = new Compactor(context, reader);
     this.#forwarder = new Forwarder(context, connection, reader);
@@ -85,6 +88,7 @@ export class NamedQueues implements PartitionListener {
         return rates.takeFromBucket(partition, partition.group(target.group_id), wanted);
       },
       ...catalogMethods(context, this.#catalog),
+      ...this.#keys.handlers,
       ...adminMethods(context, reader),
     };
     machine.partition_listener = this;
@@ -131,6 +135,7 @@ export class NamedQueues implements PartitionListener {
   /** Answers all watches, so that a shutdown need not wait for them. */
   endWatches(): void {
     this.watches.close();
+    this.#keys.close();
   }
 
   stop(): void {
@@ -138,8 +143,8 @@ export class NamedQueues implements PartitionListener {
     this.context.options.machine.partition_listener = null;
     this.#cancelPoll();
     this.#ticker.stop();
-    this.watches.close();
-    this.#connection.close();
+    this.endWatches();
+    this.connection.close();
   }
 
   /** The reaction is deferred, because the Paxos node must not be called while it applies a command. */

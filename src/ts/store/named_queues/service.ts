@@ -53,7 +53,8 @@ export class QueueService {
       return answer;
     } finally {
       // The latency of a watch is its waiting time, which says nothing about the store.
-      this.#onAnswered(method, result, method === 'Watch' ? 0 : performance.now() - began_ms);
+      const is_watch = method === 'Watch' || method === 'WatchKeys';
+      this.#onAnswered(method, result, is_watch ? 0 : performance.now() - began_ms);
     }
   }
 

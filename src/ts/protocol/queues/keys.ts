@@ -1,0 +1,93 @@
+/** The secrets, rights and limits of API keys, which stores and gateways share. docs/security.md explains them. */
+import { createHash, randomBytes } from 'node:crypto';
+import type { Grant, KeyEntry } from '../messages.js';
+import { checkArgument, checkInteger } from './errors.js';
+import { isValidName } from './settings.js';
+
+/** The rights that a key can have on queues. `admin` includes the others. */
+export const RIGHTS = ['send', 'receive', 'monitor', 'admin'] as const;
+
+/** One of {@link RIGHTS}. */
+export type Right = (typeof RIGHTS)[number];
+
+/** The grants of a key that may do everything, including managing keys and the cluster. */
+export const ADMIN_GRANTS: readonly Grant[] = [{ right: 'admin', queues: '*' }];
+
+/** Maximum number of keys that are not revoked. */
+export const KEYS_MAX = 1_000;
+/** Maximum number of grants of a key. */
+export const GRANTS_MAX = 32;
+/** The longest wait of a WatchKeys request. It bounds how long a deposed master can keep a gateway waiting. */
+export const KEY_WATCH_MS_MAX = 500;
+/** The range of a key's request rate. */
+export const KEY_RATE_PER_S = { min: 0.001, max: 1_000_000 } as const;
+/** The form of a secret, for error messages. */
+export const SECRET_RULE = 'must have 64 to 256 characters from A-Z, a-z, 0-9 and "-._~+/="';
+
+/** `digestOf` relies on the minimum length. The characters are those that a bearer token may have. */
+const SECRET = /^[A-Za-z0-9._~+/=-]{64,256}$/;
+const KEY_ID = /^[0-9a-f]{20}$/;
+const DIGEST_BYTES = 32;
+/** The end of the year 9999, which is the last instant that RFC 3339 can express. */
+const INSTANT_MS_MAX = 253_402_300_799_999;
+
+/** Returns a new secret with 256 random bits. Its prefix lets secret scanners recognize it. */
+export function newSecret(): string {
+  return `phx_${randomBytes(32).toString('hex')}`;
+}
+
+/** Whether a text has the form of a secret. */
+export function isSecret(text: string): boolean {
+  return SECRET.test(text);
+}
+
+/**
+ * Returns the value that the catalog keeps instead of a secret. It also verifies AWS Signature Version 4, whose first
+ * step is an HMAC with the key "AWS4" + secret: HMAC-SHA-256 replaces a key of more than 64 bytes by its SHA-256.
+ */
+export function digestOf(secret: string): Buffer {
+  return createHash('sha256').update(`AWS4${secret}`).digest();
+}
+
+/** Returns the public id of the key with this digest. */
+export function keyIdOf(digest: Uint8Array): string {
+  return createHash('sha256').update(digest).digest('hex').slice(0, 20);
+}
+
+/** Whether a key is accepted at this time, and if not, why. */
+export function stateOfKey(key: KeyEntry, now_ms: number): 'active' | 'expired' | 'revoked' {
+  if (key.revoked_at_ms !== 0) return 'revoked';
+  return key.expires_at_ms !== 0 && now_ms >= key.expires_at_ms ? 'expired' : 'active';
+}
+
+/** Whether grants give a right on a queue or, if `queue` is undefined, on all queues. `any` stands for any right. */
+export function allows(grants: readonly Grant[], right: Right | 'any', queue?: string): boolean {
+  return grants.some((grant) => {
+    if (right !== 'any' && grant.right !== right && grant.right !== 'admin') return false;
+    const pattern = grant.queues;
+    if (queue === undefined) return pattern === '*';
+    return pattern.endsWith('*') ? queue.startsWith(pattern.slice(0, -1)) : queue === pattern;
+  });
+}
+
+/** Throws `invalid_argument` unless the fields that the creator of a key chooses are valid. */
+export function checkNewKey({ name, digest, grants, expires_at_ms, rate_per_s }: KeyEntry): void {
+  const rule = 'must have 1 to 80 characters from A-Z, a-z, 0-9, ".", "_" and "-", and must not begin with a dot';
+  checkArgument(isValidName(name), `the name of a key ${rule}`);
+  checkArgument(!KEY_ID.test(name), 'the name of a key must not look like an id');
+  checkArgument(digest.length === DIGEST_BYTES, `the digest of a key must have ${DIGEST_BYTES} bytes`);
+  checkInteger('the number of grants', grants.length, 1, GRANTS_MAX);
+  for (const { right, queues } of grants) {
+    checkArgument(RIGHTS.includes(right as Right), `a right must be one of ${RIGHTS.join(', ')}`);
+    checkArgument(
+      queues === '*' || isValidName(queues.replace(/\*$/, '')),
+      'the queues of a grant must be a name, a prefix followed by "*", or "*" alone',
+    );
+  }
+  checkInteger('expires_at_ms', expires_at_ms, 0, INSTANT_MS_MAX);
+  const { min, max } = KEY_RATE_PER_S;
+  checkArgument(
+    rate_per_s === 0 || (rate_per_s >= min && rate_per_s <= max),
+    `rate_per_s must be 0 (unlimited) or from ${min} to ${max}, but is ${rate_per_s}`,
+  );
+}
