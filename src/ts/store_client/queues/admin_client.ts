@@ -31,7 +31,12 @@ export class AdminClient {
 
   /** Reads the current settings and counts of a queue. */
   async stats(name: string, options?: CallOptions): Promise<QueueStats> {
-    return readStats(this.#connection, await this.#catalog.getQueue(name, options), options);
+    return this.statsOf(await this.#catalog.getQueue(name, options), options);
+  }
+
+  /** Reads the counts of a queue whose entry the caller already has. */
+  statsOf(queue: QueueEntry, options?: CallOptions): Promise<QueueStats> {
+    return readStats(this.#connection, queue, options);
   }
 
   /** Delivers again the kept messages that became ready at or after `since_ms`. Resolves to their number. */

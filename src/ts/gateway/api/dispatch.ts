@@ -1,0 +1,109 @@
+/** Serves the route table: admits a request, checks its caller and its fields, runs its handler and replies. */
+import type { FastifyInstance, FastifyReply, FastifyRequest } from 'fastify';
+import { hasReason } from '../../protocol/queues/errors.js';
+import { sendError } from './error_replies.js';
+import { parseJsonBody } from './json_body.js';
+import { ApiError } from './problem.js';
+import type { Authenticate, Caller, GatewayContext, Right, Route } from './route.js';
+import type { Exchange } from './traffic.js';
+import { NO_FIELDS, parseQuery, validate } from './validation.js';
+
+/** The default of `Route.body_bytes_max`. */
+const REQUEST_BYTES_MAX = 256 * 1024;
+
+const ANYONE: Caller = { may: () => true };
+const NOBODY: Caller = { may: () => false };
+
+/** Adds the routes of the table to a Fastify scope of their own. */
+export function addRoutes(scope: FastifyInstance, context: GatewayContext, authenticate?: Authenticate): void {
+  // `run` reads the body itself, after it has checked the caller, and counts the bytes as they arrive.
+  scope.removeAllContentTypeParsers();
+  scope.addContentTypeParser('*', (_request, _payload, done) => done(null));
+
+  async function run(route: Route, exchange: Exchange, request: FastifyRequest, reply: FastifyReply): Promise<unknown> {
+    const { client, topology, logger, pubs, traffic, routes } = context;
+    const { access } = route;
+    const { params, headers } = request;
+    if (traffic.is_closing) throw new ApiError('unavailable', 'the server is shutting down: use another node');
+    let caller = authenticate === undefined ? ANYONE : NOBODY;
+    if (access !== 'public') {
+      traffic.checkCapacity();
+      checkOrigin(request);
+      if (authenticate !== undefined) caller = await authenticate(request, context);
+    }
+    if (route.params !== undefined) validate(request, route.params, params, 'parameter');
+    if (access !== 'public') {
+      requireRight(caller, access.right, access.on_queue ? String(Reflect.get(params ?? {}, 'queue')) : undefined);
+    }
+    const query = parseQuery(request.url, route.query ?? NO_FIELDS);
+    if (route.query !== undefined || request.url.includes('?')) {
+      validate(request, route.query ?? NO_FIELDS, query, 'query parameter');
+    }
+    if ((headers['content-encoding'] ?? 'identity') !== 'identity') {
+      throw new ApiError('unsupported_media_type', 'the body must not be compressed: remove Content-Encoding');
+    }
+    const bytes = await exchange.readBody(route.body_bytes_max ?? REQUEST_BYTES_MAX);
+    const body = route.has_raw_body === true ? {} : parseJsonBody(bytes, headers);
+    if (route.body !== undefined || bytes.length > 0) validate(request, route.body ?? NO_FIELDS, body, 'field');
+    // biome-ignore format: one line for each source
+    return route.handle({
+      client, topology, logger, pubs, traffic, routes,
+      params, query, body, bytes, caller, exchange, request, reply,
+    });
+  }
+
+  async function serve(route: Route, request: FastifyRequest, reply: FastifyReply): Promise<void> {
+    const exchange = context.traffic.begin(request.raw, reply.raw);
+    try {
+      const result = await run(route, exchange, request, reply);
+      if (context.traffic.is_closing) reply.header('connection', 'close');
+      if (result !== reply) sendResult(reply, exchange, result);
+    } catch (error) {
+      if (context.traffic.is_closing) reply.header('connection', 'close');
+      sendError(reply, withField(error, route), context.logger);
+    } finally {
+      exchange.end();
+    }
+  }
+
+  for (const route of context.routes) {
+    const handler = (request: FastifyRequest, reply: FastifyReply): void => void serve(route, request, reply);
+    scope.route({ method: route.method, url: route.url, config: { route }, handler });
+  }
+}
+
+/** Throws ApiError `forbidden` unless the caller has a right. */
+export function requireRight(caller: Caller, right: Right, queue?: string): void {
+  if (caller.may(right, queue)) return;
+  const needed = right === 'any' ? 'a right' : `the right "${right}"`;
+  throw new ApiError('forbidden', `this request needs ${needed}${queue === undefined ? '' : ` on queue "${queue}"`}`);
+}
+
+/** A browser lets any web page post a form to a local server, and the API reads such a body as JSON. */
+function checkOrigin({ method, headers }: FastifyRequest): void {
+  const { origin, host, authorization, 'sec-fetch-site': site } = headers;
+  if (origin === undefined || method === 'GET' || authorization !== undefined) return;
+  if (site === 'same-origin' || origin === `http://${host}` || origin === `https://${host}`) return;
+  throw new ApiError('forbidden', 'a web page from another origin must not change anything without an API key');
+}
+
+function sendResult(reply: FastifyReply, exchange: Exchange, result: unknown): void {
+  if (result === undefined) {
+    reply.code(204).send();
+  } else if (typeof result === 'string' || result instanceof Uint8Array) {
+    exchange.count(result.length);
+    reply.send(result);
+  } else {
+    const text = JSON.stringify(result);
+    exchange.count(text.length);
+    reply.header('content-type', 'application/json; charset=utf-8').send(text);
+  }
+}
+
+/** A store names an invalid field only in its text. */
+function withField(error: unknown, { body, query }: Route): unknown {
+  if (!hasReason(error, 'invalid_argument') || error.outcome_unknown) return error;
+  const fields = Object.keys({ ...body?.properties, ...query?.properties });
+  const field = error.message.split(/\W+/).find((word) => fields.includes(word));
+  return new ApiError(error.reason, error.message, field);
+}

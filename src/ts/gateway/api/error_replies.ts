@@ -1,0 +1,57 @@
+/** Answers every failure with a problem document, including those that Node.js and Fastify detect. */
+import type { Duplex } from 'node:stream';
+import type { FastifyReply, FastifyRequest } from 'fastify';
+import type { Logger } from '../../common/logger.js';
+import { errorStack } from '../../errors.js';
+import { ApiError, PROBLEM_TYPE, problemOf } from './problem.js';
+
+const RETRY_AFTER_S = 1;
+const METHODS = ['GET', 'HEAD', 'PUT', 'POST', 'PATCH', 'DELETE'] as const;
+/** How much of an unknown path an error repeats. */
+const SHOWN_PATH_LENGTH_MAX = 200;
+
+/** Replies with the problem document for a caught value, and logs the value if it is unexpected. */
+export function sendError(reply: FastifyReply, error: unknown, logger: Logger): void {
+  const problem = problemOf(fromFastify(error));
+  if (problem.code === 'internal') {
+    const { method, routeOptions } = reply.request;
+    logger.error({ method, route: routeOptions.url, error: errorStack(error) }, 'cannot handle an API request');
+  }
+  if (problem.retryable) reply.header('retry-after', RETRY_AFTER_S);
+  if (problem.code === 'unauthorized') reply.header('www-authenticate', 'Bearer');
+  reply.code(problem.status).header('content-type', PROBLEM_TYPE).send(JSON.stringify(problem));
+}
+
+/** Returns the error for a request that matches no route. Sets the header `Allow` if only the method is wrong. */
+export function unknownRoute({ server, method, url }: FastifyRequest, reply: FastifyReply): ApiError {
+  const [path = ''] = url.split('?');
+  const shown = path.slice(0, SHOWN_PATH_LENGTH_MAX);
+  const allowed = METHODS.filter((each) => server.findRoute({ method: each, url: path }) !== null).join(', ');
+  if (allowed === '') return new ApiError('route_not_found', `there is no route ${shown}: see /v1/openapi.json`);
+  reply.header('allow', allowed);
+  return new ApiError('method_not_allowed', `${shown} does not support ${method}: use ${allowed}`);
+}
+
+/** Answers a request that is not valid HTTP or arrives too slowly, and closes its connection. */
+export function refuseConnection({ code }: { readonly code?: string }, socket: Duplex): void {
+  if (socket.writable && code !== 'ECONNRESET') {
+    const problem = problemOf(connectionError(code));
+    const body = JSON.stringify(problem);
+    const headers = `Content-Type: ${PROBLEM_TYPE}\r\nContent-Length: ${body.length}\r\nConnection: close`;
+    socket.write(`HTTP/1.1 ${problem.status} ${problem.title}\r\n${headers}\r\n\r\n${body}`);
+  }
+  socket.destroy();
+}
+
+function connectionError(code: string | undefined): ApiError {
+  if (code === 'ERR_HTTP_REQUEST_TIMEOUT') return new ApiError('request_timeout', 'the request arrived too slowly');
+  if (code === 'HPE_HEADER_OVERFLOW') return new ApiError('headers_too_large', 'the URL and headers are too large');
+  return new ApiError('invalid_request', 'the request is not valid HTTP/1.1');
+}
+
+function fromFastify(error: unknown): unknown {
+  if (!(error instanceof Error && 'statusCode' in error && Number(error.statusCode) < 500)) return error;
+  if (error.statusCode === 415) return new ApiError('unsupported_media_type', 'the Content-Type is not supported');
+  if (error.statusCode === 413) return new ApiError('request_too_large', 'the body of the request is too large');
+  return new ApiError('invalid_request', error.message.slice(0, SHOWN_PATH_LENGTH_MAX));
+}

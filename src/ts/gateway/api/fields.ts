@@ -1,0 +1,55 @@
+/** The schemas and conversions of the fields that several routes share. */
+import { DELAY_MS_MAX } from '../../protocol/limits.js';
+import { BATCH_MESSAGES_MAX, KEY_BYTES_MAX, LEASE_MS_MAX } from '../../protocol/queues/limits.js';
+import { invalidField } from './problem.js';
+import { Type } from './schema.js';
+
+/** The last instant that RFC 3339 can express. */
+const INSTANT_MS_MAX = Date.UTC(10_000, 0) - 1;
+
+/** The name of a queue or a group. */
+export const Name = Type.String({
+  pattern: '^[A-Za-z0-9_-][A-Za-z0-9._-]{0,79}$',
+  description: 'A name has 1 to 80 characters from A-Z, a-z, 0-9, ".", "_" and "-", and does not begin with a dot.',
+});
+
+/** The parameters of a route that concerns a queue. */
+export const QueueParams = Type.Object({ queue: Name });
+
+/** A number of things. */
+export const Count = Type.Integer({ minimum: 0 });
+
+/** The query parameters of a paged listing. */
+export const PAGE_QUERY = Type.AllOptional({
+  after: Type.String({ maxLength: 128, description: 'The `next` of the previous page.' }),
+  limit: Type.Integer({ minimum: 1, maximum: BATCH_MESSAGES_MAX, default: 100 }),
+});
+
+/** The end of a page. */
+export const Next = Type.Nullable(
+  Type.String({ description: 'The `after` of the next page, or null on the last. An earlier page may be short.' }),
+);
+
+/** A key, or an id that the client chooses. */
+export const shortText = (description: string) => Type.String({ minLength: 1, maxLength: KEY_BYTES_MAX, description });
+
+/** A duration of up to 366 days. */
+export const duration = (description: string) => Type.Integer({ minimum: 0, maximum: DELAY_MS_MAX, description });
+
+/** The duration of a lease. */
+export const leaseMs = (description: string) => Type.Integer({ minimum: 1, maximum: LEASE_MS_MAX, description });
+
+/** An RFC 3339 time. */
+export const instant = (description: string) => Type.String({ format: 'date-time', description });
+
+/** Converts milliseconds since 1970 to an RFC 3339 time. */
+export function formatInstant(at_ms: number): string {
+  return new Date(Math.min(at_ms, INSTANT_MS_MAX)).toISOString();
+}
+
+/** Converts an RFC 3339 time to milliseconds since 1970; an earlier time gives 0. Throws ApiError. */
+export function parseInstant(text: string, field: string): number {
+  const at_ms = Date.parse(text);
+  if (Number.isNaN(at_ms)) throw invalidField(field, 'must be an RFC 3339 time, such as 2030-01-31T12:00:00Z');
+  return Math.max(0, at_ms);
+}

@@ -1,0 +1,124 @@
+/** The routes that manage the groups of a queue. */
+import type { QueueEntry } from '../../protocol/messages.js';
+import type { QueueClient } from '../../store_client/queues/queue_client.js';
+import { Count, instant, Name, parseInstant } from './fields.js';
+import { ApiError } from './problem.js';
+import { GROUP_FIELDS, GROUP_SETTINGS, Group, groupJson, readCounts, settingsFromJson } from './queue_json.js';
+import { type Route, route } from './route.js';
+import { type Static, Type } from './schema.js';
+
+const URL = '/v1/queues/:queue/groups/:group';
+const ADMIN = { right: 'admin', on_queue: true } as const;
+const GroupParams = Type.Object({ queue: Name, group: Name });
+const CountedGroup = Type.Object(
+  { count: Count, ...GROUP_FIELDS },
+  { description: 'The group, and the number of messages that the request affected.' },
+);
+
+const putGroup = route({
+  method: 'PUT',
+  url: URL,
+  name: 'putGroup',
+  summary: 'Create a group, or replace the settings that it overrides',
+  access: ADMIN,
+  params: GroupParams,
+  body: Type.Object(
+    Type.AllOptional({
+      start: Type.Enum(['earliest', 'latest'], { default: 'earliest', description: 'Where a new group starts.' }),
+      ...GROUP_SETTINGS,
+    }),
+  ),
+  replies: { 200: Group, 201: Group },
+  async handle({ client, params, body, reply }) {
+    const { start = 'earliest', ...overrides } = body;
+    const settings = { start, ...settingsFromJson(overrides) };
+    const { queue, created } = await client.catalog.putGroup(params.queue, params.group, settings);
+    reply.code(created ? 201 : 200);
+    return describe(client, queue, params.group);
+  },
+});
+
+const getGroup = route({
+  method: 'GET',
+  url: URL,
+  name: 'getGroup',
+  summary: 'Show the settings and counts of a group',
+  access: { right: 'any', on_queue: true },
+  params: GroupParams,
+  replies: { 200: Group },
+  handle: async ({ client, params }) => describe(client, await client.catalog.getQueue(params.queue), params.group),
+});
+
+const deleteGroup = route({
+  method: 'DELETE',
+  url: URL,
+  name: 'deleteGroup',
+  summary: 'Delete a group with its leases and dead letters',
+  access: ADMIN,
+  params: GroupParams,
+  replies: { 204: null },
+  handle: ({ client, params }) => client.catalog.deleteGroup(params.queue, params.group),
+});
+
+function pauseRoute(action: 'pause' | 'resume', summary: string): Route {
+  return route({
+    method: 'POST',
+    url: `${URL}/${action}`,
+    name: `${action}Group`,
+    summary,
+    access: ADMIN,
+    params: GroupParams,
+    replies: { 200: Group },
+    async handle({ client, params: { queue, group } }) {
+      return describe(client, await client.catalog.setPaused(queue, group, action === 'pause'), group);
+    },
+  });
+}
+
+const purgeGroup = route({
+  method: 'POST',
+  url: `${URL}/purge`,
+  name: 'purgeGroup',
+  summary: 'Discard the messages that a group has not settled',
+  access: ADMIN,
+  params: GroupParams,
+  replies: { 200: CountedGroup },
+  async handle({ client, params: { queue, group } }) {
+    // The entry is read first, because a failure after the purge would hide that the purge took place.
+    const entry = await client.catalog.getQueue(queue);
+    return { count: await client.admin.purge(queue, group), ...(await describe(client, entry, group)) };
+  },
+});
+
+const replayGroup = route({
+  method: 'POST',
+  url: `${URL}/replay`,
+  name: 'replayGroup',
+  summary: 'Deliver again the messages since a time',
+  access: ADMIN,
+  params: GroupParams,
+  body: Type.Object({ since: instant('Messages that became ready at or after this time are replayed.') }),
+  replies: { 200: CountedGroup },
+  async handle({ client, params: { queue, group }, body }) {
+    const since_ms = parseInstant(body.since, 'since');
+    const entry = await client.catalog.getQueue(queue);
+    return { count: await client.admin.replay(queue, group, since_ms), ...(await describe(client, entry, group)) };
+  },
+});
+
+/** The routes of this file. */
+export const GROUP_ROUTES: readonly Route[] = [
+  putGroup,
+  getGroup,
+  deleteGroup,
+  pauseRoute('pause', 'Stop the deliveries to a group'),
+  pauseRoute('resume', 'Resume the deliveries to a group'),
+  purgeGroup,
+  replayGroup,
+];
+
+async function describe(client: QueueClient, queue: QueueEntry, name: string): Promise<Static<typeof Group>> {
+  const group = queue.groups.find((each) => each.name === name);
+  if (group === undefined) throw new ApiError('group_not_found', `queue "${queue.name}" has no group "${name}"`);
+  return groupJson(queue, group, await readCounts(client, queue));
+}

@@ -1,0 +1,86 @@
+/** Parses the JSON body of a request. It refuses what would be slow to parse, and texts that UTF-8 cannot hold. */
+import { isUtf8 } from 'node:buffer';
+import type { IncomingHttpHeaders } from 'node:http';
+import { errorMessage } from '../../errors.js';
+import { ApiError, invalidField } from './problem.js';
+
+/** Maximum nesting of arrays and objects. */
+const JSON_DEPTH_MAX = 16;
+/** Maximum number of array elements and object members in a body. */
+const JSON_VALUES_MAX = 100_000;
+
+/** Besides JSON, these are the types that `curl -d` and `fetch` send unless they are told otherwise. */
+const JSON_TYPES = /^(?:application\/(?:(?:[\w.-]+\+)?json|x-www-form-urlencoded)|text\/plain)\s*(?:;|$)/i;
+/** Valid UTF-8 can contain an unpaired surrogate only as an escape. */
+const ESCAPED_SURROGATE = /\\u[dD][89a-fA-F]/;
+const UNPAIRED_SURROGATE = /\p{Surrogate}/u;
+const BYTE_ORDER_MARK = '\ufeff';
+const [QUOTE, BACKSLASH, COMMA, OPEN_ARRAY, CLOSE_ARRAY, OPEN_OBJECT, CLOSE_OBJECT] = Buffer.from('"\\,[]{}');
+
+/** Returns the value of a body, or an empty object if there is no body. Throws ApiError. */
+export function parseJsonBody(bytes: Buffer, headers: IncomingHttpHeaders): unknown {
+  if (bytes.length === 0) return {};
+  const type = headers['content-type'];
+  if (type !== undefined && !JSON_TYPES.test(type)) {
+    throw new ApiError('unsupported_media_type', 'the body must be JSON: set Content-Type to application/json');
+  }
+  if (!isUtf8(bytes)) throw new ApiError('invalid_json', 'the body is not valid UTF-8: send bytes in body_base64');
+  const decoded = bytes.toString();
+  const text = decoded.startsWith(BYTE_ORDER_MARK) ? decoded.slice(1) : decoded;
+  checkComplexity(text);
+  let value: unknown;
+  try {
+    value = JSON.parse(text);
+  } catch (error) {
+    throw new ApiError('invalid_json', `the body is not valid JSON: ${errorMessage(error)}`);
+  }
+  if (ESCAPED_SURROGATE.test(text)) checkUnicode(value, '');
+  return value;
+}
+
+/** `JSON.parse` would need seconds and gigabytes for a large body of nothing but brackets. */
+function checkComplexity(text: string): void {
+  let [depth, values] = [0, 0];
+  for (let at = 0; at < text.length; at += 1) {
+    const code = text.charCodeAt(at);
+    if (code === QUOTE) at = endOfString(text, at);
+    else if (code === OPEN_ARRAY || code === OPEN_OBJECT) depth += 1;
+    else if (code === CLOSE_ARRAY || code === CLOSE_OBJECT) depth -= 1;
+    else if (code === COMMA) values += 1;
+    if (depth > JSON_DEPTH_MAX) {
+      throw new ApiError('invalid_json', `the body must not be nested more than ${JSON_DEPTH_MAX} levels deep`);
+    }
+    if (values >= JSON_VALUES_MAX) {
+      throw new ApiError('request_too_large', `the body may have at most ${JSON_VALUES_MAX} values: split the request`);
+    }
+  }
+}
+
+/** The position of the quote that ends the string which begins at `start`. */
+function endOfString(text: string, start: number): number {
+  for (let end = text.indexOf('"', start + 1); end !== -1; end = text.indexOf('"', end + 1)) {
+    let backslashes = 0;
+    while (text.charCodeAt(end - 1 - backslashes) === BACKSLASH) backslashes += 1;
+    if (backslashes % 2 === 0) return end;
+  }
+  return text.length;
+}
+
+function checkUnicode(value: unknown, path: string): void {
+  // A nack must not fail because an error's text was cut in the middle of a character.
+  if (typeof value === 'string' && path !== 'reason' && UNPAIRED_SURROGATE.test(value)) {
+    throw invalidField(path || 'body', 'must be valid Unicode, but has an unpaired surrogate');
+  }
+  if (typeof value !== 'object' || value === null) return;
+  for (const [name, member] of Object.entries(value)) {
+    checkUnicode(name, path);
+    checkUnicode(member, memberPath(path, name, Array.isArray(value)));
+  }
+}
+
+/** Extends the path of a field, as in `messages[2].key`. A long name is cut. */
+export function memberPath(path: string, name: string, is_index = false): string {
+  if (is_index) return `${path}[${name}]`;
+  const shown = name.length > 80 ? `${name.slice(0, 80)}...` : name;
+  return path === '' ? shown : `${path}.${shown}`;
+}

@@ -1,0 +1,135 @@
+/** The routes with which workers receive and settle messages. */
+import { PhxError } from '../../errors.js';
+import { BATCH_MESSAGES_MAX, WAIT_MS_MAX } from '../../protocol/queues/limits.js';
+import type { ReceivedMessage } from '../../store_client/queues/receiver.js';
+import type { SettleResults } from '../../store_client/queues/settler.js';
+import { duration, leaseMs, Name, QueueParams, shortText } from './fields.js';
+import { decompressFitting, MESSAGE_FIELDS, messageJson } from './message_json.js';
+import { Problem, problemOf } from './problem.js';
+import { type Route, route } from './route.js';
+import { type Static, Type } from './schema.js';
+
+const RECEIVE = { right: 'receive', on_queue: true } as const;
+const OK = { ok: true };
+
+const batchSize = (description: string) =>
+  Type.Integer({ minimum: 1, maximum: BATCH_MESSAGES_MAX, default: 1, description });
+
+const Received = Type.Object(
+  {
+    ...MESSAGE_FIELDS,
+    receipt: Type.String({ description: 'Settles this delivery.' }),
+    attempt: Type.Integer({ description: '1 for the first delivery.' }),
+    isolate: Type.Boolean({ description: 'The last two leases expired: run nothing beside this message.' }),
+  },
+  { title: 'ReceivedMessage' },
+);
+
+const receive = route({
+  method: 'POST',
+  url: '/v1/queues/:queue/receive',
+  name: 'receive',
+  summary: 'Lease messages, and wait for some if there are none',
+  access: RECEIVE,
+  params: QueueParams,
+  body: Type.Object(
+    Type.AllOptional({
+      group: Name,
+      max: batchSize('The most messages to return. A reply may have fewer although more are ready.'),
+      wait_ms: Type.Integer({ minimum: 0, maximum: WAIT_MS_MAX, default: 0, description: 'How long to wait.' }),
+      lease_ms: leaseMs("The duration of the leases. The default is the group's setting."),
+      per_key: batchSize('The most messages with the same key. Handle them in order, and stop at a failure.'),
+      worker: shortText("The name under which the worker is counted. The default is the connection's address."),
+      request_id: shortText('Repeating a request with this id returns the same leases.'),
+    }),
+  ),
+  replies: {
+    200: Type.Object({ messages: Type.Array(Received), lease_ms: Type.Optional(leaseMs('As in the request.')) }),
+  },
+  async handle({ client, params: { queue }, body, exchange, request }) {
+    const { remoteAddress, remotePort } = request.socket;
+    const options = { signal: exchange.signal, worker: `${remoteAddress}:${remotePort}`, ...body };
+    const leased = await client.receive(queue, options).catch(noneIfAborted);
+    const release = (messages: readonly ReceivedMessage[]): Promise<unknown> =>
+      client.leases.release(
+        queue,
+        messages.map(({ receipt }) => receipt),
+      );
+    const messages = decompressFitting(leased);
+    if (messages.length > 0) exchange.ifUndelivered(() => release(messages));
+    if (messages.length < leased.length) await release(leased.slice(messages.length));
+    return { messages: messages.map(receivedJson), lease_ms: body.lease_ms };
+  },
+});
+
+const receipts = Type.Array(Type.String(), { maxItems: BATCH_MESSAGES_MAX });
+const Settled = Type.Object({
+  results: Type.Array(
+    Type.Union([Type.Object({ ok: Type.Boolean({ enum: [true] }) }), Type.Object({ error: Problem })]),
+  ),
+});
+const SETTLE = { method: 'POST', access: RECEIVE, params: QueueParams, replies: { 200: Settled } } as const;
+
+const ack = route({
+  url: '/v1/queues/:queue/ack',
+  name: 'ack',
+  summary: 'Report that messages are handled',
+  body: Type.Object({ receipts }),
+  ...SETTLE,
+  handle: ({ client, params, body }) => client.leases.ack(params.queue, body.receipts).then(settledJson),
+});
+
+const nack = route({
+  url: '/v1/queues/:queue/nack',
+  name: 'nack',
+  summary: 'Report that messages have failed',
+  body: Type.Object({
+    receipts,
+    ...Type.AllOptional({
+      delay_ms: duration("The wait before the retry. The default is the group's backoff."),
+      reason: Type.String({ description: 'The error, which a dead letter keeps. It is cut to 1 KiB.' }),
+      dead: Type.Boolean({ default: false, description: 'Skips the remaining attempts.' }),
+    }),
+  }),
+  ...SETTLE,
+  handle: ({ client, params, body }) => client.leases.nack(params.queue, body.receipts, body).then(settledJson),
+});
+
+const extend = route({
+  url: '/v1/queues/:queue/extend',
+  name: 'extend',
+  summary: 'Move the deadlines of leases',
+  body: Type.Object({
+    receipts,
+    lease_ms: Type.Optional(leaseMs("The new duration, from now. The default is the group's setting.")),
+  }),
+  ...SETTLE,
+  handle: ({ client, params, body }) => client.leases.extend(params.queue, body.receipts, body).then(settledJson),
+});
+
+const release = route({
+  url: '/v1/queues/:queue/release',
+  name: 'release',
+  summary: 'Give messages back without counting an attempt',
+  body: Type.Object({ receipts }),
+  ...SETTLE,
+  handle: ({ client, params, body }) => client.leases.release(params.queue, body.receipts).then(settledJson),
+});
+
+/** The routes of this file. */
+export const LEASE_ROUTES: readonly Route[] = [receive, ack, nack, extend, release];
+
+/** A receive is aborted if its client hangs up or the gateway closes. It then holds no lease. */
+function noneIfAborted(error: unknown): ReceivedMessage[] {
+  if (error instanceof PhxError && error.code === 'ABORTED') return [];
+  throw error;
+}
+
+function receivedJson(message: ReceivedMessage): Static<typeof Received> {
+  const { receipt, attempt, isolate } = message;
+  return Object.assign(messageJson(message), { receipt, attempt, isolate });
+}
+
+function settledJson(results: SettleResults): Static<typeof Settled> {
+  return { results: results.map((error) => (error === null ? OK : { error: problemOf(error) })) };
+}

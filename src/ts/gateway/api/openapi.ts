@@ -1,0 +1,86 @@
+/** Generates the OpenAPI document from the route table. */
+import { type FastifySchema, fastify } from 'fastify';
+import { PROBLEM_TYPE, Problem } from './problem.js';
+import { type Route, route } from './route.js';
+import { type TSchema, Type } from './schema.js';
+
+const documents = new WeakMap<readonly Route[], Promise<string>>();
+
+/** Serves the document. It is built on first use, which keeps start-up short. */
+export const OPENAPI_ROUTE = route({
+  method: 'GET',
+  url: '/v1/openapi.json',
+  name: 'getOpenApi',
+  summary: 'Get this document',
+  access: { right: 'any', on_queue: false },
+  replies: { 200: Type.Object({}, { additionalProperties: true }) },
+  handle({ routes, reply }) {
+    const document = documents.get(routes) ?? buildOpenApi(routes).then((built) => JSON.stringify(built));
+    documents.set(routes, document);
+    reply.type('application/json; charset=utf-8');
+    return document;
+  },
+});
+
+/** Returns the OpenAPI 3.1 document of some routes. */
+export async function buildOpenApi(routes: readonly Route[]): Promise<object> {
+  const { default: swagger } = await import('@fastify/swagger');
+  // This instance only collects the schemas, and never serves a request.
+  const app = fastify({ exposeHeadRoutes: false });
+  app.setValidatorCompiler(() => () => true);
+  app.setSerializerCompiler(() => () => '');
+  await app.register(swagger, {
+    openapi: {
+      openapi: '3.1.0',
+      info: { title: 'PhxQueue', version: '1', description: 'Durations are milliseconds, and times are RFC 3339.' },
+      components: { securitySchemes: { api_key: { type: 'http', scheme: 'bearer' } } },
+    },
+    refResolver: { buildLocalReference: ({ $id }) => String($id) },
+  });
+  const shared = new Map<string, object>();
+  for (const each of routes) {
+    app.route({ method: each.method, url: each.url, schema: withReferences(operationOf(each), shared), handler() {} });
+  }
+  for (const [$id, schema] of shared) app.addSchema({ $id, ...schema });
+  await app.ready();
+  const document = app.swagger();
+  await app.close();
+  for (const { method, url, body } of routes) {
+    const operation = Reflect.get(document.paths?.[url.replace(/:(\w+)/g, '{$1}')] ?? {}, method.toLowerCase());
+    // The plugin marks every body as required, but the API reads a missing body as an empty object.
+    if (operation?.requestBody !== undefined) operation.requestBody.required = (body?.required.length ?? 0) > 0;
+  }
+  return document;
+}
+
+function operationOf(each: Route): FastifySchema {
+  const { name, summary, access, params, query, body, replies, reply_type = 'application/json' } = each;
+  const content = (type: string, schema: TSchema): object => ({ content: { [type]: { schema } } });
+  const successes = Object.entries(replies).map(([status, schema]) => [
+    status,
+    schema === null ? { description: 'Done.', type: 'null' } : { description: 'Done.', ...content(reply_type, schema) },
+  ]);
+  const failure = { description: 'The request failed.', ...content(PROBLEM_TYPE, Problem) };
+  return {
+    operationId: name,
+    summary,
+    ...(access !== 'public' && {
+      description: `If the server uses API keys, this needs ${access.right === 'any' ? 'any right' : `the right \`${access.right}\``}.`,
+      security: [{ api_key: [] }, {}],
+    }),
+    ...(params !== undefined && { params }),
+    ...(query !== undefined && { querystring: query }),
+    ...(body !== undefined && { body }),
+    ...(each.has_raw_body === true && { body: content('application/octet-stream', Type.String({ format: 'binary' })) }),
+    response: { ...Object.fromEntries(successes), '4xx': failure, '5xx': failure },
+  };
+}
+
+/** Moves each schema that has a title to `shared`, so that code generators make one type of it. */
+function withReferences(operation: FastifySchema, shared: Map<string, object>): FastifySchema {
+  return JSON.parse(JSON.stringify(operation), (_name, value) => {
+    if (typeof value?.title !== 'string' || value.type !== 'object') return value;
+    shared.set(value.title, value);
+    return { $ref: `${value.title}#` };
+  });
+}

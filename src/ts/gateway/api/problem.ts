@@ -1,0 +1,117 @@
+/** Errors as RFC 9457 problem documents. docs/reference/errors.md explains each code. */
+import { STATUS_CODES } from 'node:http';
+import { PhxError } from '../../errors.js';
+import { QueueError, type QueueErrorReason } from '../../protocol/queues/errors.js';
+import { type Static, Type } from './schema.js';
+
+const QUEUE_STATUS: Readonly<Record<QueueErrorReason, number>> = {
+  invalid_argument: 400,
+  invalid_receipt: 400,
+  queue_not_found: 404,
+  group_not_found: 404,
+  message_not_found: 404,
+  queue_exists: 409,
+  queue_in_use: 409,
+  defined_in_files: 409,
+  lease_lost: 409,
+  sequence_settled: 409,
+  too_many_queues: 409,
+  too_many_partitions: 409,
+  too_many_groups: 409,
+  upgrade_required: 409,
+  message_too_large: 413,
+  request_too_large: 413,
+  queue_full: 429,
+  dedup_table_full: 429,
+  overloaded: 429,
+  unauthorized: 401,
+  key_not_found: 404,
+  key_exists: 409,
+  last_admin_key: 409,
+  too_many_keys: 409,
+  keys_disabled: 409,
+  wrong_store: 502,
+  no_catalog: 502,
+  store_full: 503,
+  unavailable: 503,
+};
+
+/** The HTTP status of each problem code. */
+export const PROBLEM_STATUS = {
+  ...QUEUE_STATUS,
+  invalid_json: 400,
+  invalid_request: 400,
+  forbidden: 403,
+  route_not_found: 404,
+  not_found: 404,
+  method_not_allowed: 405,
+  request_timeout: 408,
+  conflict: 409,
+  unsupported_media_type: 415,
+  headers_too_large: 431,
+  rate_limited: 429,
+  internal: 500,
+} as const;
+
+const RETRYABLE_STATUSES: readonly number[] = [408, 429, 503];
+
+/** The media type of a problem document. */
+export const PROBLEM_TYPE = 'application/problem+json';
+
+/** The stable identifier of a problem. */
+export type ProblemCode = keyof typeof PROBLEM_STATUS;
+
+/** The schema of a problem document. */
+export const Problem = Type.Object(
+  {
+    type: Type.String(),
+    title: Type.String(),
+    status: Type.Integer(),
+    code: Type.String({ description: 'A stable identifier, such as `queue_not_found` or `lease_lost`.' }),
+    detail: Type.String({ description: 'What went wrong, and what to do about it.' }),
+    retryable: Type.Boolean({ description: 'Whether the same request may succeed later.' }),
+    outcome_unknown: Type.Boolean({ description: 'Whether the request may have taken effect.' }),
+    field: Type.Optional(Type.String({ description: 'The invalid field, such as `messages[2].key`.' })),
+  },
+  { title: 'Problem', description: 'An RFC 9457 problem document.' },
+);
+
+/** A problem document. */
+export type Problem = Static<typeof Problem>;
+
+/** A request that the gateway refuses before it has changed anything. */
+export class ApiError extends Error {
+  readonly code: ProblemCode;
+  readonly field: string | undefined;
+
+  constructor(code: ProblemCode, detail: string, field?: string) {
+    super(detail);
+    this.name = 'ApiError';
+    this.code = code;
+    this.field = field;
+  }
+}
+
+/** Makes the error for a field with an invalid value. `rule` continues a sentence that begins with the field. */
+export function invalidField(field: string, rule: string): ApiError {
+  return new ApiError('invalid_argument', `${field} ${rule}`, field);
+}
+
+/** Describes a caught value. An unexpected one gives the code `internal`, and its text is not disclosed. */
+export function problemOf(error: unknown): Problem {
+  if (error instanceof QueueError) return problem(error.reason, error.message, error.outcome_unknown);
+  if (error instanceof ApiError) {
+    const document = problem(error.code, error.message, false);
+    return error.field === undefined ? document : { field: error.field, ...document };
+  }
+  if (error instanceof PhxError && (error.code === 'CLOSED' || error.code === 'ABORTED')) {
+    return problem('unavailable', 'the server is shutting down: try again, or use another node', true);
+  }
+  return problem('internal', 'the server failed unexpectedly: see its log', true);
+}
+
+function problem(code: ProblemCode, detail: string, outcome_unknown: boolean): Problem {
+  const status = PROBLEM_STATUS[code];
+  const retryable = RETRYABLE_STATUSES.includes(status);
+  return { type: 'about:blank', title: STATUS_CODES[status] ?? '', status, code, detail, retryable, outcome_unknown };
+}

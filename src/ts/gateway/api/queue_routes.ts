@@ -1,0 +1,170 @@
+/** The routes that create, show, change and delete queues. */
+import { isDeepStrictEqual } from 'node:util';
+import type { QueueEntry } from '../../protocol/messages.js';
+import { hasReason } from '../../protocol/queues/errors.js';
+import { BATCH_MESSAGES_MAX, GROUPS_MAX } from '../../protocol/queues/limits.js';
+import { settingsOf } from '../../protocol/queues/settings.js';
+import type { NewQueueSettings } from '../../store_client/queues/catalog_client.js';
+import type { QueueClient } from '../../store_client/queues/queue_client.js';
+import { requireRight } from './dispatch.js';
+import { Name, Next, PAGE_QUERY, QueueParams } from './fields.js';
+import { ApiError } from './problem.js';
+import {
+  COUNTS_WAIT_MS,
+  type Counts,
+  QUEUE_SETTINGS,
+  Queue,
+  queueJson,
+  readCounts,
+  settingsFromJson,
+} from './queue_json.js';
+import { type Call, type Route, route } from './route.js';
+import { Type } from './schema.js';
+
+const PAGE_SIZE = 100;
+/** The number of queues whose counts a listing reads at once. */
+const COUNTED_QUEUES_MAX = 32;
+/** How long a listing waits for the counts of all its queues. */
+const PAGE_COUNTS_WAIT_MS = 10_000;
+
+const listQueues = route({
+  method: 'GET',
+  url: '/v1/queues',
+  name: 'listQueues',
+  summary: 'List the queues, sorted by name',
+  access: { right: 'any', on_queue: false },
+  query: Type.Object({
+    ...PAGE_QUERY,
+    counts: Type.Optional(Type.Boolean({ default: true, description: 'Whether to read the counts of each queue.' })),
+  }),
+  replies: { 200: Type.Object({ queues: Type.Array(Queue), next: Next }) },
+  async handle(call) {
+    const { after = '', limit = PAGE_SIZE, counts: wants_counts = true } = call.query;
+    const { queues, next } = await visiblePage(call, after, limit);
+    const counts = wants_counts ? await readAllCounts(call.client, queues) : [];
+    return { queues: queues.map((queue, at) => queueJson(queue, counts[at])), next };
+  },
+});
+
+const createQueue = route({
+  method: 'PUT',
+  url: '/v1/queues/:queue',
+  name: 'createQueue',
+  summary: 'Create a queue, or confirm that it exists with the given settings',
+  access: { right: 'any', on_queue: true },
+  params: QueueParams,
+  body: Type.Object(
+    Type.AllOptional({
+      ...QUEUE_SETTINGS,
+      groups: Type.Array(Name, { default: ['default'], description: `At most ${GROUPS_MAX} groups.` }),
+    }),
+  ),
+  replies: { 200: Queue, 201: Queue },
+  async handle(call) {
+    const { client, caller, params, reply } = call;
+    const { groups, ...json } = call.body;
+    const settings = { ...settingsFromJson(json), ...(groups !== undefined && { groups }) };
+    if (!caller.may('admin', params.queue)) return describe(client, await confirmQueue(call, params.queue, settings));
+    if (json.dead_letter_queue) requireRight(caller, 'send', json.dead_letter_queue);
+    const { queue, created } = await client.catalog.createQueue(params.queue, settings);
+    reply.code(created ? 201 : 200);
+    return describe(client, queue);
+  },
+});
+
+const getQueue = route({
+  method: 'GET',
+  url: '/v1/queues/:queue',
+  name: 'getQueue',
+  summary: 'Show the settings, groups and counts of a queue',
+  access: { right: 'any', on_queue: true },
+  params: QueueParams,
+  replies: { 200: Queue },
+  handle: async ({ client, params }) => describe(client, await client.catalog.getQueue(params.queue)),
+});
+
+const updateQueue = route({
+  method: 'PATCH',
+  url: '/v1/queues/:queue',
+  name: 'updateQueue',
+  summary: 'Change the given settings of a queue',
+  access: { right: 'admin', on_queue: true },
+  params: QueueParams,
+  body: Type.Object(Type.AllOptional(QUEUE_SETTINGS)),
+  replies: { 200: Queue },
+  async handle({ client, caller, params, body }) {
+    if (body.dead_letter_queue) requireRight(caller, 'send', body.dead_letter_queue);
+    return describe(client, await client.catalog.updateQueue(params.queue, settingsFromJson(body)));
+  },
+});
+
+const deleteQueue = route({
+  method: 'DELETE',
+  url: '/v1/queues/:queue',
+  name: 'deleteQueue',
+  summary: 'Delete a queue with all of its messages',
+  access: { right: 'admin', on_queue: true },
+  params: QueueParams,
+  replies: { 204: null },
+  handle: ({ client, params }) => client.catalog.deleteQueue(params.queue),
+});
+
+/** The routes of this file. */
+export const QUEUE_ROUTES: readonly Route[] = [listQueues, createQueue, getQueue, updateQueue, deleteQueue];
+
+async function describe(client: QueueClient, queue: QueueEntry): Promise<unknown> {
+  return queueJson(queue, await readCounts(client, queue));
+}
+
+/** Reads a page of the queues that the caller has a right on. Not even `next` names any other queue. */
+async function visiblePage(
+  { client, caller }: Call,
+  after: string,
+  limit: number,
+): Promise<{ queues: QueueEntry[]; next: string | null }> {
+  const visible: QueueEntry[] = [];
+  let position = after;
+  do {
+    const page_size = position === after ? Math.min(limit + 1, BATCH_MESSAGES_MAX) : BATCH_MESSAGES_MAX;
+    const { queues, next } = await client.catalog.listQueues({ after: position, limit: page_size });
+    visible.push(...queues.filter(({ name }) => caller.may('any', name)));
+    position = next;
+  } while (position !== '' && visible.length <= limit);
+  const queues = visible.slice(0, limit);
+  return { queues, next: visible.length > limit ? (queues.at(-1)?.name ?? null) : null };
+}
+
+/** Each queue waits only for its share of the time, so that a dead store does not hide the counts of the others. */
+async function readAllCounts(client: QueueClient, queues: readonly QueueEntry[]): Promise<Counts[]> {
+  const until_ms = performance.now() + PAGE_COUNTS_WAIT_MS;
+  const counts: Counts[] = [];
+  const remaining = queues.entries();
+  const work = async (): Promise<void> => {
+    for (const [at, queue] of remaining) {
+      const share_ms = ((until_ms - performance.now()) * COUNTED_QUEUES_MAX) / (queues.length - at);
+      counts[at] = await readCounts(client, queue, Math.max(0, Math.min(COUNTS_WAIT_MS, share_ms)));
+    }
+  };
+  await Promise.all(Array.from({ length: COUNTED_QUEUES_MAX }, work));
+  return counts;
+}
+
+/** Answers a PUT from a caller who may not create the queue, without sending the catalog a change. */
+async function confirmQueue({ client, caller }: Call, name: string, wanted: NewQueueSettings): Promise<QueueEntry> {
+  const queue = await client.catalog.getQueue(name).catch((error: unknown) => {
+    if (hasReason(error, 'queue_not_found')) requireRight(caller, 'admin', name);
+    throw error;
+  });
+  const { groups = [], ...settings } = wanted;
+  const actual = new Map(Object.entries(settingsOf(queue)));
+  const unordered = (value: unknown): unknown =>
+    Array.isArray(value) ? new Set(value.map((tag) => ({ ...tag }))) : value;
+  const [different] =
+    Object.entries(settings).find(
+      ([field, value]) => !isDeepStrictEqual(unordered(value), unordered(actual.get(field))),
+    ) ?? [];
+  const has_groups = groups.every((group) => queue.groups.some((each) => each.name === group));
+  const field = different ?? (has_groups ? undefined : 'groups');
+  if (field === undefined) return queue;
+  throw new ApiError('queue_exists', `queue "${name}" exists with another value of ${field}`, field);
+}

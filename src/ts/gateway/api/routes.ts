@@ -1,0 +1,18 @@
+/** The route table. */
+import { GROUP_ROUTES } from './group_routes.js';
+import { LEASE_ROUTES } from './lease_routes.js';
+import { MESSAGE_ROUTES } from './message_routes.js';
+import { OPENAPI_ROUTE } from './openapi.js';
+import { QUEUE_ROUTES } from './queue_routes.js';
+import type { Route } from './route.js';
+import { SEND_ROUTES } from './send_routes.js';
+
+/** The routes that every gateway serves. */
+export const ROUTES: readonly Route[] = [
+  ...QUEUE_ROUTES,
+  ...SEND_ROUTES,
+  ...LEASE_ROUTES,
+  ...MESSAGE_ROUTES,
+  ...GROUP_ROUTES,
+  OPENAPI_ROUTE,
+];

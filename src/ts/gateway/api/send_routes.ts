@@ -1,0 +1,179 @@
+/** The routes that send messages. */
+import { createHash } from 'node:crypto';
+import { DELAY_MS_MAX } from '../../protocol/limits.js';
+import { QueueError } from '../../protocol/queues/errors.js';
+import { BATCH_MESSAGES_MAX, BODY_BYTES_MAX, checkMessage } from '../../protocol/queues/limits.js';
+import type { ProducerSequence, SendResult } from '../../store_client/queues/sender.js';
+import { duration, instant, parseInstant, QueueParams, shortText } from './fields.js';
+import { memberPath } from './json_body.js';
+import { ApiError, invalidField, Problem, problemOf } from './problem.js';
+import type { ApiMessage } from './pub_sender.js';
+import { type Call, type Route, route } from './route.js';
+import { type Static, Type } from './schema.js';
+
+/** Maximum size of the JSON text of a send. Escapes and base64 make it larger than the messages. */
+const SEND_JSON_BYTES_MAX = 32 * 1024 * 1024;
+/** The HTTP headers of W3C Trace Context, which a raw send copies into its message. */
+const TRACE_HEADERS = ['traceparent', 'tracestate'];
+const SEND = { right: 'send', on_queue: true } as const;
+
+const MESSAGE_OPTIONS = Type.AllOptional({
+  key: shortText('Messages with the same key are delivered in order.'),
+  delay_ms: duration('Delays the delivery.'),
+  deliver_at: instant('Delays the delivery until this time.'),
+  dedup_id: shortText('The queue stores one message with this id within `dedup_window_ms`.'),
+  handle_id: Type.Integer({
+    minimum: 0,
+    maximum: 2 ** 31 - 1,
+    description: "Only for a pub: the consumers' handler. The default is the first of the topic's `handle_ids`.",
+  }),
+});
+
+const NewMessage = Type.Object(
+  {
+    ...Type.AllOptional({
+      body: Type.String(),
+      body_base64: Type.String({ description: 'The body as padded base64, instead of `body`.' }),
+      headers: Type.Record(Type.String()),
+      headers_base64: Type.Record(Type.String(), { description: 'Headers whose values are bytes.' }),
+    }),
+    ...MESSAGE_OPTIONS,
+  },
+  { title: 'NewMessage', description: 'A message. It needs either `body` or `body_base64`.' },
+);
+
+const Producer = Type.Object(
+  {
+    id: shortText('A random text that identifies the sender, such as a UUID.'),
+    first_sequence: Type.Integer({ minimum: 1, maximum: 2 ** 52, description: 'The number of the first message.' }),
+    settled_below: Type.Optional(
+      Type.Integer({ minimum: 0, description: 'The sender will not send a lower number to this queue again.' }),
+    ),
+  },
+  { description: 'Numbers the messages, so that repeating the request stores none of them twice.' },
+);
+
+const Sent = Type.Object({
+  id: Type.String(),
+  duplicate: Type.Boolean({ description: 'Whether the queue already had the message, whose id this is.' }),
+});
+
+const sendMessages = route({
+  method: 'POST',
+  url: '/v1/queues/:queue/messages',
+  name: 'sendMessages',
+  summary: 'Send messages',
+  access: SEND,
+  params: QueueParams,
+  body: Type.Object({
+    messages: Type.Array(NewMessage, { maxItems: BATCH_MESSAGES_MAX }),
+    producer: Type.Optional(Producer),
+  }),
+  body_bytes_max: SEND_JSON_BYTES_MAX,
+  replies: { 200: Type.Object({ results: Type.Array(Type.Union([Sent, Type.Object({ error: Problem })])) }) },
+  async handle(call) {
+    const { messages, producer } = call.body;
+    const outgoing = messages.map((json, at) => toMessage(json, `messages[${at}]`));
+    const results = await send(call, outgoing, producer && toSequence(producer));
+    return {
+      results: results.map((result) => (result.error === undefined ? result : { error: problemOf(result.error) })),
+    };
+  },
+});
+
+const sendRaw = route({
+  method: 'POST',
+  url: '/v1/queues/:queue/send',
+  name: 'sendRaw',
+  summary: 'Send the body of the request as one message',
+  access: SEND,
+  params: QueueParams,
+  query: Type.Object(MESSAGE_OPTIONS),
+  has_raw_body: true,
+  body_bytes_max: BODY_BYTES_MAX,
+  replies: { 200: Sent },
+  async handle(call) {
+    const headers: Record<string, string> = {};
+    for (const name of TRACE_HEADERS) {
+      const value = call.request.headers[name];
+      if (typeof value === 'string') headers[name] = value;
+    }
+    const [result] = await send(call, [toMessage({ headers, ...call.query }, '', call.bytes)]);
+    if (result?.error !== undefined) throw result.error;
+    return result;
+  },
+});
+
+/** The routes of this file. */
+export const SEND_ROUTES: readonly Route[] = [sendMessages, sendRaw];
+
+async function send(
+  { client, pubs, params }: Call<Static<typeof QueueParams>>,
+  messages: readonly ApiMessage[],
+  producer?: ProducerSequence,
+): Promise<SendResult[]> {
+  const queue = await client.catalog.withQueue(params.queue, undefined, async (entry) => entry);
+  if (queue.pub_id !== 0) return pubs.send(queue, messages);
+  if (messages.some(({ handle_id }) => handle_id !== undefined)) {
+    throw invalidField('handle_id', 'applies only to a pub from the configuration files');
+  }
+  return client.send(params.queue, messages, { producer });
+}
+
+/** Converts and checks the message at `path` of the request. */
+function toMessage(json: Static<typeof NewMessage>, path: string, body = bodyOf(json, path)): ApiMessage {
+  const { key, dedup_id, delay_ms, handle_id } = json;
+  const headers = headersOf(json, path);
+  const message = { body, key, headers, dedup_id, delay_ms, deliver_at_ms: deliverAtMs(json, path), handle_id };
+  try {
+    checkMessage(message);
+  } catch (error) {
+    if (!(error instanceof QueueError)) throw error;
+    const [name = 'headers'] = /\b(?:key|dedup_id|body)\b/.exec(error.message) ?? [];
+    throw new ApiError(error.reason, path === '' ? error.message : `${path}: ${error.message}`, memberPath(path, name));
+  }
+  return message;
+}
+
+function bodyOf({ body, body_base64 }: Static<typeof NewMessage>, path: string): Buffer {
+  if (body_base64 === undefined) {
+    if (body === undefined) throw invalidField(`${path}.body`, 'is required, unless body_base64 is set');
+    return Buffer.from(body);
+  }
+  if (body !== undefined) throw invalidField(`${path}.body_base64`, 'must not be set together with body');
+  return fromBase64(body_base64, `${path}.body_base64`);
+}
+
+function headersOf({ headers, headers_base64 }: Static<typeof NewMessage>, path: string): ApiMessage['headers'] {
+  const all: { name: string; value: Buffer }[] = [];
+  for (const [name, text] of Object.entries(headers ?? {})) all.push({ name, value: Buffer.from(text) });
+  for (const [name, text] of Object.entries(headers_base64 ?? {})) {
+    const field = memberPath(`${path}.headers_base64`, name);
+    if (Object.hasOwn(headers ?? {}, name)) throw invalidField(field, 'must not also be in headers');
+    all.push({ name, value: fromBase64(text, field) });
+  }
+  return all;
+}
+
+function deliverAtMs({ deliver_at, delay_ms }: Static<typeof NewMessage>, path: string): number | undefined {
+  if (deliver_at === undefined) return undefined;
+  const field = memberPath(path, 'deliver_at');
+  if (delay_ms !== undefined) throw invalidField(field, 'must not be set together with delay_ms');
+  const at_ms = parseInstant(deliver_at, field);
+  if (at_ms > Date.now() + DELAY_MS_MAX) throw invalidField(field, 'must be at most 366 days ahead');
+  // The store reads 0 as "no time", which would apply the queue's default delay.
+  return Math.max(1, at_ms);
+}
+
+/** Node.js skips invalid characters when it decodes, which would silently change the bytes. */
+function fromBase64(text: string, field: string): Buffer {
+  const bytes = Buffer.from(text, 'base64');
+  if (bytes.toString('base64') !== text) throw invalidField(field, 'must be padded base64 without white space');
+  return bytes;
+}
+
+/** Every gateway must derive the same 64 bits from an id, so this hash never changes. */
+function toSequence({ id, first_sequence, settled_below = 0 }: Static<typeof Producer>): ProducerSequence {
+  if (settled_below > first_sequence) throw invalidField('producer.settled_below', 'must not exceed first_sequence');
+  return { id: createHash('sha256').update(id).digest().readBigUInt64BE() || 1n, first_sequence, settled_below };
+}

@@ -1,0 +1,107 @@
+/** Checks the parts of a request against their schemas, and explains the first violation. */
+import type { FastifyRequest } from 'fastify';
+import { nearestName } from '../../common/nearest.js';
+import { memberPath } from './json_body.js';
+import { ApiError, invalidField } from './problem.js';
+import { type TObject, Type } from './schema.js';
+
+/** Makes the validator change nothing, and report the schema and the value of a violation. */
+export const VALIDATOR_OPTIONS = { coerceTypes: false, removeAdditional: false, useDefaults: false, verbose: true };
+
+/** The schema of a part for which a route has none. */
+export const NO_FIELDS = Type.Object({});
+
+/** A longer name cannot be a misspelling, and comparing it would be slow. */
+const NAME_LENGTH_MAX = 80;
+
+/** An error of the validator. */
+interface Violation {
+  readonly keyword: string;
+  readonly instancePath: string;
+  readonly params: Readonly<Record<string, unknown>>;
+  readonly message?: string;
+  readonly data?: unknown;
+  readonly parentSchema?: { readonly properties?: object; readonly description?: string };
+}
+
+/** Throws ApiError unless `value` fits `schema`. The schema is compiled on first use, which keeps start-up short. */
+export function validate(request: FastifyRequest, schema: TObject, value: unknown, noun: string): void {
+  const check = request.compileValidationSchema(schema as never);
+  if (check(value)) return;
+  const [violation] = (check.errors ?? []) as readonly Violation[];
+  throw violation === undefined ? new ApiError('invalid_argument', `a ${noun} is invalid`) : explain(violation, noun);
+}
+
+/** Parses the query of a URL, with numbers and booleans where `schema` expects them. Throws ApiError. */
+export function parseQuery(url: string, { properties }: TObject): object {
+  const start = url.indexOf('?');
+  if (start === -1) return {};
+  const values = new Map<string, unknown>();
+  for (const pair of url.slice(start + 1).split('&')) {
+    if (pair === '') continue;
+    const [encoded_name = '', ...rest] = pair.split('=');
+    const name = decodeComponent(encoded_name, encoded_name);
+    if (values.has(name)) throw invalidField(memberPath('', name), 'must be given only once');
+    const type: unknown = Reflect.get(properties[name] ?? {}, 'type');
+    values.set(name, convert(decodeComponent(rest.join('='), name), type));
+  }
+  return Object.fromEntries(values);
+}
+
+function decodeComponent(text: string, name: string): string {
+  try {
+    return decodeURIComponent(text.replaceAll('+', ' '));
+  } catch {
+    throw invalidField(memberPath('', name), 'must be percent-encoded UTF-8');
+  }
+}
+
+function convert(text: string, type: unknown): unknown {
+  if ((type === 'integer' || type === 'number') && /^-?\d+(?:\.\d+)?$/.test(text)) return Number(text);
+  if (type === 'boolean' && (text === 'true' || text === 'false')) return text === 'true';
+  return text;
+}
+
+function explain(violation: Violation, noun: string): ApiError {
+  const { keyword, instancePath, params, data, parentSchema } = violation;
+  const steps = instancePath.split('/').slice(1);
+  const path = steps.reduce((parent, step) => memberPath(parent, step, /^\d{1,4}$/.test(step)), '');
+  if (keyword === 'required' || keyword === 'additionalProperties') {
+    // A missing field is often a misspelled one, which is the more helpful thing to report.
+    const known = Object.keys(parentSchema?.properties ?? {});
+    const unknown = Object.keys(data ?? {}).find((name) => !known.includes(name));
+    if (unknown !== undefined) {
+      return invalidField(memberPath(path, unknown), `is not a known ${noun}: ${suggestion(unknown, known)}`);
+    }
+    return invalidField(memberPath(path, String(params['missingProperty'])), 'is required');
+  }
+  if (path === '') return new ApiError('invalid_argument', 'the body must be a JSON object');
+  if (keyword === 'maxItems') {
+    return new ApiError('request_too_large', `${path} may have at most ${params['limit']} elements`, path);
+  }
+  return invalidField(path, ruleOf(violation));
+}
+
+function suggestion(unknown: string, known: readonly string[]): string {
+  if (known.length === 0) return 'this route takes none';
+  const nearest = unknown.length <= NAME_LENGTH_MAX ? nearestName(unknown, known) : undefined;
+  return nearest === undefined ? `use ${known.join(', ')}` : `did you mean ${nearest}?`;
+}
+
+function ruleOf({ keyword, params, message = 'is invalid', parentSchema }: Violation): string {
+  switch (keyword) {
+    case 'type':
+      return `must be ${/^[aeiou]/.test(String(params['type'])) ? 'an' : 'a'} ${String(params['type']).replace(',', ' or ')}`;
+    case 'enum':
+      return `must be one of ${String(params['allowedValues']).replaceAll(',', ', ')}`;
+    case 'pattern':
+      return `is invalid. ${parentSchema?.description ?? message}`;
+    case 'format':
+      return 'must be an RFC 3339 time, such as 2030-01-31T12:00:00Z';
+    case 'minLength':
+    case 'minItems':
+      return params['limit'] === 1 ? 'must not be empty' : message;
+    default:
+      return message.replace('NOT', 'not');
+  }
+}

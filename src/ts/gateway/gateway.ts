@@ -1,0 +1,171 @@
+/**
+ * This folder holds the gateway, which serves the HTTP API in front of the stores and keeps no durable state. This file
+ * starts and stops its HTTP server.
+ */
+import { once } from 'node:events';
+import { createServer, type RequestListener, type Server } from 'node:http';
+import { createServer as createTlsServer, type ServerOptions as TlsOptions } from 'node:https';
+import { isIPv6, type Socket } from 'node:net';
+import { type FastifyInstance, fastify } from 'fastify';
+import { type Logger, SILENT_LOGGER } from '../common/logger.js';
+import { errorMessage, PhxError } from '../errors.js';
+import type { Topology } from '../store_client/queues/connection.js';
+import { QueueClient } from '../store_client/queues/queue_client.js';
+import { addRoutes } from './api/dispatch.js';
+import { refuseConnection, sendError, unknownRoute } from './api/error_replies.js';
+import { type PubFiles, PubSender } from './api/pub_sender.js';
+import type { Authenticate, GatewayContext, Route } from './api/route.js';
+import { ROUTES } from './api/routes.js';
+import { Traffic } from './api/traffic.js';
+import { VALIDATOR_OPTIONS } from './api/validation.js';
+
+/** The default limits of a gateway. */
+export const GATEWAY_LIMITS = {
+  /** Further connections are closed at once. */
+  connections_max: 10_000,
+  /** The size of the requests and replies in flight. Further requests get status 429. */
+  in_flight_bytes_max: 256 * 1024 * 1024,
+  /** The time in which a client must send the headers of a request. */
+  headers_timeout_ms: 10_000,
+  /** The time in which a client must send a whole request. */
+  request_timeout_ms: 60_000,
+  /** How long a connection stays open between requests. It exceeds the 60 s of common load balancers. */
+  keep_alive_ms: 75_000,
+  /** How long a connection may be silent during a request. It exceeds the longest poll plus a failover. */
+  silence_timeout_ms: 150_000,
+  /** How long `close` waits for the requests in flight. */
+  close_timeout_ms: 10_000,
+};
+
+/** Adds hooks or routes outside the route table. Its hooks apply to every route. */
+export type GatewayPlugin = (app: FastifyInstance, context: GatewayContext) => void | Promise<void>;
+
+/** Options of {@link startGateway}. */
+export interface GatewayOptions {
+  readonly host: string;
+  /** 0 selects a free port. */
+  readonly port: number;
+  /** Returns the current stores. It is called for every request. */
+  readonly topology: () => Topology;
+  /** @default no logging */
+  readonly logger?: Logger | undefined;
+  /** @default plain HTTP */
+  readonly tls?: TlsOptions | undefined;
+  /** @default every caller has every right */
+  readonly authenticate?: Authenticate | undefined;
+  /**
+   * Routes in addition to those of queues.
+   * @default none
+   */
+  readonly routes?: readonly Route[] | undefined;
+  /** @default none */
+  readonly plugins?: readonly GatewayPlugin[] | undefined;
+  /** @default sending to a pub fails with `defined_in_files` */
+  readonly pubs?: PubFiles | undefined;
+  /** @default GATEWAY_LIMITS */
+  readonly limits?: Partial<typeof GATEWAY_LIMITS> | undefined;
+}
+
+/** A running gateway. */
+export interface Gateway {
+  /** The base URL, without a trailing slash. */
+  readonly url: string;
+  readonly port: number;
+  /** Stops listening, ends long polls with empty replies, and waits for the other requests in flight. */
+  close(): Promise<void>;
+}
+
+/** The longest parameter in a path that reaches its route's validation. */
+const PARAMETER_LENGTH_MAX = 16 * 1024;
+/** Lets a burst of workers connect at once. The operating system may lower it. */
+const LISTEN_BACKLOG = 4_096;
+
+/** Starts a gateway. It needs no running store. Rejects with PhxError CONFIG if it cannot listen. */
+export async function startGateway(options: GatewayOptions): Promise<Gateway> {
+  const { host, topology, tls, logger = SILENT_LOGGER } = options;
+  const limits = { ...GATEWAY_LIMITS, ...options.limits };
+  const context: GatewayContext = {
+    client: new QueueClient({ topology }),
+    topology,
+    logger,
+    pubs: new PubSender(options.pubs, logger),
+    traffic: new Traffic(limits.in_flight_bytes_max),
+    routes: [...ROUTES, ...(options.routes ?? [])],
+  };
+  const app = createApp((listener) => createHttpServer(listener, limits, tls), logger);
+  const { server } = app;
+  const sockets = new Set<Socket>();
+  server.on('connection', (socket) => {
+    sockets.add(socket);
+    socket.on('close', () => sockets.delete(socket));
+  });
+
+  async function close(): Promise<void> {
+    server.close();
+    let timer: NodeJS.Timeout | undefined;
+    const timeout = new Promise((resolve) => {
+      timer = setTimeout(resolve, limits.close_timeout_ms);
+    });
+    await Promise.race([context.traffic.drain(), timeout]);
+    clearTimeout(timer);
+    for (const socket of sockets) socket.destroy();
+    await app.close();
+    await Promise.all([context.client.close(), context.pubs.close()]);
+  }
+
+  try {
+    for (const plugin of options.plugins ?? []) await plugin(app, context);
+    await app.register(async (scope) => addRoutes(scope, context, options.authenticate));
+    await app.ready();
+    const port = await listen(server, options);
+    server.on('error', (error) => logger.warn({ error }, 'cannot accept an API connection'));
+    const url = `${tls === undefined ? 'http' : 'https'}://${isIPv6(host) ? `[${host}]` : host}:${port}`;
+    let closed: Promise<void> | undefined;
+    return { url, port, close: () => (closed ??= close()) };
+  } catch (error) {
+    await close();
+    throw error;
+  }
+}
+
+function createApp(serverFactory: (listener: RequestListener) => Server, logger: Logger): FastifyInstance {
+  const app = fastify({
+    serverFactory,
+    ajv: { customOptions: VALIDATOR_OPTIONS },
+    routerOptions: { maxParamLength: PARAMETER_LENGTH_MAX },
+    return503OnClosing: false,
+    clientErrorHandler: refuseConnection,
+    frameworkErrors: (error, _request, reply) => sendError(reply, error, logger),
+  });
+  app.setErrorHandler((error, _request, reply) => sendError(reply, error, logger));
+  // A hook answers before Fastify parses the body, whose errors would hide that the route is unknown.
+  app.addHook('onRequest', (request, reply, done) => done(request.is404 ? unknownRoute(request, reply) : undefined));
+  return app;
+}
+
+function createHttpServer(listener: RequestListener, limits: typeof GATEWAY_LIMITS, tls?: TlsOptions): Server {
+  const timeouts = {
+    headersTimeout: limits.headers_timeout_ms,
+    requestTimeout: limits.request_timeout_ms,
+    keepAliveTimeout: limits.keep_alive_ms,
+    connectionsCheckingInterval: Math.ceil(limits.headers_timeout_ms / 4),
+  };
+  const server =
+    tls === undefined
+      ? createServer(timeouts, listener)
+      : createTlsServer({ handshakeTimeout: limits.headers_timeout_ms, ...timeouts, ...tls }, listener);
+  server.maxConnections = limits.connections_max;
+  server.timeout = limits.silence_timeout_ms;
+  return server;
+}
+
+/** Resolves to the port. */
+async function listen(server: Server, { host, port }: GatewayOptions): Promise<number> {
+  try {
+    await once(server.listen({ host, port, backlog: LISTEN_BACKLOG }), 'listening');
+  } catch (cause) {
+    throw new PhxError('CONFIG', `the API cannot listen on ${host}:${port}: ${errorMessage(cause)}`, { cause });
+  }
+  const address = server.address();
+  return typeof address === 'object' && address !== null ? address.port : port;
+}
