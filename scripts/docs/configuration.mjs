@@ -52,8 +52,7 @@ function scalarType(fix) {
   const range = max === INT32_MAX ? `≥ ${min}` : `${min} to ${max}`;
   if (max) return unit ? `${range} ${unit}` : `integer ${range}`;
   if (fix.startsWith('give one of ')) return quoted(fix.slice('give one of '.length));
-  if (fix.startsWith('give four numbers')) return 'IPv4 address';
-  if (fix.startsWith('give one IP address')) return 'IP address or host name';
+  if (/^give one (IP address|without a port)/.test(fix)) return 'IP address or host name';
   if (fix === 'put it in quotes') return 'string';
   throw new Error(`cannot derive a type from the message "${fix}"`);
 }

@@ -37,7 +37,7 @@ test('all problems of all files are found at once', (t) => {
     t,
     topicFiles({
       'topic.conf': topicFile({ topic: { topic_id: 7, batch_limt: 1, batch_limit: 'x' } }),
-      'store.conf': { stores: [{ store_id: 1, addrs: [{ ip: 'a', port: 0, paxos_port: 1 }] }] },
+      'store.conf': { stores: [{ store_id: 1, addrs: [{ ip: 'a:1', port: 0, paxos_port: 1 }] }] },
       'lock.conf': '{',
     }),
   );

@@ -1,4 +1,6 @@
 /** Checks how the hash ring splits the queues among the consumers, for `config_check_main`. */
+
+import { formatAddress } from '../common/net/address.js';
 import type { ConsumerConfig, TopicFiles } from '../config/global_config.js';
 import { problemLine } from '../config/report.js';
 import { assignQueues, groupsServed } from '../consumer/assignment/assignment.js';
@@ -22,7 +24,9 @@ export function unevenSplitWarnings(files: TopicFiles): string[] {
     const total = counts.reduce((sum, count) => sum + count, 0);
     const shares = members.map(({ scale }) => (total * scale) / ringPoints(members));
     if (!counts.some((count, i) => isUneven(count, shares[i] ?? 0))) return [];
-    const split = members.map(({ addr, scale }, i) => `${addr.ip}:${addr.port} (scale ${scale}) gets ${counts[i]}`);
+    const split = members.map(
+      ({ addr, scale }, i) => `${formatAddress(addr.ip, addr.port)} (scale ${scale}) gets ${counts[i]}`,
+    );
     const problem = `the ${total} queues of consumer group ${group} are split unevenly: ${split.join(', ')}`;
     return [problemLine(location, problem, 'use more queues, or try other scales or ports for the consumers')];
   });

@@ -1,4 +1,6 @@
 /** Consistency checks across the keys and files of a topic. The schemas check each value on its own. */
+
+import { formatAddress } from '../common/net/address.js';
 import { isValidName, pubIdOfName } from '../protocol/queues/settings.js';
 import type { ConfigLocation, Reporter } from './report.js';
 import { isScheduler } from './server/own_address.js';
@@ -58,7 +60,7 @@ function checkNamedScheduler(files: TopicFiles, at: LocateKey, report: Reporter)
   }
   const named = namedScheduler(files);
   if (named === null || isScheduler(files, named)) return;
-  const problem = `${ip}:${port} is not a scheduler of the topic, so no scheduler can lead`;
+  const problem = `${formatAddress(ip, port)} is not a scheduler of the topic, so no scheduler can lead`;
   report.strictError(location, problem, 'name a listed scheduler, or remove both keys');
 }
 
@@ -227,7 +229,11 @@ function listenersOf({ info, stores, locks, scheduler }: TopicFiles): Listener[]
         const at = `${key === 'scheduler' ? key : `${key}[${i}]`}.addrs[${j}]`;
         return (['port', 'paxos_port'] as const)
           .filter((port) => addr[port] > 0 && (port === 'port' || addr.paxos_port !== addr.port))
-          .map((port) => ({ service, endpoint: `${addr.ip}:${addr[port]}`, location: { file, key: `${at}.${port}` } }));
+          .map((port) => ({
+            service,
+            endpoint: formatAddress(addr.ip, addr[port]),
+            location: { file, key: `${at}.${port}` },
+          }));
       }),
     ),
   );
@@ -236,7 +242,7 @@ function listenersOf({ info, stores, locks, scheduler }: TopicFiles): Listener[]
 /** Checks that no two servers listen on the same address and no two consumers share an identity. */
 function checkEndpoints(files: TopicFiles, report: Reporter): void {
   const identities = files.consumers.map(({ addr }, i) => ({
-    endpoint: `${addr.ip}:${addr.port}`,
+    endpoint: formatAddress(addr.ip, addr.port),
     location: { file: files.info.consumer_config_path, key: `consumers[${i}].addr` },
   }));
   const fix = 'use distinct addresses';

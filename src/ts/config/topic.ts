@@ -5,6 +5,8 @@
  * queue_infos that a failing item passes through. A skip rule selects items that are acknowledged without being
  * handled.
  */
+
+import { canonicalHost } from '../common/net/address.js';
 import { queuesOfRanges } from './queue_ranges.js';
 import type { ConfigLocation, Reporter } from './report.js';
 import type {
@@ -221,7 +223,7 @@ export function isUnsetIp(ip: string): boolean {
 /** The scheduler that the topic names as its fixed leader. Null if there is none and the schedulers elect one. */
 export function namedScheduler({ topic }: TopicFiles): { readonly ip: string; readonly port: number } | null {
   const { scheduler_master_ip: ip, scheduler_master_port: port } = topic.topic;
-  return isUnsetIp(ip) || port === 0 ? null : { ip, port };
+  return isUnsetIp(ip) || port === 0 ? null : { ip: canonicalHost(ip) ?? ip, port };
 }
 
 function childOf(at: ConfigLocation, key: string): ConfigLocation {

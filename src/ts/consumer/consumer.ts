@@ -9,6 +9,7 @@ import { existsSync } from 'node:fs';
 import { resolve } from 'node:path';
 import { pathToFileURL } from 'node:url';
 import { type Logger, lineLogger } from '../common/logger.js';
+import { formatAddress } from '../common/net/address.js';
 import { NameCheck, type NamesOf } from '../common/option_check.js';
 import { type ConsumerConfig, type GlobalConfig, loadGlobalConfig, type TopicFiles } from '../config/global_config.js';
 import { findConsumer, ownConsumer } from '../config/server/own_address.js';
@@ -46,7 +47,10 @@ export interface ConsumerOptions {
    * @default the only topic
    */
   readonly topic?: string;
-  /** With `port`, selects this consumer's entry in the topic's consumer file. Nothing listens on this address. */
+  /**
+   * An IP address or a host name. With `port`, it selects this consumer's entry in the topic's consumer file. Nothing
+   * listens on this address, and a name is never resolved.
+   */
   readonly ip: string;
   /** The port of this consumer's entry in the topic's consumer file. */
   readonly port: number;
@@ -254,7 +258,7 @@ export class Consumer {
     const own = ownConsumer(this.#files, options, 'consumer options');
     const machine = new MachineLoad();
     this.#weights = new DynamicWeights({
-      own: { ip: options.ip, port: options.port },
+      own: own.addr,
       files: () => this.#files,
       load: () => ({ cpu: machine.percent(), proc_used_ratio: busyPercent(this.progress, this.#shares) }),
       isWanted: () => this.#wantsWeights(),
@@ -263,7 +267,7 @@ export class Consumer {
       logger: this.#logger,
     });
     this.#takeover = new Takeover({
-      own: { ip: options.ip, port: options.port },
+      own: own.addr,
       files: () => this.#files,
       // A store that is down must not keep this consumer from taking over queues of other stores.
       canServe: () => this.#own_fault === null,
@@ -461,7 +465,7 @@ export class Consumer {
     const files = config.requireTopic(topic_name, { file: config.file, key: 'topic_infos' });
     const own = findConsumer(files, this.#options);
     if (own === null) {
-      const consumer = `${this.#options.ip}:${this.#options.port}`;
+      const consumer = formatAddress(this.#options.ip, this.#options.port);
       this.#logger.warn({ consumer, file: files.info.consumer_config_path }, 'the consumer file omits this consumer');
     }
     const before = this.#queues.map(queueKey).join(' ');

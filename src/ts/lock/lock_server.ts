@@ -5,6 +5,7 @@
 import { randomInt } from 'node:crypto';
 import { performance } from 'node:perf_hooks';
 import { Registry } from 'prom-client';
+import { formatAddress } from '../common/net/address.js';
 import type { LockConf } from '../config/server/server_conf.js';
 import type { Condition } from '../ops/admin.js';
 import { configMetrics } from '../ops/config_metrics.js';
@@ -110,7 +111,7 @@ export class LockServer {
     const { bind_ip, port } = this.#conf.server;
     const { files, identity, replicas, lock_id } = this.#identity;
     const replica = `replica ${identity.replica} of ${replicas.length}`;
-    return `serves lock ${lock_id} of topic ${files.info.topic_name} on ${bind_ip}:${port} (${replica})`;
+    return `serves lock ${lock_id} of topic ${files.info.topic_name} on ${formatAddress(bind_ip, port)} (${replica})`;
   }
 
   /** The port of the admin pages, or null if they are disabled. */

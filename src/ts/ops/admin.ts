@@ -1,8 +1,8 @@
 /** The admin port: health checks for supervisors and load balancers, Prometheus metrics, and a JSON status page. */
 
-import { once } from 'node:events';
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from 'node:http';
 import type { Registry } from 'prom-client';
+import { bind } from '../common/net/bind.js';
 import { assert, errorMessage, PhxError } from '../errors.js';
 import { MetricsPage } from './metrics_page.js';
 
@@ -56,13 +56,9 @@ export class AdminServer {
   /** Starts listening. Throws PhxError CONFIG if the address is unavailable. */
   static async listen(options: AdminOptions): Promise<AdminServer> {
     const server = new AdminServer(options);
-    server.#http.listen(options.port, options.host);
-    try {
-      await once(server.#http, 'listening');
-    } catch (cause) {
-      const message = `the admin port cannot listen on ${options.host}:${options.port}: ${errorMessage(cause)}`;
-      throw new PhxError('CONFIG', message, { cause });
-    }
+    await bind(server.#http, { host: options.host, port: options.port }).catch((cause: unknown) => {
+      throw new PhxError('CONFIG', `the admin port ${errorMessage(cause)}`, { cause });
+    });
     return server;
   }
 

@@ -1,5 +1,6 @@
 /** The admin client for dead letters. It lives with the producer because a redrive enqueues the item again. */
 import { Backoff } from '../common/backoff.js';
+import { formatAddress } from '../common/net/address.js';
 import { NameCheck, type NamesOf, timeoutOption } from '../common/option_check.js';
 import {
   CLIENT_OPTIONS,
@@ -314,7 +315,10 @@ export class DeadLetters {
     const options = { timeout_ms: attemptTimeoutMs(deadline.until_ms, true) };
     const { result, body } = await this.#client.call(addr, 'store', 'DeadLetters', request_body, options);
     if (result === RetCode.OK) return decode('DeadLettersResponse', body);
-    throw new PhxError('RPC_RESULT', `${addr.ip}:${addr.port} answered ${result} (${retCodeName(result)})`);
+    throw new PhxError(
+      'RPC_RESULT',
+      `${formatAddress(addr.ip, addr.port)} answered ${result} (${retCodeName(result)})`,
+    );
   }
 
   #storeOf(store_id: number): StoreConfig {

@@ -1,5 +1,6 @@
 /** Tracks a running replica's configuration across reloads. */
 import type { LogFields, Logger } from '../common/logger.js';
+import { formatAddress } from '../common/net/address.js';
 import type { GlobalConfig, TopicFiles } from '../config/global_config.js';
 import type { Topic } from '../config/schema.js';
 import { type ConfigState, ConfigWatch } from '../config/watch.js';
@@ -150,7 +151,7 @@ export class ReplicaConfiguration<Listed extends ReplicaSet> {
       changes.push({
         key: sets.keyPathOf(fresh),
         [`${sets.noun}_id`]: sets.idOf(this.#set),
-        address: `${own.ip}:${own.port}`,
+        address: formatAddress(own.ip, own.port),
         reason: 'this replica was moved or removed; the previous address list stays in effect',
       });
     }

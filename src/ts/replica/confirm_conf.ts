@@ -4,8 +4,8 @@
  * release must keep working after an upgrade, even if a skipped line holds an unusable value.
  */
 
-import { connect } from 'node:net';
 import type { Logger } from '../common/logger.js';
+import { dial } from '../common/net/dial.js';
 import { problemLine } from '../config/report.js';
 import { withoutUnavailableAdminPort } from '../config/server/optional_admin.js';
 import type { ReplicaConf } from '../config/server/server_conf.js';
@@ -89,7 +89,7 @@ function askGroups({ identity, replicas }: Cluster, peer: Replica): Promise<numb
   const { cluster, replica: from } = identity;
   return new Promise((resolve) => {
     const answer = new HelloReplyReader();
-    const socket = connect({ host: peer.host, port: peer.paxos_port });
+    const socket = dial(peer.host, peer.paxos_port);
     const timer = setTimeout(() => socket.destroy(), PROBE_TIMEOUT_MS);
     socket.write(encodeHello({ cluster, from, to: peer.id, groups: 0, replicas: replicas.length, report }));
     socket.on('data', (chunk) => {

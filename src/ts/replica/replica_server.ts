@@ -6,6 +6,7 @@
 import { resolve } from 'node:path';
 import { performance } from 'node:perf_hooks';
 import type { LogFields, Logger } from '../common/logger.js';
+import { formatAddress } from '../common/net/address.js';
 import { type ReplicaConf, sharesPort } from '../config/server/server_conf.js';
 import { errorStack, PhxError } from '../errors.js';
 import { AdminServer, type Condition } from '../ops/admin.js';
@@ -271,7 +272,7 @@ export class ReplicaServer<Machine extends StateMachine> {
     });
     this.#admin = server;
     this.#stops.push(() => server.close());
-    this.#options.logger.info({ url: `http://${conf.admin.ip}:${server.port}/` }, 'serving admin pages');
+    this.#options.logger.info({ url: `http://${formatAddress(conf.admin.ip, server.port)}/` }, 'serving admin pages');
   }
 
   /** Starts the Paxos node. If replay finds damage, quarantines the log and starts again with a new one. */

@@ -1,4 +1,6 @@
 /** Derives from the configuration how a topic's schedulers choose their leader. */
+
+import { formatAddress } from '../common/net/address.js';
 import type { TopicFiles } from '../config/global_config.js';
 import { configError } from '../config/report.js';
 import { isScheduler, ownScheduler } from '../config/server/own_address.js';
@@ -20,7 +22,7 @@ export function leaderRule(files: TopicFiles, conf: SchedulerConf): LeaderRule {
     const location = { file: info.topic_config_path, key: 'topic.scheduler_master_ip' };
     throw configError(
       location,
-      `${named.ip}:${named.port} is not a scheduler of the topic`,
+      `${formatAddress(named.ip, named.port)} is not a scheduler of the topic`,
       'name a listed scheduler, or remove the key',
     );
   }

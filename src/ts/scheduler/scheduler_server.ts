@@ -7,6 +7,7 @@
 import { isDeepStrictEqual } from 'node:util';
 import type { Registry } from 'prom-client';
 import type { Logger } from '../common/logger.js';
+import { formatAddress } from '../common/net/address.js';
 import { type GlobalConfig, loadGlobalConfig } from '../config/global_config.js';
 import { isScheduler } from '../config/server/own_address.js';
 import type { SchedulerConf } from '../config/server/server_conf.js';
@@ -101,7 +102,7 @@ export class Scheduler {
   /** A summary for the startup log line. */
   get description(): string {
     const { bind_ip, port } = this.#conf.server;
-    return `serves weights on ${bind_ip}:${port} (topic ${this.#conf.topic})`;
+    return `serves weights on ${formatAddress(bind_ip, port)} (topic ${this.#conf.topic})`;
   }
 
   get admin_port(): number | null {
@@ -179,7 +180,7 @@ export class Scheduler {
     });
     this.#admin = server;
     this.#stops.push(() => server.close());
-    logger.info({ url: `http://${admin.ip}:${server.port}/` }, 'serving admin pages');
+    logger.info({ url: `http://${formatAddress(admin.ip, server.port)}/` }, 'serving admin pages');
   }
 
   #watchConfig(): void {
@@ -226,7 +227,7 @@ export class Scheduler {
           global_config_path,
           topic,
           // The client id includes the port, because schedulers may share a machine.
-          client_id: `${server.bind_ip}:${server.port}`,
+          client_id: formatAddress(server.bind_ip, server.port),
           // The scheduler already logs the warnings about these configuration files, so do not log them twice.
           onWarning: () => undefined,
         }),
@@ -253,9 +254,9 @@ export class Scheduler {
       const { logger } = this.#options;
       const topic = topic_name;
       for (const { ip, port } of round.died)
-        logger.info({ topic, consumer: `${ip}:${port}` }, 'consumer stopped reporting; reassigning its queues');
+        logger.info({ topic, consumer: formatAddress(ip, port) }, 'consumer stopped reporting; reassigning its queues');
       for (const { ip, port } of round.revived)
-        logger.info({ topic, consumer: `${ip}:${port}` }, 'consumer is reporting again');
+        logger.info({ topic, consumer: formatAddress(ip, port) }, 'consumer is reporting again');
       if (round.reweighed > 0) logger.info({ topic, consumers: round.reweighed }, 'changed consumer weights');
     }
   }

@@ -1,4 +1,5 @@
 import type { LogFields, Logger } from '../common/logger.js';
+import { formatAddress } from '../common/net/address.js';
 import { ThrottledLogger } from '../common/throttled_logger.js';
 import { PhxError } from '../errors.js';
 import { decode, encode } from '../protocol/messages.js';
@@ -51,7 +52,7 @@ export class SchedulerService {
     const from = addr ?? { ip: '', port: 0, paxos_port: 0 };
     const load = load_info ?? { cpu: 0, proc_used_ratio: 0 };
     if (from.ip === '' || !balance.report(from, load, now_ms())) {
-      return this.#refuse(RetCode.RANGE_CONSUMER, { topic_id, consumer: `${from.ip}:${from.port}` });
+      return this.#refuse(RetCode.RANGE_CONSUMER, { topic_id, consumer: formatAddress(from.ip, from.port) });
     }
     if (!balance.ready) return { result: RetCode.NOT_READY, body: [] };
     const addr_scales = balance.scales().map(({ addr: { ip, port }, scale }) => ({

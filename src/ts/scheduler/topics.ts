@@ -1,3 +1,4 @@
+import { formatAddress } from '../common/net/address.js';
 import type { GlobalConfig } from '../config/global_config.js';
 import { Balance, type Round } from './balance.js';
 
@@ -61,7 +62,7 @@ export class TopicBalances {
   state(now_ms: number): Record<string, unknown> {
     const entries = [...this.#balances.values()].map(({ name, balance }): [string, unknown] => {
       const consumers = balance.state(now_ms).map(({ addr, ...state }) => ({
-        addr: `${addr.ip}:${addr.port}`,
+        addr: formatAddress(addr.ip, addr.port),
         ...state,
       }));
       return [name, { ready: balance.ready, consumers }];

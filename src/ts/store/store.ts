@@ -3,6 +3,7 @@
  * (state/), its RPC methods (service.ts, admin/) and its background work (serving.ts).
  */
 import { Registry } from 'prom-client';
+import { formatAddress } from '../common/net/address.js';
 import type { StoreConf } from '../config/server/server_conf.js';
 import type { Condition } from '../ops/admin.js';
 import { configMetrics } from '../ops/config_metrics.js';
@@ -128,7 +129,7 @@ export class Store {
     const { bind_ip, port } = this.#conf.server;
     const { files, identity, replicas, store_id } = this.#resolved;
     const replica = `replica ${identity.replica} of ${replicas.length}`;
-    return `serves store ${store_id} of topic ${files.info.topic_name} on ${bind_ip}:${port} (${replica})`;
+    return `serves store ${store_id} of topic ${files.info.topic_name} on ${formatAddress(bind_ip, port)} (${replica})`;
   }
 
   /** The port of the admin HTTP server, or null if it is disabled. */

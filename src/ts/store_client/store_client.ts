@@ -1,4 +1,6 @@
 /** Typed calls to a store. The producer, the consumer and the command-line tools share this folder. */
+
+import { formatAddress } from '../common/net/address.js';
 import { PhxError } from '../errors.js';
 import { WIRE_CURSOR_NONE } from '../protocol/limits.js';
 import {
@@ -153,7 +155,7 @@ export class StoreClient {
       const { result, body } = await this.#masters.callAt(target, 'store', 'AddMany', request, signal);
       // The server may have been replaced by a version without this method.
       if (result === RetCode.SYS) this.#add_many.forget(target);
-      if (result !== RetCode.OK) throw EnqueueError.ofAnswer(result, `${target.ip}:${target.port}`);
+      if (result !== RetCode.OK) throw EnqueueError.ofAnswer(result, formatAddress(target.ip, target.port));
       this.#spares.giveBack(request);
       return parseManyReply(body, adds.length);
     } catch (cause) {

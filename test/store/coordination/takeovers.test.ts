@@ -115,7 +115,7 @@ test('assigns no queue if takeovers are disabled, and refuses a request without 
   const taken_over = [{ queue_id: 0, consumer_group_id: 1 }];
   t.deepEqual(store.sendTakeOver(1, { taken_over }), { taken_over: [], given_back: taken_over });
   t.is(store.sendTakeOver(1, { consumer: undefined }), null);
-  t.is(store.sendTakeOver(1, { consumer: { addr: { ip: 'somewhere', port: 1, paxos_port: 0 }, scale: 1 } }), null);
+  t.is(store.sendTakeOver(1, { consumer: { addr: { ip: 'some where', port: 1, paxos_port: 0 }, scale: 1 } }), null);
 });
 
 test("a substitute's long poll is refused once the owner polls again", async (t) => {

@@ -1,7 +1,7 @@
 import { setTimeout as delay } from 'node:timers/promises';
 import { type CommandOutput, parseChoice, UsageError } from '../../common/command_line.js';
+import { parseAddress } from '../../common/net/address.js';
 import { decode, encode } from '../../protocol/messages.js';
-import { formatAddress } from '../../store_client/operator/replica_call.js';
 import { formatTable } from '../table.js';
 import { defineSubcommand, EXIT_FAILED, EXIT_OK } from './command.js';
 import { type MembersReply, type MembersView, membersJson, membersView, newestGroups } from './members_view.js';
@@ -84,7 +84,8 @@ export const MEMBERS_COMMAND = defineSubcommand(
  * file.
  */
 function parseReplica({ addresses, ids }: Target, text: string): number {
-  const index = addresses.map(formatAddress).indexOf(text);
+  const given = parseAddress(text);
+  const index = addresses.findIndex(({ ip, port }) => ip === given?.host && port === given.port);
   if (index >= 0) return index + 1;
   if (/^[1-9]\d?$/.test(text)) return Number(text);
   throw new UsageError(`REPLICA must be a replica number or an ip:port of store ${ids.store_id}, not "${text}"`);

@@ -7,6 +7,7 @@
  * `optional` in this case.
  */
 import { createServer } from 'node:net';
+import { formatAddress } from '../../common/net/address.js';
 import { problemLine } from '../report.js';
 import type { AdminSettings, SchedulerConf } from './server_conf.js';
 
@@ -20,7 +21,7 @@ export async function withoutUnavailableAdminPort<Conf extends SchedulerConf & {
   const is_own_port = admin.port === conf.server.port || admin.port === conf.paxos_port;
   const problem = is_own_port ? 'the server itself needs that port' : await listenProblem(admin);
   if (problem === null) return conf;
-  const message = `cannot listen on ${admin.ip}:${admin.port} (${problem}), so there is no admin port, as in release 0.1.0`;
+  const message = `cannot listen on ${formatAddress(admin.ip, admin.port)} (${problem}), so there is no admin port, as in release 0.1.0`;
   warn(problemLine({ file: conf.file, key: 'Admin' }, message, 'give a free address'));
   return { ...conf, admin: null };
 }

@@ -1,5 +1,6 @@
 /** Finds a server in the configuration by its own address. */
 
+import { canonicalHost, formatAddress } from '../../common/net/address.js';
 import { type ConfigLocation, configError } from '../report.js';
 import type { ConsumerConfig, LockConfig, StoreConfig } from '../schema.js';
 import type { TopicFiles } from '../topic.js';
@@ -86,9 +87,9 @@ function requireListed<Set extends ReplicaSet>(
   const { conf_path, section, listed_in } = files;
   const found = find(sets, own.ip, own.port);
   if (found === null) {
-    const endpoints = sets.flatMap(({ addrs }) => addrs.map(({ ip, port }) => `${ip}:${port}`));
+    const endpoints = sets.flatMap(({ addrs }) => addrs.map(({ ip, port }) => formatAddress(ip, port)));
     const location = { file: conf_path, key: 'Server.BindIP, Server.Port' };
-    throw notListed(location, `${own.ip}:${own.port}`, listed_in, endpoints);
+    throw notListed(location, formatAddress(own.ip, own.port), listed_in, endpoints);
   }
   const paxos_port = found.set.addrs[found.index]?.paxos_port;
   if (paxos_port !== own.paxos_port) {
@@ -107,23 +108,25 @@ export function isScheduler({ scheduler }: TopicFiles, { ip, port }: Endpoint): 
 export function ownScheduler(files: TopicFiles, own: Endpoint, conf_path: string): number {
   const found = find([files.scheduler], own.ip, own.port);
   if (found !== null) return found.index;
-  const endpoints = files.scheduler.addrs.map(({ ip, port }) => `${ip}:${port}`);
+  const endpoints = files.scheduler.addrs.map(({ ip, port }) => formatAddress(ip, port));
   const location = { file: conf_path, key: 'Server.BindIP, Server.Port' };
-  throw notListed(location, `${own.ip}:${own.port}`, files.info.scheduler_config_path, endpoints);
+  throw notListed(location, formatAddress(own.ip, own.port), files.info.scheduler_config_path, endpoints);
 }
 
 /** The consumer with this `ip` and `port`, null if there is none. */
 export function findConsumer(files: TopicFiles, own: Endpoint): ConsumerConfig | null {
-  return files.consumers.find(({ addr }) => addr.ip === own.ip && addr.port === own.port) ?? null;
+  // Applications pass `ip` as an option, so it may not be in its canonical form.
+  const ip = canonicalHost(String(own.ip));
+  return files.consumers.find(({ addr }) => addr.ip === ip && addr.port === own.port) ?? null;
 }
 
 /** The consumer with this `ip` and `port`. Throws PhxError CONFIG if the topic's consumer file does not list it. */
 export function ownConsumer(files: TopicFiles, own: Endpoint, conf_path: string): ConsumerConfig {
   const found = findConsumer(files, own);
   if (found !== null) return found;
-  const endpoints = files.consumers.map(({ addr }) => `${addr.ip}:${addr.port}`);
+  const endpoints = files.consumers.map(({ addr }) => formatAddress(addr.ip, addr.port));
   const location = { file: conf_path, key: 'consumer.ip, consumer.port' };
-  throw notListed(location, `${own.ip}:${own.port}`, files.info.consumer_config_path, endpoints);
+  throw notListed(location, formatAddress(String(own.ip), own.port), files.info.consumer_config_path, endpoints);
 }
 
 function notListed(location: ConfigLocation, own: string, listed_in: string, endpoints: readonly string[]) {

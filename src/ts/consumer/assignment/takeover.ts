@@ -1,4 +1,5 @@
 import { pause } from '../../common/backoff.js';
+import { formatAddress } from '../../common/net/address.js';
 import type { TopicFiles } from '../../config/global_config.js';
 import { findConsumer } from '../../config/server/own_address.js';
 import { PhxError } from '../../errors.js';
@@ -106,7 +107,7 @@ export class Takeover {
   }
 
   async #pollReplica(store_id: number, addr: RpcAddress, consumer_group_ids: readonly number[]): Promise<void> {
-    const address = `${addr.ip}:${addr.port}`;
+    const address = formatAddress(addr.ip, addr.port);
     if ((this.#unsupported_until_ms.get(address) ?? 0) > this.#now_ms()) return;
     const { own, files, client } = this.#options;
     const { info } = files();
@@ -135,7 +136,7 @@ export class Takeover {
   #use(store_id: number, { taken_over, given_back }: TakeOverResponse): void {
     const { ip, port } = this.#options.own;
     const ofStore = ({ queue_id, consumer_group_id }: GroupQueue): AssignedQueue => {
-      return { consumer_group_id, store_id, queue_id, taken_over_by: `${ip}:${port}` };
+      return { consumer_group_id, store_id, queue_id, taken_over_by: formatAddress(ip, port) };
     };
     for (const queue of given_back.map(ofStore)) this.#taken_over.delete(queueKey(queue));
     for (const queue of taken_over.map(ofStore)) this.#taken_over.set(queueKey(queue), queue);

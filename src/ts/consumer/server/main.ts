@@ -2,6 +2,8 @@
  * The program consumer_main: a `Consumer` with worker processes, metrics and an admin port. It runs the handler modules
  * of its configuration file, or the sample handlers if the file names none.
  */
+
+import { formatAddress } from '../../common/net/address.js';
 import { type ConsumerConf, loadConsumerConf } from '../../config/server/server_conf.js';
 import { AdminServer } from '../../ops/admin.js';
 import { type RunningServer, runServer, type ServerContext } from '../../ops/lifecycle.js';
@@ -46,7 +48,7 @@ async function startConsumer(conf: ConsumerConf, { logger, registry }: ServerCon
           status: () => consumerStatus(consumer, conf),
         });
   consumer.start();
-  const page = admin === null || conf.admin === null ? '' : `, admin port ${conf.admin.ip}:${admin.port}`;
+  const page = admin === null || conf.admin === null ? '' : `, admin port ${formatAddress(conf.admin.ip, admin.port)}`;
   return {
     description: `serves ${consumer.queues.length} queues in ${conf.nproc} workers${page}`,
     ready,

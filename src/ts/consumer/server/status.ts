@@ -1,3 +1,4 @@
+import { formatAddress } from '../../common/net/address.js';
 import type { ConsumerConf } from '../../config/server/server_conf.js';
 import { queueKey } from '../assigned_queue.js';
 import type { Consumer } from '../consumer.js';
@@ -14,7 +15,7 @@ export function consumerStatus(
   return {
     program: 'consumer_main',
     topic_name: topic,
-    identity: `${ip}:${port}`,
+    identity: formatAddress(ip, port),
     config: state === null ? null : { ...state, loaded_at_ms: undefined, loaded_at: isoTime(state.loaded_at_ms) },
     worker_pids: consumer.worker_pids,
     counts,

@@ -1,4 +1,5 @@
 import type { Logger } from '../../common/logger.js';
+import { formatAddress } from '../../common/net/address.js';
 import type { LogEngine, LogRecord } from '../../wal/engine.js';
 import { type GroupConfigurations, joinProgressOf } from '../core/member_ids.js';
 import type { Joiner } from '../membership/auto_replace.js';
@@ -80,7 +81,7 @@ export class BootstrapDriver implements HandshakeHandler {
     const own = stored.own ?? this.#firstOwnRecord();
     const nameOf = (id: number): string => {
       const address = this.#replicas.find((candidate) => candidate.id === id);
-      return `replica ${id}${address === undefined ? '' : ` (${address.host}:${address.paxos_port})`}`;
+      return `replica ${id}${address === undefined ? '' : ` (${formatAddress(address.host, address.paxos_port)})`}`;
     };
     this.#machine = new BootstrapMachine(
       { replica, replicas: replicas.length, boot_id: this.#randomId(), level_max, nameOf },

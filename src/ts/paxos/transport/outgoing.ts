@@ -1,4 +1,5 @@
-import { Socket } from 'node:net';
+import type { Socket } from 'node:net';
+import { dial } from '../../common/net/dial.js';
 import { PhxError } from '../../errors.js';
 import type { Identity } from '../bootstrap/identity.js';
 import type { NodeReport } from '../bootstrap/node_report.js';
@@ -33,6 +34,8 @@ interface OutgoingOptions {
   readonly onAccepted: (report: NodeReport, sent: NodeReport) => boolean;
   /** The peer refused the hello that carried `sent`. Not called for a repeat of the previous refusal. */
   readonly onRefused?: (refusal: HelloRefusal, sent: NodeReport) => void;
+  /** The peer's name did not resolve. Not called for a repeat of the previous problem. */
+  readonly onDialProblem?: (problem: string) => void;
   /** The peer acknowledged a status. */
   readonly onStatusAck: () => void;
   /** A connection that the peer had accepted has closed. */
@@ -70,9 +73,8 @@ export class Outgoing {
     const { identity, replicas } = this.#options;
     this.#redial = null;
     this.#answered = false;
-    const socket = new Socket();
+    const socket = dial(this.#peer.host, this.#peer.paxos_port);
     this.#socket = socket;
-    socket.setNoDelay(true);
     socket.setTimeout(HANDSHAKE_TIMEOUT_MS, () => socket.destroy());
     const reader = new HelloReplyReader();
     let sent: NodeReport | null = null;
@@ -89,7 +91,10 @@ export class Outgoing {
       else if (sent !== null) this.#onReplyBytes(socket, reader, sent, chunk);
     });
     // A 'close' event follows every error. It reports the peer's refusal, if any, and redials.
-    socket.on('error', () => socket.destroy());
+    socket.on('error', (error) => {
+      this.#onDialError(error);
+      socket.destroy();
+    });
     socket.on('close', () => {
       const lost = this.connected;
       this.connected = false;
@@ -99,7 +104,6 @@ export class Outgoing {
       if (lost) this.#options.onLost?.();
       if (!this.#closed) this.#redialLater();
     });
-    socket.connect(this.#peer.paxos_port, this.#peer.host);
   }
 
   /**
@@ -210,6 +214,13 @@ export class Outgoing {
     if (key === this.#last_refusal) return;
     this.#last_refusal = key;
     this.#options.onRefused?.(refusal, sent);
+  }
+
+  /** Reports an error that an operator must fix. A peer that is merely down is not one. */
+  #onDialError({ syscall, message }: NodeJS.ErrnoException): void {
+    if (syscall !== 'getaddrinfo' || message === this.#last_refusal) return;
+    this.#last_refusal = message;
+    this.#options.onDialProblem?.(message);
   }
 
   #redialLater(): void {

@@ -237,6 +237,7 @@ export class Transport implements Connections {
           logger.warn({ replica: peer.id, reason }, 'peer refused this replica');
           if (type === 'stale') handshake_handler.onStaleFolder(peer.id, sent);
         },
+        onDialProblem: (error) => logger.warn({ replica: peer.id, error }, 'cannot connect to peer; will retry'),
         onLost: () => {
           if (this.#peers.get(peer.id) === link) handshake_handler.onDisconnect(peer.id);
         },

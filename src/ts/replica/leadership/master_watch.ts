@@ -1,4 +1,5 @@
 import type { Logger } from '../../common/logger.js';
+import { formatAddress } from '../../common/net/address.js';
 import { paxos_events } from '../../paxos/events.js';
 import type { Mastership, Replica, ReplicatedLog } from '../../paxos/replicated_log.js';
 
@@ -62,7 +63,7 @@ function describe(mastership: Mastership, replicas: readonly Replica[]): string 
       return 'no master';
     case 'follower': {
       const master = replicas.find((replica) => replica.id === mastership.master);
-      const address = master === undefined ? '' : ` (paxos ${master.host}:${master.paxos_port})`;
+      const address = master === undefined ? '' : ` (paxos ${formatAddress(master.host, master.paxos_port)})`;
       return `replica ${mastership.master}${address} is master`;
     }
   }

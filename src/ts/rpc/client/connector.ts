@@ -1,6 +1,6 @@
-import { connect, type Socket } from 'node:net';
+import type { Socket } from 'node:net';
 import type { buildConnector } from 'undici';
-import { socketOptions } from '../../common/net/address.js';
+import { dial, dialProblem } from '../../common/net/dial.js';
 import { startTimer } from '../../common/timers.js';
 import { CONNECT_TIMEOUT_MS } from '../../protocol/limits.js';
 
@@ -34,7 +34,7 @@ export class Connector {
   readonly connect: buildConnector.connector = (_options, callback) => {
     const began_ms = performance.now();
     const timeout_ms = this.#timeout_ms;
-    const socket = connect({ noDelay: true, keepAlive: true, ...socketOptions(this.#host, this.#port) });
+    const socket = dial(this.#host, this.#port);
     this.#connecting.add(socket);
     /** Returns false if `callback` has already been called. */
     const settle = (): boolean => {
@@ -42,7 +42,7 @@ export class Connector {
       return this.#connecting.delete(socket);
     };
     const onError = (error: Error): void => {
-      if (settle()) callback(error, null);
+      if (settle()) callback(error instanceof AggregateError ? new Error(dialProblem(error)) : error, null);
     };
     const onTimeout = (): void => {
       if (!this.#connecting.has(socket)) return;

@@ -2,6 +2,8 @@
  * Determines a store server's store id and replica number. It takes the address from the server's configuration file
  * and looks it up among the stores that the global configuration lists.
  */
+
+import { formatAddress } from '../../common/net/address.js';
 import { type GlobalConfig, loadGlobalConfig, type TopicFiles } from '../../config/global_config.js';
 import { configError } from '../../config/report.js';
 import { findStore, ownStore } from '../../config/server/own_address.js';
@@ -43,6 +45,6 @@ function topicOf({ topic, server, file }: StoreConf, global: GlobalConfig): Topi
   if (topic !== '') return global.requireTopic(topic, at);
   const found = global.topics.find((files) => findStore(files, server.bind_ip, server.port) !== null);
   if (found !== undefined) return found;
-  const problem = `is empty, and no topic of ${global.file} has a store at ${server.bind_ip}:${server.port}`;
+  const problem = `is empty, and no topic of ${global.file} has a store at ${formatAddress(server.bind_ip, server.port)}`;
   throw configError(at, problem, 'name the topic, or list the address in its store file');
 }

@@ -1,4 +1,4 @@
-import { isIPv4 } from 'node:net';
+import { formatAddress, isHost } from '../../common/net/address.js';
 import type { ReplicatedLog } from '../../paxos/replicated_log.js';
 import type { AddrScale, GetRequest, GroupQueue, TakeOverRequest } from '../../protocol/messages.js';
 import { RetCode } from '../../protocol/ret_code.js';
@@ -83,7 +83,7 @@ export class Takeovers {
     return polls.taken_over_by === taken_over_by ? null : refusal(RetCode.ACQUIRE_LOCK_FAIL);
   }
 
-  /** Handles a TakeOver request. Returns null if it has no IPv4 consumer address, or there are too many candidates. */
+  /** Handles a TakeOver request. Returns null if it has no valid consumer address, or there are too many candidates. */
   answer(request: TakeOverRequest, view: View, log: Log, now_ms: number): TakeoverAssignment | null {
     const { takeover_ms } = view;
     const candidate = candidateOf(request, now_ms);
@@ -177,7 +177,7 @@ export class Takeovers {
 
 function candidateOf({ consumer, consumer_group_ids }: TakeOverRequest, asked_ms: number): Candidate | null {
   const { addr, scale = 0 } = consumer ?? {};
-  if (addr === undefined || !isIPv4(addr.ip)) return null;
-  const name = `${addr.ip}:${addr.port}`;
+  if (addr === undefined || !isHost(addr.ip)) return null;
+  const name = formatAddress(addr.ip, addr.port);
   return { name, addr, scale: Math.min(scale, SCALE_MAX), groups: consumer_group_ids, asked_ms };
 }

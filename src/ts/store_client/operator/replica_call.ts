@@ -4,6 +4,7 @@
  * replica in good time. The caller therefore probes the replica with echo requests while a call is in flight.
  */
 import { setTimeout as delay } from 'node:timers/promises';
+import { formatAddress as formatHostAndPort } from '../../common/net/address.js';
 import { PhxError } from '../../errors.js';
 import { type Addr, decode, encode } from '../../protocol/messages.js';
 import { RetCode, retCodeName } from '../../protocol/ret_code.js';
@@ -36,9 +37,9 @@ export interface Reply {
   readonly result: number | null;
 }
 
-/** Formats an address as `ip:port`. */
+/** Formats an address as `ip:port`, with brackets around an IPv6 address. */
 export function formatAddress({ ip, port }: Addr): string {
-  return `${ip}:${port}`;
+  return formatHostAndPort(ip, port);
 }
 
 /** Calls a method of the store service. Network errors, timeouts and refusals become a `Reply` without a body. */

@@ -3,6 +3,7 @@
  * commands the replicated log may contain. This file is the client side of the RPC method `Upgrade`.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
+import { formatAddress } from '../../common/net/address.js';
 import { PhxError } from '../../errors.js';
 import { type Addr, decode, encode } from '../../protocol/messages.js';
 import type { ClusterId, UpgradeRequest, UpgradeResponse } from '../../protocol/operator.js';
@@ -106,7 +107,7 @@ async function callReplica(
   { ip, port }: Pick<Addr, 'ip' | 'port'>,
   request: UpgradeRequest,
 ): Promise<UpgradeResponse | string> {
-  const name = `${ip}:${port}`;
+  const name = formatAddress(ip, port);
   try {
     const body = encode('StringValue', { value: JSON.stringify(request) });
     const reply = await client.call({ ip, port }, service, 'Upgrade', body, { timeout_ms: CALL_TIMEOUT_MS });
