@@ -2,5 +2,5 @@
 # Builds everything: packages, protobuf code, the native engine where there is Rust, TypeScript.
 set -euo pipefail
 cd "$(dirname "$0")"
-npm ci
+npm ci --ignore-scripts
 npm run build

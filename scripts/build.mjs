@@ -1,29 +1,73 @@
 // `npm run build`: protobuf code, the native log engine where there is Rust, and all TypeScript.
-import { spawnSync } from 'node:child_process';
+import { spawn, spawnSync } from 'node:child_process';
+import { createHash } from 'node:crypto';
+import { once } from 'node:events';
+import { existsSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
-import { install } from './install.mjs';
+import { checkNode, install } from './install.mjs';
 
 const root = fileURLToPath(new URL('..', import.meta.url));
+/** The files and folders from which the package is built. */
+const SOURCES = [
+  'package.json',
+  'package-lock.json',
+  'tsconfig.json',
+  'Cargo.lock',
+  'crates',
+  'proto',
+  'scripts',
+  'src',
+];
+/** Holds the hash of the sources at the last complete build. */
+const STAMP = join(root, 'dist', 'built_from');
 
-/** Builds everything that is not up to date. Ends the process with a message if the TypeScript does not compile. */
-export async function build() {
+/**
+ * Builds everything that is not up to date. Ends the process with a message if the TypeScript does not compile.
+ *
+ * @param {{tests?: boolean, installs?: boolean}} options With `tests` false, it compiles only src/ts and checks no
+ *   types. With `installs`, it also installs the packages that are missing.
+ */
+export async function build({ tests = true, installs = false } = {}) {
+  checkNode();
   const began_ms = performance.now();
-  // These modules import packages, so they can be loaded only after the installation.
+  const stamp = sourceStamp();
+  if (!isBuilt(stamp)) rmSync(STAMP, { force: true });
+  // Cargo needs nothing of the other steps, and takes about as long as all of them.
+  const native = spawn(process.execPath, [join('scripts', 'build_native.mjs')], { cwd: root, stdio: 'inherit' });
+  const native_built = once(native, 'exit');
+  if (installs) install(root, { tests });
+  // This module imports packages, so it can be loaded only after the installation.
   const { buildProto } = await import('./build_proto.mjs');
-  const { buildNative } = await import('./build_native.mjs');
-  await buildProto();
-  buildNative();
+  await buildProto({ declarations: tests });
   const compiler = join('node_modules', 'typescript', 'bin', 'tsc');
-  const { status } = spawnSync(process.execPath, [compiler, '-p', 'tsconfig.json'], { cwd: root, stdio: 'inherit' });
+  const project = tests ? 'tsconfig.json' : 'tsconfig.package.json';
+  const { status } = spawnSync(process.execPath, [compiler, '-p', project], { cwd: root, stdio: 'inherit' });
+  await native_built;
   if (status !== 0) {
     console.error('the TypeScript does not compile; see above');
     process.exit(1);
   }
-  console.log(`Built in ${((performance.now() - began_ms) / 1000).toFixed(1)} s.`);
+  writeFileSync(STAMP, stamp);
+  console.error(`Built in ${((performance.now() - began_ms) / 1000).toFixed(1)} s.`);
 }
 
-if (process.argv[1] === fileURLToPath(import.meta.url)) {
-  install(root);
-  await build();
+/** Whether the package has been built from the present sources. */
+export function isBuilt(stamp = sourceStamp()) {
+  return existsSync(STAMP) && readFileSync(STAMP, 'utf8') === stamp;
 }
+
+function sourceStamp() {
+  const hash = createHash('sha256').update(`${process.platform} ${process.arch}`);
+  const add = (path) => {
+    const entry = statSync(join(root, path), { throwIfNoEntry: false });
+    if (entry?.isFile()) hash.update(`\0${path}\0`).update(readFileSync(join(root, path)));
+    if (!entry?.isDirectory()) return;
+    const names = readdirSync(join(root, path)).filter((name) => name !== 'generated' && name !== 'target');
+    for (const name of names.sort()) add(join(path, name));
+  };
+  for (const path of SOURCES) add(path);
+  return hash.digest('hex');
+}
+
+if (process.argv[1] === fileURLToPath(import.meta.url)) await build({ installs: true });

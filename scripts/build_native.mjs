@@ -9,7 +9,9 @@ const root = fileURLToPath(new URL('..', import.meta.url));
 const native = join(root, 'native');
 const RUST_MINIMUM = [1, 88];
 const SOURCES = ['Cargo.toml', 'Cargo.lock', 'crates/wal/Cargo.toml', 'crates/wal/build.rs', 'crates/wal/src'];
-const OUTPUT = ['index.js', 'index.d.ts'];
+/** On a platform without an addon, the loader fails with MODULE_NOT_FOUND. */
+const LOADER =
+  "module.exports = require(['./phxqueue-wal.', process.platform, '-', process.arch, '.node'].join(''));\n";
 /** The file in native/ that holds the hash of the addon's sources. */
 const STAMP = 'built_from';
 
@@ -19,7 +21,7 @@ const STAMP = 'built_from';
  * @param {{required?: boolean, log?: (line: string) => void}} options
  * @returns {boolean} whether native/ holds a current addon
  */
-export function buildNative({ required = false, log = console.log } = {}) {
+export function buildNative({ required = false, log = console.error } = {}) {
   const stamp = sourceStamp();
   if (stamp === builtStamp()) return true;
   const reason = missingToolchain() ?? compile(stamp, log);
@@ -41,17 +43,20 @@ export function missingToolchain() {
   return null;
 }
 
-/** Compiles the addon. Returns the reason of a failure, or null. */
+/** Compiles the addon with cargo alone, so that it can run while npm installs. Returns the reason of a failure, or null. */
 function compile(stamp, log) {
-  log('Building the native log engine (some minutes the first time) ...');
-  const built = join(root, 'target', 'native');
-  const paths = ['--manifest-path', 'crates/wal/Cargo.toml', '--package-json-path', 'package.json'];
-  const output = ['--output-dir', built, '--js', OUTPUT[0], '--dts', OUTPUT[1]];
-  const cli = join(root, 'node_modules', '@napi-rs', 'cli', 'dist', 'cli.js');
-  const args = ['build', '--platform', '--release', ...paths, ...output, '--', '--locked'];
-  const { status, stdout, stderr } = run(process.execPath, [cli, ...args]);
-  if (status !== 0) return `its build failed: ${firstError(`${stderr}\n${stdout}`)}`;
-  install(built, native);
+  log('Building the native log engine ...');
+  const args = ['rustc', '--locked', '--release', '--lib', '--package', 'phxqueue-wal'];
+  // On musl, Rust links the C library statically by default, which rules out a shared library.
+  const is_musl = /^host: .*musl/m.test(run('rustc', ['-vV']).stdout);
+  const flags = is_musl ? ['--', '-C', 'target-feature=-crt-static'] : [];
+  const { status, stdout, stderr } = run('cargo', [...args, '--message-format=json-render-diagnostics', ...flags]);
+  if (status !== 0) return `its build failed: ${firstError(stderr ?? '')}`;
+  const messages = stdout.split('\n').flatMap((line) => (line.startsWith('{') ? JSON.parse(line) : []));
+  const files = messages.findLast(({ target }) => target?.kind.includes('cdylib'))?.filenames ?? [];
+  const library = files.find((file) => /\.(?:so|dylib|dll)$/.test(file));
+  if (library === undefined) return 'cargo built no shared library';
+  install(library);
   writeFileSync(join(native, STAMP), stamp);
   return null;
 }
@@ -76,24 +81,15 @@ function builtStamp() {
   }
 }
 
-/** Replaces files by renaming, so that a running process keeps its mapping of the old addon. */
-function install(from, to) {
-  mkdirSync(to, { recursive: true });
-  for (const name of readdirSync(from)) {
-    if (sameBytes(join(from, name), join(to, name))) continue;
-    copyFileSync(join(from, name), join(to, `${name}.new`));
-    renameSync(join(to, `${name}.new`), join(to, name));
-  }
-  // The package is ESM; the generated loader is CommonJS.
-  writeFileSync(join(to, 'package.json'), '{ "type": "commonjs" }\n');
-}
-
-function sameBytes(one, other) {
-  try {
-    return readFileSync(one).equals(readFileSync(other));
-  } catch {
-    return false;
-  }
+/** Replaces the addon by renaming, so that a running process keeps its mapping of the old one. */
+function install(library) {
+  const name = `phxqueue-wal.${process.platform}-${process.arch}.node`;
+  mkdirSync(native, { recursive: true });
+  copyFileSync(library, join(native, `${name}.new`));
+  renameSync(join(native, `${name}.new`), join(native, name));
+  writeFileSync(join(native, 'index.js'), LOADER);
+  // The package is ESM; the loader is CommonJS.
+  writeFileSync(join(native, 'package.json'), '{ "type": "commonjs" }\n');
 }
 
 function firstError(output) {
