@@ -81,3 +81,15 @@ export async function withProgress<T>(work: (report: (text: string) => void) => 
     if (is_drawn) process.stderr.write(CLEAR_LINE);
   }
 }
+
+/** Runs work that cannot measure its progress, and reports how long it has been running. */
+export function withElapsedTime<T>(text: string, work: () => Promise<T>): Promise<T> {
+  return withProgress((report) => {
+    const began_ms = performance.now();
+    const timer = setInterval(
+      () => report(`${text} (${Math.round((performance.now() - began_ms) / 1_000)} s) ...`),
+      1_000,
+    );
+    return work().finally(() => clearInterval(timer));
+  });
+}

@@ -10,6 +10,12 @@ const SECTIONS: Readonly<Record<string, readonly { register(program: Command): v
   ],
   'Work with queues:': [
     // Clients of the HTTP API.
+    await import('./commands/queue.js'),
+    await import('./commands/group.js'),
+    await import('./commands/send.js'),
+    await import('./commands/receive.js'),
+    await import('./commands/peek.js'),
+    await import('./commands/dead_letters.js'),
   ],
   'Operate a cluster:': [
     // The parent of the cluster's subcommands.

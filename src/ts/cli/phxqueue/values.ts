@@ -21,6 +21,13 @@ export function parseBytes(text: string): number {
   return bytes;
 }
 
+/** Parses an RFC 3339 time. It requires the offset, because the server may be in another time zone. */
+export function parseTime(text: string): string {
+  const is_time = /^\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(?:\.\d+)?(?:Z|[+-]\d\d:\d\d)$/i.test(text);
+  if (is_time && !Number.isNaN(Date.parse(text))) return text;
+  throw new InvalidArgumentError('Write a time such as 2030-01-31T09:00:00Z or 2030-01-31T10:00:00+01:00.');
+}
+
 /** Returns a parser of whole numbers in a range. */
 export function integerParser(min: number, max = Number.MAX_SAFE_INTEGER): (text: string) => number {
   return (text) => {

@@ -1,0 +1,112 @@
+/** `phxqueue dead-letters`: lists, shows, redrives and drops the messages that have used up their attempts. */
+import type { Command } from 'commander';
+import { UsageError } from '../../../common/command_line.js';
+import { formatCount } from '../../table.js';
+import { type Api, queuePath, withApi } from '../api.js';
+import { addClientCommand, addCommand, type ClientOptions, type CommandHelp } from '../command.js';
+import { type ConfirmOptions, confirm, yesOption } from '../confirm.js';
+import {
+  addPaging,
+  BATCH_MESSAGES_MAX,
+  bodyText,
+  listMessages,
+  noteNextPage,
+  type PagingOptions,
+  preview,
+  showMessage,
+} from '../messages.js';
+import { print, printError, printResult, printTable, withElapsedTime } from '../output.js';
+
+/** A redrive or drop of millions of dead letters is one request. */
+const ALL_MS_MAX = 3_600_000;
+
+interface Selection extends ClientOptions, ConfirmOptions {
+  readonly group?: string;
+  readonly all?: boolean;
+}
+
+/** Adds `dead-letters` and its subcommands. */
+export function register(program: Command): void {
+  const parent = addCommand(program, 'dead-letters', {
+    summary: 'Inspect, redrive and drop the messages that have failed.',
+    examples: ['phxqueue dead-letters list emails', 'phxqueue dead-letters redrive emails --all'],
+  });
+  const add = (name: string, help: CommandHelp): Command =>
+    addClientCommand(parent, name, help).argument('<queue>', 'The queue.');
+  const addSelecting = (name: string, help: CommandHelp): Command =>
+    add(name, help)
+      .argument('[ids...]', 'The ids of the messages.')
+      .option('--all', 'Select all dead letters.')
+      .option('--group <group>', 'Select only in this group instead of all groups.');
+
+  const list = add('list', {
+    summary: 'List dead letters with the reason of their last failure.',
+    examples: ['phxqueue dead-letters list emails', 'phxqueue dead-letters list orders --group billing --json'],
+  }).option('--group <group>', 'List only this group instead of all groups.');
+  addPaging(list).action((queue: string, options: Selection & PagingOptions) =>
+    withApi(options, (api) => listDeadLetters(api, queue, options)),
+  );
+
+  add('show', { summary: 'Show one dead letter in full.', examples: ['phxqueue dead-letters show emails "$id"'] })
+    .argument('<id>', 'The id of the message.')
+    .action((queue: string, id: string, options: ClientOptions) =>
+      withApi(options, (api) => showMessage(api, queue, id, options)),
+    );
+
+  addSelecting('redrive', {
+    summary: 'Deliver dead letters again.',
+    details: "Each goes to the end of its own group's backlog, with its attempts reset.",
+    examples: ['phxqueue dead-letters redrive emails "$id"', 'phxqueue dead-letters redrive emails --all'],
+  }).action(async (queue: string, ids: string[], options: Selection) => {
+    checkSelection(ids, options);
+    await apply(queuePath(queue, 'dead-letters', 'redrive'), ids, options, 'Redrove');
+  });
+
+  addSelecting('drop', {
+    summary: 'Delete dead letters.',
+    examples: ['phxqueue dead-letters drop emails "$id"', 'phxqueue dead-letters drop orders --group billing --all'],
+  })
+    .addOption(yesOption())
+    .action(async (queue: string, ids: string[], options: Selection) => {
+      checkSelection(ids, options);
+      const owner = options.group === undefined ? queue : `the group ${options.group} of ${queue}`;
+      if (options.all) await confirm(options, `Delete all dead letters of ${owner}?`);
+      await apply(queuePath(queue, 'dead-letters', 'drop'), ids, options, 'Dropped');
+    });
+}
+
+async function listDeadLetters(api: Api, queue: string, options: Selection & PagingOptions): Promise<void> {
+  const page = await listMessages(api, queuePath(queue, 'dead-letters'), { group: options.group }, options);
+  printResult(options, page, () => {
+    const rows = page.messages.map((message) => {
+      const { id, group, key, attempts, reason } = message;
+      return [id, group, key, attempts, reason ? preview(reason) : null, preview(bodyText(message))];
+    });
+    if (rows.length === 0) printError('There are no dead letters.');
+    else printTable(['ID', 'GROUP', 'KEY', 'ATTEMPTS', 'REASON', 'BODY'], rows);
+    noteNextPage(page);
+  });
+}
+
+function checkSelection(ids: readonly string[], { all = false }: Selection): void {
+  if (all === ids.length > 0) throw new UsageError('give either the ids of dead letters or --all');
+}
+
+async function apply(path: string, ids: readonly string[], options: Selection, verb: string): Promise<void> {
+  const { group, all } = options;
+  const selections: object[] = all ? [{ all }] : [];
+  for (let start = 0; start < ids.length; start += BATCH_MESSAGES_MAX) {
+    selections.push({ ids: ids.slice(start, start + BATCH_MESSAGES_MAX) });
+  }
+  let count = 0;
+  await withApi(options, (api) =>
+    withElapsedTime('Waiting for the server', async () => {
+      for (const selection of selections) {
+        const request = { body: { group, ...selection }, waitMs: all ? ALL_MS_MAX : 0 };
+        count += (await api.request<{ count: number }>('POST', path, request)).count;
+      }
+    }),
+  );
+  if (count === 0 && !all) throw new Error('none of these ids is a dead letter; see "phxqueue dead-letters list"');
+  printResult(options, { count }, () => print(`${verb} ${formatCount(count, 'dead letter')}.`));
+}

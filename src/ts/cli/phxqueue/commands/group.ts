@@ -1,0 +1,110 @@
+/** `phxqueue group`: manages the groups of a queue. */
+import { type Command, InvalidArgumentError, Option } from 'commander';
+import { formatCount } from '../../table.js';
+import { queuePath, withApi } from '../api.js';
+import { addClientCommand, addCommand, type ClientOptions, type CommandHelp } from '../command.js';
+import { type ConfirmOptions, confirm, yesOption } from '../confirm.js';
+import { print, printResult, withElapsedTime } from '../output.js';
+import { addSettings, GROUP_SETTINGS, givenSettings } from '../settings.js';
+import { parseDuration, parseTime } from '../values.js';
+
+/** Adds `group` and its subcommands. */
+export function register(program: Command): void {
+  const parent = addCommand(program, 'group', {
+    summary: 'Manage the groups of a queue. Each group receives every message.',
+    details: '`phxqueue queue show` lists the groups of a queue.',
+    examples: ['phxqueue group create orders billing', 'phxqueue group pause orders billing'],
+  });
+  const add = (name: string, help: CommandHelp): Command =>
+    addClientCommand(parent, name, help).argument('<queue>', 'The queue.').argument('<group>', 'The group.');
+
+  const create = add('create', {
+    summary: 'Create a group.',
+    details: "Its settings override the queue's. If the group exists, they replace all of its earlier overrides.",
+    examples: ['phxqueue group create orders billing', 'phxqueue group create orders audit --start latest --rate 10'],
+  }).addOption(
+    new Option('--start <position>', 'Start at the oldest kept message (the default) or with the next one.').choices([
+      'earliest',
+      'latest',
+    ]),
+  );
+  addSettings(create, GROUP_SETTINGS).action(
+    async (queue: string, group: string, options: ClientOptions & { start?: string }) => {
+      const body = { start: options.start, ...givenSettings(create, GROUP_SETTINGS) };
+      const reply = await withApi(options, (api) => api.request('PUT', queuePath(queue, 'groups', group), { body }));
+      printResult(options, reply, () => print(`The group ${group} of ${queue} is ready.`));
+    },
+  );
+
+  add('delete', {
+    summary: 'Delete a group with its leases and dead letters.',
+    examples: ['phxqueue group delete orders billing'],
+  })
+    .addOption(yesOption())
+    .action(async (queue: string, group: string, options: ClientOptions & ConfirmOptions) => {
+      await confirm(options, `Delete the group ${group} of ${queue} with its dead letters?`);
+      await withApi(options, (api) => api.request('DELETE', queuePath(queue, 'groups', group)));
+      printResult(options, { name: group, deleted: true }, () => print(`Deleted the group ${group} of ${queue}.`));
+    });
+
+  add('pause', {
+    summary: 'Stop deliveries to a group.',
+    details: 'Workers can still acknowledge the messages that they hold, and the queue still accepts sends.',
+    examples: ['phxqueue group pause orders billing'],
+  }).action(async (queue: string, group: string, options: ClientOptions) => {
+    const reply = await post(options, queuePath(queue, 'groups', group, 'pause'), { repeatable: true });
+    printResult(options, reply, () => print(`Paused the group ${group} of ${queue}.`));
+  });
+
+  add('resume', {
+    summary: 'Resume deliveries to a group.',
+    examples: ['phxqueue group resume orders billing'],
+  }).action(async (queue: string, group: string, options: ClientOptions) => {
+    const reply = await post(options, queuePath(queue, 'groups', group, 'resume'), { repeatable: true });
+    printResult(options, reply, () => print(`Resumed the group ${group} of ${queue}.`));
+  });
+
+  add('replay', {
+    summary: 'Deliver earlier messages to a group again.',
+    details: 'The replay reaches back as far as the queue has kept its history.',
+    examples: [
+      'phxqueue group replay orders billing --since 2h',
+      'phxqueue group replay orders billing --since 2030-01-31T09:00:00Z',
+    ],
+  })
+    .requiredOption('--since <time>', 'An RFC 3339 time, or a duration before now.', parseSince)
+    .action(async (queue: string, group: string, options: ClientOptions & { since: string }) => {
+      const reply = await post(options, queuePath(queue, 'groups', group, 'replay'), {
+        body: { since: options.since },
+      });
+      printResult(options, reply, () => print(`Replaying ${formatCount(reply.count, 'message')} to ${group}.`));
+    });
+
+  add('purge', {
+    summary: "Discard a group's messages, except its dead letters.",
+    details: 'Other groups keep theirs. Messages that are not due yet are discarded only if there is no other group.',
+    examples: ['phxqueue group purge orders billing'],
+  })
+    .addOption(yesOption())
+    .action(async (queue: string, group: string, options: ClientOptions & ConfirmOptions) => {
+      await confirm(options, `Discard the messages of the group ${group} of ${queue}?`);
+      const reply = await post(options, queuePath(queue, 'groups', group, 'purge'), {});
+      printResult(options, reply, () => print(`Discarded ${formatCount(reply.count, 'message')} of ${group}.`));
+    });
+}
+
+function post(
+  options: ClientOptions,
+  path: string,
+  request: { body?: object; repeatable?: boolean },
+): Promise<{ count: number }> {
+  return withApi(options, (api) => withElapsedTime('Waiting for the server', () => api.request('POST', path, request)));
+}
+
+function parseSince(text: string): string {
+  try {
+    return text.includes(':') ? parseTime(text) : new Date(Math.max(0, Date.now() - parseDuration(text))).toISOString();
+  } catch {
+    throw new InvalidArgumentError('Write a duration such as 2h, or a time such as 2030-01-31T09:00:00Z.');
+  }
+}

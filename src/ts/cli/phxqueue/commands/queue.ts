@@ -1,0 +1,162 @@
+/** `phxqueue queue`: creates, lists, shows, updates and deletes queues. */
+import { type Command, Option } from 'commander';
+import { UsageError } from '../../../common/command_line.js';
+import { formatBytes } from '../../table.js';
+import { type Api, queuePath, withApi } from '../api.js';
+import { addClientCommand, addCommand, type ClientOptions } from '../command.js';
+import { type ConfirmOptions, confirm, yesOption } from '../confirm.js';
+import { print, printable, printError, printFields, printResult, printTable } from '../output.js';
+import { addSettings, givenSettings, QUEUE_SETTINGS, settingFields } from '../settings.js';
+import { collect, collectPairs, formatAge, integerParser } from '../values.js';
+
+const COUNTS = ['ready', 'in_flight', 'delayed', 'dead'] as const;
+const COUNT_TITLES = ['READY', 'IN FLIGHT', 'DELAYED', 'DEAD'];
+
+/** The counts are absent while a partition does not answer. */
+type Group = Partial<Record<(typeof COUNTS)[number] | 'oldest_ready_age_ms' | 'workers', number | null>> & {
+  readonly name: string;
+  readonly paused: boolean;
+};
+
+type Queue = {
+  readonly name: string;
+  readonly partitions: number;
+  readonly tags: Readonly<Record<string, string>>;
+  readonly groups: readonly Group[];
+  readonly sent?: number;
+  readonly bytes?: number;
+  readonly counts_error?: { readonly detail: string };
+};
+
+interface SettingOptions extends ClientOptions {
+  readonly partitions?: number;
+  readonly group?: string[];
+  readonly groups?: boolean;
+  readonly tag?: Record<string, string>;
+  readonly tags?: boolean;
+}
+
+/** Adds `queue` and its subcommands. */
+export function register(program: Command): void {
+  const parent = addCommand(program, 'queue', {
+    summary: 'Create, list, show, update and delete queues.',
+    examples: ['phxqueue queue create emails', 'phxqueue queue list'],
+  });
+
+  const create = addClientCommand(parent, 'create', {
+    summary: 'Create a queue.',
+    details: `The command also succeeds if the queue exists with the given settings.
+      docs/reference/named-queues.md lists the defaults and ranges.`,
+    examples: [
+      'phxqueue queue create emails',
+      'phxqueue queue create orders --partitions 8 --group billing --group shipping --lease 2m',
+    ],
+  })
+    .argument('<queue>', 'The name: 1 to 80 letters, digits, dots, underscores and hyphens.')
+    .option('--partitions <count>', 'The number of partitions. It cannot change later.', integerParser(1))
+    .option('--group <group>', 'Create this group instead of `default`. May be repeated.', collect)
+    .addOption(new Option('--no-groups', 'Create no group. The queue keeps its messages for one.').conflicts('group'));
+  addSettings(create, QUEUE_SETTINGS)
+    .option('--tag <name=value>', 'Attach a tag. May be repeated.', collectPairs)
+    .action(createQueue);
+
+  addClientCommand(parent, 'list', {
+    summary: 'List the queues with the counts of each group.',
+    examples: ['phxqueue queue list', "phxqueue queue list --json | jq -r '.queues[].name'"],
+  }).action((options: ClientOptions) => withApi(options, (api) => listQueues(api, options)));
+
+  addClientCommand(parent, 'show', {
+    summary: "Show a queue's settings and groups.",
+    examples: ['phxqueue queue show emails'],
+  })
+    .argument('<queue>', 'The queue.')
+    .action(async (name: string, options: ClientOptions) => {
+      const queue = await withApi(options, (api) => api.request<Queue>('GET', queuePath(name)));
+      printResult(options, queue, () => printQueue(queue));
+    });
+
+  const update = addClientCommand(parent, 'update', {
+    summary: "Change a queue's settings.",
+    details: 'The other settings stay as they are. Running leases, backoffs and delays keep their times.',
+    examples: ['phxqueue queue update emails --max-attempts 10 --rate 50', 'phxqueue queue update emails --rate none'],
+  }).argument('<queue>', 'The queue.');
+  addSettings(update, QUEUE_SETTINGS)
+    .option('--tag <name=value>', 'Replace all tags. May be repeated.', collectPairs)
+    .addOption(new Option('--no-tags', 'Remove all tags.').conflicts('tag'))
+    .action(updateQueue);
+
+  addClientCommand(parent, 'delete', {
+    summary: 'Delete a queue with all its messages.',
+    examples: ['phxqueue queue delete emails'],
+  })
+    .argument('<queue>', 'The queue.')
+    .addOption(yesOption())
+    .action(async (name: string, options: ClientOptions & ConfirmOptions) => {
+      await confirm(options, `Delete the queue ${name} with all its messages?`);
+      await withApi(options, (api) => api.request('DELETE', queuePath(name)));
+      printResult(options, { name, deleted: true }, () => print(`Deleted the queue ${name}.`));
+    });
+}
+
+async function createQueue(name: string, options: SettingOptions, command: Command): Promise<void> {
+  const { partitions, tag: tags } = options;
+  const groups = options.groups === false ? [] : options.group;
+  const body = { partitions, groups, tags, ...givenSettings(command, QUEUE_SETTINGS) };
+  const queue = await withApi(options, (api) => api.request<Queue>('PUT', queuePath(name), { body }));
+  printResult(options, queue, () => print(`The queue ${name} is ready.`));
+}
+
+async function updateQueue(name: string, options: SettingOptions, command: Command): Promise<void> {
+  const tags = options.tags === false ? {} : options.tag;
+  const body = { ...(tags === undefined ? {} : { tags }), ...givenSettings(command, QUEUE_SETTINGS) };
+  if (Object.keys(body).length === 0) throw new UsageError('give a setting to change; --help lists them');
+  const queue = await withApi(options, (api) => api.request<Queue>('PATCH', queuePath(name), { body }));
+  printResult(options, queue, () => print(`Updated the queue ${name}.`));
+}
+
+async function listQueues(api: Api, options: ClientOptions): Promise<void> {
+  const queues: Queue[] = [];
+  let after: string | undefined;
+  do {
+    const page = await api.request<{ queues: Queue[]; next: string | null }>('GET', '/v1/queues', { query: { after } });
+    queues.push(...page.queues);
+    after = page.next ?? undefined;
+  } while (after !== undefined);
+  printResult(options, { queues }, () => {
+    if (queues.length === 0) printError('There are no queues. Create one with "phxqueue queue create NAME".');
+    else printGroups(queues);
+  });
+}
+
+function printQueue(queue: Queue): void {
+  const { name, partitions, sent, bytes, tags } = queue;
+  printFields([
+    ['name', name],
+    ['partitions', partitions],
+    ['sent', sent],
+    ['size', bytes === undefined ? null : formatBytes(bytes)],
+    ...settingFields(queue, QUEUE_SETTINGS),
+    ...Object.entries(tags).map(([tag, value]) => ['tag', `${tag}=${value}`] as const),
+  ]);
+  print();
+  printGroups([queue]);
+}
+
+/** Prints one row per group, because counts summed over groups would count a message several times. */
+function printGroups(queues: readonly Queue[]): void {
+  const header = ['QUEUE', 'GROUP', ...COUNT_TITLES, 'OLDEST', 'WORKERS'];
+  const rows = queues.flatMap(({ name, groups }) => {
+    if (groups.length === 0) return [[name, ...header.slice(1).map(() => null)]];
+    return groups.map((group) => [
+      name,
+      group.paused ? `${group.name} (paused)` : group.name,
+      ...COUNTS.map((count) => group[count]),
+      group.ready && group.oldest_ready_age_ms ? formatAge(group.oldest_ready_age_ms) : null,
+      group.workers,
+    ]);
+  });
+  printTable(header, rows, 2);
+  for (const { name, counts_error } of queues) {
+    if (counts_error !== undefined) printError(printable(`warning: no counts for ${name}: ${counts_error.detail}`));
+  }
+}

@@ -1,0 +1,136 @@
+/** `phxqueue send`: sends an argument, standard input, or each line of standard input. */
+import { type Command, Option } from 'commander';
+import { Backoff, pause } from '../../../common/backoff.js';
+import { UsageError } from '../../../common/command_line.js';
+import { fromProblem, isTransient, type Problem } from '../../../sdk/errors.js';
+import { formatCount } from '../../table.js';
+import { type Api, queuePath, withApi } from '../api.js';
+import { addClientCommand, type ClientOptions } from '../command.js';
+import { readAll, readLines } from '../input.js';
+import { BATCH_MESSAGES_MAX, bodyField } from '../messages.js';
+import { jsonLine, print, printError, printResult, withProgress } from '../output.js';
+import { collectPairs, parseDuration, parseTime } from '../values.js';
+
+/** The HTTP API's limit for one body. */
+const BODY_BYTES_MAX = 1024 * 1024;
+/** Headers repeat in every message of a request. This leaves room for its bodies within the API's 8 MiB. */
+const BATCH_HEADER_BYTES_MAX = 4 * 1024 * 1024;
+/** How long a request is repeated while the server reports some of its messages as retryable. */
+const RETRY_MS_MAX = 30_000;
+const RETRY_BACKOFF = { first_ms: 100, longest_ms: 2_000 };
+
+interface SendOptions extends ClientOptions {
+  readonly key?: string;
+  readonly header?: Record<string, string>;
+  readonly delay?: number;
+  readonly at?: string;
+  readonly dedupId?: string;
+  readonly lines?: boolean;
+}
+
+interface Result {
+  readonly id?: string;
+  readonly duplicate?: boolean;
+  readonly error?: Problem;
+}
+
+type Send = (bodies: readonly Buffer[]) => Promise<readonly Result[]>;
+
+/** Adds `send`. */
+export function register(program: Command): void {
+  addClientCommand(program, 'send', {
+    summary: 'Send a message, or one for each line of standard input.',
+    details: `The command prints the message's id once a majority of the nodes has it on disk. It retries without
+      creating duplicates.`,
+    examples: [
+      `phxqueue send emails '{"to":"ada@example.com"}' --key user-42`,
+      'phxqueue send reminders "water the plants" --delay 10m',
+      'phxqueue send thumbnails < photo.jpg',
+      'phxqueue send orders --lines < orders.jsonl',
+    ],
+  })
+    .argument('<queue>', 'The queue.')
+    .argument('[body]', 'The body. Without it, standard input is sent byte for byte.')
+    .option('--key <key>', 'Messages with the same key are handled in order.')
+    .option('--header <name=value>', 'Attach a header. May be repeated.', collectPairs)
+    .option('--delay <duration>', 'Deliver the message after this time.', parseDuration)
+    .addOption(new Option('--at <time>', 'Deliver it at this RFC 3339 time.').argParser(parseTime).conflicts('delay'))
+    .option('--dedup-id <id>', 'The queue ignores later sends with this id during its deduplication window.')
+    .addOption(new Option('--lines', 'Send each line of standard input that is not empty.').conflicts('dedupId'))
+    .action(async (queue: string, body: string | undefined, options: SendOptions) => {
+      if (options.lines && body !== undefined) throw new UsageError('--lines reads standard input, so give no body');
+      if (body === undefined && process.stdin.isTTY) printError('Reading standard input; end it with Ctrl-D.');
+      await withApi(options, (api) => {
+        const send = sender(api, queue, options);
+        return options.lines ? sendLines(send, options) : sendOne(send, body, options);
+      });
+    });
+}
+
+async function sendOne(send: Send, text: string | undefined, options: SendOptions): Promise<void> {
+  const body = text === undefined ? await readAll(process.stdin, BODY_BYTES_MAX) : Buffer.from(text);
+  const [result = {}] = await send([body]);
+  if (result.error !== undefined) throw fromProblem(result.error);
+  printResult(options, result, () => {
+    print(result.id);
+    if (result.duplicate && options.dedupId) printError('The queue already had a message with this --dedup-id.');
+  });
+}
+
+/** Sends one request at a time, which keeps the lines in order. After a failure it says where to continue. */
+async function sendLines(send: Send, options: SendOptions): Promise<void> {
+  const header_bytes = Buffer.byteLength(JSON.stringify(options.header ?? {}));
+  const lines_max = Math.max(1, Math.min(BATCH_MESSAGES_MAX, Math.floor(BATCH_HEADER_BYTES_MAX / header_bytes)));
+  let sent = 0;
+  let last_sent_line = 0;
+  try {
+    await withProgress(async (report) => {
+      for await (const lines of readLines(process.stdin, { line_bytes_max: BODY_BYTES_MAX, lines_max })) {
+        const results = await send(lines.map(({ bytes }) => bytes));
+        for (const [index, { number }] of lines.entries()) {
+          const result = results[index];
+          if (options.json) process.stdout.write(jsonLine({ line: number, ...result }));
+          if (result?.error !== undefined) continue;
+          sent += 1;
+          last_sent_line = number;
+        }
+        const problem = results.find(({ error }) => error !== undefined)?.error;
+        if (problem !== undefined) {
+          const failed = lines.filter((_, index) => results[index]?.error !== undefined).map(({ number }) => number);
+          const gaps = failed.filter((number) => number < last_sent_line);
+          if (gaps.length > 0) printError(`These lines failed: ${gaps.join(', ')}.`);
+          throw fromProblem(problem);
+        }
+        if (!process.stdin.isTTY && !options.json) report(`Sent ${formatCount(sent, 'message')} ...`);
+      }
+    });
+  } catch (error) {
+    if (sent > 0) printError(`Sent ${formatCount(sent, 'message')}, up to line ${last_sent_line}.`);
+    throw error;
+  }
+  if (!options.json) print(`Sent ${formatCount(sent, 'message')}.`);
+}
+
+/** Numbers the messages, so that the server recognises a repeated request. */
+function sender(api: Api, queue: string, { key, header, delay, at, dedupId }: SendOptions): Send {
+  const path = queuePath(queue, 'messages');
+  const fields = { key, headers: header, delay_ms: delay, deliver_at: at, dedup_id: dedupId };
+  const id = crypto.randomUUID();
+  let sequence = 1;
+  return async (bodies) => {
+    const messages = bodies.map((body) => ({ ...bodyField(body), ...fields }));
+    const body = { messages, producer: { id, first_sequence: sequence, settled_below: sequence } };
+    sequence += bodies.length;
+    const backoff = new Backoff(RETRY_BACKOFF);
+    const until_ms = performance.now() + RETRY_MS_MAX;
+    let results: Result[] = [];
+    for (;;) {
+      const reply = await api.request<{ results: Result[] }>('POST', path, { body, repeatable: true });
+      // A message that an earlier round has stored stays stored, whatever this round says.
+      results = reply.results.map((result, index) => (results[index]?.id === undefined ? result : results[index]));
+      const may_retry = results.some(({ error }) => error !== undefined && isTransient(error));
+      if (!may_retry || performance.now() > until_ms) return results;
+      await pause(backoff.next());
+    }
+  };
+}

@@ -1,0 +1,23 @@
+/** Asks before a command destroys messages. */
+import { Option } from 'commander';
+
+/** The value of `yesOption`. */
+export interface ConfirmOptions {
+  readonly yes?: boolean;
+}
+
+/** Returns the option that skips the question. */
+export function yesOption(): Option {
+  return new Option('-y, --yes', 'Do not ask for confirmation on a terminal.');
+}
+
+/** Rejects unless the user agrees. Scripts are not asked, because nobody could answer. */
+export async function confirm({ yes }: ConfirmOptions, question: string): Promise<void> {
+  if (yes || !process.stdin.isTTY || !process.stderr.isTTY) return;
+  const { createInterface } = await import('node:readline');
+  process.stderr.write(`${question} [y/N] `);
+  const lines = createInterface({ input: process.stdin });
+  const { value = '' } = await lines[Symbol.asyncIterator]().next();
+  lines.close();
+  if (!/^y(?:es)?$/i.test(value.trim())) throw new Error('cancelled; nothing was changed');
+}

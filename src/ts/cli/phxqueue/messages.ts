@@ -1,0 +1,120 @@
+/** Fetches and prints the messages of the HTTP API. */
+import { isUtf8 } from 'node:buffer';
+import type { Command } from 'commander';
+import { type Api, queuePath } from './api.js';
+import type { ClientOptions } from './command.js';
+import { type Cell, print, printable, printError, printFields, printResult } from './output.js';
+import { integerParser } from './values.js';
+
+/** The most messages in one request or page of the HTTP API. */
+export const BATCH_MESSAGES_MAX = 1_000;
+/** A listing is held in memory. `--after` continues a longer one. */
+const LISTED_MESSAGES_MAX = 100_000;
+const PREVIEW_CHARACTERS_MAX = 60;
+
+/** A message as the HTTP API returns it. */
+export interface Message {
+  readonly id: string;
+  readonly body?: string;
+  readonly body_base64?: string;
+  readonly key?: string;
+  readonly headers: Readonly<Record<string, string>>;
+  readonly headers_base64?: Readonly<Record<string, string>>;
+  readonly sent_at: string;
+  readonly origin?: Omit<Progress, 'state'> & { readonly queue: string };
+}
+
+/** How far one group has got with a message. */
+export interface Progress {
+  readonly group: string;
+  readonly state: string;
+  readonly attempts: number;
+  readonly reason?: string;
+}
+
+/** A page of a listing. */
+export interface MessagePage {
+  readonly messages: readonly (Message & Progress)[];
+  readonly next: string | null;
+}
+
+/** The values of the options that `addPaging` adds. */
+export interface PagingOptions {
+  readonly limit: number;
+  readonly after?: string;
+}
+
+/** Adds the options of a listing. */
+export function addPaging(command: Command): Command {
+  return command
+    .option('-n, --limit <count>', 'Show at most this many messages.', integerParser(1, LISTED_MESSAGES_MAX), 20)
+    .option('--after <position>', 'Continue an earlier listing.');
+}
+
+/** Returns the field that carries a body in a request. */
+export function bodyField(body: Buffer): { body: string } | { body_base64: string } {
+  return isUtf8(body) ? { body: body.toString() } : { body_base64: body.toString('base64') };
+}
+
+/** Returns a body as it was sent. */
+export function bodyBytes({ body, body_base64 = '' }: Message): Buffer {
+  return body === undefined ? Buffer.from(body_base64, 'base64') : Buffer.from(body);
+}
+
+/** Returns a body as text, in base64 if it is not UTF-8. The caller escapes it. */
+export function bodyText({ body, body_base64 }: Message): string {
+  return body ?? `base64:${body_base64}`;
+}
+
+/** Shortens a text for a table. */
+export function preview(text: string): string {
+  const characters = [...text.slice(0, 2 * PREVIEW_CHARACTERS_MAX + 1)];
+  return characters.length > PREVIEW_CHARACTERS_MAX ? `${characters.slice(0, PREVIEW_CHARACTERS_MAX).join('')}…` : text;
+}
+
+/** Returns the first `limit` messages of a listing. The server may cut a page short, or leave it empty. */
+export async function listMessages(
+  api: Api,
+  path: string,
+  query: Readonly<Record<string, string | undefined>>,
+  { limit, after }: PagingOptions,
+): Promise<MessagePage> {
+  const messages: (Message & Progress)[] = [];
+  let next = after ?? null;
+  do {
+    const paging = { after: next ?? undefined, limit: Math.min(limit - messages.length, BATCH_MESSAGES_MAX) };
+    const page: MessagePage = await api.request('GET', path, { query: { ...query, ...paging } });
+    messages.push(...page.messages);
+    next = page.next;
+  } while (next !== null && messages.length < limit);
+  return { messages, next };
+}
+
+/** Says how to continue a listing that the limit has cut short. */
+export function noteNextPage({ next }: MessagePage): void {
+  if (next !== null) printError(`There may be more. Raise --limit, or continue with --after ${printable(next)}`);
+}
+
+/** Prints one message in full, with its state in every group. */
+export async function showMessage(api: Api, queue: string, id: string, options: ClientOptions): Promise<void> {
+  const message = await api.request<Message & { groups: Progress[] }>('GET', queuePath(queue, 'messages', id));
+  const { key, sent_at, headers, headers_base64 = {}, origin, groups } = message;
+  printResult(options, message, () => {
+    const fields: [string, Cell][] = [
+      ['id', message.id],
+      ['key', key],
+      ['sent', sent_at],
+    ];
+    for (const [name, value] of Object.entries(headers)) fields.push(['header', `${name}=${value}`]);
+    for (const [name, value] of Object.entries(headers_base64)) fields.push(['header', `${name}=base64:${value}`]);
+    if (origin !== undefined)
+      fields.push(['origin', `queue ${origin.queue}, group ${origin.group}, ${failures(origin)}`]);
+    for (const each of groups) fields.push(['group', `${each.group}: ${each.state}, ${failures(each)}`]);
+    printFields(fields);
+    print(`\n${bodyText(message).split('\n').map(printable).join('\n')}`);
+  });
+}
+
+function failures({ attempts, reason }: Pick<Progress, 'attempts' | 'reason'>): string {
+  return `attempts: ${attempts}${reason ? `, reason: ${reason}` : ''}`;
+}
