@@ -5,6 +5,7 @@
 
 import { resolve } from 'node:path';
 import { performance } from 'node:perf_hooks';
+import { diskSpace } from '../common/disk.js';
 import type { LogFields, Logger } from '../common/logger.js';
 import { formatAddress } from '../common/net/address.js';
 import { type ReplicaConf, sharesPort } from '../config/server/server_conf.js';
@@ -192,6 +193,7 @@ export class ReplicaServer<Machine extends StateMachine> {
       replica: identity.replica,
       log_quarantined: quarantined,
       log_set_aside: quarantined,
+      disk: diskSpace(this.#parts.conf.data_dir),
     };
     const running = this.#running === null ? {} : replicaStatus(this.#running.node, this.#running.log);
     return { ...about, ...running, ...status() };
