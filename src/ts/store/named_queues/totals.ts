@@ -1,5 +1,6 @@
 /** The GetTotals method: the counts of all partitions that a replica leads, in one reply. */
 import type { Init, PartitionTotals, TotalsResponse } from '../../protocol/messages.js';
+import { CATALOG_GROUP } from '../catalog/feature.js';
 import type { PubView } from '../config/queue_view.js';
 import type { Partition } from '../leases/partition.js';
 import { type QueueContext, targetOf } from './context.js';
@@ -17,7 +18,7 @@ export function ledTotals(context: QueueContext, watches: Watches): Init<TotalsR
     const totals = Array.from(context.state(group).values(), (partition) => {
       const { name, pub_id } = partition.queue;
       const pub = pubs.find((each) => each.pub_id === pub_id);
-      return leaseTotals(watches, partition, pub?.name || name, wall_ms);
+      return leaseTotals(watches, partition, pub === undefined ? name : nameOf(context, pub), wall_ms);
     });
     led.set(group, totals);
   }
@@ -53,5 +54,11 @@ function cursorTotals(context: QueueContext, pub: PubView, queue_id: number): In
       stats: { group_id, ready, acknowledged: sent - ready },
     };
   });
-  return { queue: pub.name || `pub-${pub.pub_id}`, queue_id, pub_id: pub.pub_id, sent, groups: totals };
+  return { queue: nameOf(context, pub), queue_id, pub_id: pub.pub_id, sent, groups: totals };
+}
+
+/** A named queue keeps its name if the files give it to a pub as well. */
+function nameOf(context: QueueContext, { name, pub_id }: PubView): string {
+  const { catalog } = context.options.machine.features(CATALOG_GROUP);
+  return name === '' || catalog.get(name) !== undefined ? `pub-${pub_id}` : name;
 }

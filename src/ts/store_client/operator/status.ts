@@ -79,6 +79,11 @@ function parsePage(page: unknown) {
     connected_peers: asNumber(fields['connected_peers']) ?? 0,
     known_masters: groups.map(({ master }) => master),
     groups,
+    /** The number that the replica gives itself. */
+    own_number: asNumber(fields['replica']),
+    peers: asArray(fields['replicas'])
+      .map(asObject)
+      .map(({ id, host, paxos_port }) => ({ id: asNumber(id), host: String(host), paxos_port: asNumber(paxos_port) })),
     queues: asArray(fields['queues']).map(parseQueue),
     /** Null for release 0.1.0, which reports no version. */
     version: typeof fields['version'] === 'string' ? fields['version'] : null,

@@ -1,0 +1,107 @@
+/** `phxqueue cluster status`, `reconcile` and `upgrade`. */
+import type { Command } from 'commander';
+import type { ClusterJson, NodeJson, ReconciliationJson, UpgradeJson } from '../../../gateway/cluster/schemas.js';
+import { formatBytes, formatCount } from '../../table.js';
+import { printUpgradeResult } from '../../upgrade.js';
+import { withApi } from '../api.js';
+import { addClientCommand, type ClientOptions, findCommand } from '../command.js';
+import { type Cell, print, printable, printError, printResult, printTable } from '../output.js';
+import { integerParser } from '../values.js';
+
+const LEVEL_MAX = 1_000;
+const VERDICTS = {
+  clean: 'Clean: no node found a difference.',
+  not_clean: 'NOT CLEAN: a node found a difference.',
+  unknown: 'Unknown: a node did not answer, and the others found no difference.',
+} as const;
+
+/** Adds the three subcommands. */
+export function register(program: Command): void {
+  const cluster = findCommand(program, 'cluster');
+  addClientCommand(cluster, 'status', {
+    summary: 'Show the nodes and the health of the cluster.',
+    details: 'It also works while nodes are down. The exit status is 0 only if the cluster is healthy.',
+    examples: ['phxqueue cluster status', 'phxqueue cluster status --json'],
+  }).action(status);
+  addClientCommand(cluster, 'reconcile', {
+    summary: 'Check that no node has lost or altered a message.',
+    details: `Every node continuously compares the messages that entered each queue with those that its groups settled or
+      still hold. This command fetches their findings. The exit status is 0 only if all nodes answer and are clean.`,
+    examples: ['phxqueue cluster reconcile'],
+  })
+    .option('--known <count>', 'Tolerate this many past differences on each node.', integerParser(0, 2 ** 31))
+    .action(reconcile);
+  addClientCommand(cluster, 'upgrade', {
+    summary: 'Raise the feature level after a rolling upgrade.',
+    details: `This enables the features of the new release. It cannot be undone: older releases can no longer join the
+      cluster or open its data. It is refused while a member is too old or unreachable. Repeat it if it was interrupted.`,
+    examples: ['phxqueue cluster upgrade --dry-run', 'phxqueue cluster upgrade'],
+  })
+    .option('--level <level>', 'By default, the highest level that every node supports.', integerParser(0, LEVEL_MAX))
+    .option('--dry-run', 'Check whether the upgrade is possible, but change nothing.')
+    .action(upgrade);
+}
+
+async function status(options: ClientOptions): Promise<void> {
+  const reply = await withApi(options, (api) => api.request<ClusterJson>('GET', '/v1/cluster'));
+  const { health, nodes, stores } = reply;
+  printResult(options, reply, () => {
+    print(`${health.status}: ${printable(health.reason)}`);
+    for (const { store_id, masters, feature_level, feature_level_max } of stores) {
+      const own = nodes.filter((node) => node.store_id === store_id);
+      print(stores.length > 1 ? `\nStore ${store_id}` : '');
+      const header = ['NODE', 'ADDRESS', 'STATE', 'ROLE', 'VERSION', 'LEADS', 'LAG', 'LOG', 'FREE'];
+      printTable(header, own.map(nodeRow), header.indexOf('LEADS'));
+      for (const { address, reason } of own) if (reason !== null) print(printable(`${address}: ${reason}`));
+      if (feature_level === null) continue;
+      const can_rise = feature_level < (feature_level_max ?? 0);
+      const advice = can_rise ? `; "phxqueue cluster upgrade" raises it to ${feature_level_max}` : '';
+      print(`\n${formatCount(masters.length, 'Paxos group')}, feature level ${feature_level}${advice}`);
+    }
+  });
+  if (health.status !== 'healthy') process.exitCode = 1;
+}
+
+function nodeRow({ replica, address, state, role, version, leads, lag, disk }: NodeJson): Cell[] {
+  const sizes = [disk?.log_bytes, disk?.free_bytes].map((bytes) =>
+    typeof bytes === 'number' ? formatBytes(bytes) : null,
+  );
+  return [replica, address, state.replace('_', ' '), role, version, leads, lag, ...sizes];
+}
+
+async function reconcile({ known, ...options }: ClientOptions & { known?: number }): Promise<void> {
+  const reply = await withApi(options, (api) =>
+    api.request<ReconciliationJson>('GET', '/v1/cluster/reconcile', { query: { known } }),
+  );
+  printResult(options, reply, () => {
+    const rows = reply.nodes.map((node) => [
+      node.address,
+      node.verdict.replace('_', ' '),
+      node.rounds,
+      node.mismatches,
+    ]);
+    printTable(['ADDRESS', 'VERDICT', 'ROUNDS', 'DIFFERENCES'], rows, 2);
+    for (const { address, findings } of reply.nodes)
+      for (const text of findings) print(printable(`${address}: ${text}`));
+    print(`\n${VERDICTS[reply.verdict]}`);
+  });
+  if (reply.verdict !== 'clean') process.exitCode = 1;
+}
+
+async function upgrade({
+  level,
+  dryRun,
+  ...options
+}: ClientOptions & { level?: number; dryRun?: true }): Promise<void> {
+  const reply = await withApi(options, (api) =>
+    api.request<UpgradeJson>('POST', '/v1/cluster/upgrade', { body: { level, dry_run: dryRun } }),
+  );
+  printResult(options, reply, () => {
+    for (const store of reply.stores) {
+      const label = (line: string): string =>
+        printable(reply.stores.length > 1 ? `store ${store.store_id}: ${line}` : line);
+      printUpgradeResult(store, { print: (line) => print(label(line)), printError: (line) => printError(label(line)) });
+    }
+  });
+  if (reply.stores.some(({ reasons }) => reasons.length > 0)) process.exitCode = 1;
+}

@@ -1,0 +1,146 @@
+/** Turns the masters' replies to GetTotals into the counts and the traffic of each queue. */
+import type { GroupStats, PartitionTotals } from '../../protocol/messages.js';
+
+/** A group is unattended once messages have waited this long without a worker taking or holding any. */
+export const UNATTENDED_MS = 15_000;
+
+const SUMMED = ['ready', 'in_flight', 'delayed', 'dead'] as const;
+
+/** The messages in each state, summed over groups. */
+export type StateCounts = Record<(typeof SUMMED)[number] | 'oldest_ready_age_ms', number>;
+
+/** The messages that were sent and acknowledged in some period. */
+export interface Traffic {
+  sent: number;
+  acknowledged: number;
+}
+
+/** The current counts of a queue. */
+export interface QueueCounts extends StateCounts {
+  readonly paused_groups: string[];
+  readonly unattended_groups: string[];
+}
+
+/** A group, summed over its partitions. `progress` grows whenever a worker takes or acknowledges a message. */
+interface GroupCounts extends StateCounts {
+  paused: boolean;
+  deliverable: boolean;
+  progress: number;
+}
+
+interface Report {
+  readonly store_id: number;
+  readonly partitions: readonly PartitionTotals[];
+  readonly counters: ReadonlyMap<string, number>;
+}
+
+/**
+ * Keeps the latest report of each Paxos group. Traffic is the growth of each partition's own counters, so a missing
+ * master or a deleted queue does not distort it. Pubs can share partitions, which count once in the totals.
+ */
+export class Counts {
+  /** By store id and Paxos group. */
+  readonly #reports = new Map<string, Report>();
+  #traffic = { total: { sent: 0, acknowledged: 0 }, queues: new Map<string, Traffic>() };
+  /** By queue and group name: the groups whose messages wait for a worker. */
+  #waiting = new Map<string, { readonly progress: number; readonly since_ms: number }>();
+
+  /** Replaces the report of a Paxos group. */
+  update(store_id: number, paxos_group: number, partitions: readonly PartitionTotals[]): void {
+    const key = `${store_id} ${paxos_group}`;
+    const before = this.#reports.get(key)?.counters;
+    const counters = new Map<string, number>();
+    const { total, queues } = this.#traffic;
+    const count = (queue: string, id: string, field: keyof Traffic, value: number): void => {
+      const growth = before === undefined ? 0 : value - (before.get(id) ?? 0);
+      if (growth > 0) {
+        entryOf(queues, queue, () => ({ sent: 0, acknowledged: 0 }))[field] += growth;
+        if (!counters.has(id)) total[field] += growth;
+      }
+      counters.set(id, value);
+    };
+    for (const { queue, queue_uid, queue_id, sent, groups } of partitions) {
+      const id = `${queue_uid} ${queue_id}`;
+      count(queue, id, 'sent', sent);
+      for (const { stats } of groups)
+        count(queue, `${id} ${stats?.group_id}`, 'acknowledged', stats?.acknowledged ?? 0);
+    }
+    this.#reports.set(key, { store_id, partitions, counters });
+  }
+
+  /** Forgets the stores that are no longer configured. */
+  keepStores(store_ids: readonly number[]): void {
+    for (const [key, { store_id }] of this.#reports) if (!store_ids.includes(store_id)) this.#reports.delete(key);
+  }
+
+  /** Returns the traffic since the previous call. Idle queues are missing. */
+  takeTraffic(): { readonly total: Traffic; readonly queues: ReadonlyMap<string, Traffic> } {
+    const traffic = this.#traffic;
+    this.#traffic = { total: { sent: 0, acknowledged: 0 }, queues: new Map() };
+    return traffic;
+  }
+
+  /** Adds up the reports. */
+  summarize(now_ms: number): { total: StateCounts; queues: Map<string, QueueCounts> } {
+    const { total, by_queue } = this.#sumGroups();
+    const waited = this.#waiting;
+    this.#waiting = new Map();
+    const queues = new Map<string, QueueCounts>();
+    for (const [queue, groups] of by_queue) {
+      const counts: QueueCounts = { paused_groups: [], unattended_groups: [], ...noCounts() };
+      queues.set(queue, counts);
+      for (const [name, group] of groups) {
+        const { paused, deliverable, in_flight, progress } = group;
+        addCounts(counts, group);
+        if (paused) counts.paused_groups.push(name);
+        if (!deliverable || in_flight > 0) continue;
+        const key = `${queue} ${name}`;
+        const earlier = waited.get(key);
+        const first_ms = progress === 0 ? now_ms - group.oldest_ready_age_ms : now_ms;
+        const since_ms = earlier?.progress === progress ? earlier.since_ms : first_ms;
+        this.#waiting.set(key, { progress, since_ms });
+        if (now_ms - since_ms >= UNATTENDED_MS) counts.unattended_groups.push(name);
+      }
+    }
+    return { total, queues };
+  }
+
+  #sumGroups(): { total: StateCounts; by_queue: Map<string, Map<string, GroupCounts>> } {
+    const total = noCounts();
+    const by_queue = new Map<string, Map<string, GroupCounts>>();
+    for (const { partitions } of this.#reports.values()) {
+      const counted = new Set<string>();
+      for (const { queue, queue_uid, queue_id, groups } of partitions) {
+        const sums = entryOf(by_queue, queue, () => new Map<string, GroupCounts>());
+        for (const { name, paused, deliverable, stats } of groups) {
+          if (stats === undefined) continue;
+          const sum = entryOf(sums, name, () => ({ paused, deliverable, progress: 0, ...noCounts() }));
+          addCounts(sum, stats);
+          sum.deliverable ||= deliverable;
+          sum.progress += stats.received + stats.acknowledged;
+          const id = `${queue_uid} ${queue_id} ${stats.group_id}`;
+          if (!counted.has(id)) addCounts(total, stats);
+          counted.add(id);
+        }
+      }
+    }
+    return { total, by_queue };
+  }
+}
+
+/** Counts that are all 0. */
+export function noCounts(): StateCounts {
+  return { ready: 0, in_flight: 0, delayed: 0, dead: 0, oldest_ready_age_ms: 0 };
+}
+
+/** Adds `part` to `sum`. */
+export function addCounts(sum: StateCounts, part: Pick<GroupStats, keyof StateCounts>): void {
+  for (const field of SUMMED) sum[field] += part[field];
+  sum.oldest_ready_age_ms = Math.max(sum.oldest_ready_age_ms, part.oldest_ready_age_ms);
+}
+
+function entryOf<Value>(map: Map<string, Value>, key: string, create: () => Value): Value {
+  const value = map.get(key) ?? create();
+  map.set(key, value);
+  return value;
+}

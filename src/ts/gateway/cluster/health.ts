@@ -1,0 +1,60 @@
+/** Reduces the state of a cluster to one verdict. The most serious problem gives the reason. */
+import type { ClusterJson, NodeJson, StoreJson } from './schemas.js';
+
+/** The replicas report at slightly different times, so a busy cluster always shows a small lag. */
+export const LAG_MAX = 1_000;
+/** A disk counts as nearly full once its free space is below both of these. */
+const DISK_FREE_MIN = { share: 0.05, bytes: 5 * 2 ** 30 };
+
+/** `unavailable` means that some requests fail. `degraded` means that all are served, but a node needs attention. */
+export function healthOf(nodes: readonly NodeJson[], stores: readonly StoreJson[]): ClusterJson['health'] {
+  // A removed node may still be listed in the configuration.
+  const members = nodes.filter(({ role }) => role !== 'none');
+  for (const store of stores) {
+    const own = members.filter(({ store_id }) => store_id === store.store_id);
+    const outage = outageOf(store, own);
+    if (outage === null) continue;
+    return { status: 'unavailable', reason: stores.length > 1 ? `Store ${store.store_id}: ${outage}` : outage };
+  }
+  for (const problemOf of NODE_PROBLEMS) {
+    const problems = members.flatMap((node) => {
+      const problem = problemOf(node);
+      return problem === null ? [] : [`Node ${node.address} ${problem}.`];
+    });
+    if (problems.length > 0) return { status: 'degraded', reason: problems.join(' ') };
+  }
+  return {
+    status: 'healthy',
+    reason: members.length === 1 ? 'The node is ready.' : `All ${members.length} nodes are ready.`,
+  };
+}
+
+function outageOf({ masters }: StoreJson, nodes: readonly NodeJson[]): string | null {
+  const voters = nodes.filter(({ role }) => role !== 'learner');
+  const reachable = voters.filter(({ state }) => state !== 'unreachable');
+  const isMajority = (part: readonly NodeJson[]): boolean => 2 * part.length > voters.length;
+  const masterless = masters.filter((master) => master === null).length;
+  if (masters.length > 0 && masterless === 0) {
+    const has_space = isMajority(voters.filter(({ disk }) => disk?.full !== true));
+    return has_space ? null : 'Too many disks are full, so new messages are refused. Free some space.';
+  }
+  if (reachable.length === 0) return 'No node answers.';
+  if (!isMajority(reachable)) {
+    const missing = voters.filter((node) => !reachable.includes(node)).map(({ address }) => address);
+    return `There is no majority: ${missing.length} of ${voters.length} nodes cannot be reached (${missing.join(', ')}).`;
+  }
+  if (masters.length === 0) return 'The nodes are still reading their logs.';
+  return `No master has been elected for ${masterless} of ${masters.length} Paxos groups.`;
+}
+
+/** In descending order of seriousness. */
+const NODE_PROBLEMS: readonly ((node: NodeJson) => string | null)[] = [
+  ({ state }) => (state === 'unreachable' ? 'cannot be reached' : null),
+  ({ disk }) => (disk?.full === true ? 'has a full disk' : null),
+  ({ state, reason }) => (state === 'not_ready' ? `is not ready: ${reason}` : null),
+  ({ lag }) => (lag !== null && lag > LAG_MAX ? `is ${lag} log entries behind` : null),
+  ({ disk }) => {
+    const limit = Math.min(DISK_FREE_MIN.bytes, DISK_FREE_MIN.share * (disk?.total_bytes ?? 0));
+    return (disk?.free_bytes ?? limit) < limit ? 'has a nearly full disk' : null;
+  },
+];

@@ -1,0 +1,83 @@
+/** Samples the counts of all queues in the background, at the cost of one call per replica. */
+import { decode, encode } from '../../protocol/messages.js';
+import { callReplica } from '../../store_client/operator/replica_call.js';
+import type { StoreTarget } from '../../store_client/operator/status.js';
+import { Counts, type StateCounts, type Traffic } from './counts.js';
+import { History, IDLE, roundRate, SAMPLE_MS, type Sample } from './history.js';
+import type { QueueSummaryJson } from './schemas.js';
+import { sharedCall } from './shared_call.js';
+import { REPORT_TIMEOUT_MS, type Stores, storeTargets } from './stores.js';
+
+/** A request gets counts that are at most this old. */
+const REUSE_MS = 500;
+
+/** The current counts, with the rates of the last sample. */
+export interface Snapshot {
+  readonly complete: boolean;
+  readonly total: StateCounts & Omit<Sample, 'backlog'>;
+  readonly queues: readonly QueueSummaryJson[];
+}
+
+/** Keeps the history of all queues. Call `sample` every `SAMPLE_MS`. */
+export class Sampler {
+  readonly history = new History();
+  readonly #stores: Stores;
+  readonly #counts = new Counts();
+  readonly #read = sharedCall(REUSE_MS, () => this.#readAll());
+  #last = { total: IDLE, queues: new Map<string, Sample>() };
+  /** When the counts of the last sample were read; null before the first. */
+  #sampled_ms: number | null = null;
+
+  constructor(stores: Stores) {
+    this.#stores = stores;
+  }
+
+  /** Reads the current counts. */
+  async snapshot(): Promise<Snapshot> {
+    const { complete, total, queues } = await this.#read();
+    const rates = ({ sent_per_s, acknowledged_per_s }: Sample = IDLE) => ({ sent_per_s, acknowledged_per_s });
+    return {
+      complete,
+      total: { ...total, ...rates(this.#last.total) },
+      queues: Array.from(queues, ([name, counts]) => ({ name, ...counts, ...rates(this.#last.queues.get(name)) })),
+    };
+  }
+
+  /** Appends a sample to the history. */
+  async sample(): Promise<void> {
+    const { read_ms, has_master, total, queues } = await this.#read();
+    const elapsed_s = Math.max(1, read_ms - (this.#sampled_ms ?? read_ms - SAMPLE_MS)) / 1_000;
+    const traffic = this.#counts.takeTraffic();
+    const sampleOf = ({ ready }: StateCounts, moved: Traffic | undefined): Sample => ({
+      sent_per_s: roundRate((moved?.sent ?? 0) / elapsed_s),
+      acknowledged_per_s: roundRate((moved?.acknowledged ?? 0) / elapsed_s),
+      backlog: ready,
+    });
+    if (has_master) this.#sampled_ms = read_ms;
+    this.#last = {
+      total: sampleOf(total, traffic.total),
+      queues: new Map(Array.from(queues, ([name, counts]) => [name, sampleOf(counts, traffic.queues.get(name))])),
+    };
+    this.history.record(Date.now(), has_master ? this.#last.total : null, this.#last.queues);
+  }
+
+  async #readAll() {
+    const read_ms = performance.now();
+    const targets = storeTargets(this.#stores);
+    const stores = await Promise.all(targets.map((target) => this.#readStore(target)));
+    this.#counts.keepStores(targets.map(({ ids }) => ids.store_id));
+    const complete = stores.every(({ led, groups }) => led > 0 && led === groups);
+    return { read_ms, complete, has_master: stores.some(({ led }) => led > 0), ...this.#counts.summarize(read_ms) };
+  }
+
+  /** Resolves to the number of the store's Paxos groups, and of those whose master answered. */
+  async #readStore({ client, ids, addresses }: StoreTarget): Promise<{ groups: number; led: number }> {
+    const request = encode('TargetRequest', { target: ids });
+    const calls = addresses.map((addr) => callReplica(client, addr, 'GetTotals', request, REPORT_TIMEOUT_MS));
+    const replies = (await Promise.all(calls)).flatMap(({ body }) => (body ? [decode('TotalsResponse', body)] : []));
+    // Two replicas report the same Paxos group if its master changes between their replies.
+    const led = new Map(replies.flatMap((reply) => reply.led).map((each) => [each.paxos_group, each.partitions]));
+    for (const [paxos_group, partitions] of led) this.#counts.update(ids.store_id, paxos_group, partitions);
+    return { groups: replies[0]?.paxos_groups ?? 0, led: led.size };
+  }
+}

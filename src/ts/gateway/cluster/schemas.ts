@@ -1,0 +1,131 @@
+/** The replies of the cluster and statistics routes. The CLI and the console import only their types. */
+import { type Static, Type } from '../api/schema.js';
+
+const count = (description: string) => Type.Integer({ description });
+const text = (description: string) => Type.String({ description });
+const flag = (description: string) => Type.Boolean({ description });
+const series = (description: string) => Type.Array(Type.Nullable(Type.Number()), { description });
+
+const NODE = Type.Object({
+  store_id: Type.Integer(),
+  replica: Type.Nullable(count("The node's number in its store; null if no node that answered knows it.")),
+  address: Type.String(),
+  state: Type.Enum(['ready', 'not_ready', 'unreachable']),
+  reason: Type.Nullable(text('Why the node is not ready or did not answer.')),
+  role: Type.Enum(['voter', 'learner', 'none', 'unknown']),
+  version: Type.Nullable(Type.String()),
+  feature_level_max: Type.Nullable(count('The highest feature level that the node supports.')),
+  engine: Type.Nullable(text('The log engine: native or portable.')),
+  leads: count('The number of Paxos groups whose master the node is.'),
+  lag: Type.Nullable(count('The log entries that the node has yet to apply, in its slowest Paxos group.')),
+  disk: Type.Nullable(
+    Type.Object({
+      log_bytes: Type.Integer(),
+      free_bytes: Type.Nullable(Type.Integer()),
+      total_bytes: Type.Nullable(Type.Integer()),
+      full: flag('Whether the node has no space for new messages.'),
+    }),
+  ),
+});
+
+const STORE = Type.Object({
+  store_id: Type.Integer(),
+  masters: Type.Array(Type.Nullable(Type.Integer()), {
+    description: "For each Paxos group, its master's replica number or null. Empty if no node has read its log.",
+  }),
+  feature_level: Type.Nullable(Type.Integer()),
+  feature_level_max: Type.Nullable(count('The highest level that all nodes support; null unless all answered.')),
+});
+
+/** The reply of `GET /v1/cluster`. */
+export const CLUSTER = Type.Object({
+  health: Type.Object({ status: Type.Enum(['healthy', 'degraded', 'unavailable']), reason: Type.String() }),
+  nodes: Type.Array(NODE),
+  stores: Type.Array(STORE),
+});
+
+/** The reply of `GET /v1/cluster/reconcile`. */
+export const RECONCILIATION = Type.Object({
+  verdict: Type.Enum(['clean', 'not_clean', 'unknown']),
+  nodes: Type.Array(
+    Type.Object({
+      store_id: Type.Integer(),
+      address: Type.String(),
+      verdict: Type.Enum(['clean', 'not_clean', 'unknown']),
+      rounds: count('The rounds of checks since the node started.'),
+      mismatches: count('The differences that masters have found over the life of the store.'),
+      findings: Type.Array(Type.String(), { description: 'The differences, or why the node did not answer.' }),
+    }),
+  ),
+});
+
+/** The reply of `POST /v1/cluster/upgrade`. */
+export const UPGRADE = Type.Object({
+  stores: Type.Array(
+    Type.Object({
+      store_id: Type.Integer(),
+      outcome: Type.Enum(['raised', 'unchanged', 'possible', 'refused', 'incomplete']),
+      level: Type.Nullable(Type.Integer()),
+      target_level: Type.Nullable(Type.Integer()),
+      reasons: Type.Array(Type.String(), { description: 'Why the upgrade was refused or is incomplete.' }),
+    }),
+  ),
+});
+
+/** The samples of the last hour. */
+export const HISTORY = Type.Object({
+  end: Type.String({ format: 'date-time', description: 'The time of the last sample.' }),
+  interval_ms: Type.Integer(),
+  sent_per_s: series('Oldest first. A sample is null if no master answered.'),
+  acknowledged_per_s: series('Summed over the groups.'),
+  backlog: series('The ready messages, summed over the groups.'),
+});
+
+const COUNTS = {
+  ready: Type.Integer(),
+  in_flight: Type.Integer(),
+  delayed: Type.Integer(),
+  dead: Type.Integer(),
+  oldest_ready_age_ms: Type.Integer(),
+  sent_per_s: Type.Number(),
+  acknowledged_per_s: Type.Number(),
+};
+
+/** The current counts of a queue, summed over its groups. */
+export const QUEUE_SUMMARY = Type.Object({
+  name: Type.String(),
+  ...COUNTS,
+  paused_groups: Type.Array(Type.String()),
+  unattended_groups: Type.Array(Type.String(), { description: 'The groups that have a backlog and no active worker.' }),
+});
+
+/** The reply of `GET /v1/stats`. */
+export const STATS = Type.Object({
+  complete: flag('False if a master did not answer. The counts of its partitions are then outdated or missing.'),
+  totals: Type.Object({ queues: Type.Integer(), ...COUNTS }),
+  history: HISTORY,
+  matches: count('The number of queues that match `search`.'),
+  queues: Type.Array(QUEUE_SUMMARY),
+});
+
+/** The reply of `GET /v1/queues/{queue}/stats`. */
+export const QUEUE_STATS = Type.Object({ complete: Type.Boolean(), queue: QUEUE_SUMMARY, history: HISTORY });
+
+/** One replica of a store. */
+export type NodeJson = Static<typeof NODE>;
+/** The masters and the feature level of a store. */
+export type StoreJson = Static<typeof STORE>;
+/** See {@link CLUSTER}. */
+export type ClusterJson = Static<typeof CLUSTER>;
+/** See {@link RECONCILIATION}. */
+export type ReconciliationJson = Static<typeof RECONCILIATION>;
+/** See {@link UPGRADE}. */
+export type UpgradeJson = Static<typeof UPGRADE>;
+/** See {@link HISTORY}. */
+export type HistoryJson = Static<typeof HISTORY>;
+/** See {@link QUEUE_SUMMARY}. */
+export type QueueSummaryJson = Static<typeof QUEUE_SUMMARY>;
+/** See {@link STATS}. */
+export type StatsJson = Static<typeof STATS>;
+/** See {@link QUEUE_STATS}. */
+export type QueueStatsJson = Static<typeof QUEUE_STATS>;

@@ -1,0 +1,95 @@
+/** The routes that serve the sampler's counts and history. */
+import { BATCH_MESSAGES_MAX } from '../../protocol/queues/limits.js';
+import { QueueParams } from '../api/fields.js';
+import { type Route, route } from '../api/route.js';
+import { Type } from '../api/schema.js';
+import { addCounts, noCounts } from './counts.js';
+import { roundRate } from './history.js';
+import type { Sampler, Snapshot } from './sampler.js';
+import { QUEUE_STATS, type QueueSummaryJson, STATS } from './schemas.js';
+
+const PAGE_SIZE = 100;
+const SEARCH_LENGTH_MAX = 80;
+
+const STATS_QUERY = Type.Object({
+  search: Type.Optional(
+    Type.String({
+      maxLength: SEARCH_LENGTH_MAX,
+      description: 'Lists the queues whose name contains this, in any case.',
+    }),
+  ),
+  sort: Type.Optional(
+    Type.Enum([
+      'name',
+      'ready',
+      'in_flight',
+      'delayed',
+      'dead',
+      'oldest_ready_age_ms',
+      'sent_per_s',
+      'acknowledged_per_s',
+    ]),
+  ),
+  order: Type.Optional(Type.Enum(['asc', 'desc'])),
+  offset: Type.Optional(Type.Integer({ minimum: 0, default: 0 })),
+  limit: Type.Optional(Type.Integer({ minimum: 0, maximum: BATCH_MESSAGES_MAX, default: PAGE_SIZE })),
+});
+
+/** Builds the routes. */
+export function statsRoutes(sampler: Sampler): Route[] {
+  return [
+    route({
+      method: 'GET',
+      url: '/v1/stats',
+      name: 'getStats',
+      summary: 'Show the rates and the backlog of the last hour, and the counts of each queue',
+      access: { right: 'any', on_queue: false },
+      query: STATS_QUERY,
+      replies: { 200: STATS },
+      async handle({ query: { search = '', sort = 'name', order = 'asc', offset = 0, limit = PAGE_SIZE }, caller }) {
+        const { complete, total, queues } = await sampler.snapshot();
+        const sees_all = caller.may('monitor');
+        const visible = sees_all ? queues : queues.filter(({ name }) => caller.may('monitor', name));
+        const matches = visible.filter(({ name }) => name.toLowerCase().includes(search.toLowerCase()));
+        const sign = order === 'asc' ? 1 : -1;
+        matches.sort((a, b) => sign * compare(a[sort], b[sort]) || compare(a.name, b.name));
+        return {
+          complete,
+          totals: { queues: visible.length, ...(sees_all ? total : sumOf(visible)) },
+          history: sampler.history.read(sees_all ? undefined : visible.map(({ name }) => name)),
+          matches: matches.length,
+          queues: matches.slice(offset, offset + limit),
+        };
+      },
+    }),
+    route({
+      method: 'GET',
+      url: '/v1/queues/:queue/stats',
+      name: 'getQueueStats',
+      summary: "Show a queue's rates and backlog of the last hour",
+      access: { right: 'monitor', on_queue: true },
+      params: QueueParams,
+      replies: { 200: QUEUE_STATS },
+      async handle({ params, client }) {
+        const { complete, queues } = await sampler.snapshot();
+        const find = (name: string): QueueSummaryJson | undefined => queues.find((each) => each.name === name);
+        // The catalog rejects an unknown name, and resolves the second name of a pub.
+        const { name } = find(params.queue) ?? (await client.catalog.getQueue(params.queue));
+        const queue = find(name) ?? { name, paused_groups: [], unattended_groups: [], ...sumOf([]) };
+        return { complete, queue, history: sampler.history.read([name]) };
+      },
+    }),
+  ];
+}
+
+function compare(a: string | number, b: string | number): number {
+  return a < b ? -1 : Number(a > b);
+}
+
+function sumOf(queues: readonly QueueSummaryJson[]): Snapshot['total'] {
+  const counts = noCounts();
+  for (const queue of queues) addCounts(counts, queue);
+  const rate = (field: 'sent_per_s' | 'acknowledged_per_s'): number =>
+    roundRate(queues.reduce((sum, queue) => sum + queue[field], 0));
+  return { ...counts, sent_per_s: rate('sent_per_s'), acknowledged_per_s: rate('acknowledged_per_s') };
+}

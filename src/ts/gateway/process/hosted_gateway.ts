@@ -1,0 +1,67 @@
+/** Starts the complete gateway: the queue API, plus the cluster routes, the statistics and the probes. */
+import { Registry } from 'prom-client';
+import type { Logger } from '../../common/logger.js';
+import { errorStack } from '../../errors.js';
+import type { Condition } from '../../ops/admin.js';
+import { RpcClient } from '../../rpc/client/client.js';
+import { SAMPLE_MS } from '../cluster/history.js';
+import { clusterRoutes } from '../cluster/routes.js';
+import { Sampler } from '../cluster/sampler.js';
+import { sharedCall } from '../cluster/shared_call.js';
+import { statsRoutes } from '../cluster/stats_routes.js';
+import { readCluster } from '../cluster/status.js';
+import { type Gateway, type GatewayOptions, startGateway } from '../gateway.js';
+import { type ProbeSources, probeRoutes } from './probe_routes.js';
+import { requestMetrics } from './request_metrics.js';
+
+/** A request gets a status of the cluster that is at most this old. */
+const STATUS_REUSE_MS = 500;
+
+/** The options of a gateway that can be sent to a thread. */
+export type GatewaySettings = Omit<
+  GatewayOptions,
+  'topology' | 'logger' | 'routes' | 'plugins' | 'authenticate' | 'pubs'
+>;
+
+/** What the hosting process supplies. Without `ready`, the gateway is ready while the cluster is available. */
+export interface GatewayHost extends Partial<ProbeSources>, Pick<GatewayOptions, 'topology' | 'pubs'> {
+  readonly logger: Logger;
+}
+
+/** Resolves once the gateway listens. Rejects with PhxError CONFIG if it cannot. */
+export async function startHostedGateway(settings: GatewaySettings, host: GatewayHost): Promise<Gateway> {
+  const { topology, pubs, logger } = host;
+  const client = new RpcClient();
+  const stores = { client, topology };
+  const sampler = new Sampler(stores);
+  const readStatus = sharedCall(STATUS_REUSE_MS, () => readCluster(stores));
+  const registry = new Registry();
+  const isAvailable = async (): Promise<Condition> => {
+    const { status, reason } = (await readStatus()).health;
+    return { ok: status !== 'unavailable', reason };
+  };
+  const probes: ProbeSources = {
+    health: host.health ?? (async () => ({ ok: true, reason: '' })),
+    ready: host.ready ?? isAvailable,
+    metrics: async () => `${(await host.metrics?.()) ?? ''}\n${await registry.metrics()}`,
+  };
+  const gateway = await startGateway({
+    ...settings,
+    topology,
+    pubs,
+    logger,
+    routes: [...clusterRoutes(stores, readStatus), ...statsRoutes(sampler), ...probeRoutes(probes)],
+    plugins: [requestMetrics(registry)],
+  });
+  const timer = setInterval(() => {
+    sampler.sample().catch((error: unknown) => logger.error({ error: errorStack(error) }, 'cannot sample the queues'));
+  }, SAMPLE_MS);
+  return {
+    ...gateway,
+    async close() {
+      clearInterval(timer);
+      await gateway.close();
+      await client.close();
+    },
+  };
+}

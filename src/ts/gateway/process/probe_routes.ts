@@ -1,0 +1,71 @@
+/** `/healthz`, `/readyz` and `/metrics`, which answer in plain text, as on the admin port. */
+import type { FastifyReply } from 'fastify';
+import { Registry } from 'prom-client';
+import type { Condition } from '../../ops/admin.js';
+import { ApiError } from '../api/problem.js';
+import { type Route, route } from '../api/route.js';
+import { Type } from '../api/schema.js';
+
+/** A host that does not answer within this time has a blocked event loop. */
+const PROBE_MS_MAX = 5_000;
+const BLOCKED = `the server has not responded for ${PROBE_MS_MAX} ms`;
+const TEXT_PAGE = { replies: { 200: Type.String(), 503: Type.String() }, reply_type: 'text/plain' };
+
+/** The sources of the three pages. */
+export interface ProbeSources {
+  readonly health: () => Promise<Condition>;
+  readonly ready: () => Promise<Condition>;
+  readonly metrics: () => Promise<string>;
+}
+
+/** Builds the routes. */
+export function probeRoutes({ health, ready, metrics }: ProbeSources): Route[] {
+  return [
+    route({
+      method: 'GET',
+      url: '/healthz',
+      name: 'getHealth',
+      summary: 'Answer 200 unless the process should be restarted',
+      access: 'public',
+      ...TEXT_PAGE,
+      handle: async ({ reply }) => conditionPage(reply, await inTime(health())),
+    }),
+    route({
+      method: 'GET',
+      url: '/readyz',
+      name: 'getReadiness',
+      summary: 'Answer 200 if this node can serve requests, and otherwise 503 with the reason',
+      access: 'public',
+      ...TEXT_PAGE,
+      handle: async ({ reply }) => conditionPage(reply, await inTime(ready())),
+    }),
+    route({
+      method: 'GET',
+      url: '/metrics',
+      name: 'getMetrics',
+      summary: 'Show the metrics in the text format of Prometheus',
+      access: { right: 'monitor', on_queue: false },
+      ...TEXT_PAGE,
+      replies: { 200: Type.String() },
+      async handle({ reply }) {
+        const page = await inTime(metrics());
+        if (page === undefined) throw new ApiError('unavailable', BLOCKED);
+        reply.type(Registry.PROMETHEUS_CONTENT_TYPE);
+        return page;
+      },
+    }),
+  ];
+}
+
+function conditionPage(reply: FastifyReply, { ok, reason }: Condition = { ok: false, reason: BLOCKED }): string {
+  reply.code(ok ? 200 : 503).type('text/plain; charset=utf-8');
+  return `${ok ? 'ok' : reason}\n`;
+}
+
+/** Resolves to undefined after `PROBE_MS_MAX`. */
+function inTime<Value>(answer: Promise<Value>): Promise<Value | undefined> {
+  return new Promise((resolve, reject) => {
+    const timer = setTimeout(() => resolve(undefined), PROBE_MS_MAX);
+    answer.then(resolve, reject).finally(() => clearTimeout(timer));
+  });
+}

@@ -1,0 +1,30 @@
+/** The gateway's own Prometheus metrics. Their labels come from the route table, so a caller cannot add a series. */
+import type { FastifyInstance } from 'fastify';
+import { Counter, Histogram, type Registry } from 'prom-client';
+
+const BUCKETS_S = [0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 1, 5, 30];
+
+/** Registers the metrics, and returns the Fastify plugin that feeds them. */
+export function requestMetrics(registry: Registry): (app: FastifyInstance) => void {
+  const requests = new Counter({
+    name: 'phxqueue_api_requests_total',
+    help: 'Answered HTTP API requests, by the operationId of their route and their status',
+    labelNames: ['route', 'status'],
+    registers: [registry],
+  });
+  const durations = new Histogram({
+    name: 'phxqueue_api_request_duration_seconds',
+    help: 'Time to answer an HTTP API request, including the wait of a long poll',
+    labelNames: ['route'],
+    buckets: BUCKETS_S,
+    registers: [registry],
+  });
+  return (app) => {
+    app.addHook('onResponse', (request, reply, done) => {
+      const route = request.routeOptions.config.route?.name ?? 'other';
+      requests.inc({ route, status: reply.statusCode });
+      durations.observe({ route }, reply.elapsedTime / 1_000);
+      done();
+    });
+  };
+}

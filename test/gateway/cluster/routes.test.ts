@@ -1,0 +1,132 @@
+import { once } from 'node:events';
+import { createServer } from 'node:net';
+import test, { type ExecutionContext } from 'ava';
+import { SILENT_LOGGER } from '../../../src/ts/common/logger.js';
+import { packageVersion } from '../../../src/ts/common/version.js';
+import { Sampler } from '../../../src/ts/gateway/cluster/sampler.js';
+import type { ClusterJson, StatsJson } from '../../../src/ts/gateway/cluster/schemas.js';
+import { startHostedGateway } from '../../../src/ts/gateway/process/hosted_gateway.js';
+import { FEATURE_LEVEL_MAX } from '../../../src/ts/paxos/features/levels.js';
+import { RpcClient } from '../../../src/ts/rpc/client/client.js';
+import { message, receiptsOf, receiveAll, sendAll, startQueues } from '../../store/named_queues/fixture.js';
+import { STORE_ID, TOPIC_ID } from '../../store/requests.js';
+import { until } from '../../support/waiting.js';
+
+async function start(t: ExecutionContext, replicas: number) {
+  const { cluster, client } = await startQueues(t, { replicas });
+  const topology = () => ({ topic_id: TOPIC_ID, stores: [{ store_id: STORE_ID, addrs: cluster.addresses, scale: 1 }] });
+  const gateway = await startHostedGateway({ host: '127.0.0.1', port: 0 }, { topology, logger: SILENT_LOGGER });
+  t.teardown(() => gateway.close());
+  const call = async (path: string, body?: object) => {
+    const post = { method: 'POST', headers: { 'content-type': 'application/json' }, body: JSON.stringify(body) };
+    return JSON.parse(await (await fetch(gateway.url + path, body === undefined ? {} : post)).text());
+  };
+  /** Polls a route until its reply meets a condition. */
+  const poll = async <Reply>(path: string, holds: (reply: Reply) => boolean): Promise<Reply> => {
+    let reply = await call(path);
+    await until(
+      path,
+      async () => {
+        reply = await call(path);
+        return holds(reply);
+      },
+      100,
+    );
+    return reply;
+  };
+  return { cluster, client, topology, url: gateway.url, call, poll };
+}
+
+test.serial('reports a healthy cluster, a stopped node, and the loss of the majority to a frozen one', async (t) => {
+  const { cluster, url, call, poll } = await start(t, 3);
+  const [, second, third] = cluster.addresses.map(({ ip, port }) => `${ip}:${port}`);
+  const healthy = await poll<ClusterJson>(
+    '/v1/cluster',
+    ({ health, stores }) => health.status === 'healthy' && stores[0]?.feature_level === FEATURE_LEVEL_MAX,
+  );
+  t.like(healthy.nodes[1], { replica: 2, address: second, state: 'ready', role: 'voter', version: packageVersion() });
+  t.true((healthy.nodes[1]?.disk?.log_bytes ?? 0) > 0 && (healthy.nodes[1]?.disk?.free_bytes ?? 0) > 0);
+  t.is(
+    healthy.nodes.reduce((sum, { leads }) => sum + leads, 0),
+    2,
+  );
+  t.like(await call('/v1/cluster/reconcile'), { verdict: 'clean' });
+  t.like(await call('/v1/cluster/upgrade', {}), { stores: [{ outcome: 'unchanged', level: FEATURE_LEVEL_MAX }] });
+  t.like(await call('/v1/cluster/upgrade', { level: 1 }), { stores: [{ outcome: 'refused' }] });
+  t.like(await call('/v1/cluster/upgrade', { dryrun: true }), { status: 400, code: 'invalid_argument' });
+
+  await cluster.store(2).halt();
+  const degraded = await poll<ClusterJson>(
+    '/v1/cluster',
+    ({ health }) => health.reason === `Node ${third} cannot be reached.`,
+  );
+  t.like(degraded, { health: { status: 'degraded' }, stores: [{ feature_level_max: null }] });
+  t.like(degraded.nodes[2], { replica: 3, state: 'unreachable', role: 'voter', leads: 0, lag: null });
+  t.like(await call('/v1/cluster/reconcile'), { verdict: 'unknown' });
+  t.like(await call('/v1/cluster/upgrade', { dry_run: true }), { stores: [{ outcome: 'refused' }] });
+
+  await cluster.store(1).halt();
+  const frozen = createServer((socket) =>
+    socket
+      .unref()
+      .resume()
+      .on('error', () => undefined),
+  );
+  await once(frozen.listen(cluster.addresses[1]?.port, '127.0.0.1').unref(), 'listening');
+  const lost = await poll<ClusterJson>('/v1/cluster', ({ health }) => health.status === 'unavailable');
+  t.is(lost.health.reason, `There is no majority: 2 of 3 nodes cannot be reached (${second}, ${third}).`);
+  const readiness = await fetch(`${url}/readyz`);
+  t.deepEqual([readiness.status, await readiness.text()], [503, `${lost.health.reason}\n`]);
+  t.like(await call('/v1/stats'), { complete: false });
+  frozen.close();
+});
+
+test.serial('counts, sorts, searches and pages the queues, including pubs', async (t) => {
+  const { client, call, poll } = await start(t, 1);
+  await client.catalog.createQueue('Orders', { partitions: 4, groups: ['billing', 'audit'] });
+  await client.catalog.createQueue('refunds');
+  await sendAll(client, 'Orders', ...['a', 'b', 'c', 'd'].map((key) => message(key, { key })));
+  await sendAll(client, 'refunds', message('later', { delay_ms: 3_600_000 }));
+  await receiveAll(client, 'Orders', 1, { group: 'billing', lease_ms: 3_600_000 });
+  await client.catalog.setPaused('Orders', 'audit', true);
+  const all = await poll<StatsJson>('/v1/stats', ({ queues }) => queues[0]?.paused_groups.length === 1);
+  t.like(all, { complete: true, totals: { queues: 3, ready: 7, in_flight: 1, delayed: 1, dead: 0 } });
+  t.like(all.queues[0], { name: 'Orders', ready: 7, paused_groups: ['audit'], unattended_groups: [] });
+  const names = async (query: string) =>
+    (await call(`/v1/stats?${query}`)).queues.map(({ name }: { name: string }) => name);
+  t.deepEqual(await names('sort=delayed&order=desc'), ['refunds', 'Orders', 'pub-1']);
+  t.deepEqual(await names('offset=1&limit=1'), ['pub-1']);
+  t.deepEqual(await names('search=oRD'), ['Orders']);
+  t.like(await call('/v1/stats?sort=size'), { status: 400, field: 'sort' });
+  t.like(await call('/v1/queues/refunds/stats'), { queue: { name: 'refunds', delayed: 1 } });
+  t.like(await call('/v1/queues/absent/stats'), { status: 404, code: 'queue_not_found' });
+});
+
+test.serial('a sample has the traffic and the backlog of each queue, and costs one call per replica', async (t) => {
+  const { client, topology } = await start(t, 1);
+  const rpc = new RpcClient();
+  t.teardown(() => rpc.close());
+  const methods: string[] = [];
+  const call: RpcClient['call'] = (address, service, method, ...rest) => {
+    methods.push(method);
+    return rpc.call(address, service, method, ...rest);
+  };
+  const sampler = new Sampler({ client: { call }, topology });
+  for (const name of ['busy', 'idle']) await client.catalog.createQueue(name, { partitions: 8 });
+  await sampler.sample();
+  t.deepEqual(
+    methods.filter((method) => method !== 'PHXEcho'),
+    ['GetTotals'],
+  );
+  await sendAll(client, 'busy', ...['a', 'b', 'c'].map((key) => message(key, { key })));
+  await client.leases.ack('busy', receiptsOf(await receiveAll(client, 'busy', 1)));
+  await until('the counts', async () => {
+    const { ready, in_flight } = (await sampler.snapshot()).total;
+    return ready === 2 && in_flight === 0;
+  });
+  await sampler.sample();
+  const { sent_per_s, acknowledged_per_s, backlog } = sampler.history.read(['busy']);
+  t.deepEqual(backlog, [0, 2]);
+  t.true((sent_per_s[1] ?? 0) > (acknowledged_per_s[1] ?? 0) && (acknowledged_per_s[1] ?? 0) > 0);
+  t.deepEqual(sampler.history.read(['idle']).sent_per_s, [0, 0]);
+});

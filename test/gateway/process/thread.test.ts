@@ -1,0 +1,91 @@
+import { once } from 'node:events';
+import type { Worker } from 'node:worker_threads';
+import test from 'ava';
+import { Gauge, Registry } from 'prom-client';
+import { lineLogger } from '../../../src/ts/common/logger.js';
+import { checkExposure } from '../../../src/ts/gateway/process/exposure.js';
+import { type GatewayHooks, startGatewayThread } from '../../../src/ts/gateway/process/thread.js';
+import { STORE_ID, TOPIC_ID } from '../../store/requests.js';
+import { StoreCluster } from '../../store/store_fixture.js';
+import { until } from '../../support/waiting.js';
+
+const ANY_PORT = { host: '127.0.0.1', port: 0 };
+
+function newHooks(changes: Partial<GatewayHooks> = {}) {
+  const [lines, fatal]: [string[], unknown[]] = [[], []];
+  const hooks: GatewayHooks = {
+    logger: lineLogger((level, line) => lines.push(`${level} ${line}`)),
+    topology: () => ({ topic_id: TOPIC_ID, stores: [] }),
+    registry: new Registry(),
+    health: () => ({ ok: true, reason: '' }),
+    ready: () => ({ ok: true, reason: '' }),
+    onFatal: (error) => fatal.push(error),
+    ...changes,
+  };
+  return { hooks, lines, fatal };
+}
+
+test.serial('a gateway thread serves the probes, metrics and topology of its host', async (t) => {
+  const cluster = await StoreCluster.start(t, { replicas: 1 });
+  let is_ready = false;
+  const { hooks, fatal } = newHooks({
+    topology: () => {
+      return {
+        topic_id: TOPIC_ID,
+        stores: [{ store_id: STORE_ID, addrs: is_ready ? cluster.addresses : [], scale: 1 }],
+      };
+    },
+    ready: () => ({ ok: is_ready, reason: 'the log is being read' }),
+  });
+  new Gauge({ name: 'of_the_host', help: 'A test value', registers: [hooks.registry] }).set(42);
+  const gateway = await startGatewayThread(ANY_PORT, hooks);
+  t.teardown(() => gateway.close());
+  const get = async (path: string) => {
+    const reply = await fetch(gateway.url + path);
+    return `${reply.status} ${await reply.text()}`;
+  };
+  t.is(await get('/healthz'), '200 ok\n');
+  t.is(await get('/readyz'), '503 the log is being read\n');
+  is_ready = true;
+  t.is(await get('/readyz'), '200 ok\n');
+  await until('the new topology', async () => (await get('/v1/cluster')).includes('"healthy"'), 100);
+
+  for (const path of ['/v1/queues/first', '/v1/queues/second', '/v1/first', '/v1/second']) await get(path);
+  const metrics = await get('/metrics');
+  t.regex(metrics, /^of_the_host 42$/m);
+  t.regex(metrics, /^phxqueue_api_requests_total\{route="getQueue",status="404"\} 2$/m);
+  t.regex(metrics, /^phxqueue_api_requests_total\{route="other",status="404"\} 2$/m);
+  t.notRegex(metrics, /first/);
+
+  const port = Number(new URL(gateway.url).port);
+  await t.throwsAsync(startGatewayThread({ ...ANY_PORT, port }, hooks), {
+    code: 'CONFIG',
+    message: new RegExp(`${port}`),
+  });
+  await gateway.close();
+  await t.throwsAsync(get('/healthz'));
+  t.deepEqual(fatal, []);
+});
+
+test.serial("the host gets the thread's log lines, and learns of its end", async (t) => {
+  const { hooks, lines, fatal } = newHooks({
+    health: () => {
+      throw new Error('a planted bug');
+    },
+  });
+  const created = once(process, 'worker');
+  const gateway = await startGatewayThread(ANY_PORT, hooks);
+  t.is((await fetch(`${gateway.url}/healthz`)).status, 500);
+  await until('the log line', () => lines.some((line) => /^error .*a planted bug/s.test(line)));
+  await ((await created)[0] as Worker).terminate();
+  await until('the report', () => fatal.length > 0);
+  t.regex(String(fatal), /the gateway's thread exited with code 1/);
+});
+
+test('only a loopback address may be used without the insecure setting', (t) => {
+  for (const host of ['127.0.0.1', 'localhost', '::1']) t.notThrows(() => checkExposure({ host, insecure: false }, ''));
+  for (const host of ['0.0.0.0', '::', 'queue.example']) {
+    t.throws(() => checkExposure({ host, insecure: false }, '--insecure'), { code: 'CONFIG', message: /--insecure/ });
+    t.notThrows(() => checkExposure({ host, insecure: true }, '--insecure'));
+  }
+});
