@@ -110,8 +110,19 @@ export function sharesPort({ server, paxos_port }: ReplicaConf): boolean {
   return paxos_port === server.port || isSocketPath(server.listen_ip);
 }
 
+/** The address of a store's HTTP API. Port 0 picks a free one. */
+export interface ApiSettings {
+  readonly host: string;
+  readonly port: number;
+  /** Allows an address beyond loopback although the API is unprotected. */
+  readonly insecure: boolean;
+}
+
 /** A store's file. */
-export type StoreConf = ReplicaConf;
+export interface StoreConf extends ReplicaConf {
+  /** Missing if the store serves no HTTP API. */
+  readonly api?: ApiSettings;
+}
 
 /** A lock server's file. */
 export type LockConf = ReplicaConf;
@@ -207,6 +218,9 @@ const GROUPS = int32(100, { min: 1, max: 10_000 });
 export const STORE_CONF = message({
   ...COMMON_SECTIONS,
   Store: message({ ...REPLICA_KEYS, NPaxosIOThread: int32(3), NGroup: GROUPS }),
+  Api: optional(
+    message({ IP: host(), Port: required(port({ min: 0 }), 'add it, 0 takes any free port'), Insecure: flag(0) }),
+  ),
 });
 /** Schema of a lock server's file. */
 export const LOCK_CONF = message({
@@ -256,7 +270,10 @@ export const CONSUMER_CONF = message({
 export function loadStoreConf(path: string, options: LoadOptions = {}): StoreConf {
   const file = new ServerFile(path, STORE_CONF, 'Store', options);
   file.requireForCpp('Store.NPaxosIOThread');
-  return file.replica(file.values.Store, 'Store.NGroup', file.values.Store.NGroup);
+  const { Store, Api } = file.values;
+  const conf = file.replica(Store, 'Store.NGroup', Store.NGroup);
+  if (Api === null) return conf;
+  return { ...conf, api: { host: Api.IP || LOOPBACK, port: Api.Port, insecure: Api.Insecure === 1 } };
 }
 
 /** Reads a lock server's file. */
