@@ -20,6 +20,7 @@ const SECTIONS: Readonly<Record<string, readonly { register(program: Command): v
   'Operate a cluster:': [
     // The parent of the cluster's subcommands.
     await import('./commands/cluster.js'),
+    await import('./commands/cluster_status.js'),
   ],
   'Secure a cluster:': [
     // API keys and certificates.
