@@ -1,10 +1,12 @@
 /** The entry point of store_main, which runs one store replica as a server process. */
-import { loadStoreConf } from '../config/server/server_conf.js';
-import { runServer } from '../ops/lifecycle.js';
+import { type ApiSettings, loadStoreConf, type StoreConf } from '../config/server/server_conf.js';
+import { checkExposure } from '../gateway/process/exposure.js';
+import { startGatewayThread } from '../gateway/process/thread.js';
+import { type RunningServer, runServer, type ServerContext } from '../ops/lifecycle.js';
 import { SERVERS } from '../ops/server_commands.js';
 import { confirmConf } from '../replica/confirm_conf.js';
 import { resolveReplica } from './config/identity.js';
-import { startStore } from './store.js';
+import { type Store, startStore } from './store.js';
 
 export { type Store, type StoreOptions, startStore } from './store.js';
 
@@ -16,14 +18,46 @@ export async function main(argv: readonly string[]): Promise<void> {
     {
       ...SERVERS.store,
       loadConf: (path, onWarning) => loadStoreConf(path, { onWarning }),
-      start: async (conf, { logger, registry, switches, fail }) =>
-        startStore(await confirmConf(conf, 'Store.NGroup', resolveReplica, logger), {
-          logger,
-          registry,
-          form_with_majority: switches.has(FORM_WITH_MAJORITY),
-          onFatal: fail,
-        }),
+      start: (conf, context) => (conf.api ? startWithApi(conf, conf.api, context) : start(conf, context)),
     },
     argv,
   );
+}
+
+async function start(conf: StoreConf, { logger, registry, switches, fail }: ServerContext): Promise<Store> {
+  return startStore(await confirmConf(conf, 'Store.NGroup', resolveReplica, logger), {
+    logger,
+    registry,
+    form_with_majority: switches.has(FORM_WITH_MAJORITY),
+    onFatal: fail,
+  });
+}
+
+/** Starts the gateway while the store replays its log. If either fails, the process exits. */
+async function startWithApi(conf: StoreConf, api: ApiSettings, context: ServerContext): Promise<RunningServer> {
+  const { logger, registry, fail } = context;
+  const { insecure, ...settings } = api;
+  checkExposure(api, `Insecure = 1 in the [Api] section of ${conf.file}`);
+  const { topic_name } = resolveReplica(conf, () => undefined).files.info;
+  let started: Store | undefined;
+  const [gateway, store] = await Promise.all([
+    startGatewayThread(settings, {
+      logger,
+      registry,
+      topology: { global_config_path: conf.global_config_path, topic: topic_name },
+      health: () => started?.health() ?? { ok: true, reason: '' },
+      ready: () => started?.ready() ?? { ok: false, reason: 'the log is being read' },
+      onFatal: fail,
+    }),
+    start(conf, context).then((each) => {
+      started = each;
+      return each;
+    }),
+  ]);
+  logger.info({ url: gateway.url }, 'serving the HTTP API');
+  return {
+    description: `${store.description}, and the HTTP API on ${gateway.url}`,
+    ready: () => store.ready(),
+    close: () => gateway.close().finally(() => store.close()),
+  };
 }
