@@ -72,8 +72,9 @@ export function allows(grants: readonly Grant[], right: Right | 'any', queue?: s
 
 /** Throws `invalid_argument` unless the fields that the creator of a key chooses are valid. */
 export function checkNewKey({ name, digest, grants, expires_at_ms, rate_per_s }: KeyEntry): void {
-  const rule = 'must have 1 to 80 characters from A-Z, a-z, 0-9, ".", "_" and "-", and must not begin with a dot';
-  checkArgument(isValidName(name), `the name of a key ${rule}`);
+  const rule = 'must have 1 to 63 characters from A-Z, a-z, 0-9, ".", "_" and "-", and must not begin with a dot';
+  // A name is too short to be a secret that was pasted in the wrong place.
+  checkArgument(isValidName(name) && name.length < 64, `the name of a key ${rule}`);
   checkArgument(!KEY_ID.test(name), 'the name of a key must not look like an id');
   checkArgument(digest.length === DIGEST_BYTES, `the digest of a key must have ${DIGEST_BYTES} bytes`);
   checkInteger('the number of grants', grants.length, 1, GRANTS_MAX);

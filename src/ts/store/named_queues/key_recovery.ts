@@ -3,12 +3,11 @@
  * of a new secret in a request file, and the running replica creates the key and writes an answer file. Unlike a Unix
  * socket, files have no limit on the length of their path.
  */
-import { constants } from 'node:fs';
-import { lchown, lstat, open, readFile, rename, rm, stat, writeFile } from 'node:fs/promises';
+import { readFile, rm, stat } from 'node:fs/promises';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
-import { systemCode } from '../../common/disk.js';
 import type { Logger } from '../../common/logger.js';
+import { readPrivateFile, writePrivateFile } from '../../common/private_file.js';
 import { errorMessage, PhxError } from '../../errors.js';
 import { ADMIN_GRANTS, digestOf, keyIdOf, newSecret } from '../../protocol/queues/keys.js';
 import type { QueueConnection } from '../../store_client/queues/connection.js';
@@ -19,7 +18,6 @@ export const REQUEST_FILE = 'key-request';
 const ANSWER_FILE = 'key-answer';
 const REQUEST_PREFIX = 'phxqueue key request 1 ';
 const REQUEST = new RegExp(`^${REQUEST_PREFIX}([0-9a-f]{64})$`);
-const REQUEST_BYTES_MAX = 128;
 const REQUEST_POLL_MS = 1_000;
 const ANSWER_POLL_MS = 100;
 const CALL_OPTIONS = { timeout_ms: 10_000 };
@@ -48,13 +46,11 @@ export async function requestAdminKey(
   const digest = digestOf(secret);
   const id = keyIdOf(digest);
   const request = join(data_dir, REQUEST_FILE);
-  const draft = `${request}.${id}`;
   try {
-    const { uid, gid } = await stat(join(data_dir, 'identity.json'));
-    await writeFile(draft, REQUEST_PREFIX + digest.toString('hex'), { mode: 0o600, flag: 'wx' });
+    const owner = await stat(join(data_dir, 'identity.json'));
+    const text = REQUEST_PREFIX + digest.toString('hex');
     // The replica accepts only a file of its own user.
-    if (process.getuid?.() === 0) await lchown(draft, uid, gid);
-    await rename(draft, request);
+    await writePrivateFile(request, text, process.getuid?.() === 0 ? owner : undefined);
   } catch (error) {
     const remedy = "give a node's data folder, and run this as the node's user";
     throw new PhxError('CONFIG', `cannot write a key request to ${data_dir} (${errorMessage(error)}): ${remedy}`);
@@ -71,45 +67,26 @@ async function awaitAnswer(path: string, id: string, timeout_ms: number): Promis
   while (performance.now() < until_ms) {
     await delay(ANSWER_POLL_MS);
     const text = await readFile(path, 'utf8').catch(() => '');
-    if (!text.startsWith(`${id} `) || !text.endsWith('\n')) continue;
+    if (!text.startsWith(`${id} `)) continue;
     await rm(path, { force: true });
-    return text.slice(id.length).trim();
+    return text.slice(id.length + 1);
   }
   return null;
 }
 
 async function answerRequest(data_dir: string, connection: QueueConnection, logger: Logger): Promise<void> {
   const [request, answer] = [join(data_dir, REQUEST_FILE), join(data_dir, ANSWER_FILE)];
-  if (!(await exists(request))) return;
-  const digest = await readRequest(request).finally(() => rm(request, { force: true }));
+  const text = await readPrivateFile(request).catch(() => '');
+  if (text === null) return;
+  await rm(request, { force: true });
+  const [, hex] = REQUEST.exec(text) ?? [];
+  if (hex === undefined) throw new PhxError('CONFIG', `${request} is malformed, or is not private to this user`);
+  const digest = Buffer.from(hex, 'hex');
   const id = keyIdOf(digest);
   const key = { name: nameOf(id), digest, grants: ADMIN_GRANTS };
   const outcome = await connection.callCatalog('CreateKey', { key }, CALL_OPTIONS).then(() => 'ok', errorMessage);
   logger.warn({ action: 'recoverKey', subject: id, address: data_dir, outcome }, 'audit');
-  await rm(answer, { force: true });
-  await writeFile(answer, `${id} ${outcome}\n`, { mode: 0o600, flag: 'wx' });
-}
-
-/** Returns the digest. The checks of the file matter if other users can write to the data folder. */
-async function readRequest(path: string): Promise<Buffer> {
-  const file = await open(path, constants.O_RDONLY | constants.O_NOFOLLOW | constants.O_NONBLOCK);
-  try {
-    const found = await file.stat();
-    const is_private = found.uid === process.getuid?.() && (found.mode & 0o077) === 0 && found.nlink === 1;
-    if (!found.isFile() || !is_private) throw new PhxError('CONFIG', `${path} is not a private file of this user`);
-    const [, hex] = REQUEST.exec(found.size <= REQUEST_BYTES_MAX ? await file.readFile('utf8') : '') ?? [];
-    if (hex === undefined) throw new PhxError('CONFIG', `${path} is not a key request`);
-    return Buffer.from(hex, 'hex');
-  } finally {
-    await file.close();
-  }
-}
-
-function exists(path: string): Promise<boolean> {
-  return lstat(path).then(
-    () => true,
-    (error: unknown) => (systemCode(error) === 'ENOENT' ? false : Promise.reject(error)),
-  );
+  await writePrivateFile(answer, `${id} ${outcome}`);
 }
 
 function nameOf(id: string): string {

@@ -1,0 +1,108 @@
+import { setTimeout as delay } from 'node:timers/promises';
+import { type Environment, PROCESS_ENVIRONMENT } from '../../common/environment.js';
+import type { Logger } from '../../common/logger.js';
+import { errorMessage } from '../../errors.js';
+import type { KeyEntry } from '../../protocol/messages.js';
+import { hasReason } from '../../protocol/queues/errors.js';
+import { stateOfKey } from '../../protocol/queues/keys.js';
+import type { RpcClient } from '../../rpc/client/client.js';
+import { QueueConnection, type Topology } from '../../store_client/queues/connection.js';
+import { ApiError } from '../api/problem.js';
+import { type KeyOptions, offerFirstKey } from './first_key.js';
+import { KeyCache, keysUnavailable } from './key_cache.js';
+
+const OFFER_PAUSE_MS = 200;
+
+/** Options of {@link ClusterKeys}. */
+export interface ClusterKeysOptions extends KeyOptions {
+  /** The owner closes it. */
+  readonly rpc: Pick<RpcClient, 'call'>;
+  readonly topology: () => Topology;
+  readonly logger: Logger;
+  /** @default the real clocks and timers */
+  readonly environment?: Environment;
+}
+
+/** The API keys of a cluster, as one gateway sees them. Every protocol that the gateway serves checks keys here. */
+export class ClusterKeys {
+  /** Not shared with queues, because the short timeouts of the watch would make their calls avoid a busy master. */
+  readonly connection: QueueConnection;
+  readonly cache: KeyCache;
+  /** Resolves once keys are on and the first key is in its file, or at once if this gateway does not require keys. */
+  readonly established: Promise<void>;
+  readonly #is_required: boolean;
+  #is_established: boolean;
+
+  constructor({ rpc, topology, logger, environment = PROCESS_ENVIRONMENT, ...options }: ClusterKeysOptions) {
+    this.connection = new QueueConnection({ rpc, topology, environment });
+    this.cache = new KeyCache(this.connection, logger);
+    this.#is_required = options.required ?? false;
+    this.#is_established = !this.#is_required;
+    this.established = this.#establish(options, logger);
+  }
+
+  /** Whether a request needs a key. A gateway that has seen keys never serves without them, even a new cluster. */
+  get are_required(): boolean {
+    return this.#is_required || this.cache.was_enabled;
+  }
+
+  /** Whether requests can be checked. */
+  get are_usable(): boolean {
+    return this.cache.is_fresh && (this.cache.is_enabled || !this.are_required);
+  }
+
+  /** Whether requests can be checked, and `established` has resolved. */
+  get are_ready(): boolean {
+    return this.#is_established && this.are_usable;
+  }
+
+  /** Throws QueueError `unavailable` unless requests can be checked. */
+  checkUsable(): void {
+    if (!this.are_usable) throw keysUnavailable();
+  }
+
+  /**
+   * Looks a key up by its id, and asks the catalog's master before it resolves to undefined. Rejects with QueueError
+   * `unavailable`. To verify AWS Signature Version 4, use the key's `digest` in place of "AWS4" + secret, and call
+   * `check` first: the digest of a revoked key is empty.
+   */
+  async find(id: string): Promise<KeyEntry | undefined> {
+    if (!this.cache.is_fresh || this.cache.get(id) === undefined) await this.cache.refresh();
+    return this.cache.get(id);
+  }
+
+  /** Throws unless a request with this key, or without any, may go on at this moment. */
+  check(key: KeyEntry | null): void {
+    this.checkUsable();
+    if (key === null) {
+      if (this.are_required) throw new ApiError('unauthorized', 'this cluster now needs an API key');
+      return;
+    }
+    const current = this.cache.get(key.id);
+    const state = current === undefined ? 'revoked' : stateOfKey(current, this.connection.environment.wall_ms());
+    if (state !== 'active') throw new ApiError('unauthorized', `the API key is ${state}: use another one`);
+  }
+
+  /** Ends the background work. A file that is being written is complete once `established` has resolved. */
+  close(): void {
+    this.cache.close();
+    this.connection.close();
+  }
+
+  async #establish(options: KeyOptions, logger: Logger): Promise<void> {
+    let reported = '';
+    while (!this.#is_established && !this.connection.is_closed) {
+      try {
+        await offerFirstKey({ cache: this.cache, connection: this.connection, logger }, options);
+        this.#is_established = true;
+      } catch (error) {
+        const text = errorMessage(error);
+        // A cluster that is starting has no master yet.
+        const is_routine = hasReason(error, 'unavailable') || this.connection.is_closed;
+        if (!is_routine && text !== reported) logger.error({ error: text }, 'cannot turn API keys on; will retry');
+        reported = text;
+        await delay(OFFER_PAUSE_MS);
+      }
+    }
+  }
+}

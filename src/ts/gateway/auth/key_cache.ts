@@ -1,0 +1,122 @@
+import { sleep } from '../../common/environment.js';
+import type { Logger } from '../../common/logger.js';
+import { errorMessage } from '../../errors.js';
+import type { KeyEntry } from '../../protocol/messages.js';
+import { QueueError } from '../../protocol/queues/errors.js';
+import { KEY_WATCH_MS_MAX } from '../../protocol/queues/keys.js';
+import type { QueueConnection } from '../../store_client/queues/connection.js';
+
+/** A gateway stops using its keys this long after the catalog's master last confirmed them. */
+export const KEYS_STALE_MS = 30_000;
+/** A watch gives up on a master that hangs soon enough to learn of a revocation from its successor. */
+const WATCH_TIMEOUT_MS = KEY_WATCH_MS_MAX + 500;
+/** The longest time that a request waits for one refresh. */
+const REFRESH_TIMEOUT_MS = 3_000;
+const RETRY_PAUSE_MS = 100;
+
+interface Snapshot {
+  /** 0 while keys are off. */
+  readonly revision: number;
+  readonly version: number;
+  readonly keys: ReadonlyMap<string, KeyEntry>;
+}
+
+/** A gateway's copy of the cluster's API keys. The constructor starts a long poll that keeps it current. */
+export class KeyCache {
+  /** Called after every change of the keys, and about once a second otherwise. Must not throw. */
+  onWatched: () => void = () => undefined;
+  /** Whether keys have ever been on. */
+  was_enabled = false;
+  readonly #connection: QueueConnection;
+  readonly #logger: Logger;
+  readonly #stopping = new AbortController();
+  #snapshot: Snapshot = { revision: 0, version: 0, keys: new Map() };
+  /** When the latest successful request was sent, by the monotonic clock. */
+  #confirmed_ms = Number.NEGATIVE_INFINITY;
+  /** The latest refresh, which may have finished or may not have started yet. */
+  #last_refresh: Promise<void> = Promise.resolve();
+  #is_refresh_queued = false;
+
+  constructor(connection: QueueConnection, logger: Logger) {
+    this.#connection = connection;
+    this.#logger = logger;
+    void this.#watch();
+  }
+
+  /** Whether the master has confirmed the keys recently. Nothing else in the cache may be trusted otherwise. */
+  get is_fresh(): boolean {
+    return this.#connection.environment.monotonic_ms() - this.#confirmed_ms < KEYS_STALE_MS;
+  }
+
+  /** Whether keys are on in the cluster. */
+  get is_enabled(): boolean {
+    return this.#snapshot.revision !== 0;
+  }
+
+  /** The key with this id, which may be expired or revoked. */
+  get(id: string): KeyEntry | undefined {
+    return this.#snapshot.keys.get(id);
+  }
+
+  /** All keys, oldest change first. */
+  entries(): KeyEntry[] {
+    return [...this.#snapshot.keys.values()];
+  }
+
+  /**
+   * Resolves once the cache has every change that was complete at the time of the call, or rejects with `unavailable`.
+   * Callers share refreshes, so a flood of unknown keys keeps at most one request to the master in flight.
+   */
+  refresh(): Promise<void> {
+    if (this.#is_refresh_queued) return this.#last_refresh;
+    this.#is_refresh_queued = true;
+    const start = (): Promise<void> => {
+      this.#is_refresh_queued = false;
+      return this.#load(0, REFRESH_TIMEOUT_MS).catch(() => Promise.reject(keysUnavailable()));
+    };
+    this.#last_refresh = this.#last_refresh.then(start, start);
+    return this.#last_refresh;
+  }
+
+  close(): void {
+    this.#stopping.abort();
+  }
+
+  async #watch(): Promise<void> {
+    let is_reported = false;
+    while (!this.#stopping.signal.aborted) {
+      try {
+        await this.#load(this.is_fresh ? KEY_WATCH_MS_MAX : 0, WATCH_TIMEOUT_MS);
+        if (is_reported) this.#logger.info('the API keys are current again');
+        is_reported = false;
+      } catch (error) {
+        if (this.#stopping.signal.aborted) return;
+        if (!is_reported && !this.is_fresh && Number.isFinite(this.#confirmed_ms)) {
+          is_reported = true;
+          this.#logger.error({ error: errorMessage(error) }, 'cannot refresh the API keys; refusing requests');
+        }
+        this.onWatched();
+        await sleep(this.#connection.environment, RETRY_PAUSE_MS);
+      }
+    }
+  }
+
+  async #load(wait_ms: number, timeout_ms: number): Promise<void> {
+    const [known, sent_ms] = [this.#snapshot, this.#connection.environment.monotonic_ms()];
+    const request = { revision: known.revision, wait_ms };
+    const options = { timeout_ms, signal: this.#stopping.signal };
+    const { revision, version, keys } = await this.#connection.callCatalog('WatchKeys', request, options);
+    this.#confirmed_ms = Math.max(this.#confirmed_ms, sent_ms);
+    // The replies to the watch and to a refresh can overtake each other.
+    if (this.#snapshot !== known && version < this.#snapshot.version) return;
+    const by_id = revision === known.revision ? known.keys : new Map(keys.map((key) => [key.id, key]));
+    this.#snapshot = { revision, version, keys: by_id };
+    this.was_enabled ||= this.is_enabled;
+    if (wait_ms > 0 || revision !== known.revision) this.onWatched();
+  }
+}
+
+/** The error for a request that cannot be checked. */
+export function keysUnavailable(): QueueError {
+  return new QueueError('unavailable', "this node cannot read the API keys from the cluster: retry, or try another node");
+}

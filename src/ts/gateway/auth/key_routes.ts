@@ -1,0 +1,168 @@
+/** The routes that manage API keys, and the one that describes the caller's own. */
+import type { KeyEntry } from '../../protocol/messages.js';
+import { QueueError } from '../../protocol/queues/errors.js';
+import {
+  digestOf,
+  GRANTS_MAX,
+  isSecret,
+  KEY_RATE_PER_S,
+  keyIdOf,
+  newSecret,
+  RIGHTS,
+  SECRET_RULE,
+  stateOfKey,
+} from '../../protocol/queues/keys.js';
+import { formatInstant, instant, parseInstant } from '../api/fields.js';
+import { ApiError, invalidField } from '../api/problem.js';
+import { type Route, route } from '../api/route.js';
+import { Type } from '../api/schema.js';
+import { callerOf } from './caller.js';
+import type { ClusterKeys } from './cluster_keys.js';
+
+const ADMIN = { right: 'admin', on_queue: false } as const;
+
+const Grants = Type.Array(
+  Type.Object(
+    {
+      right: Type.Enum(RIGHTS, { description: '`admin` includes the others. On `*`, it also covers keys and nodes.' }),
+      queues: Type.String({ description: 'A name, a prefix followed by `*`, or `*` alone.' }),
+    },
+    { title: 'Grant' },
+  ),
+  { minItems: 1, maxItems: GRANTS_MAX },
+);
+
+const KeyName = Type.String({ description: 'Unique among the keys that are not revoked; at most 63 characters.' });
+const Expiry = Type.Nullable(instant('When the key stops being accepted.'));
+const Rate = Type.Nullable(
+  Type.Number({
+    minimum: KEY_RATE_PER_S.min,
+    maximum: KEY_RATE_PER_S.max,
+    description: 'The most requests per second at each node.',
+  }),
+);
+
+const KEY_FIELDS = {
+  id: Type.String({ description: 'Public. Audit lines name it.' }),
+  name: KeyName,
+  state: Type.Enum(['active', 'expired', 'revoked']),
+  grants: Grants,
+  expires_at: Expiry,
+  rate_per_s: Rate,
+  created_at: instant('When the key was created.'),
+  created_by: Type.Nullable(Type.String({ description: 'The id of the key that created this one.' })),
+  revoked_at: Type.Nullable(instant('When the key was revoked.')),
+};
+const Key = Type.Object(KEY_FIELDS, { title: 'Key' });
+const NewKey = Type.Object(
+  { ...KEY_FIELDS, secret: Type.String({ description: 'The bearer token. The cluster cannot show it again.' }) },
+  { title: 'NewKey' },
+);
+
+/** Builds the routes. */
+export function keyRoutes({ cache, connection }: ClusterKeys): Route[] {
+  return [
+    route({
+      method: 'GET',
+      url: '/v1/whoami',
+      name: 'whoami',
+      summary: "Show the caller's key and rights, and whether keys are on",
+      access: { right: 'any', on_queue: false },
+      replies: { 200: Type.Object({ keys_enabled: Type.Boolean(), key: Type.Nullable(Key), grants: Grants }) },
+      handle(call) {
+        const { key, grants } = callerOf(call);
+        return { keys_enabled: key !== null, key: key && keyJson(key), grants };
+      },
+    }),
+    route({
+      method: 'GET',
+      url: '/v1/keys',
+      name: 'listKeys',
+      summary: 'List the API keys, oldest first, without their secrets',
+      access: ADMIN,
+      replies: { 200: Type.Object({ keys: Type.Array(Key) }) },
+      async handle(call) {
+        if (callerOf(call).key === null) return { keys: [] };
+        await cache.refresh();
+        const keys = cache.entries().sort((one, other) => one.created_at_ms - other.created_at_ms);
+        return { keys: keys.map(keyJson) };
+      },
+    }),
+    route({
+      method: 'POST',
+      url: '/v1/keys',
+      name: 'createKey',
+      summary: 'Create an API key, and show its secret once',
+      access: ADMIN,
+      body: Type.Object({
+        name: KeyName,
+        grants: Grants,
+        ...Type.AllOptional({
+          expires_at: Expiry,
+          rate_per_s: Rate,
+          secret: Type.String({ description: 'A random text of 64 to 256 characters. It makes the request repeatable.' }),
+        }),
+      }),
+      replies: { 200: NewKey, 201: NewKey },
+      async handle(call) {
+        const { name, grants, expires_at, rate_per_s, secret = newSecret() } = call.body;
+        const caller = callerOf(call);
+        const created_by = idOf(caller.key);
+        if (!isSecret(secret)) throw invalidField('secret', SECRET_RULE);
+        // 0 would mean that the key never expires.
+        const expires_at_ms = typeof expires_at === 'string' ? Math.max(1, parseInstant(expires_at, 'expires_at')) : 0;
+        const wanted = { name, grants, expires_at_ms, rate_per_s: rate_per_s ?? 0, created_by, digest: digestOf(secret) };
+        caller.subject = keyIdOf(wanted.digest);
+        const { key, created } = await connection.callCatalog('CreateKey', { key: wanted });
+        if (key === undefined) throw new QueueError('unavailable', 'the reply of the catalog has no key', true);
+        // An attempt of this very request may have created the key and lost its reply.
+        const is_new = created || call.body.secret === undefined;
+        call.reply.code(is_new ? 201 : 200).header('cache-control', 'no-store');
+        return { ...keyJson(key), secret };
+      },
+    }),
+    route({
+      method: 'DELETE',
+      url: '/v1/keys/:key',
+      name: 'revokeKey',
+      summary: 'Revoke an API key for good',
+      access: ADMIN,
+      params: Type.Object({ key: Type.String({ description: "The key's id or name." }) }),
+      query: Type.Object({ force: Type.Optional(Type.Boolean({ description: 'Revokes even the last admin key.' })) }),
+      replies: { 204: null },
+      async handle(call) {
+        const caller = callerOf(call);
+        const revoked_by = idOf(caller.key);
+        await cache.refresh();
+        // Of the keys that have had a name, the one that is not revoked comes last.
+        const key = cache.get(call.params.key) ?? cache.entries().findLast(({ name }) => name === call.params.key);
+        if (key === undefined) throw new ApiError('key_not_found', 'no key has this id or name');
+        caller.subject = key.id;
+        await connection.callCatalog('RevokeKey', { id: key.id, revoked_by, force: call.query.force });
+        // The key is revoked in any case. If this refresh fails, the watch tells this gateway.
+        await cache.refresh().catch(() => undefined);
+      },
+    }),
+  ];
+}
+
+/** The store treats a key without a creator as an operator's recovery, so a caller without a key must stop here. */
+function idOf(caller_key: KeyEntry | null): string {
+  if (caller_key !== null) return caller_key.id;
+  throw new ApiError('keys_disabled', 'keys are off in this cluster: start a node with --require-keys first');
+}
+
+function keyJson(key: KeyEntry): object {
+  const { id, name, grants, expires_at_ms, rate_per_s, created_at_ms, created_by, revoked_at_ms } = key;
+  return {
+    id,
+    name,
+    state: stateOfKey(key, Date.now()),
+    grants,
+    expires_at: expires_at_ms === 0 ? null : formatInstant(expires_at_ms),
+    rate_per_s: rate_per_s || null,
+    created_at: formatInstant(created_at_ms),
+    created_by: created_by || null,
+    revoked_at: revoked_at_ms === 0 ? null : formatInstant(revoked_at_ms),
+  };
+}
