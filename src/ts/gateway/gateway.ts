@@ -8,16 +8,23 @@ import { createServer as createTlsServer, type ServerOptions as TlsOptions } fro
 import { isIPv6, type Socket } from 'node:net';
 import { type FastifyInstance, fastify } from 'fastify';
 import { type Logger, SILENT_LOGGER } from '../common/logger.js';
+import { isLoopback } from '../common/net/address.js';
 import { errorMessage, PhxError } from '../errors.js';
+import { RpcClient } from '../rpc/client/client.js';
 import type { Topology } from '../store_client/queues/connection.js';
 import { QueueClient } from '../store_client/queues/queue_client.js';
 import { addRoutes } from './api/dispatch.js';
 import { refuseConnection, sendError, unknownRoute } from './api/error_replies.js';
 import { type PubFiles, PubSender } from './api/pub_sender.js';
-import type { Authenticate, GatewayContext, Route } from './api/route.js';
+import type { GatewayContext, Route } from './api/route.js';
 import { ROUTES } from './api/routes.js';
 import { Traffic } from './api/traffic.js';
 import { VALIDATOR_OPTIONS } from './api/validation.js';
+import { Auth } from './auth/auth.js';
+import { ClusterKeys } from './auth/cluster_keys.js';
+import type { KeyOptions } from './auth/first_key.js';
+import { keyRoutes } from './auth/key_routes.js';
+import { checkRouteRule } from './auth/route_rules.js';
 
 /** The default limits of a gateway. */
 export const GATEWAY_LIMITS = {
@@ -37,8 +44,8 @@ export const GATEWAY_LIMITS = {
   close_timeout_ms: 10_000,
 };
 
-/** Adds hooks or routes outside the route table. Its hooks apply to every route. */
-export type GatewayPlugin = (app: FastifyInstance, context: GatewayContext) => void | Promise<void>;
+/** Adds hooks or routes outside the route table. Its hooks apply to every route, and its routes need `config.access`. */
+export type GatewayPlugin = (app: FastifyInstance, context: GatewayContext, keys: ClusterKeys) => void | Promise<void>;
 
 /** Options of {@link startGateway}. */
 export interface GatewayOptions {
@@ -51,8 +58,8 @@ export interface GatewayOptions {
   readonly logger?: Logger | undefined;
   /** @default plain HTTP */
   readonly tls?: TlsOptions | undefined;
-  /** @default every caller has every right */
-  readonly authenticate?: Authenticate | undefined;
+  /** @default on loopback, keys are needed only if the cluster has them on */
+  readonly keys?: KeyOptions | undefined;
   /**
    * Routes in addition to those of queues.
    * @default none
@@ -71,6 +78,7 @@ export interface Gateway {
   /** The base URL, without a trailing slash. */
   readonly url: string;
   readonly port: number;
+  readonly keys: ClusterKeys;
   /** Stops listening, ends long polls with empty replies, and waits for the other requests in flight. */
   close(): Promise<void>;
 }
@@ -84,13 +92,17 @@ const LISTEN_BACKLOG = 4_096;
 export async function startGateway(options: GatewayOptions): Promise<Gateway> {
   const { host, topology, tls, logger = SILENT_LOGGER } = options;
   const limits = { ...GATEWAY_LIMITS, ...options.limits };
+  const key_rpc = new RpcClient();
+  const required = options.keys?.required === true || !isLoopback(host);
+  const keys = new ClusterKeys({ ...options.keys, required, rpc: key_rpc, topology, logger });
+  const auth = new Auth(keys, logger);
   const context: GatewayContext = {
     client: new QueueClient({ topology }),
     topology,
     logger,
     pubs: new PubSender(options.pubs, logger),
     traffic: new Traffic(limits.in_flight_bytes_max),
-    routes: [...ROUTES, ...(options.routes ?? [])],
+    routes: [...ROUTES, ...keyRoutes(keys), ...(options.routes ?? [])].map((route) => auth.guard(route)),
   };
   const app = createApp((listener) => createHttpServer(listener, limits, tls), logger);
   const { server } = app;
@@ -110,18 +122,19 @@ export async function startGateway(options: GatewayOptions): Promise<Gateway> {
     clearTimeout(timer);
     for (const socket of sockets) socket.destroy();
     await app.close();
-    await Promise.all([context.client.close(), context.pubs.close()]);
+    keys.close();
+    await Promise.all([context.client.close(), context.pubs.close(), key_rpc.close(), keys.established]);
   }
 
   try {
-    for (const plugin of options.plugins ?? []) await plugin(app, context);
-    await app.register(async (scope) => addRoutes(scope, context, options.authenticate));
+    for (const plugin of options.plugins ?? []) await plugin(app, context, keys);
+    await app.register(async (scope) => addRoutes(scope, context, (reply) => auth.authenticate(reply, context)));
     await app.ready();
     const port = await listen(server, options);
     server.on('error', (error) => logger.warn({ error }, 'cannot accept an API connection'));
     const url = `${tls === undefined ? 'http' : 'https'}://${isIPv6(host) ? `[${host}]` : host}:${port}`;
     let closed: Promise<void> | undefined;
-    return { url, port, close: () => (closed ??= close()) };
+    return { url, port, keys, close: () => (closed ??= close()) };
   } catch (error) {
     await close();
     throw error;
@@ -137,6 +150,7 @@ function createApp(serverFactory: (listener: RequestListener) => Server, logger:
     clientErrorHandler: refuseConnection,
     frameworkErrors: (error, _request, reply) => sendError(reply, error, logger),
   });
+  app.addHook('onRoute', checkRouteRule);
   app.setErrorHandler((error, _request, reply) => sendError(reply, error, logger));
   // A hook answers before Fastify parses the body, whose errors would hide that the route is unknown.
   app.addHook('onRequest', (request, reply, done) => done(request.is404 ? unknownRoute(request, reply) : undefined));

@@ -20,6 +20,7 @@ import { backlogs } from './get/backlogs.js';
 import { CursorSync, PROCESS_TIMERS } from './get/cursor_sync.js';
 import { LongPolls, waitLimits } from './get/long_polls.js';
 import type { StoreMetrics } from './metrics.js';
+import { serveKeyRequests } from './named_queues/key_recovery.js';
 import { observeNamedQueues } from './named_queues/metrics.js';
 import { NamedQueues } from './named_queues/named_queues.js';
 import { Reconciler } from './reconciliation/reconciler.js';
@@ -44,6 +45,7 @@ const TRANSFER_INTERVAL_MS = 300_000;
 /** The components of a store that exist before its log is recovered. */
 export interface ServingOptions {
   readonly server: ServerSettings;
+  readonly data_dir: string;
   readonly configuration: StoreConfiguration;
   readonly metrics: StoreMetrics;
   readonly members: MembersService;
@@ -69,6 +71,7 @@ export class StoreServing implements Serving {
   readonly #releaser: Releaser;
   readonly #absent_groups: AbsentGroups;
   readonly #stranded: StrandedItems;
+  readonly #key_requests: { stop(): void };
   readonly #timers: readonly { stop(): void }[];
   /** The time of the last leadership transfer because of a corrupt log, by Paxos group. */
   readonly #transferred_ms = new Map<number, number>();
@@ -169,6 +172,7 @@ export class StoreServing implements Serving {
       this.#long_polls.appended(queue_id);
       this.named_queues.itemsAppended(queue_id);
     };
+    this.#key_requests = serveKeyRequests(options.data_dir, this.named_queues.connection, logger);
     observeNamedQueues(options.metrics.replica, this.named_queues);
   }
 
@@ -209,6 +213,7 @@ export class StoreServing implements Serving {
     this.#replayer.stop();
     this.#releaser.stop();
     this.#stranded.stop();
+    this.#key_requests.stop();
     this.named_queues.stop();
     const rpc_closed = this.#rpc.close();
     if (graceful) await this.#cursor_sync.close();

@@ -176,6 +176,7 @@ export class Store {
   #serve(running: Running<StoreStateMachine>): StoreServing {
     const serving = new StoreServing(running, {
       server: this.#conf.server,
+      data_dir: this.#conf.data_dir,
       configuration: this.#configuration,
       metrics: this.#metrics,
       members: this.#members,

@@ -11,11 +11,10 @@ import { NO_FIELDS, parseQuery, validate } from './validation.js';
 /** The default of `Route.body_bytes_max`. */
 const REQUEST_BYTES_MAX = 256 * 1024;
 
-const ANYONE: Caller = { may: () => true };
 const NOBODY: Caller = { may: () => false };
 
 /** Adds the routes of the table to a Fastify scope of their own. */
-export function addRoutes(scope: FastifyInstance, context: GatewayContext, authenticate?: Authenticate): void {
+export function addRoutes(scope: FastifyInstance, context: GatewayContext, authenticate: Authenticate): void {
   // `run` reads the body itself, after it has checked the caller, and counts the bytes as they arrive.
   scope.removeAllContentTypeParsers();
   scope.addContentTypeParser('*', (_request, _payload, done) => done(null));
@@ -25,16 +24,12 @@ export function addRoutes(scope: FastifyInstance, context: GatewayContext, authe
     const { access } = route;
     const { params, headers } = request;
     if (traffic.is_closing) throw new ApiError('unavailable', 'the server is shutting down: use another node');
-    let caller = authenticate === undefined ? ANYONE : NOBODY;
+    let caller = NOBODY;
     if (access !== 'public') {
       traffic.checkCapacity();
-      checkOrigin(request);
-      if (authenticate !== undefined) caller = await authenticate(request, context);
+      caller = await authenticate(reply);
     }
     if (route.params !== undefined) validate(request, route.params, params, 'parameter');
-    if (access !== 'public') {
-      requireRight(caller, access.right, access.on_queue ? String(Reflect.get(params ?? {}, 'queue')) : undefined);
-    }
     const query = parseQuery(request.url, route.query ?? NO_FIELDS);
     if (route.query !== undefined || request.url.includes('?')) {
       validate(request, route.query ?? NO_FIELDS, query, 'query parameter');
@@ -77,14 +72,6 @@ export function requireRight(caller: Caller, right: Right, queue?: string): void
   if (caller.may(right, queue)) return;
   const needed = right === 'any' ? 'a right' : `the right "${right}"`;
   throw new ApiError('forbidden', `this request needs ${needed}${queue === undefined ? '' : ` on queue "${queue}"`}`);
-}
-
-/** A browser lets any web page post a form to a local server, and the API reads such a body as JSON. */
-function checkOrigin({ method, headers }: FastifyRequest): void {
-  const { origin, host, authorization, 'sec-fetch-site': site } = headers;
-  if (origin === undefined || method === 'GET' || authorization !== undefined) return;
-  if (site === 'same-origin' || origin === `http://${host}` || origin === `https://${host}`) return;
-  throw new ApiError('forbidden', 'a web page from another origin must not change anything without an API key');
 }
 
 function sendResult(reply: FastifyReply, exchange: Exchange, result: unknown): void {

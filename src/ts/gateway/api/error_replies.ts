@@ -17,7 +17,7 @@ export function sendError(reply: FastifyReply, error: unknown, logger: Logger): 
     const { method, routeOptions } = reply.request;
     logger.error({ method, route: routeOptions.url, error: errorStack(error) }, 'cannot handle an API request');
   }
-  if (problem.retryable) reply.header('retry-after', RETRY_AFTER_S);
+  if (problem.retryable && !reply.hasHeader('retry-after')) reply.header('retry-after', RETRY_AFTER_S);
   if (problem.code === 'unauthorized') reply.header('www-authenticate', 'Bearer');
   reply.code(problem.status).header('content-type', PROBLEM_TYPE).send(JSON.stringify(problem));
 }

@@ -13,8 +13,12 @@ import type { Exchange, Traffic } from './traffic.js';
 /** What a caller may do. `any` stands for at least one of the others. */
 export type Right = 'send' | 'receive' | 'monitor' | 'admin' | 'any';
 
-/** Who may use a route. With `on_queue`, the right must cover the queue in the `:queue` parameter. */
-export type Access = 'public' | { readonly right: Right; readonly on_queue: boolean };
+/**
+ * Who may use a route. With `on_queue`, the right must cover the queue in the `:queue` parameter. Otherwise it must
+ * cover all queues, unless it is `any`. A route with `lists` shows only the queues on which the caller has that right,
+ * and refuses a caller who has it on none.
+ */
+export type Access = 'public' | { readonly right: Right; readonly on_queue: boolean; readonly lists?: Right };
 
 /** The sender of a request. */
 export interface Caller {
@@ -22,8 +26,8 @@ export interface Caller {
   may(right: Right, queue?: string): boolean;
 }
 
-/** Identifies the sender of a request before its body is read. Throws ApiError `unauthorized` to refuse it. */
-export type Authenticate = (request: FastifyRequest, context: GatewayContext) => Caller | Promise<Caller>;
+/** Identifies the sender of a request before its body is read. Rejects unless the sender meets the route's rule. */
+export type Authenticate = (reply: FastifyReply) => Promise<Caller>;
 
 /** The parts of a gateway that routes and plugins use. */
 export interface GatewayContext {
