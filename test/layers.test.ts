@@ -47,7 +47,7 @@ const SUBFOLDERS: Readonly<Record<string, string>> = {
   'gateway/api': 'auth cluster',
   'gateway/auth': 'api',
   'gateway/cluster': 'api',
-  'gateway/process': 'api cluster',
+  'gateway/process': 'api cluster auth',
   'gateway/sqs': 'api auth',
   'paxos/features': 'core',
   'paxos/checkpoint': 'core',

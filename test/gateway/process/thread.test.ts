@@ -47,8 +47,8 @@ test.serial('a gateway thread serves the probes, metrics and topology of its hos
   t.is(await get('/healthz'), '200 ok\n');
   t.is(await get('/readyz'), '503 the log is being read\n');
   is_ready = true;
-  t.is(await get('/readyz'), '200 ok\n');
   await until('the new topology', async () => (await get('/v1/cluster')).includes('"healthy"'), 100);
+  t.is(await get('/readyz'), '200 ok\n');
 
   for (const path of ['/v1/queues/first', '/v1/queues/second', '/v1/first', '/v1/second']) await get(path);
   const metrics = await get('/metrics');

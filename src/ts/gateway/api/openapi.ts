@@ -55,6 +55,7 @@ export async function buildOpenApi(routes: readonly Route[]): Promise<object> {
 
 function operationOf(each: Route): FastifySchema {
   const { name, summary, access, params, query, body, replies, reply_type = 'application/json' } = each;
+  const right = access === 'public' ? undefined : (access.lists ?? access.right);
   const content = (type: string, schema: TSchema): object => ({ content: { [type]: { schema } } });
   const successes = Object.entries(replies).map(([status, schema]) => [
     status,
@@ -64,8 +65,8 @@ function operationOf(each: Route): FastifySchema {
   return {
     operationId: name,
     summary,
-    ...(access !== 'public' && {
-      description: `If the server uses API keys, this needs ${access.right === 'any' ? 'any right' : `the right \`${access.right}\``}.`,
+    ...(right !== undefined && {
+      description: `If the server uses API keys, this needs ${right === 'any' ? 'any right' : `the right \`${right}\``}.`,
       security: [{ api_key: [] }, {}],
     }),
     ...(params !== undefined && { params }),

@@ -150,5 +150,6 @@ async function authorize(caller: KeyCaller, { client }: GatewayContext): Promise
   if (queue === undefined || pubIdOfName(queue) === null || caller.may('admin')) return;
   // A pub that has a name also answers to pub-N, which must not get around the grants for that name.
   const name = await client.catalog.withQueue(queue, undefined, async (entry) => entry.name);
-  if (!caller.may(right, name)) throw new ApiError('forbidden', `"${queue}" has another name, which the key must cover`);
+  if (!caller.may(right, name))
+    throw new ApiError('forbidden', `"${queue}" has another name, which the key must cover`);
 }

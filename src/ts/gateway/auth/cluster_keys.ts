@@ -28,7 +28,10 @@ export class ClusterKeys {
   /** Not shared with queues, because the short timeouts of the watch would make their calls avoid a busy master. */
   readonly connection: QueueConnection;
   readonly cache: KeyCache;
-  /** Resolves once keys are on and the first key is in its file, or at once if this gateway does not require keys. */
+  /**
+   * Resolves once keys are on and the first key is in its file, or at once if this gateway does not require keys. It
+   * also resolves after `close`.
+   */
   readonly established: Promise<void>;
   readonly #is_required: boolean;
   #is_established: boolean;
@@ -52,7 +55,8 @@ export class ClusterKeys {
   }
 
   /** Whether requests can be checked, and `established` has resolved. */
-  get are_ready(): boolean {
+  async isReady(): Promise<boolean> {
+    if (!this.cache.is_fresh) await this.cache.refresh().catch(() => undefined);
     return this.#is_established && this.are_usable;
   }
 

@@ -37,14 +37,19 @@ export interface FirstKeyContext {
  * Makes one attempt to turn keys on. Several nodes may each offer a first key, and the catalog's master accepts only
  * one. A random secret is on disk before it is offered, so the next start finishes what a crash has interrupted.
  */
-export async function offerFirstKey(context: FirstKeyContext, { admin_key, admin_key_file }: KeyOptions): Promise<void> {
+export async function offerFirstKey(
+  context: FirstKeyContext,
+  { admin_key, admin_key_file }: KeyOptions,
+): Promise<void> {
   const { cache, logger } = context;
   await cache.refresh();
   if (admin_key !== undefined) {
     if (!cache.is_enabled) await offer(context, admin_key);
     const key = cache.get(keyIdOf(digestOf(admin_key)));
     if (key === undefined || stateOfKey(key, Date.now()) !== 'active') {
-      logger.warn('PHXQUEUE_ADMIN_KEY is not a valid key of this cluster; it applies only when keys are first turned on');
+      logger.warn(
+        'PHXQUEUE_ADMIN_KEY is not a valid key of this cluster; it applies only when keys are first turned on',
+      );
     }
   } else if (admin_key_file !== undefined) await offerRandomKey(context, admin_key_file);
   else if (!cache.is_enabled) throw new PhxError('CONFIG', 'keys are off, and this gateway has no admin key to offer');

@@ -118,5 +118,8 @@ export class KeyCache {
 
 /** The error for a request that cannot be checked. */
 export function keysUnavailable(): QueueError {
-  return new QueueError('unavailable', "this node cannot read the API keys from the cluster: retry, or try another node");
+  return new QueueError(
+    'unavailable',
+    'this node cannot read the API keys from the cluster: retry, or try another node',
+  );
 }

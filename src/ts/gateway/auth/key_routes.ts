@@ -100,7 +100,9 @@ export function keyRoutes({ cache, connection }: ClusterKeys): Route[] {
         ...Type.AllOptional({
           expires_at: Expiry,
           rate_per_s: Rate,
-          secret: Type.String({ description: 'A random text of 64 to 256 characters. It makes the request repeatable.' }),
+          secret: Type.String({
+            description: 'A random text of 64 to 256 characters. It makes the request repeatable.',
+          }),
         }),
       }),
       replies: { 200: NewKey, 201: NewKey },
@@ -111,7 +113,14 @@ export function keyRoutes({ cache, connection }: ClusterKeys): Route[] {
         if (!isSecret(secret)) throw invalidField('secret', SECRET_RULE);
         // 0 would mean that the key never expires.
         const expires_at_ms = typeof expires_at === 'string' ? Math.max(1, parseInstant(expires_at, 'expires_at')) : 0;
-        const wanted = { name, grants, expires_at_ms, rate_per_s: rate_per_s ?? 0, created_by, digest: digestOf(secret) };
+        const wanted = {
+          name,
+          grants,
+          expires_at_ms,
+          rate_per_s: rate_per_s ?? 0,
+          created_by,
+          digest: digestOf(secret),
+        };
         caller.subject = keyIdOf(wanted.digest);
         const { key, created } = await connection.callCatalog('CreateKey', { key: wanted });
         if (key === undefined) throw new QueueError('unavailable', 'the reply of the catalog has no key', true);

@@ -43,7 +43,7 @@ export function statsRoutes(sampler: Sampler): Route[] {
       url: '/v1/stats',
       name: 'getStats',
       summary: 'Show the rates and the backlog of the last hour, and the counts of each queue',
-      access: { right: 'any', on_queue: false },
+      access: { right: 'any', on_queue: false, lists: 'monitor' },
       query: STATS_QUERY,
       replies: { 200: STATS },
       async handle({ query: { search = '', sort = 'name', order = 'asc', offset = 0, limit = PAGE_SIZE }, caller }) {

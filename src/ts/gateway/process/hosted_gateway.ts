@@ -18,10 +18,7 @@ import { requestMetrics } from './request_metrics.js';
 const STATUS_REUSE_MS = 500;
 
 /** The options of a gateway that can be sent to a thread. */
-export type GatewaySettings = Omit<
-  GatewayOptions,
-  'topology' | 'logger' | 'routes' | 'plugins' | 'authenticate' | 'pubs'
->;
+export type GatewaySettings = Omit<GatewayOptions, 'topology' | 'logger' | 'routes' | 'plugins' | 'pubs'>;
 
 /** What the hosting process supplies. Without `ready`, the gateway is ready while the cluster is available. */
 export interface GatewayHost extends Partial<ProbeSources>, Pick<GatewayOptions, 'topology' | 'pubs'> {
@@ -40,12 +37,17 @@ export async function startHostedGateway(settings: GatewaySettings, host: Gatewa
     const { status, reason } = (await readStatus()).health;
     return { ok: status !== 'unavailable', reason };
   };
+  const isReady = async (): Promise<Condition> => {
+    const condition = await (host.ready ?? isAvailable)();
+    if (!condition.ok || (await gateway.keys.isReady())) return condition;
+    return { ok: false, reason: 'the API keys are not available' };
+  };
   const probes: ProbeSources = {
     health: host.health ?? (async () => ({ ok: true, reason: '' })),
-    ready: host.ready ?? isAvailable,
+    ready: isReady,
     metrics: async () => `${(await host.metrics?.()) ?? ''}\n${await registry.metrics()}`,
   };
-  const gateway = await startGateway({
+  const gateway: Gateway = await startGateway({
     ...settings,
     topology,
     pubs,

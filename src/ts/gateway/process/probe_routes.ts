@@ -5,6 +5,7 @@ import type { Condition } from '../../ops/admin.js';
 import { ApiError } from '../api/problem.js';
 import { type Route, route } from '../api/route.js';
 import { Type } from '../api/schema.js';
+import { visibleMetrics } from '../auth/metrics_filter.js';
 
 /** A host that does not answer within this time has a blocked event loop. */
 const PROBE_MS_MAX = 5_000;
@@ -44,14 +45,14 @@ export function probeRoutes({ health, ready, metrics }: ProbeSources): Route[] {
       url: '/metrics',
       name: 'getMetrics',
       summary: 'Show the metrics in the text format of Prometheus',
-      access: { right: 'monitor', on_queue: false },
+      access: { right: 'any', on_queue: false, lists: 'monitor' },
       ...TEXT_PAGE,
       replies: { 200: Type.String() },
-      async handle({ reply }) {
+      async handle({ reply, caller }) {
         const page = await inTime(metrics());
         if (page === undefined) throw new ApiError('unavailable', BLOCKED);
         reply.type(Registry.PROMETHEUS_CONTENT_TYPE);
-        return page;
+        return visibleMetrics(page, caller);
       },
     }),
   ];

@@ -33,6 +33,8 @@ export interface GatewayHooks {
 /** A gateway that listens. */
 export interface GatewayThread {
   readonly url: string;
+  /** False until a gateway that requires API keys has turned them on, and has written the first key's file. */
+  areKeysEstablished(): boolean;
   /** Finishes the requests in flight, and ends the thread. */
   close(): Promise<void>;
 }
@@ -49,6 +51,7 @@ export function startGatewayThread(settings: GatewaySettings, hooks: GatewayHook
   const answer = probeAnswerer(hooks, send);
   const poll = typeof hooks.topology === 'function' ? followTopology(hooks.topology, topology, send) : undefined;
   let state: 'starting' | 'listening' | 'closing' = 'starting';
+  let are_keys_established = false;
   let failure: Error | undefined;
 
   async function close(): Promise<void> {
@@ -65,7 +68,10 @@ export function startGatewayThread(settings: GatewaySettings, hooks: GatewayHook
       switch (message.type) {
         case 'listening':
           state = 'listening';
-          return resolve({ url: message.url, close });
+          return resolve({ url: message.url, areKeysEstablished: () => are_keys_established, close });
+        case 'keys_established':
+          are_keys_established = true;
+          return;
         case 'failed':
           failure = new PhxError(message.code, message.message);
           return void worker.terminate();

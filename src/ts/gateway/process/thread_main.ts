@@ -84,7 +84,9 @@ port.on('message', async (message: ToThread) => {
 });
 
 try {
-  send({ type: 'listening', url: (await starting).url });
+  const { url, keys } = await starting;
+  send({ type: 'listening', url });
+  void keys.established.then(() => send({ type: 'keys_established' }));
 } catch (error) {
   // An error loses its class on the way to the host.
   if (!(error instanceof PhxError)) throw error;

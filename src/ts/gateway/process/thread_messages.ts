@@ -30,6 +30,7 @@ export type ToThread =
 /** A message from the thread. */
 export type ToHost =
   | { readonly type: 'listening'; readonly url: string }
+  | { readonly type: 'keys_established' }
   | { readonly type: 'failed'; readonly code: ErrorCode; readonly message: string }
   | { readonly type: 'probe'; readonly probe: keyof Probes }
   | { readonly type: 'log'; readonly level: LogLevel; readonly fields: Record<string, unknown>; readonly text: string };
