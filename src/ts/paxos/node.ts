@@ -386,7 +386,7 @@ export class PaxosNode implements ReplicatedLog {
   }
 
   #makeBootstrapDriver(): BootstrapDriver {
-    const { identity, replicas, log, logger, form_with_majority } = this.#options;
+    const { identity, replicas, log, logger, form_with_majority, joins_only } = this.#options;
     return new BootstrapDriver({
       replica: identity.replica,
       replicas,
@@ -395,6 +395,7 @@ export class PaxosNode implements ReplicatedLog {
       progress: this.#durable_progress,
       runtime: this.#runtime,
       form_with_majority: form_with_majority ?? false,
+      joins_only,
       level_max: this.#machine.level_max,
       write: (record, records) => {
         this.#writer.add(NODE_GROUP, record, records);

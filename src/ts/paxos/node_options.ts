@@ -67,6 +67,11 @@ export interface PaxosNodeOptions {
    */
   readonly form_with_majority?: boolean;
   /**
+   * Forbids bootstrapping, because the cluster is known to exist.
+   * @default false
+   */
+  readonly joins_only?: boolean | undefined;
+  /**
    * Called periodically while groups have no master, which usually means that no majority of the replicas is up.
    * `not_ready_reason` explains why this replica cannot vote, and is empty if it can.
    */

@@ -48,6 +48,10 @@ export interface ProcessOptions {
   readonly openLog?: typeof openLog;
   /** Lets a new cluster bootstrap with only a majority of its replicas. */
   readonly form_with_majority?: boolean;
+  /** Forbids bootstrapping, because the cluster is known to exist. */
+  readonly joins_only?: boolean;
+  /** The port to listen on, if the peers reach it under another number, as through a container's port mapping. */
+  readonly listen_port?: number | undefined;
   /** Called once, after the replica has stopped because of an unrecoverable error. The process must then exit. */
   readonly onFatal: (error: unknown) => void;
 }
@@ -241,7 +245,7 @@ export class ReplicaServer<Machine extends StateMachine> {
     const { server } = conf;
     const rpc = await RpcServer.listen({
       host: server.listen_ip,
-      port: server.port,
+      port: this.#options.listen_port ?? server.port,
       shares_port: sharesPort(conf),
       service,
       methods: { Upgrade: (body) => answerUpgrade(body, cluster, this.#running?.node ?? null), ...methods },
@@ -291,7 +295,7 @@ export class ReplicaServer<Machine extends StateMachine> {
   async #join(log: LogEngine): Promise<Running<Machine>> {
     const parts = this.#parts;
     const { identity, replicas, conf, core, checkpoints, newMachine, contentsOf } = parts;
-    const { logger, form_with_majority = false } = this.#options;
+    const { logger, form_with_majority = false, joins_only } = this.#options;
     const machine = newMachine();
     const began_ms = performance.now();
     const node = await PaxosNode.start({
@@ -310,6 +314,7 @@ export class ReplicaServer<Machine extends StateMachine> {
       logger,
       level_max: FEATURE_LEVEL_MAX,
       form_with_majority,
+      joins_only,
       onNoMaster: (groups, connected_peers, reason) => this.#logNoMaster(groups, connected_peers, reason),
       onFailure: (error) => this.fail(error),
     });
@@ -412,7 +417,7 @@ export class ReplicaServer<Machine extends StateMachine> {
       },
       leader_transfers: this.#running?.node.leader_transfers ?? null,
       rpc: this.#rpc,
-      has_peers: this.#parts.replicas.length > 1,
+      has_peers: (this.#running?.node ?? this.#parts).replicas.length > 1,
       now_ms: () => performance.now(),
     };
   }

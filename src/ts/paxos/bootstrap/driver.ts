@@ -28,6 +28,8 @@ interface BootstrapDriverOptions {
   readonly runtime: Pick<Runtime, 'seed' | 'after'>;
   /** Lets a new cluster bootstrap with only a majority of its replicas. */
   readonly form_with_majority: boolean;
+  /** Forbids bootstrapping, because the cluster is known to exist. */
+  readonly joins_only?: boolean | undefined;
   /** The highest feature level that this replica supports. */
   readonly level_max: number;
   readonly logger: Logger;
@@ -75,7 +77,7 @@ export class BootstrapDriver implements HandshakeHandler {
    */
   constructor(options: BootstrapDriverOptions) {
     this.#options = options;
-    const { replica, replicas, log, level_max } = options;
+    const { replica, replicas, log, level_max, joins_only = false } = options;
     this.#replicas = replicas;
     const stored = readNodeRecords(log);
     const own = stored.own ?? this.#firstOwnRecord();
@@ -84,7 +86,7 @@ export class BootstrapDriver implements HandshakeHandler {
       return `replica ${id}${address === undefined ? '' : ` (${formatAddress(address.host, address.paxos_port)})`}`;
     };
     this.#machine = new BootstrapMachine(
-      { replica, replicas: replicas.length, boot_id: this.#randomId(), level_max, nameOf },
+      { replica, ...configured(replicas), joins_only, boot_id: this.#randomId(), level_max, nameOf },
       { ...own, boot_count: own.boot_count + 1 },
       stored.peers,
     );
@@ -180,7 +182,7 @@ export class BootstrapDriver implements HandshakeHandler {
   /** Applies a changed list of configured replicas. */
   configure(replicas: readonly Replica[]): void {
     this.#replicas = replicas;
-    this.#step({ type: 'configured', replicas: replicas.length });
+    this.#step({ type: 'configured', ...configured(replicas) });
   }
 
   /** The incarnation that this replica reports to its peers. */
@@ -313,4 +315,8 @@ export class BootstrapDriver implements HandshakeHandler {
     const half = (): string => this.#options.runtime.seed().toString(16).padStart(8, '0');
     return half() + half();
   }
+}
+
+function configured(replicas: readonly Replica[]): { replicas: number; replica_numbers: readonly number[] } {
+  return { replicas: replicas.length, replica_numbers: replicas.map(({ id }) => id) };
 }

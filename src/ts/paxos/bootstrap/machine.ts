@@ -75,7 +75,8 @@ export class BootstrapMachine {
   /** The peer incarnations that accepted a hello of this incarnation and process, by replica number. */
   readonly #accepted_by = new Map<number, Incarnation>();
   #join_progress: JoinProgress = NO_JOIN_PROGRESS;
-  #replicas: number;
+  /** The numbers of the configured replicas. After a removal they can have gaps. */
+  #replicas: readonly number[];
   /** The number of voters according to the Paxos groups, or null while unknown. */
   #voters: number | null = null;
   #may_bootstrap_with_majority = false;
@@ -86,7 +87,7 @@ export class BootstrapMachine {
   constructor(config: BootstrapConfig, own: OwnRecord, peers: readonly KnownPeer[]) {
     assert(own.boot_count >= 1, 'the boot count starts at 1');
     this.#config = config;
-    this.#replicas = config.replicas;
+    this.#replicas = numbersOf(config);
     this.#own = own;
     this.#memory = new PeerMemory(peers);
   }
@@ -123,7 +124,7 @@ export class BootstrapMachine {
         this.#voters = input.voters;
         break;
       case 'configured':
-        this.#replicas = input.replicas;
+        this.#replicas = numbersOf(input);
         break;
       case 'form_with_majority':
         this.#may_bootstrap_with_majority = true;
@@ -204,6 +205,7 @@ export class BootstrapMachine {
     const { initial_members, member_id, agreed_members } = this.#own;
     if (this.#awaits_old_cluster) return this.#explainDamaged();
     if (initial_members !== null) return member_id === null ? this.#explainJoining() : this.#explainUnconfirmed();
+    if (this.#config.joins_only) return 'waiting for a replica of the existing cluster';
     return agreed_members === null ? this.#explainNotAgreed() : this.#explainMissingAgreement(agreed_members);
   }
 
@@ -217,14 +219,13 @@ export class BootstrapMachine {
 
   /** A majority of the voters, or of the configured replicas if those are fewer, as after shrinking a store. */
   get #quorum(): number {
-    const voters = this.#voters ?? this.#own.initial_members?.length ?? this.#replicas;
-    return majorityOf(Math.min(voters, this.#replicas));
+    const voters = this.#voters ?? this.#own.initial_members?.length ?? this.#replicas.length;
+    return majorityOf(Math.min(voters, this.#replicas.length));
   }
 
   /** The replica numbers of all configured peers. */
   get #peers(): number[] {
-    const replicas = Array.from({ length: this.#replicas }, (_, index) => index + 1);
-    return replicas.filter((replica) => replica !== this.#config.replica);
+    return this.#replicas.filter((replica) => replica !== this.#config.replica);
   }
 
   #onHello(hello_id: number, replica: number, report: NodeReport): void {
@@ -344,7 +345,7 @@ export class BootstrapMachine {
   #advance(): void {
     if (this.#durable !== null) {
       if (this.#own.initial_members === null) this.#adoptExistingCluster();
-      if (this.#own.initial_members === null) {
+      if (this.#own.initial_members === null && !this.#config.joins_only) {
         if (this.#own.agreed_members === null && !this.#awaits_old_cluster) this.#tryAgree();
         if (this.#own.agreed_members !== null) this.#tryBootstrap(this.#own.agreed_members);
       }
@@ -403,8 +404,8 @@ export class BootstrapMachine {
 
   /** The incarnation of each configured replica, or null where there is no report. */
   #presentIncarnations(): InitialMembers {
-    return Array.from({ length: this.#replicas }, (_, index) =>
-      index + 1 === this.#config.replica ? this.#own.incarnation : (this.#reports.get(index + 1)?.incarnation ?? null),
+    return this.#replicas.map((replica) =>
+      replica === this.#config.replica ? this.#own.incarnation : (this.#reports.get(replica)?.incarnation ?? null),
     );
   }
 
@@ -495,6 +496,7 @@ export class BootstrapMachine {
       );
     }
     if (learner_groups === groups) return '';
+    if (this.#config.joins_only) return `this replica is a learner in ${learner_groups} of ${groups} Paxos groups`;
     return (
       `this replica has no vote: replica ${this.#config.replica} is not a voter in any Paxos group, ` +
       'so an operator has to add it (bin/store_tool_main members --help); ' +
@@ -520,7 +522,7 @@ export class BootstrapMachine {
 
   #explainNotAgreed(): string {
     const absent = this.#peers.filter((replica) => !this.#reports.has(replica));
-    const rule = `a new cluster bootstraps only when all ${this.#replicas} replicas are up at the same time`;
+    const rule = `a new cluster bootstraps only when all ${this.#replicas.length} replicas are up at the same time`;
     if (absent.length > 0) return `waiting for ${this.#namesOf(absent)}: ${rule}`;
     const present = this.#presentIncarnations();
     const differing = this.#peers.filter(
@@ -542,6 +544,10 @@ export class BootstrapMachine {
   #namesOf(replicas: readonly number[]): string {
     return replicas.map((replica) => this.#config.nameOf(replica)).join(', ');
   }
+}
+
+function numbersOf(configured: Pick<BootstrapConfig, 'replicas' | 'replica_numbers'>): readonly number[] {
+  return configured.replica_numbers ?? Array.from({ length: configured.replicas }, (_, index) => index + 1);
 }
 
 function majorityOf(count: number): number {

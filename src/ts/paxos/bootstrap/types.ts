@@ -43,6 +43,10 @@ export interface BootstrapConfig {
   readonly replica: number;
   /** The number of configured replicas at startup. */
   readonly replicas: number;
+  /** Their replica numbers; by default 1 to `replicas`. */
+  readonly replica_numbers?: readonly number[];
+  /** The cluster is known to exist, so this replica must never bootstrap a new one. */
+  readonly joins_only?: boolean;
   readonly boot_id: string;
   /** The highest feature level that this replica supports; 0 by default. */
   readonly level_max?: number;
@@ -94,8 +98,8 @@ export type BootstrapInput =
   | { readonly type: 'join_progress'; readonly progress: JoinProgress }
   /** The number of replicas that are voters in every Paxos group. */
   | { readonly type: 'voter_count'; readonly voters: number }
-  /** The number of configured replicas has changed. */
-  | { readonly type: 'configured'; readonly replicas: number }
+  /** The configured replicas have changed. The fields are those of `BootstrapConfig`. */
+  | { readonly type: 'configured'; readonly replicas: number; readonly replica_numbers?: readonly number[] }
   /** An operator allows a majority of the replicas to bootstrap the cluster. */
   | { readonly type: 'form_with_majority' }
   /** All `write` outputs up to and including the one with the sequence number `record` are durable. */

@@ -14,7 +14,7 @@ import type { MembersChange } from '../core/types.js';
 import type { LocalGroups } from '../driver/recovery.js';
 import type { Replica } from '../replicated_log.js';
 import { AutoReplacer, membersOfReplica } from './auto_replace.js';
-import { type ReconfigureOutcome, Reconfigurer, type TargetRole } from './reconfigure.js';
+import { type ReconfigureOptions, type ReconfigureOutcome, Reconfigurer, type TargetRole } from './reconfigure.js';
 
 interface MembershipOptions {
   /** This replica's number. */
@@ -49,6 +49,7 @@ export class Membership {
   /** Whether `is_listed` has been false at any time since startup. */
   #was_unlisted = false;
   #includes_self = true;
+  #keeps_votes = false;
   /** The inputs of the last voter count, kept to skip a recount when nothing has changed. */
   #counted_configurations: readonly (readonly Configuration[])[] = [];
   #counted_joiners = '';
@@ -98,8 +99,20 @@ export class Membership {
   }
 
   /** Moves a replica one step towards a role, in each group that this replica leads. See `Reconfigurer`. */
-  reconfigure(replica: number, target: TargetRole): Promise<ReadonlyMap<number, ReconfigureOutcome>> {
-    return this.#reconfigurer.reconfigure(replica, target);
+  reconfigure(
+    replica: number,
+    target: TargetRole,
+    options?: ReconfigureOptions,
+  ): Promise<ReadonlyMap<number, ReconfigureOutcome>> {
+    return this.#reconfigurer.reconfigure(replica, target, options);
+  }
+
+  /**
+   * Tells this replica that it is being removed. It then votes until the last Paxos group has removed it, even if it
+   * missed the change in one group. That is safe, because it has forgotten nothing.
+   */
+  keepVotes(): void {
+    this.#keeps_votes = true;
   }
 
   /** Resets the Paxos groups if the cluster turns out to have a different number of initial members than assumed. */
@@ -178,7 +191,7 @@ export class Membership {
   onRemovedFrom(group: number): void {
     const { restored, replica, bootstrap, atEndOfTurn } = this.#options;
     const still_has_member = membersOfReplica(restored.at(group).configurations.at(-1), replica).length > 0;
-    if (!still_has_member && !restored.groups.every((core) => core.removed)) return;
+    if ((this.#keeps_votes || !still_has_member) && !restored.groups.every((core) => core.removed)) return;
     const { incarnation } = bootstrap;
     // Deferred, because this runs inside a step of the group, and giving up the vote steps all groups.
     atEndOfTurn(() => bootstrap.onReplaced(incarnation));

@@ -9,6 +9,15 @@ import { addAsLearner, describeChange, type Joiner, membersOfReplica } from './a
 /** The role that an operator wants a replica to have in all Paxos groups. */
 export type TargetRole = 'voter' | 'learner' | 'none';
 
+/** Options of one reconfiguration request. */
+export interface ReconfigureOptions {
+  /**
+   * Allows the removal of one of two voters while both are reachable. Every step needs the vote of the replica that is
+   * leaving, so that replica must have called `Membership.keepVotes`, and must run until the change is complete.
+   */
+  readonly may_leave_one?: boolean;
+}
+
 /** The result of one reconfiguration request in one Paxos group. */
 export type ReconfigureOutcome =
   /** The replica already has the target role. */
@@ -55,18 +64,26 @@ export class Reconfigurer {
    * Makes at most one change in each Paxos group that this replica leads, and resolves to the outcomes by group.
    * Rejects with MEMBERS_PENDING while another request is in flight.
    */
-  async reconfigure(replica: number, target: TargetRole): Promise<ReadonlyMap<number, ReconfigureOutcome>> {
+  async reconfigure(
+    replica: number,
+    target: TargetRole,
+    options: ReconfigureOptions = {},
+  ): Promise<ReadonlyMap<number, ReconfigureOutcome>> {
     if (this.#busy)
       throw new PhxError('MEMBERS_PENDING', 'another membership change is in flight', { retryable: true });
     this.#busy = true;
     try {
-      return await this.#reconfigureAll(replica, target);
+      return await this.#reconfigureAll(replica, target, options);
     } finally {
       this.#busy = false;
     }
   }
 
-  async #reconfigureAll(replica: number, target: TargetRole): Promise<ReadonlyMap<number, ReconfigureOutcome>> {
+  async #reconfigureAll(
+    replica: number,
+    target: TargetRole,
+    options: ReconfigureOptions,
+  ): Promise<ReadonlyMap<number, ReconfigureOutcome>> {
     const { groups, transferLeadership, monotonic_ms } = this.#options;
     if (replica === this.#options.replica && target === 'none') {
       // Transfer the leadership first and let the new leader remove this replica, so that no election is needed.
@@ -83,13 +100,18 @@ export class Reconfigurer {
       const has_time = monotonic_ms() < deadline_ms;
       outcomes.set(
         group,
-        has_time ? await this.#reconfigureGroup(group, replica, target) : wait('queued after other groups'),
+        has_time ? await this.#reconfigureGroup(group, replica, target, options) : wait('queued after other groups'),
       );
     }
     return outcomes;
   }
 
-  async #reconfigureGroup(group: number, replica: number, target: TargetRole): Promise<ReconfigureOutcome> {
+  async #reconfigureGroup(
+    group: number,
+    replica: number,
+    target: TargetRole,
+    { may_leave_one = false }: ReconfigureOptions,
+  ): Promise<ReconfigureOutcome> {
     const { logger, changeMembers, joiners, isConfigured, monotonic_ms } = this.#options;
     const core = this.#options.groups[group];
     const newest = core?.configurations.at(-1);
@@ -118,7 +140,8 @@ export class Reconfigurer {
     // Always finish a promotion that another group has started, because the replica cannot vote until every group has
     // promoted it.
     const must_finish = change.type === 'promote' && this.#isVoterAnywhere(replica);
-    if (!must_finish && !keepsMajority(voters, reachable, change)) {
+    const leaves_one = may_leave_one && change.type === 'remove' && voters.length === 2 && reachable.size === 2;
+    if (!must_finish && !leaves_one && !keepsMajority(voters, reachable, change)) {
       return wait(`only ${reachable.size} of ${voters.length} voters are reachable: the group could lose its quorum`);
     }
     try {

@@ -17,6 +17,8 @@ export interface MastershipRules {
 export interface MastershipSettings {
   /** Each replica's site label, in order of replica number. An empty label means no site. */
   readonly sites: readonly string[];
+  /** The replicas that may be preferred leaders, if sites do not decide that. */
+  readonly leaders?: readonly number[] | undefined;
   /** The site that should lead the groups. Empty means any site. */
   readonly preferred_site: string;
   readonly interval_s: number;
@@ -28,7 +30,7 @@ const RANK = { preferred_leader: 0, preferred_site: 1, elsewhere: 2 } as const;
 
 /** Builds the rules for a service with `groups` Paxos groups. */
 export function mastershipRules(settings: MastershipSettings, groups: number): MastershipRules {
-  const preferred = preferredLeaders(settings);
+  const preferred = settings.leaders ?? preferredLeaders(settings);
   return {
     interval_ms: Math.max(1, settings.interval_s) * 1_000,
     groups_max: Math.floor((groups * settings.max_rate) / 100),
