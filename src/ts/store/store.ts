@@ -4,15 +4,18 @@
  */
 import { Registry } from 'prom-client';
 import { formatAddress } from '../common/net/address.js';
+import type { Logger } from '../common/logger.js';
 import type { StoreConf } from '../config/server/server_conf.js';
 import type { Condition } from '../ops/admin.js';
 import { configMetrics } from '../ops/config_metrics.js';
+import type { Identity } from '../paxos/bootstrap/identity.js';
 import { type ProcessOptions, ReplicaServer, type Running } from '../replica/replica_server.js';
 import { configStatus } from '../replica/status.js';
+import type { RpcMethod } from '../rpc/server/server.js';
 import { MembersService } from './admin/members.js';
 import { OperatorService } from './admin/operator_service.js';
-import { StoreConfiguration } from './config/configuration.js';
-import { type ResolvedReplica, resolveReplica } from './config/identity.js';
+import { type OpenConfigSource, StoreConfiguration, watchedFiles } from './config/configuration.js';
+import { resolveReplica } from './config/identity.js';
 import { addBodyBytesMax, coreOptions } from './config/paxos_options.js';
 import { StoreMetrics } from './metrics.js';
 import { QueueService, SEND_BODY_BYTES_MAX } from './named_queues/service.js';
@@ -21,6 +24,17 @@ import { StoreService } from './service.js';
 import { StoreServing } from './serving.js';
 import { StoreStateMachine } from './state/state_machine.js';
 
+/** The parts that a program supplies if it runs a store without configuration files. */
+export interface Embedding {
+  readonly identity: Identity;
+  readonly store_id: number;
+  readonly openSource: OpenConfigSource;
+  /** Further RPC methods. */
+  readonly methods?: Readonly<Record<string, RpcMethod>>;
+  /** Called once the log has been replayed. */
+  readonly onRunning?: (running: Running<StoreStateMachine>) => void;
+}
+
 /** Options of {@link startStore}. */
 export interface StoreOptions extends ProcessOptions {
   /**
@@ -28,6 +42,8 @@ export interface StoreOptions extends ProcessOptions {
    * @default a new registry
    */
   readonly registry?: Registry;
+  /** @default the identity and the configuration in the files that the server file names */
+  readonly embedding?: Embedding;
 }
 
 /**
@@ -44,7 +60,7 @@ export async function startStore(conf: StoreConf, options: StoreOptions): Promis
 export class Store {
   readonly #conf: StoreConf;
   readonly #options: StoreOptions;
-  readonly #resolved: ResolvedReplica;
+  readonly #embedding: Embedding;
   readonly #configuration: StoreConfiguration;
   readonly #service: StoreService;
   readonly #queues: QueueService;
@@ -60,14 +76,12 @@ export class Store {
     const { logger } = options;
     this.#conf = conf;
     this.#options = options;
-    this.#resolved = resolveReplica(conf, (line) => logger.warn(line));
+    this.#embedding = options.embedding ?? fromFiles(conf, logger);
     this.#metrics = new StoreMetrics(options.registry ?? new Registry());
     this.#configuration = new StoreConfiguration({
-      global: this.#resolved.global,
-      files: this.#resolved.files,
+      openSource: this.#embedding.openSource,
       own: { ip: conf.server.bind_ip, port: conf.server.port },
       groups: conf.groups,
-      logger,
       onChange: () => this.#reconfigure(),
     });
     const view = () => this.#configuration.view;
@@ -86,12 +100,13 @@ export class Store {
   /** Called once, by {@link startStore}. */
   async start(): Promise<void> {
     const configuration = this.#configuration;
-    const { identity, replicas } = this.#resolved;
+    const { identity, store_id, methods } = this.#embedding;
+    const { files, replicas } = configuration;
     try {
       this.#replica = await ReplicaServer.start<StoreStateMachine>(
         {
           service: 'store',
-          cluster: { topic_id: this.#resolved.files.info.topic_id, id: this.#resolved.store_id },
+          cluster: { topic_id: files.info.topic_id, id: store_id },
           conf: this.#conf,
           identity,
           replicas,
@@ -108,6 +123,7 @@ export class Store {
             ...this.#queues.methods,
             ...this.#operators.methods,
             Members: (body) => this.#members.answer(body),
+            ...methods,
           },
           metrics: this.#metrics.replica,
           disk_full_method: 'Add',
@@ -127,7 +143,8 @@ export class Store {
   /** The text that follows "store_main" in the line that is logged at start-up. */
   get description(): string {
     const { bind_ip, port } = this.#conf.server;
-    const { files, identity, replicas, store_id } = this.#resolved;
+    const { identity, store_id } = this.#embedding;
+    const { files, replicas } = this.#configuration;
     const replica = `replica ${identity.replica} of ${replicas.length}`;
     return `serves store ${store_id} of topic ${files.info.topic_name} on ${formatAddress(bind_ip, port)} (${replica})`;
   }
@@ -191,6 +208,7 @@ export class Store {
     this.#operators.serve({ groups: node.groups, mastership: (group) => node.mastership(group), leader_transfers });
     this.#service.serve(serving.replication);
     this.#queues.serve(serving.named_queues);
+    this.#embedding.onRunning?.(running);
     return serving;
   }
 
@@ -202,8 +220,15 @@ export class Store {
   }
 
   #status(): Readonly<Record<string, unknown>> {
-    const { files, store_id } = this.#resolved;
+    const { store_id } = this.#embedding;
+    const { files } = this.#configuration;
     const topic = { topic_id: files.info.topic_id, topic_name: files.info.topic_name };
     return { ...topic, store_id, config: configStatus(this.#configuration.state), ...this.#serving?.status() };
   }
+}
+
+function fromFiles(conf: StoreConf, logger: Logger): Embedding {
+  const { global, files, identity, store_id } = resolveReplica(conf, (line) => logger.warn(line));
+  const own = { ip: conf.server.bind_ip, port: conf.server.port };
+  return { identity, store_id, openSource: watchedFiles(global, files, own, logger) };
 }

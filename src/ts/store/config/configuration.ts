@@ -24,46 +24,71 @@ const STORES: ListedSets<StoreConfig> = {
   put: (files, sets) => ({ ...files, stores: sets }),
 };
 
+/** Supplies a store's configuration: from the files, or from the program that embeds the store. */
+export interface ConfigSource {
+  readonly files: TopicFiles;
+  /** This replica's store, as `files` list it. */
+  readonly set: StoreConfig | null;
+  readonly replicas: readonly Replica[];
+  /** Whether the latest configuration lists this replica. */
+  readonly is_listed: boolean;
+  /** The preferred leaders. By default they follow from the sites in `set`. */
+  readonly leaders?: readonly number[];
+  readonly state: ConfigState;
+  close(): void;
+}
+
+/** Opens a source, which calls `onChange` after each change. */
+export type OpenConfigSource = (onChange: () => void) => ConfigSource;
+
+type OwnAddress = { readonly ip: string; readonly port: number };
+
+/** Returns the source that watches the files, which were loaded at start-up. */
+export function watchedFiles(
+  global: GlobalConfig,
+  files: TopicFiles,
+  own: OwnAddress,
+  logger: Logger,
+): OpenConfigSource {
+  return (onChange) => new ReplicaConfiguration({ global, files, own, logger, sets: STORES, fixedKeys, onChange });
+}
+
 /** Options of {@link StoreConfiguration}. */
 export interface StoreConfigurationOptions {
-  /** The configuration loaded at start-up. */
-  readonly global: GlobalConfig;
-  readonly files: TopicFiles;
-  /** This replica's address, as the files list it. */
-  readonly own: { readonly ip: string; readonly port: number };
+  readonly openSource: OpenConfigSource;
+  /** This replica's address, as the configuration lists it. */
+  readonly own: OwnAddress;
   readonly groups: number;
-  readonly logger: Logger;
-  /** Called after a reload has taken effect. */
+  /** Called after a change has taken effect. */
   readonly onChange: () => void;
 }
 
-/** The live configuration of a store. It watches the files and rebuilds the derived settings after each reload. */
+/** The live configuration of a store. It rebuilds the derived settings after each change of its source. */
 export class StoreConfiguration {
   readonly #options: StoreConfigurationOptions;
-  readonly #replica: ReplicaConfiguration<StoreConfig>;
+  readonly #source: ConfigSource;
   #view: StoreView;
   #queue_view: QueueView | null = null;
   #mastership: MastershipRules;
 
   constructor(options: StoreConfigurationOptions) {
     this.#options = options;
-    this.#replica = new ReplicaConfiguration({
-      ...options,
-      sets: STORES,
-      fixedKeys,
-      onChange: () => {
-        this.#view = this.#buildView();
-        this.#queue_view = null;
-        this.#mastership = this.#buildMastership();
-        options.onChange();
-      },
+    this.#source = options.openSource(() => {
+      this.#view = this.#buildView();
+      this.#queue_view = null;
+      this.#mastership = this.#buildMastership();
+      options.onChange();
     });
     this.#view = this.#buildView();
     this.#mastership = this.#buildMastership();
   }
 
+  get files(): TopicFiles {
+    return this.#source.files;
+  }
+
   get topic(): Topic {
-    return this.#replica.topic;
+    return this.files.topic.topic;
   }
 
   get view(): StoreView {
@@ -72,18 +97,18 @@ export class StoreConfiguration {
 
   /** The settings that named queues use. */
   get queue_view(): QueueView {
-    this.#queue_view ??= queueView(this.#replica.files, this.#view);
+    this.#queue_view ??= queueView(this.#source.files, this.#view);
     return this.#queue_view;
   }
 
   /** The replicas of the store. */
   get replicas(): readonly Replica[] {
-    return this.#replica.replicas;
+    return this.#source.replicas;
   }
 
   /** Whether the latest files list this replica. */
   get is_listed(): boolean {
-    return this.#replica.is_listed;
+    return this.#source.is_listed;
   }
 
   get mastership(): MastershipRules {
@@ -91,7 +116,7 @@ export class StoreConfiguration {
   }
 
   get state(): ConfigState {
-    return this.#replica.state;
+    return this.#source.state;
   }
 
   /** Returns checkpoint options whose `held_instances_max` follows reloads. */
@@ -106,15 +131,16 @@ export class StoreConfiguration {
   }
 
   close(): void {
-    this.#replica.close();
+    this.#source.close();
   }
 
   #buildView(): StoreView {
-    return new ConfiguredView(this.#replica.files, this.#options.own);
+    return new ConfiguredView(this.#source.files, this.#options.own);
   }
 
   #buildMastership(): MastershipRules {
-    return mastershipRules(mastershipSettings(this.topic, this.#replica.set), this.#options.groups);
+    const { set, leaders } = this.#source;
+    return mastershipRules({ leaders, ...mastershipSettings(this.topic, set) }, this.#options.groups);
   }
 }
 

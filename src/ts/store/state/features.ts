@@ -8,6 +8,7 @@ import { PARTITIONS_FEATURE } from '../leases/feature.js';
 import type { Sections } from '../queue/sections.js';
 import { AUDIT_FEATURE } from '../reconciliation/feature.js';
 import { REPLAY_FEATURE } from '../replay/feature.js';
+import { MEMBER_LIST_FEATURE } from './member_list.js';
 
 /** Each key names the feature's state in `GroupState.features`. */
 export const FEATURES = {
@@ -19,6 +20,7 @@ export const FEATURES = {
   delayed: DELAY_FEATURE,
   catalog: CATALOG_FEATURE,
   partitions: PARTITIONS_FEATURE,
+  member_list: MEMBER_LIST_FEATURE,
 };
 
 type Features = typeof FEATURES;
