@@ -1,0 +1,124 @@
+/** `phxqueue cluster members`: lists, adds, replaces and removes the nodes of a cluster. */
+import { setTimeout as delay } from 'node:timers/promises';
+import { type Command, Option } from 'commander';
+import type { Members } from '../../../gateway/api/member_routes.js';
+import { canonicalNodeAddress } from '../../../protocol/member_list.js';
+import { type Api, withApi } from '../api.js';
+import { addClientCommand, addCommand, type ClientOptions, findCommand } from '../command.js';
+import { print, printable, printResult, printTable, withProgress } from '../output.js';
+import { parseDuration } from '../values.js';
+
+const PATH = '/v1/cluster/members';
+const POLL_MS = 200;
+
+interface ChangeOptions extends ClientOptions {
+  readonly wait?: boolean;
+  readonly timeout: number;
+}
+
+/** Adds the command and its subcommands. */
+export function register(program: Command): void {
+  const members = addCommand(findCommand(program, 'cluster'), 'members', {
+    summary: 'List, add, replace or remove nodes.',
+    details: `The cluster finishes a change by itself, also if this command is interrupted. It refuses a change that
+      would leave it without a majority.`,
+    examples: ['phxqueue cluster members', 'phxqueue cluster members add d:7401'],
+  });
+  addListCommand(members);
+
+  addChangeCommand(members, 'add', 'Add a node. Then start it with "phxqueue serve --join".', 'd:7401')
+    .argument('<address>', "The new node's --self address.")
+    .option('--wait', 'Wait until the new node is ready.')
+    .action((address: string, options: ChangeOptions) =>
+      withApi(options, async (api) => {
+        await awaitJoin(api, await api.request<Members>('POST', PATH, { body: { address } }), address, options);
+      }),
+    );
+
+  addChangeCommand(members, 'replace', 'Give the place of a node, which may be down, to a new one.', 'c:7401 d:7401')
+    .argument('<old>', "The old node's --self address.")
+    .argument('<new>', "The new node's --self address.")
+    .option('--wait', 'Wait until the new node is ready.')
+    .action((old: string, address: string, options: ChangeOptions) =>
+      withApi(options, async (api) => {
+        const path = `${PATH}/${encodeURIComponent(old)}/replace`;
+        await awaitJoin(api, await api.request<Members>('POST', path, { body: { address } }), address, options);
+      }),
+    );
+
+  addChangeCommand(members, 'remove', 'Remove a node. If it is running, it stops by itself.', 'a:7401')
+    .argument('<address>', "The node's --self address.")
+    .option('--no-wait', 'Return once the removal has begun.')
+    .action((address: string, options: ChangeOptions) =>
+      withApi(options, async (api) => {
+        const begun = await api.request<Members>('DELETE', `${PATH}/${encodeURIComponent(address)}`);
+        const result = await awaitMembers(api, begun, options, (member) => member.state === 'leaving');
+        printResult(options, result, () => printMembers(result));
+      }),
+    );
+}
+
+function addListCommand(members: Command): void {
+  const list = addClientCommand(members, 'list', {
+    summary: 'List the nodes. This is the default.',
+    examples: ['phxqueue cluster members list --json'],
+  });
+  // Commander has no public way to make an existing subcommand the default.
+  Reflect.set(members, '_defaultCommandName', list.name());
+  list.action((options: ClientOptions) =>
+    withApi(options, async (api) => {
+      const result = await api.request<Members>('GET', PATH);
+      printResult(options, result, () => printMembers(result));
+    }),
+  );
+}
+
+function addChangeCommand(members: Command, name: string, summary: string, example: string): Command {
+  const timeout = new Option('--timeout <duration>', 'How long to wait.').argParser(parseDuration);
+  return addClientCommand(members, name, {
+    summary,
+    examples: [`phxqueue cluster members ${name} ${example}`],
+  }).addOption(timeout.default(3_600_000, '1h'));
+}
+
+type Member = Members['members'][number];
+
+/** Prints how to start the new node if it is not running, and then the list. */
+async function awaitJoin(api: Api, begun: Members, address: string, options: ChangeOptions): Promise<void> {
+  const isPending = (member: Member): boolean =>
+    member.address === canonicalNodeAddress(address) && !(member.ready && member.state === 'member');
+  if (!options.json && begun.members.some(isPending)) {
+    const join = begun.members.filter((member) => member.ready).map((member) => member.address);
+    print('Start the new node with an empty data folder, unless it is running already:\n');
+    print(`  ${printable(`phxqueue serve --join ${join} --self ${address}`)}\n`);
+  }
+  const result = await awaitMembers(api, begun, options, isPending);
+  printResult(options, result, () => printMembers(result));
+}
+
+/** If the options say so, polls the list until none of its members is pending. */
+function awaitMembers(
+  api: Api,
+  begun: Members,
+  { wait, timeout }: ChangeOptions,
+  isPending: (member: Member) => boolean,
+): Promise<Members> {
+  const until_ms = performance.now() + timeout;
+  return withProgress(async (report) => {
+    for (let list = begun; ; ) {
+      const pending = list.members.find(isPending);
+      if (!wait || pending === undefined) return list;
+      const progress = `${pending.address} is ${pending.state}${pending.reason ? `: ${pending.reason}` : ''}`;
+      if (performance.now() >= until_ms) throw new Error(`timed out, but the change continues; ${progress}`);
+      report(progress);
+      await delay(POLL_MS);
+      const polled = await api.request<Members>('GET', PATH);
+      if (polled.version >= list.version) list = polled;
+    }
+  });
+}
+
+function printMembers({ members }: Members): void {
+  const rows = members.map(({ address, state, ready, reason }) => [address, state, ready ? 'yes' : `no: ${reason}`]);
+  printTable(['ADDRESS', 'STATE', 'READY'], rows);
+}

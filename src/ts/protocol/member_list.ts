@@ -1,0 +1,108 @@
+/**
+ * The member list of a cluster that `phxqueue serve` runs, and the two RPC methods that read and change it. Their
+ * requests and replies are JSON.
+ */
+import { formatAddress, parseAddress } from '../common/net/address.js';
+import { PhxError } from '../errors.js';
+
+/** The topic and the store of every cluster that `phxqueue serve` runs. */
+export const SERVE_IDS = { topic_id: 1, store_id: 1 } as const;
+
+/**
+ * `added`: the cluster waits for the node to start. `joining`: the Paxos groups are admitting it. `member`: it is a
+ * voter in all of them. `leaving`: they are removing it.
+ */
+export const MEMBER_STATES = ['added', 'joining', 'member', 'leaving'] as const;
+
+/** One node of a cluster. */
+export interface ListedMember {
+  /** Identifies the member for the life of the cluster, and is never reused. A replacement inherits it. */
+  readonly id: number;
+  /** The replica number, from 1 to 16. A later member may get the number of a removed one. */
+  readonly replica: number;
+  /** The `host:port` of the peer port. Empty for a single node that has none. */
+  readonly address: string;
+  readonly state: (typeof MEMBER_STATES)[number];
+}
+
+/** The nodes of a cluster. */
+export interface MemberList {
+  /** A random id of the cluster. */
+  readonly cluster: string;
+  /** 0 for the initial members. Paxos has chosen every later version, so a higher version is always a newer list. */
+  readonly version: number;
+  /** The highest member id so far. */
+  readonly last_id: number;
+  readonly members: readonly ListedMember[];
+}
+
+/** The request of `MemberList`. A node sends its own list, so that a peer that missed a change learns of it. */
+export interface MemberListRequest {
+  readonly list?: MemberList;
+}
+
+/** The reply of `MemberList`. */
+export interface MemberListReply {
+  /** Null while the node belongs to no cluster. */
+  readonly list: MemberList | null;
+  /** The `--peers` of a node that belongs to no cluster. */
+  readonly peers: readonly string[];
+  /** Why the node is not a voter that has caught up. Empty if it is. */
+  readonly reason: string;
+  /** The node has finished every change of the Paxos groups that an older version of the list made it propose. */
+  readonly acted_on: number;
+  /** The replica numbers in the node's Paxos groups. Null while one of the groups is changing its members. */
+  readonly replicas: readonly number[] | null;
+}
+
+/** The request of `ChangeMembers`. Repeating a change has no further effect. */
+export type MemberChange =
+  | { readonly action: 'add' | 'remove'; readonly address: string }
+  | { readonly action: 'replace'; readonly address: string; readonly by: string };
+
+/** The reason why a change was not made. Only `unavailable` is worth a retry, with the next node. */
+export interface ChangeRefusal {
+  readonly code: 'invalid_argument' | 'not_found' | 'conflict' | 'unavailable';
+  readonly detail: string;
+}
+
+/** The reply of `ChangeMembers`. */
+export type ChangeReply = { readonly list: MemberList } | ChangeRefusal;
+
+/** Returns the canonical form of an address at which a node can be reached, or null if the text is not one. */
+export function canonicalNodeAddress(text: string): string | null {
+  const address = parseAddress(text.trim());
+  if (address === null || address.port === 0 || ['0.0.0.0', '::'].includes(address.host)) return null;
+  return formatAddress(address.host, address.port);
+}
+
+/** Encodes a request, a reply or a list. */
+export function encodeJson(value: unknown): Buffer {
+  return Buffer.from(JSON.stringify(value));
+}
+
+/** Decodes a JSON object without checking its fields. Throws PhxError PROTOBUF_PARSE. */
+export function decodeJson<T>(bytes: Uint8Array): T {
+  let value: unknown;
+  try {
+    value = JSON.parse(Buffer.from(bytes).toString());
+  } catch (cause) {
+    throw new PhxError('PROTOBUF_PARSE', 'the text is not valid JSON', { cause });
+  }
+  if (typeof value !== 'object' || value === null) throw new PhxError('PROTOBUF_PARSE', 'the JSON is not an object');
+  return value as T;
+}
+
+/** Whether a decoded value is a well-formed list. */
+export function isMemberList(value: unknown): value is MemberList {
+  const { cluster, version, last_id, members } = (value ?? {}) as Partial<MemberList>;
+  const has_header = typeof cluster === 'string' && Number.isSafeInteger(version) && Number.isSafeInteger(last_id);
+  return has_header && Array.isArray(members) && members.length > 0 && members.every(isMember);
+}
+
+function isMember(value: unknown): boolean {
+  const { id, replica, address, state } = (value ?? {}) as Partial<ListedMember>;
+  const has_address = typeof address === 'string' && (address === '' || parseAddress(address) !== null);
+  const has_state = MEMBER_STATES.some((known) => known === state);
+  return Number.isSafeInteger(id) && Number.isSafeInteger(replica) && has_address && has_state;
+}

@@ -1,0 +1,98 @@
+/** The files that a node keeps beside its store's log. */
+import { existsSync } from 'node:fs';
+import { chmod, mkdir, mkdtemp, open, readdir, readFile, rename, rm } from 'node:fs/promises';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { syncFolder, systemCode } from '../common/disk.js';
+import { SOCKET_PATH_BYTES_MAX } from '../common/net/address.js';
+import { errorMessage, PhxError } from '../errors.js';
+import { decodeJson, isMemberList, type MemberList } from '../protocol/member_list.js';
+import type { FolderLock } from '../wal/files.js';
+import { lockFolder } from '../wal/folder_lock.js';
+import { refuse } from './options.js';
+
+const FILE = 'cluster.json';
+const FORMAT = 1;
+const SOCKET = 'rpc.sock';
+const OWNER_ONLY = 0o700;
+
+/** A node's place in its cluster. The node needs it before it has read its log, to find its peers. */
+export interface NodeRecord {
+  /** The node's member id. */
+  readonly id: number;
+  /** The newest list that the node knows. */
+  readonly list: MemberList;
+}
+
+/** A data folder that this process has locked. */
+export class DataFolder {
+  readonly path: string;
+  readonly #lock: FolderLock;
+  #socket_folder: string | null = null;
+
+  private constructor(path: string, lock: FolderLock) {
+    this.path = path;
+    this.#lock = lock;
+  }
+
+  /** Creates the folder if it is missing, and locks it. Throws PhxError CONFIG. */
+  static async open(path: string): Promise<DataFolder> {
+    try {
+      await mkdir(path, { recursive: true, mode: OWNER_ONLY });
+      // A mounted volume may belong to another user, who then decides on its permissions.
+      if ((await readdir(path)).length === 0) await chmod(path, OWNER_ONLY).catch(() => undefined);
+      return new DataFolder(path, await lockFolder(path));
+    } catch (error) {
+      const is_locked = error instanceof PhxError && error.code === 'LOG_LOCKED';
+      const problem = is_locked ? 'is in use by another process' : `cannot be used (${errorMessage(error)})`;
+      return refuse(`the data folder ${path} ${problem}; choose another one with --data`);
+    }
+  }
+
+  /** Returns null if the node belongs to no cluster yet. Throws PhxError CONFIG if the folder cannot be used. */
+  async read(): Promise<NodeRecord | null> {
+    const path = join(this.path, FILE);
+    try {
+      const { format, id, list } = decodeJson<Record<string, unknown>>(await readFile(path));
+      if (format === FORMAT && typeof id === 'number' && isMemberList(list)) return { id, list };
+    } catch (error) {
+      if (systemCode(error) !== 'ENOENT') refuse(`${path} cannot be read: ${errorMessage(error)}`);
+      if (!existsSync(join(this.path, 'identity.json'))) return null;
+      refuse(`${this.path} has a store's data but no ${FILE}; start that store with \`phxqueue store -c FILE\``);
+    }
+    return refuse(`${path} is damaged, or a newer release wrote it`);
+  }
+
+  /** Replaces the record durably. Calls must not overlap. */
+  async write(record: NodeRecord): Promise<void> {
+    const path = join(this.path, FILE);
+    try {
+      const file = await open(`${path}.new`, 'w');
+      try {
+        await file.writeFile(`${JSON.stringify({ format: FORMAT, ...record }, null, 2)}\n`);
+        await file.sync();
+      } finally {
+        await file.close();
+      }
+      await rename(`${path}.new`, path);
+      await syncFolder(this.path);
+    } catch (cause) {
+      throw new PhxError('LOG_IO', `${path} cannot be written: ${errorMessage(cause)}`, { cause });
+    }
+  }
+
+  /** Returns a path for the RPC socket: in this folder, or in a private temporary one if that path is too long. */
+  async socketPath(): Promise<string> {
+    const fits = (path: string): boolean => Buffer.byteLength(path) <= SOCKET_PATH_BYTES_MAX;
+    if (fits(join(this.path, SOCKET))) return join(this.path, SOCKET);
+    const parent = fits(join(tmpdir(), 'phxqueue-XXXXXX', SOCKET)) ? tmpdir() : '/tmp';
+    this.#socket_folder ??= await mkdtemp(join(parent, 'phxqueue-'));
+    return join(this.#socket_folder, SOCKET);
+  }
+
+  /** Releases the lock. */
+  async close(): Promise<void> {
+    if (this.#socket_folder !== null) await rm(this.#socket_folder, { recursive: true, force: true });
+    await this.#lock.release();
+  }
+}

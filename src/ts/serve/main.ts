@@ -1,0 +1,88 @@
+/** Runs a node as the process's main job: handles signals, reports progress and sets the exit status. */
+import { resolve } from 'node:path';
+import type { Logger, LogLevel } from '../common/logger.js';
+import { errorStack, PhxError } from '../errors.js';
+import { processMetrics } from '../ops/metrics.js';
+import { DUPLICATE_SIGNAL_MS } from '../ops/server_commands.js';
+import { consoleLogger } from './console_logger.js';
+import { type ServeNode, startNode } from './node.js';
+import type { NodeOptions } from './options.js';
+
+/** How long a graceful stop may take. */
+const STOP_MS_MAX = 25_000;
+
+/** The options of the `serve` command. */
+export interface ServeOptions extends Omit<NodeOptions, 'logger' | 'registry'> {
+  readonly log_level: LogLevel;
+  /** `auto` is `text` on a terminal, and `json` otherwise. */
+  readonly log_format: 'auto' | 'text' | 'json';
+}
+
+/** Runs a node until it stops, and then ends the process. */
+export async function serve({ log_level, log_format, ...options }: ServeOptions): Promise<never> {
+  const is_text = log_format === 'auto' ? process.stdout.isTTY : log_format === 'text';
+  const logger = consoleLogger(log_level, is_text ? 'text' : 'json');
+  // The node must survive a closed output pipe.
+  for (const stream of [process.stdout, process.stderr]) stream.on('error', () => undefined);
+  const starting = startNode({ logger, registry: processMetrics(), ...options });
+  stopOnSignals(starting, logger);
+  try {
+    const node = await starting;
+    const { url } = node;
+    logger.info({ url, data: resolve(options.data) }, 'listening');
+    const announce = (): void => {
+      logger.info({ url }, 'ready');
+      if (is_text) process.stdout.write(thingsToTry(url));
+    };
+    // `stopped` reports a failure.
+    node.whenReady().then(announce, () => undefined);
+    await node.stopped;
+    logger.info('stopped');
+    return await exit(0);
+  } catch (error) {
+    // A PhxError explains itself. Any other error is a bug, so its stack matters.
+    process.stderr.write(`error: ${error instanceof PhxError ? error.message : errorStack(error)}\n`);
+    return exit(1);
+  }
+}
+
+function stopOnSignals(starting: Promise<ServeNode>, logger: Logger): void {
+  let signalled_ms: number | null = null;
+  const giveUp = (reason: string): void => {
+    logger.error(`${reason}, exiting without a graceful shutdown`);
+    void exit(1);
+  };
+  const stop = (signal: string): void => {
+    if (signalled_ms === null) {
+      signalled_ms = performance.now();
+      logger.info({ signal }, 'stopping');
+      setTimeout(() => giveUp('the shutdown timed out'), STOP_MS_MAX);
+      starting.then((node) => node.close()).catch(() => undefined);
+    } else if (performance.now() - signalled_ms >= DUPLICATE_SIGNAL_MS) {
+      // npm forwards the Ctrl-C that the terminal has already sent, so a prompt repetition does not count.
+      giveUp('second signal received');
+    }
+  };
+  for (const signal of ['SIGTERM', 'SIGINT', 'SIGHUP']) process.on(signal, stop);
+}
+
+function thingsToTry(listening: string): string {
+  const url = listening.replace(/\/\/(?:0\.0\.0\.0|\[::\]):/, '//127.0.0.1:');
+  return `
+PhxQueue is ready. Open ${url} in a browser, or try this in another terminal:
+
+  curl -X PUT ${url}/v1/queues/hello
+  curl ${url}/v1/queues/hello/send -d 'Hello, world'
+  curl -X POST ${url}/v1/queues/hello/receive
+
+Press Ctrl-C to stop.
+
+`;
+}
+
+/** Ends the process once its output has been written. */
+async function exit(status: number): Promise<never> {
+  setTimeout(() => process.exit(status), 1_000);
+  await Promise.all([process.stdout, process.stderr].map((stream) => new Promise((done) => stream.write('', done))));
+  process.exit(status);
+}

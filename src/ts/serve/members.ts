@@ -1,0 +1,238 @@
+/**
+ * Keeps a running node's member list current, and brings the members of its Paxos groups in line with the list.
+ * docs/internals/members.md has the steps and their reasons.
+ */
+import { setTimeout as delay } from 'node:timers/promises';
+import type { Logger } from '../common/logger.js';
+import { PhxError } from '../errors.js';
+import { replicaNumberOf } from '../paxos/core/member_ids.js';
+import type { Configuration } from '../paxos/core/members.js';
+import type { PaxosNode } from '../paxos/node.js';
+import {
+  type ChangeRefusal,
+  type ChangeReply,
+  decodeJson,
+  encodeJson,
+  isMemberList,
+  type ListedMember,
+  type MemberChange,
+  type MemberList,
+  type MemberListReply,
+  type MemberListRequest,
+} from '../protocol/member_list.js';
+import { RetCode } from '../protocol/ret_code.js';
+import type { Running } from '../replica/replica_server.js';
+import type { RpcClient } from '../rpc/client/client.js';
+import type { RpcMethod } from '../rpc/server/server.js';
+import { encodeMemberListCommand, MEMBER_LIST_FEATURE, MEMBER_LIST_GROUP } from '../store/state/member_list.js';
+import type { StoreStateMachine } from '../store/state/state_machine.js';
+import { askMembers } from '../store_client/operator/member_list.js';
+import { applyChange, changingMember, withMember } from './changes.js';
+import type { DataFolder } from './data_folder.js';
+import { ASK_TIMEOUT_MS } from './discovery.js';
+
+/** The pause between two rounds, while the members are stable and while they change. */
+const ROUND_MS = { stable: 500, changing: 100 };
+/** How long a change waits for a node's answer before it counts that node as down. */
+const CHECK_TIMEOUT_MS = 3_000;
+const NOT_MASTER: ChangeRefusal = {
+  code: 'unavailable',
+  detail: 'the cluster has no master for its member list: a majority of the nodes must be running',
+};
+
+type Replies = ReadonlyMap<string, MemberListReply>;
+
+/** Options of {@link Members}. */
+export interface MembersOptions {
+  /** This node, as `list` names it. */
+  readonly self: ListedMember;
+  readonly list: MemberList;
+  readonly folder: DataFolder;
+  readonly rpc: RpcClient;
+  readonly logger: Logger;
+  /** Called with each newer list, once it is durable. */
+  readonly onList: (list: MemberList) => void;
+  readonly onFatal: (error: unknown) => void;
+}
+
+/** One node's part in changing the members of its cluster. */
+export class Members {
+  /** The RPC methods, whose requests and replies are defined in protocol/member_list.ts. */
+  readonly methods: Readonly<Record<string, RpcMethod>> = {
+    MemberList: jsonMethod((request: MemberListRequest) => this.#exchange(request)),
+    ChangeMembers: jsonMethod((change: MemberChange) => this.#change(change)),
+  };
+  readonly #options: MembersOptions;
+  readonly #closing = new AbortController();
+  #list: MemberList;
+  #running: Running<StoreStateMachine> | null = null;
+  /** The last write of the list. Writes run one after the other. */
+  #written: Promise<void> = Promise.resolve();
+  #acted_on = 0;
+  #foreign_cluster = '';
+
+  constructor(options: MembersOptions) {
+    this.#options = options;
+    this.#list = options.list;
+  }
+
+  /** Starts the rounds. Call it once the store has replayed its log. */
+  start(running: Running<StoreStateMachine>): void {
+    const { signal } = this.#closing;
+    this.#running = running;
+    const run = async (): Promise<void> => {
+      while (!signal.aborted) {
+        await this.#round(running);
+        const pause_ms = changingMember(this.#list) === undefined ? ROUND_MS.stable : ROUND_MS.changing;
+        await delay(pause_ms, undefined, { signal });
+      }
+    };
+    run().catch((error: unknown) => (signal.aborted ? undefined : this.#options.onFatal(error)));
+  }
+
+  /** Stops the rounds, and waits until nothing writes to the data folder. */
+  async close(): Promise<void> {
+    this.#closing.abort();
+    await this.#written;
+  }
+
+  async #exchange({ list }: MemberListRequest): Promise<MemberListReply> {
+    if (isMemberList(list) && ![this.#list.cluster, this.#foreign_cluster].includes(list.cluster)) {
+      this.#foreign_cluster = list.cluster;
+      const nodes = list.members.map(({ address }) => address);
+      const remedy = 'remove it there, or restart it with --join and an empty data folder';
+      this.#options.logger.warn({ nodes }, `another cluster lists this node as a member: ${remedy}`);
+    }
+    await this.#adopt(list);
+    return this.#report();
+  }
+
+  #report(): MemberListReply {
+    const node = this.#running?.node;
+    const reason = node === undefined ? 'the log is being read' : notReadyReason(node);
+    const replicas = node === undefined ? null : settledReplicas(node);
+    return { list: this.#list, peers: [], reason, acted_on: this.#acted_on, replicas };
+  }
+
+  /** Takes over a list if it is a newer one of this cluster. */
+  #adopt(list: unknown): Promise<void> {
+    const { self, folder, onList, onFatal } = this.#options;
+    const write = async (): Promise<void> => {
+      if (this.#closing.signal.aborted || !isMemberList(list)) return;
+      if (list.cluster !== this.#list.cluster || list.version <= this.#list.version) return;
+      await folder.write({ id: self.id, list });
+      this.#list = list;
+      onList(list);
+    };
+    this.#written = this.#written.then(write).catch(onFatal);
+    return this.#written;
+  }
+
+  /**
+   * Adopts the newest list from the peers and from the log. Resolves to the replies of this cluster's nodes, including
+   * this one, and to the revision on which a change of the list must be based.
+   */
+  async #refresh({ machine }: Running<StoreStateMachine>, timeout_ms: number) {
+    const { self, rpc } = this.#options;
+    const others = this.#list.members.filter(({ id }) => id !== self.id).map(({ address }) => address);
+    const replies = await askMembers(rpc, others, timeout_ms, this.#list);
+    for (const [address, { list }] of replies) {
+      if (list?.cluster === this.#list.cluster) await this.#adopt(list);
+      else replies.delete(address);
+    }
+    const { revision, content } = machine.features(MEMBER_LIST_GROUP).member_list;
+    if (revision > 0) await this.#adopt(decodeJson(content));
+    return { revision, replies: replies.set(self.address, this.#report()) };
+  }
+
+  async #change(change: MemberChange): Promise<ChangeReply> {
+    const running = this.#running;
+    if (running === null || !isListMaster(running.node)) return NOT_MASTER;
+    const { revision, replies } = await this.#refresh(running, CHECK_TIMEOUT_MS);
+    const list = applyChange(this.#list, change, ({ address }) => replies.get(address)?.reason === '');
+    if ('code' in list) return isListMaster(running.node) ? list : NOT_MASTER;
+    return list === this.#list || (await this.#propose(running.node, revision, list)) ? { list } : NOT_MASTER;
+  }
+
+  /** Resolves to false if the list was not chosen in time, or if another change came first. */
+  async #propose(node: PaxosNode, revision: number, list: MemberList): Promise<boolean> {
+    const command = encodeMemberListCommand(revision, encodeJson(list));
+    try {
+      const { result } = await node.propose(MEMBER_LIST_GROUP, command, MEMBER_LIST_FEATURE.level);
+      if (result !== true) return false;
+    } catch (error) {
+      if (error instanceof PhxError) return false;
+      throw error;
+    }
+    await this.#adopt(list);
+    return true;
+  }
+
+  async #round(running: Running<StoreStateMachine>): Promise<void> {
+    const { node } = running;
+    const { revision, replies } = await this.#refresh(running, ASK_TIMEOUT_MS);
+    if (this.#closing.signal.aborted) return;
+    const list = this.#list;
+    this.#acted_on = list.version;
+    // A former member stays in the address book for as long as the log lags behind the list.
+    node.membership.configure(node.replicas);
+    const next = isListMaster(node) ? nextList(list, replies) : null;
+    if (next !== null && (await this.#propose(node, revision, next))) return;
+    const changing = changingMember(list);
+    if (changing === undefined) return;
+    if (changing.state === 'leaving' && changing.id === this.#options.self.id) node.membership.keepVotes();
+    const target = changing.state === 'joining' || mustFinishJoining(node, changing) ? 'voter' : 'none';
+    // Each leader acts by itself, because a group that is changing may have no master until the other groups follow.
+    await node.membership.reconfigure(changing.replica, target, { may_leave_one: true }).catch((error: unknown) => {
+      if (!(error instanceof PhxError)) throw error;
+    });
+  }
+}
+
+/** Returns the list in which a node has reached its next state, or null if no node has. */
+export function nextList(list: MemberList, replies: Replies): MemberList | null {
+  const changing = changingMember(list);
+  if (changing === undefined) {
+    const started = list.members.find(({ state, address }) => state === 'added' && replies.has(address));
+    return started === undefined ? null : withMember(list, started, { state: 'joining' });
+  }
+  if (changing.state === 'joining') {
+    return replies.get(changing.address)?.reason === '' ? withMember(list, changing, { state: 'member' }) : null;
+  }
+  // The leaving node stops when the list drops it, so a majority of the others must no longer need it.
+  const voters = list.members.filter(({ state }) => state === 'member');
+  const ready = voters.flatMap(({ address }) => replies.get(address) ?? []).filter(({ reason }) => reason === '');
+  const is_gone = ready.every(
+    ({ acted_on, replicas }) => acted_on >= list.version && replicas?.includes(changing.replica) === false,
+  );
+  return is_gone && 2 * ready.length > voters.length ? withMember(list, changing, null) : null;
+}
+
+/**
+ * A node votes only after all Paxos groups have admitted it. A group in which it is one of two voters needs that vote
+ * even to remove it, so a cancelled addition must first be completed.
+ */
+function mustFinishJoining({ membership }: PaxosNode, { replica }: ListedMember): boolean {
+  const needsVote = ({ members }: Configuration): boolean => {
+    const voters = members.filter(({ role }) => role === 'voter');
+    return voters.length === 2 && voters.some(({ id }) => replicaNumberOf(id) === replica);
+  };
+  return membership.joining_replicas.includes(replica) && membership.newest.some(needsVote);
+}
+
+function notReadyReason(node: PaxosNode): string {
+  return node.not_ready_reason || (node.votes ? '' : 'this node is catching up, and does not vote yet');
+}
+
+function settledReplicas(node: PaxosNode): readonly number[] | null {
+  const is_settled = node.membership.newest.every(({ from }, group) => node.appliedThrough(group) >= from);
+  return is_settled ? node.upgrade.members : null;
+}
+
+function isListMaster(node: PaxosNode): boolean {
+  return node.mastership(MEMBER_LIST_GROUP).role === 'master';
+}
+
+function jsonMethod<Request>(handle: (request: Request) => Promise<object>): RpcMethod {
+  return async (body) => ({ result: RetCode.OK, body: [encodeJson(await handle(decodeJson<Request>(body)))] });
+}

@@ -1,0 +1,186 @@
+/**
+ * This folder implements `phxqueue serve`. A node is a store that needs no configuration files, together with a gateway
+ * in a worker thread. This file starts and stops the two.
+ */
+import { setTimeout as delay } from 'node:timers/promises';
+import { Registry } from 'prom-client';
+import { PhxError } from '../errors.js';
+import { startGatewayThread } from '../gateway/process/thread.js';
+import type { Condition } from '../ops/admin.js';
+import { type MemberList, SERVE_IDS } from '../protocol/member_list.js';
+import { type RpcAddress, RpcClient } from '../rpc/client/client.js';
+import { rpcAddressOf } from '../store_client/operator/member_list.js';
+import type { Topology } from '../store_client/queues/connection.js';
+import { DataFolder, type NodeRecord } from './data_folder.js';
+import { confirmCluster, findCluster, ownAddress } from './discovery.js';
+import type { NodeStore } from './node_store.js';
+import { checkPorts, type NodeOptions, type NodeSettings, settingsOf } from './options.js';
+
+const READY_POLL_MS = 20;
+/** How long a removed node keeps running, so that a client that removes it through its own API sees the result. */
+const REMOVED_LINGER_MS = 2_000;
+
+/**
+ * Starts a node, and resolves once its API port is open. Rejects with PhxError CONFIG. Later failures, such as a
+ * damaged log, reject `stopped` and `whenReady`.
+ */
+export async function startNode(options: NodeOptions): Promise<ServeNode> {
+  const settings = settingsOf(options);
+  const node = new ServeNode(settings, await DataFolder.open(settings.data));
+  await node.start();
+  return node;
+}
+
+/** A running node. Create it with {@link startNode}. */
+export class ServeNode {
+  /** Resolves when the node has stopped after `close` or its removal from the cluster. Rejects if it has failed. */
+  readonly stopped: Promise<void>;
+  readonly #settings: NodeSettings;
+  readonly #folder: DataFolder;
+  readonly #registry: Registry;
+  readonly #rpc = new RpcClient();
+  readonly #stopping = new AbortController();
+  #gateway: Promise<{ readonly url: string; close(): Promise<void> }> | null = null;
+  #starting_store: Promise<void> | null = null;
+  #store: NodeStore | null = null;
+  #url = '';
+  /** The addresses to which the gateway forwards requests. */
+  #addresses: readonly RpcAddress[] = [];
+  /** Why the node is not ready, unless the store knows that. */
+  #reason: string | null = 'the node is starting';
+  #failure: { readonly error: unknown } | null = null;
+
+  constructor(settings: NodeSettings, folder: DataFolder) {
+    this.#settings = settings;
+    this.#folder = folder;
+    this.#registry = settings.registry ?? new Registry();
+    const stopping = new Promise((resolve) => this.#stopping.signal.addEventListener('abort', resolve));
+    this.stopped = stopping.then(() => this.#stop());
+    // A caller may await only `whenReady` or `close`, which report the same failure.
+    this.stopped.catch(() => undefined);
+  }
+
+  /** Called once, by {@link startNode}. */
+  async start(): Promise<void> {
+    const settings = this.#settings;
+    try {
+      const record = await this.#folder.read();
+      const self = ownAddress(settings, record);
+      checkPorts(settings, self);
+      const own = self === null ? { ip: await this.#folder.socketPath(), port: 0 } : rpcAddressOf(self);
+      this.#addresses = [own];
+      this.#gateway = startGatewayThread(settings.listen, {
+        logger: settings.logger,
+        registry: this.#registry,
+        topology: () => this.#topology(),
+        health: () => this.#store?.health() ?? { ok: true, reason: '' },
+        ready: () => this.ready(),
+        onFatal: (error) => this.#fail(error),
+      });
+      this.#starting_store = this.#startStore(record, own).catch((error: unknown) => this.#fail(error));
+      this.#url = (await this.#gateway).url;
+    } catch (error) {
+      this.#fail(error);
+    }
+    if (this.#failure !== null) await this.stopped;
+  }
+
+  /** The base URL of the HTTP API. */
+  get url(): string {
+    return this.#url;
+  }
+
+  /** The condition behind `/readyz`. */
+  ready(): Condition {
+    return this.#reason === null && this.#store !== null
+      ? this.#store.ready()
+      : { ok: false, reason: this.#reason ?? '' };
+  }
+
+  /** Resolves once the node is ready. Rejects with the node's failure, or with PhxError CLOSED if it stops first. */
+  async whenReady(): Promise<void> {
+    while (!this.#stopping.signal.aborted) {
+      if (this.ready().ok) return;
+      await delay(READY_POLL_MS);
+    }
+    await this.stopped;
+    throw new PhxError('CLOSED', 'the node stopped before it was ready');
+  }
+
+  /** Stops gracefully: the gateway finishes its requests, and then the store transfers its leadership. */
+  close(): Promise<void> {
+    this.#stopping.abort();
+    return this.stopped;
+  }
+
+  async #startStore(known: NodeRecord | null, own: RpcAddress): Promise<void> {
+    const [settings, folder, rpc] = [this.#settings, this.#folder, this.#rpc];
+    const { signal } = this.#stopping;
+    const onWaiting = (reason: string, is_mistake: boolean): void => {
+      if (reason !== this.#reason) settings.logger[is_mistake ? 'error' : 'info'](reason);
+      this.#reason = reason;
+    };
+    const discovery = { settings, rpc, signal, onWaiting };
+    // The store's code loads only now, so that the gateway's thread loads its own code at the same time.
+    const { startNodeStore } = await import('./node_store.js');
+    const record = known === null ? await findCluster(discovery) : await confirmCluster(discovery, known);
+    if (signal.aborted) return;
+    if (JSON.stringify(record) !== JSON.stringify(known)) await folder.write(record);
+    this.#forwardTo(record.list);
+    this.#reason = 'the log is being read';
+    this.#store = await startNodeStore({
+      settings,
+      folder,
+      record,
+      own,
+      rpc,
+      registry: this.#registry,
+      onList: (list, is_listed) => this.#onList(list, is_listed),
+      onFatal: (error) => this.#fail(error),
+    });
+    this.#reason = null;
+  }
+
+  #onList(list: MemberList, is_listed: boolean): void {
+    const { logger } = this.#settings;
+    const members = list.members.map(({ address, state }) => (state === 'member' ? address : `${address}(${state})`));
+    logger.info({ members }, 'the members have changed');
+    this.#forwardTo(list);
+    if (is_listed) return;
+    this.#reason = 'this node is no longer a member of the cluster';
+    logger.warn(
+      { data: this.#folder.path },
+      'this node was removed or replaced, and stops; its data is no longer needed',
+    );
+    setTimeout(() => this.#stopping.abort(), REMOVED_LINGER_MS).unref();
+  }
+
+  #forwardTo({ members }: MemberList): void {
+    const started = members.filter(({ address, state }) => address !== '' && state !== 'added');
+    if (started.length > 0) this.#addresses = started.map(({ address }) => rpcAddressOf(address));
+  }
+
+  #topology(): Topology {
+    const addrs = this.#addresses.map(({ ip, port }) => ({ ip, port, paxos_port: port }));
+    return { topic_id: SERVE_IDS.topic_id, stores: [{ store_id: SERVE_IDS.store_id, addrs, scale: 100 }] };
+  }
+
+  #fail(error: unknown): void {
+    // Stopping interrupts the search for the cluster, which is not a failure.
+    if (!(error instanceof Error && error.name === 'AbortError')) this.#failure ??= { error };
+    this.#stopping.abort();
+  }
+
+  async #stop(): Promise<void> {
+    const steps = [
+      async () => (await this.#gateway)?.close(),
+      () => this.#starting_store,
+      () => this.#store?.close(),
+      () => this.#rpc.close(),
+      () => this.#folder.close(),
+    ];
+    this.#reason = 'the node is stopping';
+    for (const step of steps) await step()?.catch((error: unknown) => this.#fail(error));
+    if (this.#failure !== null) throw this.#failure.error;
+  }
+}

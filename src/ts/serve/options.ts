@@ -1,0 +1,114 @@
+/** The options of a node, and the checks that need neither the disk nor the network. */
+import { resolve } from 'node:path';
+import type { Registry } from 'prom-client';
+import { type Logger, SILENT_LOGGER } from '../common/logger.js';
+import { parseAddress } from '../common/net/address.js';
+import type { EngineChoice } from '../config/server/server_conf.js';
+import { PhxError } from '../errors.js';
+import { checkExposure } from '../gateway/process/exposure.js';
+import { REPLICAS_MAX } from '../paxos/core/member_ids.js';
+import { canonicalNodeAddress } from '../protocol/member_list.js';
+
+/** Options of `startNode`. An address is `host:port` or `[IPv6]:port`. */
+export interface NodeOptions {
+  /** The data folder. It is created if it is missing. */
+  readonly data: string;
+  /** The address of the HTTP API. Port 0 picks a free port. */
+  readonly listen: string;
+  /**
+   * The address at which the other nodes reach this one.
+   * @default the address that the data folder records; a single node has none, and opens no peer port
+   */
+  readonly self?: string | undefined;
+  /**
+   * The address on which the peer port listens.
+   * @default `self`
+   */
+  readonly peer_listen?: string | undefined;
+  /** The initial members of a new cluster, including `self`. */
+  readonly peers?: readonly string[] | undefined;
+  /** Nodes of the existing cluster that this node joins. */
+  readonly join?: readonly string[] | undefined;
+  /** @default 'auto' */
+  readonly engine?: EngineChoice | undefined;
+  /**
+   * Allows unprotected ports beyond loopback.
+   * @default false
+   */
+  readonly insecure?: boolean | undefined;
+  /** @default no logging */
+  readonly logger?: Logger | undefined;
+  /** @default a new registry */
+  readonly registry?: Registry | undefined;
+}
+
+/** An address to listen on. */
+export interface ListenAddress {
+  readonly host: string;
+  readonly port: number;
+}
+
+/** Checked options. The addresses of nodes are canonical, and `peers` is sorted. */
+export interface NodeSettings extends Pick<NodeOptions, 'registry'> {
+  readonly data: string;
+  readonly listen: ListenAddress;
+  readonly self: string | null;
+  readonly peer_listen: ListenAddress | null;
+  readonly peers: readonly string[];
+  readonly join: readonly string[];
+  readonly engine: EngineChoice;
+  readonly insecure: boolean;
+  readonly logger: Logger;
+}
+
+/** Checks the options and fills in the defaults. Throws PhxError CONFIG. */
+export function settingsOf(options: NodeOptions): NodeSettings {
+  const { data, engine = 'auto', insecure = false, logger = SILENT_LOGGER, registry } = options;
+  if (data === '') refuse('--data must name a folder');
+  const listen = listenAddress('--listen', options.listen);
+  const self = options.self === undefined ? null : nodeAddress('--self', options.self);
+  const peer_listen = options.peer_listen === undefined ? null : listenAddress('--peer-listen', options.peer_listen);
+  const peers = (options.peers ?? []).map((peer) => nodeAddress('--peers', peer)).sort();
+  const join = (options.join ?? []).map((peer) => nodeAddress('--join', peer));
+  const twice = peers.find((peer, index) => peers[index + 1] === peer);
+  if (twice !== undefined) refuse(`--peers lists ${twice} twice`);
+  if (peers.length > REPLICAS_MAX) refuse(`--peers lists ${peers.length} nodes; a cluster has at most ${REPLICAS_MAX}`);
+  if (peers.length > 0 && join.length > 0)
+    refuse('use --peers for a new cluster, or --join for an existing one, not both');
+  if (self === null && (peers.length > 0 || join.length > 0 || peer_listen !== null)) {
+    refuse('--peers, --join and --peer-listen need --self, the address at which the other nodes reach this one');
+  }
+  if (join.length > 0 && join.every((peer) => peer === self)) refuse('--join must name a node other than --self');
+  if (peer_listen?.port === 0) refuse('--peer-listen needs a port other than 0');
+  const settings = { data: resolve(data), listen, self, peer_listen, peers, join, engine, insecure, logger, registry };
+  checkPorts(settings, self);
+  return settings;
+}
+
+/** The address on which a node with the peer address `self` listens for its peers. */
+export function peerListener({ peer_listen }: NodeSettings, self: string): ListenAddress {
+  return peer_listen ?? listenAddress('--self', self);
+}
+
+/** Throws PhxError CONFIG if other machines could reach an unprotected port. `self` is the node's peer address. */
+export function checkPorts(settings: NodeSettings, self: string | null): void {
+  const { listen, insecure } = settings;
+  checkExposure({ host: listen.host, insecure }, '--insecure');
+  if (self !== null) checkExposure({ host: peerListener(settings, self).host, insecure }, '--insecure');
+}
+
+function nodeAddress(flag: string, text: string): string {
+  const problem = `${flag}: "${text}" is not an address that other nodes can connect to, such as db1:7401 or [::1]:7401`;
+  return canonicalNodeAddress(text) ?? refuse(problem);
+}
+
+function listenAddress(flag: string, text: string): ListenAddress {
+  return (
+    parseAddress(text) ?? refuse(`${flag}: "${text}" is not a host and a port, such as 127.0.0.1:7400 or [::1]:7400`)
+  );
+}
+
+/** Throws PhxError CONFIG. */
+export function refuse(message: string): never {
+  throw new PhxError('CONFIG', message);
+}

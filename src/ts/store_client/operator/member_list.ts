@@ -1,0 +1,57 @@
+/** Calls the methods with which the nodes of `phxqueue serve` share their member list. */
+import { parseAddress } from '../../common/net/address.js';
+import { assert, PhxError } from '../../errors.js';
+import {
+  decodeJson,
+  encodeJson,
+  isMemberList,
+  type MemberList,
+  type MemberListReply,
+} from '../../protocol/member_list.js';
+import { RetCode } from '../../protocol/ret_code.js';
+import type { RpcAddress, RpcClient } from '../../rpc/client/client.js';
+
+/** Converts the well-formed `host:port` of a member. */
+export function rpcAddressOf(address: string): RpcAddress {
+  const parsed = parseAddress(address);
+  assert(parsed !== null, `${address} must be a host and a port`);
+  return { ip: parsed.host, port: parsed.port };
+}
+
+/** Calls a method whose request and reply are JSON. Resolves to null if there is no such reply in time. */
+export async function callJson<Reply>(
+  rpc: Pick<RpcClient, 'call'>,
+  address: RpcAddress,
+  method: 'MemberList' | 'ChangeMembers',
+  request: object,
+  timeout_ms: number,
+): Promise<Reply | null> {
+  try {
+    const { result, body } = await rpc.call(address, 'store', method, encodeJson(request), { timeout_ms });
+    return result === RetCode.OK ? decodeJson<Reply>(body) : null;
+  } catch (error) {
+    if (error instanceof PhxError) return null;
+    throw error;
+  }
+}
+
+/** Asks nodes for their member lists, and sends them the caller's. Resolves to the replies that came, by address. */
+export async function askMembers(
+  rpc: Pick<RpcClient, 'call'>,
+  addresses: Iterable<string>,
+  timeout_ms: number,
+  list?: MemberList,
+): Promise<Map<string, MemberListReply>> {
+  const replies = new Map<string, MemberListReply>();
+  const ask = async (address: string): Promise<void> => {
+    const reply = await callJson<MemberListReply>(rpc, rpcAddressOf(address), 'MemberList', { list }, timeout_ms);
+    if (reply?.list === null || isMemberList(reply?.list)) replies.set(address, reply);
+  };
+  await Promise.all([...new Set(addresses)].map(ask));
+  return replies;
+}
+
+/** Returns the list with the highest version, or undefined if there is none. The lists must be of one cluster. */
+export function newestList(lists: readonly (MemberList | null | undefined)[]): MemberList | undefined {
+  return lists.filter((list) => list != null).sort((a, b) => b.version - a.version)[0];
+}
