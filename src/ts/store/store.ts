@@ -3,8 +3,8 @@
  * (state/), its RPC methods (service.ts, admin/) and its background work (serving.ts).
  */
 import { Registry } from 'prom-client';
-import { formatAddress } from '../common/net/address.js';
 import type { Logger } from '../common/logger.js';
+import { formatAddress } from '../common/net/address.js';
 import type { StoreConf } from '../config/server/server_conf.js';
 import type { Condition } from '../ops/admin.js';
 import { configMetrics } from '../ops/config_metrics.js';

@@ -7,6 +7,7 @@ import { addExamples } from './command.js';
 const SECTIONS: Readonly<Record<string, readonly { register(program: Command): void }[]>> = {
   'Run a server:': [
     // One node, or the API alone.
+    await import('./commands/serve.js'),
   ],
   'Work with queues:': [
     // Clients of the HTTP API.
@@ -21,6 +22,7 @@ const SECTIONS: Readonly<Record<string, readonly { register(program: Command): v
     // The parent of the cluster's subcommands.
     await import('./commands/cluster.js'),
     await import('./commands/cluster_status.js'),
+    await import('./commands/members.js'),
   ],
   'Secure a cluster:': [
     // API keys and certificates.

@@ -1,6 +1,7 @@
 /** The route table. */
 import { GROUP_ROUTES } from './group_routes.js';
 import { LEASE_ROUTES } from './lease_routes.js';
+import { MEMBER_ROUTES } from './member_routes.js';
 import { MESSAGE_ROUTES } from './message_routes.js';
 import { OPENAPI_ROUTE } from './openapi.js';
 import { QUEUE_ROUTES } from './queue_routes.js';
@@ -14,5 +15,6 @@ export const ROUTES: readonly Route[] = [
   ...LEASE_ROUTES,
   ...MESSAGE_ROUTES,
   ...GROUP_ROUTES,
+  ...MEMBER_ROUTES,
   OPENAPI_ROUTE,
 ];
