@@ -106,6 +106,8 @@ function explainCommand(bytes: Uint8Array): unknown {
     }
     case CommandKind.catalog:
       return { type: 'catalog', ...printable(decode('CatalogCommand', command.body)) };
+    case CommandKind.member_list:
+      return { type: 'member_list', based_on: command.based_on, list: Buffer.from(command.content).toString() };
     case CommandKind.partition: {
       const { clock_ms, wall_ms, body } = command;
       return { type: 'partition', clock_ms, wall_ms, ...printable(decode('PartitionCommand', body)) };

@@ -23,6 +23,7 @@ import { decodeMark, encodeMark, MARK_BYTES } from '../reconciliation/mark_bytes
 import { REPLAY_KIND } from '../replay/command.js';
 import type { CommandFormat, CommandHandler } from './feature.js';
 import { FEATURES, type FeatureCommand } from './features.js';
+import { MEMBER_LIST_KIND } from './member_list.js';
 
 /**
  * Names for the `kind` of a decoded command. A new feature need not add its commands here, because they are dispatched
@@ -39,6 +40,7 @@ export const CommandKind = {
   delay: DELAY_KIND,
   partition: PARTITION_KIND,
   catalog: CATALOG_KIND,
+  member_list: MEMBER_LIST_KIND,
 } as const;
 const COMMAND_VERSION = 1;
 const SEQUENCED_ADD_VERSION = 2;

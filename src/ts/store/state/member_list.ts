@@ -10,7 +10,7 @@ import type { Feature } from './feature.js';
 
 /** The Paxos group that holds the member list. */
 export const MEMBER_LIST_GROUP = 0;
-const KIND = 20;
+export const MEMBER_LIST_KIND = 20;
 const VERSION = 1;
 const HEADER_BYTES = 6;
 const REVISION_BYTES = 4;
@@ -23,7 +23,7 @@ export interface MemberListState {
 
 /** Replaces the content, unless the register has been written since revision `based_on`. */
 export interface MemberListCommand {
-  readonly kind: typeof KIND;
+  readonly kind: typeof MEMBER_LIST_KIND;
   readonly based_on: number;
   readonly content: Uint8Array;
 }
@@ -33,10 +33,14 @@ export const MEMBER_LIST_FEATURE: Feature<MemberListState, MemberListCommand> = 
   level: NAMED_QUEUES_LEVEL,
   commands: [
     {
-      kind: KIND,
+      kind: MEMBER_LIST_KIND,
       versions: [VERSION],
       validate: (bytes) => (bytes.length > HEADER_BYTES ? null : 'the MEMBER_LIST command has no content'),
-      decode: (bytes) => ({ kind: KIND, based_on: bytes.readUInt32LE(2), content: bytes.subarray(HEADER_BYTES) }),
+      decode: (bytes) => ({
+        kind: MEMBER_LIST_KIND,
+        based_on: bytes.readUInt32LE(2),
+        content: bytes.subarray(HEADER_BYTES),
+      }),
       apply: ({ based_on, content }, { features: { member_list } }) => {
         if (based_on !== member_list.revision) return false;
         member_list.revision += 1;
@@ -60,7 +64,7 @@ export const MEMBER_LIST_FEATURE: Feature<MemberListState, MemberListCommand> = 
 
 /** Encodes the command. */
 export function encodeMemberListCommand(based_on: number, content: Uint8Array): Uint8Array[] {
-  return [Uint8Array.of(KIND, VERSION), u32(based_on), content];
+  return [Uint8Array.of(MEMBER_LIST_KIND, VERSION), u32(based_on), content];
 }
 
 function u32(value: number): Buffer {

@@ -1,20 +1,19 @@
 /** `phxqueue serve`: runs one node. */
+
+import { resolve } from 'node:path';
 import { type Command, Option } from 'commander';
 import { UsageError } from '../../../common/command_line.js';
 import { PhxError } from '../../../errors.js';
-import type { ServeOptions } from '../../../serve/main.js';
+import type { NodeOptions } from '../../../serve/options.js';
 import { addCommand, DEFAULT_URL } from '../command.js';
+import { addServerOptions, type LogFlags } from '../server_options.js';
 
-interface Flags extends Pick<ServeOptions, 'data' | 'listen' | 'engine' | 'insecure'> {
+interface Flags extends LogFlags, Pick<NodeOptions, 'data' | 'listen' | 'engine' | 'insecure'> {
   readonly self?: string;
   readonly peerListen?: string;
   readonly peers?: string;
   readonly join?: string;
-  readonly logLevel: ServeOptions['log_level'];
-  readonly logFormat: ServeOptions['log_format'];
 }
-
-const SWITCH_VALUES: Readonly<Record<string, boolean>> = { 1: true, true: true, 0: false, false: false, '': false };
 
 /** Adds the command. */
 export function register(program: Command): void {
@@ -39,42 +38,17 @@ export function register(program: Command): void {
     new Option('--peer-listen <host:port>', 'Listen for the other nodes here instead of on --self.'),
     new Option('--insecure', 'Allow unencrypted ports beyond loopback.'),
     new Option('--engine <name>', 'The log engine.').choices(['auto', 'native', 'portable']).default('auto'),
-    new Option('--log-level <level>', 'The lowest level to log.')
-      .choices(['debug', 'info', 'warn', 'error'])
-      .default('info'),
-    new Option('--log-format <format>', 'auto is text on a terminal.')
-      .choices(['auto', 'text', 'json'])
-      .default('auto'),
   ];
-  for (const option of options)
-    command.addOption(option.env(`PHXQUEUE_${option.name().toUpperCase().replaceAll('-', '_')}`));
-  command.action(async () => {
-    readSwitchVariables(command);
-    await run(command.opts<Flags>());
-  });
-}
-
-/** Commander turns a switch on if its variable has any value, even `0` or `false`. */
-function readSwitchVariables(command: Command): void {
-  for (const option of command.options) {
-    const name = option.attributeName();
-    if (!option.isBoolean() || command.getOptionValueSource(name) !== 'env') continue;
-    const text = process.env[option.envVar ?? ''] ?? '';
-    const value = SWITCH_VALUES[text.toLowerCase()];
-    if (typeof value !== 'boolean') throw new UsageError(`${option.envVar} must be 1, true, 0 or false, not "${text}"`);
-    command.setOptionValue(name, value);
-  }
+  addServerOptions(command, options).action(run);
 }
 
 async function run({ self, peerListen, peers, join, logLevel, logFormat, ...rest }: Flags): Promise<void> {
   // An empty variable, as deployment templates produce, counts as unset.
-  const options: ServeOptions = {
+  const options: NodeOptions = {
     self: self || undefined,
     peer_listen: peerListen || undefined,
     peers: peers ? peers.split(',') : undefined,
     join: join ? join.split(',') : undefined,
-    log_level: logLevel,
-    log_format: logFormat,
     ...rest,
   };
   const { settingsOf } = await import('../../../serve/options.js');
@@ -83,6 +57,14 @@ async function run({ self, peerListen, peers, join, logLevel, logFormat, ...rest
   } catch (error) {
     throw error instanceof PhxError ? new UsageError(error.message) : error;
   }
-  const { serve } = await import('../../../serve/main.js');
-  await serve(options);
+  const [{ runInForeground }, { startNode }, { processMetrics }] = await Promise.all([
+    import('../../../serve/foreground.js'),
+    import('../../../serve/node.js'),
+    import('../../../ops/metrics.js'),
+  ]);
+  await runInForeground(
+    { log_level: logLevel, log_format: logFormat },
+    (logger) => startNode({ logger, registry: processMetrics(), ...options }),
+    { data: resolve(options.data) },
+  );
 }

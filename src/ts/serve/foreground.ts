@@ -1,42 +1,51 @@
-/** Runs a node as the process's main job: handles signals, reports progress and sets the exit status. */
-import { resolve } from 'node:path';
-import type { Logger, LogLevel } from '../common/logger.js';
+/** Runs a server as the process's main job: handles signals, reports progress and sets the exit status. */
+import type { LogFields, Logger, LogLevel } from '../common/logger.js';
 import { errorStack, PhxError } from '../errors.js';
-import { processMetrics } from '../ops/metrics.js';
 import { DUPLICATE_SIGNAL_MS } from '../ops/server_commands.js';
 import { consoleLogger } from './console_logger.js';
-import { type ServeNode, startNode } from './node.js';
-import type { NodeOptions } from './options.js';
 
 /** How long a graceful stop may take. */
 const STOP_MS_MAX = 25_000;
 
-/** The options of the `serve` command. */
-export interface ServeOptions extends Omit<NodeOptions, 'logger' | 'registry'> {
+/** The logging options of a server command. */
+export interface LogOptions {
   readonly log_level: LogLevel;
   /** `auto` is `text` on a terminal, and `json` otherwise. */
   readonly log_format: 'auto' | 'text' | 'json';
 }
 
-/** Runs a node until it stops, and then ends the process. */
-export async function serve({ log_level, log_format, ...options }: ServeOptions): Promise<never> {
+/** A server with an HTTP API whose port is open. */
+export interface ForegroundServer {
+  readonly url: string;
+  /** Settles when the server has stopped, and rejects if it has failed. */
+  readonly stopped: Promise<void>;
+  whenReady(): Promise<void>;
+  close(): Promise<void>;
+}
+
+/** Runs a server until it stops, and then ends the process. `fields` go into the log line that reports its port. */
+export async function runInForeground(
+  { log_level, log_format }: LogOptions,
+  start: (logger: Logger) => Promise<ForegroundServer>,
+  fields: LogFields = {},
+): Promise<never> {
   const is_text = log_format === 'auto' ? process.stdout.isTTY : log_format === 'text';
   const logger = consoleLogger(log_level, is_text ? 'text' : 'json');
-  // The node must survive a closed output pipe.
+  // The server must survive a closed output pipe.
   for (const stream of [process.stdout, process.stderr]) stream.on('error', () => undefined);
-  const starting = startNode({ logger, registry: processMetrics(), ...options });
+  const starting = start(logger);
   stopOnSignals(starting, logger);
   try {
-    const node = await starting;
-    const { url } = node;
-    logger.info({ url, data: resolve(options.data) }, 'listening');
+    const server = await starting;
+    const { url } = server;
+    logger.info({ url, ...fields }, 'listening');
     const announce = (): void => {
       logger.info({ url }, 'ready');
       if (is_text) process.stdout.write(thingsToTry(url));
     };
     // `stopped` reports a failure.
-    node.whenReady().then(announce, () => undefined);
-    await node.stopped;
+    server.whenReady().then(announce, () => undefined);
+    await server.stopped;
     logger.info('stopped');
     return await exit(0);
   } catch (error) {
@@ -46,7 +55,7 @@ export async function serve({ log_level, log_format, ...options }: ServeOptions)
   }
 }
 
-function stopOnSignals(starting: Promise<ServeNode>, logger: Logger): void {
+function stopOnSignals(starting: Promise<ForegroundServer>, logger: Logger): void {
   let signalled_ms: number | null = null;
   const giveUp = (reason: string): void => {
     logger.error(`${reason}, exiting without a graceful shutdown`);
@@ -57,13 +66,13 @@ function stopOnSignals(starting: Promise<ServeNode>, logger: Logger): void {
       signalled_ms = performance.now();
       logger.info({ signal }, 'stopping');
       setTimeout(() => giveUp('the shutdown timed out'), STOP_MS_MAX);
-      starting.then((node) => node.close()).catch(() => undefined);
+      starting.then((server) => server.close()).catch(() => undefined);
     } else if (performance.now() - signalled_ms >= DUPLICATE_SIGNAL_MS) {
       // npm forwards the Ctrl-C that the terminal has already sent, so a prompt repetition does not count.
       giveUp('second signal received');
     }
   };
-  for (const signal of ['SIGTERM', 'SIGINT', 'SIGHUP']) process.on(signal, stop);
+  for (const signal of ['SIGTERM', 'SIGINT']) process.on(signal, stop);
 }
 
 function thingsToTry(listening: string): string {

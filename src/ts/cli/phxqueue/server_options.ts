@@ -1,0 +1,36 @@
+/** The options that the commands which run a server have in common. */
+import { type Command, Option } from 'commander';
+import { UsageError } from '../../common/command_line.js';
+import type { LogOptions } from '../../serve/foreground.js';
+
+/** The values of the flags that `addServerOptions` adds. */
+export interface LogFlags {
+  readonly logLevel: LogOptions['log_level'];
+  readonly logFormat: LogOptions['log_format'];
+}
+
+const SWITCH_VALUES: Readonly<Record<string, boolean>> = { 1: true, true: true, 0: false, false: false, '': false };
+
+/** Adds `options` and the logging flags to a command. Each of them can also be set by a `PHXQUEUE_*` variable. */
+export function addServerOptions(command: Command, options: readonly Option[]): Command {
+  const level = new Option('--log-level <level>', 'The lowest level to log.');
+  const format = new Option('--log-format <format>', 'auto is text on a terminal, and JSON otherwise.');
+  level.choices(['debug', 'info', 'warn', 'error']).default('info');
+  format.choices(['auto', 'text', 'json']).default('auto');
+  for (const option of [...options, level, format]) {
+    command.addOption(option.env(`PHXQUEUE_${option.name().toUpperCase().replaceAll('-', '_')}`));
+  }
+  return command.hook('preAction', readSwitchVariables);
+}
+
+/** Commander turns a switch on if its variable has any value, even `0` or `false`. */
+function readSwitchVariables(command: Command): void {
+  for (const option of command.options) {
+    const name = option.attributeName();
+    if (!option.isBoolean() || command.getOptionValueSource(name) !== 'env') continue;
+    const text = process.env[option.envVar ?? ''] ?? '';
+    const value = SWITCH_VALUES[text.toLowerCase()];
+    if (typeof value !== 'boolean') throw new UsageError(`${option.envVar} must be 1, true, 0 or false, not "${text}"`);
+    command.setOptionValue(name, value);
+  }
+}
