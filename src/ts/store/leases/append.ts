@@ -85,7 +85,10 @@ export function checkSend(
     return undefined;
   });
   if (new_bytes === 0) return originals;
-  if (settings.max_bytes > 0 && partition.unconsumed_bytes + new_bytes > settings.max_bytes / settings.partitions) {
+  const share = settings.max_bytes / settings.partitions;
+  // A dead letter that could never fit would block all later ones, so it needs only a partition that is not full.
+  const is_oversized_dead_letter = send.source !== '' && send.messages.length === 1 && new_bytes > share;
+  if (settings.max_bytes > 0 && partition.unconsumed_bytes + (is_oversized_dead_letter ? 1 : new_bytes) > share) {
     const remedy = 'consume or purge messages, or raise max_bytes';
     throw new QueueError(
       'queue_full',

@@ -127,3 +127,13 @@ test('dead letters are forwarded to a Paxos group that refuses other sends for i
   await untilForwarded();
   t.is(await stored(), 1);
 });
+
+test('a dead letter that exceeds the max_bytes of the target does not block the later ones', async (t) => {
+  const { client, run, reject, untilForwarded } = await withDeadLetterQueue(t, { max_bytes: 1_000 });
+  const bodies = ['before', 'large'.padEnd(2_000, '.'), 'after'];
+  await reject(bodies.map((body) => message(body)));
+  const received = await run(receiveAll(client, 'failed', 2));
+  await run(client.leases.ack('failed', receiptsOf(received)));
+  await untilForwarded();
+  t.deepEqual(bodiesOf([...received, ...(await run(receiveAll(client, 'failed', 1)))]), bodies);
+});
