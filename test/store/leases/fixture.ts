@@ -236,7 +236,8 @@ export class TestQueue {
   }
 
   extend(leased: readonly Leased[], lease_ms = -1): boolean[] {
-    return this.settle(leased, { action: SettleAction.EXTEND, duration_ms: lease_ms });
+    const deadlines = leased.map(({ id, group_id }) => this.group(group_id).unsettled.get(id)?.due_ms ?? 0);
+    return this.settle(leased, { action: SettleAction.EXTEND, duration_ms: lease_ms, deadlines });
   }
 
   release(leased: readonly Leased[]): boolean[] {

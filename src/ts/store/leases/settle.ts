@@ -16,7 +16,7 @@ const JITTER_FACTOR = 1.5;
 
 /** Applies an action to some leases. Returns for each whether the action took effect, now or in an earlier command. */
 export function settleLeases(group: LeaseGroup, settlement: Settlement, seed: number, now: CommandContext): boolean[] {
-  const { action, ids, leases, duration_ms, dead } = settlement;
+  const { action, ids, leases, duration_ms, dead, deadlines } = settlement;
   const reason = settlement.reason.length === 0 ? null : now.locate(settlement.reason);
   return ids.map((id, index) => {
     const lease = leases[index] ?? 0;
@@ -26,7 +26,11 @@ export function settleLeases(group: LeaseGroup, settlement: Settlement, seed: nu
     if (delivery.state !== DeliveryState.IN_FLIGHT) return false;
     if (action === SettleAction.EXTEND) {
       const lease_ms = duration_ms < 0 ? group.settings.lease_ms : duration_ms;
-      group.unsettled.setState(delivery, DeliveryState.IN_FLIGHT, now.clock_ms + lease_ms);
+      const due_ms = now.clock_ms + lease_ms;
+      // A request that does not name the current deadline may be a late duplicate, which must not shorten the lease.
+      if (due_ms > delivery.due_ms || deadlines[index] === delivery.due_ms) {
+        group.unsettled.setState(delivery, DeliveryState.IN_FLIGHT, due_ms);
+      }
       return true;
     }
     group.endLease(delivery, action);

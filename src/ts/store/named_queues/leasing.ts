@@ -1,5 +1,12 @@
 import { DELAY_MS_MAX } from '../../protocol/limits.js';
-import type { Init, LeaseRequest, LeaseResponse, QueueTarget, Settlement } from '../../protocol/messages.js';
+import type {
+  Init,
+  LeaseRequest,
+  LeaseResponse,
+  QueueTarget,
+  Settlement,
+  SettleResponse,
+} from '../../protocol/messages.js';
 import { checkArgument, checkInteger, QueueError } from '../../protocol/queues/errors.js';
 import {
   BATCH_MESSAGES_MAX,
@@ -54,13 +61,15 @@ export class Leasing {
     return { messages, available: this.#watches.available(target) };
   }
 
-  async settle(target: QueueTarget, settlement: Settlement | undefined): Promise<{ applied: boolean[] }> {
+  async settle(target: QueueTarget, settlement: Settlement | undefined): Promise<Init<SettleResponse>> {
     checkArgument(settlement !== undefined, 'the request needs a settlement');
-    const { action, ids, leases, duration_ms, dead } = settlement;
+    const { action, ids, leases, duration_ms, dead, deadlines } = settlement;
     checkInteger('action', action, SettleAction.ACK, SettleAction.RELEASE);
     checkBatch(ids.length);
     checkArgument(leases.length === ids.length, 'the request needs one lease number for each id');
     for (const number of [...ids, ...leases]) checkInteger('each id and lease number', number, 1);
+    checkArgument([0, ids.length].includes(deadlines.length), 'the request needs no deadlines, or one for each id');
+    for (const deadline of deadlines) checkInteger('each deadline', deadline, 0);
     const is_nack = action === SettleAction.NACK;
     if (duration_ms !== -1) {
       if (is_nack) checkInteger('delay_ms', duration_ms, 0, DELAY_MS_MAX);
@@ -75,8 +84,26 @@ export class Leasing {
           settlement: { action, ids, leases, duration_ms, reason, dead },
           jitter_seed: this.#context.options.environment.random() % 2 ** 32,
         }
-      : { settlement: { action, ids, leases, duration_ms: duration_ms === -1 ? undefined : duration_ms } };
-    return { applied: await this.#context.apply(target, 'settle', command) };
+      : { settlement: { action, ids, leases, deadlines, duration_ms: duration_ms === -1 ? undefined : duration_ms } };
+    const applied = await this.#context.apply(target, 'settle', command);
+    return action === SettleAction.EXTEND
+      ? { applied, deadlines: this.#laterDeadlines(target, settlement) }
+      : { applied };
+  }
+
+  /** The deadlines of the leases that last longer than an extension has asked for; see `SettleResponse`. */
+  #laterDeadlines(target: QueueTarget, { ids, leases, duration_ms }: Settlement): number[] {
+    const group = this.#context.find(target)?.groups.get(target.group_id);
+    if (group === undefined) return [];
+    const { clock_ms } = this.#context.state(this.#context.groupOf(target));
+    const wanted_ms = clock_ms + (duration_ms === -1 ? group.settings.lease_ms : duration_ms);
+    const deadlines = ids.map((id, index) => {
+      const delivery = group.unsettled.get(id);
+      return delivery !== undefined && delivery.lease === leases[index] && delivery.due_ms > wanted_ms
+        ? delivery.due_ms
+        : 0;
+    });
+    return deadlines.some((deadline) => deadline > 0) ? deadlines : [];
   }
 
   /** Proposes a lease only if it can have an effect, so that polling an empty queue writes nothing. */

@@ -1,5 +1,5 @@
 import { DELAY_MS_MAX } from '../../protocol/limits.js';
-import type { Init, QueueEntry, Settlement } from '../../protocol/messages.js';
+import type { Init, QueueEntry, Settlement, SettleResponse } from '../../protocol/messages.js';
 import { checkInteger, QueueError } from '../../protocol/queues/errors.js';
 import { parseReceipt, type Receipt } from '../../protocol/queues/ids.js';
 import { checkBatch, LEASE_MS_MAX, REASON_BYTES_MAX } from '../../protocol/queues/limits.js';
@@ -35,7 +35,7 @@ export interface ExtendOptions extends CallOptions {
 /** For each receipt, null if the action took effect, and otherwise the reason. */
 export type SettleResults = (QueueError | null)[];
 
-type Action = Init<Omit<Settlement, 'ids' | 'leases'>>;
+type Action = Init<Omit<Settlement, 'ids' | 'leases' | 'deadlines'>>;
 
 /** Settles and extends leases. Each action is durable before it is answered, and repeating it is harmless. */
 export class Settler {
@@ -118,13 +118,14 @@ export class Settler {
   ): Promise<SettleResults> {
     const { index = 0, group_id = 0 } = receipts[0] ?? {};
     const settlement = { ids: receipts.map(({ id }) => id), leases: receipts.map(({ lease }) => lease), ...action };
+    const call = (deadlines: number[]): Promise<SettleResponse> => {
+      const fields = { settlement: { deadlines, ...settlement } };
+      return this.#connection.callPartition('Settle', { queue, index, group_id }, fields, options);
+    };
     try {
-      const { applied } = await this.#connection.callPartition(
-        'Settle',
-        { queue, index, group_id },
-        { settlement },
-        options,
-      );
+      const first = await call([]);
+      // The store shortens a lease only if the request names the lease's current deadline.
+      const { applied } = first.deadlines.length === 0 ? first : await call(first.deadlines);
       return receipts.map((_, at) => (applied[at] === true ? null : leaseLost()));
     } catch (error) {
       if (!(error instanceof QueueError)) throw error;
