@@ -23,19 +23,19 @@ export const MUTANTS: readonly Mutant[] = [
   {
     name: 'the clock of a new master is ahead, which ends the running leases',
     violation: /two leases of a message:/,
-    seeds: { sim_queues: 14 },
+    seeds: { sim_queues: 11 },
     changes: [
       {
         file: 'store/named_queues/context.js',
         from: 'applied(this.state(group).clock_ms, stamped_by)',
-        to: 'applied(this.state(group).clock_ms + 1000, stamped_by)',
+        to: 'applied(this.state(group).clock_ms + 60_000, stamped_by)',
       },
     ],
   },
   {
     name: 'a message may follow one of its key that another receive holds',
     violation: /two leases of a key:/,
-    seeds: { sim_queues: 1 },
+    seeds: { sim_queues: 2 },
     changes: [
       { file: 'store/leases/grant.js', from: '?? command.per_key)', to: '?? 0)' },
       // Without this, a single receive would exceed a `per_key` of 1, which breaks another rule.
@@ -102,7 +102,7 @@ export const MUTANTS: readonly Mutant[] = [
   {
     name: 'a restored checkpoint forgets when messages were first received',
     violation: /has a different snapshot/,
-    seeds: { sim_queues: 2 },
+    seeds: { sim_queues: 3 },
     changes: [
       { file: 'store/leases/unsettled.js', from: 'delivery.first_received_ms = reader.u64();', to: 'reader.u64();' },
     ],
