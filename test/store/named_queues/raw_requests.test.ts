@@ -59,6 +59,7 @@ async function validRequests() {
     CancelMessage: { target, id: 3 },
     FindMessage: { target, id: 1 },
     ListMessages: { target, state: 'ready', limit: 2 },
+    ReportWorkers: { target, workers: ['w'] },
     GetStats: { target },
     GetTotals: { target },
     TakeRate: { target, wanted: 1 },

@@ -57,10 +57,19 @@ export function adminMethods(context: QueueContext, reader: RecordReader): Pick<
     },
     FindMessage: (target, { id }) => findMessage(context, reader, target, id),
     ListMessages: (target, request) => listMessages(context, reader, target, request),
+    ReportWorkers(target, { workers }) {
+      context.partition(target).group(target.group_id);
+      context.workers.report(target, workers);
+      return {};
+    },
     GetStats(target) {
       const { machine, view } = context.options;
       const group = context.groupOf(target);
-      if (target.queue_uid !== 0) return partitionStats(context.partition(target), context.now(group).wall_ms);
+      if (target.queue_uid !== 0) {
+        const { groups, ...totals } = partitionStats(context.partition(target), context.now(group).wall_ms);
+        const workersOf = (group_id: number): number => context.workers.count({ ...target, group_id });
+        return { groups: groups.map((stats) => ({ workers: workersOf(stats.group_id), ...stats })), ...totals };
+      }
       context.checkMaster(group);
       const group_ids = new Set(view().pubs.flatMap(({ consumer_group_ids }) => consumer_group_ids));
       return cursorStats(machine.queue(target.queue_id), [...group_ids]);

@@ -17,6 +17,7 @@ import type { GroupPartitions } from '../leases/state.js';
 import { groupOfQueue } from '../queue/paxos_group.js';
 import type { Findings } from '../reconciliation/findings.js';
 import type { StoreStateMachine } from '../state/state_machine.js';
+import { Workers } from './workers.js';
 
 /** The parts of a store that named queues use. The simulator supplies its own. */
 export interface NamedQueuesOptions {
@@ -64,6 +65,7 @@ export type CommandTarget = Pick<QueueTarget, 'queue_uid' | 'queue_id'> & { read
 /** Gives the parts of the named queue service access to the replicated state, its clocks and its log. */
 export class QueueContext {
   readonly options: NamedQueuesOptions;
+  readonly workers: Workers;
   /** Set when the store stops, to end the background work. */
   is_stopped = false;
   readonly #process_id: number;
@@ -71,6 +73,7 @@ export class QueueContext {
 
   constructor(options: NamedQueuesOptions) {
     this.options = options;
+    this.workers = new Workers(options.environment);
     this.#process_id = options.environment.random() % 2 ** 32;
     for (let group = 0; group < options.log.groups; group += 1) this.resetClock(group);
   }

@@ -58,7 +58,8 @@ export class Leasing {
     const messages = grants.map(({ id, lease, attempt, isolate, first_received_at_ms }, index) => {
       return { id, lease, attempt, isolate, first_received_at_ms, message: records[index] };
     });
-    return { messages, available: this.#watches.available(target) };
+    const lease_ms = request.lease_ms || this.#context.find(target)?.groups.get(target.group_id)?.settings.lease_ms;
+    return { messages, available: this.#watches.available(target), lease_ms };
   }
 
   async settle(target: QueueTarget, settlement: Settlement | undefined): Promise<Init<SettleResponse>> {

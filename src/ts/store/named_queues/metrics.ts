@@ -1,12 +1,11 @@
 /** The Prometheus metrics of named queues. Every replica of a store reports the sums over that store's partitions. */
-import type { GroupStats, PartitionStats } from '../../protocol/messages.js';
 import type { ReplicaMetrics } from '../../replica/metrics.js';
 import type { Partition } from '../leases/partition.js';
 import type { NamedQueues } from './named_queues.js';
-import { partitionStats } from './stats.js';
+import { type PartitionCounts, partitionStats } from './stats.js';
 
 type Kind = 'gauge' | 'counter';
-type QueueField = Exclude<keyof PartitionStats, 'groups'>;
+type QueueField = Exclude<keyof PartitionCounts, 'groups'>;
 
 const QUEUE_METRICS: readonly (readonly [Kind, string, QueueField, string])[] = [
   ['counter', 'sent_total', 'sent', 'Messages stored in a named queue, without duplicates'],
@@ -19,7 +18,7 @@ const QUEUE_METRICS: readonly (readonly [Kind, string, QueueField, string])[] = 
   ],
 ];
 
-const GROUP_METRICS: readonly (readonly [Kind, string, keyof GroupStats, string])[] = [
+const GROUP_METRICS: readonly (readonly [Kind, string, keyof PartitionCounts['groups'][number], string])[] = [
   ['gauge', 'ready', 'ready', 'Messages that wait for a worker of a lease group, or for an earlier one of their key'],
   ['gauge', 'in_flight', 'in_flight', 'Messages that the workers of a lease group hold'],
   ['gauge', 'delayed', 'delayed', 'Messages that wait for their delivery time or for a retry'],
@@ -35,9 +34,9 @@ const GROUP_METRICS: readonly (readonly [Kind, string, keyof GroupStats, string]
 /** Registers the metrics. */
 export function observeNamedQueues(metrics: ReplicaMetrics, { context, watches }: NamedQueues): void {
   const paxos_groups = Array.from({ length: context.options.log.groups }, (_, group) => group);
-  let snapshot: (readonly [Partition, PartitionStats])[] | null = null;
+  let snapshot: (readonly [Partition, PartitionCounts])[] | null = null;
   // A scrape reads all metrics in one synchronous step, so the counts are computed once for all of them.
-  const allStats = (): (readonly [Partition, PartitionStats])[] => {
+  const allStats = (): (readonly [Partition, PartitionCounts])[] => {
     if (snapshot !== null) return snapshot;
     queueMicrotask(() => {
       snapshot = null;

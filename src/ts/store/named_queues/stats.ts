@@ -4,8 +4,14 @@ import type { LeaseGroup } from '../leases/lease_group.js';
 import type { Partition } from '../leases/partition.js';
 import type { QueueState } from '../state/state_machine.js';
 
+/** The counts of a group that follow from the replicated state. */
+type ReplicatedStats = Omit<GroupStats, 'workers'>;
+
+/** The counts of a partition that follow from the replicated state. */
+export type PartitionCounts = Omit<PartitionStats, 'groups'> & { groups: ReplicatedStats[] };
+
 /** The counts of a partition of a named queue, or of the lease groups of a pub. */
-export function partitionStats(partition: Partition, wall_ms: number): PartitionStats {
+export function partitionStats(partition: Partition, wall_ms: number): PartitionCounts {
   const { sent, unconsumed_bytes: bytes, expired } = partition;
   const groups = Array.from(partition.groups.values(), (group) => groupStats(partition, group, wall_ms));
   return { sent, bytes, expired, groups };
@@ -20,7 +26,7 @@ export function cursorStats(queue: QueueState | undefined, group_ids: readonly n
 }
 
 /** The counts of one lease group in a partition. */
-export function groupStats(partition: Partition, group: LeaseGroup, wall_ms: number): GroupStats {
+export function groupStats(partition: Partition, group: LeaseGroup, wall_ms: number): ReplicatedStats {
   const { ready, blocked, in_flight, backoff } = group.unsettled;
   const { acknowledged, dead_lettered, expired, discarded } = group.ledger.outcomes;
   const ready_times = [ready.first, blocked.first, group.peek()].map((ref) => ref?.time_ms ?? wall_ms);

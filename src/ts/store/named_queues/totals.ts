@@ -18,7 +18,7 @@ export function ledTotals(context: QueueContext, watches: Watches): Init<TotalsR
     const totals = Array.from(context.state(group).values(), (partition) => {
       const { name, pub_id } = partition.queue;
       const pub = pubs.find((each) => each.pub_id === pub_id);
-      return leaseTotals(watches, partition, pub === undefined ? name : nameOf(context, pub), wall_ms);
+      return leaseTotals(context, watches, partition, pub === undefined ? name : nameOf(context, pub), wall_ms);
     });
     led.set(group, totals);
   }
@@ -34,11 +34,18 @@ export function ledTotals(context: QueueContext, watches: Watches): Init<TotalsR
   };
 }
 
-function leaseTotals(watches: Watches, partition: Partition, queue: string, wall_ms: number): Init<PartitionTotals> {
+function leaseTotals(
+  context: QueueContext,
+  watches: Watches,
+  partition: Partition,
+  queue: string,
+  wall_ms: number,
+): Init<PartitionTotals> {
   const { queue_uid, pub_id } = partition.queue;
   const groups = Array.from(partition.groups.values(), (group) => {
     const { group_id, name, paused } = group.entry;
-    const stats = groupStats(partition, group, wall_ms);
+    const workers = context.workers.count({ queue_uid, queue_id: partition.queue_id, group_id });
+    const stats = { workers, ...groupStats(partition, group, wall_ms) };
     const deliverable = stats.ready > 0 && watches.available(targetOf(partition, group_id)) > 0;
     return { name, paused, deliverable, stats };
   });
