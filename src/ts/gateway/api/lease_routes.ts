@@ -39,16 +39,24 @@ const receive = route({
       wait_ms: Type.Integer({ minimum: 0, maximum: WAIT_MS_MAX, default: 0, description: 'How long to wait.' }),
       lease_ms: leaseMs("The duration of the leases. The default is the group's setting."),
       per_key: batchSize('The most messages with the same key. Handle them in order, and stop at a failure.'),
-      worker: shortText("The name under which the worker is counted. The default is the connection's address."),
+      worker: shortText("The name under which the worker counts among the group's `workers`."),
       request_id: shortText('Repeating a request with this id returns the same leases.'),
+      repeated: Type.Boolean({
+        default: true,
+        description: 'False promises that `request_id` is new, which is faster.',
+      }),
     }),
   ),
   replies: {
-    200: Type.Object({ messages: Type.Array(Received), lease_ms: Type.Optional(leaseMs('As in the request.')) }),
+    200: Type.Object({
+      messages: Type.Array(Received),
+      lease_ms: Type.Optional(leaseMs('The duration of the leases, if there are any.')),
+    }),
   },
   async handle({ client, params: { queue }, body, exchange, request }) {
-    const { remoteAddress, remotePort } = request.socket;
-    const options = { signal: exchange.signal, worker: `${remoteAddress}:${remotePort}`, ...body };
+    const { worker: name, ...fields } = body;
+    const worker = { name: name ?? request.socket.remoteAddress ?? 'local', is_shared: name === undefined };
+    const options = { signal: exchange.signal, worker, ...fields };
     const leased = await client.receive(queue, options).catch(noneIfAborted);
     const release = (messages: readonly ReceivedMessage[]): Promise<unknown> =>
       client.leases.release(
@@ -58,7 +66,7 @@ const receive = route({
     const messages = decompressFitting(leased);
     if (messages.length > 0) exchange.ifUndelivered(() => release(messages));
     if (messages.length < leased.length) await release(leased.slice(messages.length));
-    return { messages: messages.map(receivedJson), lease_ms: body.lease_ms };
+    return { messages: messages.map(receivedJson), lease_ms: messages[0]?.lease_ms };
   },
 });
 

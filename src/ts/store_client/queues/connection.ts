@@ -47,6 +47,11 @@ export interface PartitionCallOptions extends CallOptions {
    * @default false
    */
   readonly needs_outcome?: boolean;
+  /**
+   * A shorter limit for the retries, which applies while it is certain that the call has had no effect.
+   * @default `timeout_ms`
+   */
+  readonly patience_ms?: number | undefined;
 }
 
 /** A partition of a queue, and a group if the method concerns one. */
@@ -164,13 +169,14 @@ export class QueueConnection {
     method: Method,
     target: QueueTarget,
     fields: ArgumentsOf<Method>,
-    { timeout_ms = TIMEOUT_MS, signal, needs_outcome = false }: PartitionCallOptions,
+    { timeout_ms = TIMEOUT_MS, signal, needs_outcome = false, patience_ms = timeout_ms }: PartitionCallOptions,
     first_attempt_ms: number,
   ): Promise<ResponseOf<Method>> {
     checkArgument(timeout_ms >= 0, 'timeout_ms must be a number of at least 0');
     const [request_name, response_name] = QUEUE_METHODS[method];
     const body = encode(request_name, { target, ...(fields as object) });
     const until_ms = this.environment.monotonic_ms() + timeout_ms;
+    const patient_until_ms = this.environment.monotonic_ms() + patience_ms;
     let backoff: Backoff | undefined;
     let attempt_ms = first_attempt_ms;
     let outcome_unknown = false;
@@ -191,7 +197,8 @@ export class QueueConnection {
       const wait_ms = backoff.next();
       const is_transient = outcome.reason === 'unavailable' || outcome.reason === 'overloaded';
       const is_safe = !(outcome_unknown && UNREPEATABLE_METHODS.has(method));
-      if (!is_transient || !is_safe || now_ms + wait_ms >= until_ms) {
+      const give_up_ms = outcome_unknown ? until_ms : Math.min(until_ms, patient_until_ms);
+      if (!is_transient || !is_safe || now_ms + wait_ms >= give_up_ms) {
         throw new QueueError(outcome.reason, outcome.message, outcome_unknown);
       }
       await sleep(this.environment, wait_ms);

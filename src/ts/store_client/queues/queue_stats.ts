@@ -17,6 +17,7 @@ const SUMMED = [
   'in_flight',
   'delayed',
   'dead',
+  'workers',
   'received',
   'acknowledged',
   'dead_lettered',

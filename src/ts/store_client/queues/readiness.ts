@@ -58,6 +58,11 @@ export class Readiness {
     return this.#waiters.length === 0 && this.#watching.size === 0;
   }
 
+  /** Whether `next` would resolve without waiting. */
+  get has_messages(): boolean {
+    return this.#available.size > 0;
+  }
+
   /** Resolves to the index of a partition that probably has messages, or to null if the wait ends first. */
   next(wait: Wait): Promise<number | null> {
     const { environment } = this.#connection;

@@ -1,14 +1,16 @@
 import { PhxError } from '../../errors.js';
 import { decode, type QueueEntry, type QueueMessage } from '../../protocol/messages.js';
-import { checkInteger } from '../../protocol/queues/errors.js';
+import { checkInteger, hasReason } from '../../protocol/queues/errors.js';
 import { formatMessageId, formatReceipt, type MessageAddress } from '../../protocol/queues/ids.js';
 import { BATCH_MESSAGES_MAX, checkKey, LEASE_MS_MAX, WAIT_MS_MAX } from '../../protocol/queues/limits.js';
 import { type ArgumentsOf, SettleAction } from '../../protocol/queues/methods.js';
 import { DEFAULT_GROUP } from '../../protocol/queues/settings.js';
 import type { RpcClient } from '../../rpc/client/client.js';
 import type { CatalogClient, GroupOfQueue } from './catalog_client.js';
-import type { CallOptions, QueueConnection } from './connection.js';
-import { Readiness } from './readiness.js';
+import type { CallOptions, PartitionCallOptions, QueueConnection } from './connection.js';
+import { Presence, type WorkerName } from './presence.js';
+import { Readiness, type Wait } from './readiness.js';
+import { readyPartitions } from './ready_partitions.js';
 
 /** Options of a receive. */
 export interface ReceiveOptions extends CallOptions {
@@ -36,6 +38,16 @@ export interface ReceiveOptions extends CallOptions {
    * @default an id that covers the client's own retries
    */
   readonly request_id?: string;
+  /**
+   * False promises that `request_id` is new, which saves a look-up in every partition.
+   * @default true
+   */
+  readonly repeated?: boolean;
+  /**
+   * Counts the receive among the group's `workers`.
+   * @default not counted
+   */
+  readonly worker?: WorkerName;
 }
 
 /** The content of a stored message, and the id by which applications know it. */
@@ -50,6 +62,8 @@ export interface Message extends Omit<QueueMessage, 'delay_ms' | 'deliver_at_ms'
 export interface ReceivedMessage extends Message {
   /** Settles this delivery. */
   readonly receipt: string;
+  /** The duration of the lease. */
+  readonly lease_ms: number;
   /** 1 for the first delivery. */
   readonly attempt: number;
   /** The message's last two leases expired, so the worker should run nothing beside it. */
@@ -70,6 +84,11 @@ interface Leased {
  * a partition can hold.
  */
 const EMPTY_LEASES_MAX = 21;
+/** How long a waiting receive retries a partition before it turns to the others. */
+const PATIENCE_MS = 200;
+/** How long a repeated receive waits for a partition that may hold its leases. This outlasts a failover. */
+const LOOK_UP_MS = 10_000;
+const NOTHING: Leased = { messages: [], available: 0 };
 /** The number of `Readiness` objects from which idle ones are discarded. */
 const READINESS_CLEANUP_MIN = 64;
 
@@ -79,6 +98,7 @@ export class Receiver {
   readonly #catalog: CatalogClient;
   readonly #watch_rpc: Pick<RpcClient, 'call'>;
   readonly #readiness = new Map<string, Readiness>();
+  readonly #presence: Presence;
   #cleanup_at = READINESS_CLEANUP_MIN;
   readonly #id: string;
   /** The number of receives so far. */
@@ -89,6 +109,7 @@ export class Receiver {
     this.#connection = connection;
     this.#catalog = catalog;
     this.#watch_rpc = watch_rpc;
+    this.#presence = new Presence(connection);
     this.#id = `${environment.random().toString(36)}.${environment.random().toString(36)}`;
   }
 
@@ -100,42 +121,85 @@ export class Receiver {
     checkInteger('wait_ms', wait_ms, 0, WAIT_MS_MAX);
     if (lease_ms !== undefined) checkInteger('lease_ms', lease_ms, 1, LEASE_MS_MAX);
     checkKey('request_id', request_id);
+    const { worker } = options;
+    checkKey('worker', worker?.name ?? '');
     this.#count += 1;
     const request = { max, per_key, lease_ms, request_id: request_id || `${this.#id}.${this.#count}` };
     const since_ms = this.#connection.environment.monotonic_ms();
     const wait = { max, since_ms, until_ms: since_ms + wait_ms, signal };
+    const may_be_repeated = request_id !== '' && options.repeated !== false;
     return this.#catalog.withGroup(name, group, options, async (target) => {
-      if (request_id !== '') {
-        // An earlier request with this id may have leased from any partition.
-        const lookUp = (index: number): Promise<Leased> => this.#lease(target, index, { ...request, max: 0 }, options);
-        const replies = await Promise.all(Array.from(target.queue.partitions.keys(), lookUp));
-        const repeated = replies.find(({ messages }) => messages.length > 0);
-        if (repeated !== undefined) return repeated.messages;
+      const receives = worker === undefined ? undefined : this.#presence.enter(target, worker);
+      try {
+        // A lease from the only partition finds the earlier leases by itself, so a look-up is needed only before a wait.
+        const leases_at_once = wait_ms === 0 || this.#readinessOf(target).has_messages;
+        if (may_be_repeated && !(target.queue.partitions.length === 1 && leases_at_once)) {
+          const earlier = await this.#findEarlier(target, request, options);
+          if (earlier.length > 0) return earlier;
+        }
+        const messages = wait_ms > 0 ? await this.#leaseWhenReady(target, request, wait, options) : [];
+        // This finds the messages that a short wait has missed, and reports a failure that the watches have hidden.
+        return messages.length > 0 ? messages : await this.#leaseFromAny(target, request, options);
+      } finally {
+        if (receives !== undefined) receives.active -= 1;
       }
-      while (wait_ms > 0) {
-        const index = await this.#readinessOf(target).next(wait);
-        if (index === null) break;
-        const { messages, available } = await this.#lease(target, index, request, options);
-        this.#readinessOf(target).report(index, available);
-        if (messages.length > 0) return messages;
-      }
-      // This finds the messages that a short wait has missed, and reports a failure that the watches have hidden.
-      return this.#leaseFromAny(target, request, options);
     });
   }
 
-  /** Ends all waits and watches. */
+  /** Ends all waits, watches and reports. */
   close(): void {
     for (const readiness of this.#readiness.values()) readiness.close();
+    this.#presence.close();
   }
 
-  /** Asks the partitions in turn, from a random one on. */
+  /** Returns the leases of an earlier request with the same id, which may have leased from any partition. */
+  async #findEarlier(target: GroupOfQueue, request: Request, options: CallOptions): Promise<ReceivedMessage[]> {
+    const { partitions } = target.queue;
+    const lookUp = (index: number, limits: CallOptions): Promise<Leased> =>
+      this.#lease(target, index, { ...request, max: 0 }, limits);
+    if (partitions.length === 1) return (await lookUp(0, options)).messages;
+    const { signal, timeout_ms = LOOK_UP_MS } = options;
+    const limits = { signal, timeout_ms: Math.min(timeout_ms, LOOK_UP_MS) };
+    const replies = await Promise.all(
+      Array.from(partitions.keys(), (index) =>
+        lookUp(index, limits).catch((error: unknown) =>
+          hasReason(error, 'unavailable') ? NOTHING : Promise.reject(error),
+        ),
+      ),
+    );
+    return replies.find(({ messages }) => messages.length > 0)?.messages ?? [];
+  }
+
+  /** Leases from the partitions that the watches report, until one has messages or the wait ends. */
+  async #leaseWhenReady(
+    target: GroupOfQueue,
+    request: Request,
+    wait: Wait,
+    options: CallOptions,
+  ): Promise<ReceivedMessage[]> {
+    const { signal, timeout_ms } = options;
+    const has_others = target.queue.partitions.length > 1;
+    const limits = { signal, timeout_ms, patience_ms: has_others ? PATIENCE_MS : undefined };
+    for (;;) {
+      const index = await this.#readinessOf(target).next(wait);
+      if (index === null) return [];
+      const { messages, available } = await this.#lease(target, index, request, limits).catch((error: unknown) => {
+        this.#readinessOf(target).report(index, 0);
+        // A watch reports the partition again once it has a master.
+        if (has_others && hasReason(error, 'unavailable', 'overloaded') && !error.outcome_unknown) return NOTHING;
+        throw error;
+      });
+      this.#readinessOf(target).report(index, available);
+      if (messages.length > 0) return messages;
+    }
+  }
+
+  /** Leases from any partition that has messages now. */
   async #leaseFromAny(target: GroupOfQueue, request: Request, options: CallOptions): Promise<ReceivedMessage[]> {
-    const { length } = target.queue.partitions;
-    const first = this.#connection.environment.random() % length;
-    for (let step = 0; step < length; step += 1) {
+    const indexes = target.queue.partitions.length === 1 ? [0] : readyPartitions(this.#connection, target, options);
+    for await (const index of indexes) {
       for (let left = EMPTY_LEASES_MAX; left > 0; left -= 1) {
-        const { messages, available } = await this.#lease(target, (first + step) % length, request, options);
+        const { messages, available } = await this.#lease(target, index, request, options);
         if (messages.length > 0) return messages;
         if (available === 0) break;
       }
@@ -144,12 +208,17 @@ export class Receiver {
   }
 
   /** An abort waits for a call that may have leased messages, because they would stay leased until they expire. */
-  async #lease(target: GroupOfQueue, index: number, request: Request, options: CallOptions): Promise<Leased> {
-    const { signal, timeout_ms } = options;
+  async #lease(target: GroupOfQueue, index: number, request: Request, options: PartitionCallOptions): Promise<Leased> {
+    const { signal, timeout_ms, patience_ms } = options;
     const { queue, group_id } = target;
     const partition = { queue, index, group_id };
-    const call_options = { timeout_ms, signal, needs_outcome: true };
-    const { messages, available } = await this.#connection.callPartition('Lease', partition, request, call_options);
+    const call_options = { timeout_ms, patience_ms, signal, needs_outcome: true };
+    const { messages, available, lease_ms } = await this.#connection.callPartition(
+      'Lease',
+      partition,
+      request,
+      call_options,
+    );
     if (signal?.aborted === true && messages.length > 0) {
       const [ids, leases] = [messages.map(({ id }) => id), messages.map(({ lease }) => lease)];
       const settlement = { action: SettleAction.RELEASE, ids, leases };
@@ -158,7 +227,7 @@ export class Receiver {
     if (signal?.aborted === true) throw new PhxError('ABORTED', 'the receive was aborted');
     const received = messages.map(({ id, lease, attempt, isolate, first_received_at_ms, message }) => {
       const receipt = formatReceipt(queue, { group_id, index, id, lease });
-      return { receipt, attempt, isolate, first_received_at_ms, ...toMessage(queue, { index, id }, message) };
+      return { receipt, lease_ms, attempt, isolate, first_received_at_ms, ...toMessage(queue, { index, id }, message) };
     });
     return { messages: received, available };
   }
