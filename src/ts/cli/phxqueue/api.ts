@@ -6,6 +6,8 @@ import { PhxQueueError } from '../../sdk/errors.js';
 import type { RequestOptions, Transport } from '../../sdk/transport.js';
 import type { ClientOptions } from './command.js';
 
+const REQUEST_MS_MAX = 30_000;
+
 /** The server's own advice speaks of HTTP requests. These lines give the command or flag for a problem's code. */
 const HINTS: Readonly<Record<string, string>> = {
   queue_not_found: 'See "phxqueue queue list", or create the queue with "phxqueue queue create NAME".',
@@ -56,7 +58,9 @@ async function openTransport({ url, apiKey, apiKeyFile, caFile }: ClientOptions)
   const key = apiKeyFile === undefined ? apiKey : readOptionFile('--api-key-file', apiKeyFile);
   const tls = caFile === undefined ? undefined : { ca: readOptionFile('--ca-file', caFile) };
   try {
-    return new Transport(url, { apiKey: key, tls });
+    // Giving up early on a slow server helps only if there is another one.
+    const failoverMs = url.includes(',') ? undefined : REQUEST_MS_MAX;
+    return new Transport(url, { apiKey: key, tls, timeoutMs: REQUEST_MS_MAX, failoverMs });
   } catch (error) {
     throw new UsageError(errorMessage(error));
   }

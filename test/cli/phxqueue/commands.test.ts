@@ -1,0 +1,185 @@
+// Runs the client commands against a real store and gateway.
+import { randomBytes } from 'node:crypto';
+import { readFileSync, writeFileSync } from 'node:fs';
+import { dirname, join } from 'node:path';
+import test, { type ExecutionContext } from 'ava';
+import { shareGateway } from '../../gateway/fixture.js';
+import { until } from '../../support/waiting.js';
+import { PHXQUEUE, Run, type RunOptions, scratchFolder } from './fixture.js';
+
+const api = shareGateway();
+const MIB = 1024 * 1024;
+
+/** Starts a command whose arguments have no spaces. */
+function start(line: string, { env, ...options }: RunOptions = {}): Run {
+  return new Run(PHXQUEUE, line.split(' '), { env: { PHXQUEUE_URL: api.url, ...env }, ...options });
+}
+
+const cli = (line: string, options?: RunOptions): Promise<Run> => start(line, options).succeeded();
+const counts = async (queue: string) => (await api.call('GET', `/v1/queues/${queue}/groups/default`)).body;
+
+async function queueWith(bodies: readonly string[], settings: object = {}): Promise<string> {
+  const queue = await api.newQueue(settings);
+  await api.call('POST', `/v1/queues/${queue}/messages`, { messages: bodies.map((body) => ({ body, key: 'k' })) });
+  return queue;
+}
+
+/** Makes the next messages dead letters, as a failing worker would. */
+async function fail(queue: string, max: number, group = 'default'): Promise<string[]> {
+  const { messages } = (await api.call('POST', `/v1/queues/${queue}/receive`, { group, max, per_key: max })).body;
+  for (const { receipt } of messages) {
+    await api.call('POST', `/v1/queues/${queue}/nack`, { receipts: [receipt], dead: true, reason: 'card declined' });
+  }
+  return messages.map(({ id }: { id: string }) => id);
+}
+
+/** Returns the environment in which the program takes its pipes for a terminal. */
+function terminal(t: ExecutionContext): NodeJS.ProcessEnv {
+  const path = join(scratchFolder(t), 'terminal.cjs');
+  writeFileSync(path, 'for (const name of ["stdin", "stdout", "stderr"]) process[name].isTTY = true;');
+  return { NODE_OPTIONS: `--require "${path}"` };
+}
+
+test.serial('the commands of the guide print what the guide shows', async (t) => {
+  const page = readFileSync('docs/guide/cli.md', 'utf8');
+  const sessions = [...page.matchAll(/^```console\n(.*?)^```/gms)].map(([, text]) => text).join('');
+  const steps = [...sessions.matchAll(/^\$ (.+)\n((?:[^$].*\n)*)/gm)];
+  t.true(steps.length > 10);
+  const env = { PHXQUEUE_URL: api.url, PATH: `${dirname(PHXQUEUE)}:${process.env['PATH']}` };
+  // Ids, times and ages differ between runs, and the widths of the columns with them.
+  const stable = (text: string) =>
+    text
+      .replace(/\S+T\S+Z\b/g, 'TIME')
+      .replace(/(?=\S*\d)[\w-]{14,}/g, 'ID')
+      .replace(/(?: [\d.]+m?[sm]| -) +\d+$/gm, ' AGE WORKERS')
+      .replace(/ +/g, ' ');
+  for (const [, command = '', expected = ''] of steps) {
+    if (command.includes('dead-letters list')) await fail('orders', 1, 'shipping');
+    const { stdout } = await new Run('sh', ['-c', command], { env, cwd: scratchFolder(t) }).succeeded();
+    t.is(stable(stdout), stable(expected), command);
+  }
+});
+
+test.serial('every setting reaches the queue, and `none` turns a limit off', async (t) => {
+  const target = await api.newQueue();
+  const flags = `--partitions 2 --no-groups --lease 2m --max-attempts 3 --backoff-min 2s --backoff-max 1h --rate 0.5 \
+--delay 1s --dedup-window 1m --history 2d --retention 7d --max-bytes 1GiB --dead-letter-queue ${target} --tag a=b=c`;
+  const [created] = (await cli(`queue create settings ${flags} --json`)).json;
+  t.like(created, {
+    ...{ partitions: 2, lease_ms: 120_000, max_attempts: 3, backoff_min_ms: 2_000, backoff_max_ms: 3_600_000 },
+    ...{ rate_per_s: 0.5, delay_ms: 1_000, dedup_window_ms: 60_000, history_ms: 172_800_000 },
+    ...{ retention_ms: 604_800_000, max_bytes: 2 ** 30, dead_letter_queue: target, tags: { a: 'b=c' } },
+  });
+  t.deepEqual(created.groups, []);
+  await cli('queue update settings --rate none --dead-letter-queue none --no-tags');
+  const { stdout } = await cli('queue show settings');
+  for (const line of [/^rate +none$/m, /^dead-letter-queue +none$/m, /^lease +2m$/m, /^max-bytes +1 GiB$/m]) {
+    t.regex(stdout, line);
+  }
+  t.notRegex(stdout, /^tag/m);
+});
+
+test.serial('a missing queue is a failure that names the command to create it', async (t) => {
+  const { status, stderr } = await start('send missing hello').ended();
+  t.is(status, 1);
+  t.regex(stderr, /"missing".*\n.*phxqueue queue create/);
+});
+
+test.serial('a body of 1 MiB comes back byte for byte, and a larger one is refused', async (t) => {
+  const queue = await api.newQueue();
+  const input = randomBytes(MIB);
+  t.is((await start(`send ${queue}`, { input: Buffer.alloc(MIB + 1) }).ended()).status, 1);
+  await cli(`send ${queue}`, { input });
+  t.true((await cli(`receive ${queue} --raw --max 2`)).bytes.equals(input));
+});
+
+test.serial('send passes on key, headers, delay and deduplication id', async (t) => {
+  const queue = await api.newQueue();
+  const line = `send ${queue} 9007199254740993 --key k --header a=1 --header b=2 --delay 1h --dedup-id d --json`;
+  const [{ id }] = (await cli(line)).json;
+  t.deepEqual((await cli(line)).json, [{ id, duplicate: true }]);
+  const [{ messages }] = (await cli(`peek ${queue} --state delayed --json`)).json;
+  t.like(messages, [{ id, body: '9007199254740993', key: 'k', headers: { a: '1', b: '2' } }]);
+});
+
+test.serial('lines keep their order over several requests, and peek pages through them without leasing', async (t) => {
+  const queue = await api.newQueue();
+  const lines = Array.from({ length: 1_200 }, (_, index) => `line ${index}`);
+  t.is((await cli(`send ${queue} --lines --key k`, { input: lines.join('\n') })).stdout, 'Sent 1200 messages.\n');
+  const [first] = (await cli(`peek ${queue} --limit 1100 --json`)).json;
+  const [second] = (await cli(`peek ${queue} --limit 1100 --after ${first.next} --json`)).json;
+  t.deepEqual(
+    [...first.messages, ...second.messages].map(({ body }) => body),
+    lines,
+  );
+  t.is((await cli(`receive ${queue} --max 2000`)).stdout, `${lines.join('\n')}\n`);
+  t.like(await counts(queue), { acknowledged: 1_200, received: 1_200 });
+});
+
+test.serial('receive --follow prints each line as send --lines reads it, and stops cleanly on SIGTERM', async (t) => {
+  const queue = await api.newQueue();
+  const [receiver, sender] = [start(`receive ${queue} --follow`), start(`send ${queue} --lines`, { input: null })];
+  t.teardown(() => void [receiver, sender].map(({ child }) => child.kill('SIGKILL')));
+  for (const line of ['one\n', 'two\n']) {
+    sender.child.stdin.write(line);
+    await receiver.prints(line);
+  }
+  sender.child.stdin.end();
+  receiver.child.kill('SIGTERM');
+  await Promise.all([sender.succeeded(), receiver.succeeded()]);
+  t.like(await counts(queue), { acknowledged: 2, in_flight: 0, ready: 0 });
+});
+
+test.serial(
+  'when its reader goes away, receive acknowledges what it wrote and returns the rest without an attempt',
+  async (t) => {
+    // The second body is larger than the buffers of a pipe, so its write is still pending when the reader leaves.
+    const queue = await queueWith(['first', 'x'.repeat(MIB), 'last']);
+    const receiver = start(`receive ${queue} --follow`);
+    receiver.child.stdout.once('data', () => receiver.child.stdout.destroy());
+    t.is((await receiver.ended()).status, 1);
+    t.regex(receiver.stderr, /2 messages went back to the queue/);
+    t.like(await counts(queue), { acknowledged: 1, in_flight: 0, ready: 2 });
+    t.like((await cli(`receive ${queue} --max 9 --json`)).json, [{ attempt: 1 }, { body: 'last', attempt: 1 }]);
+  },
+);
+
+test.serial('--no-ack leaves the message leased, and prints a receipt that acknowledges it', async (t) => {
+  const queue = await queueWith(['a', 'b']);
+  const [{ receipt }] = (await cli(`receive ${queue} --no-ack --json`)).json;
+  t.like(await counts(queue), { in_flight: 1, ready: 1, acknowledged: 0 });
+  t.like(await cli(`receive ${queue} --wait 10ms`), { stdout: '' }, 'the key is blocked');
+  t.deepEqual((await api.call('POST', `/v1/queues/${queue}/ack`, { receipts: [receipt] })).body.results, [
+    { ok: true },
+  ]);
+});
+
+test.serial('a terminal never gets the control characters of a message', async (t) => {
+  const queue = await api.newQueue();
+  const escape_code = '\u001b[2J';
+  const message = { body: escape_code, key: escape_code, headers: { [escape_code]: escape_code } };
+  const [{ id }] = (await api.call('POST', `/v1/queues/${queue}/messages`, { messages: [message] })).body.results;
+  for (const line of [`peek ${queue}`, `peek ${queue} --id ${id}`, `receive ${queue} --raw`]) {
+    const { stdout } = await cli(line, { env: terminal(t) });
+    t.true(stdout.includes('\\u001b[2J') && !stdout.includes('\u001b'), stdout);
+  }
+});
+
+test.serial('on a terminal, a queue is deleted only after a yes', async (t) => {
+  const queue = await api.newQueue();
+  t.is((await start(`queue delete ${queue}`, { env: terminal(t), input: '\n' }).ended()).status, 1);
+  t.is((await api.call('GET', `/v1/queues/${queue}`)).status, 200);
+  await cli(`queue delete ${queue}`, { env: terminal(t), input: 'y\n' });
+  t.is((await api.call('GET', `/v1/queues/${queue}`)).status, 404);
+});
+
+test.serial('dead letters are shown, redriven and dropped by id', async (t) => {
+  const queue = await queueWith(['a', 'b']);
+  await until('both are dead', async () => (await fail(queue, 1)).length === 0);
+  const [a, b] = (await cli(`dead-letters list ${queue} --json`)).json[0].messages;
+  t.regex((await cli(`dead-letters show ${queue} ${a.id}`)).stdout, /default: dead, .*card declined\n\na\n$/);
+  t.deepEqual((await cli(`dead-letters redrive ${queue} ${a.id} --json`)).json, [{ count: 1 }]);
+  t.is((await start(`dead-letters drop ${queue} ${a.id}`).ended()).status, 1);
+  t.is((await cli(`dead-letters drop ${queue} ${b.id}`)).stdout, 'Dropped 1 dead letter.\n');
+  t.like(await counts(queue), { ready: 1, dead: 0 });
+});

@@ -1,0 +1,162 @@
+// Tests the parts of the `phxqueue` program that need no store.
+import { once } from 'node:events';
+import { symlinkSync, writeFileSync } from 'node:fs';
+import { createServer } from 'node:http';
+import type { AddressInfo } from 'node:net';
+import { join } from 'node:path';
+import { Readable } from 'node:stream';
+import { json } from 'node:stream/consumers';
+import test, { type ExecutionContext } from 'ava';
+import type { Command } from 'commander';
+import { NODE_ARGS } from '../../../harness/local_cluster.js';
+import { examplesOf } from '../../../src/ts/cli/phxqueue/command.js';
+import { readLines } from '../../../src/ts/cli/phxqueue/input.js';
+import { jsonLine, printable } from '../../../src/ts/cli/phxqueue/output.js';
+import { createProgram } from '../../../src/ts/cli/phxqueue/program.js';
+import { formatAge, formatDuration, parseBytes, parseDuration } from '../../../src/ts/cli/phxqueue/values.js';
+import { PHXQUEUE, Run, scratchFolder } from './fixture.js';
+
+const run = (...args: string[]): Promise<Run> => new Run(PHXQUEUE, args).ended();
+const descendants = (command: Command): Command[] => [command, ...command.commands.flatMap(descendants)];
+
+/** Starts an HTTP server that gives the replies in turn, and records the requests. */
+async function scriptedServer(t: ExecutionContext, replies: readonly object[]) {
+  const requests: { authorization: string | undefined; body: unknown }[] = [];
+  const server = createServer(async (request, response) => {
+    requests.push({ authorization: request.headers.authorization, body: await json(request) });
+    response.setHeader('content-type', 'application/json').end(JSON.stringify(replies[requests.length - 1]));
+  });
+  await once(server.listen(0, '127.0.0.1'), 'listening');
+  t.teardown(() => void server.close());
+  return { url: `http://127.0.0.1:${(server.address() as AddressInfo).port}`, requests, server };
+}
+
+test('every command has a description and examples', (t) => {
+  const commands = descendants(createProgram());
+  t.true(commands.length > 20);
+  for (const command of commands) {
+    t.not(command.description(), '', command.name());
+    t.regex(examplesOf(command).join('\n'), new RegExp(`phxqueue.* ?${command.parent ? command.name() : ''}`));
+  }
+});
+
+test('the help loads no server code and no package but commander', async (t) => {
+  const hooks = `import { writeSync } from 'node:fs';
+    export function load(url, context, next) { writeSync(2, url + '\\n'); return next(url, context); }`;
+  const folder = scratchFolder(t);
+  writeFileSync(join(folder, 'hooks.mjs'), hooks);
+  writeFileSync(join(folder, 'log.mjs'), "(await import('node:module')).register('./hooks.mjs', import.meta.url);");
+  const { stdout, stderr } = await new Run('node', ['--import', join(folder, 'log.mjs'), PHXQUEUE, '-h']).succeeded();
+  t.regex(stdout, /^Examples:$/m);
+  const files = stderr.split('\n').filter((url) => url.startsWith('file:'));
+  t.true(files.some((url) => url.endsWith('/commands/send.js')));
+  const light = /\/(?:bin|commander|ts\/(?:cli|common|sdk))\/|\/ts\/(?:errors|ops\/server_commands)\.js$/;
+  t.deepEqual(
+    files.filter((url) => !light.test(url)),
+    [],
+  );
+});
+
+test('the servers get their V8 options and keep the pid of the launcher, also through a symlink', async (t) => {
+  const folder = scratchFolder(t);
+  symlinkSync(PHXQUEUE, join(folder, 'a link'));
+  const probe = 'console.log(JSON.stringify([process.pid, process.execArgv, process.argv.slice(2)])); process.exit();';
+  writeFileSync(join(folder, 'probe.cjs'), probe);
+  const env = { NODE_OPTIONS: `--require "${join(folder, 'probe.cjs')}"` };
+  for (const [name, node_args] of Object.entries({ ...NODE_ARGS, serve: NODE_ARGS.store, send: [] })) {
+    const { child, json } = await new Run(join(folder, 'a link'), [name, 'two words', '*'], { env }).succeeded();
+    t.deepEqual(json, [[child.pid, node_args, [name, 'two words', '*']]]);
+  }
+});
+
+test('--version prints the version', async (t) => {
+  t.like(await run('--version'), { status: 0, stderr: '' });
+  t.regex(createProgram().version() ?? '', /^\d+\.\d+\.\d+/);
+});
+
+for (const [args, message] of [
+  ['recieve q', /Did you mean receive\?/],
+  ['send q x --dely 1s', /Did you mean --delay\?/],
+  ['send q x --delay 10', /such as 500ms/],
+  ['send q x --lines', /give no body/],
+  ['send q x --url localhost:1', /URL/],
+  ['send q x --api-key-file missing.txt', /--api-key-file.*missing\.txt/],
+  ['group delete q ..', /not a valid name/],
+  ['queue update q', /give a setting/],
+  ['dead-letters drop q', /either the ids/],
+  ['store', /--conf/],
+] as const) {
+  test(`"${args}" is wrong usage, and the error says why`, async (t) => {
+    // Port 0 cannot be connected to, in case a mistake gets as far as a request.
+    const env = { PHXQUEUE_URL: 'http://127.0.0.1:0' };
+    const { status, stdout, stderr } = await new Run(PHXQUEUE, args.split(' '), { env }).ended();
+    t.deepEqual([status, stdout], [2, '']);
+    t.regex(stderr, message);
+  });
+}
+
+test('without a server, the error says how to start one', async (t) => {
+  const { url, server } = await scriptedServer(t, []);
+  await once(server.close(), 'close');
+  const { status, stderr } = await run('queue', 'list', '--url', url);
+  t.is(status, 1);
+  t.true(stderr.includes(url) && stderr.includes('phxqueue serve'), stderr);
+});
+
+test('send repeats a request with the same sequence after a retryable result, with the key from a file', async (t) => {
+  const unavailable = { error: { code: 'unavailable', retryable: true } };
+  const replies = [{ results: [{ id: 'a' }, unavailable] }, { results: [unavailable, { id: 'b' }] }];
+  const { url, requests } = await scriptedServer(t, replies);
+  const key_file = join(scratchFolder(t), 'key');
+  writeFileSync(key_file, 'secret\n');
+  const args = ['send', 'q', '--lines', '--json', '--url', url, '--api-key-file', key_file];
+  const sent = await new Run(PHXQUEUE, args, { input: 'one\ntwo\n' }).succeeded();
+  t.deepEqual(sent.json, [
+    { line: 1, id: 'a' },
+    { line: 2, id: 'b' },
+  ]);
+  t.like(requests[0], { authorization: 'Bearer secret', body: { producer: { first_sequence: 1 } } });
+  t.deepEqual(requests, [requests[0], requests[0]]);
+});
+
+test('send --lines names the lines that failed between stored ones', async (t) => {
+  const full = { error: { code: 'queue_full', detail: 'the queue is full', retryable: true } };
+  const { url } = await scriptedServer(t, [{ results: [{ id: 'a' }, full, { id: 'c' }, full] }]);
+  const sent = await new Run(PHXQUEUE, ['send', 'q', '--lines', '--url', url], { input: 'a\n\nb\nc\nd\n' }).ended();
+  const stderr = 'These lines failed: 3.\nSent 2 messages, up to line 4.\nerror: the queue is full\n';
+  t.like(sent, { status: 1, stderr });
+});
+
+test('lines are the same wherever the chunks end, and a long line fails after those before it', async (t) => {
+  const input = Buffer.from('ab\n\n€\r\n1234\n12345\nz');
+  for (let cut = 0; cut <= input.length; cut += 1) {
+    const seen: string[] = [];
+    const chunks = Readable.from([input.subarray(0, cut), input.subarray(cut)]);
+    const read = async () => {
+      for await (const lines of readLines(chunks, { line_bytes_max: 4, lines_max: 2 })) {
+        t.true(lines.length <= 2);
+        seen.push(...lines.map(({ number, bytes }) => `${number}:${bytes}`));
+      }
+    };
+    await t.throwsAsync(read, { message: /^line 5 is larger/ });
+    t.deepEqual(seen, ['1:ab', '3:€\r', '4:1234']);
+  }
+});
+
+test('durations and sizes take units, and refuse everything else', (t) => {
+  const durations = ['0', '500ms', '30s', '1.5m', '2h', '7d'].map(parseDuration);
+  t.deepEqual(durations, [0, 500, 30_000, 90_000, 7_200_000, 604_800_000]);
+  t.deepEqual(durations.map(formatDuration), ['0s', '500ms', '30s', '90s', '2h', '7d']);
+  t.deepEqual([999, 90_001, 3_000_000].map(formatAge), ['999ms', '1.5m', '50m']);
+  t.deepEqual(['10', '2kB', '1.5MiB'].map(parseBytes), [10, 2_000, 1_572_864]);
+  for (const text of ['', '10', '-1s', '1w', '1e3s', '1constructor', `${'9'.repeat(20)}d`]) {
+    t.throws(() => parseDuration(text), undefined, text);
+  }
+});
+
+test('control characters are escaped, and escaped JSON still parses to the same value', (t) => {
+  const text = 'é😀\u001b[2J\u009b\u007f\u202e\n';
+  t.is(printable(text), 'é😀\\u001b[2J\\u009b\\u007f\\u202e\\n');
+  t.is(jsonLine(text), `"${printable(text)}"\n`);
+  t.is(JSON.parse(jsonLine(text)), text);
+});
