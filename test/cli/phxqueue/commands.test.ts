@@ -51,7 +51,7 @@ test.serial('the commands of the guide print what the guide shows', async (t) =>
     text
       .replace(/\S+T\S+Z\b/g, 'TIME')
       .replace(/(?=\S*\d)[\w-]{14,}/g, 'ID')
-      .replace(/(?: [\d.]+m?[sm]| -) +\d+$/gm, ' AGE WORKERS')
+      .replace(/(?: [\d.]+m?[sm]| -) +[\d-]+$/gm, ' AGE WORKERS')
       .replace(/ +/g, ' ');
   for (const [, command = '', expected = ''] of steps) {
     if (command.includes('dead-letters list')) await fail('orders', 1, 'shipping');

@@ -5,7 +5,6 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
 import type { ExecutionContext } from 'ava';
-import { until } from '../../support/waiting.js';
 
 export const PHXQUEUE = resolve('bin/phxqueue');
 
@@ -26,6 +25,8 @@ export class Run {
 
   constructor(command: string, args: readonly string[], { env = {}, cwd, input = '' }: RunOptions = {}) {
     const inherited = Object.entries(process.env).filter(([name]) => !/^(?:PHXQUEUE_|npm_(?!config_))/.test(name));
+    // Node.js parses these certificates at every start, which costs more than most commands. Only npm needs them.
+    if (command !== 'npm') env = { NODE_EXTRA_CA_CERTS: undefined, ...env };
     this.child = spawn(command, args, { cwd, env: { ...Object.fromEntries(inherited), ...env } });
     this.#closed = once(this.child, 'close');
     this.child.stdout.on('data', (chunk) => {
@@ -48,9 +49,16 @@ export class Run {
     return this.stdout.split('\n').flatMap((line) => (line === '' ? [] : [JSON.parse(line)]));
   }
 
+  /** Resolves once the output has the text. Rejects if the command ends first. */
   async prints(text: string): Promise<void> {
-    await until(`the command prints ${text}`, () => this.stdout.includes(text) || this.child.exitCode !== null);
-    if (!this.stdout.includes(text)) throw new Error(`the command has ended:\n${this.stdout}${this.stderr}`);
+    let has_ended = false;
+    const ended = this.#closed.then(() => {
+      has_ended = true;
+    });
+    while (!this.stdout.includes(text)) {
+      if (has_ended) throw new Error(`the command has ended:\n${this.stdout}${this.stderr}`);
+      await Promise.race([once(this.child.stdout, 'data'), ended]);
+    }
   }
 
   async ended(): Promise<this> {

@@ -1,7 +1,7 @@
 /** Assembles the commands of `phxqueue`. A command's file imports server code only inside its action. */
 import { readFileSync } from 'node:fs';
-import { Command } from 'commander';
-import { addExamples } from './command.js';
+import { Command, Help, type Option } from 'commander';
+import { addExamples, CLIENT_HEADING } from './command.js';
 
 /** The files in commands/ under their headings in the help. A file that adds subcommands follows their parent. */
 const SECTIONS: Readonly<Record<string, readonly { register(program: Command): void }[]>> = {
@@ -43,7 +43,7 @@ export function createProgram(): Command {
     .enablePositionalOptions()
     .showHelpAfterError('Add --help for the usage and examples.')
     .helpOption('-h, --help', 'Print this help.')
-    .helpCommand(false)
+    .configureHelp({ groupItems })
     .version(packageVersion(), '-v, --version', 'Print the version.');
   for (const [heading, files] of Object.entries(SECTIONS)) {
     program.commandsGroup(heading);
@@ -57,6 +57,16 @@ export function createProgram(): Command {
     'phxqueue receive emails --follow',
   ]);
   return program.addHelpText('after', '\nExit status: 0 done, 1 failed, 2 wrong usage.');
+}
+
+/** Puts the options that all client commands share after a command's own. */
+function groupItems<T extends Command | Option>(
+  all: T[],
+  visible: T[],
+  headingOf: (item: T) => string,
+): Map<string, T[]> {
+  const groups = [...new Help().groupItems(all, visible, headingOf)];
+  return new Map(groups.sort(([one], [other]) => Number(one === CLIENT_HEADING) - Number(other === CLIENT_HEADING)));
 }
 
 function packageVersion(): string {

@@ -1,0 +1,48 @@
+// Checks the list of files that `npm pack` would put into the package.
+import { readFileSync } from 'node:fs';
+import { isBuiltin } from 'node:module';
+import { dirname, join, normalize } from 'node:path';
+import test from 'ava';
+import { Run } from '../cli/phxqueue/fixture.js';
+
+const manifest = JSON.parse(readFileSync('package.json', 'utf8'));
+const { stdout } = await new Run('npm', ['pack', '--dry-run', '--json', '--ignore-scripts']).succeeded();
+const [{ files }] = Object.values<{ files: { path: string }[] }>(JSON.parse(stdout)) as [{ files: { path: string }[] }];
+const packed = new Set(files.map(({ path }) => path));
+
+const targets = (entry: unknown): string[] =>
+  typeof entry === 'string' ? [normalize(entry)] : Object.values(Object(entry)).flatMap(targets);
+
+test('the package has every file that its manifest names', (t) => {
+  const named = targets([manifest.bin, manifest.main, manifest.types, manifest.exports, manifest.imports['#proto']]);
+  t.true(named.includes('bin/phxqueue'));
+  t.deepEqual(
+    named.filter((path) => !packed.has(path)),
+    [],
+  );
+});
+
+test('the package has no tests, harness, benchmarks, build output of Rust or data', (t) => {
+  const unwanted = /^(?:dist\/(?!src\/)|(?:test|harness|bench|demo|target|data|log|phxqueue-data)\/)/;
+  t.deepEqual(
+    [...packed].filter((path) => unwanted.test(path)),
+    [],
+  );
+});
+
+test('the packed code and declarations import only packed files and declared dependencies', (t) => {
+  const dependencies = Object.keys({ ...manifest.dependencies, ...manifest.peerDependencies, ...manifest.imports });
+  const imports = [...packed]
+    .filter((path) => path.startsWith('dist/') && /\.(?:js|d\.ts)$/.test(path))
+    .flatMap((from) => {
+      const code = readFileSync(from, 'utf8').replace(/\/\*[\s\S]*?\*\//g, '');
+      const found = code.matchAll(/(?:^(?:import|export) [^;]*?from |\bimport\()['"]([^'"]+)['"]/gm);
+      return [...found].map(([, name = '']) => ({ from, name }));
+    });
+  t.true(imports.length > 500, 'the imports were found');
+  const missing = imports.filter(({ from, name }) => {
+    if (name.startsWith('.')) return !packed.has(join(dirname(from), name));
+    return !isBuiltin(name) && !dependencies.some((each) => name === each || name.startsWith(`${each}/`));
+  });
+  t.deepEqual(missing, []);
+});
