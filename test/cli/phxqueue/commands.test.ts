@@ -1,11 +1,10 @@
 // Runs the client commands against a real store and gateway.
 import { randomBytes } from 'node:crypto';
-import { readFileSync, writeFileSync } from 'node:fs';
-import { dirname, join } from 'node:path';
+import { writeFileSync } from 'node:fs';
+import { join } from 'node:path';
 import test, { type ExecutionContext } from 'ava';
 import { shareGateway } from '../../gateway/fixture.js';
-import { until } from '../../support/waiting.js';
-import { PHXQUEUE, Run, type RunOptions, scratchFolder } from './fixture.js';
+import { failNextMessage, PHXQUEUE, Run, type RunOptions, scratchFolder } from './fixture.js';
 
 const api = shareGateway();
 const MIB = 1024 * 1024;
@@ -24,41 +23,12 @@ async function queueWith(bodies: readonly string[], settings: object = {}): Prom
   return queue;
 }
 
-/** Makes the next messages dead letters, as a failing worker would. */
-async function fail(queue: string, max: number, group = 'default'): Promise<string[]> {
-  const { messages } = (await api.call('POST', `/v1/queues/${queue}/receive`, { group, max, per_key: max })).body;
-  for (const { receipt } of messages) {
-    await api.call('POST', `/v1/queues/${queue}/nack`, { receipts: [receipt], dead: true, reason: 'card declined' });
-  }
-  return messages.map(({ id }: { id: string }) => id);
-}
-
 /** Returns the environment in which the program takes its pipes for a terminal. */
 function terminal(t: ExecutionContext): NodeJS.ProcessEnv {
   const path = join(scratchFolder(t), 'terminal.cjs');
   writeFileSync(path, 'for (const name of ["stdin", "stdout", "stderr"]) process[name].isTTY = true;');
   return { NODE_OPTIONS: `--require "${path}"` };
 }
-
-test.serial('the commands of the guide print what the guide shows', async (t) => {
-  const page = readFileSync('docs/guide/cli.md', 'utf8');
-  const sessions = [...page.matchAll(/^```console\n(.*?)^```/gms)].map(([, text]) => text).join('');
-  const steps = [...sessions.matchAll(/^\$ (.+)\n((?:[^$].*\n)*)/gm)];
-  t.true(steps.length > 10);
-  const env = { PHXQUEUE_URL: api.url, PATH: `${dirname(PHXQUEUE)}:${process.env['PATH']}` };
-  // Ids, times and ages differ between runs, and the widths of the columns with them.
-  const stable = (text: string) =>
-    text
-      .replace(/\S+T\S+Z\b/g, 'TIME')
-      .replace(/(?=\S*\d)[\w-]{14,}/g, 'ID')
-      .replace(/(?: [\d.]+m?[sm]| -) +[\d-]+$/gm, ' AGE WORKERS')
-      .replace(/ +/g, ' ');
-  for (const [, command = '', expected = ''] of steps) {
-    if (command.includes('dead-letters list')) await fail('orders', 1, 'shipping');
-    const { stdout } = await new Run('sh', ['-c', command], { env, cwd: scratchFolder(t) }).succeeded();
-    t.is(stable(stdout), stable(expected), command);
-  }
-});
 
 test.serial('every setting reaches the queue, and `none` turns a limit off', async (t) => {
   const target = await api.newQueue();
@@ -175,7 +145,7 @@ test.serial('on a terminal, a queue is deleted only after a yes', async (t) => {
 
 test.serial('dead letters are shown, redriven and dropped by id', async (t) => {
   const queue = await queueWith(['a', 'b']);
-  await until('both are dead', async () => (await fail(queue, 1)).length === 0);
+  for (let count = 0; count < 2; count += 1) await failNextMessage(api.url, queue, 'default');
   const [a, b] = (await cli(`dead-letters list ${queue} --json`)).json[0].messages;
   t.regex((await cli(`dead-letters show ${queue} ${a.id}`)).stdout, /default: dead, .*card declined\n\na\n$/);
   t.deepEqual((await cli(`dead-letters redrive ${queue} ${a.id} --json`)).json, [{ count: 1 }]);

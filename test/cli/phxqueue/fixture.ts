@@ -5,6 +5,7 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
 import type { ExecutionContext } from 'ava';
+import { Transport } from '../../../src/ts/sdk/transport.js';
 
 export const PHXQUEUE = resolve('bin/phxqueue');
 
@@ -79,4 +80,16 @@ export function scratchFolder(t: ExecutionContext): string {
   const folder = mkdtempSync(join(tmpdir(), 'phxqueue-cli-'));
   t.teardown(() => rmSync(folder, { recursive: true, force: true }));
   return folder;
+}
+
+/** Makes a group's next message a dead letter, as a failing worker would. */
+export async function failNextMessage(url: string, queue: string, group: string): Promise<void> {
+  const transport = new Transport(url);
+  const path = `/v1/queues/${queue}`;
+  const reply = await transport.request<{ messages: { receipt: string }[] }>('POST', `${path}/receive`, {
+    body: { group },
+  });
+  const receipts = reply.messages.map(({ receipt }) => receipt);
+  await transport.request('POST', `${path}/nack`, { body: { receipts, dead: true, reason: 'card declined' } });
+  transport.close();
 }
