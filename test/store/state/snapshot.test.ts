@@ -394,6 +394,7 @@ test('an empty Paxos group needs no log and has an empty checkpoint', (t) => {
       fences: new GroupFences(),
       partitions: new GroupPartitions(),
       catalog: new Catalog(),
+      member_list: { revision: 0, content: new Uint8Array() },
     },
   });
 });

@@ -2,7 +2,6 @@
 import { setTimeout as delay } from 'node:timers/promises';
 import { type Command, Option } from 'commander';
 import type { Members } from '../../../gateway/api/member_routes.js';
-import { canonicalNodeAddress } from '../../../protocol/member_list.js';
 import { type Api, withApi } from '../api.js';
 import { addClientCommand, addCommand, type ClientOptions, findCommand } from '../command.js';
 import { print, printable, printResult, printTable, withProgress } from '../output.js';
@@ -85,6 +84,8 @@ type Member = Members['members'][number];
 
 /** Prints how to start the new node if it is not running, and then the list. */
 async function awaitJoin(api: Api, begun: Members, address: string, options: ChangeOptions): Promise<void> {
+  // Imported here, so that the help loads no protocol code.
+  const { canonicalNodeAddress } = await import('../../../protocol/member_list.js');
   const isPending = (member: Member): boolean =>
     member.address === canonicalNodeAddress(address) && !(member.ready && member.state === 'member');
   if (!options.json && begun.members.some(isPending)) {
