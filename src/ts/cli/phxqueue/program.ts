@@ -8,6 +8,7 @@ const SECTIONS: Readonly<Record<string, readonly { register(program: Command): v
   'Run a server:': [
     // One node, or the API alone.
     await import('./commands/serve.js'),
+    await import('./commands/gateway.js'),
   ],
   'Work with queues:': [
     // Clients of the HTTP API.

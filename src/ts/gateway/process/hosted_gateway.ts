@@ -25,8 +25,14 @@ export interface GatewayHost extends Partial<ProbeSources>, Pick<GatewayOptions,
   readonly logger: Logger;
 }
 
+/** A running gateway with its probes. */
+export interface HostedGateway extends Gateway {
+  /** The condition behind `/readyz`. */
+  ready(): Promise<Condition>;
+}
+
 /** Resolves once the gateway listens. Rejects with PhxError CONFIG if it cannot. */
-export async function startHostedGateway(settings: GatewaySettings, host: GatewayHost): Promise<Gateway> {
+export async function startHostedGateway(settings: GatewaySettings, host: GatewayHost): Promise<HostedGateway> {
   const { topology, pubs, logger } = host;
   const client = new RpcClient();
   const stores = { client, topology };
@@ -60,6 +66,7 @@ export async function startHostedGateway(settings: GatewaySettings, host: Gatewa
   }, SAMPLE_MS);
   return {
     ...gateway,
+    ready: isReady,
     async close() {
       clearInterval(timer);
       await gateway.close();

@@ -1,0 +1,75 @@
+/** `phxqueue gateway`: runs the HTTP API alone, in front of existing stores. */
+import { type Command, Option } from 'commander';
+import { UsageError } from '../../../common/command_line.js';
+import { parseAddress } from '../../../common/net/address.js';
+import { PhxError } from '../../../errors.js';
+import { checkExposure } from '../../../gateway/process/exposure.js';
+import type { GatewaySettings } from '../../../gateway/process/hosted_gateway.js';
+import type { StoreSource } from '../../../gateway/process/standalone.js';
+import { addCommand, DEFAULT_URL } from '../command.js';
+import { addServerOptions, type LogFlags } from '../server_options.js';
+
+interface Flags extends LogFlags {
+  readonly listen: string;
+  readonly peers?: string;
+  readonly config?: string;
+  readonly topic?: string;
+  readonly insecure?: boolean;
+}
+
+/** Adds the command. */
+export function register(program: Command): void {
+  const command = addCommand(program, 'gateway', {
+    summary: 'Run the HTTP API and the console alone, in front of existing stores.',
+    details: `The gateway keeps no data. With --peers, it serves a cluster of "phxqueue serve" nodes and follows its
+      membership. With --config, it serves one topic of a deployment from configuration files.`,
+    examples: [
+      'phxqueue gateway --peers a:7401,b:7401,c:7401',
+      'phxqueue gateway --config etc/globalconfig.conf --topic test --listen 127.0.0.1:7400',
+    ],
+  });
+  const options = [
+    new Option('--listen <host:port>', 'The address of the HTTP API.').default(new URL(DEFAULT_URL).host),
+    new Option('--peers <list>', 'The --self addresses of one or more nodes, separated by commas.'),
+    new Option('--config <file>', 'The global configuration file of a deployment from files.'),
+    new Option('--topic <name>', 'The topic to serve, if that file has several.'),
+    new Option('--insecure', 'Allow an unencrypted port beyond loopback.'),
+  ];
+  addServerOptions(command, options).action(run);
+}
+
+async function run(flags: Flags): Promise<void> {
+  const source = sourceOf(flags);
+  const settings = settingsOf(flags);
+  const [{ runInForeground }, { startStandaloneGateway }] = await Promise.all([
+    import('../../../serve/foreground.js'),
+    import('../../../gateway/process/standalone.js'),
+  ]);
+  await runInForeground({ log_level: flags.logLevel, log_format: flags.logFormat }, (logger) =>
+    startStandaloneGateway(settings, source, logger),
+  );
+}
+
+/** An empty variable, as deployment templates produce, counts as unset. */
+function sourceOf({ peers, config, topic }: Flags): StoreSource {
+  if (config && !peers) return { global_config_path: config, topic: topic || undefined };
+  if (!peers || config) throw new UsageError('use either --peers or --config to say where the stores are');
+  if (topic) throw new UsageError('--topic applies only to --config');
+  return { peers: peers.split(',').map((peer) => addressOf('--peers', peer.trim(), 1)) };
+}
+
+function settingsOf({ listen, insecure = false }: Flags): GatewaySettings {
+  const { host, port } = addressOf('--listen', listen, 0);
+  try {
+    checkExposure({ host, insecure }, '--insecure');
+  } catch (error) {
+    throw error instanceof PhxError ? new UsageError(error.message) : error;
+  }
+  return { host, port };
+}
+
+function addressOf(flag: string, text: string, port_min: number): { host: string; port: number } {
+  const address = parseAddress(text);
+  if (address !== null && address.port >= port_min) return address;
+  throw new UsageError(`${flag}: "${text}" is not a host and a port, such as db1:7401 or [::1]:7401`);
+}

@@ -1,0 +1,59 @@
+/** Runs a gateway as the main job of a process, as `phxqueue gateway` does. */
+import { setTimeout as delay } from 'node:timers/promises';
+import type { Logger } from '../../common/logger.js';
+import { PhxError } from '../../errors.js';
+import { processMetrics } from '../../ops/metrics.js';
+import { type FileSettings, watchFileTopology } from './file_topology.js';
+import { type GatewaySettings, startHostedGateway } from './hosted_gateway.js';
+import { watchPeerTopology } from './peer_topology.js';
+
+const READY_POLL_MS = 250;
+
+/** Where the stores are: the peer addresses of some `phxqueue serve` nodes, or configuration files. */
+export type StoreSource =
+  | { readonly peers: readonly { readonly host: string; readonly port: number }[] }
+  | FileSettings;
+
+/** A gateway that listens. */
+export interface StandaloneGateway {
+  readonly url: string;
+  /** Settles when `close` has finished. */
+  readonly stopped: Promise<void>;
+  /** Resolves once `/readyz` answers 200. Rejects with PhxError CLOSED if the gateway closes first. */
+  whenReady(): Promise<void>;
+  close(): Promise<void>;
+}
+
+/** Starts a gateway, which needs no running store. Rejects with PhxError CONFIG for invalid files or a taken port. */
+export async function startStandaloneGateway(
+  settings: GatewaySettings,
+  source: StoreSource,
+  logger: Logger,
+): Promise<StandaloneGateway> {
+  const stores = 'peers' in source ? await watchPeerTopology(source.peers, logger) : watchFileTopology(source, logger);
+  const registry = processMetrics();
+  const host = { logger, metrics: () => registry.metrics(), ...stores };
+  const gateway = await startHostedGateway(settings, host).catch(async (error: unknown) => {
+    await stores.close();
+    throw error;
+  });
+  const closing = new AbortController();
+  const stopped = new Promise((resolve) => closing.signal.addEventListener('abort', resolve))
+    .then(() => gateway.close())
+    .finally(() => stores.close());
+  return {
+    url: gateway.url,
+    stopped,
+    async whenReady() {
+      while (!closing.signal.aborted) {
+        if ((await gateway.ready()).ok) return;
+        await delay(READY_POLL_MS);
+      }
+      throw new PhxError('CLOSED', 'the gateway closed before it was ready');
+    },
+    close() {
+      closing.abort();
+      return stopped;
+    },
+  };
+}
